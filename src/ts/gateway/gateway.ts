@@ -45,7 +45,7 @@ export const GATEWAY_LIMITS = {
 };
 
 /** Adds hooks or routes outside the route table. Its hooks apply to every route, and its routes need `config.access`. */
-export type GatewayPlugin = (app: FastifyInstance, context: GatewayContext, keys: ClusterKeys) => void | Promise<void>;
+export type GatewayPlugin = (app: FastifyInstance, context: GatewayContext, auth: Auth) => void | Promise<void>;
 
 /** Options of {@link startGateway}. */
 export interface GatewayOptions {
@@ -127,7 +127,7 @@ export async function startGateway(options: GatewayOptions): Promise<Gateway> {
   }
 
   try {
-    for (const plugin of options.plugins ?? []) await plugin(app, context, keys);
+    for (const plugin of options.plugins ?? []) await plugin(app, context, auth);
     await app.register(async (scope) => addRoutes(scope, context, (reply) => auth.authenticate(reply, context)));
     await app.ready();
     const port = await listen(server, options);

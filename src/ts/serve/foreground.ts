@@ -17,6 +17,7 @@ export interface LogOptions {
 /** A server with an HTTP API whose port is open. */
 export interface ForegroundServer {
   readonly url: string;
+  readonly requires_keys: boolean;
   /** Settles when the server has stopped, and rejects if it has failed. */
   readonly stopped: Promise<void>;
   whenReady(): Promise<void>;
@@ -41,7 +42,7 @@ export async function runInForeground(
     logger.info({ url, ...fields }, 'listening');
     const announce = (): void => {
       logger.info({ url }, 'ready');
-      if (is_text) process.stdout.write(thingsToTry(url));
+      if (is_text) process.stdout.write(server.requires_keys ? whereKeysAre(url) : thingsToTry(url));
     };
     // `stopped` reports a failure.
     server.whenReady().then(announce, () => undefined);
@@ -73,6 +74,14 @@ function stopOnSignals(starting: Promise<ForegroundServer>, logger: Logger): voi
     }
   };
   for (const signal of ['SIGTERM', 'SIGINT']) process.on(signal, stop);
+}
+
+function whereKeysAre(url: string): string {
+  return `
+PhxQueue is ready at ${url}, and needs an API key. The first key is PHXQUEUE_ADMIN_KEY if that was set.
+Otherwise, one node of the cluster has written it to admin.key in its data folder.
+
+`;
 }
 
 function thingsToTry(listening: string): string {

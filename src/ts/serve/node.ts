@@ -5,7 +5,7 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import { Registry } from 'prom-client';
 import { PhxError } from '../errors.js';
-import { startGatewayThread } from '../gateway/process/thread.js';
+import { type GatewayThread, startGatewayThread } from '../gateway/process/thread.js';
 import type { Condition } from '../ops/admin.js';
 import { type MemberList, SERVE_IDS } from '../protocol/member_list.js';
 import { type RpcAddress, RpcClient } from '../rpc/client/client.js';
@@ -40,10 +40,10 @@ export class ServeNode {
   readonly #registry: Registry;
   readonly #rpc = new RpcClient();
   readonly #stopping = new AbortController();
-  #gateway: Promise<{ readonly url: string; close(): Promise<void> }> | null = null;
+  #gateway: Promise<GatewayThread> | null = null;
   #starting_store: Promise<void> | null = null;
   #store: NodeStore | null = null;
-  #url = '';
+  #api: GatewayThread | null = null;
   /** The addresses to which the gateway forwards requests. */
   #addresses: readonly RpcAddress[] = [];
   /** Why the node is not ready, unless the store knows that. */
@@ -69,7 +69,8 @@ export class ServeNode {
       checkPorts(settings, self);
       const own = self === null ? { ip: await this.#folder.socketPath(), port: 0 } : rpcAddressOf(self);
       this.#addresses = [own];
-      this.#gateway = startGatewayThread(settings.listen, {
+      const api_settings = { keys: settings.keys, ...settings.listen };
+      this.#gateway = startGatewayThread(api_settings, {
         logger: settings.logger,
         registry: this.#registry,
         topology: () => this.#topology(),
@@ -78,7 +79,7 @@ export class ServeNode {
         onFatal: (error) => this.#fail(error),
       });
       this.#starting_store = this.#startStore(record, own).catch((error: unknown) => this.#fail(error));
-      this.#url = (await this.#gateway).url;
+      this.#api = await this.#gateway;
     } catch (error) {
       this.#fail(error);
     }
@@ -87,7 +88,12 @@ export class ServeNode {
 
   /** The base URL of the HTTP API. */
   get url(): string {
-    return this.#url;
+    return this.#api?.url ?? '';
+  }
+
+  /** Whether this node turns API keys on. */
+  get requires_keys(): boolean {
+    return this.#settings.keys.required === true;
   }
 
   /** The condition behind `/readyz`. */
@@ -100,7 +106,7 @@ export class ServeNode {
   /** Resolves once the node is ready. Rejects with the node's failure, or with PhxError CLOSED if it stops first. */
   async whenReady(): Promise<void> {
     while (!this.#stopping.signal.aborted) {
-      if (this.ready().ok) return;
+      if (this.ready().ok && this.#api?.areKeysEstablished()) return;
       await delay(READY_POLL_MS);
     }
     await this.stopped;

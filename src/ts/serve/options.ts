@@ -5,12 +5,14 @@ import { type Logger, SILENT_LOGGER } from '../common/logger.js';
 import { parseAddress } from '../common/net/address.js';
 import type { EngineChoice } from '../config/server/server_conf.js';
 import { PhxError } from '../errors.js';
+import type { KeyOptions } from '../gateway/auth/first_key.js';
+import { type ApiProtection, protectApi } from '../gateway/auth/protect_api.js';
 import { checkExposure } from '../gateway/process/exposure.js';
 import { REPLICAS_MAX } from '../paxos/core/member_ids.js';
 import { canonicalNodeAddress } from '../protocol/member_list.js';
 
 /** Options of `startNode`. An address is `host:port` or `[IPv6]:port`. */
-export interface NodeOptions {
+export interface NodeOptions extends ApiProtection {
   /** The data folder. It is created if it is missing. */
   readonly data: string;
   /** The address of the HTTP API. Port 0 picks a free port. */
@@ -31,11 +33,6 @@ export interface NodeOptions {
   readonly join?: readonly string[] | undefined;
   /** @default 'auto' */
   readonly engine?: EngineChoice | undefined;
-  /**
-   * Allows unprotected ports beyond loopback.
-   * @default false
-   */
-  readonly insecure?: boolean | undefined;
   /** @default no logging */
   readonly logger?: Logger | undefined;
   /** @default a new registry */
@@ -58,6 +55,7 @@ export interface NodeSettings extends Pick<NodeOptions, 'registry'> {
   readonly join: readonly string[];
   readonly engine: EngineChoice;
   readonly insecure: boolean;
+  readonly keys: KeyOptions;
   readonly logger: Logger;
 }
 
@@ -80,7 +78,20 @@ export function settingsOf(options: NodeOptions): NodeSettings {
   }
   if (join.length > 0 && join.every((peer) => peer === self)) refuse('--join must name a node other than --self');
   if (peer_listen?.port === 0) refuse('--peer-listen needs a port other than 0');
-  const settings = { data: resolve(data), listen, self, peer_listen, peers, join, engine, insecure, logger, registry };
+  const keys = protectApi({ ...options, host: listen.host, data: resolve(data) }, '--behind-tls-proxy or --insecure');
+  const settings = {
+    data: resolve(data),
+    listen,
+    self,
+    peer_listen,
+    peers,
+    join,
+    engine,
+    insecure,
+    keys,
+    logger,
+    registry,
+  };
   checkPorts(settings, self);
   return settings;
 }
@@ -92,8 +103,7 @@ export function peerListener({ peer_listen }: NodeSettings, self: string): Liste
 
 /** Throws PhxError CONFIG if other machines could reach an unprotected port. `self` is the node's peer address. */
 export function checkPorts(settings: NodeSettings, self: string | null): void {
-  const { listen, insecure } = settings;
-  checkExposure({ host: listen.host, insecure }, '--insecure');
+  const { insecure } = settings;
   if (self !== null) checkExposure({ host: peerListener(settings, self).host, insecure }, '--insecure');
 }
 

@@ -1,6 +1,6 @@
 /** The entry point of store_main, which runs one store replica as a server process. */
 import { type ApiSettings, loadStoreConf, type StoreConf } from '../config/server/server_conf.js';
-import { checkExposure } from '../gateway/process/exposure.js';
+import { protectApi } from '../gateway/auth/protect_api.js';
 import { startGatewayThread } from '../gateway/process/thread.js';
 import { type RunningServer, runServer, type ServerContext } from '../ops/lifecycle.js';
 import { SERVERS } from '../ops/server_commands.js';
@@ -36,8 +36,9 @@ async function start(conf: StoreConf, { logger, registry, switches, fail }: Serv
 /** Starts the gateway while the store replays its log. If either fails, the process exits. */
 async function startWithApi(conf: StoreConf, api: ApiSettings, context: ServerContext): Promise<RunningServer> {
   const { logger, registry, fail } = context;
-  const { insecure, ...settings } = api;
-  checkExposure(api, `Insecure = 1 in the [Api] section of ${conf.file}`);
+  const remedy = `BehindTlsProxy = 1 or Insecure = 1 in the [Api] section of ${conf.file}`;
+  const keys = protectApi({ admin_key: process.env['PHXQUEUE_ADMIN_KEY'], data: conf.data_dir, ...api }, remedy);
+  const settings = { host: api.host, port: api.port, keys };
   const { topic_name } = resolveReplica(conf, () => undefined).files.info;
   let started: Store | undefined;
   const [gateway, store] = await Promise.all([

@@ -54,6 +54,8 @@ export function queuePath(queue: string, ...parts: readonly string[]): string {
 }
 
 async function openTransport({ url, apiKey, apiKeyFile, caFile }: ClientOptions): Promise<Transport> {
+  // The title replaces the arguments that `ps` shows.
+  if (apiKey && process.argv.some((argument) => argument.includes(apiKey))) process.title = 'phxqueue';
   const { Transport } = await import('../../sdk/transport.js');
   const key = apiKeyFile === undefined ? apiKey : readOptionFile('--api-key-file', apiKeyFile);
   const tls = caFile === undefined ? undefined : { ca: readOptionFile('--ca-file', caFile) };

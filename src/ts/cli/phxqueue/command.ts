@@ -42,7 +42,9 @@ export function addClientCommand(parent: Command, name: string, help: CommandHel
     new Option('--url <url>', "The server's URL, or several separated by commas.")
       .env('PHXQUEUE_URL')
       .default(DEFAULT_URL, DEFAULT_URL),
-    new Option('--api-key <key>', 'The API key. Other users can read this flag with `ps`.').env('PHXQUEUE_API_KEY'),
+    new Option('--api-key <key>', 'The API key. While the command starts, `ps` shows this flag.').env(
+      'PHXQUEUE_API_KEY',
+    ),
     new Option('--api-key-file <file>', 'Read the API key from a file.').env('PHXQUEUE_API_KEY_FILE'),
     new Option('--ca-file <file>', 'Trust this PEM certificate authority for https URLs.').env('PHXQUEUE_CA_FILE'),
     new Option('--json', 'Print JSON for scripts.'),

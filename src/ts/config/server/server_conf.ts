@@ -114,8 +114,10 @@ export function sharesPort({ server, paxos_port }: ReplicaConf): boolean {
 export interface ApiSettings {
   readonly host: string;
   readonly port: number;
-  /** Allows an address beyond loopback although the API is unprotected. */
+  /** Allows plain HTTP beyond loopback. */
   readonly insecure: boolean;
+  readonly require_keys: boolean;
+  readonly behind_tls_proxy: boolean;
 }
 
 /** A store's file. */
@@ -219,7 +221,13 @@ export const STORE_CONF = message({
   ...COMMON_SECTIONS,
   Store: message({ ...REPLICA_KEYS, NPaxosIOThread: int32(3), NGroup: GROUPS }),
   Api: optional(
-    message({ IP: host(), Port: required(port({ min: 0 }), 'add it, 0 takes any free port'), Insecure: flag(0) }),
+    message({
+      IP: host(),
+      Port: required(port({ min: 0 }), 'add it, 0 takes any free port'),
+      RequireKeys: flag(0),
+      BehindTlsProxy: flag(0),
+      Insecure: flag(0),
+    }),
   ),
 });
 /** Schema of a lock server's file. */
@@ -273,7 +281,8 @@ export function loadStoreConf(path: string, options: LoadOptions = {}): StoreCon
   const { Store, Api } = file.values;
   const conf = file.replica(Store, 'Store.NGroup', Store.NGroup);
   if (Api === null) return conf;
-  return { ...conf, api: { host: Api.IP || LOOPBACK, port: Api.Port, insecure: Api.Insecure === 1 } };
+  const keys = { require_keys: Api.RequireKeys === 1, behind_tls_proxy: Api.BehindTlsProxy === 1 };
+  return { ...conf, api: { host: Api.IP || LOOPBACK, port: Api.Port, insecure: Api.Insecure === 1, ...keys } };
 }
 
 /** Reads a lock server's file. */

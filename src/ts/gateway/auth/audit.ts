@@ -1,12 +1,12 @@
 import type { LogFields, Logger } from '../../common/logger.js';
 import { ThrottledLogger } from '../../common/throttled_logger.js';
-import { isSecret } from '../../protocol/queues/keys.js';
 import type { Problem } from '../api/problem.js';
 import type { KeyCaller } from './caller.js';
 
 const REFUSALS: readonly string[] = ['unauthorized', 'forbidden', 'rate_limited'];
 /** How much of a text from the request a line repeats. */
 const TEXT_LENGTH_MAX = 100;
+const LIKE_SECRET = /[\w.~+/=-]{64,}/g;
 
 /** Writes the lines with the message "audit". They never hold a body, a query or the Authorization header. */
 export class AuditLog {
@@ -38,24 +38,21 @@ export class AuditLog {
     return true;
   }
 
-  #fields({ request, route, key, address, subject }: KeyCaller, outcome: string): LogFields {
-    const params = Object.entries(Object(request.params)).map(([name, value]) => [name, this.#shown(String(value))]);
-    const forwarded = request.headers['x-forwarded-for'];
-    return {
-      action: route?.name,
-      ...Object.fromEntries(params),
-      subject,
-      outcome,
-      key_id: key?.id,
-      key_name: key?.name,
-      address,
-      forwarded_for: forwarded === undefined ? undefined : this.#shown(String(forwarded)),
-    };
+  #fields({ request, action, key, address, queue, subject }: KeyCaller, outcome: string): LogFields {
+    // The parameter `address` names a node, whereas the field of that name is the caller's address.
+    const { address: member, ...params } = Object(request.params);
+    const texts = { ...params, queue, member, subject, forwarded_for: request.headers['x-forwarded-for'] };
+    const shown = Object.entries(texts).flatMap(([name, value]) =>
+      value === undefined ? [] : [[name, this.#shown(String(value))]],
+    );
+    return { action, outcome, key_id: key?.id, key_name: key?.name, address, ...Object.fromEntries(shown) };
   }
 
   /** A user may paste a secret where a name belongs. */
   #shown(text: string): string {
-    if (isSecret(text) && (text.startsWith('phx_') || this.#isKnownSecret(text))) return '[secret]';
-    return text.slice(0, TEXT_LENGTH_MAX).replace(/[^ -~]/g, '?');
+    const hidden = text.replace(LIKE_SECRET, (word) =>
+      word.includes('phx_') || this.#isKnownSecret(word) ? '[secret]' : word,
+    );
+    return hidden.slice(0, TEXT_LENGTH_MAX).replace(/[^ -~]/g, '?');
   }
 }

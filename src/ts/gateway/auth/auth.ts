@@ -1,65 +1,77 @@
 /**
- * This folder decides who may use the HTTP API (docs/security.md). This file identifies the caller of each request, and
- * holds the caller to its key for as long as the request runs.
+ * This folder decides who may use the HTTP API (docs/security.md). This file identifies the caller of each request,
+ * checks its rights, and interrupts the request if its key stops being valid.
  */
 import { timingSafeEqual } from 'node:crypto';
 import type { FastifyReply, FastifyRequest } from 'fastify';
 import type { Logger } from '../../common/logger.js';
 import { TokenBucket } from '../../common/token_bucket.js';
+import { assert } from '../../errors.js';
 import type { KeyEntry } from '../../protocol/messages.js';
 import { digestOf, isSecret, keyIdOf } from '../../protocol/queues/keys.js';
 import { pubIdOfName } from '../../protocol/queues/settings.js';
 import { requireRight } from '../api/dispatch.js';
 import { ApiError, problemOf } from '../api/problem.js';
-import type { Call, GatewayContext, Route } from '../api/route.js';
+import type { Call, GatewayContext, Right, Route } from '../api/route.js';
+import type { Exchange } from '../api/traffic.js';
 import { AuditLog } from './audit.js';
 import { callerOf, KeyCaller } from './caller.js';
 import type { ClusterKeys } from './cluster_keys.js';
 import { foreignPageProblem } from './origin.js';
 
 const BEARER = /^Bearer +(\S+)$/i;
-/** A receive ends within this time, so a later expiry needs no timer. */
-const EXPIRY_TIMER_MS_MAX = 120_000;
+const UNKNOWN_KEY = 'this cluster does not know the API key';
+
+/** The key that a request claims to have. */
+export interface Credential {
+  readonly id: string;
+  /** Checks, in constant time, that the request was made with the secret of this digest. */
+  verify(digest: Uint8Array): boolean | Promise<boolean>;
+}
+
+/** An action of a protocol that does not use the route table. */
+export interface Action {
+  readonly right: Right;
+  /** Undefined asks for the right on all queues, or for `any` right on some queue. */
+  readonly queue: string | undefined;
+  /** It is interrupted when the caller's key stops being valid. */
+  readonly exchange: Exchange;
+  readonly context: GatewayContext;
+}
 
 /** Checks the requests of one gateway. */
 export class Auth {
-  readonly #keys: ClusterKeys;
+  readonly keys: ClusterKeys;
   readonly #audit: AuditLog;
   /** By key id. */
   readonly #buckets = new Map<string, TokenBucket>();
-  /** One function for each receive in progress, which ends it if its key is no longer valid. */
-  readonly #receives = new Set<() => void>();
+  readonly #running = new Map<Exchange, KeyCaller>();
 
   constructor(keys: ClusterKeys, logger: Logger) {
-    this.#keys = keys;
+    this.keys = keys;
     this.#audit = new AuditLog(logger, (text) => keys.cache.get(keyIdOf(digestOf(text))) !== undefined);
     keys.cache.onWatched = () => {
-      for (const recheck of this.#receives) recheck();
+      for (const [exchange, caller] of this.#running) if (this.#refusalOf(caller) !== null) exchange.interrupt();
       for (const id of this.#buckets.keys()) if (keys.cache.get(id)?.revoked_at_ms !== 0) this.#buckets.delete(id);
     };
   }
 
-  /** Returns the caller of a request, before its body is read. Throws unless the caller may use the route. */
+  /** Returns the caller of a route of the table, before the body is read. Throws unless the caller may use the route. */
   async authenticate(reply: FastifyReply, context: GatewayContext): Promise<KeyCaller> {
     const { request } = reply;
-    const caller = new KeyCaller(request);
+    const { route } = request.routeOptions.config;
+    assert(route !== undefined && route.access !== 'public', 'the route has an access rule');
+    const { right, on_queue, lists } = route.access;
+    const caller = new KeyCaller(request, route.name);
+    if (on_queue) caller.queue = String(Reflect.get(Object(request.params), 'queue'));
+    caller.is_monitoring = route.method === 'GET' && ((lists ?? right) === 'monitor' || route.name === 'whoami');
     try {
-      if (!this.#keys.cache.is_fresh) await this.#keys.cache.refresh();
-      if (this.#keys.are_required) {
-        this.#keys.checkUsable();
-        caller.key = await this.#identify(request);
-        this.#keys.check(caller.key);
-        this.#takeToken(caller.key, reply);
-      } else {
-        const problem = foreignPageProblem(request.headers);
-        if (problem !== null) throw new ApiError('forbidden', problem);
-        caller.is_unrestricted = true;
-      }
-      await authorize(caller, context);
+      await this.#identify(caller, reply, bearerCredential);
+      await authorize(caller, right, context);
+      if (lists !== undefined && !caller.hasSomewhere(lists)) requireRight(caller, lists);
       return caller;
     } catch (error) {
-      this.#audit.refused(caller, problemOf(error));
-      throw error;
+      throw this.#recordRefusal(caller, error);
     }
   }
 
@@ -67,38 +79,101 @@ export class Auth {
   guard(route: Route): Route {
     const { access, method, name } = route;
     if (access === 'public') return route;
-    const is_administrative = method !== 'GET' && (access.right === 'admin' || access.right === 'any');
-    const handle = async (call: Call): Promise<unknown> => {
+    const is_administrative = access.right === 'admin' || (access.right === 'any' && method !== 'GET');
+    const receive = async (call: Call): Promise<unknown> => {
+      const result = await route.handle(call);
+      // Messages that were leased before an interruption go out, because an error would leave them leased.
+      if (Reflect.get(Object(result), 'messages')?.length === 0) this.keys.check(callerOf(call).key);
+      return result;
+    };
+    const handle = (call: Call): Promise<unknown> => {
       const caller = callerOf(call);
       // A caller who may not create a queue can still confirm with PUT that it exists, which changes nothing.
       const is_audited = is_administrative && caller.may('admin', caller.queue);
-      try {
-        this.#keys.check(caller.key);
-        const result = await (name === 'receive' ? this.#receive(route, call) : route.handle(call));
-        if (is_audited) this.#audit.acted(caller, null);
-        return result;
-      } catch (error) {
-        const problem = problemOf(error);
-        if (!this.#audit.refused(caller, problem) && is_audited) this.#audit.acted(caller, problem);
-        throw error;
-      }
+      // The routes of members have the new node's address in their body.
+      if (is_audited) caller.subject = Reflect.get(Object(call.body), 'address');
+      const work = () => (name === 'receive' ? receive(call) : route.handle(call));
+      return this.#run(caller, call.exchange, is_audited, work);
     };
     return { ...route, handle };
   }
 
-  async #identify({ headers }: FastifyRequest): Promise<KeyEntry> {
-    const secret = BEARER.exec(headers.authorization ?? '')?.[1];
-    if (secret === undefined) {
-      throw new ApiError('unauthorized', 'this cluster needs an API key: send the header "Authorization: Bearer KEY"');
+  /**
+   * Returns the caller of a route that checks its callers by itself, or throws. `action` is the name for audit lines.
+   * `readCredential` is called only while keys are on, and throws ApiError `unauthorized` if the request has none.
+   */
+  async identify(reply: FastifyReply, action: string, readCredential: () => Credential): Promise<KeyCaller> {
+    const caller = new KeyCaller(reply.request, action);
+    await this.#identify(caller, reply, readCredential).catch((error: unknown) => {
+      throw this.#recordRefusal(caller, error);
+    });
+    return caller;
+  }
+
+  /** Runs `work` if a caller from `identify` may perform the action. An action that needs `admin` is audited. */
+  async perform<Result>(caller: KeyCaller, action: Action, work: () => Result | Promise<Result>): Promise<Result> {
+    caller.queue = action.queue;
+    await authorize(caller, action.right, action.context).catch((error: unknown) => {
+      throw this.#recordRefusal(caller, error);
+    });
+    return this.#run(caller, action.exchange, action.right === 'admin', work);
+  }
+
+  async #run<Result>(caller: KeyCaller, exchange: Exchange, is_audited: boolean, work: () => Result | Promise<Result>) {
+    const refusal = this.#refusalOf(caller);
+    if (refusal !== null) throw this.#recordRefusal(caller, refusal);
+    this.#running.set(exchange, caller);
+    try {
+      const result = await work();
+      if (is_audited) this.#audit.acted(caller, null);
+      return result;
+    } catch (error) {
+      const problem = problemOf(error);
+      if (!this.#audit.refused(caller, problem) && is_audited) this.#audit.acted(caller, problem);
+      throw error;
+    } finally {
+      this.#running.delete(exchange);
     }
-    if (isSecret(secret)) {
-      const digest = digestOf(secret);
-      // The time of this look-up depends only on a hash, which says nothing about any secret.
-      const key = await this.#keys.find(keyIdOf(digest));
-      // A revoked key has no digest. It is returned so that its refusal can name it.
-      if (key !== undefined && (key.revoked_at_ms !== 0 || timingSafeEqual(key.digest, digest))) return key;
+  }
+
+  async #identify(
+    caller: KeyCaller,
+    reply: FastifyReply,
+    readCredential: (request: FastifyRequest) => Credential,
+  ): Promise<void> {
+    const { keys } = this;
+    if (!keys.cache.is_fresh && !this.#toleratesStaleKeys(caller)) await keys.cache.refresh();
+    if (!keys.are_required) {
+      const problem = foreignPageProblem(caller.request.headers);
+      if (problem !== null) throw new ApiError('forbidden', problem);
+      caller.is_unrestricted = true;
+      return;
     }
-    throw new ApiError('unauthorized', 'this cluster does not know the API key');
+    keys.checkUsable();
+    const credential = readCredential(caller.request);
+    const key = await keys.find(credential.id);
+    // A revoked key has no digest. `check` refuses it, and the audit line names it.
+    if (key === undefined || (key.revoked_at_ms === 0 && !(await credential.verify(key.digest)))) {
+      throw new ApiError('unauthorized', UNKNOWN_KEY);
+    }
+    caller.key = key;
+    keys.check(key);
+    this.#takeToken(key, reply);
+  }
+
+  /** Operators need the status and the metrics most when the catalog has no master. */
+  #toleratesStaleKeys({ is_monitoring }: KeyCaller): boolean {
+    return is_monitoring && this.keys.were_off;
+  }
+
+  #refusalOf(caller: KeyCaller): Error | null {
+    return this.#toleratesStaleKeys(caller) ? null : this.keys.refusalOf(caller.key);
+  }
+
+  /** Returns the error. */
+  #recordRefusal(caller: KeyCaller, error: unknown): unknown {
+    this.#audit.refused(caller, problemOf(error));
+    return error;
   }
 
   #takeToken({ id, rate_per_s }: KeyEntry, reply: FastifyReply): void {
@@ -111,45 +186,26 @@ export class Auth {
     reply.header('retry-after', Math.ceil(wait_ms / 1_000));
     throw new ApiError('rate_limited', `the API key allows ${rate_per_s} requests per second: slow down`);
   }
-
-  /** An interrupted receive holds no lease, so its messages lose no attempt. */
-  async #receive(route: Route, call: Call): Promise<unknown> {
-    const { key } = callerOf(call);
-    let refusal: unknown;
-    const recheck = (): void => {
-      try {
-        this.#keys.check(key);
-      } catch (error) {
-        refusal = error;
-        call.exchange.interrupt();
-      }
-    };
-    const expiry_ms = (key?.expires_at_ms || Number.POSITIVE_INFINITY) - Date.now();
-    // A timer may fire one millisecond early.
-    const timer = expiry_ms < EXPIRY_TIMER_MS_MAX ? setTimeout(recheck, expiry_ms + 2) : undefined;
-    this.#receives.add(recheck);
-    try {
-      const result = await route.handle(call);
-      // Messages that were leased before the interruption go out, because an error would leave them leased.
-      if (refusal === undefined || Reflect.get(Object(result), 'messages')?.length > 0) return result;
-      throw refusal;
-    } finally {
-      clearTimeout(timer);
-      this.#receives.delete(recheck);
-    }
-  }
 }
 
-/** Throws ApiError `forbidden` unless the caller meets the access rule of its route. */
-async function authorize(caller: KeyCaller, { client }: GatewayContext): Promise<void> {
-  const { route, queue } = caller;
-  if (route === undefined || route.access === 'public') throw new ApiError('forbidden', 'the route has no access rule');
-  const { right, lists } = route.access;
+function bearerCredential({ headers }: FastifyRequest): Credential {
+  const secret = BEARER.exec(headers.authorization ?? '')?.[1];
+  if (secret === undefined) {
+    throw new ApiError('unauthorized', 'this cluster needs an API key: send the header "Authorization: Bearer KEY"');
+  }
+  if (!isSecret(secret)) throw new ApiError('unauthorized', UNKNOWN_KEY);
+  const digest = digestOf(secret);
+  // The time of the look-up by id depends only on a hash, which says nothing about any secret.
+  return { id: keyIdOf(digest), verify: (stored) => timingSafeEqual(stored, digest) };
+}
+
+/** Throws ApiError `forbidden` unless the caller has the right on the queue of its request. */
+async function authorize(caller: KeyCaller, right: Right, { client }: GatewayContext): Promise<void> {
+  const { queue } = caller;
   requireRight(caller, right, queue);
-  if (lists !== undefined && !caller.hasSomewhere(lists)) requireRight(caller, lists);
   if (queue === undefined || pubIdOfName(queue) === null || caller.may('admin')) return;
   // A pub that has a name also answers to pub-N, which must not get around the grants for that name.
   const name = await client.catalog.withQueue(queue, undefined, async (entry) => entry.name);
-  if (!caller.may(right, name))
-    throw new ApiError('forbidden', `"${queue}" has another name, which the key must cover`);
+  if (caller.may(right, name)) return;
+  throw new ApiError('forbidden', `"${queue}" has another name, which the key must cover`);
 }

@@ -2,28 +2,28 @@ import type { FastifyRequest } from 'fastify';
 import { assert } from '../../errors.js';
 import type { Grant, KeyEntry } from '../../protocol/messages.js';
 import { ADMIN_GRANTS, allows } from '../../protocol/queues/keys.js';
-import type { Call, Caller, Right, Route } from '../api/route.js';
+import type { Call, Caller, Right } from '../api/route.js';
 
 /** The sender of one request. It has no right until it has been identified. */
 export class KeyCaller implements Caller {
   readonly request: FastifyRequest;
-  readonly route: Route | undefined;
-  /** The queue that the route's access rule concerns, if any. */
-  readonly queue: string | undefined;
+  /** The name of the route or action, for audit lines. */
+  readonly action: string;
   /** Read at once, because a closed socket forgets it. */
   readonly address: string | undefined;
+  /** The queue that the access rule concerns, if any. */
+  queue: string | undefined;
   key: KeyEntry | null = null;
   /** Set while keys are off. */
   is_unrestricted = false;
-  /** The id of the key that the request creates or revokes, for its audit line. */
+  /** Whether the request only reads the cluster's status, counts or metrics. */
+  is_monitoring = false;
+  /** The key that the request creates or revokes, or the node that it adds, for its audit line. */
   subject: string | undefined;
 
-  constructor(request: FastifyRequest) {
-    const { route } = request.routeOptions.config;
-    const is_on_queue = route !== undefined && route.access !== 'public' && route.access.on_queue;
+  constructor(request: FastifyRequest, action: string) {
     this.request = request;
-    this.route = route;
-    this.queue = is_on_queue ? String(Reflect.get(Object(request.params), 'queue')) : undefined;
+    this.action = action;
     this.address = request.socket.remoteAddress;
   }
 

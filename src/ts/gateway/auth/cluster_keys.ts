@@ -1,10 +1,10 @@
 import { setTimeout as delay } from 'node:timers/promises';
-import { type Environment, PROCESS_ENVIRONMENT } from '../../common/environment.js';
+import { PROCESS_ENVIRONMENT } from '../../common/environment.js';
 import type { Logger } from '../../common/logger.js';
-import { errorMessage } from '../../errors.js';
+import { errorMessage, PhxError } from '../../errors.js';
 import type { KeyEntry } from '../../protocol/messages.js';
 import { hasReason } from '../../protocol/queues/errors.js';
-import { stateOfKey } from '../../protocol/queues/keys.js';
+import { isSecret, SECRET_RULE, stateOfKey } from '../../protocol/queues/keys.js';
 import type { RpcClient } from '../../rpc/client/client.js';
 import { QueueConnection, type Topology } from '../../store_client/queues/connection.js';
 import { ApiError } from '../api/problem.js';
@@ -19,8 +19,6 @@ export interface ClusterKeysOptions extends KeyOptions {
   readonly rpc: Pick<RpcClient, 'call'>;
   readonly topology: () => Topology;
   readonly logger: Logger;
-  /** @default the real clocks and timers */
-  readonly environment?: Environment;
 }
 
 /** The API keys of a cluster, as one gateway sees them. Every protocol that the gateway serves checks keys here. */
@@ -36,7 +34,12 @@ export class ClusterKeys {
   readonly #is_required: boolean;
   #is_established: boolean;
 
+  /** Throws PhxError CONFIG if `admin_key` is malformed. */
   constructor({ rpc, topology, logger, environment = PROCESS_ENVIRONMENT, ...options }: ClusterKeysOptions) {
+    if (options.admin_key !== undefined && !isSecret(options.admin_key)) {
+      const remedy = 'make one with "openssl rand -hex 32"';
+      throw new PhxError('CONFIG', `PHXQUEUE_ADMIN_KEY ${SECRET_RULE}: ${remedy}`);
+    }
     this.connection = new QueueConnection({ rpc, topology, environment });
     this.cache = new KeyCache(this.connection, logger);
     this.#is_required = options.required ?? false;
@@ -47,6 +50,11 @@ export class ClusterKeys {
   /** Whether a request needs a key. A gateway that has seen keys never serves without them, even a new cluster. */
   get are_required(): boolean {
     return this.#is_required || this.cache.was_enabled;
+  }
+
+  /** Whether keys were off when the catalog's master last answered, however long ago that was. */
+  get were_off(): boolean {
+    return this.cache.was_confirmed && !this.are_required;
   }
 
   /** Whether requests can be checked. */
@@ -67,24 +75,27 @@ export class ClusterKeys {
 
   /**
    * Looks a key up by its id, and asks the catalog's master before it resolves to undefined. Rejects with QueueError
-   * `unavailable`. To verify AWS Signature Version 4, use the key's `digest` in place of "AWS4" + secret, and call
-   * `check` first: the digest of a revoked key is empty.
+   * `unavailable`.
    */
   async find(id: string): Promise<KeyEntry | undefined> {
     if (!this.cache.is_fresh || this.cache.get(id) === undefined) await this.cache.refresh();
     return this.cache.get(id);
   }
 
-  /** Throws unless a request with this key, or without any, may go on at this moment. */
-  check(key: KeyEntry | null): void {
-    this.checkUsable();
-    if (key === null) {
-      if (this.are_required) throw new ApiError('unauthorized', 'this cluster now needs an API key');
-      return;
-    }
+  /** Returns the reason why a request with this key, or without any, may not go on at this moment, or null. */
+  refusalOf(key: KeyEntry | null): Error | null {
+    if (!this.are_usable) return keysUnavailable();
+    if (key === null)
+      return this.are_required ? new ApiError('unauthorized', 'this cluster now needs an API key') : null;
     const current = this.cache.get(key.id);
     const state = current === undefined ? 'revoked' : stateOfKey(current, this.connection.environment.wall_ms());
-    if (state !== 'active') throw new ApiError('unauthorized', `the API key is ${state}: use another one`);
+    return state === 'active' ? null : new ApiError('unauthorized', `the API key is ${state}: use another one`);
+  }
+
+  /** Throws the result of `refusalOf`, if there is one. */
+  check(key: KeyEntry | null): void {
+    const refusal = this.refusalOf(key);
+    if (refusal !== null) throw refusal;
   }
 
   /** Ends the background work. A file that is being written is complete once `established` has resolved. */

@@ -1,5 +1,6 @@
 import { existsSync } from 'node:fs';
 import { rm } from 'node:fs/promises';
+import type { Environment } from '../../common/environment.js';
 import type { Logger } from '../../common/logger.js';
 import { readPrivateFile, writePrivateFile } from '../../common/private_file.js';
 import { PhxError } from '../../errors.js';
@@ -24,6 +25,8 @@ export interface KeyOptions {
    * one has turned keys on.
    */
   readonly admin_key_file?: string | undefined;
+  /** @default the real clocks and timers */
+  readonly environment?: Environment;
 }
 
 /** The parts of a gateway that turning keys on needs. */
@@ -52,7 +55,8 @@ export async function offerFirstKey(
       );
     }
   } else if (admin_key_file !== undefined) await offerRandomKey(context, admin_key_file);
-  else if (!cache.is_enabled) throw new PhxError('CONFIG', 'keys are off, and this gateway has no admin key to offer');
+  else if (!cache.is_enabled)
+    throw new PhxError('CONFIG', 'keys are off: set PHXQUEUE_ADMIN_KEY, or start a node with --require-keys');
 }
 
 async function offerRandomKey(context: FirstKeyContext, file: string): Promise<void> {

@@ -48,6 +48,11 @@ export class KeyCache {
     return this.#connection.environment.monotonic_ms() - this.#confirmed_ms < KEYS_STALE_MS;
   }
 
+  /** Whether the master has ever answered. */
+  get was_confirmed(): boolean {
+    return Number.isFinite(this.#confirmed_ms);
+  }
+
   /** Whether keys are on in the cluster. */
   get is_enabled(): boolean {
     return this.#snapshot.revision !== 0;
@@ -91,7 +96,7 @@ export class KeyCache {
         is_reported = false;
       } catch (error) {
         if (this.#stopping.signal.aborted) return;
-        if (!is_reported && !this.is_fresh && Number.isFinite(this.#confirmed_ms)) {
+        if (!is_reported && !this.is_fresh && this.was_confirmed) {
           is_reported = true;
           this.#logger.error({ error: errorMessage(error) }, 'cannot refresh the API keys; refusing requests');
         }
@@ -120,6 +125,6 @@ export class KeyCache {
 export function keysUnavailable(): QueueError {
   return new QueueError(
     'unavailable',
-    'this node cannot read the API keys from the cluster: retry, or try another node',
+    'this node cannot check API keys until it reaches a majority of the cluster: retry, or try another node',
   );
 }

@@ -8,12 +8,16 @@ const HOST = /^(\[[^\]]*\]|[^:/]*)(?::\d{1,5})?$/;
  * Protects a gateway without keys from web pages that its user visits. Returns the problem with a request, or null.
  *
  * A page whose own name is made to resolve to 127.0.0.1 (DNS rebinding) sends that name as the Host. A page that posts
- * to 127.0.0.1 directly, which a form can do without the server's consent, sends its Origin.
+ * to 127.0.0.1 directly, which a form can do without the server's consent, sends its Origin. An image or a
+ * script tag sends no Origin, but the browser marks its request with Sec-Fetch-Site.
  */
-export function foreignPageProblem({ host = '', origin }: IncomingHttpHeaders): string | null {
+export function foreignPageProblem(headers: IncomingHttpHeaders): string | null {
+  const { host = '', origin, 'sec-fetch-site': site = 'none' } = headers;
   if (!isLoopback(HOST.exec(host)?.[1] ?? '')) {
     return 'without API keys, the Host header must be localhost or a loopback address: use one, or start with --require-keys';
   }
   const is_same_origin = origin === undefined || [`http://${host}`, `https://${host}`].includes(origin);
-  return is_same_origin ? null : 'without API keys, a web page on another origin cannot use the API';
+  return is_same_origin && ['none', 'same-origin'].includes(site)
+    ? null
+    : 'without API keys, a web page on another origin cannot use the API';
 }

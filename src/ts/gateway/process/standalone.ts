@@ -17,6 +17,7 @@ export type StoreSource =
 /** A gateway that listens. */
 export interface StandaloneGateway {
   readonly url: string;
+  readonly requires_keys: boolean;
   /** Settles when `close` has finished. */
   readonly stopped: Promise<void>;
   /** Resolves once `/readyz` answers 200. Rejects with PhxError CLOSED if the gateway closes first. */
@@ -43,6 +44,7 @@ export async function startStandaloneGateway(
     .finally(() => stores.close());
   return {
     url: gateway.url,
+    requires_keys: gateway.keys.are_required,
     stopped,
     async whenReady() {
       while (!closing.signal.aborted) {

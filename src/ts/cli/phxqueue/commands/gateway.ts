@@ -3,13 +3,14 @@ import { type Command, Option } from 'commander';
 import { UsageError } from '../../../common/command_line.js';
 import { parseAddress } from '../../../common/net/address.js';
 import { PhxError } from '../../../errors.js';
-import { checkExposure } from '../../../gateway/process/exposure.js';
+import { protectApi } from '../../../gateway/auth/protect_api.js';
 import type { GatewaySettings } from '../../../gateway/process/hosted_gateway.js';
 import type { StoreSource } from '../../../gateway/process/standalone.js';
 import { addCommand, DEFAULT_URL } from '../command.js';
+import { type KeyFlags, keyOptions, protectionOf } from '../key_options.js';
 import { addServerOptions, type LogFlags } from '../server_options.js';
 
-interface Flags extends LogFlags {
+interface Flags extends LogFlags, KeyFlags {
   readonly listen: string;
   readonly peers?: string;
   readonly config?: string;
@@ -33,7 +34,8 @@ export function register(program: Command): void {
     new Option('--peers <list>', 'The --self addresses of one or more nodes, separated by commas.'),
     new Option('--config <file>', 'The global configuration file of a deployment from files.'),
     new Option('--topic <name>', 'The topic to serve, if that file has several.'),
-    new Option('--insecure', 'Allow an unencrypted port beyond loopback.'),
+    ...keyOptions(),
+    new Option('--insecure', 'Allow an unencrypted port beyond loopback. The API needs keys there all the same.'),
   ];
   addServerOptions(command, options).action(run);
 }
@@ -58,14 +60,17 @@ function sourceOf({ peers, config, topic }: Flags): StoreSource {
   return { peers: peers.split(',').map((peer) => addressOf('--peers', peer.trim(), 1)) };
 }
 
-function settingsOf({ listen, insecure = false }: Flags): GatewaySettings {
+function settingsOf({ listen, insecure, ...flags }: Flags): GatewaySettings {
   const { host, port } = addressOf('--listen', listen, 0);
   try {
-    checkExposure({ host, insecure }, '--insecure');
+    return {
+      host,
+      port,
+      keys: protectApi({ host, insecure, ...protectionOf(flags) }, '--behind-tls-proxy or --insecure'),
+    };
   } catch (error) {
     throw error instanceof PhxError ? new UsageError(error.message) : error;
   }
-  return { host, port };
 }
 
 function addressOf(flag: string, text: string, port_min: number): { host: string; port: number } {

@@ -6,9 +6,10 @@ import { UsageError } from '../../../common/command_line.js';
 import { PhxError } from '../../../errors.js';
 import type { NodeOptions } from '../../../serve/options.js';
 import { addCommand, DEFAULT_URL } from '../command.js';
+import { type KeyFlags, keyOptions, protectionOf } from '../key_options.js';
 import { addServerOptions, type LogFlags } from '../server_options.js';
 
-interface Flags extends LogFlags, Pick<NodeOptions, 'data' | 'listen' | 'engine' | 'insecure'> {
+interface Flags extends LogFlags, KeyFlags, Pick<NodeOptions, 'data' | 'listen' | 'engine' | 'insecure'> {
   readonly self?: string;
   readonly peerListen?: string;
   readonly peers?: string;
@@ -36,7 +37,8 @@ export function register(program: Command): void {
     new Option('--peers <list>', 'The --self addresses of all nodes of a new cluster, separated by commas.'),
     new Option('--join <list>', 'The --self addresses of one or more nodes of an existing cluster.'),
     new Option('--peer-listen <host:port>', 'Listen for the other nodes here instead of on --self.'),
-    new Option('--insecure', 'Allow unencrypted ports beyond loopback.'),
+    ...keyOptions(),
+    new Option('--insecure', 'Allow unencrypted ports beyond loopback. The API needs keys there all the same.'),
     new Option('--engine <name>', 'The log engine.').choices(['auto', 'native', 'portable']).default('auto'),
   ];
   addServerOptions(command, options).action(run);
@@ -49,6 +51,7 @@ async function run({ self, peerListen, peers, join, logLevel, logFormat, ...rest
     peer_listen: peerListen || undefined,
     peers: peers ? peers.split(',') : undefined,
     join: join ? join.split(',') : undefined,
+    ...protectionOf(rest),
     ...rest,
   };
   const { settingsOf } = await import('../../../serve/options.js');
