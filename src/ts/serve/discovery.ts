@@ -24,9 +24,9 @@ export const ASK_TIMEOUT_MS = 1_000;
 const RETRY_MS = 200;
 /**
  * How long a node without peers listens before it creates a cluster. If it has only lost its disk, the members of its
- * cluster call it within this time.
+ * cluster call it within this time, which is two of their slowest rounds.
  */
-const LISTEN_FIRST_MS = 1_500;
+const LISTEN_FIRST_MS = 3_000;
 const REQUEST_BYTES_MAX = 64 * 1024;
 
 /** The parts of a node that discovery uses. */
@@ -69,8 +69,7 @@ export async function findCluster(options: DiscoveryOptions): Promise<NodeRecord
     if (others.length === 0) await delay(LISTEN_FIRST_MS, undefined, { signal });
     for (;;) {
       const replies = await askMembers(rpc, others, ASK_TIMEOUT_MS);
-      const existing = newestList([...replies.values()].map(({ list }) => list)) ?? received;
-      const list = existing ?? newCluster(options, self, replies);
+      const list = chooseCluster(options, self, replies, received);
       const member = list?.members.find(({ address }) => address === self);
       if (list !== undefined && member !== undefined) return { id: member.id, list };
       if (list !== undefined) options.onWaiting(notListed(list, self), false);
@@ -79,6 +78,23 @@ export async function findCluster(options: DiscoveryOptions): Promise<NodeRecord
   } finally {
     await server.close(0);
   }
+}
+
+/** Returns the list of the cluster that the other nodes belong to, or of a new one, or undefined to wait. */
+function chooseCluster(
+  options: DiscoveryOptions,
+  self: string,
+  replies: ReadonlyMap<string, MemberListReply>,
+  received: MemberList | undefined,
+): MemberList | undefined {
+  const holders = [...replies].filter(([, { list }]) => list !== null);
+  const lists = holders.map(([, { list }]) => list);
+  if (new Set(lists.map((list) => list?.cluster)).size > 1) {
+    const nodes = holders.map(([address]) => address).sort();
+    const remedy = 'stop the nodes of the wrong one, or name only the right one with --join';
+    return void options.onWaiting(`${nodes.join(', ')} belong to different clusters: ${remedy}`, true);
+  }
+  return newestList(lists) ?? received ?? newCluster(options, self, replies);
 }
 
 /** The first of the peers creates the cluster, once all of them have answered with empty folders and the same list. */
@@ -121,6 +137,13 @@ export async function confirmCluster({ settings, rpc }: DiscoveryOptions, record
   const is_foreign = lists.length === 0 && join.some((address) => replies.get(address)?.list != null);
   if (join.length > 0 && (has_never_had_peers || is_foreign)) {
     refuse(`${data} holds the data of another cluster; a node needs an empty data folder to join ${join.join(', ')}`);
+  }
+  // Several such nodes would otherwise run as separate clusters, although their flags describe one.
+  if (peers.length > 1 && has_never_had_peers) {
+    refuse(
+      `${data} holds the data of a single node, but --peers creates a new cluster. To keep the data, start this node ` +
+        'with --self alone and run `phxqueue cluster members add` for each other node. Otherwise use an empty folder',
+    );
   }
   const member = list.members.find((listed) => listed.id === id);
   if (member === undefined) {

@@ -130,6 +130,8 @@ export class ServeNode {
     // The store's code loads only now, so that the gateway's thread loads its own code at the same time.
     const { startNodeStore } = await import('./node_store.js');
     const record = known === null ? await findCluster(discovery) : await confirmCluster(discovery, known);
+    // A start that fails because the API port is taken must not leave a new cluster in the folder.
+    if (known === null) await this.#gateway;
     if (signal.aborted) return;
     if (JSON.stringify(record) !== JSON.stringify(known)) await folder.write(record);
     this.#forwardTo(record.list);
