@@ -38,6 +38,8 @@ export function addRoutes(scope: FastifyInstance, context: GatewayContext, authe
       throw new ApiError('unsupported_media_type', 'the body must not be compressed: remove Content-Encoding');
     }
     const bytes = await exchange.readBody(route.body_bytes_max ?? REQUEST_BYTES_MAX);
+    // Node.js drops a connection whose body is longer than its Content-Length. The first part must not be used.
+    if (request.socket.destroyed) throw new ApiError('invalid_request', 'the connection has ended');
     const body = route.has_raw_body === true ? {} : parseJsonBody(bytes, headers);
     if (route.body !== undefined || bytes.length > 0) validate(request, route.body ?? NO_FIELDS, body, 'field');
     // biome-ignore format: one line for each source
@@ -87,10 +89,11 @@ function sendResult(reply: FastifyReply, exchange: Exchange, result: unknown): v
   }
 }
 
-/** A store names an invalid field only in its text. */
+/** A store names an invalid field only in its text, possibly in the singular and after the quoted name of a queue. */
 function withField(error: unknown, { body, query }: Route): unknown {
-  if (!hasReason(error, 'invalid_argument') || error.outcome_unknown) return error;
+  if (!hasReason(error, 'invalid_argument', 'queue_exists', 'too_many_groups') || error.outcome_unknown) return error;
   const fields = Object.keys({ ...body?.properties, ...query?.properties });
-  const field = error.message.split(/\W+/).find((word) => fields.includes(word));
+  const words = error.message.replace(/"[^"]*"/g, '').split(/\W+/);
+  const field = [...words, ...words.map((word) => `${word}s`)].find((word) => fields.includes(word));
   return new ApiError(error.reason, error.message, field);
 }

@@ -1,4 +1,5 @@
 /** Answers every failure with a problem document, including those that Node.js and Fastify detect. */
+import type { ServerResponse } from 'node:http';
 import type { Duplex } from 'node:stream';
 import type { FastifyReply, FastifyRequest } from 'fastify';
 import type { Logger } from '../../common/logger.js';
@@ -35,7 +36,9 @@ export function unknownRoute({ server, method, url }: FastifyRequest, reply: Fas
 /** Answers a request that is not valid HTTP or arrives too slowly, and closes its connection. */
 export function refuseConnection({ code }: { readonly code?: string }, socket: Duplex): void {
   if (socket.writable && code !== 'ECONNRESET') {
-    const problem = problemOf(connectionError(code));
+    // The client takes this for the reply to its oldest unanswered request, which may be complete and running.
+    const unanswered: ServerResponse | null | undefined = Reflect.get(socket, '_httpMessage');
+    const problem = { ...problemOf(connectionError(code)), outcome_unknown: unanswered?.req.complete === true };
     const body = JSON.stringify(problem);
     const headers = `Content-Type: ${PROBLEM_TYPE}\r\nContent-Length: ${body.length}\r\nConnection: close`;
     socket.write(`HTTP/1.1 ${problem.status} ${problem.title}\r\n${headers}\r\n\r\n${body}`);
@@ -46,7 +49,7 @@ export function refuseConnection({ code }: { readonly code?: string }, socket: D
 function connectionError(code: string | undefined): ApiError {
   if (code === 'ERR_HTTP_REQUEST_TIMEOUT') return new ApiError('request_timeout', 'the request arrived too slowly');
   if (code === 'HPE_HEADER_OVERFLOW') return new ApiError('headers_too_large', 'the URL and headers are too large');
-  return new ApiError('invalid_request', 'the request is not valid HTTP/1.1');
+  return new ApiError('invalid_request', 'the request is not valid HTTP/1.1: check that Content-Length counts bytes');
 }
 
 function fromFastify(error: unknown): unknown {

@@ -13,7 +13,6 @@ import { RetCode } from '../../protocol/ret_code.js';
 import { EnqueueError } from '../../store_client/enqueue_error.js';
 import { TIMEOUT_MS } from '../../store_client/queues/connection.js';
 import type { OutgoingMessage, SendResult } from '../../store_client/queues/sender.js';
-import { invalidField } from './problem.js';
 
 /** The configuration files that define the pubs. */
 export interface PubFiles {
@@ -56,9 +55,6 @@ export class PubSender {
     if (this.#files === undefined) {
       const remedy = 'use a Producer, or a gateway that has the configuration files';
       throw new QueueError('defined_in_files', `"${queue.name}" is a pub: ${remedy}`);
-    }
-    if (messages.some(({ dedup_id }) => dedup_id !== undefined)) {
-      throw invalidField('dedup_id', 'is not supported by a pub from the configuration files');
     }
     checkBatch(
       messages.length,

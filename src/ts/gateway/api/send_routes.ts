@@ -1,7 +1,7 @@
 /** The routes that send messages. */
 import { createHash } from 'node:crypto';
 import { DELAY_MS_MAX } from '../../protocol/limits.js';
-import { QueueError } from '../../protocol/queues/errors.js';
+import { hasReason, QueueError } from '../../protocol/queues/errors.js';
 import { BATCH_MESSAGES_MAX, BODY_BYTES_MAX, checkMessage } from '../../protocol/queues/limits.js';
 import type { ProducerSequence, SendResult } from '../../store_client/queues/sender.js';
 import { duration, instant, parseInstant, QueueParams, shortText } from './fields.js';
@@ -73,8 +73,11 @@ const sendMessages = route({
   replies: { 200: Type.Object({ results: Type.Array(Type.Union([Sent, Type.Object({ error: Problem })])) }) },
   async handle(call) {
     const { messages, producer } = call.body;
-    const outgoing = messages.map((json, at) => toMessage(json, `messages[${at}]`));
-    const results = await send(call, outgoing, producer && toSequence(producer));
+    const pathOf = (at: number): string => `messages[${at}]`;
+    const outgoing = messages.map((json, at) => toMessage(json, pathOf(at)));
+    const results = await send(call, outgoing, pathOf, producer && toSequence(producer)).catch((error: unknown) => {
+      throw hasReason(error, 'request_too_large') ? new ApiError(error.reason, error.message, 'messages') : error;
+    });
     return {
       results: results.map((result) => (result.error === undefined ? result : { error: problemOf(result.error) })),
     };
@@ -98,7 +101,7 @@ const sendRaw = route({
       const value = call.request.headers[name];
       if (typeof value === 'string') headers[name] = value;
     }
-    const [result] = await send(call, [toMessage({ headers, ...call.query }, '', call.bytes)]);
+    const [result] = await send(call, [toMessage({ headers, ...call.query }, '', call.bytes)], () => '');
     if (result?.error !== undefined) throw result.error;
     return result;
   },
@@ -107,17 +110,22 @@ const sendRaw = route({
 /** The routes of this file. */
 export const SEND_ROUTES: readonly Route[] = [sendMessages, sendRaw];
 
+/** `pathOf` returns the place of a message in the request. */
 async function send(
   { client, pubs, params }: Call<Static<typeof QueueParams>>,
   messages: readonly ApiMessage[],
+  pathOf: (at: number) => string,
   producer?: ProducerSequence,
 ): Promise<SendResult[]> {
   const queue = await client.catalog.withQueue(params.queue, undefined, async (entry) => entry);
-  if (queue.pub_id !== 0) return pubs.send(queue, messages);
-  if (messages.some(({ handle_id }) => handle_id !== undefined)) {
-    throw invalidField('handle_id', 'applies only to a pub from the configuration files');
+  const is_pub = queue.pub_id !== 0;
+  const unsupported = is_pub ? 'dedup_id' : 'handle_id';
+  const at = messages.findIndex((message) => message[unsupported] !== undefined);
+  if (at !== -1) {
+    const rule = `${is_pub ? 'does not apply' : 'applies only'} to a pub from the configuration files`;
+    throw invalidField(memberPath(pathOf(at), unsupported), rule);
   }
-  return client.send(params.queue, messages, { producer });
+  return is_pub ? pubs.send(queue, messages) : client.send(params.queue, messages, { producer });
 }
 
 /** Converts and checks the message at `path` of the request. */

@@ -64,7 +64,11 @@ function convert(text: string, type: unknown): unknown {
 
 function explain(violation: Violation, noun: string): ApiError {
   const { keyword, instancePath, params, data, parentSchema } = violation;
-  const steps = instancePath.split('/').slice(1);
+  // The path is a JSON Pointer, which escapes "/" and "~".
+  const steps = instancePath
+    .split('/')
+    .slice(1)
+    .map((step) => step.replaceAll('~1', '/').replaceAll('~0', '~'));
   const path = steps.reduce((parent, step) => memberPath(parent, step, /^\d{1,4}$/.test(step)), '');
   if (keyword === 'required' || keyword === 'additionalProperties') {
     // A missing field is often a misspelled one, which is the more helpful thing to report.

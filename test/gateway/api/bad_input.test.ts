@@ -1,0 +1,146 @@
+import test from 'ava';
+import { ROUTES } from '../../../src/ts/gateway/api/routes.js';
+import { shareGateway } from '../fixture.js';
+import { openQueue } from './requests.js';
+
+const api = shareGateway();
+const MIB = 1024 * 1024;
+const INVALID = 'invalid_argument';
+
+/** A send whose first message is valid, so that a partly applied request would show. */
+const second = (message: object) => ({ messages: [{ body: 'valid' }, { body: '', ...message }] });
+
+/** The request, its body, the field that the problem must name, and the code if it is not `invalid_argument`. */
+const CASES: [request: string, json: unknown, field: string, code?: string][] = [
+  ['PUT /v1/queues/.hidden', {}, 'queue'],
+  [`PUT /v1/queues/${'q'.repeat(81)}`, {}, 'queue'],
+  ['PUT /v1/queues/a%2Fb', {}, 'queue'],
+  ['PUT /v1/queues/pub-77', {}, 'queue'],
+  ['PUT /v1/queues/new', { partitions: 65 }, 'partitions'],
+  ['PUT /v1/queues/new', { lease_ms: '30' }, 'lease_ms'],
+  ['PUT /v1/queues/new', { groups: ['a', 'b c'] }, 'groups[1]'],
+  ['PUT /v1/queues/new', { groups: Array.from({ length: 33 }, (_, at) => `g${at}`) }, 'groups', 'too_many_groups'],
+  ['PUT /v1/queues/new', { dead_letter_queue: 'missing' }, 'dead_letter_queue'],
+  ['PUT /v1/queues/new', { dead_letter_queue: 'new' }, 'dead_letter_queue'],
+  ['PATCH ', { partitions: 2 }, 'partitions'],
+  ['PATCH ', { max_attempts: 1e7 }, 'max_attempts'],
+  ['PATCH ', { max_bytes: 1e300 }, 'max_bytes'],
+  ['PATCH ', { rate_per_s: 1e-9 }, 'rate_per_s'],
+  ['PATCH ', { tags: { '': 'a' } }, 'tags'],
+  ['PATCH ', { tags: { a: 'x'.repeat(9_000) } }, 'tags'],
+  ['PATCH ', { tags: { 'app/name': 1 } }, 'tags.app/name'],
+  ['POST /messages', {}, 'messages'],
+  ['POST /messages', second({ body: undefined }), 'messages[1].body'],
+  ['POST /messages', second({ body: { to: 'ada' } }), 'messages[1].body'],
+  ['POST /messages', second({ body: '\ud83d' }), 'messages[1].body'],
+  ['POST /messages', second({ body_base64: '' }), 'messages[1].body_base64'],
+  ['POST /messages', second({ body: undefined, body_base64: 'a b' }), 'messages[1].body_base64'],
+  ['POST /messages', second({ body: 'x'.repeat(MIB + 1) }), 'messages[1].body', 'message_too_large'],
+  ['POST /messages', second({ headers: { a: 'x'.repeat(65_536) } }), 'messages[1].headers', 'message_too_large'],
+  ['POST /messages', second({ headers: { '': 'a' } }), 'messages[1].headers'],
+  ['POST /messages', second({ key: '' }), 'messages[1].key'],
+  ['POST /messages', second({ key: 'é'.repeat(129) }), 'messages[1].key'],
+  ['POST /messages', second({ dedup_id: 'é'.repeat(129) }), 'messages[1].dedup_id'],
+  ['POST /messages', second({ delay_ms: 1.5 }), 'messages[1].delay_ms'],
+  ['POST /messages', second({ deliver_at: '2030-02-30T00:00:00Z' }), 'messages[1].deliver_at'],
+  ['POST /messages', second({ deliver_at: '9999-01-01T00:00:00Z' }), 'messages[1].deliver_at'],
+  ['POST /messages', second({ deliver_at: '2020-01-01T00:00:00Z', delay_ms: 1 }), 'messages[1].deliver_at'],
+  ['POST /messages', second({ handle_id: 1 }), 'messages[1].handle_id'],
+  ['POST /messages', { messages: Array(1_001).fill({ body: '' }) }, 'messages', 'request_too_large'],
+  ['POST /messages', { messages: Array(9).fill({ body: 'x'.repeat(MIB) }) }, 'messages', 'request_too_large'],
+  [
+    'POST /messages',
+    { ...second({}), producer: { id: 'p', first_sequence: 1, settled_below: 2 } },
+    'producer.settled_below',
+  ],
+  ['POST /send?delay_ms=soon', 'm', 'delay_ms'],
+  ['POST /send?key=a&key=b', 'm', 'key'],
+  ['POST /send?key=%FF', 'm', 'key'],
+  ['POST /send?handle_id=1', 'm', 'handle_id'],
+  ['POST /receive', { max: 0 }, 'max'],
+  ['POST /receive', { wait_ms: 60_001 }, 'wait_ms'],
+  ['POST /receive', { lease_ms: 12 * 3_600_000 + 1 }, 'lease_ms'],
+  ['POST /receive', { request_id: 'é'.repeat(129) }, 'request_id'],
+  ['POST /receive', { worker: 'é'.repeat(129) }, 'worker'],
+  ['POST /ack', { receipts: [1] }, 'receipts[0]'],
+  ['POST /nack', { receipts: [], dead: 'yes' }, 'dead'],
+  ['GET /messages?state=gone', undefined, 'state'],
+  ['GET /messages?after=x', undefined, 'after'],
+  ['GET /messages?limit=1001', undefined, 'limit'],
+  [`GET /messages?key=${'é'.repeat(129)}`, undefined, 'key'],
+  ['GET /dead-letters?after=x', undefined, 'after'],
+  ['POST /dead-letters/drop', {}, 'ids'],
+  ['POST /dead-letters/drop', { ids: [], all: true }, 'ids'],
+  ['PUT /groups/new', { start: 'now' }, 'start'],
+  ['PUT /groups/new', { max_attempts: 1e7 }, 'max_attempts'],
+  ['POST /groups/default/replay', { since: 'yesterday' }, 'since'],
+];
+
+test.serial('an invalid field gets a problem document that names it, and changes nothing', async (t) => {
+  const queue = await openQueue(api);
+  await queue.send('waiting');
+  const state = async () => {
+    const { body } = await api.call('GET', '/v1/queues');
+    return JSON.stringify(body, (name, value) => (/^(?:oldest_ready_age_ms|workers)$/.test(name) ? 0 : value));
+  };
+  const before = await state();
+  const wrong: string[] = [];
+  for (const [request, json, field, code = INVALID] of CASES) {
+    const [method = '', path = ''] = request.split(' ');
+    const { status, headers, body } = await (path.startsWith('/v1') ? api : queue).call(method, path, json);
+    const is_problem = headers.get('content-type')?.startsWith('application/problem+json') && body.status === status;
+    const is_final = body.retryable === false && body.outcome_unknown === false;
+    if (is_problem && is_final && body.code === code && body.field === field) continue;
+    wrong.push(`${request} should name ${field}: ${JSON.stringify(body)}`);
+  }
+  t.deepEqual(wrong, []);
+  t.is(await state(), before);
+});
+
+test('every route refuses an unknown field or query parameter, and suggests the nearest known name', async (t) => {
+  for (const { method, url, name, body, query, has_raw_body } of ROUTES) {
+    const path = url.replace(/:\w+/g, 'absent');
+    for (const known of [...Object.keys(query?.properties ?? {}), undefined]) {
+      const field = `${known ?? 'unheard_of'}x`;
+      const problem = (await api.call(method, `${path}?${field}=1`)).body;
+      t.like(problem, { code: INVALID, field }, name);
+      if (known !== undefined) t.is(problem.detail, `${field} is not a known query parameter: did you mean ${known}?`);
+    }
+    if (method === 'GET' || has_raw_body === true) continue;
+    for (const known of [...Object.keys(body?.properties ?? {}), undefined]) {
+      const field = `${known ?? 'unheard_of'}x`;
+      const problem = (await api.call(method, path, { [field]: 1 })).body;
+      t.like(problem, { code: INVALID, field }, name);
+      if (known !== undefined) t.is(problem.detail, `${field} is not a known field: did you mean ${known}?`);
+    }
+  }
+  const nested = await api.call('POST', '/v1/queues/absent/messages', second({ delayMs: 1 }));
+  t.is(nested.body.detail, 'messages[1].delayMs is not a known field: did you mean delay_ms?');
+});
+
+test('a body that is not a reasonable JSON object is refused before it is parsed or used', async (t) => {
+  const cases: [body: string | Buffer, code: string, detail: RegExp, headers?: Record<string, string>][] = [
+    ['{"messages":', 'invalid_json', /not valid JSON/],
+    [Buffer.from('{"\xff":1}', 'latin1'), 'invalid_json', /not valid UTF-8/],
+    ['null', INVALID, /must be a JSON object/],
+    ['[]', INVALID, /must be a JSON object/],
+    ['{"__proto__":{"messages":[]}}', INVALID, /__proto__ is not a known field/],
+    ['['.repeat(MIB), 'invalid_json', /nested more than 16/],
+    [`{"a":"\\\\","b":${'{"a":'.repeat(MIB)}`, 'invalid_json', /nested more than 16/],
+    [`{"messages":[${'{},'.repeat(MIB)}{}]}`, 'request_too_large', /at most 100000 values/],
+    ['{}', 'unsupported_media_type', /application\/json/, { 'content-type': 'application/xml' }],
+    ['{}', 'unsupported_media_type', /compressed/, { 'content-encoding': 'gzip' }],
+  ];
+  for (const [body, code, detail, headers = {}] of cases) {
+    const problem = (await api.call('POST', '/v1/queues/absent/messages', undefined, { body, headers })).body;
+    t.is(problem.code, code);
+    t.regex(problem.detail, detail);
+  }
+});
+
+test('an unknown path, method or encoding gets a problem document', async (t) => {
+  t.like(await api.call('GET', '/v1/queue'), { status: 404, body: { code: 'route_not_found' } });
+  t.like(await api.call('GET', '/v1/queues/%E0'), { status: 400, body: { code: 'invalid_request' } });
+  const { status, headers, body } = await api.call('GET', '/v1/queues/q/receive');
+  t.deepEqual([status, headers.get('allow'), body.code], [405, 'POST', 'method_not_allowed']);
+});

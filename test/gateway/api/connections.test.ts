@@ -1,0 +1,173 @@
+/** Slow, idle, oversized and broken connections, overload, and shutdown. */
+import test, { type ExecutionContext } from 'ava';
+import type { GatewayContext } from '../../../src/ts/gateway/api/route.js';
+import type { GatewayOptions } from '../../../src/ts/gateway/gateway.js';
+import { RawConnection } from '../../support/raw_connection.js';
+import { until } from '../../support/waiting.js';
+import { addGateway, shareGateway } from '../fixture.js';
+import { openQueue, postText } from './requests.js';
+
+const api = shareGateway();
+const MIB = 1024 * 1024;
+const LONG_POLL = '{"wait_ms":60000,"max":100}';
+
+/** Starts another gateway for the shared store, and creates a queue. */
+async function setUp(t: ExecutionContext, limits: GatewayOptions['limits'] = {}) {
+  const contexts: GatewayContext[] = [];
+  const own = await addGateway(t, api.cluster, { limits, plugins: [(_app, each) => void contexts.push(each)] });
+  const [context] = contexts as [GatewayContext];
+  const connect = async (text = '') => {
+    const connection = await RawConnection.open(own.gateway.port);
+    t.teardown(() => connection.close());
+    connection.send(text);
+    return connection;
+  };
+  const idle = () => until('no request is in flight', () => context.traffic.bytes === 0);
+  return { own, context, connect, idle, queue: await openQueue(api) };
+}
+
+async function replyOf(connection: RawConnection) {
+  const { headers, body } = await connection.reply();
+  return { retry_after: headers.get('retry-after'), ...JSON.parse(body.toString()) };
+}
+
+test('a silent connection, slow headers and a slow body get 408 and are closed', async (t) => {
+  const { connect, idle, queue } = await setUp(t, { headers_timeout_ms: 200, request_timeout_ms: 400 });
+  const texts = ['', 'POST /v1/queues HTTP/1.1\r\nHost: loc', postText(`${queue.path}/send`, 'half', 8)];
+  for (const connection of await Promise.all(texts.map(connect))) {
+    t.like(await replyOf(connection), { status: 408, code: 'request_timeout', outcome_unknown: false });
+    t.is(await connection.end(), '');
+  }
+  await idle();
+  t.is((await queue.get()).sent, 0);
+});
+
+test('a long poll outlasts the time limit for a request, and an idle connection is then closed', async (t) => {
+  const { connect, queue } = await setUp(t, { headers_timeout_ms: 2_000, request_timeout_ms: 2_000, keep_alive_ms: 1 });
+  const connection = await connect(postText(`${queue.path}/receive`, '{"wait_ms":3000}'));
+  t.like(await replyOf(connection), { messages: [] });
+  t.is(await connection.end(), '');
+});
+
+test('connections beyond the limit are closed at once', async (t) => {
+  const { connect, queue } = await setUp(t, { connections_max: 1 });
+  const first = await connect();
+  t.is(await (await connect()).end(), '');
+  first.send(postText(`${queue.path}/send`, 'm'));
+  t.like(await replyOf(first), { duplicate: false });
+});
+
+test('an oversized request is refused before it has arrived', async (t) => {
+  const { connect, idle, queue } = await setUp(t);
+  const chunked = `POST ${queue.path}/send HTTP/1.1\r\nHost: localhost\r\nTransfer-Encoding: chunked\r\n\r\n`;
+  const texts = [
+    postText(`${queue.path}/send`, '', MIB + 1),
+    postText(`${queue.path}/messages`, '', 32 * MIB + 1),
+    postText(`${queue.path}/ack`, '', MIB),
+    `${chunked}${(2 * MIB).toString(16)}\r\n${'x'.repeat(MIB + 1)}`,
+  ];
+  for (const text of texts) t.like(await replyOf(await connect(text)), { status: 413, code: 'request_too_large' });
+  t.like(await replyOf(await connect(postText(`/${'x'.repeat(20_000)}`, ''))), { code: 'headers_too_large' });
+  t.like(await replyOf(await connect('hello\r\n\r\n')), { status: 400, code: 'invalid_request' });
+  await idle();
+  t.is((await queue.get()).sent, 0);
+});
+
+test('a body that is longer than its Content-Length is not stored in part', async (t) => {
+  const { connect, idle, queue } = await setUp(t);
+  const body = 'äöü {"amount":100}';
+  const connection = await connect(postText(`${queue.path}/send`, body, body.length));
+  t.like(await replyOf(connection), { code: 'invalid_request' });
+  await idle();
+  t.is((await queue.get()).sent, 0);
+});
+
+test('the reply to malformed bytes does not deny the effect of a request before them', async (t) => {
+  const { connect, queue } = await setUp(t);
+  const connection = await connect(postText(`${queue.path}/receive`, LONG_POLL));
+  await until('the worker waits', async () => (await queue.get()).groups[0].workers > 0);
+  connection.send('}\r\n\r\n');
+  t.like(await replyOf(connection), { code: 'invalid_request', outcome_unknown: true });
+});
+
+test('an overloaded gateway answers 429 with Retry-After, and recovers', async (t) => {
+  const { own, context, connect, idle, queue } = await setUp(t, { in_flight_bytes_max: 100_000 });
+  const upload = await connect(postText(`${queue.path}/send`, 'x'.repeat(90_000), 90_001));
+  await until('the upload is counted', () => context.traffic.bytes > 90_000);
+  const refused = await replyOf(await connect(postText(`${queue.path}/send`, 'm')));
+  t.like(refused, { status: 429, code: 'overloaded', retryable: true, outcome_unknown: false, retry_after: '1' });
+  upload.send('x');
+  t.like(await replyOf(upload), { duplicate: false });
+  await idle();
+  t.like((await own.call('GET', queue.path)).body, { sent: 1 });
+});
+
+test('a full queue answers 429 with Retry-After, or an error for each message of a batch', async (t) => {
+  const queue = await openQueue(api, { max_bytes: 1_000 });
+  const body = 'x'.repeat(600);
+  await queue.send(body);
+  const raw = await queue.call('POST', '/send', body);
+  t.deepEqual([raw.status, raw.body.code, raw.headers.get('retry-after')], [429, 'queue_full', '1']);
+  const error = { code: 'queue_full', retryable: true, outcome_unknown: false };
+  t.like(await queue.post('/messages', { messages: [{ body }] }), { results: [{ error }] });
+});
+
+test('a closing gateway ends long polls, finishes uploads, and answers new requests with 503', async (t) => {
+  const { own, context, connect, queue } = await setUp(t);
+  const late_text = postText(`${queue.path}/send`, 'late');
+  const late = await connect(late_text.slice(0, 10));
+  const poll = await connect(postText(`${queue.path}/receive`, LONG_POLL));
+  await until('the worker waits', async () => (await queue.get()).groups[0].workers > 0);
+  const before = context.traffic.bytes;
+  const upload = await connect(postText(`${queue.path}/send`, 'a', 2));
+  await until('the upload has begun', () => context.traffic.bytes > before);
+  const closed = own.gateway.close();
+  t.deepEqual((await replyOf(poll)).messages, []);
+  late.send(late_text.slice(10));
+  t.like(await replyOf(late), { status: 503, code: 'unavailable', outcome_unknown: false, retry_after: '1' });
+  upload.send('b');
+  t.like(await replyOf(upload), { duplicate: false });
+  await closed;
+  t.like(await queue.receive(), [{ body: 'ab', attempt: 1 }, undefined]);
+});
+
+test('a client that hangs up during a long poll costs no attempt, also with pipelined requests', async (t) => {
+  const { connect, idle, queue } = await setUp(t);
+  const connection = await connect(postText(`${queue.path}/receive`, LONG_POLL).repeat(2));
+  await until('the worker waits', async () => (await queue.get()).groups[0].workers > 0);
+  connection.close();
+  await idle();
+  await queue.send('m');
+  t.like(await queue.receive(), [{ attempt: 1 }]);
+  t.is((await queue.get()).groups[0].received, 1);
+});
+
+test('a client that hangs up just as its message is leased costs no attempt', async (t) => {
+  const { context, connect, idle, queue } = await setUp(t);
+  await queue.send('m');
+  const connection = await connect();
+  const receive = context.client.receive.bind(context.client);
+  context.client.receive = async (name, options) => {
+    const messages = await receive(name, options);
+    connection.close();
+    await until('the gateway notices', () => options?.signal?.aborted === true);
+    return messages;
+  };
+  connection.send(postText(`${queue.path}/receive`, LONG_POLL));
+  await connection.end();
+  await idle();
+  t.like(await queue.receive(), [{ attempt: 1 }]);
+});
+
+test('a client that stops reading a large reply is disconnected, and costs no attempt', async (t) => {
+  const { connect, queue } = await setUp(t, { silence_timeout_ms: 1_500 });
+  // JSON needs six bytes for each of these characters, so the reply exceeds the buffers of the operating system.
+  await queue.send(...Array(4).fill('\u0001'.repeat(MIB)));
+  const connection = await connect(postText(`${queue.path}/receive`, LONG_POLL));
+  connection.socket.pause();
+  await until('the release', async () => {
+    const [{ received, ready }] = (await queue.get()).groups;
+    return received === 4 && ready === 4;
+  });
+  t.like(await queue.receive({ max: 1 }), [{ attempt: 1 }]);
+});
