@@ -231,3 +231,13 @@ test("a pub can have a lease group although its queue's number is in the range o
   await client.catalog.putGroup('pub-1', 'g');
   t.deepEqual(await client.receive('pub-1', { group: 'g' }), []);
 });
+
+test('a conditional update changes only the version that it names', async (t) => {
+  const { catalog } = store.client;
+  const { queue } = await catalog.createQueue('conditional');
+  const changed = await catalog.updateQueue('conditional', { max_attempts: 7 }, { if_version: queue.version });
+  const late = catalog.updateQueue('conditional', { max_attempts: 8 }, { if_version: queue.version });
+  await assertRefused(t, late, 'queue_exists', /changed meanwhile/);
+  t.deepEqual(await catalog.getQueue('conditional'), changed);
+  t.is(changed.settings?.max_attempts, 7);
+});

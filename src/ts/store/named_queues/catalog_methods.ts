@@ -1,6 +1,6 @@
 /** The RPC methods that read and change the catalog. */
 import type { GroupEntry, GroupRequest, QueueEntry, QueueResponse, QueueTarget } from '../../protocol/messages.js';
-import { checkArgument, checkInteger } from '../../protocol/queues/errors.js';
+import { checkArgument, checkInteger, QueueError } from '../../protocol/queues/errors.js';
 import { BATCH_MESSAGES_MAX } from '../../protocol/queues/limits.js';
 import { fromPatch } from '../../protocol/queues/settings.js';
 import * as changes from '../catalog/changes.js';
@@ -49,9 +49,14 @@ export function catalogMethods(context: QueueContext, master: CatalogMaster): Pi
       if (queue === undefined) throw queueNotFound(name);
       return { queue };
     },
-    async UpdateQueue({ queue_uid }, { name, settings }) {
-      const decide = (directory: Directory): QueueEntry =>
-        changes.updateQueue(directory, requireQueue(directory, name, queue_uid), fromPatch(settings));
+    async UpdateQueue({ queue_uid }, { name, settings, if_version }) {
+      const decide = (directory: Directory): QueueEntry => {
+        const entry = requireQueue(directory, name, queue_uid);
+        if (if_version !== 0 && entry.version !== if_version) {
+          throw new QueueError('queue_exists', `queue "${name}" has changed meanwhile: read it again`);
+        }
+        return changes.updateQueue(directory, entry, fromPatch(settings));
+      };
       return reply(await master.change(name, decide));
     },
     async DeleteQueue({ queue_uid }, { name }) {

@@ -71,11 +71,15 @@ export class CatalogClient {
     }
   }
 
-  /** Changes the given settings of a queue. */
-  async updateQueue(name: string, settings: Partial<QueueSettings>, options?: CallOptions): Promise<QueueEntry> {
+  /** Changes the given settings of a queue. With `if_version`, it fails with `queue_exists` on any other version. */
+  async updateQueue(
+    name: string,
+    settings: Partial<QueueSettings>,
+    options?: CallOptions & { readonly if_version?: number },
+  ): Promise<QueueEntry> {
     checkName('queue', name);
     checkSettings(settings);
-    const request = { name, settings: toPatch(settings) };
+    const request = { name, settings: toPatch(settings), if_version: options?.if_version };
     return this.#remember(name, await this.#connection.callCatalog('UpdateQueue', request, options)).queue;
   }
 
