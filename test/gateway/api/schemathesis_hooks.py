@@ -1,0 +1,23 @@
+"""Hooks for schemathesis.test.ts: most requests go to a queue with messages, and no request waits."""
+import zlib
+
+import schemathesis
+
+
+@schemathesis.hook
+def before_call(context, case, kwargs):
+    is_valid = case.meta is None or case.meta.generation.mode.is_positive
+    parameters = case.path_parameters or {}
+    if case.method.upper() in ("DELETE", "PATCH"):
+        # schemathesis reuses the names that it has seen in replies.
+        if parameters.get("queue") == "orders":
+            parameters["queue"] = "other"
+    elif is_valid and "queue" in parameters:
+        if zlib.crc32(repr((parameters, case.query, case.body)).encode()) % 4 != 0:
+            parameters["queue"] = "orders"
+            if "group" in parameters:
+                parameters["group"] = "default"
+    if isinstance(case.body, dict):
+        wait_ms = case.body.get("wait_ms")
+        if isinstance(wait_ms, (int, float)) and 10 < wait_ms <= 60_000:
+            case.body["wait_ms"] = 10
