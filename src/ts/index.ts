@@ -2,6 +2,7 @@
 
 export { EventChannel } from './common/event_channel.js';
 export type { LogFields, Logger, LogMethod } from './common/logger.js';
+export type { TlsFiles } from './common/net/tls_settings.js';
 export type { ConfigState } from './config/watch.js';
 export { config_events } from './config/watch.js';
 export type { AssignedQueue, Log, LogLevel, QueueProgress } from './consumer/assigned_queue.js';

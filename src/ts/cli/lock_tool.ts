@@ -10,7 +10,7 @@ import { RetCode, retCodeName } from '../protocol/ret_code.js';
 import { RpcClient } from '../rpc/client/client.js';
 import { MasterClient } from '../rpc/client/master_client.js';
 import { upgrade } from '../store_client/operator/upgrade.js';
-import { printWarnings } from './options.js';
+import { printWarnings, TLS_OPTIONS, tlsFilesOf } from './options.js';
 import { printUpgradeResult, UPGRADE_OPTIONS } from './upgrade.js';
 
 /** The command table of `lock_tool_main`. */
@@ -72,6 +72,7 @@ export const COMMAND = defineCommand({
         expires.`,
     },
     ...UPGRADE_OPTIONS,
+    ...TLS_OPTIONS,
   },
   examples: ['-c etc/lock_client.conf -f GetLockInfo -t 1000 -l 1 -k my-lock'],
   exit_codes: { 0: 'The call returned 0.', 1: 'The call failed, or the arguments or the configuration are invalid.' },
@@ -96,7 +97,7 @@ async function run(values: Values): Promise<number> {
     throw new UsageError('--level and --dry-run apply only to -f Upgrade');
   }
   const { servers, connect_timeout_ms, socket_timeout_ms } = loadClientConf(values.conf, printWarnings(CONSOLE_OUTPUT));
-  const client = new RpcClient({ connect_timeout_ms, socket_timeout_ms });
+  const client = new RpcClient({ connect_timeout_ms, socket_timeout_ms, tls: tlsFilesOf(values) });
   try {
     if (method === 'Upgrade') {
       const cluster = { topic_id: values.topic, id: values.lock };

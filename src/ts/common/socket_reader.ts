@@ -7,6 +7,7 @@
  * lacks them.
  */
 import type { Socket } from 'node:net';
+import { TLSSocket } from 'node:tls';
 
 /** Large enough that a big request takes only a few reads. */
 const SHARED_BYTES = 256 * 1024;
@@ -14,7 +15,9 @@ const shared = Buffer.allocUnsafeSlow(SHARED_BYTES);
 
 /** Calls `onBytes` after each read. The bytes are valid only until it returns, so it must copy any that it keeps. */
 export function readSocket(socket: Socket, onBytes: (bytes: Buffer) => void): void {
-  const shares = readIntoShared(socket, (length) => onBytes(shared.subarray(0, length)));
+  // A TLS socket allocates only as much as it has decrypted, and may hold decrypted bytes already.
+  const shares =
+    !(socket instanceof TLSSocket) && readIntoShared(socket, (length) => onBytes(shared.subarray(0, length)));
   if (!shares) socket.on('data', onBytes);
 }
 

@@ -1,6 +1,8 @@
 /** Loads and reloads the configuration for the client library, and selects a client's topic. */
 
-import { lineLogger } from '../common/logger.js';
+import { type Logger, lineLogger } from '../common/logger.js';
+import { Credentials } from '../common/net/credentials.js';
+import type { TlsFiles } from '../common/net/tls_settings.js';
 import { emitWarning, type NamesOf, timeoutOption } from '../common/option_check.js';
 import { PhxError } from '../errors.js';
 import { CONNECT_TIMEOUT_MS } from '../protocol/limits.js';
@@ -23,6 +25,11 @@ export interface ClientOptions {
    */
   readonly connect_timeout_ms?: number;
   /**
+   * The certificate files for servers that use TLS. Changed files apply within a second.
+   * @default plain text
+   */
+  readonly tls?: TlsFiles | undefined;
+  /**
    * Receives warnings about the configuration files and the options.
    * @default process.emitWarning
    */
@@ -34,6 +41,7 @@ export const CLIENT_OPTIONS: NamesOf<ClientOptions> = {
   global_config_path: true,
   watch_config: true,
   connect_timeout_ms: true,
+  tls: true,
   onWarning: true,
 };
 
@@ -79,12 +87,25 @@ export function watchConfig(
   accept: (config: GlobalConfig) => void,
 ): ConfigWatch | undefined {
   if (watch_config === false) return undefined;
-  const logger = lineLogger((level, line) => (level === 'info' ? undefined : onWarning(line)));
-  return new ConfigWatch({ config, accept, logger });
+  return new ConfigWatch({ config, accept, logger: warningLogger(onWarning) });
+}
+
+/** Returns the options of a client's `RpcClient`. Throws PhxError CONFIG if the TLS files are invalid. */
+export function connectionOptions(options: ClientOptions): {
+  connect_timeout_ms: number | undefined;
+  tls: TlsFiles | undefined;
+} {
+  const { tls, onWarning = emitWarning } = options;
+  if (tls !== undefined) Credentials.mutual(tls, warningLogger(onWarning));
+  return { connect_timeout_ms: connectTimeoutOf(options), tls };
+}
+
+function warningLogger(onWarning: (line: string) => void): Logger {
+  return lineLogger((level, line) => (level === 'info' ? undefined : onWarning(line)));
 }
 
 /** Reads the option `connect_timeout_ms`. Undefined selects the adaptive timeout. */
-export function connectTimeoutOf({ connect_timeout_ms, onWarning }: ClientOptions): number | undefined {
+function connectTimeoutOf({ connect_timeout_ms, onWarning }: ClientOptions): number | undefined {
   if (connect_timeout_ms === undefined) return undefined;
   return timeoutOption('connect_timeout_ms', connect_timeout_ms, CONNECT_TIMEOUT_MS, onWarning);
 }

@@ -10,6 +10,8 @@ import { resolve } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { type Logger, lineLogger } from '../common/logger.js';
 import { formatAddress } from '../common/net/address.js';
+import { Credentials } from '../common/net/credentials.js';
+import type { TlsFiles } from '../common/net/tls_settings.js';
 import { NameCheck, type NamesOf } from '../common/option_check.js';
 import { type ConsumerConfig, type GlobalConfig, loadGlobalConfig, type TopicFiles } from '../config/global_config.js';
 import { findConsumer, ownConsumer } from '../config/server/own_address.js';
@@ -136,6 +138,11 @@ export interface ConsumerOptions {
    */
   readonly watch_config?: boolean;
   /**
+   * The certificate files for servers that use TLS. Changed files apply within a second.
+   * @default plain text
+   */
+  readonly tls?: TlsFiles | undefined;
+  /**
    * Receives the consumer's log as lines of text.
    * @default warnings and errors go to standard error
    */
@@ -167,6 +174,7 @@ const OPTION_NAMES: NamesOf<ConsumerOptions> = {
   dead_letter_path: true,
   grace_ms: true,
   watch_config: true,
+  tls: true,
   log: true,
   logger: true,
 };
@@ -223,7 +231,7 @@ export class Consumer {
   readonly #options: ConsumerOptions;
   readonly #watch: ConfigWatch | undefined;
   readonly #weights: DynamicWeights;
-  readonly #client = new RpcClient();
+  readonly #client: RpcClient;
   readonly #takeover: Takeover;
   #config: GlobalConfig;
   #files: TopicFiles;
@@ -246,6 +254,8 @@ export class Consumer {
     this.#logger = options.logger ?? lineLogger(options.log ?? logToStderr);
     const onWarning = (line: string): void => this.#logger.warn(line);
     new NameCheck('Consumer option', OPTION_NAMES, onWarning).check(options);
+    if (options.tls !== undefined) Credentials.mutual(options.tls, this.#logger);
+    this.#client = new RpcClient({ tls: options.tls });
     const config = loadGlobalConfig(options.global_config_path, { onWarning });
     this.#config = config;
     const only = config.topics.length === 1 ? config.topics[0]?.info.topic_name : undefined;
@@ -448,6 +458,7 @@ export class Consumer {
       dead_letter_path: options.dead_letter_path ?? `data/consumer.${options.port}/dead_letters.jsonl`,
       handlers_concurrent_max: options.handlers_concurrent_max ?? HANDLERS_CONCURRENT_MAX,
       on_error: options.on_error === 'hold' ? 'hold' : 'retry',
+      tls: options.tls,
       handler_limits: {
         deadline_ms: deadline_ms === Number.POSITIVE_INFINITY ? 0 : deadline_ms,
         grace_ms: finite(options.handler_grace_ms ?? Math.min(topic.consumer_handler_grace_ms, WAIT_MS_MAX)),

@@ -2,6 +2,7 @@ import { randomBytes } from 'node:crypto';
 import { setMaxListeners } from 'node:events';
 import { pause } from '../common/backoff.js';
 import type { Logger } from '../common/logger.js';
+import type { TlsFiles } from '../common/net/tls_settings.js';
 import { startTimer } from '../common/timers.js';
 import type { TopicFiles } from '../config/global_config.js';
 import type { TopicConfig } from '../config/topic.js';
@@ -58,6 +59,7 @@ export interface ServingSettings {
   readonly on_error: OnError;
   readonly handler_limits: HandlerLimits;
   readonly window_limits: WindowLimits;
+  readonly tls?: TlsFiles | undefined;
 }
 
 /** Settings and dependencies of a `ConsumerRuntime`. */
@@ -87,9 +89,9 @@ interface Served extends Pick<AssignedQueue, 'taken_over_by'> {
 
 /** Serves queues in this process. Each queue has a pull loop; all share the connections, handlers and retry path. */
 export class ConsumerRuntime {
-  readonly #client = new RpcClient({ connections_max: CONNECTIONS_MAX });
-  readonly #store_client = new StoreClient(new MasterClient(this.#client));
-  readonly #long_poll = new LongPoll(this.#store_client);
+  readonly #client: RpcClient;
+  readonly #store_client: StoreClient;
+  readonly #long_poll: LongPoll;
   /** Lets the stores distinguish this process from another one with the same ip and port. Never 0. */
   readonly #process_id = randomBytes(8).readBigUInt64LE() | 1n;
   readonly #options: RuntimeOptions;
@@ -114,6 +116,9 @@ export class ConsumerRuntime {
     const { files, queues, handlers, batch_handlers, settings, stats, logger } = options;
     this.#options = options;
     this.#files = files;
+    this.#client = new RpcClient({ connections_max: CONNECTIONS_MAX, tls: settings.tls });
+    this.#store_client = new StoreClient(new MasterClient(this.#client));
+    this.#long_poll = new LongPoll(this.#store_client);
     const empty_route = { topic_id: files.info.topic_id, lock_id: 0, addrs: [] };
     this.#lock_calls = new LockCalls(new MasterClient(this.#client), empty_route);
     this.#locks = new LockClient(this.#lock_calls, {});

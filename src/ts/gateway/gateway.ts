@@ -4,11 +4,12 @@
  */
 import { once } from 'node:events';
 import { createServer, type RequestListener, type Server } from 'node:http';
-import { createServer as createTlsServer, type ServerOptions as TlsOptions } from 'node:https';
 import { isIPv6, type Socket } from 'node:net';
 import { type FastifyInstance, fastify } from 'fastify';
 import { type Logger, SILENT_LOGGER } from '../common/logger.js';
 import { isLoopback } from '../common/net/address.js';
+import { Credentials } from '../common/net/credentials.js';
+import type { ApiTlsSettings, TlsSettings } from '../common/net/tls_settings.js';
 import { errorMessage, PhxError } from '../errors.js';
 import { RpcClient } from '../rpc/client/client.js';
 import type { Topology } from '../store_client/queues/connection.js';
@@ -20,6 +21,7 @@ import type { GatewayContext, Route } from './api/route.js';
 import { ROUTES } from './api/routes.js';
 import { Traffic } from './api/traffic.js';
 import { VALIDATOR_OPTIONS } from './api/validation.js';
+import { acceptTls } from './api_tls.js';
 import { Auth } from './auth/auth.js';
 import { ClusterKeys } from './auth/cluster_keys.js';
 import type { KeyOptions } from './auth/first_key.js';
@@ -57,7 +59,9 @@ export interface GatewayOptions {
   /** @default no logging */
   readonly logger?: Logger | undefined;
   /** @default plain HTTP */
-  readonly tls?: TlsOptions | undefined;
+  readonly tls?: ApiTlsSettings | undefined;
+  /** @default plain text to the stores */
+  readonly peer_tls?: TlsSettings | undefined;
   /** @default on loopback, keys are needed only if the cluster has them on */
   readonly keys?: KeyOptions | undefined;
   /**
@@ -90,22 +94,28 @@ const LISTEN_BACKLOG = 4_096;
 
 /** Starts a gateway. It needs no running store. Rejects with PhxError CONFIG if it cannot listen. */
 export async function startGateway(options: GatewayOptions): Promise<Gateway> {
-  const { host, topology, tls, logger = SILENT_LOGGER } = options;
+  const { host, topology, tls, peer_tls, logger = SILENT_LOGGER } = options;
+  if (tls !== undefined) Credentials.of(tls, logger);
+  if (peer_tls !== undefined && Credentials.mutual(peer_tls).current.role === 'client') {
+    throw new PhxError('CONFIG', `${peer_tls.cert_file} is a client's certificate; a gateway needs the role gateway`);
+  }
   const limits = { ...GATEWAY_LIMITS, ...options.limits };
-  const key_rpc = new RpcClient();
+  const key_rpc = new RpcClient({ tls: peer_tls });
   const required = options.keys?.required === true || !isLoopback(host);
   const keys = new ClusterKeys({ ...options.keys, required, rpc: key_rpc, topology, logger });
   const auth = new Auth(keys, logger);
   const context: GatewayContext = {
-    client: new QueueClient({ topology }),
+    client: new QueueClient({ topology, tls: peer_tls }),
+    peer_tls,
     topology,
     logger,
-    pubs: new PubSender(options.pubs, logger),
+    pubs: new PubSender(options.pubs, logger, peer_tls),
     traffic: new Traffic(limits.in_flight_bytes_max),
     routes: [...ROUTES, ...keyRoutes(keys), ...(options.routes ?? [])].map((route) => auth.guard(route)),
   };
-  const app = createApp((listener) => createHttpServer(listener, limits, tls), logger);
+  const app = createApp((listener) => createHttpServer(listener, limits), logger);
   const { server } = app;
+  if (tls !== undefined) acceptTls(server, tls);
   const sockets = new Set<Socket>();
   server.on('connection', (socket) => {
     sockets.add(socket);
@@ -157,17 +167,14 @@ function createApp(serverFactory: (listener: RequestListener) => Server, logger:
   return app;
 }
 
-function createHttpServer(listener: RequestListener, limits: typeof GATEWAY_LIMITS, tls?: TlsOptions): Server {
+function createHttpServer(listener: RequestListener, limits: typeof GATEWAY_LIMITS): Server {
   const timeouts = {
     headersTimeout: limits.headers_timeout_ms,
     requestTimeout: limits.request_timeout_ms,
     keepAliveTimeout: limits.keep_alive_ms,
     connectionsCheckingInterval: Math.ceil(limits.headers_timeout_ms / 4),
   };
-  const server =
-    tls === undefined
-      ? createServer(timeouts, listener)
-      : createTlsServer({ handshakeTimeout: limits.headers_timeout_ms, ...timeouts, ...tls }, listener);
+  const server = createServer(timeouts, listener);
   server.maxConnections = limits.connections_max;
   server.timeout = limits.silence_timeout_ms;
   return server;

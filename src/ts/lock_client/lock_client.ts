@@ -11,7 +11,7 @@ import { startTimer, TIMER_MS_MAX } from '../common/timers.js';
 import {
   CLIENT_OPTIONS,
   type ClientOptions,
-  connectTimeoutOf,
+  connectionOptions,
   loadConfig,
   requireTopic,
   watchConfig,
@@ -183,7 +183,7 @@ export class LockClient {
     const config = loadConfig(options);
     let files = requireTopic(config, options.topic, undefined, 'lock client');
     const route = lockRoute(files, options.lock_id);
-    const client = new RpcClient({ connect_timeout_ms: connectTimeoutOf(options) });
+    const client = new RpcClient(connectionOptions(options));
     const calls = new LockCalls(new MasterClient(client), route);
     const watch = watchConfig(config, options, (changed) => {
       const changed_files = requireTopic(changed, options.topic, files, 'lock client');

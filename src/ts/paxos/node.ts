@@ -209,6 +209,7 @@ export class PaxosNode implements ReplicatedLog {
         replicas: node.membership.address_book,
         listen_host: options.listen_host,
         shared_listener: options.shared_listener,
+        tls: options.tls,
         logger: options.logger,
         handshake_handler: node.#peer_levels,
         receive: (from, received) => {

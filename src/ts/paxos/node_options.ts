@@ -1,6 +1,7 @@
 /** Options and limits of a Paxos node. */
 import type { Logger } from '../common/logger.js';
 import type { Listener } from '../common/net/listener.js';
+import type { TlsSettings } from '../common/net/tls_settings.js';
 import type { LogEngine } from '../wal/engine.js';
 import type { LogRepair } from '../wal/repair/log_repair.js';
 import type { ScrubOptions } from '../wal/repair/scrubber.js';
@@ -41,6 +42,8 @@ export interface PaxosNodeOptions {
   readonly listen_host: string;
   /** The listener of a port that also serves RPC. Without it, the node listens on its Paxos port. */
   readonly shared_listener?: Listener | undefined;
+  /** Mutual TLS with the peers. By default they use plain text. */
+  readonly tls?: TlsSettings | undefined;
   readonly log: LogEngine;
   /**
    * Access to the files of `log`. Without it the node neither checks them for damage in the background (scrubbing) nor

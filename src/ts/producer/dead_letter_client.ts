@@ -5,7 +5,7 @@ import { NameCheck, type NamesOf, timeoutOption } from '../common/option_check.j
 import {
   CLIENT_OPTIONS,
   type ClientOptions,
-  connectTimeoutOf,
+  connectionOptions,
   loadConfig,
   requireTopic,
   watchConfig,
@@ -141,7 +141,7 @@ export class DeadLetters {
     this.#timeout_ms = timeoutOption('timeout_ms', options.timeout_ms, Number(failover_wait_ms) + REPLY_MS, onWarning);
     const config = loadConfig(options);
     this.#files = requireTopic(config, topic, undefined, 'dead letter');
-    this.#client = new RpcClient({ connect_timeout_ms: connectTimeoutOf(options) });
+    this.#client = new RpcClient(connectionOptions(options));
     this.#masters = new MasterClient(this.#client);
     const send_options = { failover_wait_ms, retry_unknown: false, idempotent: true };
     this.#sender = new Sender(this.#files, new StoreClient(this.#masters), send_options);

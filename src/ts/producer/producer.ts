@@ -7,7 +7,7 @@ import { limitMs, TIMER_MS_MAX } from '../common/timers.js';
 import {
   CLIENT_OPTIONS,
   type ClientOptions,
-  connectTimeoutOf,
+  connectionOptions,
   findTopic,
   loadConfig,
   watchConfig,
@@ -202,7 +202,7 @@ export class Producer {
     this.#pending_items_max = options.pending_items_max ?? PENDING_ITEMS_MAX;
     this.#pending_bytes_max = options.pending_bytes_max ?? PENDING_BYTES_MAX;
     this.#client = new RpcClient({
-      connect_timeout_ms: connectTimeoutOf(options),
+      ...connectionOptions(options),
       socket_timeout_ms: timeoutOption('socket_timeout_ms', socket_timeout_ms, SOCKET_TIMEOUT_MS, onWarning),
       connections_max,
     });

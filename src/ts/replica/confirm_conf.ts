@@ -6,6 +6,7 @@
 
 import type { Logger } from '../common/logger.js';
 import { dial } from '../common/net/dial.js';
+import type { TlsSettings } from '../common/net/tls_settings.js';
 import { problemLine } from '../config/report.js';
 import { withoutUnavailableAdminPort } from '../config/server/optional_admin.js';
 import type { ReplicaConf } from '../config/server/server_conf.js';
@@ -55,7 +56,7 @@ async function withPeerGroups(
   if (previous_groups === undefined) return conf;
   const cluster = findCluster();
   const peers = cluster.replicas.filter(({ id }) => id !== cluster.identity.replica);
-  const answers = await Promise.all(peers.map((peer) => askGroups(cluster, peer)));
+  const answers = await Promise.all(peers.map((peer) => askGroups(cluster, peer, conf.server.tls)));
   const location = { file: conf.file, key };
   const line = plainLine(key, previous_groups);
   if (answers.includes(previous_groups)) {
@@ -76,7 +77,7 @@ async function withPeerGroups(
  * zero groups. Every release rejects that hello and states its own number. Resolves to null if there is no usable
  * reply.
  */
-function askGroups({ identity, replicas }: Cluster, peer: Replica): Promise<number | null> {
+function askGroups({ identity, replicas }: Cluster, peer: Replica, tls?: TlsSettings): Promise<number | null> {
   const report = {
     incarnation: PROBE_ID,
     boot_count: 1,
@@ -89,7 +90,7 @@ function askGroups({ identity, replicas }: Cluster, peer: Replica): Promise<numb
   const { cluster, replica: from } = identity;
   return new Promise((resolve) => {
     const answer = new HelloReplyReader();
-    const socket = dial(peer.host, peer.paxos_port);
+    const socket = dial(peer.host, peer.paxos_port, tls, 'paxos');
     const timer = setTimeout(() => socket.destroy(), PROBE_TIMEOUT_MS);
     socket.write(encodeHello({ cluster, from, to: peer.id, groups: 0, replicas: replicas.length, report }));
     socket.on('data', (chunk) => {

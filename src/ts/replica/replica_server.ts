@@ -8,9 +8,11 @@ import { performance } from 'node:perf_hooks';
 import { diskSpace } from '../common/disk.js';
 import type { LogFields, Logger } from '../common/logger.js';
 import { formatAddress } from '../common/net/address.js';
+import { Credentials } from '../common/net/credentials.js';
 import { type ReplicaConf, sharesPort } from '../config/server/server_conf.js';
 import { errorStack, PhxError } from '../errors.js';
 import { AdminServer, type Condition } from '../ops/admin.js';
+import { tlsMetrics } from '../ops/tls_metrics.js';
 import { claimFolder, type Identity } from '../paxos/bootstrap/identity.js';
 import type { CheckpointOptions } from '../paxos/checkpoint/checkpointer.js';
 import type { CoreOptions } from '../paxos/core/types.js';
@@ -226,6 +228,9 @@ export class ReplicaServer<Machine extends StateMachine> {
   async #start(): Promise<void> {
     const { service, conf, identity, metrics } = this.#parts;
     this.#stops.push(async () => metrics.close());
+    // Invalid files must stop the server before it spends minutes on its log.
+    if (conf.server.tls !== undefined) Credentials.mutual(conf.server.tls);
+    tlsMetrics(metrics.registry, 'server', conf.server);
     const section = `${service.charAt(0).toUpperCase()}${service.slice(1)}`;
     await makeDataFolder(conf, section, this.#options.logger);
     await claimFolder(conf.data_dir, identity);
@@ -247,6 +252,8 @@ export class ReplicaServer<Machine extends StateMachine> {
       host: server.listen_ip,
       port: this.#options.listen_port ?? server.port,
       shares_port: sharesPort(conf),
+      tls: server.tls,
+      plain: server.plain,
       service,
       methods: { Upgrade: (body) => answerUpgrade(body, cluster, this.#running?.node ?? null), ...methods },
       body_bytes_max_by_method,
@@ -303,6 +310,7 @@ export class ReplicaServer<Machine extends StateMachine> {
       replicas,
       listen_host: conf.server.listen_ip,
       shared_listener: sharesPort(conf) ? this.#rpc?.listener : undefined,
+      tls: conf.server.tls,
       log,
       repair: this.#repair,
       stateMachine: machine,

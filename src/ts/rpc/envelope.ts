@@ -8,6 +8,9 @@ export const RESULT_HEADER = 'x-phxrpc-result';
 /** The same header as the server spells it. */
 export const RESULT_HEADER_WRITTEN = 'X-PHXRPC-Result';
 
+/** The reply header that says why a caller is not allowed. The server has then not executed the call. */
+export const REFUSAL_HEADER = 'x-phxqueue-refusal';
+
 /** The services that accept calls. */
 export type RpcService = 'store' | 'lock' | 'scheduler';
 

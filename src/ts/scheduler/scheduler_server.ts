@@ -15,6 +15,7 @@ import { ConfigWatch } from '../config/watch.js';
 import { LockClient } from '../lock_client/lock_client.js';
 import { AdminServer, type Condition } from '../ops/admin.js';
 import { configMetrics } from '../ops/config_metrics.js';
+import { tlsMetrics } from '../ops/tls_metrics.js';
 import { RpcServer } from '../rpc/server/server.js';
 import { scheduler_events } from './events.js';
 import { leaderRule } from './identity.js';
@@ -144,6 +145,8 @@ export class Scheduler {
     const rpc = await RpcServer.listen({
       host: server.listen_ip,
       port: server.port,
+      tls: server.tls,
+      plain: server.plain,
       service: 'scheduler',
       methods: service.methods,
       limits: {
@@ -157,6 +160,7 @@ export class Scheduler {
       onBug: onFatal,
     });
     this.#rpc = rpc;
+    tlsMetrics(this.#options.registry, 'server', server);
     this.#stops.push(() => rpc.close(CLOSE_GRACE_MS));
   }
 
@@ -226,6 +230,7 @@ export class Scheduler {
         LockClient.open({
           global_config_path,
           topic,
+          tls: server.tls,
           // The client id includes the port, because schedulers may share a machine.
           client_id: formatAddress(server.bind_ip, server.port),
           // The scheduler already logs the warnings about these configuration files, so do not log them twice.

@@ -58,6 +58,7 @@ export async function findCluster(options: DiscoveryOptions): Promise<NodeRecord
   const reply: MemberListReply = { list: null, peers, reason: 'it has not joined yet', acted_on: 0, replicas: null };
   const server = await RpcServer.listen({
     ...peerListener(settings, self),
+    tls: settings.tls,
     service: 'store',
     methods: { MemberList: answer },
     limits: { body_bytes_max: REQUEST_BYTES_MAX },

@@ -4,6 +4,8 @@
  */
 import { setTimeout as delay } from 'node:timers/promises';
 import { Registry } from 'prom-client';
+import { Credentials } from '../common/net/credentials.js';
+import { refusesPlainText } from '../common/net/tls_settings.js';
 import { PhxError } from '../errors.js';
 import { type GatewayThread, startGatewayThread } from '../gateway/process/thread.js';
 import type { Condition } from '../ops/admin.js';
@@ -26,6 +28,8 @@ const REMOVED_LINGER_MS = 2_000;
  */
 export async function startNode(options: NodeOptions): Promise<ServeNode> {
   const settings = settingsOf(options);
+  // Invalid files must not leave a data folder behind.
+  if (settings.tls !== undefined) Credentials.mutual(settings.tls, settings.logger);
   const node = new ServeNode(settings, await DataFolder.open(settings.data));
   await node.start();
   return node;
@@ -38,7 +42,7 @@ export class ServeNode {
   readonly #settings: NodeSettings;
   readonly #folder: DataFolder;
   readonly #registry: Registry;
-  readonly #rpc = new RpcClient();
+  readonly #rpc: RpcClient;
   readonly #stopping = new AbortController();
   #gateway: Promise<GatewayThread> | null = null;
   #starting_store: Promise<void> | null = null;
@@ -53,6 +57,7 @@ export class ServeNode {
   constructor(settings: NodeSettings, folder: DataFolder) {
     this.#settings = settings;
     this.#folder = folder;
+    this.#rpc = new RpcClient({ tls: settings.tls });
     this.#registry = settings.registry ?? new Registry();
     const stopping = new Promise((resolve) => this.#stopping.signal.addEventListener('abort', resolve));
     this.stopped = stopping.then(() => this.#stop());
@@ -67,9 +72,12 @@ export class ServeNode {
       const record = await this.#folder.read();
       const self = ownAddress(settings, record);
       checkPorts(settings, self);
+      if (self !== null && this.requires_keys && !refusesPlainText(settings.tls)) {
+        settings.logger.warn('the peer port accepts callers without a certificate, and they need no API key');
+      }
       const own = self === null ? { ip: await this.#folder.socketPath(), port: 0 } : rpcAddressOf(self);
       this.#addresses = [own];
-      const api_settings = { keys: settings.keys, ...settings.listen };
+      const api_settings = { keys: settings.keys, tls: settings.api_tls, peer_tls: settings.tls, ...settings.listen };
       this.#gateway = startGatewayThread(api_settings, {
         logger: settings.logger,
         registry: this.#registry,

@@ -3,6 +3,7 @@ import { resolve } from 'node:path';
 import type { Registry } from 'prom-client';
 import { type Logger, SILENT_LOGGER } from '../common/logger.js';
 import { parseAddress } from '../common/net/address.js';
+import { refusesPlainText, type ServerTls, type TlsChoices, tlsSettingsOf } from '../common/net/tls_settings.js';
 import type { EngineChoice } from '../config/server/server_conf.js';
 import { PhxError } from '../errors.js';
 import type { KeyOptions } from '../gateway/auth/first_key.js';
@@ -12,7 +13,7 @@ import { REPLICAS_MAX } from '../paxos/core/member_ids.js';
 import { canonicalNodeAddress } from '../protocol/member_list.js';
 
 /** Options of `startNode`. An address is `host:port` or `[IPv6]:port`. */
-export interface NodeOptions extends ApiProtection {
+export interface NodeOptions extends ApiProtection, TlsChoices {
   /** The data folder. It is created if it is missing. */
   readonly data: string;
   /** The address of the HTTP API. Port 0 picks a free port. */
@@ -46,7 +47,7 @@ export interface ListenAddress {
 }
 
 /** Checked options. The addresses of nodes are canonical, and `peers` is sorted. */
-export interface NodeSettings extends Pick<NodeOptions, 'registry'> {
+export interface NodeSettings extends Pick<NodeOptions, 'registry'>, ServerTls {
   readonly data: string;
   readonly listen: ListenAddress;
   readonly self: string | null;
@@ -78,7 +79,9 @@ export function settingsOf(options: NodeOptions): NodeSettings {
   }
   if (join.length > 0 && join.every((peer) => peer === self)) refuse('--join must name a node other than --self');
   if (peer_listen?.port === 0) refuse('--peer-listen needs a port other than 0');
-  const keys = protectApi({ ...options, host: listen.host, data: resolve(data) }, '--behind-tls-proxy or --insecure');
+  const { tls, api_tls } = tlsSettingsOf(options, self !== null);
+  const api_port = { host: listen.host, has_tls: refusesPlainText(api_tls), data: resolve(data) };
+  const keys = protectApi({ ...options, ...api_port }, '--tls-cert, --behind-tls-proxy or --insecure');
   const settings = {
     data: resolve(data),
     listen,
@@ -89,6 +92,8 @@ export function settingsOf(options: NodeOptions): NodeSettings {
     engine,
     insecure,
     keys,
+    tls,
+    api_tls,
     logger,
     registry,
   };
@@ -103,8 +108,9 @@ export function peerListener({ peer_listen }: NodeSettings, self: string): Liste
 
 /** Throws PhxError CONFIG if other machines could reach an unprotected port. `self` is the node's peer address. */
 export function checkPorts(settings: NodeSettings, self: string | null): void {
-  const { insecure } = settings;
-  if (self !== null) checkExposure({ host: peerListener(settings, self).host, insecure }, '--insecure');
+  const { insecure, tls } = settings;
+  const remedy = 'node certificates (see `phxqueue certs init`) with --tls-mode require, or --insecure';
+  if (self !== null) checkExposure({ host: peerListener(settings, self).host, insecure, tls }, remedy);
 }
 
 function nodeAddress(flag: string, text: string): string {

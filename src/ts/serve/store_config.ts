@@ -26,6 +26,7 @@ export function storeConf(settings: NodeSettings, list: MemberList, own: RpcAddr
       bind_ip: own.ip,
       port: own.port,
       listen_ip: settings.peer_listen?.host ?? own.ip,
+      tls: settings.tls,
       package_name: '',
       connections_max: RPC_LIMITS_DEFAULT.connections_max,
       requests_max: RPC_LIMITS_DEFAULT.requests_max,

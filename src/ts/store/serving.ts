@@ -61,7 +61,7 @@ export class StoreServing implements Serving {
   readonly replication: Replication;
   readonly named_queues: NamedQueues;
   /** Calls other stores, and other replicas of this one, on behalf of named queues. */
-  readonly #rpc = new RpcClient();
+  readonly #rpc: RpcClient;
   readonly #options: ServingOptions;
   readonly #running: Running<StoreStateMachine>;
   readonly #cursor_sync: CursorSync;
@@ -81,6 +81,7 @@ export class StoreServing implements Serving {
     const { logger, configuration, members } = options;
     this.#options = options;
     this.#running = running;
+    this.#rpc = new RpcClient({ tls: options.server.tls });
     const now_ms = (): number => performance.now();
     const view = (): StoreView => configuration.view;
     this.#reconciler = new Reconciler({ log: node, machine, logger, now_ms, onFatal: fail });

@@ -13,7 +13,7 @@ import {
 import { Producer } from '../../producer/producer.js';
 import { RetCode } from '../../protocol/ret_code.js';
 import { EnqueueError } from '../../store_client/enqueue_error.js';
-import { CONFIG_OPTION } from '../options.js';
+import { CONFIG_OPTION, TLS_OPTIONS, tlsFilesOf } from '../options.js';
 import { LatencyReport } from './latency_report.js';
 
 const HANDLE_ID = 1;
@@ -39,6 +39,7 @@ export const COMMAND = defineCommand({
   arguments_max: 5,
   options: {
     config: CONFIG_OPTION,
+    ...TLS_OPTIONS,
     seconds: {
       type: 'integer',
       placeholder: 'N',
@@ -74,7 +75,7 @@ async function run({ values, positionals }: Parsed<typeof COMMAND.options>): Pro
   const routine_count = nthread * nroutine;
   if (routine_count > ROUTINES_MAX) throw new UsageError(`NTHREAD times NROUTINE must be at most ${ROUTINES_MAX}`);
 
-  const producer = new Producer({ global_config_path: values.config });
+  const producer = new Producer({ global_config_path: values.config, tls: tlsFilesOf(values) });
   const mean_gap_ms = (1000 * routine_count) / qps;
   console.log(`ndaemon_batch_thread ${batch_threads}\nqps: ${qps}\nnthread: ${nthread}\nnroutine: ${nroutine}`);
   console.log(`routine_sleep_time(ms): ${Math.trunc(mean_gap_ms)}\nstart run...`);

@@ -7,7 +7,7 @@ import { RetCode, retCodeName } from '../../protocol/ret_code.js';
 import { RpcClient } from '../../rpc/client/client.js';
 import { MasterClient } from '../../rpc/client/master_client.js';
 import { StoreClient } from '../../store_client/store_client.js';
-import { CONFIG_OPTION, printWarnings } from '../options.js';
+import { CONFIG_OPTION, printWarnings, TLS_OPTIONS, tlsFilesOf } from '../options.js';
 
 const GET_ITEMS_MAX = 100;
 const GET_INTERVAL_MS = 1_000;
@@ -26,6 +26,7 @@ export const COMMAND = defineCommand({
     them. To read without acknowledging, pass \`-r\` or use \`store_tool_main peek\`.`,
   options: {
     config: CONFIG_OPTION,
+    ...TLS_OPTIONS,
     topic: { type: 'string', short: 't', placeholder: 'TOPIC', required: true, description: 'The topic id or name.' },
     store: { short: 's', placeholder: 'STORE', description: 'The store id.', ...ID_OPTION },
     queue: { short: 'q', placeholder: 'QUEUE', description: 'The queue id.', ...ID_OPTION },
@@ -62,7 +63,7 @@ async function run({ values }: Parsed<typeof COMMAND.options>): Promise<number> 
 
   // By default, the client adapts its connect timeout after a failed attempt. This tool exits at the first failure, so
   // it sets a generous fixed timeout instead.
-  const client = new RpcClient({ connect_timeout_ms: 1_000 });
+  const client = new RpcClient({ connect_timeout_ms: 1_000, tls: tlsFilesOf(values) });
   const store = new StoreClient(new MasterClient(client));
   const stop = new AbortController();
   for (const signal of ['SIGINT', 'SIGTERM']) process.once(signal, () => stop.abort());

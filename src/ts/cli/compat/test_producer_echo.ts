@@ -6,10 +6,11 @@
  */
 import { randomInt } from 'node:crypto';
 import { CONSOLE_OUTPUT, defineCommand, runCommand } from '../../common/command_line.js';
+import type { TlsFiles } from '../../common/net/tls_settings.js';
 import { Producer } from '../../producer/producer.js';
 import { retCodeName } from '../../protocol/ret_code.js';
 import { EnqueueError } from '../../store_client/enqueue_error.js';
-import { CONFIG_OPTION } from '../options.js';
+import { CONFIG_OPTION, TLS_OPTIONS, tlsFilesOf } from '../options.js';
 
 const ECHO_HANDLE_ID = 2;
 const PUB_ID = 1;
@@ -23,7 +24,7 @@ export const COMMAND = defineCommand({
   usage: ['[-f FILE]'],
   description: `Enqueues ${TEXT_LENGTH} random characters to pub ${PUB_ID} with handle id ${ECHO_HANDLE_ID}. The sample
     handler of \`consumer_main\` prints them, which tests a cluster from end to end.`,
-  options: { config: CONFIG_OPTION },
+  options: { config: CONFIG_OPTION, ...TLS_OPTIONS },
   examples: ['-f etc/globalconfig.conf'],
   exit_codes: {
     0: 'The item was enqueued.',
@@ -34,11 +35,13 @@ export const COMMAND = defineCommand({
 
 /** The entry point that bin/test_producer_echo_main calls. */
 export async function main(args: readonly string[]): Promise<void> {
-  process.exitCode = await runCommand(COMMAND, args, CONSOLE_OUTPUT, ({ values }) => enqueueEcho(values.config));
+  process.exitCode = await runCommand(COMMAND, args, CONSOLE_OUTPUT, ({ values }) =>
+    enqueueEcho(values.config, tlsFilesOf(values)),
+  );
 }
 
-async function enqueueEcho(global_config_path: string): Promise<number> {
-  const producer = new Producer({ global_config_path });
+async function enqueueEcho(global_config_path: string, tls: TlsFiles | undefined): Promise<number> {
+  const producer = new Producer({ global_config_path, tls });
   const text = Array.from({ length: TEXT_LENGTH }, () => ALPHANUMERICS[randomInt(ALPHANUMERICS.length)]).join('');
   try {
     await producer.enqueue({ pub_id: PUB_ID, handle_id: ECHO_HANDLE_ID, buffer: text });

@@ -28,6 +28,7 @@ const SECTIONS: Readonly<Record<string, readonly { register(program: Command): v
   'Secure a cluster:': [
     // API keys and certificates.
     await import('./commands/key.js'),
+    await import('./commands/certs.js'),
   ],
   'Run a deployment from configuration files:': [
     // The same servers as bin/*_main.

@@ -1,6 +1,6 @@
 /** The options, exit codes and setup that all subcommands of `store_tool_main` share. */
 import { type Command, type CommandOutput, type Options, type Parsed, runCommand } from '../../common/command_line.js';
-import { CONFIG_OPTION } from '../options.js';
+import { CONFIG_OPTION, TLS_OPTIONS } from '../options.js';
 import { Target } from './target.js';
 
 /** The command succeeded and found no problem. */
@@ -17,6 +17,7 @@ export const TARGET_OPTIONS = {
   config: CONFIG_OPTION,
   topic: { type: 'string', placeholder: 'NAME', description: 'The topic. Required if there are several.' },
   store: { type: 'string', placeholder: 'ID', description: 'The store. Required if the topic has several.' },
+  ...TLS_OPTIONS,
 } as const satisfies Options;
 
 /** The `--json` option of a subcommand that prints only text. Every subcommand accepts the flag. */

@@ -45,7 +45,11 @@ export const DEAD_LETTERS_COMMAND = defineSubcommand(
     const { store_id } = target.ids;
     // An id of 0 matches every consumer group or pub.
     const filter = { consumer_group_id: values.group ?? 0, pub_id: values.pub ?? 0 };
-    const client = new DeadLetters({ global_config_path: target.config_path, topic: target.topic_name });
+    const client = new DeadLetters({
+      global_config_path: target.config_path,
+      topic: target.topic_name,
+      tls: target.tls,
+    });
     try {
       if (action === 'list') {
         const dead_letters = await client.list(store_id, filter);

@@ -6,7 +6,7 @@ import { assert, PhxError } from '../../errors.js';
 import { decode, encode } from '../../protocol/messages.js';
 import { RetCode } from '../../protocol/ret_code.js';
 import { RpcClient } from '../../rpc/client/client.js';
-import { printWarnings } from '../options.js';
+import { printWarnings, TLS_OPTIONS, tlsFilesOf } from '../options.js';
 import { EXIT_FAILED, EXIT_OK, EXIT_USAGE, USAGE_EXIT_CODES } from './command.js';
 
 /** The command table of the `-c` form. */
@@ -28,6 +28,7 @@ export const PHX_ECHO_COMMAND = defineCommand({
       description: 'The RPC method.',
     },
     string: { type: 'string', short: 's', placeholder: 'TEXT', required: true, description: 'The text to send.' },
+    ...TLS_OPTIONS,
   },
   examples: ['-c store_client.conf -f PHXEcho -s hello'],
   exit_codes: { 0: 'The server answered.', 1: 'The call failed.', ...USAGE_EXIT_CODES },
@@ -40,7 +41,7 @@ export function runPhxEcho(args: readonly string[], output: CommandOutput): Prom
     const { servers, connect_timeout_ms, socket_timeout_ms } = loadClientConf(values.conf, printWarnings(output));
     const server = servers[randomInt(servers.length)];
     assert(server !== undefined, 'a client configuration lists at least one server');
-    const client = new RpcClient({ connect_timeout_ms, socket_timeout_ms });
+    const client = new RpcClient({ connect_timeout_ms, socket_timeout_ms, tls: tlsFilesOf(values) });
     try {
       const request = encode('StringValue', { value: values.string });
       const { result, body } = await client.call(server, 'store', 'PHXEcho', request);

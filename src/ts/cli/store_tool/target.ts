@@ -1,13 +1,14 @@
 /** Selects the store that a subcommand works on, and calls its replicas. */
 import { type CommandOutput, UsageError } from '../../common/command_line.js';
+import type { TlsFiles } from '../../common/net/tls_settings.js';
 import { loadGlobalConfig } from '../../config/global_config.js';
 import type { Addr } from '../../protocol/messages.js';
 import { RpcClient } from '../../rpc/client/client.js';
 import { callReplica, type Reply } from '../../store_client/operator/replica_call.js';
-import { printWarnings } from '../options.js';
+import { printWarnings, type TlsValues, tlsFilesOf } from '../options.js';
 
 /** The values of the options that select the store. */
-interface Selection {
+interface Selection extends TlsValues {
   readonly config: string;
   readonly topic: string | null;
   readonly store: string | null;
@@ -21,10 +22,11 @@ export class Target {
   readonly ids: { readonly topic_id: number; readonly store_id: number };
   /** Replica N has the address at index N - 1. */
   readonly addresses: readonly Addr[];
+  readonly tls: TlsFiles | undefined;
   readonly client: RpcClient;
 
   /** Throws PhxError CONFIG, or UsageError unless the selection matches exactly one store. */
-  constructor({ config, topic, store }: Selection, output: CommandOutput) {
+  constructor({ config, topic, store, ...values }: Selection, output: CommandOutput) {
     const { topics } = loadGlobalConfig(config, printWarnings(output));
     const { info, stores } = exactlyOne(
       topics.filter((each) => topic === null || each.info.topic_name === topic),
@@ -38,7 +40,8 @@ export class Target {
     this.topic_name = info.topic_name;
     this.ids = { topic_id: info.topic_id, store_id };
     this.addresses = addrs;
-    this.client = new RpcClient({ connect_timeout_ms: 1_000 });
+    this.tls = tlsFilesOf(values);
+    this.client = new RpcClient({ connect_timeout_ms: 1_000, tls: this.tls });
   }
 
   /** Calls all replicas in parallel. The replies are in the order of `addresses`. */

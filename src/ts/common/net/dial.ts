@@ -1,20 +1,52 @@
 import dns, { type LookupAddress } from 'node:dns';
-import { connect, type LookupFunction, type Socket } from 'node:net';
+import { connect, isIP, type LookupFunction, type Socket } from 'node:net';
+import { checkServerIdentity, connect as connectTls, type PeerCertificate, TLSSocket } from 'node:tls';
 import { errorMessage } from '../../errors.js';
-import { socketOptions } from './address.js';
+import { isSocketPath, socketOptions } from './address.js';
+import { Credentials, roleOf, unitOf } from './credentials.js';
+import { ALPN_NAMES, type Protocol } from './listener.js';
+import type { TlsSettings } from './tls_settings.js';
 
 /** The look-ups in progress, by host name. */
 const lookups = new Map<string, Promise<LookupAddress[]>>();
 
-/** Opens a connection. A host name is resolved anew, and each of its addresses is tried in turn. */
-export function dial(host: string, port: number): Socket {
-  const options = { noDelay: true, keepAlive: true, autoSelectFamily: true, lookup: sharedLookup };
-  return connect({ ...options, ...socketOptions(host, port) });
+/**
+ * Opens a connection. A host name is resolved anew, and each of its addresses is tried in turn. With TLS, the server
+ * must present a node's certificate for `host`. A Unix socket is private to its owner, and never uses TLS.
+ */
+export function dial(host: string, port: number, tls?: TlsSettings, protocol: Protocol = 'rpc'): Socket {
+  const options = { autoSelectFamily: true, lookup: sharedLookup, ...socketOptions(host, port) };
+  if (tls === undefined || tls.mode === 'allow' || isSocketPath(host)) {
+    return connect({ noDelay: true, keepAlive: true, ...options });
+  }
+  const credentials = Credentials.mutual(tls);
+  const socket = connectTls({
+    ...options,
+    ...(isIP(host) === 0 ? { servername: host } : {}),
+    secureContext: credentials.current.context,
+    ALPNProtocols: [ALPN_NAMES[protocol]],
+    // Without this option, NODE_TLS_REJECT_UNAUTHORIZED=0 in an application's environment would skip the checks.
+    rejectUnauthorized: true,
+    checkServerIdentity: checkNode,
+  });
+  credentials.track(socket);
+  return socket.setNoDelay(true).setKeepAlive(true);
+}
+
+/** The event after which a socket from `dial` is connected and its server is verified. */
+export function readyEvent(socket: Socket): 'connect' | 'secureConnect' {
+  return socket instanceof TLSSocket ? 'secureConnect' : 'connect';
 }
 
 /** Describes why `dial` failed. If a name has several addresses, Node.js reports an error without a message. */
-export function dialProblem(error: Error): string {
+export function dialProblem(error: NodeJS.ErrnoException): string {
+  if (error.code === 'ERR_SSL_WRONG_VERSION_NUMBER') return 'the server does not use TLS';
   return error instanceof AggregateError ? error.errors.map(errorMessage).join('; ') : error.message;
+}
+
+function checkNode(host: string, certificate: PeerCertificate): Error | undefined {
+  if (roleOf(certificate) === 'node') return checkServerIdentity(host, certificate);
+  return new Error(`the server's certificate is not a node's: its subject lacks OU=${unitOf('node')}`);
 }
 
 /**

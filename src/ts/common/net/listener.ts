@@ -1,8 +1,15 @@
 import { createServer, type Server, type Socket } from 'node:net';
+import type { PeerCertificate, TLSSocket } from 'node:tls';
+import { PhxError } from '../../errors.js';
 import type { Logger } from '../logger.js';
+import { ThrottledLogger } from '../throttled_logger.js';
+import { Acceptor } from './acceptor.js';
+import { isSocketPath } from './address.js';
 import { type BindOptions, bind } from './bind.js';
+import { Credentials, type Role, roleOf, unitOf } from './credentials.js';
+import { refusesPlainText, type TlsSettings } from './tls_settings.js';
 
-/** A connection to a shared port is closed if it has not revealed its protocol within this time. */
+/** A connection is closed if it has not revealed its protocol, and completed any TLS handshake, within this time. */
 const FIRST_BYTES_TIMEOUT_MS = 10_000;
 /** A Paxos connection opens with "PHXPAXOS". No HTTP method begins with its first two letters. */
 const PAXOS_PREFIX = Buffer.from('PH', 'latin1');
@@ -11,13 +18,21 @@ const NO_BYTES = Buffer.alloc(0);
 /** What a connection speaks. */
 export type Protocol = 'rpc' | 'paxos';
 
+/** The names by which a TLS client announces its protocol (ALPN). */
+export const ALPN_NAMES: Readonly<Record<Protocol, string>> = { rpc: 'http/1.1', paxos: 'phxqueue-paxos' };
+
 /** A new connection. */
 export interface Accepted {
   /** It stays writable after the client has finished sending. */
   readonly socket: Socket;
   /** The bytes that the listener has already read from `socket`. */
   readonly first_bytes: Buffer;
+  /** The role of the caller's certificate, or null for plain text. */
+  readonly role: Role | null;
 }
+
+/** Encodes the last bytes for a refused connection, which tell the caller the reason. */
+export type EncodeRefusal = (reason: string) => Uint8Array;
 
 /** The address and limits of a `Listener`. */
 export interface ListenerOptions extends BindOptions {
@@ -27,23 +42,41 @@ export interface ListenerOptions extends BindOptions {
   readonly connections_max?: number;
   readonly onDrop?: () => void;
   readonly first_bytes_timeout_ms?: number;
+  /** Mutual TLS. A Unix socket ignores it. */
+  readonly tls?: TlsSettings | undefined;
   readonly logger: Logger;
 }
 
 /**
  * Listens on a TCP port or a Unix socket, and hands each connection to the handler of its protocol. The handler then
- * reads the socket itself, so sharing a port costs nothing after the first read.
+ * reads the socket itself, so sharing a port costs nothing after the first read. With TLS, a handler never sees a
+ * connection without a valid certificate, and the Paxos handler sees only those of nodes.
  */
 export class Listener {
   readonly #options: ListenerOptions;
   readonly #server: Server;
   readonly #handlers = new Map<Protocol, (accepted: Accepted) => void>();
-  /** The connections whose protocol is not known yet. */
-  readonly #unidentified = new Set<Socket>();
+  readonly #refusals = new Map<Protocol, EncodeRefusal>();
+  /** The connections that have been refused and are not closed yet. */
+  readonly #refused = new Set<Socket>();
+  readonly #tls: TlsSettings | undefined;
+  readonly #acceptor: Acceptor;
+  readonly #log: ThrottledLogger;
   #port = 0;
 
+  /** Throws PhxError CONFIG if the TLS files are invalid. */
   constructor(options: ListenerOptions) {
     this.#options = options;
+    this.#log = new ThrottledLogger(options.logger);
+    this.#tls = isSocketPath(options.host) ? undefined : options.tls;
+    this.#acceptor = new Acceptor({
+      credentials: this.#tls && nodeCredentials(this.#tls, options.logger),
+      protocols: Object.values(ALPN_NAMES),
+      timeout_ms: this.#timeout_ms,
+      onPlain: (socket, first_bytes) => this.#onPlain(socket, first_bytes),
+      onSecure: (socket) => this.#onSecure(socket),
+      onFailure: (address, { message }) => this.#log.warn('tls', { address, error: message }, 'TLS handshake failed'),
+    });
     this.#server = createServer({ noDelay: true, allowHalfOpen: true }, (socket) => this.#onConnection(socket));
     if (options.connections_max !== undefined) this.#server.maxConnections = options.connections_max;
     this.#server.on('drop', () => options.onDrop?.());
@@ -52,6 +85,10 @@ export class Listener {
   /** The TCP port, or 0 on a Unix socket. */
   get port(): number {
     return this.#port;
+  }
+
+  get #timeout_ms(): number {
+    return this.#options.first_bytes_timeout_ms ?? FIRST_BYTES_TIMEOUT_MS;
   }
 
   /** Starts listening. Throws PhxError CONFIG if that is not possible. */
@@ -65,7 +102,8 @@ export class Listener {
   }
 
   /** Sets or removes the handler of a protocol. Connections of a protocol without a handler are closed. */
-  handle(protocol: Protocol, handler: ((accepted: Accepted) => void) | null): void {
+  handle(protocol: Protocol, handler: ((accepted: Accepted) => void) | null, encodeRefusal?: EncodeRefusal): void {
+    if (encodeRefusal !== undefined) this.#refusals.set(protocol, encodeRefusal);
     if (handler === null) this.#handlers.delete(protocol);
     else this.#handlers.set(protocol, handler);
   }
@@ -78,36 +116,62 @@ export class Listener {
   /** Stops listening, and closes the connections that no handler has taken. */
   close(): void {
     this.stopListening();
-    for (const socket of this.#unidentified) socket.destroy();
+    this.#acceptor.close();
+    for (const socket of this.#refused) socket.destroy();
   }
 
   #onConnection(socket: Socket): void {
     // A 'close' event follows every error.
     socket.on('error', () => undefined);
     const { protocol } = this.#options;
-    if (protocol === 'both') this.#identify(socket);
-    else this.#deliver(protocol, { socket, first_bytes: NO_BYTES });
+    if (protocol === 'both' || this.#tls !== undefined) this.#acceptor.accept(socket);
+    else this.#deliver(protocol, { socket, first_bytes: NO_BYTES, role: null });
   }
 
-  #identify(socket: Socket): void {
-    let first_bytes = NO_BYTES;
-    const abandon = (): void => void socket.destroy();
-    // A fixed deadline, because a client could extend an idle timeout by sending single bytes.
-    const deadline = setTimeout(abandon, this.#options.first_bytes_timeout_ms ?? FIRST_BYTES_TIMEOUT_MS);
-    const release = (): void => {
+  #onPlain(socket: Socket, first_bytes: Buffer): void {
+    const protocol = this.#protocolOf(first_bytes.subarray(0, PAXOS_PREFIX.length).equals(PAXOS_PREFIX));
+    const accepted = { socket, first_bytes, role: null };
+    if (refusesPlainText(this.#tls)) this.#refuse(protocol, accepted, 'this port requires TLS with a certificate');
+    else this.#deliver(protocol, accepted);
+  }
+
+  #onSecure(socket: TLSSocket): void {
+    const protocol = this.#protocolOf(socket.alpnProtocol === ALPN_NAMES.paxos);
+    // It is null for a closed socket, and empty if the caller has presented none.
+    const certificate: PeerCertificate | null = socket.getPeerCertificate();
+    const role = certificate?.raw === undefined ? null : roleOf(certificate);
+    const accepted = { socket, first_bytes: NO_BYTES, role };
+    if (role === null) {
+      this.#refuse(protocol, accepted, 'the caller has presented no certificate');
+    } else if (!socket.authorized) {
+      this.#refuse(protocol, accepted, `the caller's certificate is not trusted: ${socket.authorizationError}`);
+    } else if (protocol === 'paxos' && role !== 'node') {
+      this.#refuse(protocol, accepted, `replication needs a node's certificate, not a ${role}'s`);
+    } else {
+      if (this.#tls !== undefined) Credentials.of(this.#tls).track(socket);
+      this.#deliver(protocol, accepted);
+    }
+  }
+
+  #protocolOf(announces_paxos: boolean): Protocol {
+    const { protocol } = this.#options;
+    if (protocol !== 'both') return protocol;
+    return announces_paxos ? 'paxos' : 'rpc';
+  }
+
+  /** Answers the caller's first bytes with the reason, and discards all its input unparsed. */
+  #refuse(protocol: Protocol, { socket, first_bytes }: Accepted, reason: string): void {
+    this.#log.warn('refused', { address: socket.remoteAddress, protocol, reason }, 'refused a connection');
+    const deadline = setTimeout(() => socket.destroy(), this.#timeout_ms);
+    const answer = (): void => void socket.end(this.#refusals.get(protocol)?.(reason) ?? NO_BYTES);
+    this.#refused.add(socket);
+    socket.once('close', () => {
       clearTimeout(deadline);
-      this.#unidentified.delete(socket);
-      socket.off('data', onData).off('end', abandon).off('close', release);
-    };
-    const onData = (bytes: Buffer): void => {
-      first_bytes = Buffer.concat([first_bytes, bytes]);
-      if (first_bytes.length < PAXOS_PREFIX.length) return;
-      release();
-      const is_paxos = first_bytes.subarray(0, PAXOS_PREFIX.length).equals(PAXOS_PREFIX);
-      this.#deliver(is_paxos ? 'paxos' : 'rpc', { socket, first_bytes });
-    };
-    this.#unidentified.add(socket);
-    socket.on('data', onData).on('end', abandon).on('close', release);
+      this.#refused.delete(socket);
+    });
+    socket.allowHalfOpen = false;
+    if (first_bytes.length > 0) answer();
+    else socket.once('data', answer);
   }
 
   #deliver(protocol: Protocol, accepted: Accepted): void {
@@ -115,4 +179,11 @@ export class Listener {
     if (handler === undefined) accepted.socket.destroy();
     else handler(accepted);
   }
+}
+
+/** Throws PhxError CONFIG unless the certificate is a node's, because no caller would accept another one. */
+function nodeCredentials(tls: TlsSettings, logger: Logger): Credentials {
+  const credentials = Credentials.mutual(tls, logger);
+  if (credentials.current.role === 'node') return credentials;
+  throw new PhxError('CONFIG', `${tls.cert_file} is not a node's certificate: its subject lacks OU=${unitOf('node')}`);
 }

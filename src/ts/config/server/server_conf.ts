@@ -9,6 +9,16 @@
 import { resolve } from 'node:path';
 import { isSocketPath } from '../../common/net/address.js';
 import {
+  API_TLS_MODES,
+  type ApiTlsSettings,
+  TLS_MODES,
+  type TlsChoices,
+  type TlsFiles,
+  type TlsSettings,
+  tlsSettingsOf,
+} from '../../common/net/tls_settings.js';
+import { PhxError } from '../../errors.js';
+import {
   address,
   choice,
   duration,
@@ -54,6 +64,10 @@ export interface ServerSettings {
   readonly requests_max: number;
   /** How long a connection may stay idle or a request may take to arrive. */
   readonly socket_timeout_ms: number;
+  /** Mutual TLS on the server's ports and on its connections to other servers. By default they use plain text. */
+  readonly tls?: TlsSettings | undefined;
+  /** A second, unencrypted RPC port for C++ clients, which refuses the operator methods. By default there is none. */
+  readonly plain?: { readonly host: string; readonly port: number };
 }
 
 /** The location, level, format and rotation of a server's log. */
@@ -116,6 +130,8 @@ export interface ApiSettings {
   readonly port: number;
   /** Allows plain HTTP beyond loopback. */
   readonly insecure: boolean;
+  /** Missing if the API is plain HTTP. */
+  readonly tls?: ApiTlsSettings;
   readonly require_keys: boolean;
   readonly behind_tls_proxy: boolean;
 }
@@ -162,11 +178,23 @@ export interface ConsumerConf {
    * (`hold`).
    */
   readonly on_error: 'retry' | 'hold';
+  /** Missing if the consumer connects in plain text. */
+  readonly tls?: TlsFiles;
   readonly log: LogSettings;
   readonly admin: AdminSettings | null;
 }
 
 const LOOPBACK = '127.0.0.1';
+/** The keys of a server file that stand for the TLS flags. */
+const TLS_KEYS = {
+  tls_cert: 'TLS.CertFile',
+  tls_key: 'TLS.KeyFile',
+  tls_ca: 'TLS.CAFile',
+  tls_mode: 'TLS.Mode',
+  api_tls_cert: 'Api.CertFile',
+  api_tls_key: 'Api.KeyFile',
+  api_tls_mode: 'Api.TLSMode',
+};
 const LOG_LEVEL = namedNumber(0, [['info', 'debug', 'trace'], ['warning', 'warn'], ['error'], ['fatal']]);
 const LOG_BYTES_MAX = size('bytes', 64 * 1024 * 1024, { min: 4096 });
 const LOG_FILES_MAX = int32(10, { min: 1, max: 10_000 });
@@ -197,6 +225,16 @@ const COMMON_SECTIONS = {
     MaxFileBytes: LOG_BYTES_MAX,
     MaxFiles: LOG_FILES_MAX,
   }),
+  TLS: optional(
+    message({
+      CertFile: name('add the path of this server’s certificate', rawText()),
+      KeyFile: name('add the path of the certificate’s private key', rawText()),
+      CAFile: name('add the path of the trusted certificate authorities', rawText()),
+      Mode: choice(TLS_MODES, 'require'),
+      PlainIP: host(),
+      PlainPort: optional(port()),
+    }),
+  ),
   Admin: optional(
     message({ IP: address(LOOPBACK), Port: required(port({ min: 0 }), 'add it, 0 takes any free port') }),
   ),
@@ -227,6 +265,9 @@ export const STORE_CONF = message({
       RequireKeys: flag(0),
       BehindTlsProxy: flag(0),
       Insecure: flag(0),
+      CertFile: rawText(),
+      KeyFile: rawText(),
+      TLSMode: optional(choice(API_TLS_MODES, 'require')),
     }),
   ),
 });
@@ -269,6 +310,13 @@ export const CONSUMER_CONF = message({
     max_file_bytes: LOG_BYTES_MAX,
     max_files: LOG_FILES_MAX,
   }),
+  tls: optional(
+    message({
+      cert_file: name('add the path of this consumer’s certificate', rawText()),
+      key_file: name('add the path of the certificate’s private key', rawText()),
+      ca_file: name('add the path of the trusted certificate authorities', rawText()),
+    }),
+  ),
   admin: optional(
     message({ ip: address(LOOPBACK), port: required(port({ min: 0 }), 'add it, 0 takes any free port') }),
   ),
@@ -282,7 +330,10 @@ export function loadStoreConf(path: string, options: LoadOptions = {}): StoreCon
   const conf = file.replica(Store, 'Store.NGroup', Store.NGroup);
   if (Api === null) return conf;
   const keys = { require_keys: Api.RequireKeys === 1, behind_tls_proxy: Api.BehindTlsProxy === 1 };
-  return { ...conf, api: { host: Api.IP || LOOPBACK, port: Api.Port, insecure: Api.Insecure === 1, ...keys } };
+  const api = { host: Api.IP || LOOPBACK, port: Api.Port, insecure: Api.Insecure === 1, ...keys };
+  const own = { api_tls_cert: Api.CertFile, api_tls_key: Api.KeyFile, api_tls_mode: Api.TLSMode ?? undefined };
+  const tls = file.apiTls(own, conf.server.tls);
+  return { ...conf, api: tls === undefined ? api : { tls, ...api } };
 }
 
 /** Reads a lock server's file. */
@@ -306,7 +357,7 @@ export function loadConsumerConf(path: string, options: LoadOptions = {}): Consu
   const pathSetting = (key: string, written: string): PathSetting => {
     return { file: path, key, report, base: options.base ?? '.', written, previous: written };
   };
-  const { consumer, log, admin } = CONSUMER_CONF.read(raw, { file: path, key: '', report });
+  const { consumer, log, tls, admin } = CONSUMER_CONF.read(raw, { file: path, key: '', report });
   return {
     file: path,
     ip: consumer.ip,
@@ -319,6 +370,7 @@ export function loadConsumerConf(path: string, options: LoadOptions = {}): Consu
     handler_modules: modulesOf(consumer.handlers, { file: path, key: 'consumer.handlers' }, report),
     handlers_concurrent_max: consumer.handlers_concurrent_max,
     on_error: consumer.on_error,
+    ...(tls === null ? {} : { tls }),
     global_config_path: chooseGlobalFile(
       pathSetting('consumer.phxqueue_global_config_path', consumer.phxqueue_global_config_path),
     ),
@@ -403,6 +455,25 @@ class ServerFile<T extends CommonSections> {
     return conf;
   }
 
+  /** Combines the TLS keys of the `[Api]` section with the `[TLS]` section, whose certificate is the default. */
+  apiTls(own: TlsChoices, tls: TlsSettings | undefined): ApiTlsSettings | undefined {
+    const shared = { tls_cert: tls?.cert_file, tls_key: tls?.key_file, tls_mode: tls?.mode };
+    try {
+      return tlsSettingsOf({ ...shared, ...own }, false, TLS_KEYS).api_tls;
+    } catch (error) {
+      if (!(error instanceof PhxError)) throw error;
+      this.#report.error({ file: this.#path, key: 'Api' }, error.message, 'add it');
+      return undefined;
+    }
+  }
+
+  #tls(listen_ip: string): Pick<ServerSettings, 'tls' | 'plain'> {
+    const { TLS } = this.values;
+    if (TLS === null) return {};
+    const tls = { cert_file: TLS.CertFile, key_file: TLS.KeyFile, ca_file: TLS.CAFile, mode: TLS.Mode };
+    return TLS.PlainPort === null ? { tls } : { tls, plain: { host: TLS.PlainIP || listen_ip, port: TLS.PlainPort } };
+  }
+
   #common(keys: ShapeValue<typeof COMMON_KEYS>): SchedulerConf {
     const { Server, ServerTimeout, Log } = this.values;
     const global_key = `${this.#section}.PhxQueueGlobalConfigPath`;
@@ -410,6 +481,7 @@ class ServerFile<T extends CommonSections> {
     const listens_elsewhere =
       ![Server.BindIP, ''].includes(Server.ListenIP) &&
       !this.#keepSkipped('ListenIP', 'would change the address that the server listens on', 'Server');
+    const listen_ip = listens_elsewhere ? Server.ListenIP : Server.BindIP;
     return {
       file: this.#path,
       topic: this.#topic(keys.Topic, global_config_path),
@@ -417,11 +489,12 @@ class ServerFile<T extends CommonSections> {
       server: {
         bind_ip: Server.BindIP,
         port: Server.Port,
-        listen_ip: listens_elsewhere ? Server.ListenIP : Server.BindIP,
+        listen_ip,
         package_name: Server.PackageName,
         connections_max: Server.MaxConnections,
         requests_max: Server.MaxQueueLength,
         socket_timeout_ms: ServerTimeout.SocketTimeoutMS,
+        ...this.#tls(listen_ip),
       },
       log: {
         dir: chooseLogFolder(this.#pathSetting('Log.LogDir', Log.LogDir)),

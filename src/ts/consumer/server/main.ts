@@ -8,6 +8,7 @@ import { type ConsumerConf, loadConsumerConf } from '../../config/server/server_
 import { AdminServer } from '../../ops/admin.js';
 import { type RunningServer, runServer, type ServerContext } from '../../ops/lifecycle.js';
 import { SERVERS } from '../../ops/server_commands.js';
+import { tlsMetrics } from '../../ops/tls_metrics.js';
 import { Consumer } from '../consumer.js';
 import { consumerMetrics } from './metrics.js';
 import { consumerStatus } from './status.js';
@@ -29,9 +30,11 @@ async function startConsumer(conf: ConsumerConf, { logger, registry }: ServerCon
     handler_modules: Object.keys(conf.handler_modules).length === 0 ? SAMPLES : conf.handler_modules,
     handlers_concurrent_max: conf.handlers_concurrent_max,
     on_error: conf.on_error,
+    tls: conf.tls,
     logger,
   });
   consumerMetrics(consumer, registry);
+  tlsMetrics(registry, 'server', conf);
   const ready = (): { ok: boolean; reason: string } => {
     const reason = consumer.not_ready_reason;
     return { ok: reason === null, reason: reason ?? '' };

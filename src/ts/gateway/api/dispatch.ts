@@ -20,7 +20,7 @@ export function addRoutes(scope: FastifyInstance, context: GatewayContext, authe
   scope.addContentTypeParser('*', (_request, _payload, done) => done(null));
 
   async function run(route: Route, exchange: Exchange, request: FastifyRequest, reply: FastifyReply): Promise<unknown> {
-    const { client, topology, logger, pubs, traffic, routes } = context;
+    const { client, topology, peer_tls, logger, pubs, traffic, routes } = context;
     const { access } = route;
     const { params, headers } = request;
     if (traffic.is_closing) throw new ApiError('unavailable', 'the server is shutting down: use another node');
@@ -44,7 +44,7 @@ export function addRoutes(scope: FastifyInstance, context: GatewayContext, authe
     if (route.body !== undefined || bytes.length > 0) validate(request, route.body ?? NO_FIELDS, body, 'field');
     // biome-ignore format: one line for each source
     return route.handle({
-      client, topology, logger, pubs, traffic, routes,
+      client, topology, peer_tls, logger, pubs, traffic, routes,
       params, query, body, bytes, caller, exchange, request, reply,
     });
   }

@@ -1,5 +1,6 @@
 /** The routes that list and change the nodes of a cluster that `phxqueue serve` runs. */
 import { setTimeout as delay } from 'node:timers/promises';
+import type { TlsSettings } from '../../common/net/tls_settings.js';
 import {
   type ChangeReply,
   encodeJson,
@@ -14,6 +15,7 @@ import { type RpcAddress, RpcClient } from '../../rpc/client/client.js';
 import { callJson, newestList, rpcAddressOf } from '../../store_client/operator/member_list.js';
 import type { Topology } from '../../store_client/queues/connection.js';
 import { ApiError } from './problem.js';
+import type { GatewayContext } from './route.js';
 import { type Route, route } from './route.js';
 import { type Static, Type } from './schema.js';
 
@@ -55,7 +57,8 @@ export const MEMBER_ROUTES: readonly Route[] = [
     summary: 'List the nodes of the cluster',
     access: { right: 'monitor', on_queue: false },
     replies: { 200: Members },
-    handle: ({ topology }) => withRpc(async (rpc) => describe(rpc, await readList(rpc, topology()), topology())),
+    handle: ({ topology, peer_tls }) =>
+      withRpc(peer_tls, async (rpc) => describe(rpc, await readList(rpc, topology()), topology())),
   }),
   route({
     method: 'POST',
@@ -65,7 +68,7 @@ export const MEMBER_ROUTES: readonly Route[] = [
     access: ADMIN,
     body: AddressField,
     replies: { 200: Members },
-    handle: ({ topology, body }) => change(topology, { action: 'add', address: body.address }),
+    handle: ({ body, ...call }) => change(call, { action: 'add', address: body.address }),
   }),
   route({
     method: 'POST',
@@ -76,8 +79,8 @@ export const MEMBER_ROUTES: readonly Route[] = [
     params: AddressField,
     body: AddressField,
     replies: { 200: Members },
-    handle: ({ topology, params, body }) =>
-      change(topology, { action: 'replace', address: params.address, by: body.address }),
+    handle: ({ params, body, ...call }) =>
+      change(call, { action: 'replace', address: params.address, by: body.address }),
   }),
   route({
     method: 'DELETE',
@@ -87,13 +90,13 @@ export const MEMBER_ROUTES: readonly Route[] = [
     access: ADMIN,
     params: AddressField,
     replies: { 200: Members },
-    handle: ({ topology, params }) => change(topology, { action: 'remove', address: params.address }),
+    handle: ({ params, ...call }) => change(call, { action: 'remove', address: params.address }),
   }),
 ];
 
 /** Tries the nodes in turn, because only the master of the list accepts a change. */
-function change(topology: () => Topology, request: MemberChange): Promise<Members> {
-  return withRpc(async (rpc) => {
+function change({ topology, peer_tls }: GatewayContext, request: MemberChange): Promise<Members> {
+  return withRpc(peer_tls, async (rpc) => {
     // This fails at once if there is no cluster to change.
     await readList(rpc, topology());
     const until_ms = performance.now() + RETRY_FOR_MS;
@@ -152,8 +155,8 @@ function lacksMemberList(rpc: RpcClient, address: RpcAddress): Promise<boolean> 
   );
 }
 
-async function withRpc<T>(work: (rpc: RpcClient) => Promise<T>): Promise<T> {
-  const rpc = new RpcClient();
+async function withRpc<T>(tls: TlsSettings | undefined, work: (rpc: RpcClient) => Promise<T>): Promise<T> {
+  const rpc = new RpcClient({ tls });
   try {
     return await work(rpc);
   } finally {

@@ -1,6 +1,7 @@
 /** Sends to the queues that are pubs from the configuration files, through a `Producer`. */
 import { randomUUID } from 'node:crypto';
 import type { Logger } from '../../common/logger.js';
+import type { TlsSettings } from '../../common/net/tls_settings.js';
 import type { EnqueueItem } from '../../producer/item.js';
 import type { Producer } from '../../producer/producer.js';
 import type { EnqueueResult } from '../../producer/send/pending.js';
@@ -43,9 +44,11 @@ const REASONS: ReadonlyMap<number, QueueErrorReason> = new Map([
 export class PubSender {
   readonly #files: PubFiles | undefined;
   readonly #logger: Logger;
+  readonly #tls: TlsSettings | undefined;
   #opened: Promise<OpenProducer> | undefined;
 
-  constructor(files: PubFiles | undefined, logger: Logger) {
+  constructor(files: PubFiles | undefined, logger: Logger, tls?: TlsSettings) {
+    this.#tls = tls;
     this.#files = files;
     this.#logger = logger;
   }
@@ -85,7 +88,7 @@ export class PubSender {
     try {
       const config = loadConfig({ global_config_path, onWarning: () => undefined });
       const [default_handle_id = 1] = requireTopic(config, topic, undefined, 'gateway').topic.topic.handle_ids;
-      const producer = new Producer({ global_config_path, topic, timeout_ms: TIMEOUT_MS, onWarning });
+      const producer = new Producer({ global_config_path, topic, tls: this.#tls, timeout_ms: TIMEOUT_MS, onWarning });
       return { producer, default_handle_id };
     } catch (error) {
       this.#opened = undefined;

@@ -4,6 +4,7 @@
  */
 import type { FastifyReply, FastifyRequest } from 'fastify';
 import type { Logger } from '../../common/logger.js';
+import type { TlsSettings } from '../../common/net/tls_settings.js';
 import type { Topology } from '../../store_client/queues/connection.js';
 import type { QueueClient } from '../../store_client/queues/queue_client.js';
 import type { PubSender } from './pub_sender.js';
@@ -33,6 +34,8 @@ export type Authenticate = (reply: FastifyReply) => Promise<Caller>;
 export interface GatewayContext {
   readonly client: QueueClient;
   readonly topology: () => Topology;
+  /** The option `tls` of every `RpcClient` that calls the stores. */
+  readonly peer_tls: TlsSettings | undefined;
   readonly logger: Logger;
   readonly pubs: PubSender;
   readonly traffic: Traffic;

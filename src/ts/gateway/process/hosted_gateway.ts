@@ -3,6 +3,7 @@ import { Registry } from 'prom-client';
 import type { Logger } from '../../common/logger.js';
 import { errorStack } from '../../errors.js';
 import type { Condition } from '../../ops/admin.js';
+import { tlsMetrics } from '../../ops/tls_metrics.js';
 import { RpcClient } from '../../rpc/client/client.js';
 import { SAMPLE_MS } from '../cluster/history.js';
 import { clusterRoutes } from '../cluster/routes.js';
@@ -34,11 +35,12 @@ export interface HostedGateway extends Gateway {
 /** Resolves once the gateway listens. Rejects with PhxError CONFIG if it cannot. */
 export async function startHostedGateway(settings: GatewaySettings, host: GatewayHost): Promise<HostedGateway> {
   const { topology, pubs, logger } = host;
-  const client = new RpcClient();
+  const client = new RpcClient({ tls: settings.peer_tls });
   const stores = { client, topology };
   const sampler = new Sampler(stores);
   const readStatus = sharedCall(STATUS_REUSE_MS, () => readCluster(stores));
   const registry = new Registry();
+  tlsMetrics(registry, 'gateway', { tls: settings.peer_tls, api_tls: settings.tls });
   const isAvailable = async (): Promise<Condition> => {
     const { status, reason } = (await readStatus()).health;
     return { ok: status !== 'unavailable', reason };

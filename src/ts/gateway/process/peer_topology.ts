@@ -1,5 +1,6 @@
 /** Finds the members of a `phxqueue serve` cluster from the peer addresses of some of them. */
 import type { Logger } from '../../common/logger.js';
+import type { TlsSettings } from '../../common/net/tls_settings.js';
 import { type Addr, decode } from '../../protocol/messages.js';
 import { RpcClient } from '../../rpc/client/client.js';
 import { formatAddress } from '../../store_client/operator/replica_call.js';
@@ -21,9 +22,10 @@ export interface PeerTopology {
 export async function watchPeerTopology(
   peers: readonly { readonly host: string; readonly port: number }[],
   logger: Logger,
+  tls?: TlsSettings,
   poll_ms: number = POLL_MS,
 ): Promise<PeerTopology> {
-  const client = new RpcClient();
+  const client = new RpcClient({ tls });
   const given = peers.map(({ host, port }) => addressOf(host, port));
   let members = given;
   let had_answer = true;

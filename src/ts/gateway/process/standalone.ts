@@ -1,6 +1,7 @@
 /** Runs a gateway as the main job of a process, as `phxqueue gateway` does. */
 import { setTimeout as delay } from 'node:timers/promises';
 import type { Logger } from '../../common/logger.js';
+import { Credentials } from '../../common/net/credentials.js';
 import { PhxError } from '../../errors.js';
 import { processMetrics } from '../../ops/metrics.js';
 import { type FileSettings, watchFileTopology } from './file_topology.js';
@@ -31,7 +32,11 @@ export async function startStandaloneGateway(
   source: StoreSource,
   logger: Logger,
 ): Promise<StandaloneGateway> {
-  const stores = 'peers' in source ? await watchPeerTopology(source.peers, logger) : watchFileTopology(source, logger);
+  if (settings.peer_tls !== undefined) Credentials.mutual(settings.peer_tls, logger);
+  const stores =
+    'peers' in source
+      ? await watchPeerTopology(source.peers, logger, settings.peer_tls)
+      : watchFileTopology(source, logger);
   const registry = processMetrics();
   const host = { logger, metrics: () => registry.metrics(), ...stores };
   const gateway = await startHostedGateway(settings, host).catch(async (error: unknown) => {

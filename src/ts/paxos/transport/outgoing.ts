@@ -1,5 +1,6 @@
 import type { Socket } from 'node:net';
-import { dial } from '../../common/net/dial.js';
+import { dial, dialProblem, readyEvent } from '../../common/net/dial.js';
+import type { TlsSettings } from '../../common/net/tls_settings.js';
 import { PhxError } from '../../errors.js';
 import type { Identity } from '../bootstrap/identity.js';
 import type { NodeReport } from '../bootstrap/node_report.js';
@@ -24,6 +25,7 @@ const FRAME_BYTES_TARGET = 64 * 1024;
 
 interface OutgoingOptions {
   readonly identity: Identity;
+  readonly tls?: TlsSettings | undefined;
   /** Returns the current number of configured replicas. */
   readonly replicas: () => number;
   /** Returns this replica's current report. */
@@ -34,7 +36,7 @@ interface OutgoingOptions {
   readonly onAccepted: (report: NodeReport, sent: NodeReport) => boolean;
   /** The peer refused the hello that carried `sent`. Not called for a repeat of the previous refusal. */
   readonly onRefused?: (refusal: HelloRefusal, sent: NodeReport) => void;
-  /** The peer's name did not resolve. Not called for a repeat of the previous problem. */
+  /** The peer's name did not resolve, or its TLS handshake failed. Not called for a repeat of the previous problem. */
   readonly onDialProblem?: (problem: string) => void;
   /** The peer acknowledged a status. */
   readonly onStatusAck: () => void;
@@ -73,12 +75,12 @@ export class Outgoing {
     const { identity, replicas } = this.#options;
     this.#redial = null;
     this.#answered = false;
-    const socket = dial(this.#peer.host, this.#peer.paxos_port);
+    const socket = dial(this.#peer.host, this.#peer.paxos_port, this.#options.tls, 'paxos');
     this.#socket = socket;
     socket.setTimeout(HANDSHAKE_TIMEOUT_MS, () => socket.destroy());
     const reader = new HelloReplyReader();
     let sent: NodeReport | null = null;
-    socket.on('connect', () => {
+    socket.on(readyEvent(socket), () => {
       const { cluster, replica, groups } = identity;
       sent = this.#options.report();
       socket.write(
@@ -92,7 +94,7 @@ export class Outgoing {
     });
     // A 'close' event follows every error. It reports the peer's refusal, if any, and redials.
     socket.on('error', (error) => {
-      this.#onDialError(error);
+      if (sent === null) this.#onDialError(error);
       socket.destroy();
     });
     socket.on('close', () => {
@@ -217,8 +219,10 @@ export class Outgoing {
   }
 
   /** Reports an error that an operator must fix. A peer that is merely down is not one. */
-  #onDialError({ syscall, message }: NodeJS.ErrnoException): void {
-    if (syscall !== 'getaddrinfo' || message === this.#last_refusal) return;
+  #onDialError(error: NodeJS.ErrnoException): void {
+    const is_tls = error.syscall === undefined && error.code !== 'ECONNRESET' && !(error instanceof AggregateError);
+    const message = dialProblem(error);
+    if ((error.syscall !== 'getaddrinfo' && !is_tls) || message === this.#last_refusal) return;
     this.#last_refusal = message;
     this.#options.onDialProblem?.(message);
   }

@@ -9,12 +9,13 @@
 
 import type { Logger } from '../../common/logger.js';
 import { Listener } from '../../common/net/listener.js';
+import type { TlsSettings } from '../../common/net/tls_settings.js';
 import { PhxError } from '../../errors.js';
 import type { Identity } from '../bootstrap/identity.js';
 import type { NodeReport } from '../bootstrap/node_report.js';
 import type { Replica } from '../replicated_log.js';
 import { encodeMessage, type GroupMessage, type PeerMessage } from './codec.js';
-import type { Hello, HelloReply } from './handshake.js';
+import { encodeHelloReply, type Hello, type HelloReply } from './handshake.js';
 import { Incoming, type RemotePeer } from './incoming.js';
 import { Outgoing } from './outgoing.js';
 
@@ -26,6 +27,8 @@ const STATUS_MS = 1_000;
 const CONTROL_UNACKED_MAX = 3;
 /** The limit for the data connection, which is redialled alone. It is higher because statuses queue behind values. */
 const DATA_UNACKED_MAX = 15;
+/** Bounds the connections to a Paxos port, including those that are still in the TLS handshake. */
+const CONNECTIONS_MAX = 1_024;
 
 /** Supplies this replica's report to the transport, and decides which peers to accept. */
 export interface HandshakeHandler {
@@ -52,6 +55,8 @@ export interface TransportOptions {
   readonly listen_host: string;
   /** The listener of a port that also serves RPC. Without it, the transport listens on this replica's Paxos port. */
   readonly shared_listener?: Listener | undefined;
+  /** Mutual TLS with the peers. A shared listener must have the same settings. */
+  readonly tls?: TlsSettings | undefined;
   readonly logger: Logger;
   readonly handshake_handler: HandshakeHandler;
   /** Called for each message that arrives. */
@@ -121,7 +126,11 @@ export class Transport implements Connections {
       logger,
     });
     this.#listener = options.shared_listener ?? ownListener(options);
-    this.#listener.handle('paxos', ({ socket, first_bytes }) => this.#incoming.accept(socket, first_bytes));
+    this.#listener.handle(
+      'paxos',
+      ({ socket, first_bytes }) => this.#incoming.accept(socket, first_bytes),
+      (reason) => encodeHelloReply({ type: 'refused', reason }),
+    );
     for (const peer of options.replicas) {
       if (peer.id !== identity.replica) this.#peers.set(peer.id, this.#linkTo(peer));
     }
@@ -208,8 +217,8 @@ export class Transport implements Connections {
   }
 
   #linkTo(peer: Replica): PeerLink {
-    const { identity, logger, handshake_handler } = this.#options;
-    const shared = { identity, replicas: () => this.#replicas.length, report: () => handshake_handler.report() };
+    const { identity, tls, logger, handshake_handler } = this.#options;
+    const shared = { identity, tls, replicas: () => this.#replicas.length, report: () => handshake_handler.report() };
     const link: PeerLink = {
       peer,
       control: new Outgoing(peer, {
@@ -305,10 +314,19 @@ export class Transport implements Connections {
 }
 
 /** Returns the listener for this replica's Paxos port. Throws CONFIG if the replica is not configured. */
-function ownListener({ identity, replicas, listen_host: host, logger }: TransportOptions): Listener {
+function ownListener({ identity, replicas, listen_host: host, tls, logger }: TransportOptions): Listener {
   const self = replicas.find((replica) => replica.id === identity.replica);
   if (self === undefined) throw new PhxError('CONFIG', `replica ${identity.replica} is not in the configuration`);
-  return new Listener({ host, port: self.paxos_port, protocol: 'paxos', purpose: 'paxos port', logger });
+  const port = self.paxos_port;
+  return new Listener({
+    host,
+    port,
+    protocol: 'paxos',
+    purpose: 'paxos port',
+    connections_max: CONNECTIONS_MAX,
+    tls,
+    logger,
+  });
 }
 
 function connectionFor(message: PeerMessage): 'control' | 'data' {

@@ -4,7 +4,7 @@ import { startTimer } from '../../common/timers.js';
 import { type ErrorCode, PhxError } from '../../errors.js';
 import { TransportResult } from '../../protocol/ret_code.js';
 import { ByteCollector } from '../byte_collector.js';
-import { RESULT_HEADER } from '../envelope.js';
+import { REFUSAL_HEADER, RESULT_HEADER } from '../envelope.js';
 
 /** A server's reply: the return code and the encoded response. */
 export interface RpcReply {
@@ -56,6 +56,10 @@ export class RpcCall implements Dispatcher.DispatchHandler {
 
   onResponseStart(controller: Dispatcher.DispatchController, status: number, headers: IncomingHttpHeaders): void {
     if (status < 200 || this.#settled) return;
+    if (status === 403 && headers[REFUSAL_HEADER] !== undefined) {
+      this.#fail('RPC_CONNECT', `was refused: ${headers[REFUSAL_HEADER]}`);
+      return;
+    }
     this.#result = resultOf(headers);
     this.#is_cpp_server = headers.connection === undefined && headers.date === undefined;
     const length = headers['content-length'];

@@ -5,6 +5,8 @@
 // own `fetch`.
 import Pool from 'undici/lib/dispatcher/pool.js';
 import { formatAddress, isSocketPath } from '../../common/net/address.js';
+import { Credentials } from '../../common/net/credentials.js';
+import type { TlsSettings } from '../../common/net/tls_settings.js';
 import { PhxError } from '../../errors.js';
 import { type RpcService, rpcPath } from '../envelope.js';
 import { RpcCall, type RpcReply } from './call.js';
@@ -41,6 +43,11 @@ export interface RpcClientOptions {
    * @default 128 MiB
    */
   readonly reply_bytes_max?: number;
+  /**
+   * The certificates for mutual TLS.
+   * @default plain text
+   */
+  readonly tls?: TlsSettings | undefined;
 }
 
 /** The options of one call. `timeout_ms` overrides the client's `socket_timeout_ms`. */
@@ -77,16 +84,18 @@ export class RpcClient {
   readonly #closing: Promise<void>[] = [];
   #closed = false;
 
+  /** Throws PhxError CONFIG if the TLS files are invalid. */
   constructor(options: RpcClientOptions = {}) {
+    if (options.tls !== undefined) Credentials.mutual(options.tls);
     this.#options = options;
   }
 
   /**
    * Calls a method and resolves to the reply, whatever its return code. A reply without a code counts as -1.
    *
-   * Rejects with a PhxError: RPC_CONNECT if nothing was sent, RPC_IO if the connection broke, RPC_TIMEOUT if no reply
-   * came in time, ABORTED if the signal fired, or CLOSED if the client is closed. After RPC_IO and RPC_TIMEOUT the
-   * server may have executed the call.
+   * Rejects with a PhxError: RPC_CONNECT if nothing was sent or the server does not allow this caller, RPC_IO if the
+   * connection broke, RPC_TIMEOUT if no reply came in time, ABORTED if the signal fired, or CLOSED if the client is
+   * closed. After RPC_IO and RPC_TIMEOUT the server may have executed the call.
    */
   call(
     address: RpcAddress,
@@ -148,7 +157,7 @@ export class RpcClient {
   }
 
   #newPeer({ ip, port }: RpcAddress): Peer {
-    const connector = new Connector(ip, port, this.#options.connect_timeout_ms);
+    const connector = new Connector(ip, port, this.#options.connect_timeout_ms, this.#options.tls);
     // The origin supplies only the Host header, which has no room for a path or for the zone of an IPv6 address.
     const host = isSocketPath(ip) ? 'localhost' : formatAddress(ip.replace(/%.*/, ''), port);
     const pool = new Pool(`http://${host}`, {

@@ -1,11 +1,14 @@
 import type { Socket } from 'node:net';
 import type { buildConnector } from 'undici';
-import { dial, dialProblem } from '../../common/net/dial.js';
+import { dial, dialProblem, readyEvent } from '../../common/net/dial.js';
+import type { TlsSettings } from '../../common/net/tls_settings.js';
 import { startTimer } from '../../common/timers.js';
 import { CONNECT_TIMEOUT_MS } from '../../protocol/limits.js';
 
 /** Upper bound of the adaptive connect timeout, and how long a connect that timed out may continue, in milliseconds. */
 const ADAPTIVE_MS_MAX = 5_000;
+/** The TLS handshake has a limit of its own, because it waits for the server's process, and a connect does not. */
+const HANDSHAKE_TIMEOUT_MS = 5_000;
 
 /**
  * Opens the connections to one address, within a fixed or an adaptive timeout.
@@ -17,13 +20,15 @@ const ADAPTIVE_MS_MAX = 5_000;
 export class Connector {
   readonly #host: string;
   readonly #port: number;
+  readonly #tls: TlsSettings | undefined;
   readonly #is_adaptive: boolean;
   #timeout_ms: number;
   readonly #connecting = new Set<Socket>();
   #probe: Socket | null = null;
 
   /** `timeout_ms`: a fixed timeout, Infinity for none, or undefined for the adaptive one. */
-  constructor(host: string, port: number, timeout_ms: number | undefined) {
+  constructor(host: string, port: number, timeout_ms: number | undefined, tls?: TlsSettings) {
+    this.#tls = tls;
     this.#host = host;
     this.#port = port;
     this.#is_adaptive = timeout_ms === undefined;
@@ -34,29 +39,43 @@ export class Connector {
   readonly connect: buildConnector.connector = (_options, callback) => {
     const began_ms = performance.now();
     const timeout_ms = this.#timeout_ms;
-    const socket = dial(this.#host, this.#port);
+    const socket = dial(this.#host, this.#port, this.#tls);
     this.#connecting.add(socket);
+    let is_connected = false;
     /** Returns false if `callback` has already been called. */
     const settle = (): boolean => {
       clearTimeout(timer);
       return this.#connecting.delete(socket);
     };
     const onError = (error: Error): void => {
-      if (settle()) callback(error instanceof AggregateError ? new Error(dialProblem(error)) : error, null);
+      const problem = dialProblem(error);
+      if (settle()) callback(problem === error.message ? error : new Error(problem), null);
     };
     const onTimeout = (): void => {
-      if (!this.#connecting.has(socket)) return;
+      if (is_connected || !this.#connecting.has(socket)) return;
       this.#abandon(socket);
       onError(new Error(`no connection within ${timeout_ms} ms`));
     };
     // The event loop runs timers before socket events. `setImmediate` lets a busy process see a completed connect
     // first.
-    const timer = startTimer(() => setImmediate(onTimeout), timeout_ms);
-    socket.on('error', onError).once('connect', () => {
-      this.#adaptTimeout(performance.now() - began_ms);
+    let timer = startTimer(() => setImmediate(onTimeout), timeout_ms);
+    const onReady = (): void => {
       if (settle()) callback(null, socket.off('error', onError));
-      else socket.destroy();
+    };
+    socket.on('error', onError).once('connect', () => {
+      is_connected = true;
+      clearTimeout(timer);
+      this.#adaptTimeout(performance.now() - began_ms);
+      if (!this.#connecting.has(socket)) socket.destroy();
+      else if (readyEvent(socket) === 'connect') onReady();
+      else {
+        const problem = `no TLS handshake within ${HANDSHAKE_TIMEOUT_MS} ms`;
+        timer = setTimeout(() => socket.destroy(new Error(problem)), HANDSHAKE_TIMEOUT_MS);
+        socket.once('secureConnect', onReady);
+      }
     });
+    // The removal of a certificate authority closes a socket without an error.
+    socket.once('close', () => onError(new Error('the connection was closed before it was ready')));
   };
 
   /** Destroys the sockets that are still connecting; undici does not know them yet. */

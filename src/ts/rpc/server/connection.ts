@@ -72,6 +72,11 @@ export class Connection implements RpcCaller {
     return this.#ended || this.#socket.destroyed;
   }
 
+  /** The client's IP address, for the log. */
+  get address(): string | undefined {
+    return this.#socket.remoteAddress;
+  }
+
   /** No reply can be sent any more. */
   get destroyed(): boolean {
     return this.#socket.destroyed;

@@ -4,7 +4,7 @@ import type { UnreadableRequest } from './http/request_head.js';
 
 /** The HTTP status and the return code with which the server refuses a request. */
 export interface Refusal {
-  readonly status: 200 | 400 | 404 | 405 | 408 | 417 | 431;
+  readonly status: 200 | 400 | 403 | 404 | 405 | 408 | 417 | 431;
   readonly result: number;
   /** Whether the server stops reading the connection and closes it after the reply. */
   readonly closes?: boolean;
@@ -22,6 +22,13 @@ export const TOO_SLOW: Refusal = {
   closes: true,
   reason: 'the request did not arrive in time',
 };
+export const NOT_PRIVILEGED: Refusal = {
+  status: 403,
+  result: TransportResult.BROKEN,
+  reason: "this method needs a node's or gateway's certificate",
+};
+/** Any web page can make a browser post to a loopback port. Only browsers send an Origin header. */
+export const FROM_A_BROWSER: Refusal = { ...NOT_PRIVILEGED, reason: 'a web page must not call this port' };
 export const OVERLOAD: Refusal = { status: 200, result: RetCode.PROPOSE_FAST_REJECT };
 export const TOO_MANY_CONNECTIONS: Refusal = { ...OVERLOAD, closes: true };
 

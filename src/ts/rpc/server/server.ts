@@ -13,6 +13,7 @@
 import { setTimeout as delay, setImmediate as nextTurn } from 'node:timers/promises';
 import type { LogFields, Logger } from '../../common/logger.js';
 import { type Accepted, Listener } from '../../common/net/listener.js';
+import type { TlsSettings } from '../../common/net/tls_settings.js';
 import { readSocket } from '../../common/socket_reader.js';
 import { ThrottledLogger } from '../../common/throttled_logger.js';
 import { assert, PhxError } from '../../errors.js';
@@ -22,13 +23,16 @@ import { type RpcService, rpcPath } from '../envelope.js';
 import { rpc_events } from '../events.js';
 import { RPC_LIMITS_DEFAULT, type RpcLimits } from '../limits.js';
 import { SpareBuffers } from '../spare_buffers.js';
+import { CLIENT_METHODS, warnOfPlainText } from './access.js';
 import { ByteBudget } from './byte_budget.js';
 import { Connection, type RpcCaller } from './connection.js';
 import { ReplyHeads } from './http/reply_head.js';
 import type { RequestHead } from './http/request_head.js';
 import {
+  FROM_A_BROWSER,
   NO_SUCH_METHOD,
   NOT_A_POST,
+  NOT_PRIVILEGED,
   OVERLOAD,
   type Refusal,
   TOO_MANY_CONNECTIONS,
@@ -66,6 +70,10 @@ export interface RpcServerOptions {
   readonly port: number;
   /** Whether the port also accepts Paxos connections, which `RpcServer.listener` hands to their own handler. */
   readonly shares_port?: boolean;
+  /** Mutual TLS. A client's certificate may call only `CLIENT_METHODS`. */
+  readonly tls?: TlsSettings | undefined;
+  /** A second, unencrypted port for C++ clients, which serves only `CLIENT_METHODS`. */
+  readonly plain?: { readonly host: string; readonly port: number } | undefined;
   readonly service: RpcService;
   readonly methods: Readonly<Record<string, RpcMethod>>;
   readonly limits?: Partial<RpcLimits>;
@@ -95,6 +103,10 @@ export interface RpcStats {
 /** Serves the methods of one service on a TCP port or a Unix socket. Create it with `RpcServer.listen`. */
 export class RpcServer {
   readonly listener: Listener;
+  readonly #plain_listener: Listener | undefined;
+  /** The connections of `#plain_listener`. */
+  readonly #plain_connections = new WeakSet<Connection>();
+  readonly #client_paths: ReadonlySet<string>;
   readonly #limits: RpcLimits;
   readonly #routes: ReadonlyMap<string, RpcMethod>;
   /** The exceptions to `limits.body_bytes_max`, by path. */
@@ -122,6 +134,7 @@ export class RpcServer {
     this.#limits = { ...RPC_LIMITS_DEFAULT, ...options.limits };
     const methods = Object.entries({ PHXEcho: echo, ...options.methods });
     this.#routes = new Map(methods.map(([name, method]) => [rpcPath(options.service, name), method]));
+    this.#client_paths = new Set(CLIENT_METHODS[options.service].map((name) => rpcPath(options.service, name)));
     const body_limits = Object.entries(options.body_bytes_max_by_method ?? {});
     this.#body_limits = new Map(body_limits.map(([name, bytes]) => [rpcPath(options.service, name), bytes]));
     this.#oversize = { status: 200, result: options.oversize_result ?? RetCode.SIZE_TOO_LARGE };
@@ -138,21 +151,30 @@ export class RpcServer {
       pause: ({ connection }) => connection.pause(),
       resume: ({ connection }) => connection.resume(),
     });
-    this.listener = new Listener({
-      host: options.host,
-      port: options.port,
-      protocol: options.shares_port === true ? 'both' : 'rpc',
-      connections_max: 2 * connections_max,
-      onDrop: () => this.#countOverload('connection'),
-      logger: options.logger,
-    });
-    this.listener.handle('rpc', (accepted) => this.#onConnection(accepted));
+    const { host, port, tls, plain, logger } = options;
+    const shared = { connections_max: 2 * connections_max, onDrop: () => this.#countOverload('connection'), logger };
+    const protocol = options.shares_port === true ? 'both' : 'rpc';
+    this.listener = new Listener({ host, port, protocol, tls, ...shared });
+    this.listener.handle(
+      'rpc',
+      (accepted) => this.#onConnection(accepted, accepted.role !== 'client'),
+      (reason) => Buffer.from(this.#reply_heads.forbid(TransportResult.BROKEN, reason, true)),
+    );
+    this.#plain_listener = plain && new Listener({ protocol: 'rpc', purpose: 'plain port', ...plain, ...shared });
+    this.#plain_listener?.handle('rpc', (accepted) => this.#plain_connections.add(this.#onConnection(accepted, false)));
   }
 
   /** Starts a server. Throws PhxError CONFIG if it cannot listen on the address. */
   static async listen(options: RpcServerOptions): Promise<RpcServer> {
     const server = new RpcServer(options);
-    await server.listener.listen();
+    try {
+      await server.listener.listen();
+      await server.#plain_listener?.listen();
+    } catch (error) {
+      await server.close(0);
+      throw error;
+    }
+    warnOfPlainText(options);
     const interval_ms = Math.min(DEADLINE_CHECK_MS, server.#limits.request_timeout_ms);
     server.#deadline_timer = setInterval(() => server.#checkDeadlines(), interval_ms);
     return server;
@@ -214,6 +236,7 @@ export class RpcServer {
     await nextTurn();
     await nextTurn();
     this.listener.stopListening();
+    this.#plain_listener?.stopListening();
     await this.quiet(Math.min(CLOSING_QUIET_MS, grace_ms), grace_ms);
     this.listener.close();
     // Busy connections close after their next reply.
@@ -241,10 +264,11 @@ export class RpcServer {
 
   #destroyConnections(): void {
     this.listener.close();
+    this.#plain_listener?.close();
     for (const connection of this.#connections.keys()) connection.destroy();
   }
 
-  #onConnection({ socket, first_bytes }: Accepted): void {
+  #onConnection({ socket, first_bytes }: Accepted, is_privileged: boolean): Connection {
     const connection = new Connection(socket, this.#connections.size >= this.#limits.connections_max, this.#budget);
     const reader = new RequestReader({
       connection,
@@ -253,7 +277,7 @@ export class RpcServer {
       spares: this.#spares,
       bodyBytesMax: ({ target }) => this.#bodyBytesMax(target),
       oversize: this.#oversize,
-      validateHead: (head) => this.#validateHead(connection, head),
+      validateHead: (head) => this.#validateHead(connection, is_privileged, head),
       onRequest: (request) => this.#turns.take(request),
     });
     this.#connections.set(connection, reader);
@@ -269,6 +293,7 @@ export class RpcServer {
     };
     readSocket(socket, onBytes);
     if (first_bytes.length > 0) onBytes(first_bytes);
+    return connection;
   }
 
   #checkDeadlines(): void {
@@ -279,11 +304,14 @@ export class RpcServer {
   /** Counts a request and checks its head. Returns a refusal, or null to accept it. */
   #validateHead(
     connection: Connection,
+    is_privileged: boolean,
     { method, target, fields, awaits_continue, body_bytes }: RequestHead,
   ): Refusal | null {
     this.#requests += 1;
     if (connection.is_over_limit) return TOO_MANY_CONNECTIONS;
     if (!this.#routes.has(target)) return NO_SUCH_METHOD;
+    if (!is_privileged && !this.#client_paths.has(target)) return NOT_PRIVILEGED;
+    if (fields.has('origin')) return FROM_A_BROWSER;
     if (method !== 'POST') return NOT_A_POST;
     if (!awaits_continue && fields.has('expect')) return UNSUPPORTED_EXPECT;
     return (body_bytes ?? 0) > this.#bodyBytesMax(target) ? this.#oversize : null;
@@ -304,6 +332,13 @@ export class RpcServer {
   #refuse(request: ArrivedRequest, refusal: Refusal): void {
     if (refusal.result === RetCode.PROPOSE_FAST_REJECT) {
       this.#countOverload(refusal.closes === true ? 'connection' : 'request');
+    } else if (refusal.status === 403) {
+      const { connection, head } = request;
+      this.#log.warn(
+        'forbidden',
+        { address: connection.address, path: head.target, reason: refusal.reason },
+        'refused a caller',
+      );
     } else if (refusal.result === this.#oversize.result) {
       this.#oversized += 1;
       const body_bytes_max = this.#bodyBytesMax(request.head.target);
@@ -317,7 +352,7 @@ export class RpcServer {
       );
     }
     this.#budget.release(request.body.length);
-    this.#reply(request, refusal.status, refusal.result, [], refusal.closes === true);
+    this.#reply(request, refusal.status, refusal.result, [], refusal.closes === true, refusal.reason);
   }
 
   async #dispatch(request: ArrivedRequest): Promise<void> {
@@ -333,7 +368,9 @@ export class RpcServer {
       } catch (error) {
         answer = this.#failure(head.target, error);
       }
-      this.#reply(request, 200, answer.result, answer.body, false);
+      // A redirect names the master's main port. Without one, a client tries each plain port of its own configuration.
+      const hides_redirect = answer.result === RetCode.NOT_MASTER && this.#plain_connections.has(connection);
+      this.#reply(request, 200, answer.result, hides_redirect ? [] : answer.body, false);
       if (answer.can_reuse_request === true) this.#spares.giveBack(body);
       if (rpc_events.answer.active) {
         const elapsed_ms = performance.now() - began_ms;
@@ -362,12 +399,16 @@ export class RpcServer {
     result: number,
     body: readonly Uint8Array[],
     is_last: boolean,
+    reason: string = '',
   ): void {
     const closes = is_last || this.#draining || this.#closing !== null || !head.keep_alive;
     let body_bytes = 0;
     for (const part of body) body_bytes += part.length;
     connection.send(slot, {
-      head: this.#reply_heads.write(status, result, body_bytes, closes),
+      head:
+        status === 403
+          ? this.#reply_heads.forbid(result, reason, closes)
+          : this.#reply_heads.write(status, result, body_bytes, closes),
       body,
       body_bytes,
       closes,

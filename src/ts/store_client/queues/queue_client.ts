@@ -3,6 +3,7 @@
  * failovers. Stores use its connection to call each other.
  */
 import { type Environment, PROCESS_ENVIRONMENT } from '../../common/environment.js';
+import type { TlsSettings } from '../../common/net/tls_settings.js';
 import { RpcClient } from '../../rpc/client/client.js';
 import { AdminClient } from './admin_client.js';
 import { CatalogClient } from './catalog_client.js';
@@ -23,6 +24,8 @@ export interface QueueClientOptions {
    * @default connections that the client owns
    */
   readonly rpc?: Pick<RpcClient, 'call'>;
+  /** @default plain text */
+  readonly tls?: TlsSettings | undefined;
   /** @default the real clocks and timers */
   readonly environment?: Environment;
 }
@@ -40,10 +43,10 @@ export class QueueClient {
   readonly #receiver: Receiver;
   readonly #own_clients: RpcClient[] = [];
 
-  constructor({ topology, rpc, environment = PROCESS_ENVIRONMENT }: QueueClientOptions) {
+  constructor({ topology, rpc, tls, environment = PROCESS_ENVIRONMENT }: QueueClientOptions) {
     const connect = (connections_max?: number): Pick<RpcClient, 'call'> => {
       if (rpc !== undefined) return rpc;
-      const client = new RpcClient({ connections_max });
+      const client = new RpcClient({ connections_max, tls });
       this.#own_clients.push(client);
       return client;
     };

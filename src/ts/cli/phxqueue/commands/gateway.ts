@@ -2,15 +2,16 @@
 import { type Command, Option } from 'commander';
 import { UsageError } from '../../../common/command_line.js';
 import { parseAddress } from '../../../common/net/address.js';
+import { refusesPlainText, tlsSettingsOf } from '../../../common/net/tls_settings.js';
 import { PhxError } from '../../../errors.js';
-import { protectApi } from '../../../gateway/auth/protect_api.js';
 import type { GatewaySettings } from '../../../gateway/process/hosted_gateway.js';
 import type { StoreSource } from '../../../gateway/process/standalone.js';
 import { addCommand, DEFAULT_URL } from '../command.js';
 import { type KeyFlags, keyOptions, protectionOf } from '../key_options.js';
 import { addServerOptions, type LogFlags } from '../server_options.js';
+import { type TlsFlags, tlsChoices, tlsOptions } from '../tls_flags.js';
 
-interface Flags extends LogFlags, KeyFlags {
+interface Flags extends LogFlags, KeyFlags, TlsFlags {
   readonly listen: string;
   readonly peers?: string;
   readonly config?: string;
@@ -36,13 +37,14 @@ export function register(program: Command): void {
     new Option('--topic <name>', 'The topic to serve, if that file has several.'),
     ...keyOptions(),
     new Option('--insecure', 'Allow an unencrypted port beyond loopback. The API needs keys there all the same.'),
+    ...tlsOptions(),
   ];
   addServerOptions(command, options).action(run);
 }
 
 async function run(flags: Flags): Promise<void> {
   const source = sourceOf(flags);
-  const settings = settingsOf(flags);
+  const settings = await settingsOf(flags);
   const [{ runInForeground }, { startStandaloneGateway }] = await Promise.all([
     import('../../../serve/foreground.js'),
     import('../../../gateway/process/standalone.js'),
@@ -60,14 +62,14 @@ function sourceOf({ peers, config, topic }: Flags): StoreSource {
   return { peers: peers.split(',').map((peer) => addressOf('--peers', peer.trim(), 1)) };
 }
 
-function settingsOf({ listen, insecure, ...flags }: Flags): GatewaySettings {
+async function settingsOf({ listen, insecure, ...flags }: Flags): Promise<GatewaySettings> {
+  const { protectApi } = await import('../../../gateway/auth/protect_api.js');
   const { host, port } = addressOf('--listen', listen, 0);
   try {
-    return {
-      host,
-      port,
-      keys: protectApi({ host, insecure, ...protectionOf(flags) }, '--behind-tls-proxy or --insecure'),
-    };
+    const { tls, api_tls } = tlsSettingsOf(tlsChoices(flags), true);
+    const api_port = { host, insecure, has_tls: refusesPlainText(api_tls), ...protectionOf(flags) };
+    const keys = protectApi(api_port, '--api-tls-cert, --behind-tls-proxy or --insecure');
+    return { host, port, keys, tls: api_tls, peer_tls: tls };
   } catch (error) {
     throw error instanceof PhxError ? new UsageError(error.message) : error;
   }

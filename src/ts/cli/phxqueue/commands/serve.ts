@@ -8,8 +8,9 @@ import type { NodeOptions } from '../../../serve/options.js';
 import { addCommand, DEFAULT_URL } from '../command.js';
 import { type KeyFlags, keyOptions, protectionOf } from '../key_options.js';
 import { addServerOptions, type LogFlags } from '../server_options.js';
+import { type TlsFlags, tlsChoices, tlsOptions } from '../tls_flags.js';
 
-interface Flags extends LogFlags, KeyFlags, Pick<NodeOptions, 'data' | 'listen' | 'engine' | 'insecure'> {
+interface Flags extends LogFlags, KeyFlags, TlsFlags, Pick<NodeOptions, 'data' | 'listen' | 'engine' | 'insecure'> {
   readonly self?: string;
   readonly peerListen?: string;
   readonly peers?: string;
@@ -26,7 +27,7 @@ export function register(program: Command): void {
       The node logs to standard output, and stops gracefully on SIGTERM and SIGINT.`,
     examples: [
       'phxqueue serve',
-      'phxqueue serve --data /var/lib/phxqueue --peers a:7401,b:7401,c:7401 --self a:7401 --insecure',
+      'phxqueue serve --data /var/lib/phxqueue --peers a:7401,b:7401,c:7401 --self a:7401 --tls-ca ca.crt --tls-cert a.crt --tls-key a.key',
       'phxqueue serve --data /var/lib/phxqueue --join a:7401 --self d:7401 --insecure',
     ],
   });
@@ -40,6 +41,7 @@ export function register(program: Command): void {
     ...keyOptions(),
     new Option('--insecure', 'Allow unencrypted ports beyond loopback. The API needs keys there all the same.'),
     new Option('--engine <name>', 'The log engine.').choices(['auto', 'native', 'portable']).default('auto'),
+    ...tlsOptions(),
   ];
   addServerOptions(command, options).action(run);
 }
@@ -52,6 +54,7 @@ async function run({ self, peerListen, peers, join, logLevel, logFormat, ...rest
     peers: peers ? peers.split(',') : undefined,
     join: join ? join.split(',') : undefined,
     ...protectionOf(rest),
+    ...tlsChoices(rest),
     ...rest,
   };
   const { settingsOf } = await import('../../../serve/options.js');

@@ -1,5 +1,5 @@
 import { STATUS_CODES } from 'node:http';
-import { RESULT_HEADER_WRITTEN } from '../../envelope.js';
+import { REFUSAL_HEADER, RESULT_HEADER_WRITTEN } from '../../envelope.js';
 import type { Reply } from '../connection.js';
 
 /** The interim reply that asks a client to send its body. */
@@ -24,6 +24,11 @@ export class ReplyHeads {
     const connection = closes ? 'Connection: close' : this.#keep_alive;
     const headers = `${RESULT_HEADER_WRITTEN}: ${result}\r\nContent-Length: ${body_bytes}\r\nDate: ${this.#dateNow()}`;
     return `${start}${headers}\r\n${connection}\r\n\r\n`;
+  }
+
+  /** Returns the whole reply to a caller that is not allowed. */
+  forbid(result: number, reason: string, closes: boolean): string {
+    return this.write(403, result, 0, closes).replace('\r\n', `\r\n${REFUSAL_HEADER}: ${reason}\r\n`);
   }
 
   /**
