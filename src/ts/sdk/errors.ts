@@ -75,6 +75,12 @@ export function withOutcome(error: PhxQueueError, outcomeUnknown: boolean): PhxQ
   return new PhxQueueError(error.code, error.message, { ...error, cause: error.cause, outcomeUnknown });
 }
 
+/** Returns a caught value as a PhxQueueError. Any other value is a bug, after which the outcome is unknown. */
+export function asPhxQueueError(error: unknown): PhxQueueError {
+  if (error instanceof PhxQueueError) return error;
+  return new PhxQueueError('internal', String(error), { outcomeUnknown: true, cause: error });
+}
+
 /** The error for a call whose signal has fired. */
 export function abortError(signal: AbortSignal, outcomeUnknown = false): PhxQueueError {
   return new PhxQueueError('aborted', 'the call was aborted', { outcomeUnknown, cause: signal.reason });

@@ -7,6 +7,10 @@ import { abortError, argumentError, closedError, isTransient, PhxQueueError, wit
 
 /** The pauses between retries, once every server has been tried. */
 export const RETRY_BACKOFF: BackoffLimits = { first_ms: 50, longest_ms: 1_000 };
+/** The default of `timeoutMs`. */
+export const TIMEOUT_MS = 30_000;
+/** The default of `failoverMs`. */
+export const FAILOVER_MS = 5_000;
 const REPEATABLE_METHODS: ReadonlySet<string> = new Set(['GET', 'PUT', 'PATCH']);
 
 /** Options of a `Transport`. `ConnectOptions` explains them. */
@@ -24,6 +28,8 @@ export interface RequestOptions {
   readonly query?: Readonly<Record<string, string | number | boolean | undefined>> | undefined;
   /** Sent as JSON. */
   readonly body?: unknown;
+  /** Called before each attempt that follows an unknown outcome. It may return a body to replace `body`. */
+  readonly onRepeat?: (() => unknown) | undefined;
   readonly signal?: AbortSignal | undefined;
   /** Replaces the transport's `timeoutMs`. */
   readonly timeoutMs?: number | undefined;
@@ -49,7 +55,7 @@ export class Transport {
 
   /** A text may hold several URLs, separated by commas. */
   constructor(urls: string | URL | readonly (string | URL)[], options: TransportOptions = {}) {
-    const { apiKey, tls, logger = SILENT_LOGGER, timeoutMs = 30_000, failoverMs = 5_000 } = options;
+    const { apiKey, tls, logger = SILENT_LOGGER, timeoutMs = TIMEOUT_MS, failoverMs = FAILOVER_MS } = options;
     const texts = [urls].flat().flatMap((url) => String(url).split(','));
     this.#endpoints = texts.map((text) => new Endpoint(text.trim(), tls));
     const [first] = this.#endpoints;
@@ -65,7 +71,7 @@ export class Transport {
   /** Resolves to the reply, whose type the caller states. Rejects with a PhxQueueError. */
   async request<Reply>(method: string, path: string, options: RequestOptions = {}): Promise<Reply> {
     const { signal, waitMs = 0, repeatable = REPEATABLE_METHODS.has(method) } = options;
-    const body = options.body === undefined ? undefined : Buffer.from(JSON.stringify(options.body));
+    let body = toJson(options.body);
     const headers = body === undefined ? this.#headers : { 'content-type': 'application/json', ...this.#headers };
     const target = path + formatQuery(options.query);
     const until_ms = performance.now() + waitMs + (options.timeoutMs ?? this.timeout_ms);
@@ -77,6 +83,7 @@ export class Transport {
     for (let attempts = 1; ; attempts += 1) {
       if (signal?.aborted) throw abortError(signal, is_unknown);
       if (this.#is_closed) throw closedError(is_unknown);
+      if (is_unknown) body = toJson(options.onRepeat?.()) ?? body;
       const endpoint = this.#current;
       const timeout_ms = Math.max(1, Math.min(waitMs + patience_ms, until_ms - performance.now(), TIMER_MS_MAX));
       try {
@@ -122,6 +129,10 @@ export class Transport {
     if (!this.#down.has(endpoint)) this.#logger.warn({ server: error.message }, 'server does not answer, retrying');
     this.#down.add(endpoint);
   }
+}
+
+function toJson(body: unknown): Buffer | undefined {
+  return body === undefined ? undefined : Buffer.from(JSON.stringify(body));
 }
 
 function isSilence({ status }: PhxQueueError): boolean {

@@ -1,0 +1,137 @@
+/** Converts between the bodies that an application sees and those in the JSON of the HTTP API. */
+import { isUtf8 } from 'node:buffer';
+import { errorMessage } from '../errors.js';
+import { PhxQueueError } from './errors.js';
+import type { MessageJson } from './wire.js';
+
+/** Converts between bodies and the bytes that the queue stores. Both functions may throw. */
+export interface BodyCodec<Body> {
+  readonly encode: (body: Body) => Uint8Array;
+  readonly decode: (bytes: Buffer) => Body;
+}
+
+/** A validator that implements Standard Schema, as those of zod and valibot do. */
+export interface BodySchema<Input, Output> {
+  readonly '~standard': {
+    readonly validate: (value: unknown) => Validation<Output> | Promise<Validation<Output>>;
+    readonly types?: { readonly input: Input; readonly output: Output } | undefined;
+  };
+}
+
+type Validation<Output> =
+  | { readonly value: Output; readonly issues?: undefined }
+  | { readonly issues: readonly Issue[] };
+
+interface Issue {
+  readonly message: string;
+  readonly path?: readonly (PropertyKey | { readonly key: PropertyKey })[] | undefined;
+}
+
+/** How a `Queue` encodes and checks bodies. `Input` differs from `Body` only if the schema transforms values. */
+export interface BodyOptions<Input, Body = Input> {
+  /** @default JSON */
+  readonly codec?: BodyCodec<Input> | undefined;
+  /**
+   * Checks each body before it is sent and after it is received. The queue stores the input, and handlers get the output.
+   * @default no check
+   */
+  readonly schema?: BodySchema<Input, Body> | undefined;
+}
+
+/** A codec for bodies that are bytes. */
+export const bytesCodec: BodyCodec<Uint8Array> = { encode: (bytes) => bytes, decode: (bytes) => bytes };
+
+/** A codec for bodies that are UTF-8 text. */
+export const textCodec: BodyCodec<string> = { encode: (text) => Buffer.from(text), decode: toText };
+
+/** An encoded body, with its size before any escaping. */
+export interface EncodedBody {
+  readonly body?: string;
+  readonly body_base64?: string;
+  readonly bytes: number;
+}
+
+/** A received body, or the reason why the codec or the schema has refused it. */
+export type DecodedBody<Body> = { readonly body: Body; readonly error?: undefined } | { readonly error: PhxQueueError };
+
+/** Applies the codec and the schema of one queue. It returns a promise only if the schema does. */
+export class BodyFormat<Input, Body> {
+  readonly #codec: BodyCodec<Input> | undefined;
+  readonly #schema: BodySchema<Input, Body> | undefined;
+
+  constructor({ codec, schema }: BodyOptions<Input, Body>) {
+    this.#codec = codec;
+    this.#schema = schema;
+  }
+
+  /** Throws or rejects with `invalid_body`. */
+  encode(body: Input): EncodedBody | Promise<EncodedBody> {
+    let encoded: EncodedBody;
+    try {
+      encoded = this.#codec === undefined ? encodeJson(body) : encodeBytes(this.#codec.encode(body));
+    } catch (cause) {
+      throw bodyError('cannot be encoded', cause);
+    }
+    const accept = ({ error }: DecodedBody<Body>): EncodedBody => {
+      if (error !== undefined) throw error;
+      return encoded;
+    };
+    const checked = this.#validate(body);
+    return checked instanceof Promise ? checked.then(accept) : accept(checked);
+  }
+
+  /** Never throws or rejects. */
+  decode(json: MessageJson): DecodedBody<Body> | Promise<DecodedBody<Body>> {
+    try {
+      const codec = this.#codec;
+      return this.#validate(codec ? codec.decode(bytesOf(json)) : JSON.parse(json.body ?? toText(bytesOf(json))));
+    } catch (cause) {
+      return { error: bodyError(this.#codec ? 'cannot be decoded' : 'is not JSON, so the queue needs a codec', cause) };
+    }
+  }
+
+  #validate(value: unknown): DecodedBody<Body> | Promise<DecodedBody<Body>> {
+    if (this.#schema === undefined) return { body: value as Body };
+    const result = this.#schema['~standard'].validate(value);
+    if (!('then' in result)) return fromValidation(result);
+    return Promise.resolve(result).then(fromValidation, (cause) => ({ error: bodyError('cannot be checked', cause) }));
+  }
+}
+
+/** Returns the stored bytes of a message's body. */
+export function bytesOf({ body, body_base64 = '' }: MessageJson): Buffer {
+  return body === undefined ? Buffer.from(body_base64, 'base64') : Buffer.from(body);
+}
+
+function encodeJson(value: unknown): EncodedBody {
+  if (ArrayBuffer.isView(value)) throw new TypeError('bytes are not JSON: open the queue with { codec: bytesCodec }');
+  const body: string | undefined = JSON.stringify(value);
+  if (body === undefined) throw new TypeError(`JSON has no value of type ${typeof value}`);
+  return { body, bytes: Buffer.byteLength(body) };
+}
+
+function encodeBytes(view: Uint8Array): EncodedBody {
+  if (!ArrayBuffer.isView(view)) throw new TypeError(`the codec must return a Uint8Array, not a ${typeof view}`);
+  const buffer = Buffer.from(view.buffer, view.byteOffset, view.byteLength);
+  const bytes = buffer.length;
+  return isUtf8(buffer) ? { body: buffer.toString(), bytes } : { body_base64: buffer.toString('base64'), bytes };
+}
+
+function toText(bytes: Buffer): string {
+  if (!isUtf8(bytes)) throw new TypeError('the bytes are not valid UTF-8');
+  return bytes.toString();
+}
+
+function fromValidation<Body>(result: Validation<Body>): DecodedBody<Body> {
+  if (result.issues === undefined) return { body: result.value };
+  const lines = result.issues.map(({ message, path = [] }) => {
+    const names = path.map((part) => String(typeof part === 'object' ? part.key : part));
+    return names.length === 0 ? message : `${names.join('.')}: ${message}`;
+  });
+  const message = `the body does not match the schema: ${lines.join('; ')}`;
+  return { error: new PhxQueueError('invalid_body', message, { cause: result.issues }) };
+}
+
+function bodyError(problem: string, cause: unknown): PhxQueueError {
+  return new PhxQueueError('invalid_body', `the body ${problem}: ${errorMessage(cause)}`, { cause });
+}

@@ -1,0 +1,129 @@
+/** The SDK: a client of the HTTP API. It imports nothing of the server. docs/guide/sdk.md is its guide. */
+import { type Logger, lineLogger } from '../common/logger.js';
+import { NameCheck, type NamesOf, timeoutOption } from '../common/option_check.js';
+import type { BodyOptions } from './body.js';
+import type { TlsOptions } from './endpoint.js';
+import { PhxQueueError } from './errors.js';
+import { Queue } from './queue.js';
+import { Session } from './session.js';
+import type { NewQueueSettings, QueueInfo } from './settings.js';
+import { FAILOVER_MS, TIMEOUT_MS, Transport } from './transport.js';
+import { pathOf, toCamelCase, toSnakeCase } from './wire.js';
+import type { CloseOptions } from './worker_options.js';
+
+/** Options of `connect`. */
+export interface ConnectOptions {
+  /** The API key, if the server requires one. */
+  readonly apiKey?: string | undefined;
+  /** The TLS settings for `https:` URLs, such as `ca` for a private certificate authority. */
+  readonly tls?: TlsOptions | undefined;
+  /**
+   * Hears of failovers and of the errors of workers. A pino logger fits.
+   * @default warnings go to standard error
+   */
+  readonly logger?: Logger | undefined;
+  /**
+   * How long a call keeps retrying; 0 means no limit.
+   * @default 30000
+   */
+  readonly timeoutMs?: number | undefined;
+  /**
+   * How long a server may stay silent before the client tries the next URL.
+   * @default 5000
+   */
+  readonly failoverMs?: number | undefined;
+}
+
+const CONNECT_NAMES: NamesOf<ConnectOptions> = {
+  apiKey: true,
+  tls: true,
+  logger: true,
+  timeoutMs: true,
+  failoverMs: true,
+};
+const CONNECT_CHECK = new NameCheck('connect option', CONNECT_NAMES);
+const QUEUE_CHECK = new NameCheck('queue option', { codec: true, schema: true });
+
+/** A worker that fails silently, for example on a misspelled queue, would be hard to debug. */
+const STDERR_LOGGER = lineLogger((level, line) => {
+  if (level === 'warn' || level === 'error') console.error(`phxqueue: ${line}`);
+});
+
+/**
+ * Connects to a server, or to any node of a cluster. With several URLs, as an array or separated by commas, the client
+ * fails over between them. Rejects with a `PhxQueueError` if no server answers or the API key is refused.
+ *
+ * @example
+ * const client = await connect('http://127.0.0.1:7400');
+ */
+export async function connect(
+  urls: string | URL | readonly (string | URL)[],
+  options: ConnectOptions = {},
+): Promise<Client> {
+  CONNECT_CHECK.check(options);
+  const { apiKey, tls, logger = STDERR_LOGGER } = options;
+  const timeoutMs = timeoutOption('timeoutMs', options.timeoutMs, TIMEOUT_MS);
+  const failoverMs = timeoutOption('failoverMs', options.failoverMs, FAILOVER_MS);
+  const transport = new Transport(urls, { apiKey, tls, logger, timeoutMs, failoverMs });
+  try {
+    const request = { query: { limit: 1, counts: false }, failFast: true };
+    const reply = await transport.request<{ queues?: unknown } | undefined>('GET', '/v1/queues', request);
+    if (!Array.isArray(reply?.queues)) throw new PhxQueueError('bad_reply', `${urls} is not a PhxQueue server`);
+  } catch (error) {
+    transport.close();
+    throw error;
+  }
+  return new Client(new Session(transport, logger));
+}
+
+/** The connection to a server or cluster. One client serves a whole process, and an idle one does not keep it alive. */
+export class Client {
+  readonly #session: Session;
+
+  /** @internal */
+  constructor(session: Session) {
+    this.#session = session;
+  }
+
+  /**
+   * Creates a queue, or confirms that it exists with the given settings, so every process may call this when it starts.
+   * Rejects with `queue_exists` if a given setting differs.
+   */
+  async createQueue<Input = unknown, Body = Input>(
+    name: string,
+    options: NewQueueSettings & BodyOptions<Input, Body> = {},
+  ): Promise<Queue<Input, Body>> {
+    const { codec, schema, ...settings } = options;
+    await this.#session.request('PUT', pathOf(name), { body: toSnakeCase(settings) });
+    return this.queue(name, { codec, schema });
+  }
+
+  /** Returns the object for a queue that exists. It makes no request. */
+  queue<Input = unknown, Body = Input>(name: string, options: BodyOptions<Input, Body> = {}): Queue<Input, Body> {
+    QUEUE_CHECK.check(options);
+    return new Queue(this.#session, name, options);
+  }
+
+  /** Lists the queues that the API key has a right on, sorted by name. */
+  async listQueues(): Promise<QueueInfo[]> {
+    const queues: QueueInfo[] = [];
+    let after: string | undefined;
+    do {
+      const query = { after };
+      const page = await this.#session.request<{ queues: object[]; next: string | null }>('GET', '/v1/queues', {
+        query,
+      });
+      queues.push(...page.queues.map(toCamelCase<QueueInfo>));
+      after = page.next ?? undefined;
+    } while (after !== undefined);
+    return queues;
+  }
+
+  /**
+   * Closes the workers and waits for their handlers, which may still send. Then it releases the received messages that
+   * are not settled, waits for the calls in progress, and closes the connections. A handler must not await this.
+   */
+  close(options?: CloseOptions): Promise<void> {
+    return this.#session.close(options);
+  }
+}

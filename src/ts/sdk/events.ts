@@ -1,0 +1,29 @@
+/** The diagnostics channels of the SDK. `phxqueue/opentelemetry` makes spans from them. */
+import { EventChannel } from '../common/event_channel.js';
+import type { Message } from './message.js';
+import type { SentMessage } from './send_request.js';
+
+/** The start of a send, published in the caller's asynchronous context. */
+export interface SendEvent {
+  readonly queue: string;
+  readonly key: string | undefined;
+  /** The headers to send. A subscriber may add some. */
+  readonly headers: Record<string, string>;
+  /** The outcome. A subscriber that uses it must handle its rejection. */
+  readonly outcome: Promise<SentMessage>;
+}
+
+/** A worker is about to call its handler. */
+export interface HandleEvent {
+  readonly queue: string;
+  readonly group: string;
+  readonly message: Message;
+  /** Calls the handler. A subscriber may wrap this function, for example to set an asynchronous context. */
+  run: () => unknown;
+}
+
+/** The diagnostics channels of `Queue`: one event for each message that is sent, and one for each handler call. */
+export const queue_events: { readonly send: EventChannel<SendEvent>; readonly handle: EventChannel<HandleEvent> } = {
+  send: new EventChannel('phxqueue:queue:send'),
+  handle: new EventChannel('phxqueue:queue:handle'),
+};

@@ -1,0 +1,90 @@
+/** The traffic of one client with one queue. All `Queue` objects with the same name share it. */
+import { randomUUID } from 'node:crypto';
+import { abortError, asPhxQueueError, PhxQueueError } from './errors.js';
+import { Lease, type Settlers } from './lease.js';
+import { Sender } from './sender.js';
+import { Settler } from './settler.js';
+import type { Transport } from './transport.js';
+import { pathOf, type ReceivedJson } from './wire.js';
+
+/** How long an aborted receive searches for the leases that it may have been granted. */
+const RECOVERY_MS_MAX = 5_000;
+
+/** The fields of a receive request. */
+export interface ReceiveRequest {
+  readonly group: string | undefined;
+  readonly max: number | undefined;
+  readonly wait_ms: number | undefined;
+  readonly lease_ms: number | undefined;
+  readonly per_key: number | undefined;
+  readonly worker: string;
+}
+
+interface ReceiveReply {
+  readonly messages?: ReceivedJson[];
+  readonly lease_ms?: number;
+}
+
+/** Sends, receives and settles the messages of one queue. */
+export class QueueLink {
+  readonly sender: Sender;
+  readonly #transport: Transport;
+  readonly #receive_path: string;
+  readonly #settlers: Settlers;
+
+  constructor(transport: Transport, name: string) {
+    const settler = (action: string): Settler => new Settler(transport, pathOf(name, action));
+    this.sender = new Sender(transport, pathOf(name, 'messages'));
+    this.#transport = transport;
+    this.#receive_path = pathOf(name, 'receive');
+    this.#settlers = {
+      ack: settler('ack'),
+      nack: settler('nack'),
+      extend: settler('extend'),
+      release: settler('release'),
+    };
+  }
+
+  /** Leases messages. If the signal fires, it rejects with `aborted`, and no message loses an attempt. */
+  async receive(request: ReceiveRequest, signal: AbortSignal): Promise<Lease[]> {
+    const body = { request_id: randomUUID(), ...request };
+    const first = { repeated: false, ...body };
+    const options = { body: first, onRepeat: () => body, repeatable: true, waitMs: request.wait_ms, signal };
+    try {
+      return this.#toLeases(await this.#transport.request('POST', this.#receive_path, options));
+    } catch (error) {
+      if (!signal.aborted) throw error;
+      if (asPhxQueueError(error).outcomeUnknown) await this.#releaseUnseen(body);
+      throw abortError(signal);
+    }
+  }
+
+  /** Resolves once every send and settlement has its outcome. */
+  async drain(): Promise<void> {
+    await Promise.all([this.sender, ...Object.values(this.#settlers)].map((each) => each.drain()));
+  }
+
+  /** The reply may have been on its way when the client hung up. Repeating the request returns the same leases. */
+  async #releaseUnseen(body: ReceiveRequest): Promise<void> {
+    const options = { body: { ...body, max: 1, wait_ms: 0 }, repeatable: true, failFast: true };
+    try {
+      const request = { timeoutMs: RECOVERY_MS_MAX, ...options };
+      await releaseAll(this.#toLeases(await this.#transport.request('POST', this.#receive_path, request)));
+    } catch {
+      // Any such leases expire.
+    }
+  }
+
+  #toLeases(reply: ReceiveReply | undefined): Lease[] {
+    const { messages, lease_ms = 0 } = reply ?? {};
+    if (!Array.isArray(messages)) throw new PhxQueueError('bad_reply', 'the reply to a receive lacks its messages');
+    const now_ms = performance.now();
+    return messages.map((json) => new Lease(this.#settlers, json, lease_ms, now_ms));
+  }
+}
+
+/** Gives back the messages that are not settled. It never rejects, because a lease that stays will expire. */
+export async function releaseAll(leases: Iterable<Lease>): Promise<void> {
+  const open = [...leases].filter(({ settlement }) => settlement === undefined);
+  await Promise.allSettled(open.map((lease) => lease.settle('release')));
+}

@@ -1,0 +1,182 @@
+import { NameCheck, type NamesOf } from '../common/option_check.js';
+import { BodyFormat, type BodyOptions } from './body.js';
+import { argumentError } from './errors.js';
+import { Group } from './group.js';
+import { BATCH_MESSAGES_MAX, checkRange, LEASE_MS_MAX } from './limits.js';
+import { Message, StoredMessage } from './message.js';
+import { type BatchMessage, type SendDestination, type SendOptions, sendMany, sendOne } from './send_calls.js';
+import type { SentMessage } from './send_request.js';
+import type { Session } from './session.js';
+import type { DeadLetterSelection, ListedMessage, PeekOptions, QueueInfo, QueueSettings } from './settings.js';
+import { type MessageJson, pathOf, toCamelCase, toSnakeCase } from './wire.js';
+import { QueueWorker } from './worker.js';
+import type { LeaseOptions, MessageHandler, Worker, WorkOptions } from './worker_options.js';
+
+/** The highest `concurrency` of a worker. */
+const CONCURRENCY_MAX = 100_000;
+/** The longest wait of a receive. */
+const WAIT_MS_MAX = 60_000;
+
+/** Options of `Queue.receive`. */
+export interface ReceiveOptions extends LeaseOptions {
+  /**
+   * The most messages to return, up to 1,000. There may be fewer although more are ready.
+   * @default 1
+   */
+  readonly max?: number | undefined;
+  /**
+   * How long to wait if no message is ready, up to 60,000.
+   * @default 0
+   */
+  readonly waitMs?: number | undefined;
+  /** Stops the wait, which costs no message an attempt. */
+  readonly signal?: AbortSignal | undefined;
+}
+
+interface Page {
+  readonly messages: (MessageJson & Pick<ListedMessage, 'group' | 'state' | 'attempts' | 'reason'>)[];
+  readonly next: string | null;
+}
+
+const LEASE_NAMES = { group: true, leaseMs: true, perKey: true, signal: true } as const;
+const RECEIVE_NAMES: NamesOf<ReceiveOptions> = { max: true, waitMs: true, ...LEASE_NAMES };
+const WORK_NAMES: NamesOf<WorkOptions> = { concurrency: true, timeoutMs: true, onError: true, ...LEASE_NAMES };
+const RECEIVE_CHECK = new NameCheck('receive option', RECEIVE_NAMES);
+const WORK_CHECK = new NameCheck('work option', WORK_NAMES);
+
+/** A queue whose handlers get bodies of type `Body`. Senders pass an `Input`, which differs only if a schema transforms. */
+export class Queue<Input = unknown, Body = Input> {
+  readonly name: string;
+  readonly #session: Session;
+  readonly #path: string;
+  readonly #format: BodyFormat<Input, Body>;
+  readonly #encode = (body: Input) => this.#format.encode(body);
+
+  /** @internal */
+  constructor(session: Session, name: string, options: BodyOptions<Input, Body>) {
+    this.name = name;
+    this.#session = session;
+    this.#path = pathOf(name);
+    this.#format = new BodyFormat(options);
+  }
+
+  /**
+   * Sends a message, and resolves once a majority of the nodes has it on disk. Concurrent calls share requests, calls
+   * with the same key keep their order, and retries create no duplicates.
+   */
+  async send(body: Input, options: SendOptions = {}): Promise<SentMessage> {
+    return await sendOne(this.#destination(), body, options);
+  }
+
+  /**
+   * Sends any number of messages in order. An invalid message fails the call before anything is sent. The batch is not a
+   * transaction: if only some messages fail, a `SendBatchError` has the outcome of each.
+   */
+  async sendBatch(
+    messages: readonly BatchMessage<Input>[],
+    options: Pick<SendOptions, 'signal'> = {},
+  ): Promise<SentMessage[]> {
+    return sendMany(this.#destination(), messages, options.signal);
+  }
+
+  /**
+   * Starts a worker that calls `handler` for each message, and extends the lease meanwhile. A handler that returns
+   * acknowledges its message. One that throws is retried, unless it throws a `NonRetryableError`.
+   */
+  work(handler: MessageHandler<Body>, options: WorkOptions<Body> = {}): Worker {
+    if (typeof handler !== 'function') throw argumentError('the first argument of work() must be the handler');
+    WORK_CHECK.check(options);
+    checkLeaseOptions(options);
+    checkRange('concurrency', options.concurrency, 1, CONCURRENCY_MAX);
+    this.#session.checkNotClosing();
+    const decode = (json: MessageJson) => this.#format.decode(json);
+    return new QueueWorker({ session: this.#session, queue: this.name, decode }, handler, { ...options });
+  }
+
+  /** Leases messages. The caller must settle or extend each one before its lease expires. */
+  async receive(options: ReceiveOptions = {}): Promise<Message<Body>[]> {
+    const { group, max, waitMs: wait_ms, leaseMs: lease_ms, perKey: per_key, signal } = options;
+    RECEIVE_CHECK.check(options);
+    checkLeaseOptions(options);
+    checkRange('max', max, 1, BATCH_MESSAGES_MAX);
+    checkRange('waitMs', wait_ms, 0, WAIT_MS_MAX);
+    const leases = await this.#session.receive(this.name, { group, max, wait_ms, lease_ms, per_key }, signal);
+    return Promise.all(leases.map(async (lease) => new Message(lease, await this.#format.decode(lease.json))));
+  }
+
+  /** Reads the queue's settings, groups and counts. */
+  async info(): Promise<QueueInfo> {
+    return toCamelCase(await this.#session.request('GET', this.#path));
+  }
+
+  /** Changes the given settings. */
+  async update(settings: Partial<QueueSettings>): Promise<QueueInfo> {
+    return toCamelCase(await this.#session.request('PATCH', this.#path, { body: toSnakeCase(settings) }));
+  }
+
+  /** Deletes the queue with all of its messages. */
+  async delete(): Promise<void> {
+    await this.#session.request('DELETE', this.#path);
+  }
+
+  /** Returns the object that creates and manages a group. It makes no request. */
+  group(name = 'default'): Group {
+    return new Group(this.#session, this.name, name);
+  }
+
+  /** Lists a group's messages in one state, without leasing them. */
+  peek(options: PeekOptions = {}): AsyncGenerator<ListedMessage<Body>, void> {
+    return this.#list('messages', { ...options });
+  }
+
+  /** Removes a message for all groups, in any state. */
+  async cancel(id: string): Promise<void> {
+    await this.#session.request('DELETE', pathOf(this.name, 'messages', id));
+  }
+
+  /** Lists the dead letters of one group, or by default of all groups. */
+  deadLetters(options: Pick<PeekOptions, 'group'> = {}): AsyncGenerator<ListedMessage<Body>, void> {
+    return this.#list('dead-letters', { ...options });
+  }
+
+  /** Delivers dead letters again, with their attempts reset. Resolves to their number. */
+  redriveDeadLetters(selection: DeadLetterSelection): Promise<number> {
+    return this.#removeDeadLetters('redrive', selection);
+  }
+
+  /** Deletes dead letters. Resolves to their number. */
+  dropDeadLetters(selection: DeadLetterSelection): Promise<number> {
+    return this.#removeDeadLetters('drop', selection);
+  }
+
+  #destination(): SendDestination<Input> {
+    return { queue: this.name, sender: this.#session.link(this.name).sender, encode: this.#encode };
+  }
+
+  async *#list(route: string, filter: Record<string, string | undefined>): AsyncGenerator<ListedMessage<Body>, void> {
+    let after: string | undefined;
+    do {
+      const page = await this.#session.request<Page>('GET', `${this.#path}/${route}`, { query: { after, ...filter } });
+      for (const json of page.messages) {
+        const { group, state, attempts, reason } = json;
+        yield Object.assign(new StoredMessage(json, await this.#format.decode(json)), {
+          group,
+          state,
+          attempts,
+          reason,
+        });
+      }
+      after = page.next ?? undefined;
+    } while (after !== undefined);
+  }
+
+  async #removeDeadLetters(action: string, body: DeadLetterSelection): Promise<number> {
+    const path = `${this.#path}/dead-letters/${action}`;
+    return (await this.#session.request<{ count: number }>('POST', path, { body })).count;
+  }
+}
+
+function checkLeaseOptions({ leaseMs, perKey }: LeaseOptions): void {
+  checkRange('leaseMs', leaseMs, 1, LEASE_MS_MAX);
+  checkRange('perKey', perKey, 1, BATCH_MESSAGES_MAX);
+}

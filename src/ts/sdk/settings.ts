@@ -1,0 +1,143 @@
+/** The settings and counts of queues and groups. docs/reference/named-queues.md has their ranges. */
+import type { StoredMessage } from './message.js';
+
+/** The settings of a queue that a group may override. */
+export interface GroupSettings {
+  /**
+   * How long a worker may hold a message without extending its lease.
+   * @default 30000
+   */
+  readonly leaseMs: number;
+  /**
+   * The failed deliveries after which a message becomes a dead letter; 0 means unlimited.
+   * @default 5
+   */
+  readonly maxAttempts: number;
+  /**
+   * The wait before the first retry. It doubles with each further retry.
+   * @default 1000
+   */
+  readonly backoffMinMs: number;
+  /**
+   * The longest wait before a retry.
+   * @default 300000
+   */
+  readonly backoffMaxMs: number;
+  /**
+   * The most deliveries per second to each group.
+   * @default null (unlimited)
+   */
+  readonly ratePerS: number | null;
+}
+
+/** The settings of a queue that can be changed. */
+export interface QueueSettings extends GroupSettings {
+  /**
+   * How long the queue remembers a `dedupId`.
+   * @default 300000
+   */
+  readonly dedupWindowMs: number;
+  /**
+   * How long a message stays available for a replay.
+   * @default 86400000 (24 hours)
+   */
+  readonly historyMs: number;
+  /**
+   * A queue with this many unconsumed bytes refuses sends.
+   * @default null (unlimited)
+   */
+  readonly maxBytes: number | null;
+  /**
+   * The delay of a message that sets none.
+   * @default 0
+   */
+  readonly delayMs: number;
+  /**
+   * Unconsumed messages of this age expire.
+   * @default null (never)
+   */
+  readonly retentionMs: number | null;
+  /**
+   * The queue to which dead letters move.
+   * @default null (they stay in their group)
+   */
+  readonly deadLetterQueue: string | null;
+  /** Labels that the server does not interpret. */
+  readonly tags: Readonly<Record<string, string>>;
+}
+
+/** The settings of a new queue. */
+export interface NewQueueSettings extends Partial<QueueSettings> {
+  /**
+   * The number of partitions, from 1 to 64. It cannot be changed later.
+   * @default 1
+   */
+  readonly partitions?: number;
+  /**
+   * The groups that the queue starts with.
+   * @default ['default']
+   */
+  readonly groups?: readonly string[];
+}
+
+/** The settings of a new group. Those that it omits follow the queue's. */
+export interface NewGroupSettings extends Partial<GroupSettings> {
+  /**
+   * Whether the group starts at the oldest message that the queue still has, or after the newest.
+   * @default 'earliest'
+   */
+  readonly start?: 'earliest' | 'latest';
+}
+
+/** A group with the settings that are in effect. Its counts are missing while a partition does not answer. */
+export interface GroupInfo extends GroupSettings {
+  readonly name: string;
+  readonly paused: boolean;
+  readonly ready?: number;
+  readonly inFlight?: number;
+  readonly delayed?: number;
+  readonly dead?: number;
+  readonly oldestReadyAgeMs?: number;
+  readonly workers?: number;
+  readonly received?: number;
+  readonly acknowledged?: number;
+  readonly deadLettered?: number;
+  readonly expired?: number;
+  readonly discarded?: number;
+}
+
+/** A queue with its groups. Its counts are missing while a partition does not answer. */
+export interface QueueInfo extends QueueSettings {
+  readonly name: string;
+  readonly partitions: number;
+  readonly groups: readonly GroupInfo[];
+  readonly createdAt?: Date;
+  readonly updatedAt?: Date;
+  readonly sent?: number;
+  readonly bytes?: number;
+}
+
+/** A message in a listing, with its state in one group. */
+export interface ListedMessage<Body = unknown> extends StoredMessage<Body> {
+  readonly group: string;
+  readonly state: 'ready' | 'in_flight' | 'delayed' | 'dead';
+  readonly attempts: number;
+  /** The last error of a dead letter. */
+  readonly reason: string | undefined;
+}
+
+/** Options of `Queue.peek`. */
+export interface PeekOptions {
+  /** @default 'default' */
+  readonly group?: string | undefined;
+  /** @default 'ready' */
+  readonly state?: 'ready' | 'in_flight' | 'delayed' | undefined;
+  /** Selects the messages with this key. */
+  readonly key?: string | undefined;
+}
+
+/** Selects dead letters by id, or all of them. Without `group` it applies to every group. */
+export type DeadLetterSelection = { readonly group?: string } & (
+  | { readonly ids: readonly string[] }
+  | { readonly all: true }
+);

@@ -1,0 +1,67 @@
+/** The paths and JSON forms of the HTTP API. */
+import { argumentError, PhxQueueError, type Problem } from './errors.js';
+
+/** The fields that every reply with a message has. */
+export interface MessageJson {
+  readonly id: string;
+  readonly sent_at: string;
+  readonly headers: Record<string, string>;
+  readonly body?: string;
+  readonly body_base64?: string;
+  readonly key?: string;
+  readonly origin?: object;
+}
+
+/** A message in the reply to a receive. */
+export interface ReceivedJson extends MessageJson {
+  readonly receipt: string;
+  readonly attempt: number;
+  readonly isolate: boolean;
+}
+
+/** The outcome for one message or receipt of a request. */
+export interface ResultJson {
+  readonly id?: string;
+  readonly duplicate?: boolean;
+  readonly error?: Problem;
+}
+
+/** Returns the path of a queue, or of something below it. */
+export function pathOf(queue: string, ...rest: readonly string[]): string {
+  return `/v1/queues/${[queue, ...rest].map(toSegment).join('/')}`;
+}
+
+/** URLs resolve dots, so deleting the group ".." would delete its queue. */
+function toSegment(name: string): string {
+  if (typeof name === 'string' && /^[\w-][\w.-]*$/.test(name)) return name;
+  const rule = 'use A-Z, a-z, 0-9, ".", "_" and "-", and do not begin with a dot';
+  throw argumentError(`${JSON.stringify(name)} is not a valid name or id: ${rule}`);
+}
+
+/** Returns the results of a reply. Throws unless there are `count` of them, because a missing one is no success. */
+export function resultsOf(reply: { readonly results?: ResultJson[] } | undefined, count: number): ResultJson[] {
+  if (Array.isArray(reply?.results) && reply.results.length === count) return reply.results;
+  throw new PhxQueueError('bad_reply', `the reply lacks the results of ${count} messages`, { outcomeUnknown: true });
+}
+
+/** Renames the properties of an options object for the HTTP API. */
+export function toSnakeCase(options: object): object {
+  const rename = (name: string): string => name.replace(/[A-Z]/g, (letter) => `_${letter.toLowerCase()}`);
+  return Object.fromEntries(Object.entries(options).map(([name, value]) => [rename(name), value]));
+}
+
+/** Converts a reply to the type that the caller states: names become camelCase, and instants become dates. */
+export function toCamelCase<Result>(json: object): Result {
+  const entries = Object.entries(json).map(([name, value]) => [
+    name.replace(/_(.)/g, (_, letter: string) => letter.toUpperCase()),
+    name.endsWith('_at') ? new Date(value) : name === 'groups' ? value.map(toCamelCase) : value,
+  ]);
+  return Object.fromEntries(entries) as Result;
+}
+
+/** Formats the option `name` as an RFC 3339 time. */
+export function formatInstant(name: string, at: Date | number): string {
+  const date = new Date(at);
+  if (Number.isNaN(date.getTime())) throw argumentError(`${name} must be a valid Date, or milliseconds since 1970`);
+  return date.toISOString();
+}

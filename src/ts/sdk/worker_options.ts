@@ -1,0 +1,58 @@
+/** The public types of workers. */
+import type { Message } from './message.js';
+
+/** Handles one message. Returning acknowledges the message, and throwing fails the attempt. */
+export type MessageHandler<Body = unknown> = (message: Message<Body>) => unknown;
+
+/** The options that `Queue.work` and `Queue.receive` share. */
+export interface LeaseOptions {
+  /** @default 'default' */
+  readonly group?: string | undefined;
+  /**
+   * The duration of each lease, after which the message of a dead worker is delivered again.
+   * @default the group's `leaseMs`
+   */
+  readonly leaseMs?: number | undefined;
+  /**
+   * The most messages with the same key in one receive. They must be handled in order up to the first failure, which a
+   * worker does. A higher value speeds up a queue with few keys.
+   * @default 1
+   */
+  readonly perKey?: number | undefined;
+}
+
+/** Options of `Queue.work`. */
+export interface WorkOptions<Body = unknown> extends LeaseOptions {
+  /**
+   * The most messages that the worker handles at once.
+   * @default 1
+   */
+  readonly concurrency?: number | undefined;
+  /**
+   * How long a handler may run; 0 means no limit. The worker then fires `message.signal` and fails the attempt.
+   * @default 900000 (15 minutes)
+   */
+  readonly timeoutMs?: number | undefined;
+  /** Closes the worker. */
+  readonly signal?: AbortSignal | undefined;
+  /**
+   * Hears of each failed handler, settlement and receive. The worker continues after all of them.
+   * @default a warning in the client's logger
+   */
+  readonly onError?: ((error: unknown, message?: Message<Body>) => unknown) | undefined;
+}
+
+/** Options of `Client.close` and `Worker.close`. */
+export interface CloseOptions {
+  /**
+   * How long to wait for running handlers. After that their signals fire and their messages are released.
+   * @default no limit besides each worker's `timeoutMs`
+   */
+  readonly timeoutMs?: number | undefined;
+}
+
+/** A running `Queue.work`. It keeps the process alive until it is closed. */
+export interface Worker {
+  /** Stops receiving, releases the messages that no handler has started, and waits for the others to be settled. */
+  close(options?: CloseOptions): Promise<void>;
+}

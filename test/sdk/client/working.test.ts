@@ -1,0 +1,244 @@
+import { once } from 'node:events';
+import test, { type ExecutionContext } from 'ava';
+import { lineLogger } from '../../../src/ts/common/logger.js';
+import { type Message, NonRetryableError, type PhxQueueError, type Queue, textCodec } from '../../../src/ts/index.js';
+import { until } from '../../support/waiting.js';
+import { proxy } from './fake_server.js';
+import { all, gate, newName, open, range, SETTINGS, sharedServer } from './fixture.js';
+
+const url = await sharedServer();
+
+async function newQueue(t: ExecutionContext, through = url, settings: object = {}) {
+  const client = await open(t, through);
+  return { client, queue: await client.createQueue<number>(newName(), { ...SETTINGS, ...settings }) };
+}
+
+function untilCount(queue: Queue<number>, name: 'acknowledged' | 'dead' | 'ready' | 'inFlight', count: number) {
+  return until(`${name} is ${count}`, async () => (await queue.group().info())[name] === count);
+}
+
+test('a worker fills its concurrency, leases no more, and acknowledges what returns', async (t) => {
+  const { queue } = await newQueue(t);
+  await queue.sendBatch(range(20).map((body) => ({ body })));
+  const finish = gate();
+  const seen: number[] = [];
+  queue.work(({ body }) => seen.push(body) && finish.opened, { concurrency: 5 });
+  await until('five handlers run', () => seen.length === 5);
+  t.like(await queue.group().info(), { inFlight: 5, ready: 15 });
+  finish.open();
+  await untilCount(queue, 'acknowledged', 20);
+  t.deepEqual(seen, range(20));
+});
+
+test('a failure is retried, and a NonRetryableError or an undecodable body is not', async (t) => {
+  const { client, queue } = await newQueue(t, url, { maxAttempts: 3 });
+  await queue.sendBatch(range(4).map((body) => ({ body })));
+  await client.queue(queue.name, { codec: textCodec }).send('not JSON');
+  const errors: unknown[] = [];
+  const handler = ({ body, attempt }: Message<number>): void => {
+    if (body === 0 && attempt === 1) throw new Error('once');
+    if (body === 1) throw new TypeError('always');
+    if (body === 2) throw new NonRetryableError('hopeless');
+    if (body === 3) throw Object.create(null);
+  };
+  queue.work(handler, { onError: (error) => Promise.reject(errors.push(error)) });
+  await Promise.all([untilCount(queue, 'dead', 4), untilCount(queue, 'acknowledged', 1)]);
+  const dead = (await all(queue.deadLetters())).map(({ bytes, attempts, reason }) => `${bytes} ${attempts} ${reason}`);
+  t.regex(
+    dead.sort().join('\n'),
+    /^1 3 TypeError: always\n2 1 NonRetryableError: hopeless\n3 3 .*null prototype.*\nnot JSON 1 .*is not JSON/,
+  );
+  t.is(errors.length, 9);
+});
+
+test('a handler may settle its message itself', async (t) => {
+  const { queue } = await newQueue(t);
+  await queue.sendBatch(range(3).map((body) => ({ body })));
+  const errors: unknown[] = [];
+  const handler = async (message: Message<number>): Promise<void> => {
+    if (message.body === 0) await message.ack();
+    if (message.body === 1) void message.nack({ delayMs: 3_600_000 });
+    if (message.body === 2) await message.nack({ dead: true, reason: 'by hand' });
+  };
+  const worker = queue.work(handler, { onError: (error) => errors.push(error) });
+  await untilCount(queue, 'dead', 1);
+  await worker.close();
+  t.like(await queue.group().info(), { acknowledged: 1, delayed: 1, dead: 1 });
+  t.deepEqual(errors, []);
+});
+
+test('with perKey, a worker keeps the order of a key through a failure', async (t) => {
+  const { queue } = await newQueue(t);
+  await queue.sendBatch(range(12).map((body) => ({ body, key: `key-${body % 2}` })));
+  const seen: string[] = [];
+  const errors: unknown[] = [];
+  const handler = async ({ body, attempt }: Message<number>): Promise<void> => {
+    await queue.info();
+    if (body % 2 === 0) seen.push(`${body}/${attempt}`);
+    if (body === 4 && attempt === 1) throw new Error('once');
+  };
+  queue.work(handler, { concurrency: 12, perKey: 6, onError: (error) => errors.push(error) });
+  await untilCount(queue, 'acknowledged', 12);
+  t.deepEqual(seen, ['0/1', '2/1', '4/1', '4/2', '6/1', '8/1', '10/1']);
+  t.is(errors.length, 1);
+});
+
+test('a worker extends its leases together, and fires the signal of a lost one', async (t) => {
+  // The proxy makes the leases look short, so a slow machine cannot make them expire on the server.
+  const watched = await proxy(t, url, async ({ path, body }, forward) => {
+    if (path.endsWith('/extend')) body.lease_ms = SETTINGS.leaseMs;
+    const reply = await forward();
+    return path.endsWith('/receive') ? { body: { ...reply.body, lease_ms: 6_000 } } : reply;
+  });
+  const { queue } = await newQueue(t, watched.url);
+  const [lost] = await queue.sendBatch(range(3).map((body) => ({ body })));
+  const signals: AbortSignal[] = [];
+  queue.work(({ signal }) => signals.push(signal) && once(signal, 'abort'), { concurrency: 3 });
+  await until('the handlers run', () => signals.length === 3);
+  await queue.cancel(lost?.id ?? '');
+  const extensions = () => watched.seen.filter(({ path }) => path.endsWith('/extend'));
+  await until('the first duration has passed', () => extensions().length === 4);
+  t.deepEqual(
+    signals.map(({ reason }) => reason?.code),
+    ['lease_lost', undefined, undefined],
+  );
+  t.deepEqual([extensions()[0]?.body.receipts.length, extensions()[3]?.body.receipts.length], [3, 2]);
+});
+
+test('the signal fires when a lease expires because no extension gets through', async (t) => {
+  const reconnected = gate();
+  const cut = await proxy(t, url, ({ path }, forward) =>
+    path.endsWith('/extend') ? reconnected.opened.then(forward) : forward(),
+  );
+  const { queue } = await newQueue(t, cut.url);
+  await queue.send(1);
+  const reason = gate<PhxQueueError>();
+  queue.work(({ signal }) => once(signal, 'abort').then(() => reason.open(signal.reason)), { leaseMs: 300 });
+  t.is((await reason.opened).code, 'lease_lost');
+  reconnected.open();
+});
+
+test('a handler that exceeds timeoutMs fails its attempt and frees its slot', async (t) => {
+  const { queue } = await newQueue(t, url, { maxAttempts: 2 });
+  await queue.send(1);
+  const signals: AbortSignal[] = [];
+  queue.work(({ signal }) => new Promise(() => signals.push(signal)), { timeoutMs: 20 });
+  await untilCount(queue, 'dead', 1);
+  t.deepEqual(
+    signals.map(({ reason }) => reason.code),
+    ['handler_timeout', 'handler_timeout'],
+  );
+  t.regex((await all(queue.deadLetters()))[0]?.reason ?? '', /within 20 ms/);
+});
+
+test('no worker of the client runs anything beside an isolated message', async (t) => {
+  const { client, queue } = await newQueue(t);
+  const other = await client.createQueue<number>(newName(), SETTINGS);
+  await queue.send(0);
+  for (const _ of range(2)) t.is((await queue.receive({ leaseMs: 1, waitMs: 60_000 })).length, 1);
+  await untilCount(queue, 'ready', 1);
+  const log: string[] = [];
+  const [earlier, isolated] = [gate(), gate()];
+  const handler = async ({ body, isolate }: Message<number>): Promise<void> => {
+    log.push(`start ${body}${isolate ? ' alone' : ''}`);
+    await [isolated, earlier][body]?.opened;
+    log.push(`end ${body}`);
+  };
+  await other.send(1);
+  other.work(handler, { concurrency: 5 });
+  await until('the earlier handler runs', () => log.length === 1);
+  queue.work(handler, { concurrency: 5 });
+  await untilCount(queue, 'inFlight', 1);
+  await queue.info();
+  earlier.open();
+  await until('the isolated handler runs', () => log.length === 3);
+  await Promise.all([queue.send(2), other.send(2)]);
+  for (const each of [queue, other]) t.like(await each.group().info(), { ready: 1 });
+  isolated.open();
+  await Promise.all([queue, other].map((each) => untilCount(each, 'acknowledged', 2)));
+  t.deepEqual(log.slice(0, 4), ['start 1', 'end 1', 'start 0 alone', 'end 0']);
+});
+
+test('close waits for a running handler, which may still send, and releases the rest of its key', async (t) => {
+  const { client, queue } = await newQueue(t);
+  await queue.sendBatch(range(3).map((body) => ({ body, key: 'a' })));
+  const [started, finish] = [gate(), gate()];
+  const handler = async (): Promise<void> => {
+    started.open();
+    await finish.opened;
+    await queue.send(3, { key: 'a' });
+  };
+  queue.work(handler, { concurrency: 3, perKey: 3 });
+  await started.opened;
+  const closed = client.close();
+  finish.open();
+  await closed;
+  const left = await (await open(t, url)).queue(queue.name).receive({ max: 9, perKey: 9 });
+  t.deepEqual(
+    left.map(({ body, attempt }) => `${body}/${attempt}`),
+    ['1/1', '2/1', '3/1'],
+  );
+});
+
+test('close releases received messages, and those of handlers that outlast its timeoutMs', async (t) => {
+  const { client, queue } = await newQueue(t);
+  await queue.sendBatch(range(2).map((body) => ({ body })));
+  await queue.receive();
+  const running = gate<AbortSignal>();
+  queue.work(({ signal }) => new Promise(() => running.open(signal)));
+  const signal = await running.opened;
+  const idle = await client.createQueue(newName());
+  const waiting = t.throwsAsync(idle.receive({ waitMs: 60_000 }), { code: 'closed' });
+  await Promise.all([client.close({ timeoutMs: 1 }), waiting]);
+  t.is(signal.reason.code, 'closed');
+  t.like(await (await open(t, url)).queue(queue.name).receive({ max: 9 }), [{ attempt: 1 }, { attempt: 1 }]);
+});
+
+test('a worker that is closed while a reply is on its way releases those messages', async (t) => {
+  const leased = gate();
+  const slow = await proxy(t, url, async ({ body }, forward) => {
+    const reply = await forward();
+    if (!(body?.wait_ms > 0)) return reply;
+    leased.open();
+    return 'hang';
+  });
+  const { queue } = await newQueue(t, slow.url);
+  await queue.sendBatch(range(2).map((body) => ({ body })));
+  const controller = new AbortController();
+  const worker = queue.work(() => t.fail(), { concurrency: 2, signal: controller.signal });
+  await leased.opened;
+  controller.abort();
+  await worker.close();
+  t.like(await queue.receive({ max: 9 }), [{ attempt: 1 }, { attempt: 1 }]);
+});
+
+test('a lost reply to a receive or an ack costs no attempt and no second delivery', async (t) => {
+  const lost = new Set(['receive', 'ack']);
+  const flaky = await proxy(t, url, async ({ path }, forward) => {
+    const reply = await forward();
+    return lost.delete(path.split('/').at(-1) ?? '') ? 'reset' : reply;
+  });
+  const { queue } = await newQueue(t, flaky.url, { partitions: 4 });
+  await queue.send(1);
+  const [message] = await queue.receive();
+  await message?.ack();
+  t.like(await queue.group().info(), { received: 1, acknowledged: 1 });
+  t.is(lost.size, 0);
+});
+
+test('a worker logs why it cannot receive, and starts once the queue exists', async (t) => {
+  const line = gate<string>();
+  const client = await open(t, url, { logger: lineLogger((_, text) => line.open(text)) });
+  const [name, handled] = [newName(), gate<unknown>()];
+  client.queue(name).work(({ body }) => handled.open(body));
+  t.regex(await line.opened, new RegExp(`cannot receive.*${name}`));
+  await (await client.createQueue(name)).send('hello');
+  t.is(await handled.opened, 'hello');
+});
+
+test('work refuses invalid options at once', async (t) => {
+  const queue = (await open(t, url)).queue('any');
+  for (const options of [{ concurrency: 0 }, { concurrency: Number.NaN }, { leaseMs: 0.5 }, { perKey: 1_001 }]) {
+    t.throws(() => queue.work(String, options), { code: 'invalid_argument' });
+  }
+});
