@@ -1,0 +1,143 @@
+/** Calls every route that a complete gateway registers with every kind of key that it must refuse. */
+import { subscribe, unsubscribe } from 'node:diagnostics_channel';
+import test, { type ExecutionContext } from 'ava';
+import type { FastifyInstance, RouteOptions } from 'fastify';
+import { checkRouteRule } from '../../../src/ts/gateway/auth/route_rules.js';
+import { startGateway } from '../../../src/ts/gateway/gateway.js';
+import { newSecret, RIGHTS, type Right } from '../../../src/ts/protocol/queues/keys.js';
+import { HOUR_MS } from '../fixture.js';
+import { ADMIN, addKeyedGateway, type KeyedApi, startStore } from './fixture.js';
+
+/**
+ * The expected right of each route, stated independently of the route table. A route that is not listed must need
+ * `admin`: on its queue if its path has one, and otherwise on all queues.
+ */
+const RULES: Readonly<Record<string, string>> = {
+  public: 'getHealth getReadiness',
+  'any on some queue': 'listQueues whoami getOpenApi',
+  'monitor on some queue': 'getStats getMetrics',
+  any: 'createQueue getQueue getGroup',
+  send: 'sendMessages sendRaw',
+  receive: 'receive ack nack extend release listMessages getMessage listDeadLetters',
+  monitor: 'getQueueStats getCluster reconcileCluster listMembers',
+};
+
+const QUEUE = 'orders';
+/** The queue itself, all queues, a matching prefix, and three patterns that nearly match. */
+const PATTERNS = [QUEUE, '*', 'ord*', 'order', 'orders-*', 'Orders'];
+
+interface Endpoint {
+  readonly method: string;
+  readonly url: string;
+  /** Undefined outside the route table. */
+  readonly name: string | undefined;
+  readonly is_public: boolean;
+}
+
+/** Starts a gateway, and records its routes as Fastify sees them, which includes those of plugins. */
+async function startAndListRoutes(t: ExecutionContext): Promise<{ api: KeyedApi; endpoints: Endpoint[] }> {
+  const endpoints: Endpoint[] = [];
+  const onRoute = ({ method, url, config }: RouteOptions): void => {
+    const is_public = (config?.route?.access ?? config?.access) === 'public';
+    for (const each of [method].flat()) endpoints.push({ method: each, url, name: config?.route?.name, is_public });
+  };
+  const onApp = (message: unknown) => (message as { fastify: FastifyInstance }).fastify.addHook('onRoute', onRoute);
+  const store = await startStore(t);
+  subscribe('fastify.initialization', onApp);
+  const api = await addKeyedGateway(t, store).finally(() => unsubscribe('fastify.initialization', onApp));
+  return { api, endpoints };
+}
+
+function ruleOf({ name = '' }: Endpoint): string {
+  return Object.keys(RULES).find((rule) => RULES[rule]?.split(' ').includes(name)) ?? 'admin';
+}
+
+function shouldAllow(endpoint: Endpoint, right: Right, pattern: string): boolean {
+  const [needed, scope] = ruleOf(endpoint).split(' on ');
+  const covering = endpoint.url.includes(':queue') ? PATTERNS.slice(0, 3) : ['*'];
+  return (needed === 'any' || [needed, 'admin'].includes(right)) && (scope !== undefined || covering.includes(pattern));
+}
+
+test.serial('every route refuses every key without its right, and nothing changes', async (t) => {
+  const { api, endpoints } = await startAndListRoutes(t);
+  const { ready_id, receipt } = await api.fillQueue(QUEUE);
+  const keys = [];
+  for (const right of RIGHTS) {
+    for (const pattern of PATTERNS) keys.push({ right, pattern, ...(await api.newKey({ [right]: pattern })) });
+  }
+  const revoked = await api.newKey({ admin: '*' });
+  await api.admin(`DELETE /v1/keys/${revoked.id}`);
+  const expired = await api.newKey({ admin: '*' }, { expires_at: new Date(Date.now() + HOUR_MS) });
+  api.clock.wall_ahead_ms = 2 * HOUR_MS;
+  const invalid = {
+    no: null,
+    'a malformed': 'secret',
+    'a wrong': newSecret(),
+    'a shortened': ADMIN.slice(0, -1),
+    'the id of a': keys[0]?.id ?? '',
+    'a revoked': revoked.secret,
+    'an expired': expired.secret,
+  };
+  const params: Record<string, string | undefined> = { queue: QUEUE, group: 'default', id: ready_id, key: keys[0]?.id };
+  // With these bodies, a request that got through would change something.
+  const bodies: Record<string, unknown> = {
+    updateQueue: { max_attempts: 9 },
+    putGroup: { max_attempts: 9 },
+    replayGroup: { since: new Date(0) },
+    sendMessages: { messages: [{ body: 'forged' }] },
+    createKey: { name: 'forged', grants: [{ right: 'admin', queues: '*' }] },
+    ...Object.fromEntries(['ack', 'nack', 'extend', 'release'].map((name) => [name, { receipts: [receipt] }])),
+    ...Object.fromEntries(['redriveDeadLetters', 'dropDeadLetters'].map((name) => [name, { all: true }])),
+  };
+  const before = await api.readState();
+
+  const failures: string[] = [];
+  for (const endpoint of endpoints) {
+    const { method, url, name, is_public } = endpoint;
+    const line = `${method} ${url.replace(/:(\w+)/g, (_, param) => params[param] ?? 'x').replace('*', 'x')}`;
+    const expect = async (who: string, secret: string | null, statuses: number[], query = ''): Promise<void> => {
+      const { status } = await api.call(secret, line + query, bodies[name ?? '']);
+      if (statuses.includes(status)) return;
+      failures.push(`${method} ${url} (${name}, "${ruleOf(endpoint)}") answers ${status} to ${who} key`);
+    };
+    if (name === undefined) {
+      // Outside the table are the console's static files, and protocols that check signatures in their own tests.
+      if (!is_public) for (const [who, secret] of Object.entries(invalid)) await expect(who, secret, [400, 401, 403]);
+    } else if (ruleOf(endpoint) === 'public') {
+      await expect('no', null, [200]);
+    } else {
+      for (const [who, secret] of Object.entries(invalid)) await expect(who, secret, [401]);
+      for (const { right, pattern, secret } of keys) {
+        // The unknown parameter stops a permitted request after the access check.
+        if (shouldAllow(endpoint, right, pattern)) await expect(`a ${right}:${pattern}`, secret, [400], '?unknown=1');
+        else await expect(`a ${right}:${pattern}`, secret, [403]);
+      }
+    }
+  }
+  t.deepEqual(failures, [], 'a new route that needs less than "admin" must be added to RULES in this file');
+  t.deepEqual(await api.readState(), before);
+  const found = endpoints.map(({ name }) => name);
+  const listed = Object.values(RULES).flatMap((names) => names.split(' '));
+  t.deepEqual(
+    listed.filter((name) => !found.includes(name)),
+    [],
+    'every route in RULES exists',
+  );
+});
+
+test.serial('a gateway does not start with a route that has no access rule', async (t) => {
+  const starting = startGateway({
+    host: '127.0.0.1',
+    port: 0,
+    topology: () => ({ topic_id: 1, stores: [] }),
+    plugins: [(app) => void app.get('/forgotten', () => 'open')],
+  });
+  await t.throwsAsync(starting, { message: /GET \/forgotten has an access rule/ });
+});
+
+test('only a read outside /v1 may be public', (t) => {
+  const config = { access: 'public' } as const;
+  t.notThrows(() => checkRouteRule({ method: 'GET', url: '/app.js', config }));
+  t.throws(() => checkRouteRule({ method: 'POST', url: '/', config }), { message: /may be public/ });
+  t.throws(() => checkRouteRule({ method: 'GET', url: '/v1/secrets', config }), { message: /may be public/ });
+});

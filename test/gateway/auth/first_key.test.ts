@@ -1,0 +1,84 @@
+/** How a cluster gets its first admin key, and another one after that is lost. */
+import { existsSync } from 'node:fs';
+import { chmod, mkdir, readdir, readFile, rename, stat, writeFile } from 'node:fs/promises';
+import { join } from 'node:path';
+import test from 'ava';
+import { protectApi } from '../../../src/ts/gateway/auth/protect_api.js';
+import { newSecret } from '../../../src/ts/protocol/queues/keys.js';
+import { REQUEST_FILE, requestAdminKey } from '../../../src/ts/store/named_queues/key_recovery.js';
+import { TEST_TIMEOUT_MS } from '../../support/waiting.js';
+import { ADMIN, addKeyedGateway, startStore } from './fixture.js';
+
+test('beyond loopback, keys are always required, and plain text needs consent', (t) => {
+  const isRequired = (port: Parameters<typeof protectApi>[0]) => protectApi(port, '--remedy').required;
+  for (const host of ['127.0.0.1', 'localhost', '::1']) {
+    for (const choice of [{}, { insecure: true }, { admin_key: '' }]) t.false(isRequired({ host, ...choice }));
+    for (const choice of [{ require_keys: true }, { behind_tls_proxy: true }, { admin_key: ADMIN }]) {
+      t.true(isRequired({ host, ...choice }));
+    }
+  }
+  for (const host of ['0.0.0.0', '::', '10.0.0.1', 'queue.example']) {
+    t.throws(() => isRequired({ host, require_keys: true }), { code: 'CONFIG', message: /plain text.*--remedy/ });
+    for (const choice of [{ insecure: true }, { behind_tls_proxy: true }, { has_tls: true }]) {
+      t.true(isRequired({ host, require_keys: false, ...choice }));
+    }
+  }
+});
+
+test.serial('of several gateways that start at once, exactly one writes the first key', async (t) => {
+  const store = await startStore(t);
+  const folder = join(store.folder, 'keys');
+  await mkdir(folder);
+  const starts = ['a', 'b', 'c'].map((name) =>
+    addKeyedGateway(t, store, { required: true, admin_key_file: join(folder, name) }),
+  );
+  const apis = await Promise.all(starts);
+  const [name = '', ...others] = await readdir(folder);
+  t.deepEqual(others, []);
+  t.is((await stat(join(folder, name))).mode & 0o777, 0o600);
+  const secret = (await readFile(join(folder, name), 'utf8')).trim();
+  for (const api of apis) t.is((await api.call(secret, 'GET /v1/keys')).body.keys.length, 1);
+});
+
+test.serial('the next start writes a first key that a crash left pending', async (t) => {
+  const store = await startStore(t);
+  await addKeyedGateway(t, store);
+  const admin_key_file = join(store.folder, 'admin.key');
+  await writeFile(`${admin_key_file}.pending`, ADMIN, { mode: 0o600 });
+  await addKeyedGateway(t, store, { required: true, admin_key_file });
+  t.is(await readFile(admin_key_file, 'utf8'), `${ADMIN}\n`);
+  t.false(existsSync(`${admin_key_file}.pending`));
+});
+
+test.serial('a malformed admin key turns nothing on, and a later one adds no key', async (t) => {
+  const store = await startStore(t);
+  const error = await t.throwsAsync(addKeyedGateway(t, store, { required: true, admin_key: 'hunter2' }));
+  t.regex(error.message, /^PHXQUEUE_ADMIN_KEY must have 64/);
+  t.notRegex(error.message, /hunter2/);
+  await addKeyedGateway(t, store);
+  const admin_key = newSecret();
+  const later = await addKeyedGateway(t, store, { required: true, admin_key });
+  t.is((await later.call(admin_key, 'GET /v1/keys')).status, 401);
+  t.regex(later.lines[0] ?? '', /^warn PHXQUEUE_ADMIN_KEY is not a valid key/);
+});
+
+test.serial('access to a data folder gives a new admin key, but only by a private request file', async (t) => {
+  const store = await startStore(t);
+  const folder = store.dataFolder(0);
+  t.is((await stat(folder)).mode & 0o777, 0o700);
+  await t.throwsAsync(requestAdminKey(folder, TEST_TIMEOUT_MS), { message: /keys are off/ });
+  await t.throwsAsync(requestAdminKey(store.folder, TEST_TIMEOUT_MS), { message: /give a node's data folder/ });
+  const api = await addKeyedGateway(t, store);
+  t.is((await api.call(ADMIN, 'DELETE /v1/keys/admin')).body.code, 'last_admin_key');
+  await api.admin('DELETE /v1/keys/admin?force=true');
+
+  const planted = join(folder, 'planted');
+  await writeFile(planted, `phxqueue key request 1 ${'ab'.repeat(32)}`);
+  await chmod(planted, 0o604);
+  await rename(planted, join(folder, REQUEST_FILE));
+  await store.until('the refusal', () => store.lines.some((line) => line.includes('is not private to this user')));
+
+  const { id, secret } = await requestAdminKey(folder, TEST_TIMEOUT_MS);
+  t.like((await api.call(secret, 'GET /v1/keys')).body.keys, [{ state: 'revoked' }, { id, state: 'active' }]);
+  t.true(store.lines.some((line) => line.includes(`audit action=recoverKey subject=${id}`)));
+});
