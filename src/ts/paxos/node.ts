@@ -6,7 +6,7 @@ import { assert, PhxError, toError } from '../errors.js';
 import { BootstrapDriver } from './bootstrap/driver.js';
 import { DurableProgress } from './bootstrap/durable_progress.js';
 import { initialMemberCount, NODE_GROUP } from './bootstrap/node_records.js';
-import { DEFAULT_CHECKPOINT_OPTIONS } from './checkpoint/checkpointer.js';
+import { type Capture, DEFAULT_CHECKPOINT_OPTIONS } from './checkpoint/checkpointer.js';
 import { initialConfigurationOf } from './checkpoint/members_format.js';
 import { catchUpReason, checkReplicaCount, NO_ID, replicaNumberOf } from './core/member_ids.js';
 import type { Effect, Input, MembersChange } from './core/types.js';
@@ -313,6 +313,16 @@ export class PaxosNode implements ReplicatedLog {
    */
   compact(group: number): void {
     this.#local_groups.checkpointer.compact(group);
+  }
+
+  /** Captures a group's state for a backup. Returns null while the group is suspended. */
+  capture(group: number): Capture | null {
+    return this.#local_groups.checkpointer.capture(group);
+  }
+
+  /** The checksum chain of a group's values up to `appliedThrough`. */
+  chain(group: number): number {
+    return this.#local_groups.at(group).chain;
   }
 
   status(group: number): GroupStatus {

@@ -25,6 +25,7 @@ import { type RpcMethod, RpcServer } from '../rpc/server/server.js';
 import type { LogEngine } from '../wal/engine.js';
 import type { openLog } from '../wal/open.js';
 import type { LogRepair } from '../wal/repair/log_repair.js';
+import { BackupSessions } from './backup_method.js';
 import { LeaderBalancer } from './leadership/balancer.js';
 import { DistanceWatch } from './leadership/distance_watch.js';
 import { groupList, MasterWatch } from './leadership/master_watch.js';
@@ -120,6 +121,7 @@ export class ReplicaServer<Machine extends StateMachine> {
   readonly #logs: LogDirectory;
   readonly #no_master: NoMasterLog;
   readonly #repair: LogRepair;
+  readonly #backups: BackupSessions;
   /** Stop functions in startup order. Shutdown calls them in reverse. */
   readonly #stops: ((graceful: boolean) => Promise<void>)[] = [];
   #rpc: RpcServer | null = null;
@@ -137,6 +139,9 @@ export class ReplicaServer<Machine extends StateMachine> {
     this.#parts = parts;
     this.#options = options;
     this.#no_master = new NoMasterLog(options.logger);
+    this.#backups = new BackupSessions({ name: identity.cluster, ...parts.cluster }, options.logger, () =>
+      performance.now(),
+    );
     this.#repair = replicaLogRepair(conf, identity, options);
     this.#logs = new LogDirectory({
       data_dir: conf.data_dir,
@@ -255,7 +260,11 @@ export class ReplicaServer<Machine extends StateMachine> {
       tls: server.tls,
       plain: server.plain,
       service,
-      methods: { Upgrade: (body) => answerUpgrade(body, cluster, this.#running?.node ?? null), ...methods },
+      methods: {
+        Upgrade: (body) => answerUpgrade(body, cluster, this.#running?.node ?? null),
+        Backup: (body) => this.#backups.answer(body, this.#running),
+        ...methods,
+      },
       body_bytes_max_by_method,
       limits: {
         body_bytes_max,
@@ -374,6 +383,7 @@ export class ReplicaServer<Machine extends StateMachine> {
       watch.check();
       distances.poll();
       this.#watchSpace(log);
+      this.#backups.expire(running);
       balancer.poll().catch((error: unknown) => this.fail(error));
     }, POLL_MS);
     this.#stops.push(async (graceful) => {

@@ -8,7 +8,7 @@ import type { Configuration } from '../core/members.js';
 import { paxos_events } from '../events.js';
 import type { StateMachine } from '../replicated_log.js';
 import { encodeConfigurations } from './members_format.js';
-import type { CheckpointStore } from './store.js';
+import type { CheckpointStore, LogHold } from './store.js';
 
 /** The checkpoint policy. Every limit applies per group. */
 export interface CheckpointOptions {
@@ -47,6 +47,17 @@ export interface CheckpointerDependencies {
   readonly group: (group: number) => CheckpointedGroup;
   /** Whether a group is suspended. Its state machine is then out of date and must not be checkpointed. */
   readonly isSuspended: (group: number) => boolean;
+}
+
+/** A group's state after one instance, in memory. The fields are those of a checkpoint. */
+export interface Capture {
+  readonly instance: number;
+  readonly chain: number;
+  readonly first_needed: number;
+  readonly state: Uint8Array[] | Promise<Uint8Array[]>;
+  readonly retention: Uint8Array[];
+  /** Keeps the entries from `first_needed` on. The caller must release it. */
+  readonly hold: LogHold;
 }
 
 /** The total size of the values that this process applied to a group before `instance`. */
@@ -105,6 +116,16 @@ export class Checkpointer {
       this.#running = null;
     });
     return this.#running;
+  }
+
+  /** Captures a group's current state for a backup, and writes nothing. Returns null while the group is suspended. */
+  capture(group: number): Capture | null {
+    const { store, stateMachine, isSuspended } = this.#deps;
+    if (isSuspended(group)) return null;
+    const { applied_through: instance, chain } = this.#deps.group(group);
+    const first_needed = Math.min(stateMachine.firstNeeded(group), instance + 1);
+    const [state, retention] = [stateMachine.snapshot(group), stateMachine.retention(group)];
+    return { instance, chain, first_needed, state, retention, hold: store.hold(group, first_needed) };
   }
 
   /** Starts no more checkpoints. Does not wait for the one in progress, which a full disk could block forever. */

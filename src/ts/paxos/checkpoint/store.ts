@@ -43,6 +43,13 @@ export interface CheckpointPin {
   release(): void;
 }
 
+/** Keeps a group's entries from the instance `from` on in the log until `release`, whatever checkpoints are written. */
+export interface LogHold {
+  readonly group: number;
+  readonly from: number;
+  release(): void;
+}
+
 /**
  * Reads and writes the checkpoints of all groups in one log. Use a single store per log. A checkpoint consists of
  * chunks, stored as log entries, and a record that points to them (format.ts).
@@ -58,6 +65,7 @@ export class CheckpointStore {
   readonly #pins = new Map<number, Set<CheckpointPin>>();
   /** For each group, the first instance that `keep` protects from truncation. */
   readonly #kept = new Map<number, number>();
+  readonly #holds = new Set<LogHold>();
   /** The tail of the queue of checkpoint writes. */
   #write_queue: Promise<void> = Promise.resolve();
 
@@ -170,7 +178,9 @@ export class CheckpointStore {
     if (record === null) return;
     let first_chunk = record.first_chunk;
     for (const pin of this.#pins.get(group) ?? []) first_chunk = Math.min(first_chunk, pin.record.first_chunk);
-    this.#log.truncate(group, Math.min(record.first_retained, this.#kept.get(group) ?? record.first_retained));
+    let first_entry = Math.min(record.first_retained, this.#kept.get(group) ?? record.first_retained);
+    for (const hold of this.#holds) if (hold.group === group) first_entry = Math.min(first_entry, hold.from);
+    this.#log.truncate(group, first_entry);
     this.#log.truncate(shadowGroupOf(group), first_chunk);
   }
 
@@ -188,6 +198,19 @@ export class CheckpointStore {
     };
     pins.add(pin);
     return pin;
+  }
+
+  /** Holds entries for a backup. Peers are still served from the checkpoint's `first_retained` on. */
+  hold(group: number, from: number): LogHold {
+    const hold = {
+      group,
+      from,
+      release: () => {
+        if (this.#holds.delete(hold)) this.truncate(group);
+      },
+    };
+    this.#holds.add(hold);
+    return hold;
   }
 
   /**

@@ -1,0 +1,192 @@
+/** The RPC method `Backup` of stores and lock servers (docs/internals/backup.md). It changes no replicated state. */
+import { randomUUID } from 'node:crypto';
+import { setImmediate as nextTurn } from 'node:timers/promises';
+import type { Logger } from '../common/logger.js';
+import { PhxError } from '../errors.js';
+import { isCount } from '../paxos/bootstrap/node_report.js';
+import type { LogHold } from '../paxos/checkpoint/store.js';
+import type { PaxosNode } from '../paxos/node.js';
+import { entryOf } from '../paxos/storage/records.js';
+import {
+  type BackupRequest,
+  type CapturedGroup,
+  encodeValues,
+  PAGE_BYTES,
+  type Positions,
+  SESSION_IDLE_MS_MAX,
+  type Session,
+} from '../protocol/backup.js';
+import { decodeJson, encodeJson } from '../protocol/member_list.js';
+import type { ClusterId } from '../protocol/operator.js';
+import { RetCode } from '../protocol/ret_code.js';
+import type { RpcAnswer } from '../rpc/server/server.js';
+import type { LogEngine } from '../wal/engine.js';
+
+/** The longest time for which a backup keeps the log from being truncated. */
+export const SESSION_MS_MAX = 12 * 3_600_000;
+/** The most backups that one replica serves at a time. */
+export const SESSIONS_MAX = 4;
+const NO_BYTES = new Uint8Array(0);
+
+/** The parts of a running replica that a backup reads. */
+export interface BackupSource {
+  readonly node: Pick<PaxosNode, 'groups' | 'capture' | 'chain' | 'appliedThrough' | 'mastership' | 'not_ready_reason'>;
+  readonly log: Pick<LogEngine, 'readRange' | 'low_on_space'>;
+}
+
+type NamedCluster = ClusterId & { readonly name: string };
+
+interface HeldGroup {
+  readonly hold: LogHold;
+  /** The snapshot, followed by the retention record. */
+  parts: readonly Uint8Array[];
+}
+
+interface OpenSession {
+  readonly opened_ms: number;
+  used_ms: number;
+  readonly groups: Map<number, HeldGroup>;
+}
+
+/** Serves the backups that are being taken from this replica. */
+export class BackupSessions {
+  readonly #cluster: NamedCluster;
+  readonly #logger: Logger;
+  readonly #now_ms: () => number;
+  readonly #sessions = new Map<string, OpenSession>();
+
+  constructor(cluster: NamedCluster, logger: Logger, now_ms: () => number) {
+    this.#cluster = cluster;
+    this.#logger = logger;
+    this.#now_ms = now_ms;
+  }
+
+  /** Answers a call. `source` is null while the replica reads its log. */
+  async answer(body: Uint8Array, source: BackupSource | null): Promise<RpcAnswer> {
+    try {
+      const request = decodeJson<BackupRequest>(body);
+      check(request.topic_id === this.#cluster.topic_id, 'the replica serves another topic');
+      check(request.id === this.#cluster.id, 'the replica belongs to another store or lock');
+      check(source !== null, 'the replica is reading its log');
+      return { result: RetCode.OK, body: [await this.#step(request, source)] };
+    } catch (error) {
+      if (!(error instanceof PhxError)) throw error;
+      return { result: RetCode.ARG, body: [Buffer.from(error.message)] };
+    }
+  }
+
+  /** Ends the sessions that must no longer hold the log. Call it periodically. */
+  expire({ log }: BackupSource): void {
+    const now_ms = this.#now_ms();
+    for (const [id, { opened_ms, used_ms }] of this.#sessions) {
+      let reason = log.low_on_space ? 'the disk is full' : '';
+      if (now_ms - used_ms > SESSION_IDLE_MS_MAX) reason = 'its client has stopped reading';
+      if (now_ms - opened_ms > SESSION_MS_MAX) reason = 'it has reached its time limit';
+      if (reason === '') continue;
+      this.#logger.warn({ reason }, 'ended an unfinished backup');
+      this.#close(id);
+    }
+  }
+
+  async #step(request: BackupRequest, source: BackupSource): Promise<Uint8Array> {
+    if (request.step === 'positions') return encodeJson(positionsOf(source));
+    if (request.step === 'open') return encodeJson(await this.#open(source));
+    const session = this.#sessions.get(request.session);
+    check(session !== undefined, 'the replica has ended the backup: it restarted, its disk is full, or time ran out');
+    session.used_ms = this.#now_ms();
+    if (request.step === 'close') this.#close(request.session);
+    if (request.step === 'close' || request.step === 'keep') return NO_BYTES;
+    const held = 'group' in request ? session.groups.get(request.group) : undefined;
+    switch (request.step) {
+      case 'release':
+        held?.hold.release();
+        session.groups.delete(request.group);
+        return NO_BYTES;
+      case 'state':
+        check(held !== undefined && isCount(request.offset), 'the group or the offset is invalid');
+        return pageOf(held.parts, request.offset);
+      case 'values':
+        check(held !== undefined && isCount(request.from) && isCount(request.through), 'the range is invalid');
+        return readValues(source, held.hold, request.from, request.through);
+      default:
+        throw new PhxError('UNSUPPORTED', 'the step is unknown');
+    }
+  }
+
+  async #open({ node, log }: BackupSource): Promise<Session> {
+    check(this.#sessions.size < SESSIONS_MAX, `the replica already serves ${SESSIONS_MAX} backups`);
+    check(!log.low_on_space, "the replica's disk is full");
+    const id = randomUUID();
+    const session: OpenSession = { opened_ms: this.#now_ms(), used_ms: this.#now_ms(), groups: new Map() };
+    this.#sessions.set(id, session);
+    const groups: CapturedGroup[] = [];
+    try {
+      for (let group = 0; group < node.groups; group += 1) {
+        check(this.#sessions.has(id), 'the replica has ended the backup');
+        const capture = node.capture(group);
+        check(capture !== null, 'the replica is catching up');
+        const { instance, chain, first_needed, retention, hold } = capture;
+        const held: HeldGroup = { hold, parts: [] };
+        session.groups.set(group, held);
+        const state = await capture.state;
+        held.parts = [...state, ...retention];
+        const sizes = { state_bytes: sizeOf(state), retention_bytes: sizeOf(retention) };
+        groups.push({ first_cut: { instance, chain }, first_needed, ...sizes });
+        await nextTurn();
+      }
+    } catch (error) {
+      this.#close(id);
+      throw error;
+    }
+    this.#logger.info('serving a backup');
+    return { session: id, cluster: this.#cluster.name, groups };
+  }
+
+  #close(id: string): void {
+    const groups = this.#sessions.get(id)?.groups.values() ?? [];
+    this.#sessions.delete(id);
+    for (const { hold } of groups) hold.release();
+  }
+}
+
+function positionsOf({ node }: BackupSource): Positions {
+  let is_ready = node.not_ready_reason === '';
+  const groups = Array.from({ length: node.groups }, (_, group) => {
+    const cut = { instance: node.appliedThrough(group), chain: node.chain(group) };
+    // The lease is checked after the read, so a master's cut includes every write that has been acknowledged.
+    const { role } = node.mastership(group);
+    is_ready &&= role !== 'unknown';
+    return { is_master: role === 'master', ...cut };
+  });
+  return { is_ready, groups };
+}
+
+async function readValues({ node, log }: BackupSource, hold: LogHold, from: number, through: number): Promise<Buffer> {
+  check(from >= hold.from, 'the range is invalid');
+  const last = Math.min(through, node.appliedThrough(hold.group));
+  if (from > last) return encodeValues([]);
+  const entries = await log.readRange(hold.group, from, last, PAGE_BYTES);
+  // A replica that has installed a peer's checkpoint meanwhile lacks the entries before it.
+  const is_complete = entries.length > 0 && entries.every(({ instance }, index) => instance === from + index);
+  check(is_complete, 'the replica fell behind and skipped a part of the log');
+  return encodeValues(entries.map(({ instance, body }) => entryOf(instance, body).value));
+}
+
+function pageOf(parts: readonly Uint8Array[], offset: number): Buffer {
+  const slices: Uint8Array[] = [];
+  let start = 0;
+  for (const part of parts) {
+    const [from, end] = [Math.max(0, offset - start), offset + PAGE_BYTES - start];
+    if (end > 0 && from < part.length) slices.push(part.subarray(from, end));
+    start += part.length;
+  }
+  return Buffer.concat(slices);
+}
+
+function sizeOf(parts: readonly Uint8Array[]): number {
+  return parts.reduce((sum, { length }) => sum + length, 0);
+}
+
+function check(condition: boolean, problem: string): asserts condition {
+  if (!condition) throw new PhxError('RPC_RESULT', problem);
+}
