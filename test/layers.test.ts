@@ -22,10 +22,12 @@ const SUBSYSTEMS: Readonly<Record<string, string>> = {
   scheduler: 'protocol config rpc ops lock_client',
   producer: 'protocol config rpc store_client',
   consumer: 'protocol config rpc ops store_client lock_client',
-  gateway: 'protocol config rpc ops store_client producer',
+  gateway: 'protocol config rpc ops store_client producer backup',
   serve: 'protocol config wal paxos rpc ops replica store store_client gateway',
+  restore: 'protocol config wal paxos rpc replica store lock serve backup',
+  backup: 'protocol rpc',
   sdk: '',
-  cli: 'protocol config wal paxos rpc ops replica store store_client producer consumer gateway serve sdk lock scheduler',
+  cli: 'protocol config wal paxos rpc ops replica store store_client producer consumer gateway serve backup restore sdk lock scheduler',
 };
 
 /** Single files that may import one more subsystem. A consumer enqueues only to retry, and a store may host a gateway. */
@@ -69,6 +71,7 @@ const SUBFOLDERS: Readonly<Record<string, string>> = {
   'store/delayed': 'queue rpc config state',
   'store/replay': 'queue state',
   'store/state': 'queue catalog dead_letters dedup delayed fences leases reconciliation replay retention',
+  'store/backup': 'queue catalog leases state',
   'store/leases': 'queue dedup',
   'store/catalog': 'queue leases',
   'store/named_queues': 'queue rpc catalog leases',

@@ -89,6 +89,11 @@ export class LockTable {
     this.#put(record);
   }
 
+  /** Continues the versions after a higher one. */
+  skipVersions(through: number): void {
+    this.#counter = through;
+  }
+
   apply(command: LockCommand): WriteResult {
     this.#time_ms = Math.max(this.#time_ms, command.time_ms);
     switch (command.kind) {

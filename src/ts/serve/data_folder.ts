@@ -6,6 +6,7 @@ import { join } from 'node:path';
 import { syncFolder, systemCode } from '../common/disk.js';
 import { SOCKET_PATH_BYTES_MAX } from '../common/net/address.js';
 import { errorMessage, PhxError } from '../errors.js';
+import { checkComplete } from '../paxos/bootstrap/identity.js';
 import { decodeJson, isMemberList, type MemberList } from '../protocol/member_list.js';
 import type { FolderLock } from '../wal/files.js';
 import { lockFolder } from '../wal/folder_lock.js';
@@ -51,6 +52,7 @@ export class DataFolder {
 
   /** Returns null if the node belongs to no cluster yet. Throws PhxError CONFIG if the folder cannot be used. */
   async read(): Promise<NodeRecord | null> {
+    checkComplete(this.path);
     const path = join(this.path, FILE);
     try {
       const { format, id, list } = decodeJson<Record<string, unknown>>(await readFile(path));

@@ -395,6 +395,7 @@ test('an empty Paxos group needs no log and has an empty checkpoint', (t) => {
       partitions: new GroupPartitions(),
       catalog: new Catalog(),
       member_list: { revision: 0, content: new Uint8Array() },
+      cursor_gaps: [],
     },
   });
 });

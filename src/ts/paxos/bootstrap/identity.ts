@@ -3,6 +3,7 @@
  * different configuration refuses to start, so that the votes of two replicas are never mixed.
  */
 import { createHash } from 'node:crypto';
+import { existsSync } from 'node:fs';
 import { mkdir, open, readFile, rename } from 'node:fs/promises';
 import { join } from 'node:path';
 import { syncFolder, syncFolderAndAncestors } from '../../common/disk.js';
@@ -20,17 +21,26 @@ export interface Identity {
 
 const FILE = 'identity.json';
 const FORMAT = 1;
+/** The file that marks a data folder while a restore or a recovery writes it. */
+export const INCOMPLETE_MARKER = 'restore.incomplete';
+
+/** Throws CONFIG if a restore or a recovery has begun to write the folder and has not finished. */
+export function checkComplete(folder: string): void {
+  if (!existsSync(join(folder, INCOMPLETE_MARKER))) return;
+  throw new PhxError('CONFIG', `${folder} holds an unfinished restore or recovery: run that command again`);
+}
 
 /** Creates the folder and its identity file, or checks an existing file. Throws CONFIG on a mismatch. */
 export async function claimFolder(folder: string, identity: Identity): Promise<void> {
   await mkdir(folder, { recursive: true });
+  checkComplete(folder);
   const path = join(folder, FILE);
   const found = await readIdentity(path);
   if (found === null) {
     // The identity file is written last, so if the process dies here, the next one finds no file and syncs the folders
     // again.
     await syncFolderAndAncestors(folder);
-    await writeDurably(folder, path, encodeIdentity(identity));
+    await writeIdentity(folder, identity);
     return;
   }
   for (const key of ['cluster', 'replica', 'groups'] as const) {
@@ -79,11 +89,13 @@ function decodeIdentity(path: string, text: string): Identity {
   throw new PhxError('CONFIG', `${path}: not an identity file; restore it from a backup of this folder`);
 }
 
-async function writeDurably(folder: string, path: string, text: string): Promise<void> {
+/** Writes the identity file durably. */
+export async function writeIdentity(folder: string, identity: Identity): Promise<void> {
+  const path = join(folder, FILE);
   const temporary = `${path}.new`;
   const file = await open(temporary, 'w');
   try {
-    await file.writeFile(text);
+    await file.writeFile(encodeIdentity(identity));
     await file.sync();
   } finally {
     await file.close();

@@ -22,19 +22,49 @@ export function appendMessages(
   send: SendCommand,
   now: CommandContext,
 ): SendResponse {
-  const { messages, source, copied_through } = send;
+  const { messages, copied_through } = send;
   const { wall_ms } = now;
   const { dedup, settings } = partition;
   dedup.expire(wall_ms - settings.dedup_window_ms, 2 * messages.length);
   const originals = checkSend(state, partition, send, wall_ms);
   // Messages that are already due must not be overtaken by later ones with the same due time.
   partition.releaseDue(wall_ms);
+  // A copy of a pub's item has the item's cursor as its id.
+  const idOf = ({ sequence }: SentMessage): number | undefined => (copied_through === 0 ? undefined : sequence);
   const ids: number[] = [];
   for (const [index, message] of messages.entries()) {
     const original = originals[index];
-    if (original === undefined) ids.push(store(partition, message, copied_through !== 0, now));
+    if (original === undefined) ids.push(store(partition, message, idOf(message), now));
     else ids.push(typeof original === 'number' ? original : (ids[original.index] ?? 0));
   }
+  recordSequences(state, partition, send, ids, wall_ms);
+  return { ids, duplicates: originals.map((original) => original !== undefined) };
+}
+
+/** Stores the messages that a send has stored in another copy of the partition, under the same ids, without limits. */
+export function repeatSend(
+  state: SendState,
+  partition: Partition,
+  send: SendCommand,
+  { ids, duplicates }: SendResponse,
+  now: CommandContext,
+): void {
+  partition.releaseDue(now.wall_ms);
+  for (const [index, message] of send.messages.entries()) {
+    if (!duplicates[index]) store(partition, message, ids[index], now);
+  }
+  recordSequences(state, partition, send, ids, now.wall_ms);
+}
+
+/** Remembers the sequence numbers of a send, by which a repetition is recognized. */
+function recordSequences(
+  state: SendState,
+  partition: Partition,
+  send: SendCommand,
+  ids: readonly number[],
+  wall_ms: number,
+): void {
+  const { messages, source, copied_through } = send;
   if (send.producer_id !== 0n) {
     const runs = messages.map(({ sequence }) => ({ first: sequence, items: 1 }));
     const sequences = { producer: producerOf(send), settled_below: send.settled_below, runs };
@@ -44,7 +74,6 @@ export function appendMessages(
     partition.sources.set(source, Math.max(partition.sources.get(source) ?? 0, messages.at(-1)?.sequence ?? 0));
   }
   partition.copied_through = Math.max(partition.copied_through, copied_through);
-  return { ids, duplicates: originals.map((original) => original !== undefined) };
 }
 
 /** The id of the message that another one duplicates, or its index if it is in the same send. An unknown id is 0. */
@@ -107,12 +136,12 @@ export function checkSend(
   return originals;
 }
 
-/** Returns the id of the message. A copy of a pub's item has the item's cursor as its id. */
-function store(partition: Partition, message: SentMessage, is_copy: boolean, now: CommandContext): number {
-  const { record, key_hash, due_ms, dedup_digest, sequence } = message;
+/** Returns the id of the message, which is its first position unless one is given. */
+function store(partition: Partition, message: SentMessage, given_id: number | undefined, now: CommandContext): number {
+  const { record, key_hash, due_ms, dedup_digest } = message;
   const { instance, offset, length, checksum } = now.locate(record);
   const position = partition.newPosition();
-  const id = is_copy ? sequence : position;
+  const id = given_id ?? position;
   const time_ms = Math.max(due_ms, now.wall_ms);
   const ref = { position, id, key_hash, time_ms, instance, offset, length, checksum, attempts: 0 };
   // A message that is already due still waits for the due messages that one command could not release.

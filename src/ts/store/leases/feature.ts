@@ -61,20 +61,20 @@ export const PARTITIONS_FEATURE: Feature<GroupPartitions, StampedCommand> = {
   restored: ({ id }, machine) => machine.partition_listener?.restored(id),
 };
 
-function applyStamped(
+/** Advances a Paxos group's clocks to the times of a command, and returns the command's context. */
+export function beginCommand(
   stamped: StampedCommand,
   group: GroupState,
-  machine: StoreStateMachine,
   instance: number,
   offset: number,
-): Result | QueueError {
+): CommandContext {
   const { body, body_offset } = stamped;
   const state = group.features.partitions;
   state.clock_ms = Math.max(state.clock_ms, stamped.clock_ms);
   state.wall_ms = Math.max(state.wall_ms, stamped.wall_ms, 1);
   group.timeline.note(instance, stamped.wall_ms, body_offset + body.length);
   const view = viewOf(body);
-  const now: CommandContext = {
+  return {
     clock_ms: state.clock_ms,
     wall_ms: state.wall_ms,
     locate({ buffer, byteOffset, length }) {
@@ -84,7 +84,18 @@ function applyStamped(
       return { instance, offset: offset + body_offset + start, length, checksum };
     },
   };
-  const command = decode('PartitionCommand', body);
+}
+
+function applyStamped(
+  stamped: StampedCommand,
+  group: GroupState,
+  machine: StoreStateMachine,
+  instance: number,
+  offset: number,
+): Result | QueueError {
+  const state = group.features.partitions;
+  const now = beginCommand(stamped, group, instance, offset);
+  const command = decode('PartitionCommand', stamped.body);
   const { queue_uid, queue_id, install } = command;
   try {
     if (command.close) state.close(queue_uid);

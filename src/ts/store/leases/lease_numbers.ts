@@ -4,6 +4,8 @@ import { ENDED_LEASES_MAX } from './limits.js';
 
 /** The ending of a lease that its worker did not settle. Other endings are the `SettleAction` that the worker chose. */
 export const LOST = 0;
+/** The bit of the encoded count that announces the number of skipped lease numbers. */
+const HAS_SKIPPED = 2 ** 31;
 
 /**
  * Issues the lease numbers of one group, and remembers how leases ended, so that a repeated ack, nack or release gets
@@ -12,6 +14,8 @@ export const LOST = 0;
  */
 export class LeaseNumbers {
   #last = 0;
+  /** The numbers up to `#last` that restores have skipped. */
+  #skipped = 0;
   /** The endings of lower leases are forgotten. They count as lost, so that an ack never succeeds by mistake. */
   #known_from = 1;
   /** By lease number, oldest first. */
@@ -19,6 +23,11 @@ export class LeaseNumbers {
 
   /** The number of leases issued. */
   get issued(): number {
+    return this.#last - this.#skipped;
+  }
+
+  /** The highest number that has been issued or skipped. */
+  get last(): number {
     return this.#last;
   }
 
@@ -30,6 +39,14 @@ export class LeaseNumbers {
   issue(): number {
     this.#last += 1;
     return this.#last;
+  }
+
+  /** Continues after a higher number. All leases up to it count as lost. */
+  skipThrough(last: number): void {
+    this.#skipped += last - this.#last;
+    this.#last = last;
+    this.#known_from = last + 1;
+    this.#endings.clear();
   }
 
   /** Records an ack. It takes space only if the lease has outlasted the endings of later ones. */
@@ -54,16 +71,23 @@ export class LeaseNumbers {
     return this.#endings.get(lease) ?? (lease >= this.#known_from && lease <= this.#last ? SettleAction.ACK : LOST);
   }
 
-  /** Writes `last u64 | known_from u64 | count u32 | count x (lease u64, ending u32)`. */
+  /**
+   * Writes `last u64 | known_from u64 | count u32 | count x (lease u64, ending u32)`. After a restore, the top bit of
+   * `count` is set, and `skipped u64` follows it.
+   */
   encode(writer: SectionWriter): void {
-    writer.reserve(20 + 12 * this.size);
-    writer.u64(this.#last).u64(this.#known_from).u32(this.size);
+    writer.reserve(28 + 12 * this.size);
+    writer.u64(this.#last).u64(this.#known_from);
+    if (this.#skipped === 0) writer.u32(this.size);
+    else writer.u32(HAS_SKIPPED + this.size).u64(this.#skipped);
     for (const [lease, ending] of this.#endings) writer.u64(lease).u32(ending);
   }
 
   decode(reader: SectionReader): void {
     this.#last = reader.u64();
     this.#known_from = reader.u64();
-    for (let left = reader.u32(); left > 0; left -= 1) this.#endings.set(reader.u64(), reader.u32());
+    const count = reader.u32();
+    if (count >= HAS_SKIPPED) this.#skipped = reader.u64();
+    for (let left = count % HAS_SKIPPED; left > 0; left -= 1) this.#endings.set(reader.u64(), reader.u32());
   }
 }

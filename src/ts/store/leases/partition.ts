@@ -87,6 +87,11 @@ export class Partition implements MessageSource {
     return this.#last_position;
   }
 
+  /** Continues the positions, and so the message ids, after a higher one. */
+  skipPositions(through: number): void {
+    this.#last_position = through;
+  }
+
   /** Returns a group. Throws QueueError if it has been deleted or has not been installed yet. */
   group(group_id: number): LeaseGroup {
     const group = this.groups.get(group_id);

@@ -2,13 +2,12 @@ import { PhxError } from '../../errors.js';
 import type { CatalogCommand, Init, KeyEntry, QueueEntry } from '../../protocol/messages.js';
 import { QueueError } from '../../protocol/queues/errors.js';
 import { EntryState } from '../../protocol/queues/methods.js';
-import { settingsOf } from '../../protocol/queues/settings.js';
 import type { QueueConnection } from '../../store_client/queues/connection.js';
 import { followFiles } from '../catalog/changes.js';
 import { Directory } from '../catalog/directory.js';
 import { CATALOG_GROUP, encodeCatalogCommand } from '../catalog/feature.js';
 import type { KeyTable } from '../catalog/key_table.js';
-import type { Catalog } from '../catalog/state.js';
+import { type Catalog, installedEntry } from '../catalog/state.js';
 import { BackgroundTasks } from './background.js';
 import type { QueueContext } from './context.js';
 
@@ -150,9 +149,7 @@ export class CatalogMaster {
 
   async #install(queue: QueueEntry): Promise<void> {
     const is_deleting = queue.state === EntryState.DELETING;
-    const settings = { ...settingsOf(queue), tags: [] };
-    // Each partition keeps the entry in its replicated state, so it gets only what it needs.
-    const summary = { ...queue, state: EntryState.READY, settings, partitions: queue.partitions.slice(0, 1) };
+    const summary = installedEntry(queue);
     // The concurrent calls of `work` share this iterator.
     const indexes = queue.partitions.keys();
     const work = async (): Promise<void> => {

@@ -8,6 +8,7 @@ import { PARTITIONS_FEATURE } from '../leases/feature.js';
 import type { Sections } from '../queue/sections.js';
 import { AUDIT_FEATURE } from '../reconciliation/feature.js';
 import { REPLAY_FEATURE } from '../replay/feature.js';
+import { CURSOR_GAPS_FEATURE } from './cursor_gaps.js';
 import { MEMBER_LIST_FEATURE } from './member_list.js';
 
 /** Each key names the feature's state in `GroupState.features`. */
@@ -21,6 +22,7 @@ export const FEATURES = {
   catalog: CATALOG_FEATURE,
   partitions: PARTITIONS_FEATURE,
   member_list: MEMBER_LIST_FEATURE,
+  cursor_gaps: CURSOR_GAPS_FEATURE,
 };
 
 type Features = typeof FEATURES;

@@ -4,6 +4,7 @@ import { scanAddRequest } from '../../protocol/add_request.js';
 import { RunningDigest } from '../queue/digest.js';
 import { itemChecksum, viewOf } from '../queue/item_checksum.js';
 import { CommandKind, decodeCommand } from './command.js';
+import { skipGaps } from './cursor_gaps.js';
 import { GroupState } from './group_state.js';
 import { decodeRetention, decodeSnapshot, type GroupRetention } from './snapshot.js';
 import type { QueueState } from './state_machine.js';
@@ -79,7 +80,7 @@ export class GroupRestore {
       }
       cursor += 1;
     });
-    this.#next_cursor = cursor;
+    this.#next_cursor = skipGaps(this.state.features.cursor_gaps, cursor);
   }
 
   /** Adds to the timeline the log space that `reindex` does not count item by item. Carrying forward depends on it. */

@@ -1,0 +1,148 @@
+/** Replays the Paxos groups of an old cluster in memory, and turns their states into checkpoints for a new one. */
+import { PhxError } from '../errors.js';
+import { LockStateMachine } from '../lock/state_machine.js';
+import type { NewCheckpoint } from '../paxos/checkpoint/store.js';
+import { commandsIn } from '../paxos/driver/recovery.js';
+import { encodeLevelRecord, FEATURE_LEVEL_MAX, LeveledStateMachine } from '../paxos/features/levels.js';
+import { StoreRenewal } from '../store/backup/renewal.js';
+import { TwoCutMachine } from '../store/backup/two_cuts.js';
+import type { GroupState } from '../store/state/group_state.js';
+import { StoreStateMachine } from '../store/state/state_machine.js';
+import { crc32 } from '../wal/format/checksum.js';
+import { counterRaiser, type Target } from './target.js';
+
+/** The state of one Paxos group of the old cluster. */
+export interface GroupImage {
+  readonly group: number;
+  /** Null if the values start at instance 1. The fields are those of a stored checkpoint. */
+  readonly checkpoint: {
+    readonly instance: number;
+    readonly first_needed: number;
+    readonly state: Uint8Array;
+    readonly retention: Uint8Array;
+  } | null;
+  /** The Paxos values from `first_needed` on, without gaps. */
+  readonly values: AsyncIterable<Uint8Array>;
+  /** The values after this instance count only as far as they add something. It is not below the checkpoint's. */
+  readonly additions_after?: number | undefined;
+  /** Called with the replayed state of a store's group, before its counters are raised. It may change the state. */
+  readonly onReplayed?: (state: GroupState) => void;
+  /** Set for group 0 of another store, which is read only because it may hold the catalog. */
+  readonly other_store?: { readonly groups: number };
+}
+
+/** The contents of the new data folder. */
+export interface Summary {
+  readonly counts: Readonly<Record<string, number>>;
+  readonly warnings: readonly string[];
+}
+
+/** A checkpoint without its Paxos membership. */
+export type RebuiltGroup = Omit<NewCheckpoint, 'configurations'>;
+
+/** Rebuilds the Paxos groups of one target, one at a time. The result depends only on the images and the cluster id. */
+export class Rebuilder {
+  readonly #target: Target;
+  readonly #raise: (counter: number) => number;
+  readonly #renewal: StoreRenewal;
+  readonly #counts: Record<string, number> = {};
+  readonly #missing: Set<number>;
+
+  /** Throws PhxError CONFIG. */
+  constructor(target: Target) {
+    this.#target = target;
+    this.#raise = counterRaiser(target.cluster_id);
+    this.#renewal = new StoreRenewal(target.id, target.identity.groups, this.#raise);
+    this.#missing = new Set(Array(target.identity.groups).keys());
+  }
+
+  /**
+   * Passes each value to `onValue` with its instance in the new cluster, and resolves to the checkpoint that covers
+   * them all. Resolves to null for the group of another store.
+   */
+  async rebuild(
+    image: GroupImage,
+    onValue?: (instance: number, value: Uint8Array) => Promise<void> | undefined,
+  ): Promise<RebuiltGroup | null> {
+    const { group, other_store, additions_after } = image;
+    const { groups } = other_store ?? this.#target.identity;
+    // A replica that joins later must get the checkpoint, and must never apply the old values. It gets the checkpoint
+    // only if the log lacks instance 1, so a complete log is replayed one instance later.
+    const checkpoint = image.checkpoint !== null && image.checkpoint.first_needed > 1 ? image.checkpoint : null;
+    const shift = checkpoint === null ? 1 : 0;
+    const service = this.#newMachine(groups, additions_after === undefined ? null : additions_after + shift);
+    const machine = new LeveledStateMachine(service, groups, FEATURE_LEVEL_MAX);
+    let instance = (checkpoint?.first_needed ?? 2) - 1;
+    let chain = 0;
+    const covered = checkpoint?.instance ?? 0;
+    if (checkpoint !== null) machine.restore(group, checkpoint.state, checkpoint.retention);
+    if (instance === covered) machine.restored(group);
+    for await (const value of image.values) {
+      instance += 1;
+      chain = crc32(value, chain);
+      if (instance > covered) machine.apply(group, instance, commandsIn(value));
+      else machine.reindex(group, instance, commandsIn(value));
+      if (instance === covered) machine.restored(group);
+      if (other_store === undefined) await onValue?.(instance, value);
+    }
+    if (instance - shift < (image.checkpoint?.instance ?? 0))
+      throw new PhxError('LOG_CORRUPT', `group ${group}: the log ends before its checkpoint`);
+    if (service instanceof StoreStateMachine) image.onReplayed?.(service.group(group));
+    if (other_store !== undefined) {
+      if (service instanceof StoreStateMachine) this.#renewal.adoptCatalog(service.group(group));
+      return null;
+    }
+    machine.apply(group, instance, [{ bytes: encodeLevelRecord(FEATURE_LEVEL_MAX), offset: 0 }]);
+    this.#renew(service, group);
+    this.#missing.delete(group);
+    const first_needed = Math.min(machine.firstNeeded(group), instance + 1);
+    const [state, retention] = [await machine.snapshot(group), machine.retention(group)];
+    return { instance, chain, first_needed, first_retained: first_needed, own_through: instance, state, retention };
+  }
+
+  /** Throws LOG_CORRUPT unless every Paxos group has been rebuilt. */
+  finish(): Summary {
+    if (this.#missing.size > 0) throw new PhxError('LOG_CORRUPT', `Paxos groups ${[...this.#missing]} are missing`);
+    return { counts: this.#counts, warnings: [...this.#renewal.warnings] };
+  }
+
+  #newMachine(groups: number, first_cut: number | null): StoreStateMachine | LockStateMachine {
+    if (this.#target.service === 'lock') return new LockStateMachine(groups, () => 0, 0);
+    return first_cut === null ? new StoreStateMachine(groups) : new TwoCutMachine(groups, first_cut);
+  }
+
+  #renew(machine: StoreStateMachine | LockStateMachine, group: number): void {
+    if (machine instanceof LockStateMachine) {
+      const table = machine.table(group);
+      table.skipVersions(this.#raise(table.counter));
+      this.#count('lock_keys', [...table.records()].length);
+    } else {
+      this.#renewal.renew(machine.group(group));
+      this.#countStore(machine.group(group));
+    }
+  }
+
+  #countStore({ queues, features }: GroupState): void {
+    const partitions = [...features.partitions.values()];
+    const lease_groups = partitions.flatMap(({ groups }) => [...groups.values()]);
+    this.#count('queues', features.catalog.count);
+    this.#count(
+      'unsettled_messages',
+      sum(lease_groups, ({ ledger }) => ledger.open_count),
+    );
+    this.#count('delayed_messages', features.delayed.count + sum(partitions, ({ delayed }) => delayed.table.count));
+    this.#count('dead_letters', features.dead_letters.count + sum(lease_groups, ({ dead }) => dead.count));
+    this.#count(
+      'pub_items',
+      sum(queues, ({ index }) => index.items),
+    );
+  }
+
+  #count(name: string, amount: number): void {
+    this.#counts[name] = (this.#counts[name] ?? 0) + amount;
+  }
+}
+
+function sum<T>(list: readonly T[], read: (each: T) => number): number {
+  return list.reduce((total, each) => total + read(each), 0);
+}

@@ -1,0 +1,112 @@
+/** Describes the data folder that a restore or a recovery writes, and the new cluster to which it belongs. */
+import { randomBytes } from 'node:crypto';
+import { readFileSync } from 'node:fs';
+import { type EngineChoice, loadLockConf, loadStoreConf } from '../config/server/server_conf.js';
+import { errorMessage, PhxError } from '../errors.js';
+import { findIdentity } from '../lock/identity.js';
+import type { Identity } from '../paxos/bootstrap/identity.js';
+import type { Replica } from '../paxos/replicated_log.js';
+import { SERVE_IDS } from '../protocol/member_list.js';
+import type { RpcService } from '../rpc/envelope.js';
+import { initialList } from '../serve/changes.js';
+import type { NodeRecord } from '../serve/data_folder.js';
+import { refuse, settingsOf } from '../serve/options.js';
+import { GROUPS } from '../serve/store_config.js';
+import { resolveReplica } from '../store/config/identity.js';
+
+/** Raised counters count from this time, which keeps them below 2^53 until the year 2300. */
+const EPOCH_MS = Date.UTC(2024, 0, 1);
+const END_MS = Date.UTC(2300, 0, 1);
+/** No counter advances this often per millisecond, so a later restore starts above all that an earlier one issued. */
+const COUNTS_PER_MS = 1024;
+/** The least amount by which a counter is raised, even if the clock is wrong. */
+const COUNTER_GAP_MIN = 2 ** 32;
+const TIME_DIGITS = 12;
+
+/** One replica of a new cluster. */
+export interface Target {
+  readonly data_dir: string;
+  readonly service: Extract<RpcService, 'store' | 'lock'>;
+  /** The `store_id` or `lock_id`. */
+  readonly id: number;
+  /** From {@link newClusterId}. All replicas of the new cluster need the same one. */
+  readonly cluster_id: string;
+  readonly identity: Identity;
+  /** The known addresses of the replicas. */
+  readonly replicas: readonly Replica[];
+  /** The replicas 1 to `voters` are the initial members. */
+  readonly voters: number;
+  readonly engine: EngineChoice;
+  /** The content of cluster.json, for a node of `phxqueue serve`. */
+  readonly node_record?: NodeRecord;
+}
+
+/** Returns the id of a new cluster: the time in milliseconds and a random number, as 20 hexadecimal digits. */
+export function newClusterId(now_ms = Date.now()): string {
+  return Math.max(now_ms, EPOCH_MS).toString(16).padStart(TIME_DIGITS, '0') + randomBytes(4).toString('hex');
+}
+
+/** Returns the function that gives the value at which a counter continues in a new cluster. Throws PhxError CONFIG. */
+export function counterRaiser(cluster_id: string): (counter: number) => number {
+  const time_ms = Number.parseInt(cluster_id.slice(0, TIME_DIGITS), 16);
+  if (!/^[0-9a-f]{20}$/.test(cluster_id) || time_ms < EPOCH_MS || time_ms >= END_MS) {
+    refuse(`"${cluster_id}" is not a cluster id: pass the one that the restore of the first replica printed`);
+  }
+  return (counter) => Math.max(counter + COUNTER_GAP_MIN, (time_ms - EPOCH_MS) * COUNTS_PER_MS);
+}
+
+/** Options of {@link serveTarget}. `peers` and `self` are those that `phxqueue serve` will get. */
+export interface ServeTargetOptions {
+  readonly data: string;
+  readonly cluster_id: string;
+  /** Empty for a single node. */
+  readonly peers: readonly string[];
+  readonly self: string | null;
+}
+
+/** Describes a node of `phxqueue serve`. Throws PhxError CONFIG. */
+export function serveTarget({ data, cluster_id, peers, self }: ServeTargetOptions): Target {
+  // No port is opened, so the checks of exposed ports do not apply.
+  const settings = settingsOf({ data, peers, self: self ?? undefined, listen: '127.0.0.1:0', insecure: true });
+  const own = settings.self ?? '';
+  const list = { ...initialList(peers.length === 0 ? [own] : settings.peers), cluster: cluster_id };
+  const member = list.members.find(({ address }) => address === own);
+  if (member === undefined) refuse('--peers must include the address in --self');
+  return {
+    data_dir: settings.data,
+    service: 'store',
+    id: SERVE_IDS.store_id,
+    cluster_id,
+    identity: { cluster: `serve/${cluster_id}`, replica: member.replica, groups: GROUPS },
+    replicas: [],
+    voters: list.members.length,
+    engine: 'auto',
+    node_record: { id: member.id, list },
+  };
+}
+
+/** Describes the store or lock server of a .conf file. Throws PhxError CONFIG. */
+export function fileTarget(conf_file: string, cluster_id: string): Target {
+  const ignore = (): void => undefined;
+  const is_lock = /^\s*\[Lock\]/im.test(readConf(conf_file));
+  const conf = is_lock ? loadLockConf(conf_file) : loadStoreConf(conf_file);
+  const found = is_lock ? findIdentity(conf, ignore) : resolveReplica(conf, ignore);
+  return {
+    data_dir: conf.data_dir,
+    service: is_lock ? 'lock' : 'store',
+    id: 'lock_id' in found ? found.lock_id : found.store_id,
+    cluster_id,
+    identity: found.identity,
+    replicas: found.replicas,
+    voters: found.replicas.length,
+    engine: conf.engine,
+  };
+}
+
+function readConf(path: string): string {
+  try {
+    return readFileSync(path, 'utf8');
+  } catch (cause) {
+    throw new PhxError('CONFIG', `${path} cannot be read: ${errorMessage(cause)}`, { cause });
+  }
+}

@@ -1,0 +1,93 @@
+import { EntryState } from '../../protocol/queues/methods.js';
+import { CATALOG_GROUP } from '../catalog/feature.js';
+import { type Catalog, installedEntry } from '../catalog/state.js';
+import { DeliveryState } from '../leases/delivery.js';
+import type { LeaseGroup } from '../leases/lease_group.js';
+import { groupOfQueue } from '../queue/paxos_group.js';
+import type { GroupState } from '../state/group_state.js';
+
+/** The number of queue ids, and of each queue's group ids, that the old cluster may have issued unseen. */
+const ID_GAP = 2 ** 16;
+
+/**
+ * Makes the Paxos groups of a store independent of their old cluster. That cluster may have continued beyond the given
+ * state, so the new one must issue no number that the old one could have issued.
+ */
+export class StoreRenewal {
+  /** The problems that an operator should know about. */
+  readonly warnings = new Set<string>();
+  readonly #store_id: number;
+  readonly #groups: number;
+  readonly #raise: (counter: number) => number;
+  #catalog: Catalog | null = null;
+  /** The highest queue uid that the catalog had issued. */
+  #known_uid_max = 0;
+
+  /** `raise` returns the value at which a counter continues. */
+  constructor(store_id: number, groups: number, raise: (counter: number) => number) {
+    this.#store_id = store_id;
+    this.#groups = groups;
+    this.#raise = raise;
+  }
+
+  /** Renews the catalog, if this Paxos group holds it. The group may belong to another store. */
+  adoptCatalog({ id, features: { catalog } }: GroupState): void {
+    if (id !== CATALOG_GROUP || catalog.cluster_id === 0) return;
+    this.#catalog = catalog;
+    this.#known_uid_max = catalog.last_queue_uid;
+    catalog.last_queue_uid += ID_GAP;
+    catalog.version = this.#raise(catalog.version);
+    for (const entry of catalog.entries()) {
+      const based_on = catalog.version;
+      const queue = { ...entry, version: based_on + 1, last_group_id: entry.last_group_id + ID_GAP };
+      catalog.apply({ based_on, queue, remove: false, key_change: undefined });
+    }
+  }
+
+  /** Renews a Paxos group of this store. The catalog's group must come before the others. */
+  renew(group: GroupState): void {
+    const { cursor_gaps, partitions, member_list } = group.features;
+    this.adoptCatalog(group);
+    Object.assign(member_list, { revision: 0, content: new Uint8Array() });
+    const after = group.last_cursor;
+    group.last_cursor = this.#raise(after);
+    cursor_gaps.push({ after, through: group.last_cursor });
+    if (this.#catalog !== null) this.#matchCatalog(group, this.#catalog);
+    for (const partition of partitions.values()) {
+      partitions.change(partition, () => {
+        partition.skipPositions(this.#raise(partition.end_position));
+        for (const each of partition.groups.values()) endLeases(each, this.#raise(each.leases.last));
+      });
+    }
+  }
+
+  /** The catalog was copied at another time than the partitions, so queues may have been created or deleted between. */
+  #matchCatalog({ id, queues, features: { partitions } }: GroupState, catalog: Catalog): void {
+    for (const { queue } of [...partitions.values()]) {
+      if (catalog.get(queue.name)?.queue_uid === queue.queue_uid) continue;
+      if (queue.queue_uid > this.#known_uid_max) {
+        this.warnings.add(`queue "${queue.name}" is newer than the catalog, so it is left out with its messages`);
+      }
+      partitions.close(queue.queue_uid);
+    }
+    for (const entry of catalog.entries()) {
+      if (entry.state === EntryState.DELETING) continue;
+      for (const [index, { store_id, queue_id }] of entry.partitions.entries()) {
+        if (store_id !== this.#store_id || groupOfQueue(queue_id, this.#groups) !== id) continue;
+        const last_cursor = queues.find((queue) => queue.queue_id === queue_id)?.index.lastCursor ?? 0;
+        partitions.install(queue_id, { queue: installedEntry(entry), index }, last_cursor);
+        // A snapshot omits the partitions while this time is 0.
+        partitions.wall_ms ||= 1;
+      }
+    }
+  }
+}
+
+/** Makes the messages in flight ready again, and all receipts void. The attempts stay counted. */
+function endLeases({ unsettled, leases }: LeaseGroup, last_lease: number): void {
+  for (const delivery of unsettled.values()) {
+    if (delivery.state === DeliveryState.IN_FLIGHT) unsettled.setState(delivery, DeliveryState.WAITING);
+    delivery.lease = 0;
+  }
+  leases.skipThrough(last_lease);
+}

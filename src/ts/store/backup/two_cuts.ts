@@ -1,0 +1,62 @@
+/**
+ * This folder prepares a store's state for a new cluster, after a restore or a recovery (docs/internals/backup.md). It
+ * runs offline. This file combines the two cuts of a backup.
+ */
+import type { Command } from '../../paxos/replicated_log.js';
+import { decode, type SendResponse } from '../../protocol/messages.js';
+import { QueueError } from '../../protocol/queues/errors.js';
+import { repeatSend } from '../leases/append.js';
+import type { StampedCommand } from '../leases/command.js';
+import { beginCommand } from '../leases/feature.js';
+import { CommandKind, decodeCommand } from '../state/command.js';
+import { StoreStateMachine } from '../state/state_machine.js';
+
+/** The commands that consume or delete items of pubs. */
+const REMOVING_KINDS: readonly number[] = [CommandKind.cursors, CommandKind.replay, CommandKind.drop];
+
+/**
+ * A state machine that applies, after the first cut, only the commands that add something. A message that moved to
+ * another Paxos group between the cuts therefore stays in the group that it left.
+ */
+export class TwoCutMachine extends StoreStateMachine {
+  readonly #first_cut: number;
+  /** Applies every command, to find out which messages the original cluster stored, and under which ids. */
+  readonly #original: StoreStateMachine;
+
+  /** `first_cut` is the last instance that is applied in full. */
+  constructor(groups: number, first_cut: number) {
+    super(groups);
+    this.#first_cut = first_cut;
+    this.#original = new StoreStateMachine(groups);
+  }
+
+  override restore(group: number, snapshot: Uint8Array, retention: Uint8Array): void {
+    super.restore(group, snapshot, retention);
+    // The results of commands do not depend on retained items, so the second machine keeps none. It gets its own bytes,
+    // because tables refer to their snapshot.
+    this.#original.restore(group, Uint8Array.from(snapshot), Buffer.concat(this.#original.retention(group)));
+    this.#original.restored(group);
+  }
+
+  override apply(group: number, instance: number, commands: readonly Command[]): readonly unknown[] {
+    const results = this.#original.apply(group, instance, commands);
+    if (instance <= this.#first_cut) return super.apply(group, instance, commands);
+    for (const [index, command] of commands.entries()) {
+      const decoded = decodeCommand(command.bytes);
+      if (decoded.kind === CommandKind.partition)
+        this.#addToPartition(group, instance, command, decoded, results[index]);
+      else if (!REMOVING_KINDS.includes(decoded.kind)) super.apply(group, instance, [command]);
+    }
+    return results;
+  }
+
+  #addToPartition(group: number, instance: number, command: Command, stamped: StampedCommand, result: unknown): void {
+    const now = beginCommand(stamped, this.group(group), instance, command.offset);
+    const { queue_uid, queue_id, install, close, send } = decode('PartitionCommand', stamped.body);
+    if (install !== undefined || close) super.apply(group, instance, [command]);
+    if (send === undefined || result instanceof QueueError) return;
+    const state = this.features(group).partitions;
+    const partition = state.get(queue_uid, queue_id);
+    state.change(partition, () => repeatSend(state, partition, send, result as SendResponse, now));
+  }
+}
