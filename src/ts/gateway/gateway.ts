@@ -27,6 +27,7 @@ import { ClusterKeys } from './auth/cluster_keys.js';
 import type { KeyOptions } from './auth/first_key.js';
 import { keyRoutes } from './auth/key_routes.js';
 import { checkRouteRule } from './auth/route_rules.js';
+import { sqsEndpoint } from './sqs/endpoint.js';
 
 /** The default limits of a gateway. */
 export const GATEWAY_LIMITS = {
@@ -137,7 +138,7 @@ export async function startGateway(options: GatewayOptions): Promise<Gateway> {
   }
 
   try {
-    for (const plugin of options.plugins ?? []) await plugin(app, context, auth);
+    for (const plugin of [...(options.plugins ?? []), sqsEndpoint]) await plugin(app, context, auth);
     await app.register(async (scope) => addRoutes(scope, context, (reply) => auth.authenticate(reply, context)));
     await app.ready();
     const port = await listen(server, options);

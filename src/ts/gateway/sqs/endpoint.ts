@@ -1,0 +1,149 @@
+/**
+ * This folder serves the Amazon SQS API over named queues (docs/sqs.md). This file speaks the AWS JSON protocol: it
+ * admits a request, checks its signature and its parameters, runs its action and replies.
+ */
+import { randomUUID } from 'node:crypto';
+import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
+import { errorStack } from '../../errors.js';
+import { parseJsonBody } from '../api/json_body.js';
+import { ApiError } from '../api/problem.js';
+import type { GatewayContext } from '../api/route.js';
+import type { Exchange } from '../api/traffic.js';
+import { validate } from '../api/validation.js';
+import type { Auth, Credential } from '../auth/auth.js';
+import type { Action } from './action.js';
+import { type Failure, failureOf, SqsError } from './errors.js';
+import { MOVE_ACTIONS } from './move_actions.js';
+import { MoveRunner } from './move_runner.js';
+import { ACCOUNT, type Site } from './names.js';
+import { QUEUE_ACTIONS } from './queue_actions.js';
+import { Queues } from './queues.js';
+import { ReceiveMessage } from './receive_action.js';
+import { SEND_ACTIONS } from './send_actions.js';
+import { SETTLE_ACTIONS } from './settle_actions.js';
+import { readSignature, regionOf } from './signature.js';
+
+/** The operations of SQS, by name. */
+export const ACTIONS: ReadonlyMap<string, Action> = new Map(
+  Object.entries({ ...QUEUE_ACTIONS, ...SEND_ACTIONS, ReceiveMessage, ...SETTLE_ACTIONS, ...MOVE_ACTIONS }),
+);
+
+/** Maximum size of a request. Escapes can make the JSON text six times as large as its 1 MiB of messages. */
+const REQUEST_BYTES_MAX = 8 * 1024 * 1024;
+const JSON_TYPE = 'application/x-amz-json-1.0';
+const TARGET_PREFIX = 'AmazonSQS.';
+/** Clients of the query protocol post to the URL of a queue. */
+const PATHS = ['/', `/${ACCOUNT}/:name`];
+const QUERY_REFUSAL =
+  'PhxQueue serves the JSON protocol of SQS, and not the query protocol: upgrade the AWS SDK to a release from 2024 or later';
+
+/** Adds the SQS endpoint to a gateway. */
+export async function sqsEndpoint(app: FastifyInstance, context: GatewayContext, auth: Auth): Promise<void> {
+  const { traffic, logger } = context;
+  const queues = new Queues(context.client.catalog);
+  const moves = new MoveRunner(context, queues);
+
+  async function run(exchange: Exchange, request: FastifyRequest, reply: FastifyReply): Promise<object> {
+    if (traffic.is_closing) throw new ApiError('unavailable', 'the server is shutting down: use another node');
+    traffic.checkCapacity();
+    const [operation, action] = actionOf(request);
+    let body: Promise<Buffer> | undefined;
+    const readBody = (): Promise<Buffer> => (body ??= exchange.readBody(REQUEST_BYTES_MAX));
+    const caller = await auth.identify(reply, `sqs:${operation}`, () => credentialOf(request, readBody));
+    const input = parseInput(request, action, await readBody());
+    const queue = action.queueOf(input);
+    // A caller who may create a queue gets an audit line. Any other can only confirm that the queue exists.
+    const right = operation === 'CreateQueue' && caller.may('admin', queue) ? 'admin' : action.right;
+    const checkKey = (): void => auth.keys.check(caller.key);
+    const call = {
+      context,
+      queues,
+      moves,
+      name: queue ?? '',
+      site: siteOf(request),
+      caller,
+      checkKey,
+      exchange,
+      request,
+    };
+    return auth.perform(caller, { right, queue, exchange, context }, () => action.run(call, input));
+  }
+
+  async function serve(request: FastifyRequest, reply: FastifyReply): Promise<void> {
+    const exchange = traffic.begin(request.raw, reply.raw);
+    try {
+      const result = await run(exchange, request, reply).then(JSON.stringify, (error: unknown) => {
+        const failure = failureOf(error);
+        if (failure.name === 'InternalFailure')
+          logger.error({ error: errorStack(error) }, 'cannot handle an SQS request');
+        return errorText(reply, failure);
+      });
+      exchange.count(result.length);
+      if (traffic.is_closing) reply.header('connection', 'close');
+      if (!reply.hasHeader('content-type')) reply.header('content-type', JSON_TYPE);
+      reply.header('x-amzn-requestid', randomUUID()).send(Buffer.from(result));
+    } finally {
+      exchange.end();
+    }
+  }
+
+  app.addHook('onClose', () => moves.close());
+  await app.register(async (scope) => {
+    // `run` reads the body itself, once it knows that the key exists.
+    scope.removeAllContentTypeParsers();
+    scope.addContentTypeParser('*', (_request, _payload, done) => done(null));
+    const handler = (request: FastifyRequest, reply: FastifyReply): void => void serve(request, reply);
+    for (const url of PATHS) scope.post(url, { config: { access: 'self_checked' } }, handler);
+  });
+}
+
+function actionOf(request: FastifyRequest): [operation: string, action: Action] {
+  if (isQueryProtocol(request)) throw new SqsError('UnsupportedOperation', QUERY_REFUSAL);
+  const target = String(request.headers['x-amz-target']);
+  const operation = target.slice(TARGET_PREFIX.length);
+  const action = target.startsWith(TARGET_PREFIX) ? ACTIONS.get(operation) : undefined;
+  if (action !== undefined) return [operation, action];
+  throw new SqsError('InvalidAction', 'X-Amz-Target must name an operation of SQS, such as AmazonSQS.ListQueues');
+}
+
+function isQueryProtocol({ headers }: FastifyRequest): boolean {
+  return (
+    headers['x-amz-target'] === undefined && /^application\/x-www-form-urlencoded/i.test(headers['content-type'] ?? '')
+  );
+}
+
+function credentialOf(request: FastifyRequest, readBody: () => Promise<Buffer>): Credential {
+  const signature = readSignature(request.raw, Date.now());
+  const verify = async (digest: Uint8Array): Promise<boolean> => {
+    signature.verify(digest, await readBody());
+    return true;
+  };
+  return { id: signature.key_id, verify };
+}
+
+function parseInput(request: FastifyRequest, action: Action, bytes: Buffer): unknown {
+  let input: unknown;
+  try {
+    input = parseJsonBody(bytes, {});
+  } catch (error) {
+    if (!(error instanceof ApiError && error.field?.endsWith('MessageBody'))) throw error;
+    throw new SqsError('InvalidMessageContents', error.message);
+  }
+  validate(request, action.input, input, 'parameter');
+  return input;
+}
+
+/** The JavaScript SDK sends its requests to the host in a queue's URL, so that must be the one which the client used. */
+function siteOf(request: FastifyRequest): Site {
+  const scheme = request.headers['x-forwarded-proto'] === 'https' ? 'https' : request.protocol;
+  return { origin: `${scheme}://${request.host}`, region: regionOf(request.raw) };
+}
+
+/** Sets the status and headers of an error, and returns its body in a form that the client can read. */
+function errorText(reply: FastifyReply, { name, code, status, message, is_sender_fault }: Failure): string {
+  const fault = is_sender_fault ? 'Sender' : 'Receiver';
+  reply.code(status).header('x-amzn-query-error', `${code};${fault}`);
+  if (!isQueryProtocol(reply.request)) return JSON.stringify({ __type: `com.amazonaws.sqs#${name}`, message });
+  reply.header('content-type', 'text/xml');
+  return `<ErrorResponse><Error><Type>${fault}</Type><Code>${code}</Code><Message>${message}</Message></Error></ErrorResponse>`;
+}

@@ -1,0 +1,121 @@
+/** The actions that start, list and cancel the tasks which move messages out of a dead-letter queue. */
+import { randomUUID } from 'node:crypto';
+import { DEFAULT_GROUP, isValidName } from '../../protocol/queues/settings.js';
+import { requireRight } from '../api/dispatch.js';
+import { Type } from '../api/schema.js';
+import { type Action, action, type SqsCall } from './action.js';
+import { checkParameter, required, SqsError } from './errors.js';
+import { isActive, MOVE_RATE_PER_S_MAX, tasksOf } from './move_runner.js';
+import { arnOf, isFifo, nameOfArn } from './names.js';
+import { findQueue } from './queue_actions.js';
+import type { MoveTask, SqsQueue } from './queues.js';
+
+/** The number of tasks that a queue remembers. */
+const TASKS_MAX = 10;
+
+const sourceOf = ({ SourceArn }: { SourceArn?: string }): string =>
+  nameOfArn('SourceArn', required('SourceArn', SourceArn));
+
+const StartMessageMoveTask = action(
+  'admin',
+  {
+    SourceArn: Type.String(),
+    DestinationArn: Type.String(),
+    MaxNumberOfMessagesPerSecond: Type.Integer({ minimum: 1, maximum: MOVE_RATE_PER_S_MAX }),
+  },
+  sourceOf,
+  async (call, { DestinationArn, MaxNumberOfMessagesPerSecond: rate_per_s }) => {
+    const { context, queues, name } = call;
+    const { entry } = await requireQueue(call, name);
+    const destination = DestinationArn ? nameOfArn('DestinationArn', DestinationArn) : undefined;
+    if (destination !== undefined) {
+      requireRight(call.caller, 'send', destination);
+      await requireQueue(call, destination);
+      const is_valid = destination !== name && isFifo(destination) === isFifo(name);
+      checkParameter(is_valid, 'the destination must be another queue of the same kind, FIFO or standard');
+    }
+    const sources = await queues.find(({ settings }) => settings?.dead_letter_queue === name, 1);
+    checkParameter(sources.length > 0, 'the source must be the dead-letter queue of another queue');
+    const { groups } = await context.client.admin.statsOf(entry);
+    const to_move = groups.find((group) => group.name === DEFAULT_GROUP)?.ready ?? 0;
+    const times = { started_at_ms: Date.now(), reported_at_ms: Date.now() };
+    const task: MoveTask = {
+      id: randomUUID(),
+      status: 'RUNNING',
+      destination,
+      rate_per_s,
+      moved: 0,
+      to_move,
+      ...times,
+    };
+    await queues.update(name, (queue) => {
+      const others = tasksOf(queue).filter(({ id }) => id !== task.id);
+      checkParameter(!others.some(isActive), 'a task is already running for this queue: wait for it, or cancel it');
+      return { moves: [task, ...others].slice(0, TASKS_MAX) };
+    });
+    call.moves.start({ source: name, task, caller: call.caller, checkKey: call.checkKey });
+    return { TaskHandle: handleOf(name, task) };
+  },
+);
+
+const ListMessageMoveTasks = action(
+  'any',
+  { SourceArn: Type.String(), MaxResults: Type.Integer({ minimum: 1, maximum: TASKS_MAX }) },
+  sourceOf,
+  async (call, { MaxResults = 1 }) => {
+    const { name, site } = call;
+    const tasks = tasksOf(await requireQueue(call, name)).slice(0, MaxResults);
+    const Results = tasks.map((task) => ({
+      TaskHandle: task.status === 'RUNNING' ? handleOf(name, task) : undefined,
+      Status: task.status,
+      SourceArn: arnOf(site, name),
+      DestinationArn: task.destination && arnOf(site, task.destination),
+      MaxNumberOfMessagesPerSecond: task.rate_per_s,
+      ApproximateNumberOfMessagesMoved: task.moved,
+      ApproximateNumberOfMessagesToMove: task.to_move,
+      FailureReason: task.failure,
+      StartedTimestamp: task.started_at_ms,
+    }));
+    return { Results };
+  },
+);
+
+const CancelMessageMoveTask = action(
+  'admin',
+  { TaskHandle: Type.String() },
+  ({ TaskHandle }) => {
+    const [name = '', id] = required('TaskHandle', TaskHandle).split(':', 2);
+    if (id === undefined || !isValidName(name)) throw noTask();
+    return name;
+  },
+  async (call, { TaskHandle }) => {
+    const { queues, name } = call;
+    const task = tasksOf(await requireQueue(call, name)).find((each) => handleOf(name, each) === TaskHandle);
+    if (task === undefined || !isActive(task)) throw noTask();
+    const cancel = (each: MoveTask): MoveTask =>
+      each.id === task.id && isActive(each) ? { ...each, status: 'CANCELLING' } : each;
+    await queues.update(name, (queue) => ({ moves: tasksOf(queue).map(cancel) }));
+    return { ApproximateNumberOfMessagesMoved: task.moved };
+  },
+);
+
+/** The actions of this file, by name. */
+export const MOVE_ACTIONS: Readonly<Record<string, Action>> = {
+  StartMessageMoveTask,
+  ListMessageMoveTasks,
+  CancelMessageMoveTask,
+};
+
+async function requireQueue(call: SqsCall, name: string): Promise<SqsQueue> {
+  const queue = await findQueue(call, name);
+  if (queue === undefined) throw new SqsError('ResourceNotFoundException', `there is no queue "${name}"`);
+  return queue;
+}
+
+function handleOf(source: string, { id }: MoveTask): string {
+  return `${source}:${id}`;
+}
+
+function noTask(): SqsError {
+  return new SqsError('ResourceNotFoundException', 'no running task has this TaskHandle');
+}
