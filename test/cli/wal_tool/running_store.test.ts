@@ -6,7 +6,7 @@ import { watch } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import test from 'ava';
-import { WalFolder } from '../../../src/ts/cli/wal_tool/wal_folder.js';
+import { WalFolder } from '../../../src/ts/replica/wal/wal_folder.js';
 import { RpcClient } from '../../../src/ts/rpc/client/client.js';
 import type { LogFile } from '../../../src/ts/wal/files.js';
 import { isLockName } from '../../../src/ts/wal/folder_lock.js';

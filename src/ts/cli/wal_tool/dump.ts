@@ -1,5 +1,6 @@
 import { StringDecoder } from 'node:string_decoder';
 import { type Options, type Parsed, UsageError } from '../../common/command_line.js';
+import { type LoadedSegment, WalFolder } from '../../replica/wal/wal_folder.js';
 import { RecordKind } from '../../wal/engine.js';
 import {
   EngineKind,
@@ -14,7 +15,6 @@ import type { BufferedOutput } from './buffered_output.js';
 import { defineSubcommand, EXIT_OK } from './command.js';
 import { explain } from './explain.js';
 import { inUseNote, removedNote } from './log_scan.js';
-import { type LoadedSegment, WalFolder } from './wal_folder.js';
 
 /** Bodies are encoded in chunks of this size. It is a multiple of 3, so that base64 chunks need no padding. */
 const CHUNK_BYTES = 48 * 1024;

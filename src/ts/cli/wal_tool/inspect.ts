@@ -1,3 +1,4 @@
+import { isLogFile, type MarksFile, WalFolder } from '../../replica/wal/wal_folder.js';
 import { isLockName } from '../../wal/folder_lock.js';
 import { segmentName, segmentOfRetiredName, segmentOfSpareName } from '../../wal/format/format.js';
 import { formatBytes, formatCount, formatTable } from '../table.js';
@@ -5,7 +6,6 @@ import { defineSubcommand, EXIT_OK } from './command.js';
 import { type GroupSummary, LiveIndex } from './live_index.js';
 import { scanLog } from './log_scan.js';
 import type { ProgressLine } from './progress.js';
-import { isLogFile, type MarksFile, WalFolder } from './wal_folder.js';
 
 /** The table shows at most this many holes (ranges of missing instances) for each Paxos group. */
 const HOLES_SHOWN_MAX = 3;

@@ -5,11 +5,12 @@
  * A log consists of segment files and a marks file, which lists the segments and records how far the log is durable.
  * The marks file holds two copies of this data. A full segment ends with a seal record.
  */
+
+import type { LoadedSegment, WalFolder } from '../../replica/wal/wal_folder.js';
 import { FORMAT_VERSION, segmentName, segmentOfSpareName } from '../../wal/format/format.js';
 import { UNFINISHED_MARKS_NAME } from '../../wal/format/marks.js';
 import type { Fault, FaultLocation, ScannedRecord } from '../../wal/format/segment_scan.js';
 import type { ProgressLine } from './progress.js';
-import type { LoadedSegment, WalFolder } from './wal_folder.js';
 
 /** One piece of damage. */
 export interface Problem {

@@ -1,12 +1,12 @@
 import { join } from 'node:path';
 import { PhxError } from '../../errors.js';
+import { WalFolder } from '../../replica/wal/wal_folder.js';
 import { lockFolder } from '../../wal/folder_lock.js';
 import { segmentName } from '../../wal/format/format.js';
 import { NodeFiles } from '../../wal/node_files.js';
 import { wipe } from '../../wal/portable/recovery.js';
 import { defineSubcommand, EXIT_ERROR, EXIT_OK, EXIT_PROBLEMS, type Tools } from './command.js';
 import { describeProblem, type SegmentSummary, scanLog } from './log_scan.js';
-import { WalFolder } from './wal_folder.js';
 
 /** `wal_tool repair`: erases a torn tail (a last write that a crash left unfinished), as the store does at startup. */
 export const REPAIR_COMMAND = defineSubcommand(

@@ -1,7 +1,7 @@
+import { WalFolder } from '../../replica/wal/wal_folder.js';
 import { formatBytes, formatCount } from '../table.js';
 import { defineSubcommand, EXIT_OK, EXIT_PROBLEMS } from './command.js';
 import { describeLocation, describeProblem, scanLog } from './log_scan.js';
-import { WalFolder } from './wal_folder.js';
 
 /** `wal_tool verify`: lists the damage in a log. */
 export const VERIFY_COMMAND = defineSubcommand(

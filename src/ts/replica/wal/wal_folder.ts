@@ -6,7 +6,6 @@ import { readdir, stat } from 'node:fs/promises';
 import { join } from 'node:path';
 import { UsageError } from '../../common/command_line.js';
 import { PhxError } from '../../errors.js';
-import { LOG_FOLDER } from '../../replica/wal/log_directory.js';
 import { findHolder } from '../../wal/folder_lock.js';
 import {
   readSegmentHeader,
@@ -31,6 +30,7 @@ import {
 import { durableEnd, listSegments, type SegmentList } from '../../wal/format/segment_list.js';
 import { type ScannedRecord, type SegmentScan, scanSegment } from '../../wal/format/segment_scan.js';
 import { openToRead } from '../../wal/node_files.js';
+import { LOG_FOLDER } from './log_directory.js';
 
 /** The most times that the folder of a running store is listed before an absent segment counts as missing. */
 const LISTINGS_MAX = 5;
