@@ -123,3 +123,26 @@ fullTest('two replicas bootstrap with --form-with-majority, and the third joins 
   await load.run(100);
   t.is(ledger.balance().acknowledged, 200);
 });
+
+test.serial(
+  '--form-with-majority waits for a running peer, and is refused once that peer shows its data',
+  async (t) => {
+    const { cluster, load } = await deploy(t, { consumers: 0 });
+    await load.run(10);
+    // Like a replica that is reading a long log, a paused one accepts connections but sends no report.
+    cluster.stores[0]?.signal('SIGSTOP');
+    for (const store of [1, 2]) await cluster.stores[store]?.kill();
+    for (const store of [1, 2]) await wipe(cluster, store);
+    for (const store of [1, 2]) cluster.stores[store]?.start(['--form-with-majority']);
+    for (const store of [1, 2]) t.true(await cluster.storeLogged(store, 'postponing --form-with-majority'));
+    cluster.stores[0]?.signal('SIGCONT');
+    for (const store of [1, 2]) t.true(await cluster.storeLogged(store, 'refusing --form-with-majority'));
+    const lost =
+      /^the cluster cannot regain a majority by itself: 2 of 3 .*\(replica 2, 3\).*recovery\.md#a-majority-is-lost/;
+    for (const store of [0, 1, 2]) {
+      t.true(await waitForReadyz(cluster, store, lost));
+      t.is(await getResult(cluster, store), RetCode.NO_MASTER);
+    }
+    t.true(await cluster.storeLogged(0, 'the cluster cannot regain a majority'));
+  },
+);

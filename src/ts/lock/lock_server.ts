@@ -74,15 +74,16 @@ export class LockServer {
   /** Starts the replica. Only `startLockServer` calls this. */
   async start(): Promise<void> {
     const configuration = this.#configuration;
-    const { identity, replicas } = this.#identity;
+    const { identity, replicas, files, lock_id } = this.#identity;
     const { topic } = configuration;
     const starting = ReplicaServer.start<LockStateMachine>(
       {
         service: 'lock',
-        cluster: { topic_id: this.#identity.files.info.topic_id, id: this.#identity.lock_id },
+        cluster: { topic_id: files.info.topic_id, id: lock_id },
         conf: this.#conf,
         identity,
         replicas,
+        rpc_addresses: files.locks.find((lock) => lock.lock_id === lock_id)?.addrs ?? [],
         core: coreOptions(topic, identity.groups),
         checkpoints: checkpointOptions(topic, identity.groups),
         mastership: () => configuration.mastership,

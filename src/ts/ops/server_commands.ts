@@ -42,8 +42,8 @@ const BOOTSTRAP_SWITCHES: Options = {
   'form-with-majority': {
     type: 'boolean',
     description: `Bootstrap a NEW cluster with a majority of its replicas, without waiting for the rest. Pass it to
-      every replica of that majority. Never use it on a cluster that has served requests: if one of those replicas has
-      lost its disk, the cluster's data is lost. See docs/internals/bootstrap.md.`,
+      every replica of that majority. It is refused if a reachable peer holds data. Never use it on a cluster that has
+      served requests: while the replicas with the data are down, it starts an empty one. Use "phxqueue recover".`,
   },
 };
 

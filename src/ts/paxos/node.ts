@@ -346,8 +346,13 @@ export class PaxosNode implements ReplicatedLog {
    * only then may another replica safely lose its disk.
    */
   get not_ready_reason(): string {
-    const reason = this.#bootstrap.not_ready_reason || this.#state_transfer.not_ready_reason;
+    const reason = this.lost_majority || this.#bootstrap.not_ready_reason || this.#state_transfer.not_ready_reason;
     return reason || (this.votes ? catchUpReason(this.#local_groups.groups) : '');
+  }
+
+  /** Explains that so many voters have lost their data that a Paxos group cannot recover. Otherwise empty. */
+  get lost_majority(): string {
+    return this.membership.lostMajority((group) => this.mastership(group).role === 'unknown');
   }
 
   /** The shortest recent heartbeat round trip to each responsive replica, in milliseconds, by replica number. */
@@ -406,6 +411,7 @@ export class PaxosNode implements ReplicatedLog {
       progress: this.#durable_progress,
       runtime: this.#runtime,
       form_with_majority: form_with_majority ?? false,
+      runningReplicas: this.#options.runningReplicas,
       joins_only,
       level_max: this.#machine.level_max,
       write: (record, records) => {

@@ -69,6 +69,8 @@ export interface PaxosNodeOptions {
    * @default false
    */
   readonly form_with_majority?: boolean;
+  /** Resolves to the replicas whose process is running. `form_with_majority` waits until all of them have connected. */
+  readonly runningReplicas?: () => Promise<readonly number[]>;
   /**
    * Forbids bootstrapping, because the cluster is known to exist.
    * @default false

@@ -20,6 +20,7 @@ import type { LeaderTransfers } from '../paxos/driver/leader_transfers.js';
 import { FEATURE_LEVEL_MAX } from '../paxos/features/levels.js';
 import { PaxosNode } from '../paxos/node.js';
 import type { Replica, StateMachine } from '../paxos/replicated_log.js';
+import type { RpcAddress } from '../rpc/client/client.js';
 import type { RpcService } from '../rpc/envelope.js';
 import { type RpcMethod, RpcServer } from '../rpc/server/server.js';
 import type { LogEngine } from '../wal/engine.js';
@@ -33,6 +34,7 @@ import { mastersView, NoMasterLog } from './leadership/no_master.js';
 import type { MastershipRules } from './leadership/preferred_leader.js';
 import { type ShutdownOptions, shutDownGracefully, transferAllGroups } from './leadership/shutdown.js';
 import type { ReplicaMetrics } from './metrics.js';
+import { runningReplicas } from './running_peers.js';
 import { replicaStatus } from './status.js';
 import { answerUpgrade, type ClusterId } from './upgrade_method.js';
 import { isDamage, LogDirectory, makeDataFolder } from './wal/log_directory.js';
@@ -66,6 +68,8 @@ export interface ServiceParts<Machine extends StateMachine> {
   readonly conf: ReplicaConf;
   readonly identity: Identity;
   readonly replicas: readonly Replica[];
+  /** The RPC addresses of `replicas`. */
+  readonly rpc_addresses: readonly RpcAddress[];
   readonly core: CoreOptions;
   readonly checkpoints: CheckpointOptions;
   /** Returns the leader balancing rules of the current configuration. */
@@ -242,9 +246,11 @@ export class ReplicaServer<Machine extends StateMachine> {
     this.#stops.push(() => this.#logs.close());
     // Replaying the log can take minutes, so the admin pages start first and answer health checks meanwhile.
     await this.#listenAdmin();
-    const opened = await this.#logs.open();
-    // From here on clients get a response: NO_MASTER (10105) until a master is known.
-    const rpc = await this.#listen();
+    // The port opens at once too, so that no peer takes this replica for absent and bootstraps without it. Clients get
+    // NO_MASTER (10105) until a master is known. If both steps fail, the log's error explains more.
+    const [opening, listening] = [this.#logs.open(), this.#listen()];
+    await Promise.allSettled([opening, listening]);
+    const [opened, rpc] = [await opening, await listening];
     const running = await this.#joinOrQuarantine(opened);
     if (this.#failed !== null) throw new PhxError('LOG_POISONED', this.#failed);
     this.#serve(running, rpc);
@@ -331,6 +337,7 @@ export class ReplicaServer<Machine extends StateMachine> {
       logger,
       level_max: FEATURE_LEVEL_MAX,
       form_with_majority,
+      runningReplicas: () => runningReplicas(parts.rpc_addresses),
       joins_only,
       onNoMaster: (groups, connected_peers, reason) => this.#logNoMaster(groups, connected_peers, reason),
       onFailure: (error) => this.fail(error),

@@ -110,6 +110,7 @@ export class Store {
           conf: this.#conf,
           identity,
           replicas,
+          rpc_addresses: files.stores.find((store) => store.store_id === store_id)?.addrs ?? [],
           core: coreOptions(configuration.topic, identity.groups),
           checkpoints: configuration.liveCheckpointOptions(),
           mastership: () => configuration.mastership,

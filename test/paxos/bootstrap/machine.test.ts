@@ -6,6 +6,7 @@ import test from 'ava';
 import { BootstrapMachine } from '../../../src/ts/paxos/bootstrap/machine.js';
 import { PeerMemory } from '../../../src/ts/paxos/bootstrap/peer_memory.js';
 import type { BootstrapOutput, OwnRecord } from '../../../src/ts/paxos/bootstrap/types.js';
+import { IF_MAJORITY_IS_LOST } from '../../../src/ts/paxos/lost_majority.js';
 import { reportOf } from '../transport/sockets.js';
 import { Model } from './model.js';
 
@@ -151,7 +152,7 @@ test('a replica with a damaged log waits for its existing cluster, then rejoins'
   t.is(
     notReadyReason(model, 3),
     'waiting for a replica of the existing cluster (cannot reach 1, 2): ' +
-      'after log damage, a replica never bootstraps a new one',
+      `after log damage, a replica never bootstraps a new one; ${IF_MAJORITY_IS_LOST}`,
   );
   for (const replica of [1, 2]) model.start(replica);
   model.settle();
@@ -175,6 +176,30 @@ test('replicas whose logs are all damaged do not bootstrap, even with --form-wit
   t.regex(notReadyReason(model, 1), /^waiting for a replica of the existing cluster:/);
 });
 
+test('--form-with-majority does not bootstrap beside a replica whose log was damaged', (t) => {
+  const model = modelOf(3, 1, 2, 3);
+  model.apply({ type: 'damage', replica: 1 });
+  for (const replica of [2, 3]) model.apply({ type: 'wipe', replica });
+  for (const replica of model.replica_numbers) model.start(replica);
+  model.settle();
+  for (const replica of [2, 3]) model.apply({ type: 'form_with_majority', replica });
+  model.settle();
+  t.is(model.clusters.size, 1);
+  t.regex(notReadyReason(model, 2), /^a cluster exists, because 1 quarantined a damaged log.*phxqueue recover/);
+});
+
+test('a replica without a vote does not promise to rejoin while too few voters are connected', (t) => {
+  const model = modelOf(3, 1, 2, 3);
+  model.apply({ type: 'crash', replica: 2, pick: 0 });
+  model.apply({ type: 'wipe', replica: 3 });
+  model.start(3);
+  model.settle();
+  t.regex(notReadyReason(model, 3), /It needs 2 voters to admit it, but is connected to 1: .*phxqueue recover/);
+  model.start(2);
+  model.settle();
+  t.regex(notReadyReason(model, 3), /rejoins automatically/);
+});
+
 test('after log damage, a replica found to be stale still waits for its existing cluster', (t) => {
   const machine = machineOf(ownOf(1, { origin: 'damage' }));
   const { incarnation } = reportOf(7);
@@ -185,7 +210,7 @@ test('after log damage, a replica found to be stale still waits for its existing
   machine.step({ type: 'status', replica: 3, report: reportOf(3) });
   machine.step({ type: 'durable', record: 3 });
   t.is(machine.report.agreed_members, null);
-  t.regex(machine.not_ready_reason, /never bootstraps a new one$/);
+  t.regex(machine.not_ready_reason, /never bootstraps a new one; if a majority has lost its data/);
 });
 
 test('a disk lost during bootstrap blocks it, and the not-ready reason gives the remedy', (t) => {

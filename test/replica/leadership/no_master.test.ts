@@ -22,7 +22,8 @@ function logged(change: Partial<NoMaster>, seconds = 0): string[] {
 test('logs a lost majority as an error every time', (t) => {
   const line =
     'ERROR MASTERSTAT: ERR: Propose err. paxos_ret 404: no master for group 0: fewer than a majority of the replicas ' +
-    'can be reached (1 of 3, 2 are needed): start the others or check the network';
+    'can be reached (1 of 3, 2 are needed): start the others or check the network; if a majority has lost its ' +
+    'data, use `phxqueue recover` (docs/operations/recovery.md#a-majority-is-lost)';
   t.deepEqual(logged({}, 5), [line, line]);
 });
 

@@ -28,6 +28,8 @@ interface BootstrapDriverOptions {
   readonly runtime: Pick<Runtime, 'seed' | 'after'>;
   /** Lets a new cluster bootstrap with only a majority of its replicas. */
   readonly form_with_majority: boolean;
+  /** Resolves to the replicas whose process is running. It must not reject. */
+  readonly runningReplicas?: (() => Promise<readonly number[]>) | undefined;
   /** Forbids bootstrapping, because the cluster is known to exist. */
   readonly joins_only?: boolean | undefined;
   /** The highest feature level that this replica supports. */
@@ -106,12 +108,34 @@ export class BootstrapDriver implements HandshakeHandler {
   /** Starts the `--form-with-majority` timer. Call it once the transport is listening. */
   listening(): void {
     if (!this.#options.form_with_majority) return;
-    this.#stopMajorityTimer = this.#options.runtime.after(FORM_WITH_MAJORITY_AFTER_MS, () => {
-      if (this.#machine.report.initial_members === null) {
-        this.#options.logger.warn('bootstrapping with only a majority of the replicas (--form-with-majority)');
-      }
-      this.#step({ type: 'form_with_majority' });
+    let is_stopped = false;
+    const stopTimer = this.#options.runtime.after(FORM_WITH_MAJORITY_AFTER_MS, async () => {
+      const running = (await this.#options.runningReplicas?.()) ?? [];
+      if (!is_stopped) this.#formWithMajority(running);
     });
+    this.#stopMajorityTimer = () => {
+      is_stopped = true;
+      stopTimer();
+    };
+  }
+
+  /** Allows a majority to bootstrap, unless a running peer holds data or has not said whether it does. */
+  #formWithMajority(running: readonly number[]): void {
+    const { logger, replica } = this.#options;
+    const machine = this.#machine;
+    if (machine.report.member_id !== null) return;
+    const silent = running.filter((peer) => peer !== replica && !machine.hasReported(peer));
+    if (machine.report.initial_members !== null || machine.peers_with_data.length > 0) {
+      const fields = { replicas: machine.peers_with_data };
+      logger.error(fields, 'refusing --form-with-majority: a peer holds the data of an existing cluster');
+    } else if (silent.length > 0) {
+      const reason = 'a peer is running but has not connected, and may still be reading the log of an existing cluster';
+      logger.warn({ replicas: silent }, `postponing --form-with-majority: ${reason}`);
+      this.listening();
+    } else {
+      logger.warn('bootstrapping with only a majority of the replicas (--form-with-majority)');
+      this.#step({ type: 'form_with_majority' });
+    }
   }
 
   /** Rejects a pending `start` with `reason`, and refuses all unanswered hellos. */

@@ -19,6 +19,7 @@ const JSON_KEYS: Readonly<Record<Field, string>> = {
   member_ids: 'ids',
   initial_level: 'initial_level',
   level_max: 'level_max',
+  was_damaged: 'damaged',
 };
 
 const RANDOM_ID = /^[0-9a-f]{16}$/;
@@ -36,13 +37,14 @@ export function decodeFields(json: object): Partial<Record<Field, unknown>> {
 /** Returns the report in a parsed JSON value, or null if a field is missing or invalid. */
 export function decodeReport(json: unknown): NodeReport | null {
   if (typeof json !== 'object' || json === null) return null;
-  const { incarnation, boot_count, boot_id, durable_progress, agreed_members, initial_members, member_id, level_max } =
-    decodeFields(json);
+  const { level_max, was_damaged, ...fields } = decodeFields(json);
+  const { incarnation, boot_count, boot_id, durable_progress, agreed_members, initial_members, member_id } = fields;
   if (!isRandomId(incarnation) || !isRandomId(boot_id)) return null;
   if (!isMemberListOrNull(agreed_members) || !isMemberListOrNull(initial_members)) return null;
   if (!isCount(boot_count) || boot_count < 1 || !isCount(durable_progress)) return null;
   if (member_id !== null && !(isCount(member_id) && member_id >= 1)) return null;
-  const report = { incarnation, boot_count, boot_id, durable_progress, agreed_members, initial_members, member_id };
+  const basic = { incarnation, boot_count, boot_id, durable_progress, agreed_members, initial_members, member_id };
+  const report: NodeReport = was_damaged === true ? { was_damaged, ...basic } : basic;
   if (level_max === undefined) return report;
   return isCount(level_max) ? { level_max, ...report } : null;
 }

@@ -18,6 +18,7 @@
  *   not stale.
  */
 import { assert } from '../../errors.js';
+import { IF_MAJORITY_IS_LOST } from '../lost_majority.js';
 import { type Incarnation, type InitialMembers, type NodeReport, sameMembers } from './node_report.js';
 import { PeerMemory } from './peer_memory.js';
 import type {
@@ -150,7 +151,21 @@ export class BootstrapMachine {
     // Agreeing to a list and bootstrapping each add one, so that peers detect a copy of the folder from before that
     // step.
     const durable_progress = as_voter + (agreed_members === null ? 0 : 1) + (initial_members === null ? 0 : 1);
-    return { incarnation, boot_count, boot_id, durable_progress, agreed_members, initial_members, member_id };
+    const report = { incarnation, boot_count, boot_id, durable_progress, agreed_members, initial_members, member_id };
+    return initial_members === null && this.#durable.origin === 'damage' ? { was_damaged: true, ...report } : report;
+  }
+
+  /** The peers whose reports show that a cluster exists, or that it existed before their logs were damaged. */
+  get peers_with_data(): number[] {
+    return this.#peers.filter((replica) => {
+      const report = this.#reports.get(replica);
+      return report !== undefined && (report.initial_members !== null || report.was_damaged === true);
+    });
+  }
+
+  /** Whether a peer has told this replica the state of its data folder. */
+  hasReported(replica: number): boolean {
+    return this.#reports.has(replica);
   }
 
   /** The feature level at which the cluster starts; 0 unless this replica is an initial member. */
@@ -206,6 +221,10 @@ export class BootstrapMachine {
     if (this.#awaits_old_cluster) return this.#explainDamaged();
     if (initial_members !== null) return member_id === null ? this.#explainJoining() : this.#explainUnconfirmed();
     if (this.#config.joins_only) return 'waiting for a replica of the existing cluster';
+    if (this.peers_with_data.length > 0) {
+      const damaged = this.#namesOf(this.peers_with_data);
+      return `a cluster exists, because ${damaged} quarantined a damaged log: start its other replicas; ${IF_MAJORITY_IS_LOST}`;
+    }
     return agreed_members === null ? this.#explainNotAgreed() : this.#explainMissingAgreement(agreed_members);
   }
 
@@ -345,7 +364,7 @@ export class BootstrapMachine {
   #advance(): void {
     if (this.#durable !== null) {
       if (this.#own.initial_members === null) this.#adoptExistingCluster();
-      if (this.#own.initial_members === null && !this.#config.joins_only) {
+      if (this.#own.initial_members === null && !this.#config.joins_only && this.peers_with_data.length === 0) {
         if (this.#own.agreed_members === null && !this.#awaits_old_cluster) this.#tryAgree();
         if (this.#own.agreed_members !== null) this.#tryBootstrap(this.#own.agreed_members);
       }
@@ -490,8 +509,14 @@ export class BootstrapMachine {
     const { ids, learner_groups, has_predecessor } = this.#join_progress;
     const groups = ids.length;
     if (groups === 0 || has_predecessor) {
+      const cause = `this replica has no vote: ${JOIN_REASONS[this.#own.origin]}`;
+      const [voters, is_admitted] = [this.#witnesses().length, groups > 0 && countKnown(ids) === groups];
+      if (voters < this.#quorum && !is_admitted) {
+        const needs = `It needs ${this.#quorum} voters to admit it, but is connected to ${voters}`;
+        return `${cause}. ${needs}: start the other replicas; ${IF_MAJORITY_IS_LOST}`;
+      }
       return (
-        `this replica has no vote: ${JOIN_REASONS[this.#own.origin]}. It is catching up and rejoins automatically: ` +
+        `${cause}. It is catching up and rejoins automatically: ` +
         `${countKnown(ids)} of ${groups} Paxos groups have admitted it, and it votes once all have`
       );
     }
@@ -509,7 +534,7 @@ export class BootstrapMachine {
     const awaited = this.#peers.filter((replica) => !witnesses.includes(replica));
     return (
       `waiting for ${this.#quorum - 1 - witnesses.length} of ${this.#namesOf(awaited)} to confirm that ` +
-      'this data folder is not stale: start the other replicas or check the network'
+      `this data folder is not stale: start the other replicas or check the network; ${IF_MAJORITY_IS_LOST}`
     );
   }
 
@@ -517,7 +542,7 @@ export class BootstrapMachine {
     const absent = this.#peers.filter((replica) => !this.#reports.has(replica));
     const detail = absent.length > 0 ? ` (cannot reach ${this.#namesOf(absent)})` : '';
     const rule = 'after log damage, a replica never bootstraps a new one';
-    return `waiting for a replica of the existing cluster${detail}: ${rule}`;
+    return `waiting for a replica of the existing cluster${detail}: ${rule}; ${IF_MAJORITY_IS_LOST}`;
   }
 
   #explainNotAgreed(): string {

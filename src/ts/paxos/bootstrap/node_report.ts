@@ -32,6 +32,8 @@ export interface NodeReport {
   readonly member_id: number | null;
   /** The highest feature level that the replica supports. Release 0.1.0 omits it, which means 0. */
   readonly level_max?: number;
+  /** Set while a replica whose log was damaged looks for its cluster. The quarantined log may hold that cluster's data. */
+  readonly was_damaged?: true;
 }
 
 /** Whether two lists name the same incarnation for every replica. */

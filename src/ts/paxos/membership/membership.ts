@@ -12,6 +12,7 @@ import { checkReplicaCount, replicaNumberOf } from '../core/member_ids.js';
 import type { Configuration } from '../core/members.js';
 import type { MembersChange } from '../core/types.js';
 import type { LocalGroups } from '../driver/recovery.js';
+import { lostMajorityReason } from '../lost_majority.js';
 import type { Replica } from '../replicated_log.js';
 import { AutoReplacer, membersOfReplica } from './auto_replace.js';
 import { type ReconfigureOptions, type ReconfigureOutcome, Reconfigurer, type TargetRole } from './reconfigure.js';
@@ -181,6 +182,18 @@ export class Membership {
   /** The replica numbers of the connected peers that are joining the cluster. */
   get joining_replicas(): readonly number[] {
     return this.#options.bootstrap.joiners.map(({ replica }) => replica.id);
+  }
+
+  /** Explains why one of the Paxos groups without a leader can never elect one. Empty if no such group is known. */
+  lostMajority(isLeaderless: (group: number) => boolean): string {
+    const { bootstrap, replica } = this.#options;
+    const joining = new Map(bootstrap.joiners.map((joiner) => [joiner.replica.id, joiner.incarnation]));
+    if (bootstrap.joining) joining.set(replica, bootstrap.incarnation);
+    if (joining.size === 0) return '';
+    // A joining replica replays old configurations, which may have had fewer voters.
+    const voters_min = bootstrap.joining ? this.#replicas.length : 0;
+    const leaderless = this.newest.filter((_, group) => isLeaderless(group));
+    return leaderless.map((newest) => lostMajorityReason(newest, joining, voters_min)).find(Boolean) ?? '';
   }
 
   /**

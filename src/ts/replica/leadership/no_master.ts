@@ -1,5 +1,6 @@
 /** Logs why Paxos groups have no master, and what the operator can do. */
 import type { Logger } from '../../common/logger.js';
+import { IF_MAJORITY_IS_LOST } from '../../paxos/lost_majority.js';
 import type { PaxosNode } from '../../paxos/node.js';
 import { groupList } from './master_watch.js';
 
@@ -17,6 +18,8 @@ export interface NoMaster {
   readonly connected_peers: number;
   /** Why this replica does not vote; empty if it does, or if it is a learner. */
   readonly not_ready_reason: string;
+  /** Set if so many voters have lost their data that waiting will not help. It explains that. */
+  readonly lost_majority?: string;
   /** True if the replica is new and has not completed the bootstrap, in which a new cluster agrees on its members. */
   readonly is_new: boolean;
 }
@@ -28,11 +31,16 @@ export interface NoMaster {
 export function mastersView(
   node: PaxosNode,
   suspected: readonly number[],
-): Pick<NoMaster, 'groups' | 'replicas' | 'voters'> {
+): Pick<NoMaster, 'groups' | 'replicas' | 'voters' | 'lost_majority'> {
   const groups = suspected.filter((group) => node.mastership(group).role === 'unknown');
   const { address_book, newest } = node.membership;
   const voters = newest[groups[0] ?? 0]?.members.filter(({ role }) => role === 'voter').length;
-  return { groups, replicas: address_book.length, voters: voters ?? address_book.length };
+  return {
+    groups,
+    replicas: address_book.length,
+    voters: voters ?? address_book.length,
+    lost_majority: node.lost_majority,
+  };
 }
 
 /** Logs a missing master as an error, and the normal waits of a new or joining replica at a lower level and less often. */
@@ -67,7 +75,14 @@ export class NoMasterLog {
 }
 
 /** The line begins as in the C++ original, because alerts match on it. */
-function noMasterLine({ groups, replicas, voters, connected_peers, not_ready_reason }: NoMaster): string {
+function noMasterLine({
+  groups,
+  replicas,
+  voters,
+  connected_peers,
+  not_ready_reason,
+  lost_majority,
+}: NoMaster): string {
   const majority = Math.floor(voters / 2) + 1;
   const connected = connected_peers + 1;
   const reachable = `${connected} of ${replicas} replicas are connected`;
@@ -76,7 +91,7 @@ function noMasterLine({ groups, replicas, voters, connected_peers, not_ready_rea
       ? `this replica does not vote: ${not_ready_reason} (${reachable})`
       : connected < majority
         ? `fewer than a majority of the replicas can be reached (${connected} of ${replicas}, ${majority} ` +
-          'are needed): start the others or check the network'
+          `are needed): start the others or check the network; ${IF_MAJORITY_IS_LOST}`
         : `${reachable}, but none has won an election; if this lasts, check /readyz and the load of each replica`;
-  return `MASTERSTAT: ERR: Propose err. paxos_ret 404: no master for ${groupList(groups)}: ${meaning}`;
+  return `MASTERSTAT: ERR: Propose err. paxos_ret 404: no master for ${groupList(groups)}: ${lost_majority || meaning}`;
 }

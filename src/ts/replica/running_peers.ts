@@ -1,0 +1,22 @@
+/** Finds the peers whose process is running, which includes those that are still reading their logs. */
+import { once } from 'node:events';
+import { dial } from '../common/net/dial.js';
+import type { RpcAddress } from '../rpc/client/client.js';
+
+const CONNECT_TIMEOUT_MS = 2_000;
+
+/** Resolves to the numbers of the replicas whose RPC port accepts a connection. `addresses` is in replica order. */
+export async function runningReplicas(addresses: readonly RpcAddress[]): Promise<number[]> {
+  const probes = addresses.map(async ({ ip, port }, index) => {
+    const socket = dial(ip, port).on('error', () => undefined);
+    try {
+      await once(socket, 'connect', { signal: AbortSignal.timeout(CONNECT_TIMEOUT_MS) });
+      return [index + 1];
+    } catch {
+      return [];
+    } finally {
+      socket.destroy();
+    }
+  });
+  return (await Promise.all(probes)).flat();
+}
