@@ -1,0 +1,88 @@
+/** The entry point `phxqueue/opentelemetry`: spans for sends and handlers, from the SDK's diagnostics channels. */
+import {
+  type Attributes,
+  context,
+  propagation,
+  ROOT_CONTEXT,
+  type Span,
+  SpanKind,
+  SpanStatusCode,
+  type Tracer,
+  type TracerProvider,
+  trace,
+} from '@opentelemetry/api';
+import { PhxQueueError } from './sdk/errors.js';
+import { type HandleEvent, queue_events, type SendEvent } from './sdk/events.js';
+
+/** Options of `instrument`. */
+export interface InstrumentOptions {
+  /** @default the global provider */
+  readonly tracerProvider?: TracerProvider | undefined;
+}
+
+/**
+ * Makes a span for each message that this process sends, and one for each handler call. The global propagator carries
+ * the context in the message's headers, so a handler's span is a child of its send. Returns a function that stops this.
+ */
+export function instrument({ tracerProvider = trace.getTracerProvider() }: InstrumentOptions = {}): () => void {
+  const tracer = tracerProvider.getTracer('phxqueue');
+  const stops = [
+    queue_events.send.subscribe((event) => traceSend(tracer, event)),
+    queue_events.handle.subscribe((event) => traceHandler(tracer, event)),
+  ];
+  return () => {
+    for (const stop of stops) stop();
+  };
+}
+
+function traceSend(tracer: Tracer, { queue, headers, outcome }: SendEvent): void {
+  // Headers that the caller has passed on name the parent only if no span is active.
+  const parent = trace.getActiveSpan() ? context.active() : propagation.extract(context.active(), headers);
+  const options = { kind: SpanKind.PRODUCER, attributes: attributesOf('send', queue) };
+  const span = tracer.startSpan(`send ${queue}`, options, parent);
+  propagation.inject(trace.setSpan(parent, span), headers);
+  outcome.then(
+    ({ id }) => span.setAttribute('messaging.message.id', id).end(),
+    (error: unknown) => markFailed(span, error).end(),
+  );
+}
+
+function traceHandler(tracer: Tracer, event: HandleEvent): void {
+  const { queue, group, message, run } = event;
+  const parent = propagation.extract(ROOT_CONTEXT, message.headers);
+  const attributes = {
+    'messaging.consumer.group.name': group,
+    'messaging.message.id': message.id,
+    'messaging.phxqueue.attempt': message.attempt,
+    ...attributesOf('process', queue),
+  };
+  event.run = () =>
+    tracer.startActiveSpan(`process ${queue}`, { kind: SpanKind.CONSUMER, attributes }, parent, async (span) => {
+      try {
+        return await run();
+      } catch (error) {
+        markFailed(span, error);
+        throw error;
+      } finally {
+        span.end();
+      }
+    });
+}
+
+/** The attributes of OpenTelemetry's conventions for messaging. */
+function attributesOf(operation: 'send' | 'process', queue: string): Attributes {
+  return {
+    'messaging.system': 'phxqueue',
+    'messaging.operation.name': operation,
+    'messaging.operation.type': operation,
+    'messaging.destination.name': queue,
+  };
+}
+
+function markFailed(span: Span, error: unknown): Span {
+  if (!(error instanceof Error))
+    return span.setAttribute('error.type', '_OTHER').setStatus({ code: SpanStatusCode.ERROR });
+  span.recordException(error);
+  span.setAttribute('error.type', error instanceof PhxQueueError ? error.code : error.name);
+  return span.setStatus({ code: SpanStatusCode.ERROR, message: error.message });
+}

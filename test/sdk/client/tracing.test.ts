@@ -1,0 +1,64 @@
+import { AsyncLocalStorage } from 'node:async_hooks';
+import { type Context, context, propagation, ROOT_CONTEXT, SpanStatusCode, trace } from '@opentelemetry/api';
+import { W3CTraceContextPropagator } from '@opentelemetry/core';
+import { BasicTracerProvider, InMemorySpanExporter, SimpleSpanProcessor } from '@opentelemetry/sdk-trace-base';
+import test from 'ava';
+import { instrument } from '../../../src/ts/opentelemetry.js';
+import { until } from '../../support/waiting.js';
+import { newName, open, SETTINGS, sharedServer } from './fixture.js';
+
+const url = await sharedServer();
+const exporter = new InMemorySpanExporter();
+const storage = new AsyncLocalStorage<Context>();
+trace.setGlobalTracerProvider(new BasicTracerProvider({ spanProcessors: [new SimpleSpanProcessor(exporter)] }));
+propagation.setGlobalPropagator(new W3CTraceContextPropagator());
+context.setGlobalContextManager({
+  active: () => storage.getStore() ?? ROOT_CONTEXT,
+  with: (active, run, self, ...args) => storage.run(active, () => run.apply(self, args)),
+  bind: (_, target) => target,
+  enable() {
+    return this;
+  },
+  disable() {
+    return this;
+  },
+});
+
+const spansNamed = (name: string) => exporter.getFinishedSpans().filter((span) => span.name === name);
+
+test.serial('a trace continues from the sender through each attempt into the handler', async (t) => {
+  t.teardown(instrument());
+  const queue = await (await open(t, url)).createQueue(newName(), SETTINGS);
+  const tracer = trace.getTracer('test');
+  const { id } = await tracer.startActiveSpan('request', (span) => queue.send(1).finally(() => span.end()));
+  let traceparent = '';
+  queue.work(async ({ attempt, headers }) => {
+    traceparent = headers['traceparent'] ?? '';
+    await queue.info();
+    if (attempt === 1) throw new RangeError('once');
+    tracer.startSpan('query').end();
+  });
+  await until('both attempts have ended', () => spansNamed(`process ${queue.name}`).length === 2);
+  const names = ['request', `send ${queue.name}`, `process ${queue.name}`, 'query'];
+  const [request, send, failed, handled, query] = names.flatMap(spansNamed);
+  t.deepEqual(
+    [send, failed, handled, query].map((span) => span?.parentSpanContext?.spanId),
+    [request, send, send, handled].map((span) => span?.spanContext().spanId),
+  );
+  t.is(traceparent, `00-${request?.spanContext().traceId}-${send?.spanContext().spanId}-01`);
+  t.like(send?.attributes, { 'messaging.message.id': id, 'messaging.destination.name': queue.name });
+  t.like(failed, { status: { code: SpanStatusCode.ERROR }, attributes: { 'error.type': 'RangeError' } });
+});
+
+test.serial('a failed send marks its span, and no span is made after the stop', async (t) => {
+  const stop = instrument();
+  const queue = (await open(t, url)).queue('missing');
+  await t.throwsAsync(queue.sendBatch([{ body: 1 }, { body: 2 }]), { code: 'queue_not_found' });
+  await t.throwsAsync(queue.send(undefined), { code: 'invalid_body' });
+  stop();
+  await t.throwsAsync(queue.send(1));
+  t.deepEqual(
+    spansNamed('send missing').map(({ attributes }) => attributes['error.type']),
+    ['queue_not_found', 'queue_not_found', 'invalid_body'],
+  );
+});
