@@ -4,12 +4,19 @@ import { dirname, join } from 'node:path';
 
 export const path = 'docs/reference/api.md';
 
-const ENTRIES = { phxqueue: 'dist/src/ts/index.d.ts', 'phxqueue/metrics': 'dist/src/ts/metrics.d.ts' };
+const ENTRIES = {
+  'phxqueue/client': 'dist/src/ts/client.d.ts',
+  'phxqueue/testing': 'dist/src/ts/testing.d.ts',
+  'phxqueue/opentelemetry': 'dist/src/ts/opentelemetry.d.ts',
+  phxqueue: 'dist/src/ts/index.d.ts',
+  'phxqueue/metrics': 'dist/src/ts/metrics.d.ts',
+};
 // The compiler starts each declaration in the first column and indents its members, so patterns suffice.
 const NAME_LIST = /^(?:import|export) (?:type )?\{([^}]*)\} from '(.*)\.js';/gm;
 const DOC_COMMENT = /\/\*\*(?:(?!\*\/)[\s\S])*\*\/\n/.source;
 const CODE = /(?:abstract )?(?:class|interface|type|function|const) (\w+).*(?:\n[ }].*)*/.source;
 const DECLARATION = new RegExp(`^(${DOC_COMMENT})?(?:export )?(?:declare )?(${CODE})`, 'gm');
+const HIDDEN_MEMBER = /^ *(?:#private;|\/\*\* @internal \*\/\n.*)\n/gm;
 
 /** Returns the declarations of `name` in a file, following re-exports. */
 function declarationsOf(file, name) {
@@ -28,14 +35,22 @@ function importedNames(file) {
   );
 }
 
+/** Lists the names that an entry point re-exports one by one, or declares itself. */
+function exportedNames(file) {
+  const declared = [...readFileSync(file, 'utf8').matchAll(DECLARATION)].map((match) => ({ name: match[3], file }));
+  return declared.length > 0 ? declared : importedNames(file);
+}
+
 function renderDeclaration([, comment = '', code]) {
   const prose = comment
     .replace(/^\/\*\*|\*\/\n$/g, '')
     .replace(/^ \* ?/gm, '')
     .replace('@example', 'Example:\n')
+    .replace('@throws', 'Throws')
+    .replace(/\{@link (\w+)\}/g, '`$1`')
     .replace('@deprecated', '**Deprecated.**')
     .trim();
-  return `${prose}\n\n\`\`\`ts\n${code.replace(/^ *#private;\n/m, '')}\n\`\`\``.trim();
+  return `${prose}\n\n\`\`\`ts\n${code.replace(HIDDEN_MEMBER, '')}\n\`\`\``.trim();
 }
 
 export function render() {
@@ -44,9 +59,10 @@ export function render() {
     'Generated from the TSDoc comments by `npm run docs`. Error codes are explained in [errors.md](errors.md).',
   ];
   for (const [entry, entry_file] of Object.entries(ENTRIES)) {
-    const exported = importedNames(entry_file).sort((a, b) => a.name.localeCompare(b.name, 'en'));
+    const exported = exportedNames(entry_file).sort((a, b) => a.name.localeCompare(b.name, 'en'));
     parts.push(`## Module \`${entry}\``, exported.map(({ name }) => `[${name}](#${name.toLowerCase()})`).join(',\n'));
     if (entry === 'phxqueue') {
+      parts.push('This module also exports all of `phxqueue/client`.');
       parts.push('The producer, lock and dead-letter clients share these options:');
       parts.push(...declarationsOf('dist/src/ts/config/client_config.d.ts', 'ClientOptions').map(renderDeclaration));
     }

@@ -1,7 +1,7 @@
 /** The public API: the SDK for named queues, the producer, the consumer, and the clients for locks and dead letters. */
 
+export * from './client.js';
 export { EventChannel } from './common/event_channel.js';
-export type { LogFields, Logger, LogMethod } from './common/logger.js';
 export type { TlsFiles } from './common/net/tls_settings.js';
 export type { ConfigState } from './config/watch.js';
 export { config_events } from './config/watch.js';
@@ -55,28 +55,5 @@ export { RetCode, retCodeName } from './protocol/ret_code.js';
 export { CallError } from './rpc/client/call_error.js';
 export { rpc_events } from './rpc/events.js';
 export { scheduler_events } from './scheduler/events.js';
-export { type BodyCodec, type BodyOptions, type BodySchema, bytesCodec, textCodec } from './sdk/body.js';
-export { type Client, type ConnectOptions, connect } from './sdk/client.js';
-export type { TlsOptions } from './sdk/endpoint.js';
-export { NonRetryableError, PhxQueueError } from './sdk/errors.js';
-export { type HandleEvent, queue_events, type SendEvent } from './sdk/events.js';
-export type { Group } from './sdk/group.js';
-export type { Message, MessageOrigin, NackOptions, StoredMessage } from './sdk/message.js';
-export type { MessageOptions } from './sdk/outgoing.js';
-export type { Queue, ReceiveOptions } from './sdk/queue.js';
-export { type BatchMessage, SendBatchError, type SendOptions } from './sdk/send_calls.js';
-export type { SentMessage } from './sdk/send_request.js';
-export type {
-  DeadLetterSelection,
-  GroupInfo,
-  GroupSettings,
-  ListedMessage,
-  NewGroupSettings,
-  NewQueueSettings,
-  PeekOptions,
-  QueueInfo,
-  QueueSettings,
-} from './sdk/settings.js';
-export type { CloseOptions, LeaseOptions, MessageHandler, Worker, WorkOptions } from './sdk/worker_options.js';
 export { store_events } from './store/events.js';
 export { EnqueueError } from './store_client/enqueue_error.js';

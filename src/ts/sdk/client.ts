@@ -54,7 +54,7 @@ const STDERR_LOGGER = lineLogger((level, line) => {
  * fails over between them. Rejects with a `PhxQueueError` if no server answers or the API key is refused.
  *
  * @example
- * const client = await connect('http://127.0.0.1:7400');
+ *     const client = await connect('http://127.0.0.1:7400');
  */
 export async function connect(
   urls: string | URL | readonly (string | URL)[],

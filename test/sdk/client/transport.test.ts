@@ -82,7 +82,10 @@ test('names every server and the remedy when none answers', async (t) => {
   const { url } = await scripted(t, 'reset');
   const error = await t.throwsAsync(open(t, [await refusingUrl(t), url]).request('GET', '/', { failFast: true }));
   t.like(error, { code: 'unreachable', retryable: true, outcomeUnknown: false });
-  t.regex(error.message, /at http:\/\/127.0.0.1:\d+ \(connection refused\), http.* \(socket hang up\).*phxqueue serve/);
+  t.regex(
+    error.message,
+    /at http:\/\/127.0.0.1:\d+ \(connection refused\), http.* \(the server closed the connection\).*phxqueue serve/,
+  );
   await t.throwsAsync(open(t, await refusingUrl(t), { timeoutMs: 100 }).request('GET', '/'), { code: 'unreachable' });
 });
 

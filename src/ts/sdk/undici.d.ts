@@ -1,0 +1,4 @@
+// undici has type declarations for its index only.
+declare module '#undici' {
+  export { Pool as default } from 'undici';
+}
