@@ -131,8 +131,15 @@ export class Listener {
   #onPlain(socket: Socket, first_bytes: Buffer): void {
     const protocol = this.#protocolOf(first_bytes.subarray(0, PAXOS_PREFIX.length).equals(PAXOS_PREFIX));
     const accepted = { socket, first_bytes, role: null };
-    if (refusesPlainText(this.#tls)) this.#refuse(protocol, accepted, 'this port requires TLS with a certificate');
-    else this.#deliver(protocol, accepted);
+    if (refusesPlainText(this.#tls)) {
+      this.#refuse(protocol, accepted, 'this port requires TLS with a certificate');
+      return;
+    }
+    // This line tells the operator who would be locked out by the next mode.
+    if (this.#tls?.mode === 'prefer') {
+      this.#log.warn('plain', { address: socket.remoteAddress, protocol }, 'accepted a connection without TLS');
+    }
+    this.#deliver(protocol, accepted);
   }
 
   #onSecure(socket: TLSSocket): void {

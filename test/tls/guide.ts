@@ -1,0 +1,20 @@
+/** Reads and runs the examples of docs/operations/tls.md. */
+import { readFileSync } from 'node:fs';
+import { dirname } from 'node:path';
+import { assert } from '../../src/ts/errors.js';
+import { PHXQUEUE, Run } from '../cli/phxqueue/fixture.js';
+
+const BLOCKS = [...readFileSync('docs/operations/tls.md', 'utf8').matchAll(/^ *```\w+\n(.*?)^ *```/gms)];
+
+/** Returns the code block that contains a text. */
+export function example(text: string): string {
+  const [block, other] = BLOCKS.map(([, code = '']) => code).filter((code) => code.includes(text));
+  assert(block !== undefined && other === undefined, `exactly one example must contain "${text}"`);
+  return block;
+}
+
+/** Runs shell commands in a folder, and rejects if one of them fails. */
+export function shell(cwd: string, script: string): Promise<Run> {
+  const env = { PATH: `${dirname(PHXQUEUE)}:${process.env['PATH']}` };
+  return new Run('sh', ['-ec', script], { cwd, env }).succeeded();
+}
