@@ -193,6 +193,15 @@ export const GOALS: readonly Goal[] = [
     const at_most = { store_rss_mib: 300, peak_rss_mib: 300, restart_peak_rss_mib: 300 };
     return { name, subject: 'queues', case: name, payload_bytes: 1_024, at_most };
   }),
+  ...['send', 'cycle'].map((name) => {
+    const at_least = { of_plain: 0.75 };
+    return {
+      name: `${name} with TLS and keys, relative to plain`,
+      subject: 'tls',
+      case: `${name}, TLS and keys`,
+      at_least,
+    };
+  }),
   {
     name: 'soak',
     subject: 'soak',
