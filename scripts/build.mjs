@@ -1,4 +1,4 @@
-// `npm run build`: protobuf code, the native log engine where there is Rust, and all TypeScript.
+// `npm run build`: protobuf code, the native log engine where there is Rust, all TypeScript, and the console.
 import { spawn, spawnSync } from 'node:child_process';
 import { createHash } from 'node:crypto';
 import { once } from 'node:events';
@@ -44,8 +44,10 @@ export async function build({ tests = true, installs = false } = {}) {
   const compiler = join('node_modules', 'typescript', 'bin', 'tsc');
   const project = tests ? 'tsconfig.json' : 'tsconfig.package.json';
   const { status } = spawnSync(process.execPath, [compiler, '-p', project], { cwd: root, stdio: 'inherit' });
+  const { buildConsole } = await import('./build_console.mjs');
+  const is_compiled = status === 0 && (await buildConsole({ checks_types: tests }));
   await native_built;
-  if (status !== 0) {
+  if (!is_compiled) {
     console.error('the TypeScript does not compile; see above');
     process.exit(1);
   }

@@ -28,10 +28,12 @@ const SUBSYSTEMS: Readonly<Record<string, string>> = {
   backup: 'protocol rpc',
   sdk: '',
   cli: 'protocol config wal paxos rpc ops replica store store_client producer consumer gateway serve backup restore sdk lock scheduler',
+  console: '',
 };
 
 /** Single files that may import one more subsystem. A consumer enqueues only to retry, and a store may host a gateway. */
 const EXCEPTIONS: Readonly<Record<string, string>> = {
+  'console/api_types.ts': 'gateway',
   'consumer/retry/retry.ts': 'producer',
   'consumer/runtime.ts': 'producer',
   'store/main.ts': 'gateway',
@@ -43,6 +45,7 @@ const EXCEPTIONS: Readonly<Record<string, string>> = {
  */
 const SUBFOLDERS: Readonly<Record<string, string>> = {
   'config/server': 'syntax',
+  'console/views': 'components',
   'consumer/dispatch': 'retry',
   'consumer/fetch': 'dispatch',
   'consumer/server': 'fetch',
@@ -88,7 +91,7 @@ const IMPURE =
   /\b(?:Date|Math\.random|performance|process|set(?:Timeout|Interval|Immediate)|queueMicrotask|Promise|async|await)\b/;
 
 const FILES = readdirSync(SOURCE, { recursive: true, encoding: 'utf8' })
-  .filter((path) => path.endsWith('.ts') && !path.includes('generated'))
+  .filter((path) => /\.tsx?$/.test(path) && !path.includes('generated'))
   .map((path) => ({ path, code: withoutComments(readFileSync(join(SOURCE, path), 'utf8')) }));
 
 const IMPORTS = FILES.flatMap(({ path, code }) =>

@@ -2,7 +2,7 @@ import { readFileSync } from 'node:fs';
 import { checkoutTest, trackedPaths } from './support/checkout.js';
 
 const LINE_MAX = 140;
-const TEXT = /\.(?:ts|mjs|rs|md|json|toml|proto|conf|sh|yml)$|^bin\/|^\.ci\//;
+const TEXT = /\.(?:tsx?|css|html|mjs|rs|md|json|toml|proto|conf|sh|yml)$|^bin\/|^\.ci\//;
 const UNWRAPPED = /package(?:-lock)?\.json$|Cargo\.lock$|^test\/fixtures\/|\.md$/;
 /** The words are split so that this file does not match its own pattern. */
 const UNFINISHED = new RegExp(`\\b(?:${['TO' + 'DO', 'FIX' + 'ME', 'XX' + 'X'].join('|')})\\b`);

@@ -102,9 +102,13 @@ export const QUEUE_SUMMARY = Type.Object({
 /** The reply of `GET /v1/stats`. */
 export const STATS = Type.Object({
   complete: flag('False if a master did not answer. The counts of its partitions are then outdated or missing.'),
-  totals: Type.Object({ queues: Type.Integer(), ...COUNTS }),
+  totals: Type.Object({
+    queues: Type.Integer(),
+    unattended_queues: count('The queues that have a group with a backlog and no active worker.'),
+    ...COUNTS,
+  }),
   history: HISTORY,
-  matches: count('The number of queues that match `search`.'),
+  matches: count('The number of queues that match `search` and `unattended`.'),
   queues: Type.Array(QUEUE_SUMMARY),
 });
 

@@ -18,6 +18,9 @@ const STATS_QUERY = Type.Object({
       description: 'Lists the queues whose name contains this, in any case.',
     }),
   ),
+  unattended: Type.Optional(
+    Type.Boolean({ description: 'Lists only the queues that have a group with a backlog and no active worker.' }),
+  ),
   sort: Type.Optional(
     Type.Enum([
       'name',
@@ -46,16 +49,23 @@ export function statsRoutes(sampler: Sampler): Route[] {
       access: { right: 'any', on_queue: false, lists: 'monitor' },
       query: STATS_QUERY,
       replies: { 200: STATS },
-      async handle({ query: { search = '', sort = 'name', order = 'asc', offset = 0, limit = PAGE_SIZE }, caller }) {
+      async handle({ query, caller }) {
+        const { search = '', sort = 'name', order = 'asc', offset = 0, limit = PAGE_SIZE } = query;
         const { complete, total, queues } = await sampler.snapshot();
         const sees_all = caller.may('monitor');
         const visible = sees_all ? queues : queues.filter(({ name }) => caller.may('monitor', name));
-        const matches = visible.filter(({ name }) => name.toLowerCase().includes(search.toLowerCase()));
+        const unattended = visible.filter(({ unattended_groups }) => unattended_groups.length > 0);
+        const listed = query.unattended === true ? unattended : visible;
+        const matches = listed.filter(({ name }) => name.toLowerCase().includes(search.toLowerCase()));
         const sign = order === 'asc' ? 1 : -1;
         matches.sort((a, b) => sign * compare(a[sort], b[sort]) || compare(a.name, b.name));
         return {
           complete,
-          totals: { queues: visible.length, ...(sees_all ? total : sumOf(visible)) },
+          totals: {
+            queues: visible.length,
+            unattended_queues: unattended.length,
+            ...(sees_all ? total : sumOf(visible)),
+          },
           history: sampler.history.read(sees_all ? undefined : visible.map(({ name }) => name)),
           matches: matches.length,
           queues: matches.slice(offset, offset + limit),

@@ -12,6 +12,7 @@ import { sharedCall } from '../cluster/shared_call.js';
 import { statsRoutes } from '../cluster/stats_routes.js';
 import { readCluster } from '../cluster/status.js';
 import { type Gateway, type GatewayOptions, startGateway } from '../gateway.js';
+import { consoleFiles } from './console_files.js';
 import { type ProbeSources, probeRoutes } from './probe_routes.js';
 import { requestMetrics } from './request_metrics.js';
 
@@ -61,7 +62,7 @@ export async function startHostedGateway(settings: GatewaySettings, host: Gatewa
     pubs,
     logger,
     routes: [...clusterRoutes(stores, readStatus), ...statsRoutes(sampler), ...probeRoutes(probes)],
-    plugins: [requestMetrics(registry)],
+    plugins: [requestMetrics(registry), consoleFiles()],
   });
   const timer = setInterval(() => {
     sampler.sample().catch((error: unknown) => logger.error({ error: errorStack(error) }, 'cannot sample the queues'));

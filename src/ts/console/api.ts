@@ -1,0 +1,76 @@
+/** Calls the HTTP API. Paths are relative to the page, so the console also works behind a proxy that adds a prefix. */
+import { sentence } from './format.js';
+import { signOut, storedSecret } from './session.js';
+
+const READ_TIMEOUT_MS = 20_000;
+/** Redriving all dead letters can take many steps on the server. */
+const WRITE_TIMEOUT_MS = 120_000;
+
+/** The fields of a problem document that the console reads. */
+export interface Problem {
+  readonly code: string;
+  readonly detail: string;
+  readonly outcome_unknown: boolean;
+}
+
+/** A failed request, with a message for the user. */
+export class RequestError extends Error {
+  readonly code: string;
+
+  constructor({ code, detail, outcome_unknown }: Problem) {
+    super(
+      sentence(detail) + (outcome_unknown ? ' The request may have taken effect: check before you repeat it.' : ''),
+    );
+    this.code = code;
+  }
+}
+
+/** Parameters of a URL. Those that are undefined or empty are left out. */
+export type Query = Readonly<Record<string, string | number | boolean | undefined>>;
+
+/** Appends parameters to a path. */
+export function withQuery(path: string, query: Query = {}): string {
+  const entries = Object.entries(query).filter(([, value]) => value !== undefined && value !== '');
+  const text = new URLSearchParams(entries.map(([name, value]) => [name, String(value)])).toString();
+  return text === '' ? path : `${path}?${text}`;
+}
+
+/** The path of a queue or of something in it. The API and the console's views use the same paths. */
+export function queuePath(queue: string, ...parts: readonly string[]): string {
+  return ['queues', queue, ...parts].map(encodeURIComponent).join('/');
+}
+
+/** Sends a request to a path below `/v1/`. Rejects with RequestError. A refused key ends the session. */
+export async function request<Reply>(
+  method: 'GET' | 'PUT' | 'POST' | 'PATCH' | 'DELETE',
+  path: string,
+  body?: object,
+  secret = storedSecret(),
+): Promise<Reply> {
+  const is_write = method !== 'GET';
+  let response: Response;
+  let text: string;
+  try {
+    response = await fetch(`v1/${path}`, {
+      method,
+      headers: {
+        ...(secret !== null && { authorization: `Bearer ${secret}` }),
+        ...(body !== undefined && { 'content-type': 'application/json' }),
+      },
+      body: body === undefined ? null : JSON.stringify(body),
+      cache: 'no-store',
+      signal: AbortSignal.timeout(is_write ? WRITE_TIMEOUT_MS : READ_TIMEOUT_MS),
+    });
+    text = await response.text();
+  } catch {
+    throw new RequestError({ code: 'no_reply', detail: `${location.host} does not answer`, outcome_unknown: is_write });
+  }
+  if (response.ok) return JSON.parse(text || 'null');
+  // A proxy's error page is no problem document.
+  const problem: Problem = response.headers.get('content-type')?.includes('problem+json')
+    ? JSON.parse(text)
+    : { code: 'no_reply', detail: `the server answered with status ${response.status}`, outcome_unknown: is_write };
+  const error = new RequestError({ ...problem, outcome_unknown: is_write && problem.outcome_unknown });
+  if (response.status === 401 && secret === storedSecret()) signOut(secret === null ? undefined : error.message);
+  throw error;
+}

@@ -1,0 +1,105 @@
+/** The replies of the HTTP API, as far as the console reads them. */
+export type {
+  ClusterJson,
+  HistoryJson,
+  NodeJson,
+  QueueStatsJson,
+  QueueSummaryJson,
+  ReconciliationJson,
+  StatsJson,
+  StoreJson,
+} from '../gateway/cluster/schemas.js';
+
+/** The counts of a group. They are missing if a partition did not answer. */
+export type GroupCounts = Partial<
+  Record<'ready' | 'in_flight' | 'delayed' | 'dead' | 'oldest_ready_age_ms' | 'workers' | 'acknowledged', number>
+>;
+
+/** A consumer group. One that consumes by cursor comes from the configuration files. */
+export interface Group extends GroupCounts {
+  readonly name: string;
+  readonly consumes_by: 'lease' | 'cursor';
+  readonly paused: boolean;
+  readonly lease_ms: number;
+  readonly max_attempts: number;
+  readonly backoff_min_ms: number;
+  readonly backoff_max_ms: number;
+  readonly rate_per_s: number | null;
+}
+
+/** The settings of a queue that can change. */
+export interface Settings
+  extends Pick<Group, 'lease_ms' | 'max_attempts' | 'backoff_min_ms' | 'backoff_max_ms' | 'rate_per_s'> {
+  readonly dedup_window_ms: number;
+  readonly history_ms: number;
+  readonly max_bytes: number | null;
+  readonly delay_ms: number;
+  readonly retention_ms: number | null;
+  readonly dead_letter_queue: string | null;
+}
+
+/** A queue. One with a `pub_id` comes from the configuration files. */
+export interface Queue extends Settings {
+  readonly name: string;
+  readonly partitions: number;
+  readonly groups: readonly Group[];
+  readonly tags: Readonly<Record<string, string>>;
+  readonly pub_id?: number;
+  readonly created_at?: string;
+  readonly sent?: number;
+  readonly bytes?: number;
+  readonly counts_error?: { readonly detail: string };
+}
+
+/** The state of a message in one group. The group is empty if the queue has none. */
+export interface MessageStatus {
+  readonly group: string;
+  readonly state: 'ready' | 'in_flight' | 'delayed' | 'dead' | 'settled';
+  readonly attempts: number;
+  readonly reason?: string;
+}
+
+/** A stored message. It has either `body` or `body_base64`. */
+export interface Message {
+  readonly id: string;
+  readonly sent_at: string;
+  readonly headers: Readonly<Record<string, string>>;
+  readonly headers_base64?: Readonly<Record<string, string>>;
+  readonly body?: string;
+  readonly body_base64?: string;
+  readonly key?: string;
+  readonly dedup_id?: string;
+  readonly origin?: Readonly<Record<'queue' | 'group' | 'reason', string>> & { readonly attempts: number };
+}
+
+/** A message in a listing. */
+export type ListedMessage = Message & MessageStatus;
+
+/** A page of messages. It may be short or empty without being the last. */
+export interface MessagePage {
+  readonly messages: readonly ListedMessage[];
+  readonly next: string | null;
+}
+
+/** A right on the queues that match a name, a prefix followed by `*`, or `*`. */
+export interface Grant {
+  readonly right: 'send' | 'receive' | 'monitor' | 'admin';
+  readonly queues: string;
+}
+
+/** An API key, without its secret. */
+export interface Key {
+  readonly id: string;
+  readonly name: string;
+  readonly state: 'active' | 'expired' | 'revoked';
+  readonly grants: readonly Grant[];
+  readonly expires_at: string | null;
+  readonly rate_per_s: number | null;
+  readonly created_at: string;
+}
+
+/** The reply of `GET /v1/whoami`. The key is null while keys are off. */
+export interface Identity {
+  readonly key: Key | null;
+  readonly grants: readonly Grant[];
+}

@@ -1,0 +1,139 @@
+/** Modal dialogs. The browser's own dialog element traps the focus, closes on Escape and returns the focus. */
+import type { ComponentChildren, JSX } from 'preact';
+import { useLayoutEffect, useRef, useState } from 'preact/hooks';
+import { reloadAll } from '../resource.js';
+import { SharedState, useShared } from '../shared_state.js';
+import { announce, Notice } from './feedback.js';
+
+const content = new SharedState<JSX.Element | null>(null);
+
+/** Opens a dialog, or replaces the content of the open one. */
+export function openDialog(element: JSX.Element): void {
+  content.set(element);
+}
+
+/** Closes the dialog, if one is open. */
+export function closeDialog(): void {
+  content.set(null);
+}
+
+/** The one dialog element of the page. Its content must have a heading with the id `dialog-title`. */
+export function DialogHost(): JSX.Element {
+  const element = useShared(content);
+  const dialog = useRef<HTMLDialogElement>(null);
+  useLayoutEffect(() => {
+    if (element === null) dialog.current?.close();
+    else if (!dialog.current?.open) dialog.current?.showModal();
+  }, [element]);
+  // The close event is queued, so it can arrive after the next dialog has opened.
+  const onClose = (): void => void (dialog.current?.open || closeDialog());
+  return (
+    <dialog ref={dialog} aria-labelledby="dialog-title" onClose={onClose}>
+      {element}
+    </dialog>
+  );
+}
+
+/** Returns the text of a form's field by its name. */
+export type FieldReader = (name: string) => string;
+
+/** Wraps the handler of a form's submit event. */
+export function onSubmit(handle: (field: FieldReader) => unknown): (event: JSX.TargetedEvent<HTMLFormElement>) => void {
+  return (event) => {
+    event.preventDefault();
+    const data = new FormData(event.currentTarget);
+    handle((name) => String(data.get(name) ?? ''));
+  };
+}
+
+/** Properties of a {@link FormDialog}. */
+export interface FormDialogProps {
+  readonly title: string;
+  /** The label of the submit button. */
+  readonly verb: string;
+  /** Marks the action as destructive: the user must type this name first. */
+  readonly confirm_name?: string;
+  /** Resolves to the text that confirms the action, or to the dialog's next content. */
+  readonly submit: (field: FieldReader) => Promise<string | JSX.Element>;
+  readonly children: ComponentChildren;
+}
+
+/** A form in a dialog. If the action fails, the dialog shows the error and keeps the input. */
+export function FormDialog({ title, verb, confirm_name, submit, children }: FormDialogProps): JSX.Element {
+  const [typed, setTyped] = useState('');
+  const [is_busy, setBusy] = useState(false);
+  const [error, setError] = useState<string>();
+  const is_confirmed = confirm_name === undefined || typed === confirm_name;
+  const run = async (field: FieldReader): Promise<void> => {
+    if (is_busy || !is_confirmed) return;
+    const own = content.value;
+    setBusy(true);
+    try {
+      const result = await submit(field);
+      if (typeof result !== 'string') return openDialog(result);
+      if (content.value === own) closeDialog();
+      announce(result);
+    } catch (failure) {
+      const text = failure instanceof Error ? failure.message : String(failure);
+      // The user may have closed the dialog while the request ran.
+      if (content.value === own) setError(text);
+      else announce(text, { is_error: true });
+    } finally {
+      setBusy(false);
+      reloadAll();
+    }
+  };
+  return (
+    <form class="form" onSubmit={onSubmit(run)}>
+      <h2 id="dialog-title">{title}</h2>
+      {children}
+      {confirm_name !== undefined && (
+        <label class="field">
+          <span>
+            Type <code>{confirm_name}</code> to confirm
+          </span>
+          <input value={typed} onInput={(event) => setTyped(event.currentTarget.value)} {...VERBATIM} />
+        </label>
+      )}
+      {error !== undefined && <Notice tone="bad">{error}</Notice>}
+      <div class="actions">
+        <button type="button" onClick={closeDialog}>
+          Cancel
+        </button>
+        <button
+          type="submit"
+          class={confirm_name === undefined ? 'primary' : 'destructive'}
+          disabled={!is_confirmed}
+          aria-busy={is_busy}
+        >
+          {verb}
+        </button>
+      </div>
+    </form>
+  );
+}
+
+/** The attributes of an input whose text the browser must not correct or complete. */
+export const VERBATIM = { autocomplete: 'off', autocapitalize: 'off', spellcheck: false } as const;
+
+/** A labelled text input. Other attributes go to the input. */
+export function Field(
+  props: { label: string; hint?: string } & JSX.InputHTMLAttributes<HTMLInputElement>,
+): JSX.Element {
+  const { label, hint, ...input } = props;
+  return (
+    <label class="field">
+      <span>{label}</span>
+      <input {...VERBATIM} {...input} />
+      {hint && <small>{hint}</small>}
+    </label>
+  );
+}
+
+/** A button that opens a dialog. */
+export function DialogButton(
+  props: { dialog: JSX.Element } & JSX.ButtonHTMLAttributes<HTMLButtonElement>,
+): JSX.Element {
+  const { dialog, ...button } = props;
+  return <button type="button" onClick={() => openDialog(dialog)} {...button} />;
+}

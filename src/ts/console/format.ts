@@ -1,0 +1,71 @@
+/** Formats numbers, times and messages for people. */
+
+/** Stands for a value that is unknown or does not apply. */
+export const NONE = '–';
+
+const NUMBER = new Intl.NumberFormat('en', { maximumFractionDigits: 1 });
+const COMPACT = new Intl.NumberFormat('en', { notation: 'compact', maximumSignificantDigits: 3 });
+
+const TIME_UNITS = [
+  ['d', 86_400_000],
+  ['h', 3_600_000],
+  ['m', 60_000],
+  ['s', 1_000],
+  ['ms', 1],
+] as const;
+
+/** 1234.56 gives "1,234.6". */
+export function formatNumber(value: number | null | undefined): string {
+  return value === null || value === undefined ? NONE : NUMBER.format(value);
+}
+
+/** 1234 gives "1.23K". */
+export function formatCompact(value: number): string {
+  return COMPACT.format(value);
+}
+
+/** 2 and "queue" give "2 queues". */
+export function plural(count: number, noun: string): string {
+  return `${formatNumber(count)} ${noun}${count === 1 ? '' : 's'}`;
+}
+
+/** An exact duration in the largest unit that divides it: 90,000 gives "90s". {@link parseDuration} reads it. */
+export function formatDuration(duration_ms: number): string {
+  const [unit, unit_ms] = TIME_UNITS.find(([, each_ms]) => duration_ms % each_ms === 0) ?? ['ms', 1];
+  return duration_ms === 0 ? '0s' : `${duration_ms / unit_ms}${unit}`;
+}
+
+/** Converts a text such as "30s" to milliseconds. Throws an error that names the field by its `label`. */
+export function parseDuration(text: string, label: string): number {
+  const [, amount, unit] = /^(\d+(?:\.\d+)?) ?([a-z]+)$/.exec(text.trim() === '0' ? '0s' : text.trim()) ?? [];
+  const [, unit_ms] = TIME_UNITS.find(([each]) => each === unit) ?? [];
+  if (unit_ms === undefined) throw new Error(`${label} must be a duration, such as 500ms, 30s, 10m, 2h or 7d.`);
+  return Math.round(Number(amount) * unit_ms);
+}
+
+/** An age in its two largest units: 90,000 gives "1m 30s". */
+export function formatAge(age_ms: number): string {
+  if (age_ms < 1_000) return '<1s';
+  const at = TIME_UNITS.findIndex(([, unit_ms]) => age_ms >= unit_ms);
+  const [[unit, unit_ms] = ['s', 1_000], [minor, minor_ms] = ['ms', 1]] = TIME_UNITS.slice(at);
+  const major = `${Math.floor(age_ms / unit_ms)}${unit}`;
+  return minor === 'ms' ? major : `${major} ${Math.floor((age_ms % unit_ms) / minor_ms)}${minor}`;
+}
+
+/** 1536 gives "1.5 KiB". */
+export function formatBytes(bytes: number): string {
+  const units = ['B', 'KiB', 'MiB', 'GiB', 'TiB'];
+  const power = Math.min(units.length - 1, Math.floor(Math.log2(Math.max(1, bytes)) / 10));
+  return `${formatNumber(bytes / 1024 ** power)} ${units[power]}`;
+}
+
+/** A time in the browser's time zone, as "2030-01-31 12:00:00". */
+export function formatTime(instant: string | number): string {
+  const time = new Date(instant);
+  return new Date(time.getTime() - time.getTimezoneOffset() * 60_000).toISOString().slice(0, 19).replace('T', ' ');
+}
+
+/** Turns a message of the server into a sentence. */
+export function sentence(text: string): string {
+  return text.charAt(0).toUpperCase() + text.slice(1) + (text.endsWith('.') ? '' : '.');
+}

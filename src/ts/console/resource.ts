@@ -1,0 +1,73 @@
+/** Loads data for a view and keeps it current. */
+import { useEffect, useState } from 'preact/hooks';
+import { request } from './api.js';
+import { SharedState, useShared } from './shared_state.js';
+
+/** The pause between the end of one request and the start of the next. */
+export const POLL_MS = 2_000;
+
+const revision = new SharedState(0);
+
+/** The last successful result, and the error if the last attempt failed. Both are undefined while it first loads. */
+export interface Resource<Data> {
+  readonly data?: Data | undefined;
+  readonly error?: Error | undefined;
+}
+
+/** Options of {@link useResource}. */
+export interface ResourceOptions {
+  /**
+   * Null loads only once, and after each `reloadAll`.
+   * @default POLL_MS
+   */
+  readonly poll_ms?: number | null;
+  /**
+   * Keeps the old data on screen while another name loads.
+   * @default false
+   */
+  readonly keeps_data?: boolean;
+}
+
+/** Makes every resource on the page load again. */
+export function reloadAll(): void {
+  revision.set(revision.value + 1);
+}
+
+/** Calls `load` whenever `name` changes, and polls while the tab is visible. A null name loads nothing. */
+export function useResource<Data>(
+  name: string | null,
+  load: () => Promise<Data>,
+  { poll_ms = POLL_MS, keeps_data = false }: ResourceOptions = {},
+): Resource<Data> {
+  const [result, setResult] = useState<Resource<Data> & { readonly name?: string }>({});
+  const current_revision = useShared(revision);
+  useEffect(() => {
+    if (name === null) return undefined;
+    let is_current = true;
+    let timer: number | undefined;
+    const run = async (): Promise<void> => {
+      const outcome: Resource<Data> = await load().then(
+        (data) => ({ data }),
+        (error: Error) => ({ error }),
+      );
+      if (!is_current) return;
+      setResult((old) => ({ name, data: old.name === name ? old.data : undefined, ...outcome }));
+      schedule();
+    };
+    const schedule = (): void => {
+      if (poll_ms !== null) timer = setTimeout(() => (document.hidden ? schedule() : run()), poll_ms);
+    };
+    void run();
+    return () => {
+      is_current = false;
+      clearTimeout(timer);
+    };
+  }, [name, current_revision]);
+  if (result.name === name) return result;
+  return keeps_data && name !== null ? { data: result.data } : {};
+}
+
+/** Like {@link useResource}, for one GET request. */
+export function useGet<Reply>(path: string | null, options?: ResourceOptions): Resource<Reply> {
+  return useResource(path, () => request<Reply>('GET', path ?? ''), options);
+}

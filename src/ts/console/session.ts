@@ -1,0 +1,51 @@
+/** The API key of this browser tab, and what it may do. The server enforces the rights; the console only hides actions. */
+import type { Grant, Identity } from './api_types.js';
+import { SharedState } from './shared_state.js';
+
+const STORAGE_NAME = 'phxqueue.api_key';
+
+/** `signed_out` has the reason if the server has refused the key. */
+export type Session =
+  | { readonly state: 'unknown' }
+  | { readonly state: 'signed_out'; readonly reason?: string }
+  | ({ readonly state: 'signed_in' } & Identity);
+
+/** The page says whether keys are on, which saves a request that the server would refuse and log. */
+const needs_key = document.documentElement.dataset['keys'] === 'required';
+
+/** The current session. */
+export const session = new SharedState<Session>({ state: needs_key && !storedSecret() ? 'signed_out' : 'unknown' });
+
+/** The secret of the key, which the browser forgets when the tab closes. */
+export function storedSecret(): string | null {
+  return sessionStorage.getItem(STORAGE_NAME);
+}
+
+/** Starts a session. The secret is null while keys are off. */
+export function signIn(identity: Identity, secret: string | null): void {
+  if (secret !== null && identity.key !== null) sessionStorage.setItem(STORAGE_NAME, secret);
+  session.set({ state: 'signed_in', ...identity });
+}
+
+/** Forgets the key, and shows the sign-in form. */
+export function signOut(reason?: string): void {
+  sessionStorage.removeItem(STORAGE_NAME);
+  session.set({ state: 'signed_out', ...(reason !== undefined && { reason }) });
+}
+
+/** The grants of the current key. */
+export function grants(): readonly Grant[] {
+  return session.value.state === 'signed_in' ? session.value.grants : [];
+}
+
+/** Whether the key has a right on a queue, on all queues of a pattern, or by default on all queues. */
+export function may(right: Grant['right'], queue = '*'): boolean {
+  const covers = (pattern: string): boolean =>
+    pattern.endsWith('*') ? queue.startsWith(pattern.slice(0, -1)) : queue === pattern;
+  return grants().some((grant) => (grant.right === right || grant.right === 'admin') && covers(grant.queues));
+}
+
+/** Whether the key has a right on at least one queue. */
+export function maySomewhere(right: Grant['right']): boolean {
+  return grants().some(({ queues }) => may(right, queues));
+}

@@ -1,0 +1,143 @@
+/** The nodes of the cluster, the masters of its Paxos groups, and the result of reconciliation. */
+import type { JSX } from 'preact';
+import type { ClusterJson, NodeJson, ReconciliationJson, StoreJson } from '../api_types.js';
+import { Badge, Empty, Loaded } from '../components/feedback.js';
+import { Card, Facts, PageTitle } from '../components/layout.js';
+import { type Column, Count, Table } from '../components/table.js';
+import { Health, Verdict } from '../components/verdict.js';
+import { formatBytes, NONE, plural, sentence } from '../format.js';
+import { useGet } from '../resource.js';
+
+/** Each request asks every node for its report, which changes slowly. */
+const RECONCILIATION_POLL_MS = 15_000;
+
+const NODE_STATES = {
+  ready: ['good', 'Ready'],
+  not_ready: ['warning', 'Not ready'],
+  unreachable: ['bad', 'Unreachable'],
+} as const;
+const ROLES = { voter: 'Voter', learner: 'Learner', none: 'Not a member', unknown: NONE } as const;
+const VERDICTS = {
+  clean: ['good', 'Clean', 'No node has found a lost or altered message.'],
+  not_clean: ['bad', 'Not clean', 'A node has found a difference. Run phxqueue cluster reconcile for the details.'],
+  unknown: ['warning', 'Unknown', 'Some nodes have not reported.'],
+} as const;
+
+const keyOf = ({ store_id, address }: Pick<NodeJson, 'store_id' | 'address'>): string => `${store_id} ${address}`;
+
+/** The Cluster view. */
+export function ClusterView(): JSX.Element {
+  const cluster = useGet<ClusterJson>('cluster');
+  return (
+    <>
+      <PageTitle title="Cluster" detail={<Health cluster={cluster} />} />
+      <Loaded resource={cluster}>
+        {({ nodes, stores }) => (
+          <>
+            <Card title="Nodes">
+              <Table label="Nodes" columns={nodeColumns(stores.length > 1)} rows={nodes} keyOf={keyOf} />
+            </Card>
+            {stores.map((store) => (
+              <Masters key={store.store_id} store={store} nodes={nodes} is_only={stores.length === 1} />
+            ))}
+            <Reconciliation />
+          </>
+        )}
+      </Loaded>
+    </>
+  );
+}
+
+function nodeColumns(has_several_stores: boolean): (Column<NodeJson> | false)[] {
+  return [
+    {
+      label: 'Node',
+      kind: 'title',
+      cell: ({ address, reason }) => (
+        <>
+          <strong>{address}</strong>
+          {reason !== null && <small>{sentence(reason)}</small>}
+        </>
+      ),
+    },
+    has_several_stores && { label: 'Store', cell: ({ store_id }) => store_id },
+    { label: 'State', cell: ({ state }) => <Badge tone={NODE_STATES[state][0]}>{NODE_STATES[state][1]}</Badge> },
+    { label: 'Role', cell: ({ role }) => ROLES[role] },
+    { label: 'Version', cell: ({ version }) => version ?? NONE },
+    { label: 'Master of', kind: 'number', cell: ({ leads }) => plural(leads, 'group') },
+    { label: 'Lag (entries)', kind: 'number', cell: ({ lag }) => <Count value={lag} /> },
+    { label: 'Log size', kind: 'number', cell: ({ disk }) => (disk === null ? NONE : formatBytes(disk.log_bytes)) },
+    { label: 'Disk', cell: ({ disk }) => <Disk disk={disk} /> },
+  ];
+}
+
+function Disk({ disk }: Pick<NodeJson, 'disk'>): JSX.Element {
+  if (disk?.full) return <Badge tone="bad">Full</Badge>;
+  if (!disk?.total_bytes || disk.free_bytes === null) return <span>{NONE}</span>;
+  return (
+    <div class="disk">
+      <progress aria-label="Used space" max={disk.total_bytes} value={disk.total_bytes - disk.free_bytes} />
+      {formatBytes(disk.free_bytes)} free
+    </div>
+  );
+}
+
+function Masters(props: { store: StoreJson; nodes: readonly NodeJson[]; is_only: boolean }): JSX.Element {
+  const { store_id, masters, feature_level, feature_level_max } = props.store;
+  const addressOf = (master: number): string =>
+    props.nodes.find((node) => node.store_id === store_id && node.replica === master)?.address ?? `Node ${master}`;
+  const facts = [...new Set(masters)]
+    .sort((a, b) => (a ?? -1) - (b ?? -1))
+    .map((master) => {
+      const groups = masters.flatMap((each, group) => (each === master ? [group] : []));
+      return [
+        master === null ? 'No master' : addressOf(master),
+        `Paxos group${groups.length === 1 ? '' : 's'} ${groups.join(', ')}`,
+      ] as const;
+    });
+  const level = feature_level !== null && (
+    <span class="faint">
+      Feature level {feature_level}
+      {(feature_level_max ?? 0) > feature_level && `, can be raised to ${feature_level_max}`}
+    </span>
+  );
+  return (
+    <Card title={props.is_only ? 'Masters' : `Masters of store ${store_id}`} actions={level}>
+      {masters.length === 0 ? <Empty title="No node has reported its Paxos groups" /> : <Facts facts={facts} />}
+    </Card>
+  );
+}
+
+function Reconciliation(): JSX.Element {
+  const resource = useGet<ReconciliationJson>('cluster/reconcile', { poll_ms: RECONCILIATION_POLL_MS });
+  const columns: Column<ReconciliationJson['nodes'][number]>[] = [
+    {
+      label: 'Node',
+      kind: 'title',
+      cell: ({ address, findings }) => (
+        <>
+          <strong>{address}</strong>
+          {findings.map((finding) => (
+            <small key={finding}>{sentence(finding)}</small>
+          ))}
+        </>
+      ),
+    },
+    { label: 'Verdict', cell: ({ verdict }) => <Badge tone={VERDICTS[verdict][0]}>{VERDICTS[verdict][1]}</Badge> },
+    { label: 'Rounds of checks', kind: 'number', cell: ({ rounds }) => <Count value={rounds} /> },
+    { label: 'Differences', kind: 'number', cell: ({ mismatches }) => <Count value={mismatches} /> },
+  ];
+  const [tone, title, reason] = VERDICTS[resource.data?.verdict ?? 'unknown'];
+  const verdict = resource.data !== undefined && (
+    <Verdict tone={tone} title={title}>
+      {reason}
+    </Verdict>
+  );
+  return (
+    <Card title="Reconciliation" actions={verdict}>
+      <Loaded resource={resource}>
+        {({ nodes }) => <Table label="Reconciliation" columns={columns} rows={nodes} keyOf={keyOf} />}
+      </Loaded>
+    </Card>
+  );
+}

@@ -1,0 +1,196 @@
+/** Lists, creates and revokes API keys. */
+import type { JSX } from 'preact';
+import { useState } from 'preact/hooks';
+import { request } from '../api.js';
+import type { Key } from '../api_types.js';
+import { closeDialog, DialogButton, Field, type FieldReader, FormDialog, VERBATIM } from '../components/dialog.js';
+import { Badge, CopyButton, Empty, Loaded } from '../components/feedback.js';
+import { PageTitle } from '../components/layout.js';
+import { Time } from '../components/message_cells.js';
+import { type Column, Pager, Table } from '../components/table.js';
+import { formatNumber, parseDuration, plural } from '../format.js';
+import { useGet } from '../resource.js';
+import { linkWith, place } from '../router.js';
+import { session, signOut } from '../session.js';
+
+const PAGE_SIZE = 25;
+const KEY_STATES = {
+  active: ['good', 'Active'],
+  expired: ['warning', 'Expired'],
+  revoked: ['neutral', 'Revoked'],
+} as const;
+const RIGHTS = ['send', 'receive', 'monitor', 'admin'];
+
+const ownKey = (): Key | null => (session.value.state === 'signed_in' ? session.value.key : null);
+
+const COLUMNS: readonly Column<Key>[] = [
+  {
+    label: 'Key',
+    kind: 'title',
+    cell: ({ id, name }) => (
+      <>
+        <strong>{name}</strong>
+        {id === ownKey()?.id && <Badge tone="info">Your key</Badge>}
+        <small>
+          <code>{id}</code>
+        </small>
+      </>
+    ),
+  },
+  {
+    label: 'Rights',
+    kind: 'wide',
+    cell: ({ grants, rate_per_s }) => (
+      <>
+        {grants.map(({ right, queues }) => (
+          <div key={`${right} ${queues}`}>
+            {right} on {queues === '*' ? 'all queues' : <code>{queues}</code>}
+          </div>
+        ))}
+        {rate_per_s !== null && <small>At most {rate_per_s} requests per second</small>}
+      </>
+    ),
+  },
+  { label: 'State', cell: ({ state }) => <Badge tone={KEY_STATES[state][0]}>{KEY_STATES[state][1]}</Badge> },
+  { label: 'Created', cell: ({ created_at }) => <Time instant={created_at} /> },
+  { label: 'Expires', cell: ({ expires_at }) => (expires_at === null ? 'Never' : <Time instant={expires_at} />) },
+  {
+    label: 'Actions',
+    kind: 'actions',
+    cell: (key) =>
+      key.state !== 'revoked' && (
+        <DialogButton class="small" dialog={<Revoke target={key} />}>
+          Revoke
+        </DialogButton>
+      ),
+  },
+];
+
+/** The Keys view, for a key with the admin right on all queues. */
+export function KeysView(): JSX.Element {
+  const are_on = ownKey() !== null;
+  const resource = useGet<{ keys: Key[] }>(are_on ? 'keys' : null, { poll_ms: null });
+  return (
+    <>
+      <PageTitle title="Keys" detail="Each API key has rights on some or all queues.">
+        {are_on && (
+          <DialogButton class="primary" dialog={<NewKey />}>
+            New key
+          </DialogButton>
+        )}
+      </PageTitle>
+      <div class="card">
+        {are_on ? (
+          <Loaded resource={resource}>{({ keys }) => <KeyList keys={keys} />}</Loaded>
+        ) : (
+          <Empty title="Keys are off">
+            Every program on this machine has all rights. To turn keys on, start a node with <code>--require-keys</code>
+            .
+          </Empty>
+        )}
+      </div>
+    </>
+  );
+}
+
+/** The newest keys come first, and the revoked ones last. */
+function KeyList({ keys }: { keys: readonly Key[] }): JSX.Element {
+  const offset = Math.max(0, Number(place.value.query['offset']) || 0);
+  const sorted = keys.toReversed().sort((a, b) => Number(a.state === 'revoked') - Number(b.state === 'revoked'));
+  const active = keys.filter(({ state }) => state === 'active').length;
+  return (
+    <>
+      <Table label="Keys" columns={COLUMNS} rows={sorted.slice(offset, offset + PAGE_SIZE)} keyOf={({ id }) => id} />
+      <Pager
+        summary={`${plural(keys.length, 'key')}, ${formatNumber(active)} active`}
+        previous={offset > 0 ? linkWith({ offset: offset - PAGE_SIZE }) : null}
+        next={offset + PAGE_SIZE < keys.length ? linkWith({ offset: offset + PAGE_SIZE }) : null}
+      />
+    </>
+  );
+}
+
+function NewKey(): JSX.Element {
+  const [rows, setRows] = useState([0]);
+  const submit = async (field: FieldReader): Promise<JSX.Element> => {
+    const lifetime_ms = field('lifetime') === '' ? null : parseDuration(field('lifetime'), 'The lifetime');
+    const { name, secret } = await request<Key & { secret: string }>('POST', 'keys', {
+      name: field('name'),
+      grants: rows.map((row) => ({ right: field(`right-${row}`), queues: field(`queues-${row}`).trim() })),
+      ...(lifetime_ms !== null && { expires_at: new Date(Date.now() + lifetime_ms).toISOString() }),
+      ...(field('rate') !== '' && { rate_per_s: Number(field('rate')) }),
+    });
+    return <Secret name={name} secret={secret} />;
+  };
+  return (
+    <FormDialog title="New key" verb="Create" submit={submit}>
+      <Field label="Name" name="name" required />
+      <fieldset class="field">
+        <legend>Rights</legend>
+        {rows.map((row) => (
+          <div key={row} class="grant">
+            <select name={`right-${row}`} aria-label="Right">
+              {RIGHTS.map((right) => (
+                <option key={right} value={right}>
+                  {right}
+                </option>
+              ))}
+            </select>
+            <input name={`queues-${row}`} aria-label="Queues" placeholder="Queues" required {...VERBATIM} />
+            {rows.length > 1 && (
+              <button type="button" onClick={() => setRows(rows.filter((each) => each !== row))}>
+                Remove
+              </button>
+            )}
+          </div>
+        ))}
+        <small>
+          Name one queue, a prefix such as orders-*, or * for all. Reading messages needs the right receive.
+        </small>
+        <div>
+          <button type="button" class="small" onClick={() => setRows([...rows, Math.max(...rows) + 1])}>
+            Add a right
+          </button>
+        </div>
+      </fieldset>
+      <div class="field-grid">
+        <Field label="Lifetime" name="lifetime" placeholder="Unlimited" hint="For example 90d." />
+        <Field label="Requests per second" name="rate" type="number" step="any" min={0} placeholder="Unlimited" />
+      </div>
+    </FormDialog>
+  );
+}
+
+function Secret({ name, secret }: { name: string; secret: string }): JSX.Element {
+  return (
+    <div class="form">
+      <h2 id="dialog-title">Created the key {name}</h2>
+      <p>Store the secret now. The cluster cannot show it again.</p>
+      <div class="command">
+        <code>{secret}</code>
+        <CopyButton text={secret} what="secret" />
+      </div>
+      <div class="actions">
+        <button type="button" class="primary" onClick={closeDialog}>
+          Done
+        </button>
+      </div>
+    </div>
+  );
+}
+
+function Revoke({ target: { id, name } }: { target: Key }): JSX.Element {
+  const is_own = id === ownKey()?.id;
+  const submit = async (): Promise<string> => {
+    await request('DELETE', `keys/${id}`);
+    if (is_own) signOut();
+    return `Revoked the key ${name}.`;
+  };
+  return (
+    <FormDialog title={`Revoke the key ${name}`} verb="Revoke" confirm_name={name} submit={submit}>
+      <p>
+        Every program that uses this key loses its access. It cannot be undone. {is_own && 'You will be signed out.'}
+      </p>
+    </FormDialog>
+  );
+}

@@ -1,0 +1,119 @@
+/** The first view: the health of the cluster, the traffic, and the list of queues. */
+import type { JSX } from 'preact';
+import { queuePath, request, withQuery } from '../api.js';
+import type { ClusterJson, StatsJson } from '../api_types.js';
+import { Charts } from '../components/charts.js';
+import { CountTiles } from '../components/counts.js';
+import { DialogButton, Field, type FieldReader, FormDialog } from '../components/dialog.js';
+import { CopyButton, Loaded, Notice } from '../components/feedback.js';
+import { Card, PageTitle } from '../components/layout.js';
+import { Health } from '../components/verdict.js';
+import { plural } from '../format.js';
+import { useGet } from '../resource.js';
+import { go, linkTo, place } from '../router.js';
+import { grants, may, maySomewhere, storedSecret } from '../session.js';
+import { PlainQueueList, QueueList, statsQuery } from './queue_list.js';
+
+/** The overview. It leaves out what the key may not monitor. */
+export function Overview(): JSX.Element {
+  const cluster = useGet<ClusterJson>(may('monitor') ? 'cluster' : null);
+  // The statistics omit the queues that the key may use but not monitor.
+  const monitors_all = grants().every(({ queues }) => may('monitor', queues));
+  const path = withQuery('stats', monitors_all ? statsQuery() : { limit: 0 });
+  const stats = useGet<StatsJson>(maySomewhere('monitor') ? path : null, { keeps_data: true });
+  return (
+    <>
+      <PageTitle title="Overview" detail={may('monitor') && <Health cluster={cluster} />}>
+        {maySomewhere('admin') && <DialogButton dialog={<NewQueue />}>New queue</DialogButton>}
+      </PageTitle>
+      {maySomewhere('monitor') && (
+        <Loaded resource={stats}>
+          {(data) =>
+            data.complete && data.totals.queues === 0 && may('admin') ? (
+              <FirstMessage />
+            ) : (
+              <>
+                <Warnings stats={data} can_filter={monitors_all} />
+                <CountTiles counts={data.totals} />
+                <Charts history={data.history} />
+                {monitors_all && <QueueList stats={data} />}
+              </>
+            )
+          }
+        </Loaded>
+      )}
+      {!monitors_all && <PlainQueueList />}
+    </>
+  );
+}
+
+function Warnings({ stats, can_filter }: { stats: StatsJson; can_filter: boolean }): JSX.Element {
+  const count = stats.totals.unattended_queues;
+  const is_filtered = place.value.query['unattended'] !== undefined;
+  return (
+    <>
+      {!stats.complete && (
+        <Notice tone="warning">A master does not answer, so some counts are outdated or missing.</Notice>
+      )}
+      {count > 0 && (
+        <Notice tone="warning">
+          <span>
+            {plural(count, 'queue')} {count === 1 ? 'has' : 'have'} a group with a backlog and no worker.
+          </span>
+          {can_filter && !is_filtered && (
+            <a href={linkTo('', { unattended: true })}>Show {count === 1 ? 'it' : 'them'}</a>
+          )}
+        </Notice>
+      )}
+    </>
+  );
+}
+
+function FirstMessage(): JSX.Element {
+  const url = new URL('v1/queues/hello', location.href).href;
+  const curl = storedSecret() === null ? 'curl' : 'curl -H "Authorization: Bearer $PHXQUEUE_API_KEY"';
+  const steps = [
+    ['Create a queue', `${curl} -X PUT ${url}`],
+    ['Send a message', `${curl} ${url}/send -d 'Hello, world'`],
+    ['Receive it', `${curl} -X POST ${url}/receive`],
+  ] as const;
+  return (
+    <Card title="Send your first message">
+      <p class="card-text">There are no queues yet. Run these commands in a terminal, and this page will follow.</p>
+      <ol class="steps">
+        {steps.map(([title, command]) => (
+          <li key={title}>
+            <strong>{title}</strong>
+            <div class="command">
+              <code>{command}</code>
+              <CopyButton text={command} what="command" />
+            </div>
+          </li>
+        ))}
+      </ol>
+    </Card>
+  );
+}
+
+function NewQueue(): JSX.Element {
+  const submit = async (field: FieldReader): Promise<string> => {
+    const name = field('name');
+    await request('PUT', queuePath(name), { partitions: Number(field('partitions')) });
+    go(linkTo(queuePath(name)));
+    return `The queue ${name} is ready.`;
+  };
+  return (
+    <FormDialog title="New queue" verb="Create" submit={submit}>
+      <Field label="Name" name="name" required hint="Up to 80 letters, digits, dots, underscores and hyphens." />
+      <Field
+        label="Partitions"
+        name="partitions"
+        type="number"
+        defaultValue="1"
+        min={1}
+        required
+        hint="This number cannot change later."
+      />
+    </FormDialog>
+  );
+}

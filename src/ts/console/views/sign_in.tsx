@@ -1,0 +1,38 @@
+import type { JSX } from 'preact';
+import { useEffect, useState } from 'preact/hooks';
+import { request } from '../api.js';
+import type { Identity } from '../api_types.js';
+import { Field, type FieldReader, onSubmit } from '../components/dialog.js';
+import { Notice } from '../components/feedback.js';
+import { signIn } from '../session.js';
+
+/** Asks for an API key. `reason` says why the previous session ended. */
+export function SignIn({ reason }: { reason: string | undefined }): JSX.Element {
+  const [error, setError] = useState<string>();
+  useEffect(() => {
+    document.title = 'Sign in · PhxQueue';
+  }, []);
+  const submit = async (field: FieldReader): Promise<void> => {
+    const secret = field('secret').trim();
+    // A header cannot hold other characters, so the request would fail without a reply.
+    if (!/^[!-~]+$/.test(secret)) return setError('An API key has only ASCII letters, digits and punctuation.');
+    await request<Identity>('GET', 'whoami', undefined, secret).then(
+      (identity) => signIn(identity, secret),
+      (failure: Error) => setError(failure.message),
+    );
+  };
+  return (
+    <form class="card form sign-in" onSubmit={onSubmit(submit)}>
+      <h1>Sign in</h1>
+      <p>This cluster needs an API key. The browser forgets the key when you close this tab.</p>
+      <Field label="API key" name="secret" type="password" required autofocus />
+      {(error ?? reason) !== undefined && <Notice tone="bad">{error ?? reason}</Notice>}
+      <button type="submit" class="primary">
+        Sign in
+      </button>
+      <small>
+        An admin can create a key with <code>phxqueue key create</code>.
+      </small>
+    </form>
+  );
+}

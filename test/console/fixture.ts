@@ -1,0 +1,123 @@
+/** Drives the console in Chromium. All tests of a file share one browser. */
+import { readFileSync } from 'node:fs';
+import { createRequire } from 'node:module';
+import test, { type ExecutionContext } from 'ava';
+import type { AxeResults } from 'axe-core';
+import type { Browser, BrowserContextOptions, Locator, Page } from 'playwright-core';
+import { CHROMIUM, launchBrowser } from '../../harness/browser.js';
+import { ServeCluster, type ServeClusterOptions } from '../../harness/serve_cluster.js';
+import { IS_FULL } from '../support/tiers.js';
+import { TEST_TIMEOUT_MS } from '../support/waiting.js';
+
+const AXE = readFileSync(createRequire(import.meta.url).resolve('axe-core/axe.min.js'), 'utf8');
+
+let browser: Promise<Browser> | undefined;
+test.after.always(async () => (await browser)?.close());
+
+/** Declares a serial test, which is skipped with its reason where Chromium is missing. */
+export function browserTest(
+  title: string,
+  run: (t: ExecutionContext) => Promise<void>,
+  { is_long = false } = {},
+): void {
+  if (CHROMIUM === undefined) test.serial.skip(`${title} (chromium is not on PATH)`, run);
+  else (is_long && !IS_FULL ? test.serial.skip : test.serial)(title, run);
+}
+
+/** Returns a function that calls a path below `/v1/`, and that rejects unless the call succeeds. */
+export function apiAt(url: string, secret?: string) {
+  const headers = { 'content-type': 'application/json', ...(secret && { authorization: `Bearer ${secret}` }) };
+  return async (method: string, path: string, body?: object) => {
+    const response = await fetch(`${url}/v1/${path}`, { method, headers, body: body ? JSON.stringify(body) : null });
+    const text = await response.text();
+    if (!response.ok) throw new Error(`${method} ${path} failed: ${text}`);
+    return JSON.parse(text || 'null');
+  };
+}
+
+/** Starts `phxqueue serve` for one test. */
+export async function serve(t: ExecutionContext, options?: ServeClusterOptions): Promise<ServeCluster> {
+  const cluster = await ServeCluster.start(options);
+  t.teardown(() => cluster.close());
+  return cluster;
+}
+
+/** A browser tab with the console. */
+export class Tab {
+  readonly page: Page;
+  /** The errors and warnings in the browser's console, and the requests to other origins. */
+  readonly problems: string[] = [];
+  readonly #url: string;
+
+  private constructor(page: Page, url: string) {
+    this.page = page;
+    this.#url = url;
+    page.setDefaultTimeout(TEST_TIMEOUT_MS);
+    page.on('console', (line) => ['error', 'warning'].includes(line.type()) && this.problems.push(line.text()));
+    page.on('pageerror', (error) => this.problems.push(String(error)));
+    page.on('request', (request) => request.url().startsWith(`${url}/`) || this.problems.push(request.url()));
+  }
+
+  /** Opens the view at `path`. */
+  static async open(t: ExecutionContext, url: string, path = '', options: BrowserContextOptions = {}): Promise<Tab> {
+    browser ??= launchBrowser();
+    const tab = new Tab(await (await browser).newPage(options), url);
+    t.teardown(() => tab.page.close());
+    await tab.visit(path);
+    return tab;
+  }
+
+  async visit(path: string): Promise<void> {
+    await this.page.goto(`${this.#url}/#/${path}`);
+  }
+
+  /** Waits until a text is visible. */
+  sees(text: string | RegExp): Promise<void> {
+    return this.page.getByText(text).first().waitFor();
+  }
+
+  /** The rows of a table, without its heading. */
+  rows(table: string): Locator {
+    return this.page.getByRole('table', { name: table, exact: true }).locator('tbody tr');
+  }
+
+  /** The first row of a table that has a text. */
+  row(table: string, text: string | RegExp): Locator {
+    return this.rows(table).filter({ hasText: text }).first();
+  }
+
+  press(name: string, within: Locator | Page = this.page): Promise<void> {
+    return within.getByRole('button', { name, exact: true }).click();
+  }
+
+  follow(name: string | RegExp): Promise<void> {
+    return this.page.getByRole('link', { name, exact: true }).click();
+  }
+
+  /** Fills in the open dialog by the labels of its fields, and presses a button of it. */
+  async submit(verb: string, fields: Readonly<Record<string, string>> = {}): Promise<void> {
+    const dialog = this.page.getByRole('dialog');
+    for (const [label, value] of Object.entries(fields)) await dialog.getByLabel(label).first().fill(value);
+    await this.press(verb, dialog);
+  }
+
+  async signIn(secret: string): Promise<void> {
+    await this.page.getByLabel('API key').fill(secret);
+    await this.press('Sign in');
+  }
+
+  /** The texts of all buttons. */
+  buttons(): Promise<string[]> {
+    return this.page.getByRole('button').allInnerTexts();
+  }
+
+  /** Returns the serious and critical findings of axe-core, and a finding if the page is wider than its window. */
+  async audit(): Promise<string[]> {
+    if (!(await this.page.evaluate('"axe" in window'))) await this.page.evaluate(AXE);
+    const { violations }: AxeResults = await this.page.evaluate('axe.run({ resultTypes: ["violations"] })');
+    const serious = violations.filter(({ impact }) => impact === 'serious' || impact === 'critical');
+    const findings = serious.flatMap(({ id, nodes }) => nodes.map(({ html }) => `${id}: ${html}`));
+    if (await this.page.evaluate('document.documentElement.scrollWidth > innerWidth')) findings.push('too wide');
+    return findings;
+  }
+}

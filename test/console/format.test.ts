@@ -1,0 +1,40 @@
+import test from 'ava';
+import fc from 'fast-check';
+import { bytesOf, formatHex, formatJson } from '../../src/ts/console/body_format.js';
+import { formatAge, formatDuration, parseDuration } from '../../src/ts/console/format.js';
+
+const indent = (text: string): string | undefined =>
+  formatJson(text)
+    ?.map((piece) => piece.text)
+    .join('');
+
+test('JSON is indented as JSON.stringify would, and other text is not JSON', (t) => {
+  const agrees = (value: unknown): boolean =>
+    indent(JSON.stringify(value, null, '\t')) === JSON.stringify(value, null, 2);
+  t.notThrows(() => fc.assert(fc.property(fc.jsonValue({ maxDepth: 5 }), agrees)));
+  for (const text of ['', '{"a":1', 'hello']) t.is(formatJson(text), null);
+});
+
+test('formatted JSON keeps large numbers, trailing zeros and repeated names', (t) => {
+  t.is(indent('{"a":9007199254740993,"a":10.50}'), '{\n  "a": 9007199254740993,\n  "a": 10.50\n}');
+});
+
+test('deeply nested JSON grows only in proportion to its size', (t) => {
+  const text = '['.repeat(3_000) + ']'.repeat(3_000);
+  t.true((indent(text)?.length ?? Number.NaN) <= 50 * text.length);
+});
+
+test('a hex dump shows offsets, values and printable characters', (t) => {
+  t.deepEqual(formatHex(bytesOf({ body_base64: btoa('\xff\x00abcdefghijklmno') })).split('\n'), [
+    '00000000  ff 00 61 62 63 64 65 66 67 68 69 6a 6b 6c 6d 6e  ..abcdefghijklmn',
+    `00000010  6f${' '.repeat(47)}o`,
+  ]);
+});
+
+test('a formatted duration reads back exactly, and a number without a unit is refused', (t) => {
+  for (const duration_ms of [0, 1, 1_500, 90_000, 3_600_000, 366 * 86_400_000]) {
+    t.is(parseDuration(formatDuration(duration_ms), 'Lease'), duration_ms);
+  }
+  t.throws(() => parseDuration('30', 'Lease'), { message: /^Lease must be a duration/ });
+  t.deepEqual([999, 59_999, 90_000, 90_000_000].map(formatAge), ['<1s', '59s', '1m 30s', '1d 1h']);
+});
