@@ -28,7 +28,7 @@ browserTest('an admin creates a restricted key, which is offered only its action
   t.deepEqual(await admin.audit(), []);
   await admin.submit('Create', { Name: 'support', Queues: 'orders', Lifetime: '1d' });
   await admin.sees('Store the secret now.');
-  const secret = await admin.page.getByRole('dialog').locator('code').innerText();
+  const secret = (await admin.page.getByRole('dialog').locator('code').textContent()) ?? '';
   await admin.press('Done');
   await admin.row('Keys', /support.*receive on orderssend on pay\*Active/).waitFor();
   t.deepEqual(await admin.audit(), []);
@@ -62,7 +62,12 @@ browserTest('an admin creates a restricted key, which is offered only its action
   await tab.page.getByRole('alert').getByText('revoked').waitFor();
   await tab.signIn(newSecret());
   await tab.sees('does not know the API key');
-  await admin.press('Sign out');
+
+  const monitor = await api('POST', 'keys', { name: 'monitor', grants: [{ right: 'monitor', queues: 'pay*' }] });
+  await tab.signIn(monitor.secret);
+  await tab.sees('Messages per second');
+  t.deepEqual(await tab.rows('Queues').getByRole('link').allInnerTexts(), ['payouts']);
+  for (const each of [admin, tab]) await each.press('Sign out');
   for (const { page } of [admin, tab]) t.is(await page.evaluate('sessionStorage.length + localStorage.length'), 0);
 });
 

@@ -7,9 +7,14 @@ import type { Browser, BrowserContextOptions, Locator, Page } from 'playwright-c
 import { CHROMIUM, launchBrowser } from '../../harness/browser.js';
 import { ServeCluster, type ServeClusterOptions } from '../../harness/serve_cluster.js';
 import { IS_FULL } from '../support/tiers.js';
-import { TEST_TIMEOUT_MS } from '../support/waiting.js';
+import { TEST_TIMEOUT_MS, until } from '../support/waiting.js';
 
 const AXE = readFileSync(createRequire(import.meta.url).resolve('axe-core/axe.min.js'), 'utf8');
+
+/** Records each confirmation, because a slow test could miss the few seconds for which it is shown. */
+const RECORD_TOASTS = `window.toasts = new Set();
+  new MutationObserver(() => toasts.add(document.querySelector('.toast')?.textContent))
+    .observe(document, { subtree: true, childList: true, characterData: true });`;
 
 let browser: Promise<Browser> | undefined;
 test.after.always(async () => (await browser)?.close());
@@ -63,6 +68,7 @@ export class Tab {
     browser ??= launchBrowser();
     const tab = new Tab(await (await browser).newPage(options), url);
     t.teardown(() => tab.page.close());
+    await tab.page.addInitScript(RECORD_TOASTS);
     await tab.visit(path);
     return tab;
   }
@@ -74,6 +80,11 @@ export class Tab {
   /** Waits until a text is visible. */
   sees(text: string | RegExp): Promise<void> {
     return this.page.getByText(text).first().waitFor();
+  }
+
+  /** Waits until the console has confirmed an action with this text. */
+  confirms(text: string): Promise<void> {
+    return until(`the console confirms: ${text}`, () => this.page.evaluate(`toasts.has(${JSON.stringify(text)})`), 100);
   }
 
   /** The rows of a table, without its heading. */

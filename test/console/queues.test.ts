@@ -55,7 +55,7 @@ browserTest('a message is sent, fails, is found by its key, is redriven, and is 
   await tab.submit('Send', { Body: body, Key: 'order-42', Headers: 'source: shop', Delay: 'soon' });
   await tab.sees('The delay must be a duration');
   await tab.submit('Send', { Delay: '' });
-  await tab.sees('Sent the message.');
+  await tab.confirms('Sent the message.');
   const failed = await handle('payments', 'nack', { reason: 'card declined' });
   t.like(failed, [{ body, key: 'order-42', headers: { source: 'shop' } }]);
   await api('POST', 'queues/payments/messages', { messages: numbered(30) });
@@ -69,7 +69,7 @@ browserTest('a message is sent, fails, is found by its key, is redriven, and is 
     .getByRole('link')
     .click();
   await tab.row('Delivery', 'card declined').waitFor();
-  t.is(await tab.page.locator('pre').innerText(), '{\n  "id": 9007199254740993,\n  "amount": 10.50\n}');
+  t.is(await tab.page.locator('pre').textContent(), '{\n  "id": 9007199254740993,\n  "amount": 10.50\n}');
   await tab.press('Hex');
   await tab.sees('7b 22 69 64 22 3a');
   await tab.press('Redrive');
@@ -95,7 +95,10 @@ browserTest(
       (await api('GET', 'queues/refunds')).groups.flatMap(({ ready, dead }: never) => [ready, dead]);
     const tab = await Tab.open(t, url, 'queues/refunds/dead-letters');
     await tab.sees('25 of 60 dead letters');
-    await tab.press('Redrive', tab.row('Dead letters', /order-0\.body 0timeoutaudit1/));
+    await tab
+      .row('Dead letters', /order-0\.body 0timeoutaudit1/)
+      .getByRole('button', { name: 'Redrive' })
+      .dblclick({ delay: 150 });
     await tab.sees('25 of 59 dead letters');
     t.deepEqual(await counts(), [1, 29, 0, 30]);
 
@@ -110,7 +113,7 @@ browserTest(
       .check();
     await tab.press('Drop 2 selected');
     await tab.submit('Drop', { 'to confirm': 'refunds' });
-    await tab.sees('Dropped 2 dead letters.');
+    await tab.confirms('Dropped 2 dead letters.');
     t.deepEqual(await counts(), [1, 28, 0, 29]);
 
     await tab.page.getByLabel('Group', { exact: true }).selectOption('default');
@@ -123,8 +126,10 @@ browserTest(
     await tab.page.getByLabel('Group', { exact: true }).selectOption('All groups');
     await tab.press('Drop all');
     await tab.submit('Drop', { 'to confirm': 'refunds' });
-    await tab.sees('Dropped 28 dead letters.');
+    await tab.confirms('Dropped 28 dead letters.');
     t.deepEqual(await counts(), [1, 0, 29, 0]);
+    await tab.visit('queues/refunds/messages?key=order-0.');
+    for (const group of ['audit', 'default']) await tab.row('Messages', `${group}Ready`).waitFor();
     t.deepEqual(tab.problems, []);
   },
 );
@@ -137,7 +142,7 @@ browserTest('a queue is paused, purged, replayed, changed and deleted, and destr
   await tab.row('Groups', 'Paused').waitFor();
   t.like(await group(), { paused: true });
   await tab.press('Resume');
-  await tab.sees('Resumed the group default.');
+  await tab.confirms('Resumed the group default.');
 
   await tab.press('Purge');
   await tab.page.getByLabel('to confirm').fill('email');
@@ -145,10 +150,10 @@ browserTest('a queue is paused, purged, replayed, changed and deleted, and destr
   t.true(await tab.page.getByRole('dialog').getByRole('button', { name: 'Purge' }).isDisabled());
   t.like(await group(), { paused: false, ready: 3 });
   await tab.submit('Purge', { 'to confirm': 'emails' });
-  await tab.sees('Purged 3 messages.');
+  await tab.confirms('Purged 3 messages.');
   await tab.press('Replay');
   await tab.submit('Replay', { 'to confirm': 'emails' });
-  await tab.sees('Replayed 3 messages.');
+  await tab.confirms('Replayed 3 messages.');
   t.like(await group(), { ready: 3 });
 
   await tab.follow('Settings');
@@ -158,7 +163,7 @@ browserTest('a queue is paused, purged, replayed, changed and deleted, and destr
   t.like(await api('GET', 'queues/emails'), { backoff_min_ms: 1_500, retention_ms: 168 * HOUR_MS, lease_ms: HOUR_MS });
   await tab.press('Delete the queue');
   await tab.submit('Delete', { 'to confirm': 'emails' });
-  await tab.sees('Deleted the queue emails.');
+  await tab.confirms('Deleted the queue emails.');
   await t.throwsAsync(group, { message: /queue_not_found/ });
   await tab.visit('queues/emails');
   await tab.sees('Not found');
@@ -177,7 +182,7 @@ browserTest('the keyboard alone sends a message, and the focus returns from the 
   await keyboard.type('by keyboard');
   await keyboard.press('Tab');
   await keyboard.press('Enter');
-  await tab.sees('Sent the message.');
+  await tab.confirms('Sent the message.');
   t.is(await focused(), 'Send a message');
   t.like(await handle('typed', 'ack'), [{ body: 'by keyboard' }]);
 });

@@ -97,6 +97,7 @@ test.serial('counts, sorts, searches and pages the queues, including pubs', asyn
   t.deepEqual(await names('sort=delayed&order=desc'), ['refunds', 'Orders', 'pub-1']);
   t.deepEqual(await names('offset=1&limit=1'), ['pub-1']);
   t.deepEqual(await names('search=oRD'), ['Orders']);
+  t.like(await call('/v1/stats?unattended=true'), { matches: 0, totals: { queues: 3, unattended_queues: 0 } });
   t.like(await call('/v1/stats?sort=size'), { status: 400, field: 'sort' });
   t.like(await call('/v1/queues/refunds/stats'), { queue: { name: 'refunds', delayed: 1 } });
   t.like(await call('/v1/queues/absent/stats'), { status: 404, code: 'queue_not_found' });

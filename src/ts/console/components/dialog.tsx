@@ -23,7 +23,8 @@ export function DialogHost(): JSX.Element {
   const dialog = useRef<HTMLDialogElement>(null);
   useLayoutEffect(() => {
     if (element === null) dialog.current?.close();
-    else if (!dialog.current?.open) dialog.current?.showModal();
+    else if (dialog.current?.open) dialog.current.querySelector('button')?.focus();
+    else dialog.current?.showModal();
   }, [element]);
   // The close event is queued, so it can arrive after the next dialog has opened.
   const onClose = (): void => void (dialog.current?.open || closeDialog());

@@ -72,11 +72,15 @@ export function announce(text: string, { is_error = false } = {}): void {
   toast.set({ text, is_error });
 }
 
-/** Runs an action that needs no dialog, announces the text to which it resolves, and reloads the view. */
-export function act(action: () => Promise<string>): void {
-  action()
-    .then(announce, (error: Error) => announce(error.message, { is_error: true }))
-    .finally(reloadAll);
+/** Returns the click handler of an action without a dialog. It announces the action's result, and reloads the view. */
+export function act(action: () => Promise<string>): (event: MouseEvent) => void {
+  return ({ detail: clicks }) => {
+    // The second click of a double click could hit the row that has moved under the pointer.
+    if (clicks > 1) return;
+    action()
+      .then(announce, (error: Error) => announce(error.message, { is_error: true }))
+      .finally(reloadAll);
+  };
 }
 
 /** Shows the outcome of the last action. An error stays until the user dismisses it. */

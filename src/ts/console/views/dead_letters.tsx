@@ -147,7 +147,7 @@ export function DeadLetterActions(props: {
       <button
         type="button"
         class={is_selection ? 'primary' : 'small'}
-        onClick={() => act(() => apply(queue, 'redrive', selections))}
+        onClick={act(() => apply(queue, 'redrive', selections))}
       >
         Redrive{suffix}
       </button>

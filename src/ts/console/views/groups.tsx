@@ -81,7 +81,7 @@ function GroupActions({ queue, group }: GroupProps): JSX.Element {
   };
   return (
     <div class="actions">
-      <button type="button" class="small" onClick={() => act(toggle)}>
+      <button type="button" class="small" onClick={act(toggle)}>
         {paused ? 'Resume' : 'Pause'}
       </button>
       <DialogButton class="small" dialog={<Replay queue={queue} group={group} />}>
