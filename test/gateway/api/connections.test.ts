@@ -160,9 +160,12 @@ test('a client that hangs up just as its message is leased costs no attempt', as
 });
 
 test('a client that stops reading a large reply is disconnected, and costs no attempt', async (t) => {
-  const { connect, queue } = await setUp(t, { silence_timeout_ms: 1_500 });
+  const { own, context, connect, queue } = await setUp(t, { silence_timeout_ms: 1_500 });
   // JSON needs six bytes for each of these characters, so the reply exceeds the buffers of the operating system.
   await queue.send(...Array(4).fill('\u0001'.repeat(MIB)));
+  // With these cached, the gateway asks for the leases before the connection can time out.
+  await until('the keys are known', () => own.gateway.keys.isReady());
+  await context.client.catalog.getQueue(queue.name);
   const connection = await connect(postText(`${queue.path}/receive`, LONG_POLL));
   connection.socket.pause();
   await until('the release', async () => {

@@ -72,4 +72,6 @@ fullTest('a send to a stopped cluster ends with 503 and Retry-After', async (t) 
   await api.cluster.haltAll();
   const { status, headers, body } = await queue.call('POST', '/send', 'm');
   t.deepEqual([status, headers.get('retry-after'), body.code, body.retryable], [503, '1', 'unavailable', true]);
+  await api.gateway.close();
+  for (const line of api.errors.splice(0)) t.regex(line, /^cannot refresh the API keys/);
 });
