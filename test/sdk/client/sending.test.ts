@@ -221,3 +221,31 @@ test('close waits for the sends in progress, and later calls fail', async (t) =>
     await t.throwsAsync(call, { code: 'closed' });
   }
 });
+
+test('sends stay within the sequence numbers that a server remembers while an early request stalls', async (t) => {
+  const stalled = gate();
+  const { url: fake, seen } = await fakeServer(t, async ({ body }) => {
+    if (body?.producer.first_sequence === 1) await stalled.opened;
+    return { body: { queues: [], results: body?.messages.map(() => ({ id: 'id' })) } };
+  });
+  const queue = (await open(t, fake)).queue('any');
+  const sends = range(17_000).map((n) => queue.send(n));
+  await sends[16_383];
+  stalled.open();
+  await Promise.all(sends);
+  const spans = seen.filter(isSend).map(({ body: { producer, messages } }) => {
+    return producer.first_sequence + messages.length - producer.settled_below;
+  });
+  t.is(Math.max(...spans), 16_384);
+});
+
+test('a full buffer refuses sends until earlier ones have ended', async (t) => {
+  const queue = await (await open(t, url)).createQueue(newName());
+  const [controller, body] = [new AbortController(), 'x'.repeat(2 ** 20 - 2)];
+  const sends = range(257).map(() => queue.send(body, { signal: controller.signal }).catch(({ code }) => code));
+  controller.abort();
+  t.deepEqual(await Promise.all(sends), [...range(256).map(() => 'aborted'), 'buffer_full']);
+  await queue.info();
+  await queue.send('small');
+  t.deepEqual(await readyBodies(queue), ['small']);
+});

@@ -1,0 +1,40 @@
+// Runs every code block of docs/guide/sdk.md.
+import test from 'ava';
+import { runSnippets, type Snippet, snippetsOf } from '../../guide/snippets.js';
+import { fakeServer } from './fake_server.js';
+
+const PAGE = 'docs/guide/sdk.md';
+const SEND_ONE = `await emails.send({ to: 'reader@example.com' });`;
+
+/** Defines what a block takes from earlier blocks and from the reader's application, and ends its workers. */
+function complete({ language, code }: Snippet, webhook_url: string): string {
+  if (language === 'sh') return code;
+  const group = code.includes("group: 'audit'") ? 'audit' : 'default';
+  const has_worker = code.includes('emails.work(');
+  return `
+    globalThis.connect = (await import('phxqueue/client')).connect;
+    globalThis.client = await globalThis.connect('http://127.0.0.1:7400', { timeoutMs: 0 });
+    globalThis.emails = await globalThis.client.createQueue('emails');
+    globalThis.sendEmail = (body) => console.log('to', body.to);
+    globalThis.webhookUrl = '${webhook_url}';
+    ${code.includes('.receive(') ? SEND_ONE : ''}
+    ${code}
+    ${has_worker ? SEND_ONE : ''}
+    while (${has_worker} && (await emails.group('${group}').info()).ready > 0) {
+      await new Promise((resolve) => setTimeout(resolve, 50));
+    }
+    await client.close();`;
+}
+
+test('every code block of the guide runs', async (t) => {
+  const webhook = await fakeServer(t, () => ({ body: {} }));
+  const results = await runSnippets(PAGE, { prepare: (snippet) => complete(snippet, webhook.url) });
+  const outputOf = (title: string) => results.find(({ heading }) => heading === title)?.stdout ?? '';
+  t.is(results.length, snippetsOf(PAGE).length);
+  t.is(results.map(({ stderr }) => stderr).join(''), '');
+  t.regex(outputOf('The Node.js SDK'), /to ada@example.com/);
+  t.regex(outputOf('Working'), /to eve@example.com/);
+  t.regex(outputOf('Receiving without a worker'), /to reader@example.com/);
+  t.regex(outputOf('Administration'), /^audit [\da-f-]{36}$/m);
+  t.deepEqual(webhook.seen.at(-1)?.body, { to: 'reader@example.com' });
+});
