@@ -60,6 +60,16 @@ function checkSchema(t: ExecutionContext, report: Report, subject: string): void
   for (const { goal, ratio, met } of report.targets) t.is(met, ratio === null || ratio >= 1, `${goal}`);
 }
 
+fullTest('the tls benchmark compares each workload with TLS and keys to the plain one', (t) => {
+  const { report } = run(t, 'tls', ['--window', '10', '--rounds', '1', '--seconds', '1']);
+  checkSchema(t, report, 'tls');
+  t.deepEqual(
+    report.rows.map((row) => row.case),
+    ['send, plain', 'send, TLS and keys', 'cycle, plain', 'cycle, TLS and keys'],
+  );
+  t.is(report.targets.length, 2);
+});
+
 fullTest('the enqueue benchmark reports a row for each load, the goals and the profiles', (t) => {
   const rows = ['--concurrency', '1', '--window', '100', '--seconds', '0.5', '--warm-up', '0.5'];
   const { report, stdout } = run(t, 'enqueue', [...rows, '--profile']);

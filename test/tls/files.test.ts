@@ -37,10 +37,10 @@ function openProducer(t: ExecutionContext, global_config_path: string, tls?: Tls
 
 test.serial('all servers, clients and tools work together under require', async (t) => {
   const lines: string[] = [];
-  const services = { stores: 2, locks: 1, schedulers: 1, consumers: 1, queue_locks: true, dynamic_weights: true };
+  const services = { stores: 3, locks: 1, schedulers: 1, consumers: 1, queue_locks: true, dynamic_weights: true };
   const { cluster, folder, tls, conf } = await prepare(t, { onConsumerLine: (line) => lines.push(line), ...services });
   const { global_config_path } = cluster;
-  const [api_port, ...plain_ports] = await freePorts(3);
+  const [api_port, ...plain_ports] = await freePorts(4);
   const section = `\n${example('[TLS]')}`;
   for (const name of ['lock', 'scheduler']) appendFileSync(conf(name), section);
   for (const [index, port] of plain_ports.entries())
@@ -83,7 +83,19 @@ test.serial('all servers, clients and tools work together under require', async 
   const status = example('store_tool_main').replace('bin/', `${resolve('bin')}/`);
   t.regex((await shell(folder, status)).stdout, /127\.0\.0\.1/);
   const env = { PHXQUEUE_TLS_CERT: tls.cert_file, PHXQUEUE_TLS_KEY: tls.key_file, PHXQUEUE_TLS_CA: tls.ca_file };
-  const as_client = await new Run(resolve('bin/store_tool_main'), ['status'], { cwd: folder, env }).ended();
+  const tool = (command: string): Run => {
+    const [name, ...args] = command.split(' ');
+    return new Run(resolve(`bin/${name}`), args, { cwd: folder, env });
+  };
+  for (const [name, { port }] of Object.entries({ lock: cluster.lockAddress(0), store: cluster.storeAddress(0) })) {
+    const servers = `[Server]\nServerCount = 1\n[Server0]\nIP = 127.0.0.1\nPort = ${port}\n`;
+    writeFileSync(join(folder, 'client.conf'), `[ClientTimeout]\nConnectTimeoutMS = 10000\n${servers}`);
+    t.regex((await tool(`${name}_tool_main -c client.conf -f PHXEcho -s hello`).succeeded()).stdout, /hello/);
+  }
+  await tool('test_producer_echo_main').succeeded();
+  await tool('test_get_main -t 1000 -s 1 -q 0 -c 1 -r --count 1').succeeded();
+  await tool('store_tool_main dead-letters list --tls-cert certs/edge.crt --tls-key certs/edge.key').succeeded();
+  const as_client = await tool('store_tool_main status').ended();
   t.is(as_client.status, 1);
   t.regex(as_client.stdout + as_client.stderr, /needs a node's or gateway's certificate/);
 });

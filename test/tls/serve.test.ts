@@ -199,6 +199,17 @@ test.serial(
   },
 );
 
+test.serial('the nodes of a new cluster log why they cannot verify each other', async (t) => {
+  const cluster = await startCluster(t, { nodes: 0 });
+  const certificates = await makeCertificates(cluster.folder);
+  const { cert_file, key_file, ca_file } = await certificates.issue('db1', 'node', { hosts: ['db1.invalid'] });
+  const nodes = [await cluster.newNode(), await cluster.newNode()];
+  const peers = ['--peers', nodes.map(({ address }) => address).join()];
+  const tls = ['--tls-cert', cert_file, '--tls-key', key_file, '--tls-ca', ca_file];
+  for (const node of nodes) node.start(['--self', node.address, ...peers, ...tls]);
+  t.regex(await cluster.node(0).logged(/cannot verify a server/), /127\.0\.0\.1 is not in the cert's list/);
+});
+
 test.serial('a single node serves HTTPS without a CA file', async (t) => {
   const cluster = await startCluster(t, { nodes: 0 });
   const { node: own, ca_file } = await makeCertificates(cluster.folder);

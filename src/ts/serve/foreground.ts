@@ -86,6 +86,7 @@ Otherwise, one node of the cluster has written it to admin.key in its data folde
 
 function thingsToTry(listening: string): string {
   const url = listening.replace(/\/\/(?:0\.0\.0\.0|\[::\]):/, '//127.0.0.1:');
+  const hint = url.startsWith('https:') ? 'With your own certificate authority, add --cacert ca.crt to curl.\n' : '';
   return `
 PhxQueue is ready. Open ${url} in a browser, or try this in another terminal:
 
@@ -93,7 +94,7 @@ PhxQueue is ready. Open ${url} in a browser, or try this in another terminal:
   curl ${url}/v1/queues/hello/send -d 'Hello, world'
   curl -X POST ${url}/v1/queues/hello/receive
 
-Press Ctrl-C to stop.
+${hint}Press Ctrl-C to stop.
 
 `;
 }

@@ -28,6 +28,11 @@ test('invalid files fail a start; on a reload they are logged once, and the prev
     files,
     lineLogger((_level, line) => lines.push(line)),
   );
+  // A scheduler's lock client discards its warnings, and must not take the scheduler's away.
+  Credentials.mutual(
+    files,
+    lineLogger(() => undefined),
+  );
   const loaded = credentials.current;
   const damages: [() => void, RegExp][] = [
     [() => rmSync(files.key_file), /cannot read the TLS file/],

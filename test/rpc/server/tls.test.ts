@@ -1,6 +1,6 @@
 /** Tests who may call which RPC method, and how connections follow changed certificate files. */
 import { once } from 'node:events';
-import { appendFileSync, copyFileSync, readFileSync } from 'node:fs';
+import { appendFileSync, copyFileSync, readdirSync, readFileSync } from 'node:fs';
 import { type AddressInfo, connect } from 'node:net';
 import { createServer } from 'node:tls';
 import test, { type ExecutionContext } from 'ava';
@@ -110,6 +110,15 @@ test('the plain port serves only the methods of clients, and sends no redirect',
   t.like(await caller(t, port, client)('Get'), { result: RetCode.NOT_MASTER, body: { length: BODY.length } });
   await server.close(0);
   await t.throwsAsync(caller(t, plain_port)('Add'), { message: /ECONNREFUSED/ });
+});
+
+test('no RPC client in the sources is created without options, which would make it ignore TLS', (t) => {
+  const sources = readdirSync('src/ts', { recursive: true, encoding: 'utf8' }).filter((path) => path.endsWith('.ts'));
+  t.true(sources.length > 100);
+  t.deepEqual(
+    sources.filter((path) => readFileSync(`src/ts/${path}`, 'utf8').includes('new RpcClient()')),
+    [],
+  );
 });
 
 test('a request from a web page is refused', async (t) => {

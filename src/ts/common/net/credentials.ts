@@ -5,6 +5,7 @@ import type { Socket } from 'node:net';
 import { createSecureContext, type PeerCertificate, type SecureContext } from 'node:tls';
 import { errorMessage, PhxError } from '../../errors.js';
 import { type Logger, SILENT_LOGGER } from '../logger.js';
+import { ThrottledLogger } from '../throttled_logger.js';
 import type { ApiTlsSettings, TlsFiles } from './tls_settings.js';
 
 /** The files are read again at most this often. */
@@ -56,6 +57,7 @@ export class Credentials {
   readonly #files: Files;
   readonly #sockets = new Set<Socket>();
   #logger: Logger = SILENT_LOGGER;
+  #dial_log = new ThrottledLogger(SILENT_LOGGER);
   #loaded: LoadedCredentials;
   #read_at_ms = performance.now();
   #last_problem = '';
@@ -66,11 +68,17 @@ export class Credentials {
     this.#loaded = load(files, read(files));
   }
 
-  /** Returns the credentials that all users of this settings object share. Throws PhxError CONFIG. */
+  /**
+   * Returns the credentials that all users of this settings object share. They keep the first logger, which is that of
+   * the server or application, and not that of a component. Throws PhxError CONFIG.
+   */
   static of(files: Files, logger?: Logger): Credentials {
     const credentials = by_settings.get(files) ?? new Credentials(files);
     by_settings.set(files, credentials);
-    if (logger !== undefined) credentials.#logger = logger;
+    if (logger !== undefined && credentials.#logger === SILENT_LOGGER) {
+      credentials.#logger = logger;
+      credentials.#dial_log = new ThrottledLogger(logger);
+    }
     return credentials;
   }
 
@@ -99,6 +107,11 @@ export class Credentials {
       clearInterval(this.#timer);
       this.#timer = undefined;
     });
+  }
+
+  /** Logs why a server was not accepted. Callers would otherwise treat it like one that is down, and retry silently. */
+  reportUnverified(address: string, error: string): void {
+    this.#dial_log.warn('unverified', { address, error }, 'cannot verify a server');
   }
 
   /** Reads the files now. */

@@ -2,10 +2,13 @@ import dns, { type LookupAddress } from 'node:dns';
 import { connect, isIP, type LookupFunction, type Socket } from 'node:net';
 import { checkServerIdentity, connect as connectTls, type PeerCertificate, TLSSocket } from 'node:tls';
 import { errorMessage } from '../../errors.js';
-import { isSocketPath, socketOptions } from './address.js';
+import { formatAddress, isSocketPath, socketOptions } from './address.js';
 import { Credentials, roleOf, unitOf } from './credentials.js';
 import { ALPN_NAMES, type Protocol } from './listener.js';
 import type { TlsSettings } from './tls_settings.js';
+
+/** The code of the error that a reply in plain text causes. */
+const NOT_TLS = 'ERR_SSL_WRONG_VERSION_NUMBER';
 
 /** The look-ups in progress, by host name. */
 const lookups = new Map<string, Promise<LookupAddress[]>>();
@@ -30,6 +33,12 @@ export function dial(host: string, port: number, tls?: TlsSettings, protocol: Pr
     checkServerIdentity: checkNode,
   });
   credentials.track(socket);
+  socket.once('error', (error: NodeJS.ErrnoException) => {
+    const is_unverified = Boolean(socket.authorizationError) || error.code === NOT_TLS;
+    // The Paxos transport logs its own problems.
+    if (is_unverified && protocol === 'rpc')
+      credentials.reportUnverified(formatAddress(host, port), dialProblem(error));
+  });
   return socket.setNoDelay(true).setKeepAlive(true);
 }
 
@@ -40,7 +49,7 @@ export function readyEvent(socket: Socket): 'connect' | 'secureConnect' {
 
 /** Describes why `dial` failed. If a name has several addresses, Node.js reports an error without a message. */
 export function dialProblem(error: NodeJS.ErrnoException): string {
-  if (error.code === 'ERR_SSL_WRONG_VERSION_NUMBER') return 'the server does not use TLS';
+  if (error.code === NOT_TLS) return 'the server does not use TLS';
   return error instanceof AggregateError ? error.errors.map(errorMessage).join('; ') : error.message;
 }
 
