@@ -40,7 +40,7 @@ export interface LoadedCredentials {
   readonly pem: Pem;
   readonly context: SecureContext;
   readonly role: Role;
-  /** The own certificate and its intermediates. */
+  /** The local certificate and its intermediates. */
   readonly chain: readonly X509Certificate[];
   readonly authorities: readonly X509Certificate[];
 }

@@ -14,7 +14,7 @@ const NOT_TLS = 'ERR_SSL_WRONG_VERSION_NUMBER';
 const lookups = new Map<string, Promise<LookupAddress[]>>();
 
 /**
- * Opens a connection. A host name is resolved anew, and each of its addresses is tried in turn. With TLS, the server
+ * Opens a connection. A host name is resolved again, and each of its addresses is tried in turn. With TLS, the server
  * must present a node's certificate for `host`. A Unix socket is private to its owner, and never uses TLS.
  */
 export function dial(host: string, port: number, tls?: TlsSettings, protocol: Protocol = 'rpc'): Socket {

@@ -14,7 +14,7 @@ export type TlsMode = (typeof TLS_MODES)[number];
 
 /** The PEM files with which a client or server takes part in mutual TLS. Changed files apply within a second. */
 export interface TlsFiles {
-  /** The own certificate, followed by any intermediate certificates. */
+  /** The certificate to present, followed by any intermediate certificates. */
   readonly cert_file: string;
   /** The unencrypted private key of the certificate. */
   readonly key_file: string;
