@@ -1,6 +1,7 @@
 import type { MessageAttributeValue, SendMessageCommandInput, SQS } from '@aws-sdk/client-sqs';
 import test from 'ava';
 import { Consumer } from 'sqs-consumer';
+import { connect } from '../../../src/ts/index.js';
 import { until } from '../../support/waiting.js';
 import { shareGateway } from '../fixture.js';
 import { bodiesOf, codeOf, FIFO, newQueue, refuses, sqsClient } from './fixture.js';
@@ -283,6 +284,17 @@ test('SQS and the HTTP API share their messages', async (t) => {
     b: { DataType: 'Binary', BinaryValue: Uint8Array.of(254) },
     'PhxQueue.BodyEncoding': text('base64'),
   });
+});
+
+test('SQS and the SDK share their messages', async (t) => {
+  const { name, send, next } = await newQueue(sqs);
+  const client = await connect(api.url);
+  t.teardown(() => client.close());
+  const queue = client.queue(name);
+  await queue.send({ from: 'sdk' });
+  t.is((await next()).Body, '{"from":"sdk"}');
+  await send('{"from":"sqs"}');
+  t.like(await queue.receive(), [{ body: { from: 'sqs' } }]);
 });
 
 test('sends to a pub, and receives from its lease group', async (t) => {

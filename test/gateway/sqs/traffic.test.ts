@@ -1,6 +1,8 @@
 import { once } from 'node:events';
 import test from 'ava';
+import { Registry } from 'prom-client';
 import type { GatewayContext } from '../../../src/ts/gateway/api/route.js';
+import { requestMetrics } from '../../../src/ts/gateway/process/request_metrics.js';
 import { RawConnection } from '../../support/raw_connection.js';
 import { until } from '../../support/waiting.js';
 import { addGateway, shareGateway } from '../fixture.js';
@@ -100,4 +102,12 @@ test('a full queue fails a whole batch with an error that the SDK retries', asyn
     name: 'RequestThrottled',
     $metadata: { attempts: 2 },
   });
+});
+
+test('counts its requests under the route "sqs"', async (t) => {
+  const registry = new Registry();
+  const { url } = await addGateway(t, api.cluster, { plugins: [requestMetrics(registry)] });
+  await sqsClient(url).listQueues({});
+  await until('the request is counted', async () => (await registry.metrics()).includes('requests_total{'));
+  t.regex(await registry.metrics(), /^phxqueue_api_requests_total\{route="sqs",status="200"\} 1$/m);
 });

@@ -2,6 +2,13 @@
 import type { FastifyInstance } from 'fastify';
 import { Counter, Histogram, type Registry } from 'prom-client';
 
+declare module 'fastify' {
+  interface FastifyContextConfig {
+    /** The label of a route outside the route table. */
+    metrics_name?: string;
+  }
+}
+
 const BUCKETS_S = [0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 1, 5, 30];
 
 /** Registers the metrics, and returns the Fastify plugin that feeds them. */
@@ -21,7 +28,8 @@ export function requestMetrics(registry: Registry): (app: FastifyInstance) => vo
   });
   return (app) => {
     app.addHook('onResponse', (request, reply, done) => {
-      const route = request.routeOptions.config.route?.name ?? 'other';
+      const { config } = request.routeOptions;
+      const route = config.route?.name ?? config.metrics_name ?? 'other';
       requests.inc({ route, status: reply.statusCode });
       durations.observe({ route }, reply.elapsedTime / 1_000);
       done();

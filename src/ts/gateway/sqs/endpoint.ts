@@ -93,7 +93,7 @@ export async function sqsEndpoint(app: FastifyInstance, context: GatewayContext,
     scope.removeAllContentTypeParsers();
     scope.addContentTypeParser('*', (_request, _payload, done) => done(null));
     const handler = (request: FastifyRequest, reply: FastifyReply): void => void serve(request, reply);
-    for (const url of PATHS) scope.post(url, { config: { access: 'self_checked' } }, handler);
+    for (const url of PATHS) scope.post(url, { config: { access: 'self_checked', metrics_name: 'sqs' } }, handler);
   });
 }
 

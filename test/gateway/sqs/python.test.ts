@@ -1,0 +1,86 @@
+/** Runs boto3 and a Celery worker against a gateway that checks signatures. It installs them with pip. */
+import { execFile, spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { mkdtemp, rm } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { join, resolve } from 'node:path';
+import { promisify } from 'node:util';
+import test, { type ExecutionContext } from 'ava';
+import { errorMessage } from '../../../src/ts/errors.js';
+import { digestOf, keyIdOf, newSecret } from '../../../src/ts/protocol/queues/keys.js';
+import { IS_FULL } from '../../support/tiers.js';
+import { TEST_TIMEOUT_MS, until } from '../../support/waiting.js';
+import { startApi } from '../fixture.js';
+import { AWS_ENV } from './fixture.js';
+
+const SCRIPTS = resolve('test/gateway/sqs/python');
+const run = promisify(execFile);
+const venv = IS_FULL ? await mkdtemp(join(tmpdir(), 'phxqueue-python-')) : '';
+const python = join(venv, 'bin/python');
+
+/** Resolves to the reason why the tests cannot run, or to null. */
+async function install(): Promise<string | null> {
+  const options = { timeout: TEST_TIMEOUT_MS };
+  try {
+    await run('python3', ['-m', 'venv', venv], options);
+    await run(python, ['-m', 'pip', 'install', '--no-compile', '-qr', join(SCRIPTS, 'requirements.txt')], options);
+    return null;
+  } catch (error) {
+    await rm(venv, { recursive: true, force: true });
+    return `cannot install the Python packages: ${errorMessage(error).slice(0, 200)}`;
+  }
+}
+
+const skip_reason = IS_FULL ? await install() : 'full tier';
+if (skip_reason === null) test.after.always(() => rm(venv, { recursive: true, force: true }));
+
+function pythonTest(title: string, body: (t: ExecutionContext) => Promise<void>): void {
+  if (skip_reason === null) test.serial(title, body);
+  else test.serial.skip(`${title} (${skip_reason})`, body);
+}
+
+/** Starts a gateway, and returns the options of a process that knows no other endpoint or key. */
+async function startForPython(t: ExecutionContext) {
+  const secret = newSecret();
+  const api = await startApi(t, {}, { keys: { required: true, admin_key: secret } });
+  await api.gateway.keys.established;
+  const env = {
+    ...AWS_ENV,
+    AWS_ENDPOINT_URL_SQS: api.url,
+    AWS_DEFAULT_REGION: 'us-east-1',
+    AWS_ACCESS_KEY_ID: keyIdOf(digestOf(secret)),
+    AWS_SECRET_ACCESS_KEY: secret,
+    PYTHONPYCACHEPREFIX: join(venv, 'cache'),
+    C_FORCE_ROOT: 'true',
+  };
+  const read = async (path: string) =>
+    (await api.call('GET', path, undefined, { headers: { authorization: `Bearer ${secret}` } })).body;
+  return { read, options: { cwd: SCRIPTS, env, timeout: 2 * TEST_TIMEOUT_MS } };
+}
+
+pythonTest('boto3 uses every operation', async (t) => {
+  const { options } = await startForPython(t);
+  t.is((await run(python, ['use_boto3.py'], options)).stdout, 'done\n');
+});
+
+pythonTest('a Celery worker runs tasks, retries and countdowns', async (t) => {
+  const { options, read } = await startForPython(t);
+  const flags = ['--concurrency=2', '--without-mingle', '--without-gossip'];
+  const worker = spawn(python, ['-m', 'celery', '--app=tasks', 'worker', ...flags], options);
+  const closed = once(worker, 'close');
+  t.teardown(async () => {
+    worker.kill('SIGTERM');
+    await closed;
+  });
+  let output = '';
+  for (const stream of [worker.stdout, worker.stderr]) stream.on('data', (chunk) => (output += chunk));
+  await run(python, ['tasks.py'], options);
+  const plain = Array.from({ length: 20 }, (_, number) => `plain ${number}`);
+  const expected = ['flaky 0', 'flaky 1', 'flaky 2', 'later', ...plain].sort();
+  const ran = (): string[] => Array.from(output.matchAll(/^ran (.*)$/gm), ([, text = '']) => text).sort();
+  const isDone = async (): Promise<boolean> =>
+    ran().length >= expected.length && (await read('/v1/queues/celery')).groups[0].acknowledged >= expected.length;
+  await until('every task has run and is deleted', isDone, 200).catch(() => t.fail(output));
+  t.deepEqual(ran(), expected);
+  t.like(await read('/v1/queues/celery'), { sent: expected.length, groups: [{ ready: 0, in_flight: 0 }] });
+});
