@@ -1,0 +1,24 @@
+# Build it in the repository's root: docker build -f deploy/Dockerfile -t phxqueue:local .
+FROM rust:1-slim-bookworm AS rust
+
+FROM node:22-bookworm AS build
+COPY --from=rust /usr/local/cargo /usr/local/cargo
+COPY --from=rust /usr/local/rustup /usr/local/rustup
+ENV CARGO_HOME=/usr/local/cargo RUSTUP_HOME=/usr/local/rustup PATH=/usr/local/cargo/bin:$PATH
+WORKDIR /build
+COPY . .
+RUN npm ci --ignore-scripts
+RUN node scripts/build_native.mjs --required
+RUN npm pack && tar -xzf phxqueue-*.tgz
+RUN cp package-lock.json .npmrc package && cd package && npm ci --omit=dev --ignore-scripts
+
+FROM node:22-bookworm-slim
+COPY --from=build /build/package /opt/phxqueue
+RUN install -d -o 1000 -g 1000 -m 700 /var/lib/phxqueue
+# On this address, the server needs API keys, and refuses to start without TLS or --behind-tls-proxy.
+ENV PATH=/opt/phxqueue/bin:$PATH PHXQUEUE_DATA=/var/lib/phxqueue PHXQUEUE_LISTEN=0.0.0.0:7400
+USER 1000:1000
+VOLUME /var/lib/phxqueue
+EXPOSE 7400 7401
+ENTRYPOINT ["phxqueue"]
+CMD ["serve"]

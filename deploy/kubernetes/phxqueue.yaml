@@ -1,0 +1,125 @@
+# Three nodes with TLS and API keys. Create the two Secrets first: see docs/operations/deployment.md.
+apiVersion: v1
+kind: Service
+metadata:
+  name: phxqueue
+  labels: { app.kubernetes.io/name: phxqueue }
+spec:
+  selector: { app.kubernetes.io/name: phxqueue }
+  ports:
+    - { name: api, port: 7400, targetPort: api, appProtocol: https }
+---
+apiVersion: v1
+kind: Service
+metadata:
+  name: phxqueue-peers
+  labels: { app.kubernetes.io/name: phxqueue }
+spec:
+  clusterIP: None
+  # A node becomes ready only after it has found its peers.
+  publishNotReadyAddresses: true
+  selector: { app.kubernetes.io/name: phxqueue }
+  ports:
+    - { name: peer, port: 7401, targetPort: peer }
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: phxqueue
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels: { app.kubernetes.io/name: phxqueue }
+---
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: phxqueue
+  labels: { app.kubernetes.io/name: phxqueue }
+spec:
+  serviceName: phxqueue-peers
+  replicas: 3
+  # A new cluster needs all its nodes at once. Updates still replace one pod at a time.
+  podManagementPolicy: Parallel
+  minReadySeconds: 10
+  selector:
+    matchLabels: { app.kubernetes.io/name: phxqueue }
+  template:
+    metadata:
+      labels: { app.kubernetes.io/name: phxqueue }
+    spec:
+      automountServiceAccountToken: false
+      # The variables of the Service would begin with PHXQUEUE_, as the server's own settings do.
+      enableServiceLinks: false
+      terminationGracePeriodSeconds: 30
+      securityContext:
+        runAsNonRoot: true
+        runAsUser: 1000
+        runAsGroup: 1000
+        fsGroup: 1000
+        fsGroupChangePolicy: OnRootMismatch
+        seccompProfile: { type: RuntimeDefault }
+      affinity:
+        podAntiAffinity:
+          requiredDuringSchedulingIgnoredDuringExecution:
+            - topologyKey: kubernetes.io/hostname
+              labelSelector:
+                matchLabels: { app.kubernetes.io/name: phxqueue }
+      containers:
+        - name: phxqueue
+          # Replace this with the name under which you have pushed the image.
+          image: registry.example/phxqueue:0.1.0
+          env:
+            - name: POD_NAME
+              valueFrom:
+                fieldRef: { fieldPath: metadata.name }
+            - name: PHXQUEUE_SELF
+              value: $(POD_NAME).phxqueue-peers:7401
+            - name: PHXQUEUE_PEERS
+              value: phxqueue-0.phxqueue-peers:7401,phxqueue-1.phxqueue-peers:7401,phxqueue-2.phxqueue-peers:7401
+            - name: PHXQUEUE_PEER_LISTEN
+              value: 0.0.0.0:7401
+            - name: PHXQUEUE_TLS_CA
+              value: /etc/phxqueue/ca.crt
+            - name: PHXQUEUE_TLS_CERT
+              value: /etc/phxqueue/tls.crt
+            - name: PHXQUEUE_TLS_KEY
+              value: /etc/phxqueue/tls.key
+            - name: PHXQUEUE_ADMIN_KEY
+              valueFrom:
+                secretKeyRef: { name: phxqueue-admin, key: key }
+          ports:
+            - { name: api, containerPort: 7400 }
+            - { name: peer, containerPort: 7401 }
+          # Reading a large log can block the store for a while, which the liveness probe tolerates for two minutes.
+          livenessProbe:
+            httpGet: { path: /healthz, port: api, scheme: HTTPS }
+            periodSeconds: 10
+            timeoutSeconds: 6
+            failureThreshold: 12
+          readinessProbe:
+            httpGet: { path: /readyz, port: api, scheme: HTTPS }
+            periodSeconds: 5
+            timeoutSeconds: 5
+          # There is no CPU limit, because a throttled master misses its heartbeats.
+          resources:
+            requests: { cpu: "1", memory: 2Gi }
+            limits: { memory: 2Gi }
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: { drop: [ALL] }
+          volumeMounts:
+            - { name: data, mountPath: /var/lib/phxqueue }
+            - { name: tls, mountPath: /etc/phxqueue, readOnly: true }
+      volumes:
+        - name: tls
+          # The mode is 0440.
+          secret: { secretName: phxqueue-tls, defaultMode: 288 }
+  volumeClaimTemplates:
+    - metadata:
+        name: data
+      spec:
+        accessModes: [ReadWriteOnce]
+        resources:
+          requests: { storage: 20Gi }

@@ -1,0 +1,102 @@
+# Run with: promtool test rules alerts.test.yml
+rule_files: [alerts.yml]
+
+tests:
+  - name: a healthy cluster raises no alert
+    interval: 1m
+    input_series:
+      - { series: 'up{job="phxqueue", instance="db1"}', values: 1x30 }
+      - { series: 'up{job="phxqueue", instance="db2"}', values: 1x30 }
+      - { series: 'phxqueue_paxos_applied_instance{job="phxqueue", instance="db1", group="0"}', values: 500000x30 }
+      - { series: 'phxqueue_paxos_applied_instance{job="phxqueue", instance="db2", group="0"}', values: 499000x30 }
+      - { series: 'phxqueue_store_master{job="phxqueue", instance="db1", group="0"}', values: 1x30 }
+      - { series: 'phxqueue_paxos_votes{job="phxqueue", instance="db1"}', values: 1x30 }
+      - { series: 'phxqueue_paxos_suspended{job="phxqueue", instance="db1", group="0"}', values: 0x30 }
+      - {
+          series: 'phxqueue_certificate_expiry_seconds{job="phxqueue", instance="db1", certificate="own"}',
+          values: 9000000x30,
+        }
+      - { series: 'phxqueue_log_low_on_space{job="phxqueue", instance="db1"}', values: 0x30 }
+      - { series: 'phxqueue_log_repairs_total{job="phxqueue", instance="db1", source="peer"}', values: 3x30 }
+      - { series: 'phxqueue_log_quarantined{job="phxqueue", instance="db1"}', values: 0x30 }
+      - { series: 'phxqueue_store_reconciliation_findings_total{job="phxqueue", instance="db1"}', values: 0x30 }
+      - { series: 'phxqueue_store_queue_state_bytes{job="phxqueue", instance="db1", group="0"}', values: 1000x30 }
+      - {
+          series: 'phxqueue_group_oldest_ready_age_seconds{job="phxqueue", instance="db1", queue="a", group="default"}',
+          values: 5x30,
+        }
+      - {
+          series: 'phxqueue_group_dead_lettered_total{job="phxqueue", instance="db1", queue="a", group="default"}',
+          values: 2x30,
+        }
+      - {
+          series: 'phxqueue_group_expired_total{job="phxqueue", instance="db1", queue="a", group="default"}',
+          values: 0x30,
+        }
+      - { series: 'phxqueue_api_requests_total{job="phxqueue", instance="db1", status="503"}', values: 0+1x30 }
+      - { series: 'phxqueue_log_append_seconds_bucket{job="phxqueue", instance="db1", le="0.05"}', values: 0+100x30 }
+      - { series: 'phxqueue_log_append_seconds_bucket{job="phxqueue", instance="db1", le="1"}', values: 0+100x30 }
+      - { series: 'phxqueue_log_append_seconds_bucket{job="phxqueue", instance="db1", le="+Inf"}', values: 0+100x30 }
+      - { series: 'phxqueue_api_requests_total{job="phxqueue", instance="db1", status="200"}', values: 0+100x30 }
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples: []
+
+  - name: each fault raises its alert once
+    interval: 1m
+    input_series:
+      - { series: 'up{job="phxqueue", instance="db1"}', values: 1x30 }
+      - { series: 'up{job="phxqueue", instance="db2"}', values: 0x30 }
+      - { series: 'phxqueue_paxos_applied_instance{job="phxqueue", instance="db1", group="0"}', values: 500000x30 }
+      - { series: 'phxqueue_paxos_applied_instance{job="phxqueue", instance="db2", group="0"}', values: 10x30 }
+      - { series: 'phxqueue_store_master{job="phxqueue", instance="db1", group="0"}', values: 0x30 }
+      - { series: 'phxqueue_paxos_votes{job="phxqueue", instance="db1"}', values: 0x30 }
+      - { series: 'phxqueue_paxos_suspended{job="phxqueue", instance="db1", group="0"}', values: 1x30 }
+      - {
+          series: 'phxqueue_certificate_expiry_seconds{job="phxqueue", instance="db1", certificate="own"}',
+          values: 86400x30,
+        }
+      - { series: 'phxqueue_log_low_on_space{job="phxqueue", instance="db1"}', values: 1x30 }
+      - { series: 'phxqueue_log_repairs_total{job="phxqueue", instance="db1", source="peer"}', values: 0+1x30 }
+      - { series: 'phxqueue_log_quarantined{job="phxqueue", instance="db1"}', values: 1x30 }
+      - { series: 'phxqueue_store_reconciliation_findings_total{job="phxqueue", instance="db1"}', values: 0+1x30 }
+      - { series: 'phxqueue_store_queue_state_bytes{job="phxqueue", instance="db1", group="0"}', values: 400000000x30 }
+      - {
+          series: 'phxqueue_group_oldest_ready_age_seconds{job="phxqueue", instance="db1", queue="a", group="default"}',
+          values: 700x30,
+        }
+      - {
+          series: 'phxqueue_group_dead_lettered_total{job="phxqueue", instance="db1", queue="a", group="default"}',
+          values: 0+1x30,
+        }
+      - {
+          series: 'phxqueue_group_expired_total{job="phxqueue", instance="db1", queue="a", group="default"}',
+          values: 0+1x30,
+        }
+      - { series: 'phxqueue_api_requests_total{job="phxqueue", instance="db1", status="503"}', values: 0+50x30 }
+      - { series: 'phxqueue_log_append_seconds_bucket{job="phxqueue", instance="db1", le="0.05"}', values: 0x30 }
+      - { series: 'phxqueue_log_append_seconds_bucket{job="phxqueue", instance="db1", le="1"}', values: 0+100x30 }
+      - { series: 'phxqueue_log_append_seconds_bucket{job="phxqueue", instance="db1", le="+Inf"}', values: 0+100x30 }
+      - { series: 'phxqueue_api_requests_total{job="phxqueue", instance="db1", status="200"}', values: 0+100x30 }
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples:
+          - { labels: '{alertname="PhxQueueNodeDown"}', value: 1 }
+          - { labels: '{alertname="PhxQueueMajorityDown"}', value: 1 }
+          - { labels: '{alertname="PhxQueueNoMaster"}', value: 1 }
+          - { labels: '{alertname="PhxQueueNodeNotVoting"}', value: 1 }
+          - { labels: '{alertname="PhxQueueGroupSuspended"}', value: 1 }
+          - { labels: '{alertname="PhxQueueNodeLags"}', value: 1 }
+          - { labels: '{alertname="PhxQueueApiErrors"}', value: 1 }
+          - { labels: '{alertname="PhxQueueCertificateExpires"}', value: 1 }
+          - { labels: '{alertname="PhxQueueDiskFull"}', value: 1 }
+          - { labels: '{alertname="PhxQueueDiskSlow"}', value: 1 }
+          - { labels: '{alertname="PhxQueueLogRepaired"}', value: 1 }
+          - { labels: '{alertname="PhxQueueLogDamaged"}', value: 1 }
+          - { labels: '{alertname="PhxQueueReconciliationMismatch"}', value: 1 }
+          - { labels: '{alertname="PhxQueueStateNearLimit"}', value: 1 }
+          - { labels: '{alertname="PhxQueueMessagesWaiting"}', value: 1 }
+          - { labels: '{alertname="PhxQueueDeadLetters"}', value: 1 }
+          - { labels: '{alertname="PhxQueueMessagesExpired"}', value: 1 }

@@ -1,0 +1,135 @@
+# Alerts for a cluster of `phxqueue serve` nodes. alerts.test.yml has their tests.
+groups:
+  - name: phxqueue-availability
+    rules:
+      - alert: PhxQueueNodeDown
+        expr: up{job=~"phxqueue.*"} == 0
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} is down, or cannot reach a majority."
+          runbook: docs/operations/cluster.md#if-a-node-does-not-become-ready
+      # With API keys, the survivors of a lost majority stop serving metrics after 30 s.
+      - alert: PhxQueueMajorityDown
+        expr: avg by (job) (up{job=~"phxqueue.*"}) <= 0.5
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "No majority of the nodes of {{ $labels.job }} answers."
+          runbook: docs/operations/recovery.md#no-master
+      - alert: PhxQueueNoMaster
+        expr: sum by (job, group) (phxqueue_store_master) == 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "Paxos group {{ $labels.group }} of {{ $labels.job }} has no master."
+          runbook: docs/operations/recovery.md#no-master
+      - alert: PhxQueueNodeNotVoting
+        expr: phxqueue_paxos_votes == 0
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} does not vote; /readyz says why."
+          runbook: docs/operations/recovery.md#a-replica-has-lost-its-disk
+      - alert: PhxQueueGroupSuspended
+        expr: max by (job, instance) (phxqueue_paxos_suspended) == 1
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} has a suspended Paxos group."
+          runbook: docs/operations/recovery.md#a-paxos-group-is-suspended
+      - alert: PhxQueueNodeLags
+        expr: |
+          max by (job, group) (phxqueue_paxos_applied_instance)
+          - on (job, group) group_right () phxqueue_paxos_applied_instance > 100000
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} lags behind in Paxos group {{ $labels.group }}."
+          runbook: docs/operations/recovery.md#a-replica-lags-behind
+      - alert: PhxQueueApiErrors
+        expr: |
+          sum by (job) (rate(phxqueue_api_requests_total{status=~"5..", route!="getReadiness"}[5m]))
+          / sum by (job) (rate(phxqueue_api_requests_total[5m])) > 0.05
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: "More than 5 % of the requests to {{ $labels.job }} fail."
+          runbook: docs/operations/monitoring.md#logs
+      - alert: PhxQueueCertificateExpires
+        expr: |
+          phxqueue_certificate_expiry_seconds < 14 * 86400
+          or phxqueue_gateway_certificate_expiry_seconds < 14 * 86400
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "The {{ $labels.certificate }} certificate of {{ $labels.instance }} expires within 14 days."
+          runbook: docs/operations/tls.md
+
+  - name: phxqueue-storage
+    rules:
+      - alert: PhxQueueDiskFull
+        expr: phxqueue_log_low_on_space == 1
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "The disk of {{ $labels.instance }} is full."
+          runbook: docs/operations/recovery.md#a-disk-is-full
+      - alert: PhxQueueDiskSlow
+        expr: histogram_quantile(0.99, rate(phxqueue_log_append_seconds_bucket[5m])) > 0.1
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "Writes to the log of {{ $labels.instance }} take more than 100 ms."
+          runbook: docs/operations/capacity.md#disk
+      - alert: PhxQueueLogRepaired
+        expr: increase(phxqueue_log_repairs_total[1h]) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "The disk of {{ $labels.instance }} has corrupted data, which the node repaired."
+          runbook: docs/operations/recovery.md#the-log-reports-repairs
+      - alert: PhxQueueLogDamaged
+        expr: phxqueue_log_unrepaired_damage > 0 or phxqueue_log_quarantined == 1
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} has a damaged or quarantined log."
+          runbook: docs/operations/recovery.md#the-log-reports-repairs
+      - alert: PhxQueueReconciliationMismatch
+        expr: increase(phxqueue_store_reconciliation_findings_total[1h]) > 0
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} has found a mismatch; run phxqueue cluster reconcile."
+          runbook: docs/operations/monitoring.md#logs
+      - alert: PhxQueueStateNearLimit
+        expr: max by (job, group) (phxqueue_store_queue_state_bytes) > 0.8 * 448 * 1024 * 1024
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "Paxos group {{ $labels.group }} of {{ $labels.job }} will soon refuse sends."
+          runbook: docs/operations/capacity.md#named-queues
+
+  - name: phxqueue-queues
+    rules:
+      # Every node reports the same counts, so these rules take the maximum. Adjust the age to your queues.
+      - alert: PhxQueueMessagesWaiting
+        expr: max by (job, queue, group) (phxqueue_group_oldest_ready_age_seconds) > 600
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "Messages of {{ $labels.queue }} have waited 10 minutes for the group {{ $labels.group }}."
+          runbook: docs/operations/monitoring.md#named-queues
+      - alert: PhxQueueDeadLetters
+        expr: max by (job, queue, group) (increase(phxqueue_group_dead_lettered_total[15m])) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "Messages of {{ $labels.queue }} have failed all attempts in the group {{ $labels.group }}."
+          runbook: docs/operations/monitoring.md#named-queues
+      - alert: PhxQueueMessagesExpired
+        expr: |
+          max by (job, queue) (increase(phxqueue_group_expired_total[15m])) > 0
+          or max by (job, queue) (increase(phxqueue_queue_expired_without_group_total[15m])) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "Unconsumed messages of {{ $labels.queue }} have expired."
+          runbook: docs/operations/monitoring.md#named-queues
