@@ -64,7 +64,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "The {{ $labels.certificate }} certificate of {{ $labels.instance }} expires within 14 days."
-          runbook: docs/operations/tls.md
+          runbook: docs/operations/tls.md#renew-a-certificate
 
   - name: phxqueue-storage
     rules:

@@ -6,7 +6,7 @@ import { checkRouteRule } from '../../../src/ts/gateway/auth/route_rules.js';
 import { startGateway } from '../../../src/ts/gateway/gateway.js';
 import { newSecret, RIGHTS, type Right } from '../../../src/ts/protocol/queues/keys.js';
 import { HOUR_MS } from '../fixture.js';
-import { ADMIN, addKeyedGateway, type KeyedApi, startStore } from './fixture.js';
+import { ADMIN, addKeyedGateway, type KeyedApi, send, startStore } from './fixture.js';
 
 /**
  * The expected right of each route, stated independently of the route table. A route that is not listed must need
@@ -25,6 +25,7 @@ const RULES: Readonly<Record<string, string>> = {
 const QUEUE = 'orders';
 /** The queue itself, all queues, a matching prefix, and three patterns that nearly match. */
 const PATTERNS = [QUEUE, '*', 'ord*', 'order', 'orders-*', 'Orders'];
+const SQS_PURGE = { 'x-amz-target': 'AmazonSQS.PurgeQueue', 'content-type': 'application/x-amz-json-1.0' };
 
 interface Endpoint {
   readonly method: string;
@@ -101,8 +102,11 @@ test.serial('every route refuses every key without its right, and nothing change
       failures.push(`${method} ${url} (${name}, "${ruleOf(endpoint)}") answers ${status} to ${who} key`);
     };
     if (name === undefined) {
-      // Outside the table are the console's static files, and protocols that check signatures in their own tests.
-      if (!is_public) for (const [who, secret] of Object.entries(invalid)) await expect(who, secret, [400, 401, 403]);
+      // Outside the table are the console's static files, and the SQS endpoint, whose own tests cover signed requests.
+      if (is_public) continue;
+      const { status } = await send(api.gateway.url, line, SQS_PURGE, { QueueUrl: `${api.gateway.url}/0/${QUEUE}` });
+      if (status !== 403)
+        failures.push(`${method} ${url}, which checks callers by itself, answers ${status} to no key`);
     } else if (ruleOf(endpoint) === 'public') {
       await expect('no', null, [200]);
     } else {
