@@ -59,7 +59,8 @@ export function logIdentity(identity: Identity): Uint8Array {
   return createHash('sha256').update(text).digest().subarray(0, 16);
 }
 
-async function readIdentity(path: string): Promise<Identity | null> {
+/** Reads an identity file; null if there is none. Throws CONFIG if it is malformed. */
+export async function readIdentity(path: string): Promise<Identity | null> {
   let text: string;
   try {
     text = await readFile(path, 'utf8');

@@ -12,7 +12,8 @@ import type { KnownPeer, Origin, OwnRecord } from './types.js';
 /** The group number under which the log stores the node records. No Paxos group has it. */
 export const NODE_GROUP = 0xffff_fffe;
 
-const SLOT_OWN = 0;
+/** The slot of the replica's record about itself. */
+export const SLOT_OWN = 0;
 const SLOT_PEERS = 1;
 /** Version 1 is still read. It has no member ids, because only initial members could vote. */
 const VERSION = 2;
@@ -61,7 +62,7 @@ export function readNodeRecords(log: Pick<LogEngine, 'state' | 'recovery'>): Nod
   const own = log.state(NODE_GROUP, SLOT_OWN);
   const peers = log.state(NODE_GROUP, SLOT_PEERS);
   return {
-    own: own === null ? null : decodeOwn(parse(own)),
+    own: own === null ? null : decodeOwnRecord(own),
     peers: peers === null ? [] : decodePeers(parse(peers)),
   };
 }
@@ -93,7 +94,9 @@ function parse(body: Uint8Array): object {
   return json;
 }
 
-function decodeOwn(json: object): OwnRecord {
+/** Decodes the body of the record in `SLOT_OWN`. Throws like `readNodeRecords`. */
+export function decodeOwnRecord(body: Uint8Array): OwnRecord {
+  const json = parse(body);
   const fields = decodeFields(json);
   const { incarnation, boot_count, agreed_members, initial_members, member_id, initial_level } = fields;
   const origin = ORIGINS.find((known) => known === fields.origin);

@@ -66,9 +66,14 @@ export function membersValue(origin: Ballot, membership: MembershipValue): Uint8
   return value;
 }
 
+/** Whether a value is a membership value. Its header is enough. */
+export function isMembership(value: Uint8Array): boolean {
+  return value[0] === KIND_MEMBERS && value[1] === VERSION;
+}
+
 /** Decodes a membership value; returns null for other values. Throws LOG_CORRUPT if it is malformed. */
 export function membershipOf(value: Uint8Array): MembershipValue | null {
-  if (value[0] !== KIND_MEMBERS || value[1] !== VERSION) return null;
+  if (!isMembership(value)) return null;
   const membership = decodeMembership(value.subarray(HEADER_BYTES), viewOf(value).getUint32(4, true));
   if (membership === null) throw new PhxError('LOG_CORRUPT', 'a membership value is malformed');
   return membership;

@@ -20,7 +20,8 @@ import { NodeFiles } from '../../wal/node_files.js';
 export const LOG_FOLDER = 'log';
 /** The folder in which the replacement for a damaged log is prepared. */
 export const NEW_LOG_FOLDER = 'log.new';
-const QUARANTINED_NAME = /^log\.damaged-\d{8}T\d{6}Z$/;
+/** Matches the folder of a quarantined log. */
+export const QUARANTINED_NAME = /^log\.damaged-\d{8}T\d{6}Z$/;
 
 /**
  * Creates the data folder if it is missing, private to its owner. `section` is the .conf section to name in the

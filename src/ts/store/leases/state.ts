@@ -39,6 +39,11 @@ export class GroupPartitions implements Times, SendState {
     return this.state_bytes < STATE_BYTES_MAX;
   }
 
+  /** The uids of the deleted queues. */
+  get closed_uids(): ReadonlySet<number> {
+    return this.#closed;
+  }
+
   values(): IterableIterator<Partition> {
     return this.#partitions.values();
   }

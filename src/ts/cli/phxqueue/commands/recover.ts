@@ -1,0 +1,106 @@
+/** `phxqueue recover`: makes a new cluster from the data folders that are left of an old one. */
+import { type Command, Option } from 'commander';
+import { UsageError } from '../../../common/command_line.js';
+import type { RecoveryReport } from '../../../restore/recover.js';
+import type { Target } from '../../../restore/target.js';
+import { addCommand } from '../command.js';
+import { print, printable, printFields, printResult, printTable, withProgress } from '../output.js';
+
+interface Flags {
+  readonly data?: string;
+  readonly conf?: string;
+  readonly clusterId?: string;
+  readonly dryRun?: boolean;
+  readonly dropUnusable?: boolean;
+  readonly json?: boolean;
+}
+
+/** Adds the command. */
+export function register(program: Command): void {
+  addCommand(program, 'recover', {
+    summary: 'Make a new cluster from the data folders that are left after a lost majority.',
+    details: `Stop all nodes of the old cluster first. The command reads surviving data folders, or copies of any age,
+      and never changes them. It writes the newest state that they hold into a new data folder, and reports what may be
+      missing. The new cluster has one node, and the old nodes cannot join it.`,
+    examples: [
+      'phxqueue recover /var/lib/phxqueue.old --dry-run',
+      'phxqueue recover copy-of-a copy-of-b --data /var/lib/phxqueue',
+      'phxqueue recover data/store.2.old --conf etc/store_server.0.conf',
+    ],
+  })
+    .argument('<folder...>', 'The old data folders.')
+    .option('--data <dir>', 'The new data folder for "phxqueue serve". It must be empty or missing.')
+    .addOption(
+      new Option('-c, --conf <file>', 'Write the data folder of this store or lock server instead.').conflicts('data'),
+    )
+    .option('--cluster-id <id>', 'For the other replicas of a lock server: the id that the first run printed.')
+    .option('--dry-run', 'Print the report, and write nothing.')
+    .option('--drop-unusable', 'Start a Paxos group empty if no folder has an intact checkpoint of it.')
+    .option('--json', 'Print JSON for scripts.')
+    .action(run);
+}
+
+async function run(folders: string[], flags: Flags): Promise<void> {
+  const { dryRun: dry_run = false, dropUnusable: drop_unusable } = flags;
+  const target = await targetOf(flags);
+  const { recover } = await import('../../../restore/recover.js');
+  const report = await withProgress((onProgress) => recover({ folders, target, dry_run, drop_unusable, onProgress }));
+  const written = dry_run ? { data: null, cluster_id: null } : { data: target.data_dir, cluster_id: target.cluster_id };
+  printResult(flags, { ...written, ...report }, () => {
+    printReport(report);
+    print(`\n${dry_run ? 'This was a dry run: nothing was written.' : printable(nextStep(target))}`);
+  });
+}
+
+async function targetOf({ data, conf, clusterId, dryRun }: Flags): Promise<Target> {
+  if (data === undefined && conf === undefined && !dryRun) {
+    throw new UsageError('name the new data folder with --data, or a server with --conf');
+  }
+  const { fileTarget, newClusterId, serveTarget } = await import('../../../restore/target.js');
+  const cluster_id = clusterId ?? newClusterId();
+  const target =
+    conf === undefined
+      ? serveTarget({ data: data ?? 'unused', cluster_id, peers: [], self: null })
+      : fileTarget(conf, cluster_id);
+  // Lock servers cannot add members, so all their replicas are recovered from the same folders.
+  if (target.service === 'lock') return target;
+  if (clusterId !== undefined) throw new UsageError('--cluster-id is only for lock servers');
+  if (target.identity.replica !== 1) {
+    throw new UsageError(
+      `${conf} is the file of replica ${target.identity.replica}: pass that of the store's first replica`,
+    );
+  }
+  return { ...target, voters: 1 };
+}
+
+function printReport({ logs, counts, groups, queues, warnings, may_be_missing }: RecoveryReport): void {
+  printTable(
+    ['LOG', 'REPLICA', 'DAMAGED PLACES'],
+    logs.map(({ path, replica, faults }) => [path, replica, faults]),
+  );
+  print();
+  const unconfirmed = groups.reduce((sum, group) => sum + group.unconfirmed, 0);
+  const fields = Object.entries({ ...counts, unconfirmed_log_entries: unconfirmed });
+  printFields(fields.map(([name, count]) => [name.replaceAll('_', ' '), count]));
+  if (queues.length > 0) {
+    print();
+    printTable(
+      ['QUEUE', 'COMPLETE AT LEAST UNTIL'],
+      queues.map(({ name, complete_until }) => [name, complete_until]),
+      2,
+    );
+  }
+  for (const warning of warnings) print(`warning: ${printable(warning)}`);
+  print('\nWhat may be missing:');
+  for (const line of may_be_missing) print(`- ${printable(line)}`);
+}
+
+function nextStep({ data_dir, service, cluster_id, voters, node_record }: Target): string {
+  const wrote = `Wrote ${data_dir}.`;
+  if (node_record !== undefined)
+    return `${wrote} Start it with --self but without --peers or --join, then add the other nodes.`;
+  if (service === 'store')
+    return `${wrote} Start this replica, then add the others with \`store_tool_main members add\`.`;
+  if (voters === 1) return wrote;
+  return `${wrote} Repeat this for each other replica, with the same folders and --cluster-id ${cluster_id}.`;
+}

@@ -1,0 +1,83 @@
+/** Finds the logs in the data folders that a recovery reads, and checks that they belong together. */
+import { existsSync } from 'node:fs';
+import { readdir, realpath } from 'node:fs/promises';
+import { basename, dirname, join, resolve, sep } from 'node:path';
+import { type Identity, INCOMPLETE_MARKER, readIdentity } from '../paxos/bootstrap/identity.js';
+import { sameMembers } from '../paxos/bootstrap/node_report.js';
+import { LOG_FOLDER, QUARANTINED_NAME } from '../replica/wal/log_directory.js';
+import { isLogFile, WalFolder } from '../replica/wal/wal_folder.js';
+import { refuse } from '../serve/options.js';
+import { OldLog } from './old_log.js';
+import type { Target } from './target.js';
+
+/** Rejects with PhxError CONFIG if writing the new data folder would change one of the old ones. */
+export async function checkOutside(data_dir: string, paths: readonly string[]): Promise<void> {
+  const output = await physicalPath(data_dir);
+  for (const path of await Promise.all(paths.map(physicalPath))) {
+    if (!`${output}${sep}`.startsWith(`${path}${sep}`)) continue;
+    refuse(`the new data folder must be outside ${path}, which is never changed: move that folder away first`);
+  }
+}
+
+/** Reads the logs of the folders, including quarantined ones. Rejects with PhxError CONFIG or LOG_FORMAT. */
+export async function readOldFolders(
+  paths: readonly string[],
+  target: Target,
+  onProgress: (text: string) => void,
+): Promise<OldLog[]> {
+  const found: { folder: WalFolder; identity: Identity }[] = [];
+  for (const path of new Set(await Promise.all(paths.map(physicalPath)))) {
+    const identity = await identityOf(path, target);
+    const [first] = found;
+    if (first !== undefined && identity.cluster !== first.identity.cluster) differ(first.folder.path, path);
+    for (const folder of await logsIn(path)) found.push({ folder, identity });
+  }
+  const logs: OldLog[] = [];
+  for (const { folder, identity } of found) logs.push(await OldLog.read(folder, identity, onProgress));
+  // The clusters of a deployment from files keep their name when they are recovered or bootstrapped again.
+  const formed = logs.flatMap(({ path, own }) => (own?.initial_members ? [{ path, list: own.initial_members }] : []));
+  for (const [index, { path, list }] of formed.entries()) {
+    const previous = formed[index - 1];
+    if (previous !== undefined && !sameMembers(previous.list, list)) differ(previous.path, path);
+  }
+  return logs;
+}
+
+async function identityOf(path: string, { identity: own, node_record }: Target): Promise<Identity> {
+  if (existsSync(join(path, INCOMPLETE_MARKER))) refuse(`${path} is the result of an interrupted restore or recovery`);
+  const identity = await readIdentity(join(path, 'identity.json'));
+  if (identity === null) refuse(`${path} is not a data folder, because it has no identity.json`);
+  const is_of_serve = /^serve\/[^/]+$/.test(identity.cluster);
+  if (node_record !== undefined && !is_of_serve) {
+    refuse(`${path} belongs to ${identity.cluster} of a deployment from files: use --conf instead of --data`);
+  }
+  if (node_record === undefined && is_of_serve) refuse(`${path} belongs to \`phxqueue serve\`: use --data, not --conf`);
+  if ((!is_of_serve && identity.cluster !== own.cluster) || identity.groups !== own.groups) {
+    const describe = ({ cluster, groups }: Identity): string => `${cluster} with ${groups} Paxos groups`;
+    refuse(`${path} belongs to ${describe(identity)}, but the configuration describes ${describe(own)}`);
+  }
+  return identity;
+}
+
+async function logsIn(path: string): Promise<WalFolder[]> {
+  const folders: WalFolder[] = [];
+  for (const name of (await readdir(path)).sort()) {
+    if (name !== LOG_FOLDER && !QUARANTINED_NAME.test(name)) continue;
+    if (!(await readdir(join(path, name))).some(isLogFile)) continue;
+    const folder = await WalFolder.open(join(path, name));
+    if (folder.holder !== null) refuse(`${path} is in use: stop its server, or pass a copy of the folder`);
+    folders.push(folder);
+  }
+  if (folders.length === 0) refuse(`${path} has no log`);
+  return folders;
+}
+
+function differ(one: string, other: string): never {
+  refuse(`${one} and ${other} belong to different clusters: pass only the folders of one`);
+}
+
+/** Resolves the symbolic links in a path whose end may not exist yet. */
+function physicalPath(path: string): Promise<string> {
+  const absolute = resolve(path);
+  return realpath(absolute).catch(async () => join(await physicalPath(dirname(absolute)), basename(absolute)));
+}

@@ -1,0 +1,150 @@
+/** Makes the data folder of a new cluster from what is left of an old one (docs/internals/recover.md). */
+import { replicaNumberOf, UNKNOWN_INCARNATION } from '../paxos/core/member_ids.js';
+import type { Member } from '../paxos/core/members_codec.js';
+import type { Gap } from '../paxos/storage/records.js';
+import { refuse } from '../serve/options.js';
+import { CATALOG_GROUP } from '../store/catalog/feature.js';
+import type { GroupState } from '../store/state/group_state.js';
+import { checkEmpty, inspectImages, type Summary, writeNewFolder } from './new_folder.js';
+import { NewestState } from './newest_state.js';
+import { checkOutside, readOldFolders } from './old_folders.js';
+import type { OldLog } from './old_log.js';
+import { QueueSurvey } from './queue_survey.js';
+import type { GroupImage } from './rebuild.js';
+import type { Target } from './target.js';
+
+/** The most gaps of one Paxos group that a sentence lists. */
+const GAPS_LISTED_MAX = 10;
+
+/** Options of {@link recover}. */
+export interface RecoverOptions {
+  /** The surviving data folders, or copies of them. */
+  readonly folders: readonly string[];
+  readonly target: Target;
+  /** Only reports what a recovery would do. */
+  readonly dry_run?: boolean | undefined;
+  /** Starts a Paxos group empty if its state cannot be rebuilt, instead of failing. */
+  readonly drop_unusable?: boolean | undefined;
+  readonly onProgress?: (text: string) => void;
+}
+
+/** The result of a recovery. `phxqueue recover --json` prints it. */
+export interface RecoveryReport extends Summary {
+  /** `faults` counts the damaged places. */
+  readonly logs: readonly { readonly path: string; readonly replica: number; readonly faults: number }[];
+  /** Whether each majority of the old cluster included a replica whose undamaged log was read. */
+  readonly has_every_majority: boolean;
+  /** `unconfirmed` counts the recovered values that were accepted, but are not known to have been chosen. */
+  readonly groups: readonly {
+    readonly group: number;
+    readonly last_instance: number;
+    readonly unconfirmed: number;
+    readonly gaps: readonly Gap[];
+  }[];
+  /** No message that was acknowledged to its sender before `complete_until` is lost. Null if that is not known. */
+  readonly queues: readonly { readonly name: string; readonly complete_until: string | null }[];
+  /** One sentence for each kind of data that the new cluster may lack. */
+  readonly may_be_missing: readonly string[];
+}
+
+/** Reads the folders without changing them, and writes the target's data folder. Rejects with PhxError. */
+export async function recover(options: RecoverOptions): Promise<RecoveryReport> {
+  const { folders, target, onProgress = () => undefined } = options;
+  if (!options.dry_run) await checkOutside(target.data_dir, folders).then(() => checkEmpty(target.data_dir));
+  const logs = await readOldFolders(folders, target, onProgress);
+  try {
+    return await recoverFrom(logs, { onProgress, ...options });
+  } finally {
+    for (const log of logs) log.close();
+  }
+}
+
+async function recoverFrom(logs: readonly OldLog[], options: RecoverOptions): Promise<RecoveryReport> {
+  const { target, dry_run, drop_unusable, onProgress } = options;
+  const { groups } = target.identity;
+  const states: NewestState[] = [];
+  for (let group = 0; group < groups; group += 1) {
+    onProgress?.(`Comparing Paxos group ${group + 1} of ${groups}`);
+    states.push(await NewestState.find(logs, group));
+  }
+  const unusable = states.filter(({ is_unusable }) => is_unusable).map(({ group }) => group);
+  if (unusable.length > 0 && !drop_unusable) {
+    refuse(
+      `no folder has an intact checkpoint with all its entries for Paxos group ${unusable.join(', ')}: add another ` +
+        'folder or an older copy, or give up all data of those groups with --drop-unusable',
+    );
+  }
+  if (states.every(({ last_instance }) => last_instance === 0)) refuse('the folders hold no data to recover');
+
+  async function* images(verb: string, onReplayed: (state: GroupState) => void): AsyncGenerator<GroupImage> {
+    for (const state of states) {
+      onProgress?.(`${verb} Paxos group ${state.group + 1} of ${groups}`);
+      yield { onReplayed, ...(await state.image()) };
+    }
+  }
+  // The catalog is written first, so the partitions have to be known before anything is written.
+  const survey = new QueueSurvey(target.id, groups);
+  const surveyed = images('Replaying', (state) => survey.add(state));
+  let summary = await inspectImages(target, surveyed);
+  // A node of `phxqueue serve` is the only store, so even an empty group 0 is the catalog.
+  const updates = survey.has_catalog || target.node_record !== undefined ? survey.catalogUpdates() : [];
+  const updateCatalog = ({ id, features: { catalog } }: GroupState): void => {
+    for (const { queue, remove } of id === CATALOG_GROUP ? updates : []) {
+      catalog.apply({ based_on: catalog.version, queue, remove, key_change: undefined });
+    }
+  };
+  if (!dry_run) summary = await writeNewFolder(target, images('Writing', updateCatalog));
+  else if (updates.length > 0) summary = await inspectImages(target, images('Replaying', updateCatalog));
+
+  const has_every_majority = states.every((state) => absentVoters(state, logs) === null);
+  const with_gaps = new Set(states.flatMap(({ group, gaps }) => (gaps.length > 0 ? survey.namesIn(group) : [])));
+  const queues = survey.queues.map(({ entry, until_ms }) => {
+    const is_known = !with_gaps.has(entry.name) && until_ms > 1;
+    return { name: entry.name, complete_until: is_known ? new Date(until_ms).toISOString() : null };
+  });
+  return {
+    logs: logs.map(({ path, identity, faults }) => ({ path, replica: identity.replica, faults })),
+    has_every_majority,
+    groups: states.map(({ group, last_instance, unconfirmed, gaps }) => ({ group, last_instance, unconfirmed, gaps })),
+    queues,
+    counts: summary.counts,
+    warnings: [...updates.map(({ note }) => note), ...summary.warnings],
+    may_be_missing: describeMissing(states, logs, survey),
+  };
+}
+
+/** The replica numbers of the voters without an undamaged log, if they could choose a value alone. Otherwise null. */
+function absentVoters({ configuration }: NewestState, logs: readonly OldLog[]): number[] | null {
+  const isOf = ({ id, incarnation }: Member, { own, faults }: OldLog): boolean =>
+    faults === 0 && (incarnation === UNKNOWN_INCARNATION ? own?.member_id === id : own?.incarnation === incarnation);
+  const voters = configuration?.members.filter(({ role }) => role === 'voter') ?? [];
+  const absent = voters.filter((voter) => !logs.some((log) => isOf(voter, log)));
+  const is_covered = voters.length > 0 && 2 * absent.length <= voters.length;
+  return is_covered ? null : absent.map(({ id }) => replicaNumberOf(id));
+}
+
+function describeMissing(states: readonly NewestState[], logs: readonly OldLog[], survey: QueueSurvey): string[] {
+  const lines = [
+    logs.length === 1
+      ? 'Everything that was acknowledged after this folder was copied or last written.'
+      : 'Everything that was acknowledged after the oldest folder was copied or last written, and that no newer one has.',
+  ];
+  const absent = [...new Set(states.flatMap((state) => absentVoters(state, logs) ?? []))].sort((a, b) => a - b);
+  if (absent.length > 0) {
+    lines.push(
+      `Everything that only replicas ${absent.join(', ')} had stored. They could acknowledge writes without the ` +
+        'others, and none of them has an undamaged log here.',
+    );
+  }
+  for (const { group, gaps, is_unusable } of states.filter(({ gaps }) => gaps.length > 0)) {
+    const names = survey.namesIn(group);
+    const ranges = gaps
+      .slice(0, GAPS_LISTED_MAX)
+      .map(({ from, through }) => (from === through ? from : `${from}-${through}`));
+    const more = gaps.length > GAPS_LISTED_MAX ? ` and ${gaps.length - GAPS_LISTED_MAX} more ranges` : '';
+    const span = `Instances ${ranges.join(', ')}${more}`;
+    const queues = names.length === 0 ? '' : ` It holds partitions of ${names.join(', ')}.`;
+    lines.push(`${is_unusable ? 'All data' : span} of Paxos group ${group}, which no folder has intact.${queues}`);
+  }
+  return lines;
+}
