@@ -85,7 +85,7 @@ async function measure({ cluster, client }: Side, workload: Workload, seconds: n
     seconds,
     items: 1,
     payload_bytes,
-    servers: cluster.nodes.map(({ pid }) => ({ pid, writtenBytes: async () => null })),
+    servers: cluster.nodes.map(({ pid }) => ({ pid, writtenBytes: async () => 0 })),
     call: async () => {
       keys += 1;
       const key = String(keys);
@@ -98,7 +98,8 @@ async function measure({ cluster, client }: Side, workload: Workload, seconds: n
   });
   await worker?.close();
   await queue.delete();
-  return stats;
+  // The bytes that the logs write are not measured.
+  return { ...stats, written_per_payload_byte: null };
 }
 
 function median<T>(values: readonly T[], of: (value: T) => number): T {
