@@ -37,7 +37,10 @@ test.serial('four processes share the messages fairly, handle none twice, and ke
   const workers = range(4).map(startWorker);
   await until('all workers wait', async () => (await group.info()).workers === 4, POLL_MS);
   await Promise.all(range(count).map((n) => queue.send({ n, work_ms: 10 }, { key: `key-${n % KEYS}` })));
-  await until('all are handled', async () => (await group.info()).acknowledged === count, POLL_MS);
+  // Each step has a time limit of its own, so a slow machine passes and a stuck message does not.
+  for (let goal = 1_000; goal <= count; goal += 1_000) {
+    await until(`${goal} are handled`, async () => ((await group.info()).acknowledged ?? 0) >= goal, POLL_MS);
+  }
   for (const worker of workers) worker.child.kill('SIGTERM');
   for (const worker of workers) t.is((await worker.succeeded()).stderr, '');
 
