@@ -58,6 +58,36 @@ for (const [call, count] of kinds) {
   });
 }
 
+for (const [step, after] of [
+  ['fill', 0],
+  ['header', 1],
+] as const) {
+  test(`a failed sync of a spare's ${step} poisons the log before the spare is deleted`, async (t) => {
+    const files = new FailingFiles();
+    const log = await openOn(files, join(temporaryFolder(t), 'log'));
+    await log.settled();
+    const unlink = files.unlink.bind(files);
+    const late = new Promise<unknown>((resolve) => {
+      files.unlink = async (path) => {
+        resolve(await append(log, entry(1, 100, 'late')).catch((error) => error));
+        await unlink(path);
+      };
+    });
+    // The second entry starts a new segment, so the log prepares another spare. Appends must not use up the failure.
+    const create = files.create.bind(files);
+    let appended = Promise.resolve();
+    files.create = async (path, bytes) => {
+      await appended;
+      files.failOn('sync', after);
+      return create(path, bytes);
+    };
+    await append(log, entry(1, 1, 'a'.repeat(3000)));
+    appended = append(log, entry(1, 2, 'b'.repeat(3000)));
+    t.like(await late, { code: 'LOG_POISONED' });
+    await log.close();
+  });
+}
+
 async function checkSurvivors(t: ExecutionContext, folder: string, durable: Set<number>): Promise<void> {
   const log = await openOn(new FailingFiles(), folder);
   t.deepEqual(log.recovery.corrupt, []);

@@ -199,7 +199,9 @@ export class Maintenance {
       return true;
     }
     try {
-      await spares.prepare(active + 1);
+      await spares.prepare(active + 1, (error) => {
+        if (!isLackOfSpace(error)) this.log.fail(error);
+      });
       this.low = false;
       this.log.spareChanged();
     } catch (error) {

@@ -77,16 +77,20 @@ export class SpareSegments {
     }
   }
 
-  /** Prepares the spare for segment `id`. On failure, deletes the partial file and rejects with the I/O error. */
-  async prepare(id: number): Promise<void> {
+  /**
+   * Prepares the spare for segment `id`. On failure, deletes the partial file and rejects with the I/O error. The
+   * deletion can be slow, so `onError` gets the error before it starts.
+   */
+  async prepare(id: number, onError?: (error: unknown) => void): Promise<void> {
     assert(this.spare === null, 'one spare at a time');
     const { folder, identity, segment_bytes } = this.options;
     const path = join(folder, spareSegmentName(id));
-    const file = await this.openBlank(path);
+    const file = await this.openBlank(path, onError);
     try {
       await file.write([encodeSegmentHeader(identity, id, segment_bytes)], 0);
       await file.sync();
     } catch (error) {
+      onError?.(error);
       await file.close();
       await this.files.unlink(path);
       throw error;
@@ -150,7 +154,7 @@ export class SpareSegments {
   }
 
   /** Returns a full-size, fully written file at `path`: a retired file if there is one, otherwise a new one. */
-  private async openBlank(path: string): Promise<LogFile> {
+  private async openBlank(path: string, onError?: (error: unknown) => void): Promise<LogFile> {
     const retired = this.retired[0];
     if (retired !== undefined) {
       const old_path = join(this.options.folder, retiredSegmentName(retired));
@@ -158,6 +162,7 @@ export class SpareSegments {
       try {
         await this.files.rename(old_path, path);
       } catch (error) {
+        onError?.(error);
         await file.close();
         throw error;
       }
@@ -170,6 +175,7 @@ export class SpareSegments {
       this.written_bytes += this.options.segment_bytes;
       return file;
     } catch (error) {
+      onError?.(error);
       await file.close();
       await this.files.unlink(path);
       throw error;
