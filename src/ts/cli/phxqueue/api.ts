@@ -2,6 +2,7 @@
 import { readFileSync } from 'node:fs';
 import { UsageError } from '../../common/command_line.js';
 import { errorMessage } from '../../errors.js';
+import type { Client, ConnectOptions } from '../../sdk/client.js';
 import { PhxQueueError } from '../../sdk/errors.js';
 import type { RequestOptions, Transport } from '../../sdk/transport.js';
 import type { ClientOptions } from './command.js';
@@ -43,6 +44,20 @@ export async function withApi<T>(options: ClientOptions, work: (api: Api) => Pro
   }
 }
 
+/** Runs `work` with an SDK client of the servers that the options name. */
+export async function withClient<T>(options: ClientOptions, work: (client: Client) => Promise<T>): Promise<T> {
+  const { connect } = await import('../../sdk/client.js');
+  try {
+    const client = await connect(options.url, connectOptions(options)).catch((error: unknown) => {
+      throw error instanceof PhxQueueError && error.code === 'invalid_argument' ? new UsageError(error.message) : error;
+    });
+    return await work(client).finally(() => client.close());
+  } catch (error) {
+    if (error instanceof PhxQueueError) error.message = explain(error);
+    throw error;
+  }
+}
+
 /** Returns the path of a queue, or of something below it. */
 export function queuePath(queue: string, ...parts: readonly string[]): string {
   const segments = [queue, ...parts].map((name) => {
@@ -53,19 +68,24 @@ export function queuePath(queue: string, ...parts: readonly string[]): string {
   return `/v1/queues/${segments.join('/')}`;
 }
 
-async function openTransport({ url, apiKey, apiKeyFile, caFile }: ClientOptions): Promise<Transport> {
-  // The title replaces the arguments that `ps` shows.
-  if (apiKey && process.argv.some((argument) => argument.includes(apiKey))) process.title = 'phxqueue';
+async function openTransport(options: ClientOptions): Promise<Transport> {
+  const settings = connectOptions(options);
   const { Transport } = await import('../../sdk/transport.js');
-  const key = apiKeyFile === undefined ? apiKey : readOptionFile('--api-key-file', apiKeyFile);
-  const tls = caFile === undefined ? undefined : { ca: readOptionFile('--ca-file', caFile) };
   try {
-    // Giving up early on a slow server helps only if there is another one.
-    const failoverMs = url.includes(',') ? undefined : REQUEST_MS_MAX;
-    return new Transport(url, { apiKey: key, tls, timeoutMs: REQUEST_MS_MAX, failoverMs });
+    return new Transport(options.url, settings);
   } catch (error) {
     throw new UsageError(errorMessage(error));
   }
+}
+
+function connectOptions({ url, apiKey, apiKeyFile, caFile }: ClientOptions): ConnectOptions {
+  // The title replaces the arguments that `ps` shows.
+  if (apiKey && process.argv.some((argument) => argument.includes(apiKey))) process.title = 'phxqueue';
+  const key = apiKeyFile === undefined ? apiKey : readOptionFile('--api-key-file', apiKeyFile);
+  const tls = caFile === undefined ? undefined : { ca: readOptionFile('--ca-file', caFile) };
+  // Giving up early on a slow server helps only if there is another one.
+  const failoverMs = url.includes(',') ? undefined : REQUEST_MS_MAX;
+  return { apiKey: key, tls, timeoutMs: REQUEST_MS_MAX, failoverMs };
 }
 
 function readOptionFile(flag: string, path: string): string {

@@ -25,6 +25,7 @@ const SECTIONS: Readonly<Record<string, readonly { register(program: Command): v
     await import('./commands/cluster_status.js'),
     await import('./commands/members.js'),
     await import('./commands/recover.js'),
+    await import('./commands/bench.js'),
   ],
   'Secure a cluster:': [
     // API keys and certificates.
