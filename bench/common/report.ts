@@ -106,7 +106,7 @@ function printRows(rows: readonly Row[]): void {
     head,
     rows.map((row) => [
       row.case,
-      row.engine,
+      row.system ?? row.engine,
       String(row.payload_bytes),
       row.concurrency === 0 ? '-' : String(row.concurrency),
       whole(row.items_per_s ?? Number.NaN),

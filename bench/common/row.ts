@@ -30,6 +30,8 @@ export interface Row extends Latencies, Cost {
   readonly engine: Engine;
   /** The name of the workload within the benchmark. */
   readonly case: string;
+  /** The product that was measured, if the benchmark compares several. */
+  readonly system?: string;
   readonly payload_bytes: number;
   /** Calls in flight; 0 for an open loop. */
   readonly concurrency: number;

@@ -202,6 +202,12 @@ export const GOALS: readonly Goal[] = [
       at_least,
     };
   }),
+  peersGoal('whole cycle', { at_least: { rate_of_best_peer: 3 } }),
+  peersGoal('whole cycle, 1,000 keys', { at_least: { rate_of_best_peer: 3 } }),
+  peersGoal('whole cycle, 1 KiB', { payload_bytes: 1_024, at_least: { rate_of_best_peer: 2 } }),
+  peersGoal('one send at a time', { at_least: { rate_of_best_peer: 1 } }),
+  peersGoal('send to handler at 500/s', { at_most: { p50_of_best_peer: 1.5, p99_of_best_peer: 1.5 } }),
+  peersGoal('200 idle workers on 100 queues', { at_most: { cpu_percent: 3 } }),
   {
     name: 'soak',
     subject: 'soak',
@@ -215,6 +221,10 @@ export const GOALS: readonly Goal[] = [
     },
   },
 ];
+
+function peersGoal(name: string, limits: Partial<Goal>): Goal {
+  return { name, subject: 'peers', case: name, ...limits };
+}
 
 /** Compares each row with the goals that apply to it. */
 export function goalResults(rows: readonly Row[]): GoalResult[] {

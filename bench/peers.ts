@@ -1,0 +1,96 @@
+/**
+ * `npm run bench -- peers`: the same workloads on PhxQueue, RabbitMQ quorum queues and NATS JetStream. All clusters run
+ * at once and take turns, so that machine noise affects them alike.
+ */
+import type { CallStats } from './common/calls.js';
+import type { Engine, Options } from './common/options.js';
+import { progress } from './common/output.js';
+import { runSubject } from './common/report.js';
+import { NO_COST, NO_LATENCIES, type Row } from './common/row.js';
+import { type Broker, findProgram } from './peers/broker.js';
+import { compareRounds } from './peers/comparison.js';
+import { IDLE_CASE, measureIdle } from './peers/idle.js';
+import { withNats } from './peers/nats.js';
+import { withPhxQueue } from './peers/phxqueue.js';
+import { withRabbitMq } from './peers/rabbitmq.js';
+import { measureRound, WORKLOADS, type Workload } from './peers/workloads.js';
+
+const PEERS = [
+  { program: 'rabbitmq-server', start: withRabbitMq, install: 'micromamba install -c conda-forge rabbitmq-server' },
+  { program: 'nats-server', start: withNats, install: 'go install github.com/nats-io/nats-server/v2@latest' },
+];
+const PARTS = [...WORKLOADS.map(({ part }) => part), 'idle'];
+/** The idle workers are measured for this many times `--seconds`. By default that covers one of their long polls. */
+const IDLE_FACTOR = 7;
+
+/** Calls `use` with the running clusters of the peers that are installed. */
+function withPeers<T>([peer, ...rest]: typeof PEERS, use: (brokers: readonly Broker[]) => Promise<T>): Promise<T> {
+  if (peer === undefined) return use([]);
+  const program = findProgram(peer.program);
+  if (program === undefined) {
+    console.log(`${peer.program} skipped: it is not on the PATH. To install it: ${peer.install}`);
+    return withPeers(rest, use);
+  }
+  progress(`peers: starting ${peer.program}`);
+  return peer.start(program, (broker) => withPeers(rest, (others) => use([broker, ...others])));
+}
+
+async function compare(own: Broker, peers: readonly Broker[], workload: Workload, options: Options, engine: Engine) {
+  const brokers = [own, ...peers];
+  const results = new Map<Broker, CallStats[]>(brokers.map((broker) => [broker, []]));
+  for (let round = 0; round < options.number('rounds'); round += 1) {
+    // The order rotates, because a system may still be cleaning up when the next one starts.
+    const first = round % brokers.length;
+    for (const broker of [...brokers.slice(first), ...brokers.slice(0, first)]) {
+      progress(`peers: ${engine}, ${workload.name}, round ${round + 1}, ${broker.name}`);
+      results.get(broker)?.push(await measureRound(broker, workload, options.number('seconds')));
+    }
+  }
+  const { name, payload_bytes, concurrency } = workload;
+  const roundsOf = (broker: Broker) => ({ system: broker.name, stats: results.get(broker) ?? [] });
+  const labels = { subject: 'peers', engine, case: name, payload_bytes, concurrency };
+  return compareRounds(labels, roundsOf(own), peers.map(roundsOf));
+}
+
+async function idleRow(own: Broker, options: Options, engine: Engine): Promise<Row> {
+  progress(`peers: ${engine}, ${IDLE_CASE}`);
+  const { cpu_percent, rss_mib } = await measureIdle(own, IDLE_FACTOR * options.number('seconds'));
+  const labels = { subject: 'peers', engine, case: IDLE_CASE, payload_bytes: 100, concurrency: 0, failed: 0 };
+  return {
+    ...labels,
+    ...NO_LATENCIES,
+    ...NO_COST,
+    items_per_s: null,
+    store_rss_mib: rss_mib,
+    details: { cpu_percent },
+  };
+}
+
+await runSubject(
+  {
+    subject: 'peers',
+    about: 'Compares PhxQueue with the RabbitMQ and NATS servers on the PATH, each with three durable replicas.',
+    options: { engine: 'native', only: PARTS.join(), rounds: '3', seconds: '3', 'warm-up': '3' },
+    parts: PARTS,
+  },
+  async (options) => {
+    const workloads = WORKLOADS.filter(({ part }) => options.runs(part));
+    const rows: Row[] = [];
+    for (const engine of options.engines) {
+      const [warm_up] = workloads;
+      if (warm_up !== undefined) {
+        await withPeers(PEERS, (peers) =>
+          withPhxQueue(engine, async (own) => {
+            for (const broker of [own, ...peers]) {
+              progress(`peers: warming up ${broker.name}`);
+              await measureRound(broker, warm_up, options.number('warm-up'));
+            }
+            for (const workload of workloads) rows.push(...(await compare(own, peers, workload, options, engine)));
+          }),
+        );
+      }
+      if (options.runs('idle')) rows.push(await withPhxQueue(engine, (own) => idleRow(own, options, engine)));
+    }
+    return rows;
+  },
+);

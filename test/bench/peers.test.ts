@@ -1,0 +1,47 @@
+// Tests the `peers` benchmark. Its run includes the peers that are on the PATH.
+import { spawnSync } from 'node:child_process';
+import { readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import test from 'ava';
+import type { Report } from '../../bench/common/report.js';
+import { NO_COST, NO_LATENCIES } from '../../bench/common/row.js';
+import { findProgram } from '../../bench/peers/broker.js';
+import { compareRounds, type Rounds } from '../../bench/peers/comparison.js';
+import { fullTest } from '../support/tiers.js';
+import { temporaryFolder } from '../wal/fixture.js';
+
+const LABELS = { subject: 'peers', engine: 'native', case: 'cycle', payload_bytes: 100 } as const;
+
+/** Each value is both the rate and the latency of its round. */
+function rounds(system: string, values: readonly number[]): Rounds {
+  const empty = { ...NO_COST, ...NO_LATENCIES, failed: 0 };
+  return { system, stats: values.map((value) => ({ ...empty, items_per_s: value, p50_ms: value, p99_ms: value })) };
+}
+
+test('compares with the peer that has the highest rate, or in an open loop the lowest latency', (t) => {
+  const own = rounds('own', [60, 30, 120]);
+  const peers = [rounds('low', [10, 5, 60]), rounds('high', [30, 30, 40])];
+  const rows = compareRounds({ ...LABELS, concurrency: 1 }, own, peers);
+  t.like(rows, [
+    { system: 'own', items_per_s: 60, p999_ms: null, details: { rate_of_best_peer: 2 } },
+    { system: 'low', items_per_s: 10 },
+    { system: 'high', items_per_s: 30 },
+  ]);
+  const [open_loop] = compareRounds({ ...LABELS, concurrency: 0 }, own, peers);
+  t.deepEqual(open_loop?.details, { p50_of_best_peer: 6, p99_of_best_peer: 6 });
+  t.is(compareRounds({ ...LABELS, concurrency: 1 }, own, [])[0]?.details, undefined);
+});
+
+fullTest('measures each installed system, and says how to install the others', (t) => {
+  const json = join(temporaryFolder(t), 'report.json');
+  const args = ['--engine', 'portable', '--only', 'keyed,single', '--rounds', '1', '--json', json];
+  const { status, stdout, stderr } = spawnSync(process.execPath, ['dist/bench/peers.js', ...args], {
+    encoding: 'utf8',
+  });
+  t.is(status, 0, stderr);
+  const missing = ['rabbitmq-server', 'nats-server'].filter((program) => findProgram(program) === undefined);
+  for (const program of missing) t.regex(stdout, new RegExp(`${program} skipped: .* To install it: `));
+  const { rows }: Report = JSON.parse(readFileSync(json, 'utf8'));
+  t.is(rows.length, 2 * (3 - missing.length));
+  for (const { items_per_s, failed } of rows) t.true(Number(items_per_s) > 0 && failed === 0);
+});
