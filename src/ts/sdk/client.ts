@@ -18,7 +18,7 @@ export interface ConnectOptions {
   /** The TLS settings for `https:` URLs, such as `ca` for a private certificate authority. */
   readonly tls?: TlsOptions | undefined;
   /**
-   * Hears of failovers and of the errors of workers. A pino logger fits.
+   * Is notified of failovers and of the errors of workers. A pino logger fits.
    * @default warnings go to standard error
    */
   readonly logger?: Logger | undefined;

@@ -64,7 +64,7 @@ export class QueueLink {
     await Promise.all([this.sender, ...Object.values(this.#settlers)].map((each) => each.drain()));
   }
 
-  /** The reply may have been on its way when the client hung up. Repeating the request returns the same leases. */
+  /** The reply may have been in flight when the client hung up. Repeating the request returns the same leases. */
   async #releaseUnseen(body: ReceiveRequest): Promise<void> {
     const options = { body: { ...body, max: 1, wait_ms: 0 }, repeatable: true, failFast: true };
     try {

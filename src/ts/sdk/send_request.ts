@@ -49,8 +49,8 @@ export async function sendRequest(target: SendTarget, sends: readonly PendingSen
   const middle = sends.length >> 1;
   const [head, tail] = [sends.slice(0, middle), sends.slice(middle)];
   if (hasError(head)) await sendRequest(target, head, first);
-  const obstacle = head.find(({ error }) => error?.retryable || error?.outcomeUnknown)?.error;
-  if (obstacle !== undefined) for (const send of tail) fail(send, withOutcome(obstacle, false), false);
+  const head_error = head.find(({ error }) => error?.retryable || error?.outcomeUnknown)?.error;
+  if (head_error !== undefined) for (const send of tail) fail(send, withOutcome(head_error, false), false);
   else if (hasError(tail)) await sendRequest(target, tail, first + middle);
 }
 

@@ -147,7 +147,7 @@ test('a stalled request holds back its own keys only', async (t) => {
   });
   const queue = await (await open(t, slow.url)).createQueue(newName());
   const first = queue.send(1, { key: 'a' });
-  await until('the first send is on its way', () => slow.seen.some(isSend));
+  await until('the first send is in flight', () => slow.seen.some(isSend));
   const [other, second] = [queue.send(2, { key: 'b' }), queue.send(3, { key: 'a' })];
   await other;
   stalled.open();
@@ -161,8 +161,8 @@ test('an aborted send says whether the message may be stored', async (t) => {
   const queue = await (await open(t, slow.url)).createQueue(newName());
   const controller = new AbortController();
   const options = { key: 'a', signal: controller.signal };
-  const leaving = queue.send('on its way', options);
-  await until('the first send is on its way', () => slow.seen.some(isSend));
+  const leaving = queue.send('in flight', options);
+  await until('the first send is in flight', () => slow.seen.some(isSend));
   const waiting = queue.send('waiting', options);
   controller.abort();
   const errors = await Promise.all([leaving, waiting, queue.send('late', options)].map((call) => t.throwsAsync(call)));
@@ -172,7 +172,7 @@ test('an aborted send says whether the message may be stored', async (t) => {
   );
   stalled.open();
   await queue.send('next', { key: 'a' });
-  t.deepEqual(await readyBodies(queue), ['on its way', 'next']);
+  t.deepEqual(await readyBodies(queue), ['in flight', 'next']);
 });
 
 test('a send gives up after timeoutMs, and never takes a reply without results for a success', async (t) => {

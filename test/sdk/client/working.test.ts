@@ -194,7 +194,7 @@ test('close releases received messages, and those of handlers that outlast its t
   t.like(await (await open(t, url)).queue(queue.name).receive({ max: 9 }), [{ attempt: 1 }, { attempt: 1 }]);
 });
 
-test('a worker that is closed while a reply is on its way releases those messages', async (t) => {
+test('a worker that is closed while a reply is in flight releases those messages', async (t) => {
   const leased = gate();
   const slow = await proxy(t, url, async ({ body }, forward) => {
     const reply = await forward();
