@@ -159,6 +159,34 @@ test('a client that hangs up just as its message is leased costs no attempt', as
   t.like(await queue.receive(), [{ attempt: 1 }]);
 });
 
+for (const late of ['release', 'lease']) {
+  test(`a late ${late} for a client that hung up leaves the leases that another node has repeated`, async (t) => {
+    const { context, connect, idle, queue } = await setUp(t);
+    await queue.send({ body: 'first', key: 'k' }, { body: 'second', key: 'k' });
+    const connection = await connect();
+    const receive = context.client.receive.bind(context.client);
+    const repeated = new Promise<{ receipt: string }[]>((resolve) => {
+      context.client.receive = async (name, options) => {
+        const early = late === 'release' ? await receive(name, options) : undefined;
+        connection.close();
+        await until('the gateway notices', () => options?.signal?.aborted === true);
+        resolve(await queue.receive({ request_id: 'r' }));
+        // This signal fires while the lease is on its way to the store.
+        const controller = new AbortController();
+        const messages = early ?? receive(name, { ...options, signal: controller.signal });
+        setImmediate(() => controller.abort());
+        return messages;
+      };
+    });
+    await context.client.catalog.getQueue(queue.name);
+    connection.send(postText(`${queue.path}/receive`, '{"request_id":"r"}'));
+    const receipts = (await repeated).map(({ receipt }) => receipt);
+    await idle();
+    t.deepEqual(await queue.receive(), []);
+    t.deepEqual(await queue.post('/ack', { receipts }), { results: [{ ok: true }] });
+  });
+}
+
 test('a client that stops reading a large reply is disconnected, and costs no attempt', async (t) => {
   const { own, context, connect, queue } = await setUp(t, { silence_timeout_ms: 1_500 });
   // JSON needs six bytes for each of these characters, so the reply exceeds the buffers of the operating system.

@@ -6,7 +6,7 @@ import { requestMetrics } from '../../../src/ts/gateway/process/request_metrics.
 import { RawConnection } from '../../support/raw_connection.js';
 import { until } from '../../support/waiting.js';
 import { addGateway, shareGateway } from '../fixture.js';
-import { codeOf, newQueue, sqsClient } from './fixture.js';
+import { codeOf, FIFO, newQueue, sqsClient } from './fixture.js';
 
 const MIB = 1024 * 1024;
 const api = shareGateway();
@@ -69,6 +69,28 @@ test('a client that hangs up before its reply is written costs no attempt', asyn
   connection.send(requestText('ReceiveMessage', JSON.stringify({ QueueUrl })));
   t.is(await leased, 1);
   t.is((await next()).Attributes?.ApproximateReceiveCount, '1');
+});
+
+test('a late release for a client that hung up leaves the messages that a repeated attempt has returned', async (t) => {
+  const { gateway, context } = await addObservedGateway(t);
+  const { QueueUrl, send, next, counts } = await newQueue(sqsClient(api.url), FIFO);
+  await send('a', 'group');
+  const connection = await RawConnection.open(gateway.port);
+  const receive = context.client.receive.bind(context.client);
+  const attempt = { ReceiveRequestAttemptId: 'attempt' };
+  const repeated = new Promise((resolve) => {
+    context.client.receive = async (name, options) => {
+      const messages = await receive(name, options);
+      connection.socket.destroy();
+      if (options?.signal !== undefined) await once(options.signal, 'abort');
+      resolve((await next(attempt)).Body);
+      return messages;
+    };
+  });
+  connection.send(requestText('ReceiveMessage', JSON.stringify({ QueueUrl, ...attempt })));
+  t.is(await repeated, 'a');
+  await until('the request has ended', () => context.traffic.bytes === 0);
+  t.deepEqual(await counts(), [0, 1, 0]);
 });
 
 test('throttles while too many bytes are in flight, and recovers', async (t) => {

@@ -1,6 +1,7 @@
 /** The life of a lease: receive, ack, nack, extend, release and expiry. */
 import test from 'ava';
 import { BATCH_BYTES_MAX } from '../../../src/ts/protocol/queues/limits.js';
+import { SettleAction } from '../../../src/ts/protocol/queues/methods.js';
 import { toPatch } from '../../../src/ts/protocol/queues/settings.js';
 import { bodies, keyed, LEASE_MS, START_MS, TestQueue } from './fixture.js';
 
@@ -158,6 +159,20 @@ test('returns the same leases for a repeated request id, and restarts their time
   queue.ack(leased.slice(0, 1));
   t.deepEqual(queue.receive({ max: 0, request_id: 'r' }), leased.slice(1));
   t.deepEqual(bodies(queue.receive({ request_id: 'other' })), ['c']);
+});
+
+test('a release of an undelivered reply takes effect only if its request has not been repeated', (t) => {
+  const queue = new TestQueue();
+  const undelivered = { action: SettleAction.RELEASE, unless_repeated: true };
+  queue.send(keyed('a1', 'a2'));
+  const lost = queue.receive({ per_key: 2, request_id: 'r' });
+  t.deepEqual(queue.settle(lost, undelivered), [true, true]);
+  const leased = queue.receive({ per_key: 2, request_id: 'r' });
+  t.deepEqual(queue.receive({ request_id: 'r' }), leased);
+  t.deepEqual(queue.settle(lost, undelivered), [true, true]);
+  t.deepEqual(queue.settle(leased, undelivered), [false, false]);
+  t.like(queue.counts(), { in_flight: 2 });
+  t.deepEqual(queue.release(leased), [true, true]);
 });
 
 test('repeats the leases of a request in their original order after a restore', (t) => {

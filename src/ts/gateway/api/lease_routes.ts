@@ -58,13 +58,14 @@ const receive = route({
     const worker = { name: name ?? request.socket.remoteAddress ?? 'local', is_shared: name === undefined };
     const options = { signal: exchange.signal, worker, ...fields };
     const leased = await client.receive(queue, options).catch(noneIfAborted);
-    const release = (messages: readonly ReceivedMessage[]): Promise<unknown> =>
+    const release = (messages: readonly ReceivedMessage[], unless_repeated = false): Promise<unknown> =>
       client.leases.release(
         queue,
         messages.map(({ receipt }) => receipt),
+        { unless_repeated },
       );
     const messages = decompressFitting(leased);
-    if (messages.length > 0) exchange.ifUndelivered(() => release(messages));
+    if (messages.length > 0) exchange.ifUndelivered(() => release(messages, Boolean(body.request_id)));
     if (messages.length < leased.length) await release(leased.slice(messages.length));
     return { messages: messages.map(receivedJson), lease_ms: messages[0]?.lease_ms };
   },

@@ -44,13 +44,14 @@ export const ReceiveMessage: Action = queueAction('receive', RECEIVE, async (cal
     call.checkKey();
     return {};
   }
-  const release = (messages: readonly ReceivedMessage[]): Promise<unknown> =>
+  const release = (messages: readonly ReceivedMessage[], unless_repeated = false): Promise<unknown> =>
     client.leases.release(
       name,
       messages.map(({ receipt }) => receipt),
+      { unless_repeated },
     );
   const messages = decompressFitting(leased);
-  exchange.ifUndelivered(() => release(messages));
+  exchange.ifUndelivered(() => release(messages, options.request_id !== undefined));
   if (messages.length < leased.length) await release(leased.slice(messages.length));
   // A repeated attempt must get the same handles, so they cannot hold the present time.
   const now_ms = options.request_id === undefined ? Date.now() : 0;

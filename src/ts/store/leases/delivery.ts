@@ -14,6 +14,8 @@ export interface LeaseBatch {
   deliveries: Delivery[];
   /** The number of deliveries that still belong to the batch. */
   in_flight: number;
+  /** Whether the request has been repeated, so that several replies hold these leases. */
+  is_repeated: boolean;
 }
 
 /** A message that a group has taken from its backlog and has not settled yet. */

@@ -32,6 +32,7 @@ export function grantLeases(
   if (repeated.length > 0 || group.entry.paused) {
     for (const delivery of repeated) {
       unsettled.setState(delivery, DeliveryState.IN_FLIGHT, Math.max(delivery.due_ms, deadline_ms));
+      if (delivery.batch !== null) delivery.batch.is_repeated = true;
     }
     return repeated.map(toGrant);
   }

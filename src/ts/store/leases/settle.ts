@@ -16,7 +16,7 @@ const JITTER_FACTOR = 1.5;
 
 /** Applies an action to some leases. Returns for each whether the action took effect, now or in an earlier command. */
 export function settleLeases(group: LeaseGroup, settlement: Settlement, seed: number, now: CommandContext): boolean[] {
-  const { action, ids, leases, duration_ms, dead, deadlines } = settlement;
+  const { action, ids, leases, duration_ms, dead, deadlines, unless_repeated } = settlement;
   const reason = settlement.reason.length === 0 ? null : now.locate(settlement.reason);
   return ids.map((id, index) => {
     const lease = leases[index] ?? 0;
@@ -33,6 +33,7 @@ export function settleLeases(group: LeaseGroup, settlement: Settlement, seed: nu
       }
       return true;
     }
+    if (unless_repeated && delivery.batch?.is_repeated === true) return false;
     group.endLease(delivery, action);
     withdrawFollowers(group, delivery);
     if (action === SettleAction.RELEASE) {

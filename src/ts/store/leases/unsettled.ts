@@ -7,6 +7,8 @@ import type { RecordCopy, Relocatable } from './message_table.js';
 
 /** The size of the fields that follow the reference in an encoded delivery, with the request digest. */
 const DELIVERY_BYTES_MAX = 36 + DIGEST_BYTES;
+/** The bit of an encoded state that marks the leases of a repeated request. */
+const REPEATED = 0x100;
 
 /**
  * The messages that a group has taken from its backlog and has not settled yet. The messages of one key form a list in
@@ -88,7 +90,7 @@ export class Unsettled implements Relocatable {
   joinBatch(delivery: Delivery, request: string): void {
     let batch = this.#batches.get(request);
     if (batch === undefined) {
-      batch = { request, deliveries: [delivery], in_flight: 0 };
+      batch = { request, deliveries: [delivery], in_flight: 0, is_repeated: false };
       this.#batches.set(request, batch);
     } else batch.deliveries.push(delivery);
     batch.in_flight += 1;
@@ -134,7 +136,8 @@ export class Unsettled implements Relocatable {
       at += REF_BYTES;
       const { state, expiries, due_ms, lease, first_received_ms, batch } = delivery;
       const request = batch?.request ?? '';
-      states.u32(state).u32(expiries).u64(due_ms).u64(lease).u64(first_received_ms).u32(request.length);
+      states.u32(batch?.is_repeated === true ? state | REPEATED : state);
+      states.u32(expiries).u64(due_ms).u64(lease).u64(first_received_ms).u32(request.length);
       if (request !== '') states.raw(Buffer.from(request, 'latin1'));
     }
     writer.reserve(4);
@@ -147,13 +150,14 @@ export class Unsettled implements Relocatable {
     const view = viewOf(reader.bytes(reader.u32() * REF_BYTES));
     for (let at = 0; at < view.byteLength; at += REF_BYTES) {
       const delivery = this.add(readRef(view, at));
-      const state = reader.u32() as DeliveryState;
+      const state = reader.u32();
       delivery.expiries = reader.u32();
-      this.setState(delivery, state, reader.u64());
+      this.setState(delivery, (state & ~REPEATED) as DeliveryState, reader.u64());
       delivery.lease = reader.u64();
       delivery.first_received_ms = reader.u64();
       const request = digestText(reader.bytes(reader.u32()));
       if (request !== '') this.joinBatch(delivery, request);
+      if (delivery.batch !== null) delivery.batch.is_repeated = (state & REPEATED) !== 0;
     }
   }
 

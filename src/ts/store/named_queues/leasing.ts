@@ -64,7 +64,7 @@ export class Leasing {
 
   async settle(target: QueueTarget, settlement: Settlement | undefined): Promise<Init<SettleResponse>> {
     checkArgument(settlement !== undefined, 'the request needs a settlement');
-    const { action, ids, leases, duration_ms, dead, deadlines } = settlement;
+    const { action, ids, leases, duration_ms, dead, deadlines, unless_repeated } = settlement;
     checkInteger('action', action, SettleAction.ACK, SettleAction.RELEASE);
     checkBatch(ids.length);
     checkArgument(leases.length === ids.length, 'the request needs one lease number for each id');
@@ -80,12 +80,22 @@ export class Leasing {
     this.#context.partition(target).group(target.group_id);
     if (ids.length === 0) return { applied: [] };
     const reason = settlement.reason.length > 0 ? settlement.reason : DEFAULT_REASON;
+    const lease_ms = duration_ms === -1 ? undefined : duration_ms;
     const command = is_nack
       ? {
           settlement: { action, ids, leases, duration_ms, reason, dead },
           jitter_seed: this.#context.options.environment.random() % 2 ** 32,
         }
-      : { settlement: { action, ids, leases, deadlines, duration_ms: duration_ms === -1 ? undefined : duration_ms } };
+      : {
+          settlement: {
+            action,
+            ids,
+            leases,
+            deadlines,
+            duration_ms: lease_ms,
+            unless_repeated: unless_repeated || undefined,
+          },
+        };
     const applied = await this.#context.apply(target, 'settle', command);
     return action === SettleAction.EXTEND
       ? { applied, deadlines: this.#laterDeadlines(target, settlement) }

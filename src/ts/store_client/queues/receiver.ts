@@ -221,7 +221,9 @@ export class Receiver {
     );
     if (signal?.aborted === true && messages.length > 0) {
       const [ids, leases] = [messages.map(({ id }) => id), messages.map(({ lease }) => lease)];
-      const settlement = { action: SettleAction.RELEASE, ids, leases };
+      // The caller may have repeated its own id elsewhere. Only this call knows an id that the receiver has made.
+      const unless_repeated = request.request_id?.startsWith(`${this.#id}.`) ? undefined : true;
+      const settlement = { action: SettleAction.RELEASE, ids, leases, unless_repeated };
       await this.#connection.callPartition('Settle', partition, { settlement }, { timeout_ms });
     }
     if (signal?.aborted === true) throw new PhxError('ABORTED', 'the receive was aborted');

@@ -32,6 +32,16 @@ export interface ExtendOptions extends CallOptions {
   readonly lease_ms?: number;
 }
 
+/** Options of a release. */
+export interface ReleaseOptions extends CallOptions {
+  /**
+   * Leaves the leases whose `request_id` has been repeated. Set it to release the messages of a reply that was lost,
+   * because the reply to the repetition may have reached a worker.
+   * @default false
+   */
+  readonly unless_repeated?: boolean;
+}
+
 /** For each receipt, null if the action took effect, and otherwise the reason. */
 export type SettleResults = (QueueError | null)[];
 
@@ -75,8 +85,9 @@ export class Settler {
   }
 
   /** Gives messages back without counting an attempt. */
-  release(queue: string, receipts: readonly string[], options?: CallOptions): Promise<SettleResults> {
-    return this.#settle(queue, receipts, { action: SettleAction.RELEASE }, options);
+  release(queue: string, receipts: readonly string[], options: ReleaseOptions = {}): Promise<SettleResults> {
+    const action = { action: SettleAction.RELEASE, unless_repeated: options.unless_repeated };
+    return this.#settle(queue, receipts, action, options);
   }
 
   async #settle(name: string, texts: readonly string[], action: Action, options?: CallOptions): Promise<SettleResults> {
