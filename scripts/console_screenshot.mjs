@@ -8,7 +8,9 @@ import { ServeCluster } from '../dist/harness/serve_cluster.js';
 
 const OUTPUT = fileURLToPath(new URL('../docs/console.png', import.meta.url));
 const OUTPUT_BYTES_MAX = 200_000;
-const TRAFFIC_S = 130;
+/** The traffic runs this long before the picture is taken, and continues until it has been taken. */
+const WARM_UP_MS = 115_000;
+const TRAFFIC_S_MAX = 600;
 /** The messages per second that each queue gets on average, and that its workers can handle. */
 const QUEUES = [
   { name: 'emails', sends: 40, handles: 90 },
@@ -21,13 +23,17 @@ const QUEUES = [
 
 const browser = await launchBrowser();
 const cluster = await ServeCluster.start({ nodes: 3 });
+let is_done = false;
 try {
-  await Promise.all(QUEUES.map(runQueue));
-  const page = await browser.newPage({ viewport: { width: 1240, height: 900 }, deviceScaleFactor: 1.5 });
+  const traffic = Promise.all(QUEUES.map(runQueue));
+  await Promise.race([traffic, delay(WARM_UP_MS)]);
+  const page = await browser.newPage({ viewport: { width: 1240, height: 900 }, deviceScaleFactor: 1.4 });
   await page.goto(cluster.url);
   await page.getByText('Healthy').waitFor();
   await page.getByRole('link', { name: 'webhooks' }).waitFor();
   await page.screenshot({ path: OUTPUT, fullPage: true });
+  is_done = true;
+  await traffic;
 } finally {
   await Promise.all([browser.close(), cluster.close()]);
 }
@@ -40,7 +46,7 @@ async function runQueue({ name, sends, handles, delay_ms = 0, fails_every_s }) {
   await call('PUT', name, { delay_ms });
   const began_ms = performance.now();
   let receipts = [];
-  for (let second = 1; second <= TRAFFIC_S; second += 1) {
+  for (let second = 1; second <= TRAFFIC_S_MAX && !is_done; second += 1) {
     const length = Math.ceil(sends * (1 + 0.45 * Math.sin(second / 11) + 0.15 * Math.sin(second / 4)));
     await call('POST', `${name}/messages`, { messages: Array.from({ length }, () => ({ body: '{}' })) });
     if (second % fails_every_s === 0)

@@ -1,4 +1,6 @@
 /** Uses the views of queues and messages in Chromium, against one `phxqueue serve`. */
+import { exec } from 'node:child_process';
+import { promisify } from 'node:util';
 import test from 'ava';
 import { CHROMIUM } from '../../harness/browser.js';
 import { ServeCluster } from '../../harness/serve_cluster.js';
@@ -35,12 +37,16 @@ async function handle(queue: string, action: 'ack' | 'nack', fields: object = {}
 browserTest('an empty server shows commands that send the first message', async (t) => {
   const tab = await Tab.open(t, url);
   await tab.sees('The node is ready.');
-  await tab.sees(`curl -X PUT ${url}/v1/queues/hello`);
-  await tab.sees(`curl ${url}/v1/queues/hello/send -d 'Hello, world'`);
+  await tab.sees('Send your first message');
   t.deepEqual(await tab.audit(), []);
-  await api('PUT', 'queues/hello');
-  await api('POST', 'queues/hello/send', {});
-  await tab.row('Queues', /^hello(No worker)?1000/).waitFor();
+  const run = async (step: number): Promise<string> => {
+    const command = await tab.page.locator('li code').nth(step).textContent();
+    return (await promisify(exec)(command ?? '', { env: { ...process.env, no_proxy: '*' } })).stdout;
+  };
+  await run(0);
+  await tab.row('Queues', 'hello').waitFor();
+  await run(1);
+  t.like(JSON.parse(await run(2)).messages, [{ body: 'Hello, world' }]);
   t.deepEqual(tab.problems, []);
 });
 
@@ -200,7 +206,7 @@ browserTest('the list of queues is filtered and sorted, and flags a backlog with
   await tab.sees(/^3 queues$/);
   t.deepEqual(await tab.rows('Queues').getByRole('link').allInnerTexts(), ['sorted-many', 'sorted-few', 'sorted-idle']);
   await tab.follow(/^Show (it|them)$/);
-  await tab.row('Queues', 'helloNo worker').waitFor();
+  await tab.row('Queues', 'sorted-fewNo worker').waitFor();
   await tab.row('Queues', 'sorted-idle').waitFor({ state: 'detached' });
   t.deepEqual(tab.problems, []);
 });

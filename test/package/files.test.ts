@@ -22,6 +22,12 @@ test('the package has every file that its manifest names', (t) => {
   );
 });
 
+test('the package has the console', (t) => {
+  for (const name of ['index.html', 'main.js', 'main.css', 'icon.svg', 'licenses.txt']) {
+    t.true(packed.has(`dist/src/console/${name}`), name);
+  }
+});
+
 test('the package has no tests, harness, benchmarks, build output of Rust or data', (t) => {
   const unwanted = /^(?:dist\/(?!src\/)|(?:test|harness|bench|demo|target|data|log|phxqueue-data)\/)/;
   t.deepEqual(

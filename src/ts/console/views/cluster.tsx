@@ -19,7 +19,7 @@ const NODE_STATES = {
 const ROLES = { voter: 'Voter', learner: 'Learner', none: 'Not a member', unknown: NONE } as const;
 const VERDICTS = {
   clean: ['good', 'Clean', 'No node has found a lost or altered message.'],
-  not_clean: ['bad', 'Not clean', 'A node has found a difference. Run phxqueue cluster reconcile for the details.'],
+  not_clean: ['bad', 'Not clean', 'A node has found a difference.'],
   unknown: ['warning', 'Unknown', 'Some nodes have not reported.'],
 } as const;
 
@@ -36,6 +36,7 @@ export function ClusterView(): JSX.Element {
           <>
             <Card title="Nodes">
               <Table label="Nodes" columns={nodeColumns(stores.length > 1)} rows={nodes} keyOf={keyOf} />
+              <Notes notes={nodes.flatMap(({ address, reason }) => (reason === null ? [] : [[address, reason]]))} />
             </Card>
             {stores.map((store) => (
               <Masters key={store.store_id} store={store} nodes={nodes} is_only={stores.length === 1} />
@@ -50,25 +51,22 @@ export function ClusterView(): JSX.Element {
 
 function nodeColumns(has_several_stores: boolean): (Column<NodeJson> | false)[] {
   return [
-    {
-      label: 'Node',
-      kind: 'title',
-      cell: ({ address, reason }) => (
-        <>
-          <strong>{address}</strong>
-          {reason !== null && <small>{sentence(reason)}</small>}
-        </>
-      ),
-    },
+    { label: 'Node', kind: 'title', cell: ({ address }) => <strong>{address}</strong> },
     has_several_stores && { label: 'Store', cell: ({ store_id }) => store_id },
     { label: 'State', cell: ({ state }) => <Badge tone={NODE_STATES[state][0]}>{NODE_STATES[state][1]}</Badge> },
     { label: 'Role', cell: ({ role }) => ROLES[role] },
     { label: 'Version', cell: ({ version }) => version ?? NONE },
-    { label: 'Master of', kind: 'number', cell: ({ leads }) => plural(leads, 'group') },
+    { label: 'Master of', kind: 'number', cell: ({ leads }) => plural(leads, 'Paxos group') },
     { label: 'Lag (entries)', kind: 'number', cell: ({ lag }) => <Count value={lag} /> },
     { label: 'Log size', kind: 'number', cell: ({ disk }) => (disk === null ? NONE : formatBytes(disk.log_bytes)) },
     { label: 'Disk', cell: ({ disk }) => <Disk disk={disk} /> },
   ];
+}
+
+/** Texts that are too long for a table's cell, each with the address of its node. */
+function Notes({ notes }: { notes: readonly (readonly [string, string])[] }): JSX.Element | null {
+  if (notes.length === 0) return null;
+  return <Facts facts={notes.map(([address, text]) => [address, sentence(text)])} />;
 }
 
 function Disk({ disk }: Pick<NodeJson, 'disk'>): JSX.Element {
@@ -111,18 +109,7 @@ function Masters(props: { store: StoreJson; nodes: readonly NodeJson[]; is_only:
 function Reconciliation(): JSX.Element {
   const resource = useGet<ReconciliationJson>('cluster/reconcile', { poll_ms: RECONCILIATION_POLL_MS });
   const columns: Column<ReconciliationJson['nodes'][number]>[] = [
-    {
-      label: 'Node',
-      kind: 'title',
-      cell: ({ address, findings }) => (
-        <>
-          <strong>{address}</strong>
-          {findings.map((finding) => (
-            <small key={finding}>{sentence(finding)}</small>
-          ))}
-        </>
-      ),
-    },
+    { label: 'Node', kind: 'title', cell: ({ address }) => <strong>{address}</strong> },
     { label: 'Verdict', cell: ({ verdict }) => <Badge tone={VERDICTS[verdict][0]}>{VERDICTS[verdict][1]}</Badge> },
     { label: 'Rounds of checks', kind: 'number', cell: ({ rounds }) => <Count value={rounds} /> },
     { label: 'Differences', kind: 'number', cell: ({ mismatches }) => <Count value={mismatches} /> },
@@ -136,7 +123,12 @@ function Reconciliation(): JSX.Element {
   return (
     <Card title="Reconciliation" actions={verdict}>
       <Loaded resource={resource}>
-        {({ nodes }) => <Table label="Reconciliation" columns={columns} rows={nodes} keyOf={keyOf} />}
+        {({ nodes }) => (
+          <>
+            <Table label="Reconciliation" columns={columns} rows={nodes} keyOf={keyOf} />
+            <Notes notes={nodes.flatMap(({ address, findings }) => findings.map((text) => [address, text]))} />
+          </>
+        )}
       </Loaded>
     </Card>
   );

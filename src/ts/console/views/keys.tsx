@@ -144,9 +144,7 @@ function NewKey(): JSX.Element {
             )}
           </div>
         ))}
-        <small>
-          Name one queue, a prefix such as orders-*, or * for all. Reading messages needs the right receive.
-        </small>
+        <small>Name one queue, a prefix such as orders-*, or * for all.</small>
         <div>
           <button type="button" class="small" onClick={() => setRows([...rows, Math.max(...rows) + 1])}>
             Add a right

@@ -1,5 +1,6 @@
 /** The first view: the health of the cluster, the traffic, and the list of queues. */
 import type { JSX } from 'preact';
+import { useRef } from 'preact/hooks';
 import { queuePath, request, withQuery } from '../api.js';
 import type { ClusterJson, StatsJson } from '../api_types.js';
 import { Charts } from '../components/charts.js';
@@ -21,6 +22,9 @@ export function Overview(): JSX.Element {
   const monitors_all = grants().every(({ queues }) => may('monitor', queues));
   const path = withQuery('stats', monitors_all ? statsQuery() : { limit: 0 });
   const stats = useGet<StatsJson>(maySomewhere('monitor') ? path : null, { keeps_data: true });
+  // The first command creates a queue, and the other commands must stay on the page.
+  const was_empty = useRef(false);
+  was_empty.current ||= stats.data !== undefined && isEmpty(stats.data);
   return (
     <>
       <PageTitle title="Overview" detail={may('monitor') && <Health cluster={cluster} />}>
@@ -28,23 +32,28 @@ export function Overview(): JSX.Element {
       </PageTitle>
       {maySomewhere('monitor') && (
         <Loaded resource={stats}>
-          {(data) =>
-            data.complete && data.totals.queues === 0 && may('admin') ? (
-              <FirstMessage />
-            ) : (
-              <>
-                <Warnings stats={data} can_filter={monitors_all} />
-                <CountTiles counts={data.totals} />
-                <Charts history={data.history} />
-                {monitors_all && <QueueList stats={data} />}
-              </>
-            )
-          }
+          {(data) => (
+            <>
+              {was_empty.current && may('admin') && <FirstMessage />}
+              {!(isEmpty(data) && may('admin')) && (
+                <>
+                  <Warnings stats={data} can_filter={monitors_all} />
+                  <CountTiles counts={data.totals} />
+                  <Charts history={data.history} />
+                  {monitors_all && <QueueList stats={data} />}
+                </>
+              )}
+            </>
+          )}
         </Loaded>
       )}
       {!monitors_all && <PlainQueueList />}
     </>
   );
+}
+
+function isEmpty({ complete, totals }: StatsJson): boolean {
+  return complete && totals.queues === 0;
 }
 
 function Warnings({ stats, can_filter }: { stats: StatsJson; can_filter: boolean }): JSX.Element {
@@ -79,7 +88,7 @@ function FirstMessage(): JSX.Element {
   ] as const;
   return (
     <Card title="Send your first message">
-      <p class="card-text">There are no queues yet. Run these commands in a terminal, and this page will follow.</p>
+      <p class="card-text">Run these commands in a terminal. The queue and its message will appear below.</p>
       <ol class="steps">
         {steps.map(([title, command]) => (
           <li key={title}>

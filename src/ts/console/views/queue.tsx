@@ -38,7 +38,9 @@ export function QueueView({ name, tab, id }: { name: string; tab: string; id: st
           </DialogButton>
         )}
       </PageTitle>
-      <Tabs label="Queue" tabs={tabs} current={tab === '' ? queuePath(name) : queuePath(name, tab)} />
+      {(queue !== undefined || resource.error === undefined) && (
+        <Tabs label="Queue" tabs={tabs} current={tab === '' ? queuePath(name) : queuePath(name, tab)} />
+      )}
       <Loaded resource={resource}>
         {(loaded) => (
           <>
