@@ -65,7 +65,7 @@ export class Replica implements Endpoint, FilesHost, StateMachine {
   readonly #roles: string[];
   /** True once an I/O error was injected, so the process is allowed to fail. */
   #has_injected_error = false;
-  /** True once the process has received EIO. From then on, the log must not report any append as durable. */
+  /** True once the open log has received EIO. From then on, it must not report any append as durable. */
   #disk_failed = false;
   #stopping = false;
   #synthetic: SyntheticWriter | null = null;
@@ -165,8 +165,10 @@ export class Replica implements Endpoint, FilesHost, StateMachine {
     try {
       const logger = lineLogger((_level, line) => this.#onRepairLine(line));
       const repair = new LogRepair({ folder: 'log', identity: logIdentity(identity), logger, files: this.#files });
-      const openEngine = (): Promise<LogEngine> =>
-        openPortable(
+      const openEngine = (): Promise<LogEngine> => {
+        // Repair opens the log twice. The first one takes no appends, and the second one recovers as after a restart.
+        this.#disk_failed = false;
+        return openPortable(
           { folder: 'log', identity: logIdentity(identity), segment_bytes: plan.segment_bytes },
           {
             files: this.#files,
@@ -174,6 +176,7 @@ export class Replica implements Endpoint, FilesHost, StateMachine {
             later: (delay_ms, run) => this.#later(delay_ms, run),
           },
         );
+      };
       const log = await repair.open(openEngine, startupCorrectionPolicy(plan.groups));
       this.log = log;
       if (this.#machine.is_quarantined && log.groups().length === 0) await this.#beginAfterDamage(log);
