@@ -5,6 +5,10 @@
 import { PhxError } from '../errors.js';
 import type { ClusterId } from './operator.js';
 
+/** The default rate limit of a backup, which is also the rate at which a replica sends checkpoints to its peers. */
+export const RATE_DEFAULT_BYTES_PER_S = 32 * 1024 * 1024;
+/** The lowest rate limit. */
+export const RATE_MIN_BYTES_PER_S = 1024;
 /** A replica ends a session that has had no call for this long. */
 export const SESSION_IDLE_MS_MAX = 60_000;
 /** The size of one reply to `state` or `values`, unless a single value is larger. */

@@ -78,7 +78,8 @@ async function openTransport(options: ClientOptions): Promise<Transport> {
   }
 }
 
-function connectOptions({ url, apiKey, apiKeyFile, caFile }: ClientOptions): ConnectOptions {
+/** Reads the API key and the TLS settings that the options name. Throws UsageError. */
+export function connectOptions({ url, apiKey, apiKeyFile, caFile }: ClientOptions): ConnectOptions {
   // The title replaces the arguments that `ps` shows.
   if (apiKey && process.argv.some((argument) => argument.includes(apiKey))) process.title = 'phxqueue';
   const key = apiKeyFile === undefined ? apiKey : readOptionFile('--api-key-file', apiKeyFile);
@@ -99,7 +100,8 @@ function readOptionFile(flag: string, path: string): string {
   return text;
 }
 
-function explain({ message, code, outcomeUnknown }: PhxQueueError): string {
+/** Returns the message of an error, with the command or flag that helps. */
+export function explain({ message, code, outcomeUnknown }: PhxQueueError): string {
   const hint = outcomeUnknown ? 'The outcome is unknown: the last request may have taken effect.' : HINTS[code];
   return hint === undefined ? message : `${message}\n${hint}`;
 }

@@ -26,6 +26,7 @@ const SECTIONS: Readonly<Record<string, readonly { register(program: Command): v
     await import('./commands/members.js'),
     await import('./commands/recover.js'),
     await import('./commands/bench.js'),
+    await import('./commands/backup.js'),
   ],
   'Secure a cluster:': [
     // API keys and certificates.

@@ -1,4 +1,5 @@
 /** The route table. */
+import { BACKUP_ROUTE } from './backup_route.js';
 import { GROUP_ROUTES } from './group_routes.js';
 import { LEASE_ROUTES } from './lease_routes.js';
 import { MEMBER_ROUTES } from './member_routes.js';
@@ -16,5 +17,6 @@ export const ROUTES: readonly Route[] = [
   ...MESSAGE_ROUTES,
   ...GROUP_ROUTES,
   ...MEMBER_ROUTES,
+  BACKUP_ROUTE,
   OPENAPI_ROUTE,
 ];

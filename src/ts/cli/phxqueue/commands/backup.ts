@@ -1,0 +1,213 @@
+/** `phxqueue backup create`, `verify` and `restore`. */
+import { type Command, Option } from 'commander';
+import type { Progress, VerifiedBackup } from '../../../backup/reader.js';
+import type { ReplicaSet } from '../../../backup/source.js';
+import { pause } from '../../../common/backoff.js';
+import { UsageError } from '../../../common/command_line.js';
+import { errorMessage, PhxError } from '../../../errors.js';
+import type { Target } from '../../../restore/target.js';
+import { tlsFilesOf } from '../../options.js';
+import { formatBytes } from '../../table.js';
+import { addClientCommand, addCommand, type ClientOptions } from '../command.js';
+import { print, printable, printError, printFields, printResult, withProgress } from '../output.js';
+import type { TlsFlags } from '../tls_flags.js';
+import { parseBytes } from '../values.js';
+
+/** A backup starts again if the replica that it reads from, or the node that it streams through, fails. */
+const RESTARTS_MAX = 2;
+const RETRY_MS = 500;
+const FILES_HEADING = 'For a deployment from configuration files:';
+
+/** The flags of `create`, with the default rate filled in. */
+interface CreateFlags extends ClientOptions, Pick<TlsFlags, 'tlsCert' | 'tlsKey' | 'tlsCa'> {
+  readonly rate: number;
+  readonly config?: string;
+  readonly topic?: string;
+  readonly locks: boolean;
+}
+
+interface RestoreFlags {
+  readonly data?: string;
+  readonly peers?: string;
+  readonly self?: string;
+  readonly conf?: string;
+  readonly clusterId?: string;
+  readonly json?: boolean;
+}
+
+/** Adds the commands. */
+export function register(program: Command): void {
+  const parent = addCommand(program, 'backup', {
+    summary: 'Create, verify and restore backups.',
+    examples: ['phxqueue backup create monday.backup', 'phxqueue backup restore monday.backup --data restored'],
+  });
+  addClientCommand(parent, 'create', {
+    summary: 'Write a backup of a running cluster to a new file.',
+    details: `The backup has everything that was acknowledged before it began. It needs an admin key for all queues.
+      With --config, the command calls the stores and lock servers directly, instead of the HTTP API.`,
+    examples: [
+      'phxqueue backup create monday.backup --rate 100MiB',
+      'phxqueue backup create monday.backup --config etc/globalconfig.conf',
+    ],
+  })
+    .argument('<file>', 'The file to create.')
+    .option('--rate <bytes>', 'The most bytes per second. The default is 32MiB.', parseBytes)
+    .optionsGroup(FILES_HEADING)
+    .option('-f, --config <file>', 'The global configuration.')
+    .option('--topic <name>', 'The topic, if the configuration has several.')
+    .option('--no-locks', 'Leave out the lock servers, for a deployment that lists them but does not run them.')
+    .option('--tls-cert <file>', "A node's or gateway's certificate. Or set PHXQUEUE_TLS_CERT.")
+    .option('--tls-key <file>', 'Its private key. Or set PHXQUEUE_TLS_KEY.')
+    .option('--tls-ca <file>', 'The trusted authorities. Or set PHXQUEUE_TLS_CA.')
+    .action(create);
+  addCommand(parent, 'verify', {
+    summary: 'Check that a backup file is complete and undamaged.',
+    examples: ['phxqueue backup verify monday.backup'],
+  })
+    .argument('<file>', 'The backup.')
+    .option('--json', 'Print JSON for scripts.')
+    .action(verify);
+  addCommand(parent, 'restore', {
+    summary: 'Write the data folder of a new cluster from a backup.',
+    details: `The folder must be missing or empty. For a cluster of several nodes, run the command once for each node,
+      and give the later runs the --cluster-id that the first one prints.`,
+    examples: [
+      'phxqueue backup restore monday.backup --data restored',
+      'phxqueue backup restore monday.backup --data restored --peers a:7401,b:7401,c:7401 --self a:7401',
+      'phxqueue backup restore monday.backup --conf etc/store_server.0.conf',
+    ],
+  })
+    .argument('<file>', 'The backup.')
+    .option('--data <dir>', 'The data folder for "phxqueue serve".')
+    .option('--peers <list>', 'The --self addresses of all nodes of the new cluster, separated by commas.')
+    .option('--self <host:port>', 'The address of the node that gets this folder.')
+    .addOption(
+      new Option(
+        '-c, --conf <file>',
+        'Restore the store or lock server of this .conf file, into its DataDirPath.',
+      ).conflicts(['data', 'peers', 'self']),
+    )
+    .option('--cluster-id <id>', 'The id that the restore of the first node printed.')
+    .option('--json', 'Print JSON for scripts.')
+    .action(restore);
+}
+
+async function create(file: string, given: Omit<CreateFlags, 'rate'>): Promise<void> {
+  const { RATE_DEFAULT_BYTES_PER_S, RATE_MIN_BYTES_PER_S } = await import('../../../protocol/backup.js');
+  const flags = { rate: RATE_DEFAULT_BYTES_PER_S, ...given };
+  const { saveBackup } = await import('../../../backup/file.js');
+  if (flags.rate < RATE_MIN_BYTES_PER_S) throw new UsageError(`--rate must be at least ${RATE_MIN_BYTES_PER_S}`);
+  // After a signal, the command deletes its partial file and ends the hold on the log.
+  const interruption = new AbortController();
+  for (const name of ['SIGINT', 'SIGTERM']) process.once(name, () => interruption.abort());
+  const { signal } = interruption;
+  // Each further URL may belong to a node that is down.
+  const last_attempt = RESTARTS_MAX + flags.url.split(',').length - 1;
+  for (let attempt = 0; ; attempt += 1) {
+    const chunks =
+      flags.config === undefined ? fromApi(flags, attempt, signal) : fromServers(flags.config, flags, signal);
+    try {
+      const backup = await withProgress((report) => saveBackup(file, chunks, (at) => report(describe('copied', at))));
+      return printBackup(flags, 'Created', file, backup);
+    } catch (error) {
+      if (signal.aborted) throw new PhxError('ABORTED', 'the backup was interrupted, and no file was created');
+      if (attempt >= last_attempt || Object(error).retryable !== true) throw error;
+      printError(`warning: ${printable(errorMessage(error))}; starting again`);
+      await pause(RETRY_MS, signal);
+    }
+  }
+}
+
+/** Each attempt uses the next of the URLs. */
+async function* fromApi(flags: CreateFlags, attempt: number, signal: AbortSignal): AsyncGenerator<Uint8Array> {
+  const { download } = await import('../download.js');
+  const urls = flags.url.split(',');
+  const url = urls[attempt % urls.length]?.trim() ?? '';
+  yield* download(flags, { url, path: '/v1/backup', body: { bytes_per_s: flags.rate }, signal });
+}
+
+async function* fromServers(config: string, flags: CreateFlags, signal: AbortSignal): AsyncGenerator<Uint8Array> {
+  const { loadGlobalConfig } = await import('../../../config/global_config.js');
+  const { RpcClient } = await import('../../../rpc/client/client.js');
+  const { createBackup } = await import('../../../backup/create.js');
+  const { topics } = loadGlobalConfig(config);
+  const [topic, other] = topics.filter(({ info }) => flags.topic === undefined || info.topic_name === flags.topic);
+  if (topic === undefined || other !== undefined) {
+    throw new UsageError(
+      `select a topic with --topic: ${config} has ${topics.map(({ info }) => info.topic_name).join(', ')}`,
+    );
+  }
+  const { topic_id } = topic.info;
+  const sets: ReplicaSet[] = [
+    ...topic.stores.map(({ store_id: id, addrs }) => ({ service: 'store', topic_id, id, addrs }) as const),
+    ...topic.locks.map(({ lock_id: id, addrs }) => ({ service: 'lock', topic_id, id, addrs }) as const),
+  ].filter(({ service }) => service === 'store' || flags.locks);
+  if (sets.length === 0) throw new UsageError(`topic ${topic.info.topic_name} has no stores`);
+  const { tlsCert = null, tlsKey = null, tlsCa = null } = flags;
+  const rpc = new RpcClient({ tls: tlsFilesOf({ 'tls-cert': tlsCert, 'tls-key': tlsKey, 'tls-ca': tlsCa }) });
+  try {
+    yield* createBackup({ sets, rpc, bytes_per_s: flags.rate, signal });
+  } finally {
+    await rpc.close();
+  }
+}
+
+async function verify(file: string, flags: { readonly json?: boolean }): Promise<void> {
+  const { readBackupFile } = await import('../../../backup/file.js');
+  const { verifyBackup } = await import('../../../backup/reader.js');
+  const backup = await withProgress((report) =>
+    verifyBackup(readBackupFile(file), (at) => report(describe('verified', at))),
+  );
+  printBackup(flags, 'Verified', file, backup);
+}
+
+async function restore(file: string, flags: RestoreFlags): Promise<void> {
+  const { restoreBackup } = await import('../../../restore/from_backup.js');
+  const target = await targetOf(flags);
+  const { manifest, counts, warnings } = await withProgress((report) =>
+    restoreBackup(file, target, (phase, at) => report(describe(phase, at))),
+  );
+  const { data_dir, cluster_id, identity, voters } = target;
+  const { began_at } = manifest;
+  for (const warning of warnings) printError(`warning: ${printable(warning)}`);
+  const result = {
+    data: data_dir,
+    cluster_id,
+    replica: identity.replica,
+    replicas: voters,
+    began_at,
+    counts,
+    warnings,
+  };
+  printResult(flags, result, () => {
+    print(`Restored the backup of ${printable(began_at)} into ${data_dir}.`);
+    printFields(Object.entries(counts).map(([name, count]) => [name.replaceAll('_', ' '), count]));
+    if (voters > 1 && flags.clusterId === undefined) {
+      print(`Restore the other ${voters - 1} of the ${voters} replicas with --cluster-id ${cluster_id}`);
+    }
+  });
+}
+
+async function targetOf({ data, peers, self, conf, clusterId }: RestoreFlags): Promise<Target> {
+  const { fileTarget, newClusterId, serveTarget } = await import('../../../restore/target.js');
+  const cluster_id = clusterId ?? newClusterId();
+  if (conf !== undefined) return fileTarget(conf, cluster_id);
+  if (data === undefined) throw new UsageError('name the new data folder with --data, or a server with --conf');
+  try {
+    return serveTarget({ data, cluster_id, peers: peers?.split(',') ?? [], self: self ?? null });
+  } catch (error) {
+    throw error instanceof PhxError ? new UsageError(error.message) : error;
+  }
+}
+
+function describe(verb: string, { bytes, share }: Progress): string {
+  return `${verb} ${formatBytes(bytes)}, ${Math.floor(100 * share)} % of the log entries`;
+}
+
+function printBackup(flags: { readonly json?: boolean }, verb: string, file: string, backup: VerifiedBackup): void {
+  const { bytes, manifest } = backup;
+  const servers = [...new Set(manifest.groups.map(({ service, id }) => `${service} ${id}`))].sort();
+  printResult(flags, { file, bytes, began_at: manifest.began_at, servers }, () => {
+    print(printable(`${verb} ${file}: ${formatBytes(bytes)} of ${servers.join(', ')} as of ${manifest.began_at}.`));
+  });
+}

@@ -1,0 +1,59 @@
+/** Streams a reply of the HTTP API that is too large to hold in memory. */
+import { once } from 'node:events';
+import { request as httpRequest, type IncomingMessage } from 'node:http';
+import { request as httpsRequest } from 'node:https';
+import { UsageError } from '../../common/command_line.js';
+import { errorMessage, PhxError } from '../../errors.js';
+import { fromProblem } from '../../sdk/errors.js';
+import { connectOptions, explain } from './api.js';
+import type { ClientOptions } from './command.js';
+
+/** Longer than a server waits for a master. */
+const SILENCE_MS_MAX = 120_000;
+const PROBLEM_BYTES_MAX = 64 * 1024;
+
+/** A POST request with a JSON body. */
+export interface Download {
+  /** The URL of one server. */
+  readonly url: string;
+  readonly path: string;
+  readonly body: object;
+  readonly signal: AbortSignal;
+}
+
+/** Yields the bytes of the reply. Throws a retryable error if the connection fails or the server is unavailable. */
+export async function* download(options: ClientOptions, { url, path, body, signal }: Download): AsyncGenerator<Buffer> {
+  if (!/^https?:\/\//.test(url) || !URL.canParse(url)) throw new UsageError(`"${url}" is not an http or https URL`);
+  const { apiKey: key, tls } = connectOptions(options);
+  const headers = { 'content-type': 'application/json', ...(key && { authorization: `Bearer ${key}` }) };
+  const send = url.startsWith('https:') ? httpsRequest : httpRequest;
+  const request = send(url.replace(/\/*$/, path), { method: 'POST', headers, agent: false, signal, ...tls });
+  request.setTimeout(SILENCE_MS_MAX, () => request.destroy(new Error(`no data for ${SILENCE_MS_MAX} ms`)));
+  // Once the response has begun, its stream reports the failure too.
+  request.on('error', () => undefined).end(JSON.stringify(body));
+  let refusal: Error;
+  try {
+    const [response]: IncomingMessage[] = await once(request, 'response');
+    if (response?.statusCode === 200) return yield* response;
+    refusal = await refusalOf(url, response);
+  } catch (cause) {
+    throw new PhxError('RPC_IO', `the connection to ${url} failed: ${errorMessage(cause)}`, { retryable: true, cause });
+  } finally {
+    request.destroy();
+  }
+  throw refusal;
+}
+
+async function refusalOf(url: string, response: IncomingMessage | undefined): Promise<Error> {
+  let text = '';
+  for await (const part of response?.setEncoding('utf8') ?? []) {
+    text += part;
+    if (text.length > PROBLEM_BYTES_MAX) break;
+  }
+  if (!response?.headers['content-type']?.includes('problem+json')) {
+    return new PhxError('RPC_RESULT', `${url} answered with HTTP ${response?.statusCode}: is it a PhxQueue server?`);
+  }
+  const error = fromProblem({ ...JSON.parse(text), status: response.statusCode });
+  error.message = explain(error);
+  return error;
+}

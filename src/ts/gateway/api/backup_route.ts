@@ -1,0 +1,59 @@
+/** The route that streams a backup. */
+import { once } from 'node:events';
+import type { OutgoingHttpHeaders } from 'node:http';
+import { createBackup } from '../../backup/create.js';
+import { errorMessage, PhxError } from '../../errors.js';
+import { RATE_DEFAULT_BYTES_PER_S, RATE_MIN_BYTES_PER_S } from '../../protocol/backup.js';
+import { RpcClient } from '../../rpc/client/client.js';
+import { ApiError } from './problem.js';
+import { route } from './route.js';
+import { Type } from './schema.js';
+
+const CONTENT_TYPE = 'application/octet-stream';
+
+/** A backup holds every message and the digests of all keys, so it needs `admin` on all queues. */
+export const BACKUP_ROUTE = route({
+  method: 'POST',
+  url: '/v1/backup',
+  name: 'createBackup',
+  summary: 'Stream a backup of all stores',
+  access: { right: 'admin', on_queue: false },
+  body: Type.Object({
+    bytes_per_s: Type.Optional(
+      Type.Integer({
+        minimum: RATE_MIN_BYTES_PER_S,
+        maximum: Number.MAX_SAFE_INTEGER,
+        description: `The rate limit. The default is ${RATE_DEFAULT_BYTES_PER_S}.`,
+      }),
+    ),
+  }),
+  replies: { 200: Type.String({ format: 'binary' }) },
+  reply_type: CONTENT_TYPE,
+  async handle({ topology, peer_tls, body, exchange: { signal }, reply }) {
+    const { topic_id, stores } = topology();
+    if (stores.length === 0) throw new ApiError('unavailable', 'the gateway knows no store yet');
+    const sets = stores.map(({ store_id, addrs }) => ({ service: 'store', topic_id, id: store_id, addrs }) as const);
+    const { bytes_per_s = RATE_DEFAULT_BYTES_PER_S } = body;
+    const rpc = new RpcClient({ tls: peer_tls });
+    const response = reply.raw;
+    try {
+      for await (const chunk of createBackup({ sets, rpc, bytes_per_s, signal })) {
+        if (!response.headersSent) {
+          reply.header('content-type', CONTENT_TYPE).header('cache-control', 'no-store').hijack();
+          response.writeHead(200, reply.getHeaders() as OutgoingHttpHeaders);
+        }
+        if (!response.write(chunk)) await once(response, 'drain', { signal });
+      }
+      response.end();
+      return reply;
+    } catch (error) {
+      // The connection closes without the last chunk, so that any HTTP client notices that the file is incomplete.
+      if (response.headersSent && signal.aborted) response.destroy();
+      else if (response.headersSent) response.socket?.destroySoon();
+      if (signal.aborted) throw new ApiError('unavailable', 'the backup was interrupted');
+      throw error instanceof PhxError ? new ApiError('unavailable', errorMessage(error)) : error;
+    } finally {
+      await rpc.close();
+    }
+  },
+});

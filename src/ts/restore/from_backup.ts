@@ -1,0 +1,77 @@
+import { readBackupFile } from '../backup/file.js';
+import type { BackupGroup, Manifest } from '../backup/format.js';
+import { BackupReader, type Progress, verifyBackup } from '../backup/reader.js';
+import { refuse } from '../serve/options.js';
+import { checkEmpty, type GroupImage, type Summary, writeNewFolder } from './new_folder.js';
+import type { Target } from './target.js';
+
+/** The outcome of a restore. */
+export interface Restored extends Summary {
+  readonly manifest: Manifest;
+}
+
+/**
+ * Writes one replica's data folder from a backup file. It verifies the whole file before it touches the folder. Rejects
+ * with PhxError.
+ */
+export async function restoreBackup(
+  path: string,
+  target: Target,
+  onProgress?: (phase: 'verified' | 'restored', progress: Progress) => void,
+): Promise<Restored> {
+  await checkEmpty(target.data_dir);
+  const { manifest } = await verifyBackup(readBackupFile(path), (progress) => onProgress?.('verified', progress));
+  checkFits(manifest, target);
+  const images = imagesOf(path, target, (progress) => onProgress?.('restored', progress));
+  return { manifest, ...(await writeNewFolder(target, images)) };
+}
+
+function checkFits({ groups }: Manifest, { service, id, identity, node_record }: Target): void {
+  const held = [...new Set(groups.map((group) => `${group.service} ${group.id}`))].join(', ');
+  if (node_record !== undefined && !groups.every(({ cluster }) => cluster.startsWith('serve/'))) {
+    refuse(`the backup is of a deployment from files (${held}): restore each server with --conf FILE`);
+  }
+  const count = countGroups(groups, { service, id });
+  if (count === 0) refuse(`the backup has ${held}, but not ${service} ${id}`);
+  if (count !== identity.groups) {
+    refuse(`${service} ${id} has ${count} Paxos groups in the backup, but ${identity.groups} in its configuration`);
+  }
+}
+
+async function* imagesOf(
+  path: string,
+  target: Target,
+  onProgress: (progress: Progress) => void,
+): AsyncGenerator<GroupImage> {
+  const reader = new BackupReader(readBackupFile(path), onProgress);
+  try {
+    const { groups } = await reader.manifest();
+    for (const entry of groups) {
+      const is_own = entry.service === target.service && entry.id === target.id;
+      const may_hold_catalog = entry.service === 'store' && target.service === 'store' && entry.group === 0;
+      if (is_own) yield await imageOf(reader, entry);
+      else if (!may_hold_catalog) await reader.skip(entry);
+      else yield { other_store: { groups: countGroups(groups, entry) }, ...(await imageOf(reader, entry)) };
+    }
+    await reader.end();
+  } finally {
+    await reader.close();
+  }
+}
+
+async function imageOf(reader: BackupReader, entry: BackupGroup): Promise<GroupImage> {
+  const { group, first_cut, first_needed, state_bytes } = entry;
+  const parts: Uint8Array[] = [];
+  for await (const part of reader.state(entry)) parts.push(part);
+  const bytes = Buffer.concat(parts);
+  const [state, retention] = [bytes.subarray(0, state_bytes), bytes.subarray(state_bytes)];
+  async function* values(): AsyncGenerator<Uint8Array> {
+    for await (const frame of reader.values(entry)) yield* frame;
+  }
+  const checkpoint = { instance: first_cut.instance, first_needed, state, retention };
+  return { group, checkpoint, values: values(), additions_after: first_cut.instance };
+}
+
+function countGroups(groups: readonly BackupGroup[], { service, id }: Pick<Target, 'service' | 'id'>): number {
+  return groups.filter((group) => group.service === service && group.id === id).length;
+}
