@@ -1,0 +1,147 @@
+/** Reads, damages and restores a stored backup of version 1. If a test fails, fix the code and leave the file unchanged. */
+import { existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { Readable } from 'node:stream';
+import test from 'ava';
+import { FrameKind, FrameWriter } from '../../src/ts/backup/format.js';
+import { verifyBackup } from '../../src/ts/backup/reader.js';
+import { claimFolder, INCOMPLETE_MARKER, logIdentity } from '../../src/ts/paxos/bootstrap/identity.js';
+import { readNodeRecords } from '../../src/ts/paxos/bootstrap/node_records.js';
+import { encodeValues } from '../../src/ts/protocol/backup.js';
+import { encodeJson } from '../../src/ts/protocol/member_list.js';
+import { restoreBackup } from '../../src/ts/restore/from_backup.js';
+import { newClusterId, serveTarget, type Target } from '../../src/ts/restore/target.js';
+import { startNode } from '../../src/ts/serve/node.js';
+import { openLog } from '../../src/ts/wal/open.js';
+import { PHXQUEUE, Run, scratchFolder } from '../cli/phxqueue/fixture.js';
+import { IS_FULL } from '../support/tiers.js';
+import { until } from '../support/waiting.js';
+import { Api, bodiesOf, SAMPLE } from './fixture.js';
+
+const BYTES = readFileSync(SAMPLE);
+/** The quick tier damages only some of the bytes. */
+const STRIDE = IS_FULL ? 1 : 37;
+const COUNTS = { queues: 1, unsettled_messages: 3, delayed_messages: 0, dead_letters: 1, pub_items: 0 };
+
+const verify = (...chunks: Uint8Array[]) => verifyBackup(Readable.from(chunks));
+const singleNode = (data: string): Target => serveTarget({ data, cluster_id: newClusterId(), peers: [], self: null });
+
+test('the sample is valid, however its bytes arrive', async (t) => {
+  const chunks = Array.from({ length: Math.ceil(BYTES.length / 7) }, (_, index) =>
+    BYTES.subarray(7 * index, 7 * index + 7),
+  );
+  const { bytes, manifest } = await verify(...chunks);
+  t.deepEqual([bytes, manifest.groups.length], [BYTES.length, 16]);
+});
+
+test('refuses a file that is cut, extended or has a flipped bit', async (t) => {
+  for (let at = BYTES.length - 1; at >= 0; at -= STRIDE) {
+    await t.throwsAsync(verify(BYTES.subarray(0, at)), { message: /incomplete/ }, `cut at ${at}`);
+    const flipped = Buffer.from(BYTES);
+    flipped[at] = (flipped[at] ?? 0) ^ (1 << (at % 8));
+    await t.throwsAsync(verify(flipped), { name: 'PhxError' }, `flipped at ${at}`);
+  }
+  await t.throwsAsync(verify(BYTES, Buffer.of(0)), { message: /more bytes follow/ });
+  await t.throwsAsync(verify(Buffer.from('a text that is long enough')), { message: 'this is not a backup' });
+  await t.throwsAsync(verify(BYTES.subarray(0, 8), Buffer.of(2, 0, 0, 0)), { code: 'LOG_FORMAT' });
+});
+
+test("refuses values that differ from the master's, and reports the failure of a server", async (t) => {
+  const group = { service: 'store', id: 1, cluster: '', group: 0, first_needed: 1, state_bytes: 0, retention_bytes: 0 };
+  const cuts = { first_cut: { instance: 0, chain: 0 }, second_cut: { instance: 1, chain: 7 } };
+  const verifyWith = (kind: number, payload: Uint8Array) => {
+    const writer = new FrameWriter();
+    const manifest = encodeJson({ began_at: '', groups: [{ ...group, ...cuts }] });
+    return verify(writer.header(), ...writer.frame(FrameKind.MANIFEST, manifest), ...writer.frame(kind, payload));
+  };
+  await t.throwsAsync(verifyWith(FrameKind.VALUES, encodeValues([Buffer.of(1)])), {
+    message: /differs from its master/,
+  });
+  await t.throwsAsync(verifyWith(FrameKind.END, Buffer.of()), { message: /out of place/ });
+  t.like(await t.throwsAsync(verifyWith(FrameKind.FAILED, Buffer.from('disk full'))), {
+    message: 'the backup was not finished: disk full',
+    retryable: true,
+  });
+});
+
+test('a restore refuses a damaged file, a folder with data and another deployment, and changes nothing', async (t) => {
+  const folder = scratchFolder(t);
+  const [data, cut] = [join(folder, 'data'), join(folder, 'cut')];
+  const target = singleNode(data);
+  writeFileSync(cut, BYTES.subarray(0, -1));
+  await t.throwsAsync(restoreBackup(cut, target), { message: /incomplete/ });
+  await t.throwsAsync(restoreBackup(SAMPLE, { ...target, id: 2 }), { message: /has store 1, but not store 2/ });
+  const identity = { ...target.identity, groups: 4 };
+  await t.throwsAsync(restoreBackup(SAMPLE, { ...target, identity }), { message: /16 Paxos groups in the backup/ });
+  await t.throwsAsync(restoreBackup(SAMPLE, { ...target, cluster_id: 'x' }), { message: /is not a cluster id/ });
+  t.false(existsSync(data));
+  mkdirSync(join(data, 'log'), { recursive: true });
+  await t.throwsAsync(restoreBackup(SAMPLE, target), { message: /is never overwritten/ });
+  t.deepEqual(readdirSync(data), ['log']);
+});
+
+test('replicas have the same initial members only if they were restored with the same cluster id', async (t) => {
+  const peers = ['127.0.0.1:1', '127.0.0.1:2'];
+  const initialMembers = async (self: string, cluster_id: string) => {
+    const target = serveTarget({ data: scratchFolder(t), cluster_id, peers, self });
+    await restoreBackup(SAMPLE, target);
+    const log = await openLog({
+      engine: 'auto',
+      folder: join(target.data_dir, 'log'),
+      identity: logIdentity(target.identity),
+    });
+    const { own } = readNodeRecords(log);
+    await log.close();
+    t.is(own?.incarnation, own?.initial_members?.[target.identity.replica - 1] ?? '');
+    return own?.initial_members;
+  };
+  const cluster_id = newClusterId();
+  const first = await initialMembers('127.0.0.1:1', cluster_id);
+  t.deepEqual(await initialMembers('127.0.0.1:2', cluster_id), first);
+  t.notDeepEqual(await initialMembers('127.0.0.1:2', newClusterId()), first);
+});
+
+test('after kill -9 at each stage of a restore no server starts, and a second run restores the sample', async (t) => {
+  const data = join(scratchFolder(t), 'data');
+  // The hook kills the process just before it renames a file into place, or deletes the marker.
+  const killBefore = (call: string, name: string): string => `
+    import fs from 'node:fs/promises';
+    import { syncBuiltinESMExports } from 'node:module';
+    const original = fs.${call};
+    fs.${call} = (...args) => {
+      if (args.some((path) => String(path).endsWith('/${name}'))) process.kill(process.pid, 'SIGKILL');
+      return original(...args);
+    };
+    syncBuiltinESMExports();`;
+  const stages = [
+    ['rm', 'log'],
+    ['rename', 'identity.json'],
+    ['rename', 'cluster.json'],
+    ['rm', INCOMPLETE_MARKER],
+  ] as const;
+  const assertRefused = async (): Promise<void> => {
+    const message = /unfinished restore/;
+    await t.throwsAsync(startNode({ data, listen: '127.0.0.1:0' }), { message });
+    await t.throwsAsync(claimFolder(data, { cluster: 'test/store/1', replica: 1, groups: 16 }), { message });
+  };
+  const args = [PHXQUEUE, 'backup', 'restore', SAMPLE, '--data', data, '--json'];
+  for (const [call, name] of stages) {
+    const hook = `data:text/javascript,${encodeURIComponent(killBefore(call, name))}`;
+    t.is((await new Run('node', ['--import', hook, ...args]).ended()).child.signalCode, 'SIGKILL', name);
+    await assertRefused();
+  }
+  t.like((await new Run('node', args).succeeded()).json[0], { counts: COUNTS });
+
+  const node = await startNode({ data, listen: '127.0.0.1:0' });
+  t.teardown(() => node.close());
+  await until('the node is ready', () => node.ready().ok);
+  const api = new Api([node]);
+  t.teardown(() => api.close());
+  const messages = await api.drain('orders');
+  t.deepEqual(bodiesOf(messages.filter(({ key }) => key === 'c')), ['c-leased', 'c-second']);
+  t.like(
+    messages.find(({ key }) => key === 'd'),
+    { body: 'd-ready', id: 'bd16f738-46f6-8001-8000-000000000006', attempt: 1 },
+  );
+  t.like(await api.call('GET', 'orders/dead-letters'), { messages: [{ body: 'b-dead', reason: 'declined' }] });
+});

@@ -1,0 +1,118 @@
+/** Backs up one `phxqueue serve` node, with changes at chosen points of the backup, and restores it. */
+import { existsSync, readdirSync, statSync } from 'node:fs';
+import { join } from 'node:path';
+import test from 'ava';
+import { createBackup } from '../../src/ts/backup/create.js';
+import { saveBackup } from '../../src/ts/backup/file.js';
+import { SERVE_IDS } from '../../src/ts/protocol/member_list.js';
+import { newSecret } from '../../src/ts/protocol/queues/keys.js';
+import { restoreBackup } from '../../src/ts/restore/from_backup.js';
+import { newClusterId, serveTarget } from '../../src/ts/restore/target.js';
+import { RpcClient } from '../../src/ts/rpc/client/client.js';
+import { rpcAddressOf } from '../../src/ts/store_client/operator/member_list.js';
+import { startCluster } from '../serve/fixture.js';
+import { until } from '../support/waiting.js';
+import { Api, bodiesOf, Operator, runbook } from './fixture.js';
+
+function stable(text: string): string {
+  return text.replace(/\S+T\S+Z|[\d.]+ KiB|\/\S+restored/g, '*');
+}
+
+test.serial('the runbook backs up a node and restores it with its keys, and failures leave no file', async (t) => {
+  const key = newSecret();
+  const cluster = await startCluster(t, { args: ['--require-keys'], env: { PHXQUEUE_ADMIN_KEY: key } });
+  const [old, cwd] = [cluster.node(0), cluster.folder];
+  const api = new Api([old], key);
+  await api.call('PUT', 'orders', { partitions: 4 });
+  const ids = await api.send('orders', 'a1', 'a2', 'b1', 'c1');
+  const operator = new Operator();
+  const options = { cwd, env: { PHXQUEUE_URL: old.url, PHXQUEUE_API_KEY: key } };
+  const shop_key = (await operator.run("phxqueue key create shop --receive '*'", options)).stdout.trim();
+  const steps = [...runbook('Take a backup'), ...runbook('Restore a single node')];
+  t.is(steps.pop()?.command, 'phxqueue serve --data restored');
+  for (const { command, output } of steps) t.is(stable((await operator.run(command, options)).stdout), stable(output));
+  t.is(statSync(join(cwd, 'monday.backup')).mode & 0o777, 0o600);
+  t.regex(await old.logged(/createBackup/), /"audit".*"outcome":"ok"/);
+
+  const create = (flags: string) => operator.start(`phxqueue backup create ${flags}`, options);
+  t.regex((await create('monday.backup').ended()).stderr, /exists, and is never overwritten/);
+  t.regex((await create(`denied.backup --api-key ${shop_key}`).ended()).stderr, /needs the right "admin"/);
+  const partials = (): string[] => readdirSync(cwd).filter((name) => name.endsWith('.partial'));
+  for (const signal of ['SIGINT', 'SIGKILL'] as const) {
+    const slow = create('slow.backup --rate 1KiB');
+    await until('the backup has begun', () => partials().some((name) => statSync(join(cwd, name)).size > 0));
+    slow.child.kill(signal);
+    await slow.ended();
+    t.false(existsSync(join(cwd, 'slow.backup')));
+    t.is(partials().length, signal === 'SIGKILL' ? 1 : 0);
+  }
+  t.regex(await old.logged(/createBackup.*"outcome":"unavailable"/), /audit/);
+  const verified = await operator.start(`phxqueue backup verify ${partials()[0]}`, options).ended();
+  t.like(verified, { status: 1, stdout: '' });
+  t.regex(verified.stderr, /the backup is incomplete/);
+
+  await old.kill();
+  const restored = await cluster.newNode();
+  await restored.start(['--data', join(cwd, 'restored')]).ready();
+  const delivered = (await new Api([restored], shop_key).drain('orders')).map(({ id, body }) => [body, id]);
+  t.deepEqual(Object.fromEntries(delivered), { a1: ids[0], a2: ids[1], b1: ids[2], c1: ids[3] });
+  await t.throwsAsync(new Api([restored]).drain('orders'), { code: 'unauthorized' });
+});
+
+test.serial('loses nothing that moves between Paxos groups, and follows the catalog, between the cuts', async (t) => {
+  const cluster = await startCluster(t, { nodes: 0 });
+  const old = await cluster.newNode();
+  await old.start(['--self', old.address]).ready();
+  const api = new Api([old]);
+  await api.call('PUT', 'failed', { partitions: 16 });
+  await api.call('PUT', 'orders', { partitions: 16, dead_letter_queue: 'failed' });
+  await api.call('PUT', 'deleted', { partitions: 16 });
+  await api.send('deleted', 'a', 'b', 'c', 'd');
+  const orders = [...'abcdefgh'];
+  await api.send('orders', ...orders);
+  const leased = await api.receiveAll('orders');
+  const forward = async (from: number, to: number): Promise<void> => {
+    await api.settle('orders', 'nack', leased.slice(from, to), { dead: true });
+    await until('the dead letters have moved', async () => (await api.counts('failed')).ready === to);
+  };
+  /** What happens before each `positions` call: the choice of a replica, the second cut, and the catalog's cut. */
+  const changes = [
+    () => forward(0, 2),
+    () => forward(2, 5),
+    async () => {
+      await forward(5, 8);
+      await api.call('DELETE', 'deleted');
+      await api.call('PUT', 'created', { partitions: 16 });
+    },
+  ];
+  const client = new RpcClient();
+  t.teardown(() => client.close());
+  const call: RpcClient['call'] = async (...args) => {
+    if (Buffer.from(args[3]).includes('positions')) await changes.shift()?.();
+    return client.call(...args);
+  };
+  const sets = [{ service: 'store', topic_id: SERVE_IDS.topic_id, id: 1, addrs: [rpcAddressOf(old.address)] }] as const;
+  const file = join(cluster.folder, 'file');
+  await saveBackup(file, createBackup({ sets, rpc: { call }, bytes_per_s: 2 ** 30 }));
+  t.is(changes.length, 0);
+  await old.kill();
+
+  const node = await cluster.newNode();
+  const target = serveTarget({ data: node.data, cluster_id: newClusterId(), peers: [], self: null });
+  const { counts, warnings } = await restoreBackup(file, target);
+  t.deepEqual(warnings, []);
+  await node.start([]).ready();
+  const restored = new Api([node]);
+  t.deepEqual(await restored.settle('orders', 'ack', leased), Array(8).fill('lease_lost'));
+  const failed = bodiesOf(await restored.drain('failed'));
+  t.true(bodiesOf(leased.slice(0, 5)).every((body) => failed.includes(body)));
+  const again = await restored.receiveAll('orders');
+  t.deepEqual(bodiesOf(again).sort(), bodiesOf(leased.slice(2)).sort());
+  t.is(counts['unsettled_messages'], failed.length + again.length, 'the deleted queue has left no partition');
+  // The target remembers higher sequence numbers than the first cut of the source had reached.
+  await restored.settle('orders', 'nack', again, { dead: true });
+  await until('they have moved again', async () => (await restored.counts('failed')).ready === again.length);
+  await t.throwsAsync(restored.counts('deleted'), { code: 'queue_not_found' });
+  await restored.send('created', ...orders);
+  t.deepEqual(bodiesOf(await restored.drain('created')).sort(), orders);
+});
