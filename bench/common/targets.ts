@@ -220,6 +220,13 @@ export const GOALS: readonly Goal[] = [
       not_handled: 0,
     },
   },
+  {
+    name: 'a backup of 2 GiB',
+    subject: 'backup',
+    case: 'backup',
+    at_least: { sender_percent: 70 },
+    at_most: { node_growth_mib: 100 },
+  },
 ];
 
 function peersGoal(name: string, limits: Partial<Goal>): Goal {
