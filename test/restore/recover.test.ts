@@ -14,7 +14,7 @@ import { RecordKind } from '../../src/ts/wal/engine.js';
 import { isLockName } from '../../src/ts/wal/folder_lock.js';
 import { PHXQUEUE, Run, scratchFolder } from '../cli/phxqueue/fixture.js';
 import { type Received, request } from '../serve/fixture.js';
-import { IS_FULL } from '../support/tiers.js';
+import { fullTest } from '../support/tiers.js';
 import { until } from '../support/waiting.js';
 import { damage, withLog } from './old_logs.js';
 import { copyFolder } from './runbook.js';
@@ -168,7 +168,7 @@ test.serial('refuses wrong folders, and writes nothing', async (t) => {
   t.like(await new Run(PHXQUEUE, ['recover', newer]).ended(), { status: 2 });
 });
 
-test.serial('kill -9 at any step leaves a folder that is empty, refused or complete', async (t) => {
+fullTest('kill -9 at any step leaves a folder that is empty, refused or complete', async (t) => {
   const scratch = scratchFolder(t);
   const killer = `const fs = require('node:fs/promises');
     let left = Number(process.env.STEPS);
@@ -183,7 +183,7 @@ test.serial('kill -9 at any step leaves a folder that is empty, refused or compl
   writeFileSync(join(scratch, 'killer.cjs'), killer);
   const expected = (await recoverInto('unused', [newer], { dry_run: true })).counts;
   const outcomes = new Set<string>();
-  for (let steps = 0, status = null; status === null && steps < 100; steps += IS_FULL ? 1 : 4) {
+  for (let steps = 0, status = null; status === null && steps < 100; steps += 1) {
     const data = join(scratch, `data-${steps}`);
     mkdirSync(data);
     const env = { NODE_OPTIONS: `--require ${join(scratch, 'killer.cjs')}`, STEPS: String(steps), TARGET: data };

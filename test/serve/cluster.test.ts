@@ -30,7 +30,7 @@ async function loseDisk(node: ServeProcess): Promise<void> {
   rmSync(node.data, { recursive: true });
 }
 
-test.serial('--peers in any order forms a cluster by host name, and empty folders never form a second', async (t) => {
+fullTest('--peers in any order forms a cluster by host name, and empty folders never form a second', async (t) => {
   const cluster = await startCluster(t, { nodes: 0, host: 'localhost' });
   const [a, b, c] = await threeNodes(cluster);
   a.start(peersFlags(a, c, b, a));
@@ -67,7 +67,7 @@ test.serial('a node with an empty folder does not choose between two clusters', 
   t.true(isEmpty(c));
 });
 
-test.serial('a single node grows to three under load, and can then be removed', async (t) => {
+fullTest('a single node grows to three under load, and can then be removed', async (t) => {
   const cluster = await startCluster(t);
   const [a, b, c] = await threeNodes(cluster);
   const orders = await Orders.create(cluster);
