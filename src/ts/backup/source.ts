@@ -10,6 +10,8 @@ import type { RpcAddress, RpcClient } from '../rpc/client/client.js';
 /** How long a backup waits for a master, or for its replica to catch up. */
 const WAIT_MS_MAX = 30_000;
 const RETRY_MS = 100;
+/** How often a backup asks again whether its preferred replica has caught up, before it takes another one. */
+const CATCH_UP_ROUNDS = 10;
 /** A frozen replica delays each cut by this much. */
 const POSITIONS_TIMEOUT_MS = 2_000;
 const CALL_TIMEOUT_MS = 30_000;
@@ -40,12 +42,26 @@ export class Source {
     this.#signal = signal;
   }
 
-  /** Takes the first cut, on the ready replica that leads the fewest Paxos groups. */
+  /**
+   * Takes the first cut, on a replica that has applied everything that was acknowledged before the call. It prefers
+   * the replica that leads the fewest Paxos groups.
+   */
   async open(): Promise<void> {
     const led = ({ groups }: Positions): number => groups.filter(({ is_master }) => is_master).length;
+    /** The first position that a master has reported, by Paxos group. */
+    const acknowledged = new Map<number, number>();
+    const isCurrent = ({ groups }: Positions): boolean =>
+      groups.every(({ instance }, group) => instance >= (acknowledged.get(group) ?? Number.POSITIVE_INFINITY));
+    let rounds = 0;
     this.#opened = await this.#retry('no replica is ready', async () => {
-      const ready = (await this.#positions()).filter(({ is_ready }) => is_ready);
-      for (const { address } of ready.sort((one, other) => led(one) - led(other))) {
+      const replies = await this.#positions();
+      for (const [group, { is_master, instance }] of replies.flatMap(({ groups }) => [...groups.entries()])) {
+        if (is_master && !acknowledged.has(group)) acknowledged.set(group, instance);
+      }
+      const ready = replies.filter(({ is_ready }) => is_ready).sort((one, other) => led(one) - led(other));
+      rounds += 1;
+      const candidates = rounds <= CATCH_UP_ROUNDS && !ready.slice(0, 1).some(isCurrent) ? [] : ready.filter(isCurrent);
+      for (const { address } of candidates) {
         const opened = await this.#tryJson<Session>(address, { step: 'open' }, CALL_TIMEOUT_MS);
         if (opened === null) continue;
         this.cluster = opened.cluster;
