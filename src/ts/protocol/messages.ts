@@ -8,12 +8,14 @@
 
 import Long from 'long';
 import protobuf from 'protobufjs/minimal.js';
-import { PhxError } from '../errors.js';
+import { assert, PhxError } from '../errors.js';
+import { BATCH_CODECS } from './generated/batch_codecs.js';
 import { SCHEMAS } from './generated/schemas.js';
 import type { Messages as GeneratedMessages, MessageName } from './generated/types.js';
 import { type GetResponse, readGetResponse } from './get_response.js';
 import { UINT64_MAX } from './limits.js';
 import { bigintOf, WireReader } from './wire_reader.js';
+import { WireWriter } from './wire_writer.js';
 
 export type * from './generated/types.js';
 export type { FetchedItem, GetResponse } from './get_response.js';
@@ -36,6 +38,15 @@ export type Init<T> = T extends Uint8Array | bigint | number | string | boolean 
  */
 export const SessionState = { JOINING: 0, SERVING: 1, STANDBY: 2, LEAVING: 3 } as const;
 
+/** A generated codec that needs no conversion for protobufjs. */
+interface BatchCodec {
+  read(reader: WireReader): object;
+  sizeOf(message: object): number;
+  write(writer: WireWriter, message: object): void;
+}
+
+const BATCH_CODEC_OF: ReadonlyMap<string, BatchCodec> = new Map(Object.entries(BATCH_CODECS));
+
 /**
  * Decodes a message. Missing scalar and repeated fields get their defaults, a missing sub-message is undefined, and
  * unknown fields are skipped. Byte fields are views into `bytes`. Throws PhxError PROTOBUF_PARSE for malformed input.
@@ -45,7 +56,8 @@ export function decode<Name extends MessageName>(name: Name, bytes: Uint8Array):
     const message =
       name === 'GetResponse'
         ? readGetResponse(bytes)
-        : fromGenerated(name, SCHEMAS[name].codec.decode(readerOf(bytes)));
+        : (BATCH_CODEC_OF.get(name)?.read(new WireReader(bytes)) ??
+          fromGenerated(name, SCHEMAS[name].codec.decode(readerOf(bytes))));
     return message as unknown as Messages[Name];
   } catch (cause) {
     throw new PhxError('PROTOBUF_PARSE', `cannot decode ${bytes.length} bytes as ${name}`, { cause });
@@ -54,7 +66,12 @@ export function decode<Name extends MessageName>(name: Name, bytes: Uint8Array):
 
 /** Encodes exactly the fields that are not undefined, including zeros, in the order of their field numbers. */
 export function encode<Name extends MessageName>(name: Name, message: Init<Messages[Name]>): Uint8Array {
-  return SCHEMAS[name].codec.encode(toGenerated(name, message as object)).finish();
+  const codec = BATCH_CODEC_OF.get(name);
+  if (codec === undefined) return SCHEMAS[name].codec.encode(toGenerated(name, message as object)).finish();
+  const writer = new WireWriter(codec.sizeOf(message as object));
+  codec.write(writer, message as object);
+  assert(writer.pos === writer.buffer.length, 'a message fills the buffer that was sized for it');
+  return writer.buffer;
 }
 
 /**

@@ -4,6 +4,9 @@ import { UINT64_MAX } from './limits.js';
 /** The wire types of protobuf. */
 export const WireType = { VARINT: 0, FIXED64: 1, BYTES: 2, GROUP_START: 3, GROUP_END: 4, FIXED32: 5 } as const;
 
+/** The default of a `bytes` field. */
+export const NO_BYTES: Uint8Array = Buffer.alloc(0);
+
 const TAG_BYTES_MAX = 5;
 const VARINT_BYTES_MAX = 10;
 const GROUP_DEPTH_MAX = 100;
@@ -89,6 +92,34 @@ export class WireReader {
     return this.high * 0x1_0000_0000 + this.low;
   }
 
+  /** Reads an int64 as a number; exact up to 2^53. */
+  int64(): number {
+    this.varint();
+    return this.high === 0 ? this.low : (this.high | 0) * 0x1_0000_0000 + this.low;
+  }
+
+  bool(): boolean {
+    this.varint();
+    return this.low !== 0 || this.high !== 0;
+  }
+
+  double(): number {
+    this.#advance(8);
+    return this.#buffer().readDoubleLE(this.pos - 8);
+  }
+
+  fixed64(): bigint {
+    this.#advance(8);
+    return this.#buffer().readBigUInt64LE(this.pos - 8);
+  }
+
+  string(): string {
+    const end = this.contentEnd();
+    const text = this.#buffer().toString('utf8', this.pos, end);
+    this.pos = end;
+    return text;
+  }
+
   uint64(): bigint {
     this.varint();
     return bigintOf(this.low, this.high);
@@ -125,6 +156,11 @@ export class WireReader {
   /** Skips the content of the field whose tag was just read. */
   skip(tag: number): void {
     this.#skip(tag, 0);
+  }
+
+  #buffer(): Buffer {
+    const { bytes } = this;
+    return bytes instanceof Buffer ? bytes : Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length);
   }
 
   #skip(tag: number, depth: number): void {

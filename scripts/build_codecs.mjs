@@ -1,0 +1,112 @@
+// Generates the codecs of the messages that carry batches of named queues. They convert directly between bytes and the
+// plain objects of protocol/messages.ts. With protobufjs, each element would also need a class instance, a Long for
+// each 64-bit field, and a copy. test/protocol/batch_codecs.test.ts compares the two.
+import protobuf from 'protobufjs';
+
+/** These messages get a codec, and so do the messages inside them. */
+const ROOTS = ['SendRequest', 'SendResponse', 'LeaseResponse', 'SettleRequest', 'SettleResponse', 'PartitionCommand'];
+const LENGTH_DELIMITED = 2;
+
+/** Returns the source of the module, given the reflection objects of all messages. */
+export function codecsSource(messages) {
+  const wanted = new Set(messages.filter(({ name }) => ROOTS.includes(name)));
+  for (const { fieldsArray } of wanted) {
+    for (const { resolvedType } of fieldsArray) if (resolvedType) wanted.add(resolvedType);
+  }
+  const names = [...wanted].map(({ name }) => name);
+  return `import type { Init } from '../messages.js';
+import { NO_BYTES, type WireReader } from '../wire_reader.js';
+import { SIZE_OF, type WireWriter } from '../wire_writer.js';
+import type { ${names.join(', ')} } from './types.js';
+${[...wanted].map((message) => readerSource(message) + sizeSource(message) + writerSource(message)).join('')}
+/** The functions of each message that has them. */
+export const BATCH_CODECS = {
+${names.map((name) => `  ${name}: { read: read${name}, sizeOf: sizeOf${name}, write: write${name} },`).join('\n')}
+};
+`;
+}
+
+function readerSource({ name, fieldsArray: fields }) {
+  const defaults = fields.map((field) => `${field.name}: ${defaultOf(field)}`);
+  return `
+function read${name}(reader: WireReader, message: ${name} = { ${defaults.join(', ')} }): ${name} {
+  while (reader.pos < reader.end) {
+    const tag = reader.tag();
+    switch (tag) {
+${fields
+  .flatMap(readCases)
+  .map((line) => `      ${line}\n`)
+  .join('')}      default: reader.skip(tag);
+    }
+  }
+  return message;
+}
+`;
+}
+
+/** As the protobuf rules require, a repeated sub-message is merged, and a list of numbers may be packed or not. */
+function readCases(field) {
+  const { id, type, repeated, resolvedType } = field;
+  const target = `message.${field.name}`;
+  const store = (value) => (repeated ? `${target}.push(${value});` : `${target} = ${value};`);
+  const nested = (body) =>
+    `case ${id * 8 + LENGTH_DELIMITED}: { const end = reader.enter(); ${body} reader.end = end; break; }`;
+  if (resolvedType) return [nested(store(`read${resolvedType.name}(reader${repeated ? '' : `, ${target}`})`))];
+  const read = store(`reader.${type === 'bytes' ? 'content' : type}()`);
+  const single = `case ${id * 8 + protobuf.types.basic[type]}: ${read} break;`;
+  return repeated && type in protobuf.types.packed
+    ? [single, nested(`while (reader.pos < reader.end) ${read}`)]
+    : [single];
+}
+
+function defaultOf({ type, repeated, resolvedType, options }) {
+  if (repeated) return '[]';
+  if (resolvedType) return 'undefined';
+  const zeros = { bytes: 'NO_BYTES', string: "''", bool: 'false', fixed64: '0n' };
+  return options?.default === undefined ? (zeros[type] ?? '0') : JSON.stringify(options.default);
+}
+
+function sizeSource({ name, fieldsArray: fields }) {
+  const lines = eachValue(fields, (field, tag) => {
+    const size =
+      field.resolvedType || field.is_packed
+        ? `SIZE_OF.delimited(${contentSize(field)})`
+        : `SIZE_OF.${field.type}(value)`;
+    return `size += ${protobuf.Writer.create().uint32(tag).len} + ${size};`;
+  });
+  return `\nfunction sizeOf${name}(message: Init<${name}>): number {\n  let size = 0;\n${lines}  return size;\n}\n`;
+}
+
+function writerSource({ name, fieldsArray: fields }) {
+  const lines = eachValue(fields, (field, tag) => {
+    const { type, resolvedType, is_packed } = field;
+    if (!resolvedType && !is_packed) return `writer.uint32(${tag}); writer.${type}(value);`;
+    const content = is_packed
+      ? `for (const each of value) writer.${type}(each);`
+      : `write${resolvedType.name}(writer, value);`;
+    return `writer.uint32(${tag}); writer.uint32(${contentSize(field)}); ${content}`;
+  });
+  return `\nfunction write${name}(writer: WireWriter, message: Init<${name}>): void {\n${lines}}\n`;
+}
+
+function contentSize({ type, resolvedType }) {
+  return resolvedType ? `sizeOf${resolvedType.name}(value)` : `SIZE_OF.packed(value, SIZE_OF.${type})`;
+}
+
+/** Returns code that runs a statement for each `value` that gets a tag, in the order of the field numbers. */
+function eachValue(fields, statementOf) {
+  const lines = fields
+    .toSorted((one, other) => one.id - other.id)
+    .map(({ id, name, type, repeated, resolvedType, options }) => {
+      const is_packed = repeated && options?.packed === true;
+      const tag = id * 8 + (resolvedType || is_packed ? LENGTH_DELIMITED : protobuf.types.basic[type]);
+      const statement = statementOf({ type, resolvedType, is_packed }, tag);
+      const [field, has_values] = [`message.${name}`, is_packed ? ` && message.${name}.length > 0` : ''];
+      const body =
+        repeated && !is_packed
+          ? `for (const value of ${field}) { ${statement} }`
+          : `const value = ${field}; ${statement}`;
+      return `  if (${field} != null${has_values}) { ${body} }\n`;
+    });
+  return lines.join('');
+}

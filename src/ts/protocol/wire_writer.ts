@@ -1,0 +1,82 @@
+/** Writes protobuf values for the generated codecs of batches, which compute the size of a message first. */
+import { varintBytes, writeVarint } from './varint.js';
+
+/** The encoded size of a value of each protobuf type, without its tag. */
+export const SIZE_OF = {
+  bool: (_value: boolean): number => 1,
+  double: (_value: number): number => 8,
+  fixed64: (_value: bigint): number => 8,
+  uint32: (value: number): number => varintBytes(value >>> 0),
+  int32: (value: number): number => SIZE_OF.int64(value | 0),
+  int64: (value: number): number => (isUnsigned(value) ? varintBytes(value) : wideVarint(value).length),
+  bytes: (value: Uint8Array): number => SIZE_OF.delimited(value.length),
+  string: (value: string): number => SIZE_OF.delimited(Buffer.byteLength(value)),
+  /** The size of some content together with its length. */
+  delimited: (content_bytes: number): number => varintBytes(content_bytes) + content_bytes,
+  /** The size of the content of a packed list. */
+  packed: <Value>(values: readonly Value[], sizeOf: (value: Value) => number): number =>
+    values.reduce((sum, value) => sum + sizeOf(value), 0),
+};
+
+/** Fills a buffer of a known size. */
+export class WireWriter {
+  readonly buffer: Buffer;
+  pos = 0;
+
+  constructor(size: number) {
+    this.buffer = Buffer.allocUnsafe(size);
+  }
+
+  bool(value: boolean): void {
+    this.uint32(value ? 1 : 0);
+  }
+
+  double(value: number): void {
+    this.pos = this.buffer.writeDoubleLE(value, this.pos);
+  }
+
+  fixed64(value: bigint): void {
+    this.pos = this.buffer.writeBigUInt64LE(BigInt.asUintN(64, value), this.pos);
+  }
+
+  uint32(value: number): void {
+    this.pos = writeVarint(this.buffer, this.pos, value >>> 0);
+  }
+
+  int32(value: number): void {
+    this.int64(value | 0);
+  }
+
+  int64(value: number): void {
+    if (isUnsigned(value)) this.pos = writeVarint(this.buffer, this.pos, value);
+    else this.#raw(wideVarint(value));
+  }
+
+  bytes(value: Uint8Array): void {
+    this.uint32(value.length);
+    this.#raw(value);
+  }
+
+  string(value: string): void {
+    this.uint32(Buffer.byteLength(value));
+    this.pos += this.buffer.write(value, this.pos);
+  }
+
+  #raw(bytes: ArrayLike<number>): void {
+    if (bytes.length === 0) return;
+    this.buffer.set(bytes, this.pos);
+    this.pos += bytes.length;
+  }
+}
+
+function isUnsigned(value: number): boolean {
+  return Number.isSafeInteger(value) && value >= 0;
+}
+
+/** Encodes the lowest 64 bits of any number's integer part, in two's complement. */
+function wideVarint(value: number): number[] {
+  const bytes: number[] = [];
+  let rest = BigInt.asUintN(64, BigInt(Number.isFinite(value) ? Math.trunc(value) : 0));
+  for (; rest >= 0x80n; rest >>= 7n) bytes.push(Number(rest & 0x7fn) | 0x80);
+  return [...bytes, Number(rest)];
+}
