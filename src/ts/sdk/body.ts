@@ -4,6 +4,8 @@ import { errorMessage } from '../errors.js';
 import { PhxQueueError } from './errors.js';
 import type { MessageJson } from './wire.js';
 
+const UNPAIRED_SURROGATE = /\p{Surrogate}/u;
+
 /** Converts between bodies and the bytes that the queue stores. Both functions may throw. */
 export interface BodyCodec<Body> {
   readonly encode: (body: Body) => Uint8Array;
@@ -68,7 +70,7 @@ export class BodyFormat<Input, Body> {
   encode(body: Input): EncodedBody | Promise<EncodedBody> {
     let encoded: EncodedBody;
     try {
-      encoded = this.#codec === undefined ? encodeJson(body) : encodeBytes(this.#codec.encode(body));
+      encoded = encodeWith(this.#codec, body);
     } catch (cause) {
       throw bodyError('cannot be encoded', cause);
     }
@@ -84,6 +86,7 @@ export class BodyFormat<Input, Body> {
   decode(json: MessageJson): DecodedBody<Body> | Promise<DecodedBody<Body>> {
     try {
       const codec = this.#codec;
+      if (codec === (textCodec as unknown) && json.body !== undefined) return this.#validate(json.body);
       return this.#validate(codec ? codec.decode(bytesOf(json)) : JSON.parse(json.body ?? toText(bytesOf(json))));
     } catch (cause) {
       return { error: bodyError(this.#codec ? 'cannot be decoded' : 'is not JSON, so the queue needs a codec', cause) };
@@ -101,6 +104,13 @@ export class BodyFormat<Input, Body> {
 /** Returns the stored bytes of a message's body. */
 export function bytesOf({ body, body_base64 = '' }: MessageJson): Buffer {
   return body === undefined ? Buffer.from(body_base64, 'base64') : Buffer.from(body);
+}
+
+function encodeWith<Input>(codec: BodyCodec<Input> | undefined, body: Input): EncodedBody {
+  if (codec === undefined) return encodeJson(body);
+  // The API carries text as it is, so converting it to bytes and back would change only unpaired surrogates.
+  const is_text = codec === (textCodec as unknown) && typeof body === 'string' && !UNPAIRED_SURROGATE.test(body);
+  return is_text ? { body, bytes: Buffer.byteLength(body) } : encodeBytes(codec.encode(body));
 }
 
 function encodeJson(value: unknown): EncodedBody {

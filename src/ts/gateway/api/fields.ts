@@ -42,9 +42,15 @@ export const leaseMs = (description: string) => Type.Integer({ minimum: 1, maxim
 /** An RFC 3339 time. */
 export const instant = (description: string) => Type.String({ format: 'date-time', description });
 
+/** The last result of `formatInstant`. The messages of a batch mostly share their time, and formatting it is slow. */
+let last_instant = { at_ms: Number.NaN, text: '' };
+
 /** Converts milliseconds since 1970 to an RFC 3339 time. */
 export function formatInstant(at_ms: number): string {
-  return new Date(Math.min(at_ms, INSTANT_MS_MAX)).toISOString();
+  if (at_ms !== last_instant.at_ms) {
+    last_instant = { at_ms, text: new Date(Math.min(at_ms, INSTANT_MS_MAX)).toISOString() };
+  }
+  return last_instant.text;
 }
 
 /** Converts an RFC 3339 time to milliseconds since 1970; an earlier time gives 0. Throws ApiError. */

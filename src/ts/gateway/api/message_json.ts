@@ -91,5 +91,6 @@ function headersJson(headers: readonly MessageHeader[], encoding: BufferEncoding
 }
 
 function toText(bytes: Uint8Array, encoding: BufferEncoding): string {
-  return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).toString(encoding);
+  const buffer = bytes instanceof Buffer ? bytes : Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length);
+  return buffer.toString(encoding);
 }

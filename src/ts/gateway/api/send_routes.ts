@@ -153,6 +153,7 @@ function bodyOf({ body, body_base64 }: Static<typeof NewMessage>, path: string):
 }
 
 function headersOf({ headers, headers_base64 }: Static<typeof NewMessage>, path: string): ApiMessage['headers'] {
+  if (headers === undefined && headers_base64 === undefined) return [];
   const all: { name: string; value: Buffer }[] = [];
   for (const [name, text] of Object.entries(headers ?? {})) all.push({ name, value: Buffer.from(text) });
   for (const [name, text] of Object.entries(headers_base64 ?? {})) {

@@ -21,13 +21,23 @@ export interface Receipt extends MessageAddress {
 }
 
 const RADIX = 36;
+const [DOT, DIGIT_0, LETTER_A] = [0x2e, 0x30, 0x61];
 const MESSAGE_ID = /^([0-9a-f]{8})-([0-9a-f]{4})-8([0-9a-f]{3})-8([0-9a-f]{3})-([0-9a-f]{12})$/;
 const RECEIPT = /^[0-9a-z]{1,11}(?:\.[0-9a-z]{1,11}){5}$/;
 
 /** Returns the id by which applications know a message. */
-export function formatMessageId({ nonce }: QueueEntry, { index, id }: MessageAddress): string {
-  const [queue, number] = [hex(nonce, 12), hex(id, 15)];
-  return `${queue.slice(0, 8)}-${queue.slice(8)}-8${hex(index, 3)}-8${number.slice(0, 3)}-${number.slice(3)}`;
+export function formatMessageId(queue: QueueEntry, { index, id }: MessageAddress): string {
+  return messageIdFormatter(queue, index)(id);
+}
+
+/** Returns `formatMessageId` for one partition. Formatting the nonce costs most, so a batch does that only once. */
+export function messageIdFormatter({ nonce }: QueueEntry, index: number): (id: number) => string {
+  const queue = hex(nonce, 12);
+  const prefix = [queue.slice(0, 8), queue.slice(8), `8${hex(index, 3)}`, '8'].join('-');
+  return (id) => {
+    const number = hex(id, 15);
+    return `${prefix}${number.slice(0, 3)}-${number.slice(3)}`;
+  };
 }
 
 /** Returns null unless `text` is the id of a message of this queue. */
@@ -41,18 +51,41 @@ export function parseMessageId(queue: QueueEntry, text: string): MessageAddress 
 }
 
 /** Returns the receipt that a worker presents to settle a delivery. */
-export function formatReceipt({ cluster_id, queue_uid }: QueueEntry, { group_id, index, id, lease }: Receipt): string {
-  return [cluster_id, queue_uid, group_id, index, id, lease].map((number) => number.toString(RADIX)).join('.');
+export function formatReceipt(queue: QueueEntry, { group_id, index, id, lease }: Receipt): string {
+  return receiptFormatter(queue, group_id, index)(id, lease);
+}
+
+/** Returns `formatReceipt` for one group and partition, so that a batch formats their numbers only once. */
+export function receiptFormatter(
+  { cluster_id, queue_uid }: QueueEntry,
+  group_id: number,
+  index: number,
+): (id: number, lease: number) => string {
+  const prefix = [cluster_id, queue_uid, group_id, index].map((number) => number.toString(RADIX)).join('.');
+  return (id, lease) => `${prefix}.${id.toString(RADIX)}.${lease.toString(RADIX)}`;
 }
 
 /** Returns null unless `text` is a receipt from this queue of this cluster. */
 export function parseReceipt(queue: QueueEntry, text: string): Receipt | null {
   if (!RECEIPT.test(text)) return null;
-  const numbers = text.split('.').map((part) => Number.parseInt(part, RADIX));
+  const numbers = numbersOf(text);
   const [cluster_id, queue_uid, group_id = 0, index = 0, id = 0, lease = 0] = numbers;
   if (cluster_id !== queue.cluster_id || queue_uid !== queue.queue_uid) return null;
   const is_valid = numbers.every(Number.isSafeInteger) && group_id < 2 ** 32 && index < queue.partitions.length;
   return is_valid && Math.min(group_id, id, lease) > 0 ? { group_id, index, id, lease } : null;
+}
+
+/** Reads the numbers of a well-formed receipt. `split` and `parseInt` would create a string for each of them. */
+function numbersOf(receipt: string): number[] {
+  const numbers: number[] = [];
+  let number = 0;
+  for (let at = 0; at < receipt.length; at += 1) {
+    const code = receipt.charCodeAt(at);
+    if (code === DOT) numbers.push(number);
+    number = code === DOT ? 0 : number * RADIX + (code < LETTER_A ? code - DIGIT_0 : code - LETTER_A + 10);
+  }
+  numbers.push(number);
+  return numbers;
 }
 
 function hex(number: number, digits: number): string {

@@ -38,9 +38,12 @@ const UNPAIRED_SURROGATE = /\p{Surrogate}/u;
 /** Throws `invalid_argument` unless `text` fits the limit on keys and is valid Unicode. */
 export function checkKey(name: string, text: string): void {
   if (text === '') return;
-  checkArgument(Buffer.byteLength(text) <= KEY_BYTES_MAX, `${name} must not exceed ${KEY_BYTES_MAX} bytes`);
+  // A UTF-16 unit takes at most three bytes, so a short text needs no measuring.
+  if (text.length > KEY_BYTES_MAX / 3 && Buffer.byteLength(text) > KEY_BYTES_MAX) {
+    throw new QueueError('invalid_argument', `${name} must not exceed ${KEY_BYTES_MAX} bytes`);
+  }
   // UTF-8 encodes every unpaired surrogate alike, which would make different texts equal.
-  checkArgument(!UNPAIRED_SURROGATE.test(text), `${name} must be valid Unicode`);
+  if (UNPAIRED_SURROGATE.test(text)) throw new QueueError('invalid_argument', `${name} must be valid Unicode`);
 }
 
 /** Checks a message against the limits, and returns its size. Throws QueueError. */

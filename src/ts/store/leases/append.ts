@@ -1,4 +1,5 @@
 /** Stores the messages of a send, without duplicates. A send that exceeds a limit stores nothing. */
+import type { SequenceRun } from '../../protocol/add_sequences.js';
 import type { SendCommand, SendResponse, SentMessage } from '../../protocol/messages.js';
 import { QueueError } from '../../protocol/queues/errors.js';
 import type { GroupSequences } from '../dedup/state.js';
@@ -66,14 +67,26 @@ function recordSequences(
 ): void {
   const { messages, source, copied_through } = send;
   if (send.producer_id !== 0n) {
-    const runs = messages.map(({ sequence }) => ({ first: sequence, items: 1 }));
-    const sequences = { producer: producerOf(send), settled_below: send.settled_below, runs };
+    const sequences = { producer: producerOf(send), settled_below: send.settled_below, runs: runsOf(messages, ids) };
     state.sequences.take(partition.queue_id, sequences, wall_ms, (index) => ids[index] ?? 0);
   }
   if (source !== '') {
     partition.sources.set(source, Math.max(partition.sources.get(source) ?? 0, messages.at(-1)?.sequence ?? 0));
   }
   partition.copied_through = Math.max(partition.copied_through, copied_through);
+}
+
+/** Groups the messages whose sequence numbers and ids are both consecutive. A send usually makes one run. */
+function runsOf(messages: readonly SentMessage[], ids: readonly number[]): SequenceRun[] {
+  const runs: { first: number; items: number }[] = [];
+  for (const [index, { sequence }] of messages.entries()) {
+    const run = runs.at(-1);
+    const continues =
+      run !== undefined && sequence === run.first + run.items && ids[index] === (ids[index - 1] ?? 0) + 1;
+    if (continues) run.items += 1;
+    else runs.push({ first: sequence, items: 1 });
+  }
+  return runs;
 }
 
 /** The id of the message that another one duplicates, or its index if it is in the same send. An unknown id is 0. */

@@ -20,6 +20,7 @@ import type { Partition } from '../leases/partition.js';
 import { type QueueContext, RefusalError, targetOf } from './context.js';
 
 const NO_DIGEST = new Uint8Array(0);
+const TOO_LATE = `deliver_at_ms must be at most ${DELAY_MS_MAX} ms ahead`;
 
 /** Handles a Send request. */
 export async function send(context: QueueContext, target: QueueTarget, request: SendRequest): Promise<SendResponse> {
@@ -85,7 +86,7 @@ function checkFitsEmptyPartition({ queue, settings }: Partition, messages: reado
 function prepareNew(partition: Partition, message: QueueMessage, sequence: number, wall_ms: number): SentMessage {
   const { body, key, headers, dedup_id, deliver_at_ms } = message;
   const { settings } = partition;
-  checkArgument(deliver_at_ms <= wall_ms + DELAY_MS_MAX, `deliver_at_ms must be at most ${DELAY_MS_MAX} ms ahead`);
+  checkArgument(deliver_at_ms <= wall_ms + DELAY_MS_MAX, TOO_LATE);
   const stored = { body, key: key || undefined, headers, dedup_id: dedup_id || undefined, sent_at_ms: wall_ms };
   const prepared = prepare(partition, stored, sequence);
   const delay_ms = message.delay_ms < 0 ? settings.delay_ms : message.delay_ms;

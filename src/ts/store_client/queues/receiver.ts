@@ -1,7 +1,12 @@
 import { PhxError } from '../../errors.js';
 import { decode, type QueueEntry, type QueueMessage } from '../../protocol/messages.js';
 import { checkInteger, hasReason } from '../../protocol/queues/errors.js';
-import { formatMessageId, formatReceipt, type MessageAddress } from '../../protocol/queues/ids.js';
+import {
+  formatMessageId,
+  type MessageAddress,
+  messageIdFormatter,
+  receiptFormatter,
+} from '../../protocol/queues/ids.js';
 import { BATCH_MESSAGES_MAX, checkKey, LEASE_MS_MAX, WAIT_MS_MAX } from '../../protocol/queues/limits.js';
 import { type ArgumentsOf, SettleAction } from '../../protocol/queues/methods.js';
 import { DEFAULT_GROUP } from '../../protocol/queues/settings.js';
@@ -227,9 +232,15 @@ export class Receiver {
       await this.#connection.callPartition('Settle', partition, { settlement }, { timeout_ms });
     }
     if (signal?.aborted === true) throw new PhxError('ABORTED', 'the receive was aborted');
-    const received = messages.map(({ id, lease, attempt, isolate, first_received_at_ms, message }) => {
-      const receipt = formatReceipt(queue, { group_id, index, id, lease });
-      return { receipt, lease_ms, attempt, isolate, first_received_at_ms, ...toMessage(queue, { index, id }, message) };
+    const [idOf, receiptOf] = [messageIdFormatter(queue, index), receiptFormatter(queue, group_id, index)];
+    const received = messages.map(({ id, lease, attempt, isolate, first_received_at_ms, message }): ReceivedMessage => {
+      // This repeats `toMessage`, because spreading its result would copy each message property by property.
+      const { body, key, headers, dedup_id, sent_at_ms, origin, buffer_type } = decode('QueueMessage', message);
+      // biome-ignore format: one line for the message, and one for its lease
+      return {
+        id: idOf(id), sequence_number: id, body, key, headers, dedup_id, sent_at_ms, origin, buffer_type,
+        receipt: receiptOf(id, lease), lease_ms, attempt, isolate, first_received_at_ms,
+      };
     });
     return { messages: received, available };
   }

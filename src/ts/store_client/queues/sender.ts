@@ -1,6 +1,6 @@
 import type { Init, QueueEntry, QueueMessage, SendResponse } from '../../protocol/messages.js';
 import { checkArgument, checkInteger, QueueError } from '../../protocol/queues/errors.js';
-import { formatMessageId } from '../../protocol/queues/ids.js';
+import { messageIdFormatter } from '../../protocol/queues/ids.js';
 import { checkBatch, checkMessage } from '../../protocol/queues/limits.js';
 import type { CatalogClient } from './catalog_client.js';
 import type { CallOptions, QueueConnection } from './connection.js';
@@ -81,11 +81,11 @@ export class Sender {
       const calls = Array.from(parts, async ([index, part]) => {
         try {
           const { ids, duplicates } = await this.#sendPart(queue, index, part, options);
+          const idOf = messageIdFormatter(queue, index);
           for (const [at, position] of part.positions.entries()) {
             // The client's own retry is no duplicate from the caller's point of view.
             const is_identified = producer !== undefined || Boolean(part.messages[at]?.dedup_id);
-            const id = formatMessageId(queue, { index, id: ids[at] ?? 0 });
-            results[position] = { id, duplicate: is_identified && duplicates[at] === true };
+            results[position] = { id: idOf(ids[at] ?? 0), duplicate: is_identified && duplicates[at] === true };
           }
         } catch (error) {
           if (!(error instanceof QueueError) || error.reason === 'queue_not_found') throw error;

@@ -100,13 +100,13 @@ export class Settler {
       receipts = parseReceipts(queue, texts);
     }
     const results: SettleResults = texts.map(() => null);
-    const parts = new Map<string, [position: number, receipt: Receipt][]>();
+    const parts = new Map<number, [position: number, receipt: Receipt][]>();
     for (const [position, receipt] of receipts.entries()) {
       if (receipt === null) {
         results[position] = new QueueError('invalid_receipt', `this is not a receipt of queue "${name}"`);
         continue;
       }
-      const key = `${receipt.index}/${receipt.group_id}`;
+      const key = receipt.group_id * queue.partitions.length + receipt.index;
       const part = parts.get(key);
       if (part === undefined) parts.set(key, [[position, receipt]]);
       else part.push([position, receipt]);
