@@ -74,9 +74,13 @@ async function measure(options: Options): Promise<Row[]> {
           progress(`dequeue: ${engine}, ${payload_bytes} B, warm-up`);
           await warmUp(work, options.number('batch'), options.number('warm-up'));
           progress(`dequeue: ${engine}, ${payload_bytes} B, raw Gets`);
-          rows.push(await fetchAll(work, options.number('batch')));
+          const raw = await fetchAll(work, options.number('batch'));
           progress(`dequeue: ${engine}, ${payload_bytes} B, through the consumer`);
-          rows.push(options.flag('profile') ? await consumeInThisProcess(work) : await consumeInWorkers(work));
+          const handled = options.flag('profile') ? await consumeInThisProcess(work) : await consumeInWorkers(work);
+          rows.push(raw, {
+            ...handled,
+            details: { of_raw_gets: Number(handled.items_per_s) / Number(raw.items_per_s) },
+          });
         } finally {
           await queues.close();
         }

@@ -28,7 +28,7 @@ function withPeers<T>([peer, ...rest]: typeof PEERS, use: (brokers: readonly Bro
   if (peer === undefined) return use([]);
   const program = findProgram(peer.program);
   if (program === undefined) {
-    console.log(`${peer.program} skipped: it is not on the PATH. To install it: ${peer.install}`);
+    console.error(`${peer.program} skipped: it is not on the PATH. To install it: ${peer.install}`);
     return withPeers(rest, use);
   }
   progress(`peers: starting ${peer.program}`);
@@ -70,7 +70,7 @@ await runSubject(
   {
     subject: 'peers',
     about: 'Compares PhxQueue with the RabbitMQ and NATS servers on the PATH, each with three durable replicas.',
-    options: { engine: 'native', only: PARTS.join(), rounds: '3', seconds: '3', 'warm-up': '3' },
+    options: { engine: 'native', only: PARTS.join(), rounds: '3', seconds: '3', 'warm-up': '8' },
     parts: PARTS,
   },
   async (options) => {

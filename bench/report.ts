@@ -1,45 +1,37 @@
 /**
- * `npm run bench -- report`: regenerates the tables and the chart of docs/performance.md. It runs the benchmarks in
- * sequence, takes about 15 minutes, and needs an otherwise idle machine.
+ * `npm run bench -- report`: regenerates the figures of docs/performance.md and of the README. It runs the benchmarks in
+ * sequence, takes about ten minutes, and needs an otherwise idle machine.
  */
-import { spawn } from 'node:child_process';
-import { once } from 'node:events';
 import { readFile, writeFile } from 'node:fs/promises';
-import { join } from 'node:path';
-import { fileURLToPath } from 'node:url';
-import { withCleanup, withFolder } from './common/cleanup.js';
+import { errorMessage } from '../src/ts/errors.js';
 import { type Report, readOptions, report } from './common/report.js';
 import type { Row } from './common/row.js';
+import { runSubprocess } from './common/subprocess.js';
+import { appliesTo, bareFor, GOALS } from './common/targets.js';
 import { chartOf } from './report/chart.js';
-import { withTables } from './report/tables.js';
+import { resultsOf, summaryOf, withGenerated } from './report/tables.js';
 
-interface Run {
-  readonly subject: string;
-  readonly args: readonly string[];
-}
-
-const RUNS: readonly Run[] = [
-  { subject: 'bare', args: [] },
-  { subject: 'enqueue', args: [] },
-  { subject: 'bare', args: ['--concurrency', '0', '--window', '0', '--rate', '100000', '--grow', '--seconds', '8'] },
-  { subject: 'bare', args: ['--size', '1024', '--concurrency', '0', '--window', '10000', '--grow'] },
-  { subject: 'enqueue', args: ['--size', '1024', '--concurrency', '0', '--window', '10000', '--load', '0'] },
-  { subject: 'enqueue', args: ['--engine', 'native', '--keyed', '--concurrency', '0', '--load', '0'] },
-  { subject: 'enqueue', args: ['--turns', '--concurrency', '0', '--window', '10000', '--load', '0'] },
-  { subject: 'e2e', args: [] },
-  { subject: 'wake', args: [] },
-  { subject: 'dequeue', args: [] },
-  { subject: 'mixed', args: [] },
-  { subject: 'footprint', args: ['--engine', 'native'] },
-  { subject: 'recovery', args: ['--engine', 'native', '--items', '300000', '--kills', '5'] },
-  { subject: 'lock', args: ['--engine', 'native', '--seconds', '1'] },
+/** The command line of each run. */
+const RUNS: readonly string[] = [
+  'peers',
+  'bare --seconds 2',
+  'enqueue --seconds 3 --warm-up 8 --load 0',
+  'bare --size 1024 --concurrency 0 --window 10000 --grow --seconds 3',
+  'enqueue --size 1024 --concurrency 0 --window 10000 --load 0 --seconds 3 --warm-up 4',
+  'bare --size 65536 --concurrency 0 --window 100 --grow --seconds 3',
+  'enqueue --size 65536 --concurrency 0 --window 100 --load 0 --seconds 3 --warm-up 3',
+  'e2e --window 0 --load 0 --seconds 3 --warm-up 4',
+  'dequeue --warm-up 2',
+  'footprint --engine native --only memory',
+  'recovery --engine native --items 300000 --kills 5',
 ];
-const SUBJECTS = [...new Set(RUNS.map(({ subject }) => subject))];
-const DOCS = new URL('../../docs/', import.meta.url);
+const subjectOf = (run: string): string => run.replace(/ .*/, '');
+const SUBJECTS = [...new Set(RUNS.map(subjectOf))];
+const ROOT = new URL('../../', import.meta.url);
 
 const options = readOptions({
   subject: 'report',
-  about: 'Runs the benchmarks, and regenerates the tables and the chart of docs/performance.md.',
+  about: 'Runs the benchmarks, and regenerates the figures of docs/performance.md and of the README.',
   options: { only: SUBJECTS.join(','), from: '' },
   parts: SUBJECTS,
 });
@@ -47,37 +39,37 @@ if (options !== null) {
   const from = options.text('from');
   const measured: Report =
     from === null
-      ? await report(options, () => runAll(RUNS.filter(({ subject }) => options.runs(subject))))
+      ? await report(options, () => runAll(RUNS.filter((run) => options.runs(subjectOf(run)))))
       : JSON.parse(await readFile(from, 'utf8'));
-  const page = new URL('performance.md', DOCS);
-  await writeFile(new URL('performance.svg', DOCS), chartOf(measured.rows));
-  await writeFile(page, withTables(await readFile(page, 'utf8'), measured));
-  console.log(`\nwritten: ${fileURLToPath(page)} and its chart`);
+  await writeFile(new URL('docs/performance.svg', ROOT), chartOf(measured.rows));
+  await rewrite('docs/performance.md', resultsOf(measured));
+  await rewrite('README.md', summaryOf(measured));
+  console.log('\nwritten: README.md, docs/performance.md and its chart');
 }
 
-/** Runs each benchmark in its own process. A failed run is reported and contributes no rows. */
-function runAll(runs: readonly Run[]): Promise<Row[]> {
-  return withFolder(async (folder) => {
-    const rows: Row[] = [];
-    for (const { subject, args } of runs) {
-      const json = join(folder, 'report.json');
-      const program = fileURLToPath(new URL(`${subject}.js`, import.meta.url));
-      const child = spawn(process.execPath, [...process.execArgv, program, ...args, '--json', json], {
-        stdio: ['ignore', 'ignore', 'inherit'],
-      });
-      const exited = once(child, 'exit');
-      const end = async (): Promise<void> => {
-        if (child.exitCode === null && child.kill()) await exited;
-      };
-      const [status] = await withCleanup(end, () => exited);
-      if (status === 0) {
-        const part: Report = JSON.parse(await readFile(json, 'utf8'));
-        rows.push(...part.rows);
-      } else {
-        console.error(`${subject} ${args.join(' ')} failed`);
-        process.exitCode = 1;
-      }
+async function rewrite(path: string, parts: readonly string[]): Promise<void> {
+  const page = new URL(path, ROOT);
+  await writeFile(page, withGenerated(await readFile(page, 'utf8'), parts));
+}
+
+/** A failed run is reported and contributes no rows. */
+async function runAll(runs: readonly string[]): Promise<Row[]> {
+  const rows: Row[] = [];
+  for (const run of runs) {
+    try {
+      rows.push(...(await runSubprocess(ROOT, run)));
+    } catch (error) {
+      console.error(errorMessage(error));
+      process.exitCode = 1;
     }
-    return rows;
-  });
+  }
+  return rows.map((row) => withShareOfBare(row, rows));
+}
+
+/** Adds a row's rate relative to that of the bare processes, if they ran the same workload. */
+function withShareOfBare(row: Row, rows: readonly Row[]): Row {
+  const goal = GOALS.find((each) => appliesTo(each, row));
+  const ceiling = goal && bareFor(goal, rows)?.items_per_s;
+  if (!ceiling || row.items_per_s === null) return row;
+  return { ...row, details: { ...row.details, of_bare_processes: row.items_per_s / ceiling } };
 }

@@ -126,7 +126,7 @@ function printRows(rows: readonly Row[]): void {
   );
   for (const row of rows.filter(({ details }) => details !== undefined)) {
     const details = Object.entries(row.details ?? {}).map(([name, value]) => `${name} ${fixed(value, 2)}`);
-    console.log(`${row.case} (${row.engine}): ${details.join(', ')}`);
+    console.log(`${row.case} (${row.system ?? row.engine}): ${details.join(', ')}`);
   }
 }
 

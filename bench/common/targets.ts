@@ -21,13 +21,6 @@ export interface Goal {
   /** Limits by the name of a metric or detail of the row. */
   readonly at_least?: Limits;
   readonly at_most?: Limits;
-  /** The fastest other durable queue, measured with three replicas on the same kind of machine. */
-  readonly peer?: Peer;
-}
-
-interface Peer {
-  readonly name: string;
-  readonly items_per_s: number;
 }
 
 /** A measured value, compared with its goal. */
@@ -53,7 +46,6 @@ export const GOALS: readonly Goal[] = [
     concurrency: 1,
     at_least: { items_per_s: 950 },
     at_most: { p50_ms: 1.05 },
-    peer: { name: 'NATS', items_per_s: 653 },
   },
   {
     name: '10 connections, one item per Add',
@@ -62,7 +54,6 @@ export const GOALS: readonly Goal[] = [
     concurrency: 10,
     at_least: { items_per_s: 7_000 },
     at_most: { p50_ms: 1.6 },
-    peer: { name: 'NATS', items_per_s: 2_702 },
   },
   {
     name: '100 enqueues in flight',
@@ -71,7 +62,6 @@ export const GOALS: readonly Goal[] = [
     concurrency: 100,
     at_least: { items_per_s: 45_000 },
     at_most: { p99_ms: 10 },
-    peer: { name: 'Kafka', items_per_s: 12_346 },
   },
   {
     name: '1,000 enqueues in flight',
@@ -80,7 +70,6 @@ export const GOALS: readonly Goal[] = [
     concurrency: 1_000,
     at_least: { items_per_s: 100_000 },
     at_most: { p50_ms: 12 },
-    peer: { name: 'PhxQueue in C++', items_per_s: 23_629 },
   },
   {
     name: '10,000 enqueues in flight',
@@ -88,7 +77,6 @@ export const GOALS: readonly Goal[] = [
     case: 'window',
     concurrency: 10_000,
     at_least: { items_per_s: 200_000 },
-    peer: { name: 'Kafka', items_per_s: 97_456 },
   },
   {
     name: 'longest callback, 10,000 in flight',
@@ -105,7 +93,15 @@ export const GOALS: readonly Goal[] = [
     payload_bytes: 1_024,
     concurrency: 10_000,
     at_least: { items_per_s: 75_000 },
-    peer: { name: 'NATS', items_per_s: 24_366 },
+  },
+  {
+    name: '100 enqueues in flight, 64 KiB',
+    subject: 'enqueue',
+    case: 'window',
+    bare_case: 'window, growing',
+    payload_bytes: 65_536,
+    concurrency: 100,
+    at_least: { of_bare_processes: 0.85 },
   },
   {
     name: '100 connections, one item per Add',
@@ -113,7 +109,6 @@ export const GOALS: readonly Goal[] = [
     case: 'single',
     concurrency: 100,
     at_least: { items_per_s: 9_000 },
-    peer: { name: 'NATS', items_per_s: 8_773 },
   },
   {
     name: 'enqueue at half of the peak rate',
@@ -139,14 +134,12 @@ export const GOALS: readonly Goal[] = [
     subject: 'dequeue',
     case: 'get',
     at_least: { items_per_s: 300_000 },
-    peer: { name: 'Kafka', items_per_s: 259_000 },
   },
   {
     name: 'backlog consumed by a no-op handler',
     subject: 'dequeue',
     case: 'handler',
-    at_least: { items_per_s: 100_000 },
-    peer: { name: 'BullMQ', items_per_s: 5_271 },
+    at_least: { items_per_s: 100_000, of_raw_gets: 0.5 },
   },
   {
     name: 'memory after 10 million items, 1 million unread',
@@ -228,6 +221,11 @@ export const GOALS: readonly Goal[] = [
     at_most: { node_growth_mib: 100 },
   },
 ];
+
+/** Finds the row of the `bare` benchmark that has the same workload as a goal. */
+export function bareFor(goal: Goal, rows: readonly Row[]): Row | undefined {
+  return rows.find((row) => appliesTo({ ...goal, subject: 'bare', case: goal.bare_case ?? goal.case }, row));
+}
 
 function peersGoal(name: string, limits: Partial<Goal>): Goal {
   return { name, subject: 'peers', case: name, ...limits };

@@ -1,65 +1,45 @@
 /** Draws the bar chart of docs/performance.md. */
 
-import { whole } from '../common/output.js';
-import { metricOf, type Row } from '../common/row.js';
-import { appliesTo, GOALS } from '../common/targets.js';
+import type { Row } from '../common/row.js';
+import { comparisonsOf } from './comparisons.js';
 
-const TITLE = 'Items per second, with each workload scaled to its goal';
+const TITLE = 'Three durable replicas of each system. Each row is scaled to its longest bar.';
 const WIDTH = 860;
-const LABELS_WIDTH = 300;
-const VALUES_WIDTH = 150;
-const BAR_HEIGHT = 13;
+const LABELS_WIDTH = 330;
+const VALUES_WIDTH = 170;
+const BAR_HEIGHT = 14;
 const WORKLOAD_GAP = 12;
-const TOP = 42;
-/** Bars are cut off at this multiple of the goal. The label still shows the full value. */
-const RATIO_MAX = 2;
-const COLOURS = { native: '#2f6f9f', portable: '#8ab6d6', peer: '#b9b9b9' } as const;
+const TOP = 34;
+/** By the position of the system. PhxQueue comes first. */
+const COLOURS = ['#2f6f9f', '#8f8f8f', '#c9c9c9'];
 
-interface Bar {
-  readonly kind: keyof typeof COLOURS;
-  readonly name: string;
-  readonly items_per_s: number;
-}
-
-/** Returns an SVG chart with, for each throughput goal, a bar for each engine and one for the fastest other queue. */
+/** Returns an SVG chart with a bar for each system in each comparison of the `peers` benchmark. */
 export function chartOf(rows: readonly Row[]): string {
-  const scale = (WIDTH - LABELS_WIDTH - VALUES_WIDTH) / RATIO_MAX;
   const parts: string[] = [];
   let y = TOP;
-  for (const goal of GOALS) {
-    const wanted = goal.at_least?.['items_per_s'];
-    const bars = rows.filter((row) => appliesTo(goal, row)).map(barOf);
-    if (wanted === undefined || bars.length === 0) continue;
-    const { peer } = goal;
-    const all: Bar[] = [...bars, ...(peer === undefined ? [] : [{ kind: 'peer' as const, ...peer }])];
-    parts.push(text(LABELS_WIDTH - 10, y + (all.length * BAR_HEIGHT) / 2 + 4, goal.name, 'end'));
-    for (const { kind, name, items_per_s } of all) {
-      const width = Math.min(RATIO_MAX, items_per_s / wanted) * scale;
+  for (const { name, values, format, is_lower_better } of comparisonsOf(rows)) {
+    const scale = (WIDTH - LABELS_WIDTH - VALUES_WIDTH) / Math.max(...values.map(({ value }) => value));
+    const label = is_lower_better ? `${name} (lower is better)` : name;
+    parts.push(text(LABELS_WIDTH - 10, y + (values.length * BAR_HEIGHT) / 2 + 3, label, 'end'));
+    for (const [position, { system, value }] of values.entries()) {
+      const width = value * scale;
       const geometry = `x="${LABELS_WIDTH}" y="${y}" width="${width.toFixed(1)}" height="${BAR_HEIGHT - 2}"`;
-      parts.push(`<rect ${geometry} fill="${COLOURS[kind]}"/>`);
-      parts.push(text(LABELS_WIDTH + width + 5, y + BAR_HEIGHT - 4, `${whole(items_per_s)}/s ${name}`, 'start'));
+      parts.push(`<rect ${geometry} fill="${COLOURS[position]}"/>`);
+      parts.push(text(LABELS_WIDTH + width + 5, y + BAR_HEIGHT - 4, `${format(value)} ${system}`, 'start'));
       y += BAR_HEIGHT;
     }
     y += WORKLOAD_GAP;
   }
-  const goal_x = LABELS_WIDTH + scale;
-  const line = `<line x1="${goal_x}" y1="${TOP - 6}" x2="${goal_x}" y2="${y}" stroke="#c0392b" stroke-dasharray="4 3"/>`;
   return [
     `<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 ${WIDTH} ${y}" font-family="sans-serif" font-size="11">`,
     `<title>${TITLE}</title>`,
     `<rect width="${WIDTH}" height="${y}" fill="#ffffff"/>`,
     text(LABELS_WIDTH, 18, TITLE, 'start'),
-    text(goal_x, TOP - 10, 'goal', 'middle'),
     ...parts,
-    line,
     '</svg>\n',
   ].join('\n');
 }
 
-function barOf(row: Row): Bar {
-  return { kind: row.engine, name: row.engine, items_per_s: metricOf(row, 'items_per_s') ?? 0 };
-}
-
-function text(x: number, y: number, words: string, anchor: 'start' | 'middle' | 'end'): string {
+function text(x: number, y: number, words: string, anchor: 'start' | 'end'): string {
   return `<text x="${x.toFixed(1)}" y="${y.toFixed(1)}" text-anchor="${anchor}" fill="#222222">${words}</text>`;
 }

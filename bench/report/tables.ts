@@ -1,48 +1,92 @@
-/** Generates the tables of docs/performance.md. */
+/** Generates the tables of docs/performance.md and of the README. */
 import { assert } from '../../src/ts/errors.js';
 import { fixed, whole } from '../common/output.js';
 import type { Report } from '../common/report.js';
 import { metricOf, type Row } from '../common/row.js';
-import { appliesTo, GOALS, type Goal, type GoalResult, goalResults } from '../common/targets.js';
+import { bareFor, GOALS, type Goal, type GoalResult, goalResults } from '../common/targets.js';
+import { type Comparison, comparisonsOf, leaderOf } from './comparisons.js';
 
 const BEGIN = '<!-- written by npm run bench -- report: -->';
 const END = '<!-- end of what it writes -->';
-/** The benchmarks that have no goals, and get a table of their own. */
-const OTHER_SUBJECTS = ['recovery', 'lock'];
 
-/** Returns `page` with the text between the markers replaced by the tables of `report`. */
-export function withTables(page: string, report: Report): string {
+/** Returns `page` with `parts` as the paragraphs between its markers. */
+export function withGenerated(page: string, parts: readonly string[]): string {
   const [from, to] = [page.indexOf(BEGIN), page.indexOf(END)];
   assert(from !== -1 && from < to, 'the page contains both markers');
-  const { machine, raw, rows } = report;
+  return page.slice(0, from) + [BEGIN, ...parts.filter((part) => part !== ''), ''].join('\n\n') + page.slice(to);
+}
+
+/** Returns the paragraphs of the README: the comparison with the other queues. */
+export function summaryOf({ machine, rows }: Report): string[] {
+  const about = `All replicas and the client shared ${machine.processors} cores (${machine.processor}) and one disk.`;
+  return [peersTable(comparisonsOf(rows)), about];
+}
+
+/** Returns the paragraphs of docs/performance.md. */
+export function resultsOf({ machine, raw, rows }: Report): string[] {
   // Recompute `report.targets`, because an older report that `--from` loads may name its goals differently.
   const targets = goalResults(rows);
+  const comparisons = comparisonsOf(rows);
+  const measured = GOALS.filter(({ name }) => targets.some((each) => each.name === name));
   const about = [
     `Measured on ${machine.processors} × ${machine.processor}, Node ${machine.node}. Hardware baselines of the same run:`,
     `${whole(raw.syncs_per_s)} synced writes per second (${fixed(raw.sync_p50_ms, 2)} ms each) and ` +
       `${whole(raw.round_trips_per_s)} loopback round trips per second (${fixed(raw.round_trip_p50_ms, 3)} ms each).`,
   ].join('\n');
-  const goals = table(
-    ['Workload', 'Fastest other queue', 'Goal', 'Bare processes', 'native', 'portable'],
-    GOALS.filter(({ name }) => targets.some((each) => each.name === name)).flatMap((goal) =>
-      goalRows(goal, targets, bareFor(goal, rows)),
+  const goalTable = (goals: readonly Goal[]): string =>
+    table(
+      ['Workload', 'Goal', 'Bare processes', 'native', 'portable'],
+      goals.flatMap((goal) => goalRows(goal, targets, bareFor(goal, rows))),
+    );
+  const peer_goals = targets.filter(({ name }) => GOALS.some((goal) => goal.name === name && goal.subject === 'peers'));
+  return [
+    about,
+    '### Compared with other queues',
+    '![The workloads of the table below, as bars](performance.svg)',
+    peersTable(comparisons),
+    verdictOf(comparisons),
+    table(['Workload', 'Goal', 'PhxQueue'], peer_goals.map(goalCells)),
+    '### Producer and Consumer, by engine',
+    goalTable(measured.filter(({ subject }) => subject !== 'peers' && subject !== 'footprint')),
+    '### Failover and recovery',
+    table(
+      ['Case', 'Engine', 'Items/s', 'p50 ms', 'p99 ms'],
+      rows.filter(({ subject }) => subject === 'recovery').map(rowCells),
     ),
-  );
-  const others = table(
-    ['Benchmark and case', 'Engine', 'Clients', 'Items or calls/s', 'p50 ms', 'p99 ms'],
-    rows.filter(({ subject }) => OTHER_SUBJECTS.includes(subject)).map(rowCells),
-  );
-  const parts = [BEGIN, about, goals, 'Recovery and locks, in the same run:', others, ''];
-  return page.slice(0, from) + parts.join('\n\n') + page.slice(to);
+    '### Memory of a store',
+    goalTable(measured.filter(({ subject }) => subject === 'footprint')),
+  ];
 }
 
-/** Finds the row of the `bare` benchmark that has the same workload as a goal. */
-function bareFor(goal: Goal, rows: readonly Row[]): Row | undefined {
-  return rows.find((row) => appliesTo({ ...goal, subject: 'bare', case: goal.bare_case ?? goal.case }, row));
+function peersTable(comparisons: readonly Comparison[]): string {
+  const systems = comparisons[0]?.values.map(({ system }) => system) ?? [];
+  const lines = comparisons.map((comparison) => {
+    const { name, values, format } = comparison;
+    return [name, ...values.map((each) => boldIf(each === leaderOf(comparison), format(each.value)))];
+  });
+  return table(['Workload', ...systems], lines);
+}
+
+/** Names the comparisons in which another system comes first. */
+function verdictOf(comparisons: readonly Comparison[]): string {
+  if ((comparisons[0]?.values.length ?? 0) < 2) return 'No other queue was installed for this run.';
+  const lost = comparisons.filter((comparison) => leaderOf(comparison) !== comparison.values[0]);
+  if (lost.length === 0) return 'PhxQueue has the best figure in every row.';
+  const lines = lost.map((comparison) => `- ${comparison.name}: ${leaderOf(comparison)?.system}`);
+  return ['Another queue wins these rows:', '', ...lines].join('\n');
+}
+
+function goalCells({ name, key, goal, value, met }: GoalResult): string[] {
+  const is_minimum = GOALS.some((each) => each.name === name && each.at_least?.[key] !== undefined);
+  return [name, `${is_minimum ? '≥' : '≤'} ${figure(key, goal)}`, boldIf(met, figure(key, value))];
+}
+
+function boldIf(is_bold: boolean, text: string): string {
+  return is_bold ? `**${text}**` : text;
 }
 
 function goalRows(
-  { name, at_least = {}, at_most = {}, peer }: Goal,
+  { name, at_least = {}, at_most = {} }: Goal,
   targets: readonly GoalResult[],
   bare: Row | undefined,
 ): string[][] {
@@ -53,13 +97,11 @@ function goalRows(
   return limits.map(({ key, sign, goal }, index) => {
     const reached = (engine: string): string => {
       const found = targets.find((each) => each.name === name && each.key === key && each.engine === engine);
-      return found === undefined ? '' : `${found.met ? '**' : ''}${figure(key, found.value)}${found.met ? '**' : ''}`;
+      return found === undefined ? '' : boldIf(found.met, figure(key, found.value));
     };
-    const first = index === 0;
-    const best = first && peer !== undefined ? `${peer.name} ${whole(peer.items_per_s)}/s` : '';
     const limit = bare === undefined ? null : metricOf(bare, key);
     const bare_cell = limit === null ? '' : figure(key, limit);
-    return [first ? name : '', best, `${sign} ${figure(key, goal)}`, bare_cell, reached('native'), reached('portable')];
+    return [index === 0 ? name : '', `${sign} ${figure(key, goal)}`, bare_cell, reached('native'), reached('portable')];
   });
 }
 
@@ -69,7 +111,13 @@ function figure(key: string, value: number): string {
   if (key.endsWith('_percent')) return `${fixed(value, 1)} % ${words(key, '_percent')}`;
   if (key.endsWith('_mib')) return `${fixed(value, 0)} MiB`;
   if (key.endsWith('_ms')) return `${fixed(value, 2)} ms ${words(key, '_ms')}`;
-  return fixed(value, 2);
+  return key.includes('of_') ? `${fixed(value, 2)} × ${ratioWords(key)}` : fixed(value, 2);
+}
+
+/** Turns `p50_of_best_peer` into "best peer (p50)". */
+function ratioWords(key: string): string {
+  const [metric = '', base = ''] = key.split(/_?of_/);
+  return base.replaceAll('_', ' ') + (metric === '' ? '' : ` (${metric})`);
 }
 
 function words(key: string, unit: string): string {
@@ -79,9 +127,8 @@ function words(key: string, unit: string): string {
 function rowCells(row: Row): string[] {
   const cell = (value: number | null, digits: number): string => (value === null ? '' : fixed(value, digits));
   return [
-    `${row.subject}: ${row.case}`,
+    row.case,
     row.engine,
-    row.concurrency === 0 ? '' : String(row.concurrency),
     row.items_per_s === null ? '' : whole(row.items_per_s),
     cell(row.p50_ms, 2),
     cell(row.p99_ms, 2),
@@ -89,5 +136,6 @@ function rowCells(row: Row): string[] {
 }
 
 function table(head: readonly string[], rows: readonly (readonly string[])[]): string {
+  if (rows.length === 0) return '';
   return [head, head.map(() => '---'), ...rows].map((cells) => `| ${cells.join(' | ')} |`).join('\n');
 }

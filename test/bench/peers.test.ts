@@ -34,13 +34,13 @@ test('compares with the peer that has the highest rate, or in an open loop the l
 
 fullTest('measures each installed system, and says how to install the others', (t) => {
   const json = join(temporaryFolder(t), 'report.json');
-  const args = ['--engine', 'portable', '--only', 'keyed,single', '--rounds', '1', '--json', json];
-  const { status, stdout, stderr } = spawnSync(process.execPath, ['dist/bench/peers.js', ...args], {
+  const args = ['--engine', 'portable', '--only', 'keyed,single', '--rounds', '1', '--warm-up', '2', '--json', json];
+  const { status, stderr } = spawnSync(process.execPath, ['dist/bench/peers.js', ...args], {
     encoding: 'utf8',
   });
   t.is(status, 0, stderr);
   const missing = ['rabbitmq-server', 'nats-server'].filter((program) => findProgram(program) === undefined);
-  for (const program of missing) t.regex(stdout, new RegExp(`${program} skipped: .* To install it: `));
+  for (const program of missing) t.regex(stderr, new RegExp(`${program} skipped: .* To install it: `));
   const { rows }: Report = JSON.parse(readFileSync(json, 'utf8'));
   t.is(rows.length, 2 * (3 - missing.length));
   for (const { items_per_s, failed } of rows) t.true(Number(items_per_s) > 0 && failed === 0);

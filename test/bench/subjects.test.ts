@@ -14,7 +14,7 @@ import { stolenPercent, ticksIn } from '../../bench/common/stolen_time.js';
 import { goalResults } from '../../bench/common/targets.js';
 import { until } from '../../bench/common/until.js';
 import { chartOf } from '../../bench/report/chart.js';
-import { withTables } from '../../bench/report/tables.js';
+import { resultsOf, summaryOf, withGenerated } from '../../bench/report/tables.js';
 import { driftOf, growthPercent, type Minute } from '../../bench/soak/minutes.js';
 import { UsageError } from '../../src/ts/common/command_line.js';
 import { fullTest } from '../support/tiers.js';
@@ -289,7 +289,7 @@ test('computes growth by linear regression, ignoring the first third of a soak',
   t.deepEqual(drift, { rate_spread_percent: 0, rss_slope_percent: 2, fds_growth_percent: 0, disk_growth_percent: 0 });
 });
 
-test('a benchmark report replaces the tables in docs/performance.md, and yields a chart of the rates', (t) => {
+test('a benchmark report replaces the tables in the docs, says where a peer wins, and yields a chart', (t) => {
   const row: Row = {
     ...NO_COST,
     ...NO_LATENCIES,
@@ -306,15 +306,20 @@ test('a benchmark report replaces the tables in docs/performance.md, and yields 
   const raw = { syncs_per_s: 1, sync_p50_ms: 1, round_trips_per_s: 1, round_trip_p50_ms: 1 };
   const rest = { version: 2, subject: 'report', options: {}, skipped: '' };
   const bare: Row = { ...row, subject: 'bare', engine: 'portable', items_per_s: 2_500 };
-  const report: Report = { ...rest, machine, raw, rows: [row, bare], targets: goalResults([row]) };
-  const page = readFileSync('docs/performance.md', 'utf8');
-  const written = withTables(page, report);
-  t.regex(written, /\| 1 connection, one item per Add \| NATS 653\/s \| ≥ 950\/s \| 2,500\/s \| \*\*1,900\/s\*\* \|/);
+  const compared = (system: string, items_per_s: number, store_rss_mib: number): Row => {
+    return { ...row, subject: 'peers', case: 'whole cycle', concurrency: 1_000, system, items_per_s, store_rss_mib };
+  };
+  const rows = [row, bare, compared('PhxQueue', 9_000, 150), compared('Other', 3_000, 50)];
+  const report: Report = { ...rest, machine, raw, rows, targets: goalResults([row]) };
+  const written = withGenerated(readFileSync('docs/performance.md', 'utf8'), resultsOf(report));
+  t.true(written.includes('| 1 connection, one item per Add | ≥ 950/s | 2,500/s | **1,900/s** |'));
   const tables = written.slice(written.indexOf('<!-- written by'), written.indexOf('<!-- end of'));
   t.false(tables.includes('| 1,000 enqueues in flight |'), 'the tables omit workloads that were not measured');
-  t.is(withTables(written, report), written);
-  const chart = chartOf(report.rows);
-  t.regex(chart, /^<svg .+1,900\/s native.+653\/s NATS.+<\/svg>\n$/s);
+  t.regex(tables, /Another queue wins these rows:\n\n- memory[^\n]*: Other\n\n/);
+  t.is(withGenerated(written, resultsOf(report)), written);
+  const readme = withGenerated(readFileSync('README.md', 'utf8'), summaryOf(report));
+  for (const page of [written, readme]) t.true(page.includes('| whole cycle | **9,000/s** | 3,000/s |'));
+  t.regex(chartOf(rows), /^<svg .+9,000\/s PhxQueue.+3,000\/s Other.+<\/svg>\n$/s);
 });
 
 test('computes the steal time between two samples, counting guest time once', (t) => {

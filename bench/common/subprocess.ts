@@ -1,0 +1,28 @@
+/** Runs a benchmark in a process of its own. */
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { readFile } from 'node:fs/promises';
+import { join } from 'node:path';
+import { withCleanup, withFolder } from './cleanup.js';
+import type { Report } from './report.js';
+import type { Row } from './row.js';
+
+/** Runs a command line such as `enqueue --size 1024` in a built checkout, and resolves to its rows. */
+export function runSubprocess(checkout: string | URL, command: string): Promise<readonly Row[]> {
+  return withFolder(async (folder) => {
+    const [subject, ...args] = command.split(' ');
+    const json = join(folder, 'report.json');
+    const child = spawn(process.execPath, [...process.execArgv, `dist/bench/${subject}.js`, ...args, '--json', json], {
+      cwd: checkout,
+      stdio: ['ignore', 'ignore', 'inherit'],
+    });
+    const exited = once(child, 'exit');
+    const end = async (): Promise<void> => {
+      if (child.exitCode === null && child.kill()) await exited;
+    };
+    const [status] = await withCleanup(end, () => exited);
+    if (status !== 0) throw new Error(`${command} failed`);
+    const report: Report = JSON.parse(await readFile(json, 'utf8'));
+    return report.rows;
+  });
+}
