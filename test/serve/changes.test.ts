@@ -44,6 +44,7 @@ for (const [changes, down, message] of [
   [['replace a:1 b:1'], '', /already a member/],
   [['remove a:1', 'remove b:1'], '', /a:1 is still leaving/],
   [['remove a:1', 'add a:1'], '', /a:1 is still leaving/],
+  [['remove a:1', 'replace b:1 d:1'], '', /a:1 is still leaving/],
   [Array.from({ length: 14 }, (_, index) => `add d:${index + 1}`), '', /at most 16/],
 ] as const) {
   test(`refuses "${changes.slice(-2).join(', ')}"${down && ` while ${down} is down`}`, (t) => {

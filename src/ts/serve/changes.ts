@@ -103,8 +103,10 @@ function replace(list: MemberList, address: string, by: string, isReady: IsReady
   if (find(list, by) !== undefined) {
     return refused(`${by} is already a member; a node that has lost its data rejoins under its address by itself`);
   }
-  if (member.state === 'leaving') return inProgress(member);
   if (member.state !== 'added') {
+    // A leaving node is ready, but some Paxos groups may no longer count its vote.
+    const leaving = list.members.find(({ state }) => state === 'leaving');
+    if (leaving !== undefined) return inProgress(leaving);
     const voters = list.members.filter(({ state }) => state !== 'added');
     if (voters.length <= 2) {
       return refused(`a cluster of one or two nodes has no majority without ${address}: add ${by}, then remove it`);
