@@ -2,7 +2,7 @@
 import test from 'ava';
 import { StoreRenewal } from '../../src/ts/store/backup/renewal.js';
 import { TwoCutMachine } from '../../src/ts/store/backup/two_cuts.js';
-import { bodies, COMMAND_OFFSET, keyed, LEASE_MS, refusalOf, TestQueue } from '../store/leases/fixture.js';
+import { bodies, COMMAND_OFFSET, keyed, LEASE_MS, Replica, refusalOf, TestQueue } from '../store/leases/fixture.js';
 
 const GAP = 2 ** 40;
 
@@ -127,4 +127,28 @@ test('ends all leases, voids every old receipt, and keeps attempts and counts', 
   queue.tick(LEASE_MS);
   t.deepEqual(bodies(queue.receive()), ['b2']);
   t.is(queue.counts()?.received, 7);
+});
+
+test('a dead_letter_queue accepts a restored dead letter, although a later one had reached it', (t) => {
+  const queue = new TestQueue();
+  const restore = beginBackup(queue);
+  // The dead letter at position 5 was redriven between the cuts, so the restored source still has it.
+  queue.send([{ body: 'seventh', sequence: 7 }], { source: '2/0/1' });
+  restore();
+  queue.send([{ body: 'fifth', sequence: 5 }], { source: '2/0/1' });
+  t.deepEqual(queue.drain(), ['seventh', 'fifth']);
+});
+
+test('a partition follows the catalog of another store, which was restored earlier or not at all', (t) => {
+  const queue = new TestQueue();
+  const { queue: entry, queue_id } = queue.partition;
+  const other_store = new Replica().machine.group(0);
+  const listed = { ...entry, partitions: [{ store_id: 2, queue_id }] };
+  other_store.features.catalog.apply({ based_on: 0, queue: listed, remove: false, key_change: undefined });
+  const renewal = new StoreRenewal(2, 1, (counter) => counter + GAP);
+  renewal.adoptCatalog(other_store);
+  renewal.renew(queue.replica.machine.group(0));
+  const groups = [1, 2].map((group_id) => ({ ...queue.group().entry, group_id }));
+  queue.state.install(queue_id, { queue: { ...listed, version: listed.version + 1, groups }, index: 0 }, 0);
+  t.deepEqual([...queue.partition.groups.keys()], [1, 2]);
 });

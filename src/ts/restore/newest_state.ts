@@ -67,7 +67,7 @@ export class NewestState {
     const payload = await base?.log.payload(this.group, base.record);
     const checkpoint = base === null || payload == null ? null : { ...base.record, ...payload };
     const additions_after = this.#additions_after;
-    return { group: this.group, checkpoint, values: this.#values(), additions_after };
+    return { group: this.group, checkpoint, values: this.#values(), additions_after, has_gap: true };
   }
 
   async *#values(): AsyncGenerator<Uint8Array> {

@@ -4,6 +4,7 @@ import { LockStateMachine } from '../lock/state_machine.js';
 import type { NewCheckpoint } from '../paxos/checkpoint/store.js';
 import { commandsIn } from '../paxos/driver/recovery.js';
 import { encodeLevelRecord, FEATURE_LEVEL_MAX, LeveledStateMachine } from '../paxos/features/levels.js';
+import { AfterGapMachine } from '../store/backup/after_gap.js';
 import { StoreRenewal } from '../store/backup/renewal.js';
 import { TwoCutMachine } from '../store/backup/two_cuts.js';
 import type { GroupState } from '../store/state/group_state.js';
@@ -25,6 +26,8 @@ export interface GroupImage {
   readonly values: AsyncIterable<Uint8Array>;
   /** The values after this instance count only as far as they add something. It is not below the checkpoint's. */
   readonly additions_after?: number | undefined;
+  /** Whether values may be missing after `additions_after`, so that the original results of commands are unknown. */
+  readonly has_gap?: boolean;
   /** Called with the replayed state of a store's group, before its counters are raised. It may change the state. */
   readonly onReplayed?: (state: GroupState) => void;
   /** Set for group 0 of another store, which is read only because it may hold the catalog. */
@@ -64,13 +67,13 @@ export class Rebuilder {
     image: GroupImage,
     onValue?: (instance: number, value: Uint8Array) => Promise<void> | undefined,
   ): Promise<RebuiltGroup | null> {
-    const { group, other_store, additions_after } = image;
+    const { group, other_store } = image;
     const { groups } = other_store ?? this.#target.identity;
     // A replica that joins later must get the checkpoint, and must never apply the old values. It gets the checkpoint
     // only if the log lacks instance 1, so a complete log is replayed one instance later.
     const checkpoint = image.checkpoint !== null && image.checkpoint.first_needed > 1 ? image.checkpoint : null;
     const shift = checkpoint === null ? 1 : 0;
-    const service = this.#newMachine(groups, additions_after === undefined ? null : additions_after + shift);
+    const service = this.#newMachine(groups, image, shift);
     const machine = new LeveledStateMachine(service, groups, FEATURE_LEVEL_MAX);
     let instance = (checkpoint?.first_needed ?? 2) - 1;
     let chain = 0;
@@ -106,9 +109,15 @@ export class Rebuilder {
     return { counts: this.#counts, warnings: [...this.#renewal.warnings] };
   }
 
-  #newMachine(groups: number, first_cut: number | null): StoreStateMachine | LockStateMachine {
+  #newMachine(
+    groups: number,
+    { additions_after, has_gap }: GroupImage,
+    shift: number,
+  ): StoreStateMachine | LockStateMachine {
     if (this.#target.service === 'lock') return new LockStateMachine(groups, () => 0, 0);
-    return first_cut === null ? new StoreStateMachine(groups) : new TwoCutMachine(groups, first_cut);
+    if (additions_after === undefined) return new StoreStateMachine(groups);
+    const last_in_full = additions_after + shift;
+    return has_gap ? new AfterGapMachine(groups, last_in_full, this.#raise) : new TwoCutMachine(groups, last_in_full);
   }
 
   #renew(machine: StoreStateMachine | LockStateMachine, group: number): void {

@@ -30,11 +30,17 @@ export class StoreRenewal {
     this.#raise = raise;
   }
 
-  /** Renews the catalog, if this Paxos group holds it. The group may belong to another store. */
+  /**
+   * Notes the catalog, if this Paxos group holds it. The catalog of another store keeps its versions: that store may
+   * still run, or be restored with lower counters, and the partitions must accept its next change.
+   */
   adoptCatalog({ id, features: { catalog } }: GroupState): void {
     if (id !== CATALOG_GROUP || catalog.cluster_id === 0) return;
     this.#catalog = catalog;
     this.#known_uid_max = catalog.last_queue_uid;
+  }
+
+  #renewCatalog(catalog: Catalog): void {
     catalog.last_queue_uid += ID_GAP;
     catalog.version = this.#raise(catalog.version);
     for (const entry of catalog.entries()) {
@@ -46,16 +52,17 @@ export class StoreRenewal {
 
   /** Renews a Paxos group of this store. The catalog's group must come before the others. */
   renew(group: GroupState): void {
-    const { cursor_gaps, partitions, member_list } = group.features;
+    const { catalog, partitions, member_list } = group.features;
     this.adoptCatalog(group);
+    if (this.#catalog === catalog) this.#renewCatalog(catalog);
     Object.assign(member_list, { revision: 0, content: new Uint8Array() });
-    const after = group.last_cursor;
-    group.last_cursor = this.#raise(after);
-    cursor_gaps.push({ after, through: group.last_cursor });
+    skipCursors(group, this.#raise);
     if (this.#catalog !== null) this.#matchCatalog(group, this.#catalog);
     for (const partition of partitions.values()) {
       partitions.change(partition, () => {
         partition.skipPositions(this.#raise(partition.end_position));
+        // A source may have a dead letter again that it had redriven, and that lies below the highest forwarded one.
+        partition.sources.clear();
         for (const each of partition.groups.values()) endLeases(each, this.#raise(each.leases.last));
       });
     }
@@ -81,6 +88,13 @@ export class StoreRenewal {
       }
     }
   }
+}
+
+/** Continues a Paxos group's cursors after the one that `raise` returns for the newest. */
+export function skipCursors(group: GroupState, raise: (counter: number) => number): void {
+  const after = group.last_cursor;
+  group.last_cursor = raise(after);
+  group.features.cursor_gaps.push({ after, through: group.last_cursor });
 }
 
 /** Makes the messages in flight ready again, and all receipts void. The attempts stay counted. */

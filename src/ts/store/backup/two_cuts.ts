@@ -12,7 +12,7 @@ import { CommandKind, decodeCommand } from '../state/command.js';
 import { StoreStateMachine } from '../state/state_machine.js';
 
 /** The commands that consume or delete items of pubs. */
-const REMOVING_KINDS: readonly number[] = [CommandKind.cursors, CommandKind.replay, CommandKind.drop];
+export const REMOVING_KINDS: readonly number[] = [CommandKind.cursors, CommandKind.replay, CommandKind.drop];
 
 /**
  * A state machine that applies, after the first cut, only the commands that add something. A message that moved to

@@ -61,6 +61,11 @@ export class GroupDelayed {
     this.#include({ number: this.#newest, queue_id, due_ms, item: Uint8Array.from(item) });
   }
 
+  /** Continues the serial numbers after the one that `raise` returns for the newest. */
+  skipNumbers(raise: (counter: number) => number): void {
+    this.#newest = raise(this.#newest);
+  }
+
   /** Removes an item that is being appended to its queue. Returns whether it was present. */
   take(number: number): boolean {
     const item = this.#items.get(number);

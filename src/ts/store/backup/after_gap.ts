@@ -1,0 +1,84 @@
+import type { Command } from '../../paxos/replicated_log.js';
+import { decode } from '../../protocol/messages.js';
+import { QueueError } from '../../protocol/queues/errors.js';
+import type { EncodedCatalogCommand } from '../catalog/feature.js';
+import { appendMessages } from '../leases/append.js';
+import type { StampedCommand } from '../leases/command.js';
+import { beginCommand } from '../leases/feature.js';
+import type { Partition } from '../leases/partition.js';
+import { CommandKind, decodeCommand } from '../state/command.js';
+import { StoreStateMachine } from '../state/state_machine.js';
+import { skipCursors } from './renewal.js';
+import { REMOVING_KINDS } from './two_cuts.js';
+
+/**
+ * A state machine for one Paxos group whose log has a gap. After the gap, it applies only the commands that add
+ * something. It cannot know which ids and cursors the old cluster gave their messages, so it issues unused ones.
+ */
+export class AfterGapMachine extends StoreStateMachine {
+  readonly #last_before_gap: number;
+  readonly #raise: (counter: number) => number;
+  /** The partitions whose positions have been raised. */
+  readonly #raised = new WeakSet<Partition>();
+  /** The catalog's version in the old cluster, as far as its commands show it. */
+  #catalog_version = 0;
+
+  /** `raise` returns the value at which a counter continues. */
+  constructor(groups: number, last_before_gap: number, raise: (counter: number) => number) {
+    super(groups);
+    this.#last_before_gap = last_before_gap;
+    this.#raise = raise;
+  }
+
+  override apply(group: number, instance: number, commands: readonly Command[]): readonly unknown[] {
+    if (instance <= this.#last_before_gap) return super.apply(group, instance, commands);
+    if (instance === this.#last_before_gap + 1) {
+      skipCursors(this.group(group), this.#raise);
+      this.features(group).delayed.skipNumbers(this.#raise);
+    }
+    for (const command of commands) {
+      const decoded = decodeCommand(command.bytes);
+      if (decoded.kind === CommandKind.partition) this.#addToPartition(group, instance, command, decoded);
+      else if (decoded.kind === CommandKind.catalog) this.#changeCatalog(group, decoded);
+      else if (!REMOVING_KINDS.includes(decoded.kind)) super.apply(group, instance, [command]);
+    }
+    return commands.map(() => null);
+  }
+
+  #addToPartition(group: number, instance: number, command: Command, stamped: StampedCommand): void {
+    const now = beginCommand(stamped, this.group(group), instance, command.offset);
+    const { queue_uid, queue_id, install, close, send } = decode('PartitionCommand', stamped.body);
+    if (install !== undefined || close) super.apply(group, instance, [command]);
+    const state = this.features(group).partitions;
+    const partition = state.find(queue_uid, queue_id);
+    if (send === undefined || partition === undefined) return;
+    if (!this.#raised.has(partition)) partition.skipPositions(this.#raise(partition.end_position));
+    this.#raised.add(partition);
+    // The commands that made space for this send are lost or left out, so the size limits do not apply.
+    const { settings } = partition;
+    partition.settings = { ...settings, max_bytes: 0 };
+    try {
+      state.change(partition, () =>
+        appendMessages({ sequences: state.sequences, state_bytes: 0 }, partition, send, now),
+      );
+    } catch (error) {
+      if (!(error instanceof QueueError)) throw error;
+    } finally {
+      partition.settings = settings;
+    }
+  }
+
+  /**
+   * The catalog refuses every change that follows a lost one. Its version must stay there, because the queues are then
+   * taken from their newer partitions. Keys have no other copy, so their changes are applied anyway.
+   */
+  #changeCatalog(group: number, { body }: EncodedCatalogCommand): void {
+    const { catalog } = this.features(group);
+    const change = decode('CatalogCommand', body);
+    if (change.based_on < Math.max(this.#catalog_version, catalog.version)) return;
+    this.#catalog_version = change.based_on + 1;
+    if (catalog.apply(change) || change.key_change?.key === undefined) return;
+    catalog.cluster_id = change.key_change.cluster_id;
+    catalog.keys.put(change.key_change.key, change.key_change.revision);
+  }
+}
