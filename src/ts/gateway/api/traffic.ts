@@ -92,6 +92,7 @@ export class Exchange {
   #holds = 2;
   #is_closed = false;
   #is_delivered = false;
+  #is_interrupted = false;
   #interruption: AbortController | undefined;
   #undo: (() => Promise<unknown>) | undefined;
 
@@ -108,12 +109,13 @@ export class Exchange {
   /** Fires when the client hangs up or the gateway closes. */
   get signal(): AbortSignal {
     this.#interruption ??= new AbortController();
-    if (this.#is_closed || this.#traffic.is_closing) this.#interruption.abort();
+    if (this.#is_closed || this.#is_interrupted || this.#traffic.is_closing) this.#interruption.abort();
     return this.#interruption.signal;
   }
 
-  /** Fires the signal. */
+  /** Fires the signal, also for a handler that asks for it later. */
   interrupt(): void {
+    this.#is_interrupted = true;
     this.#interruption?.abort();
   }
 

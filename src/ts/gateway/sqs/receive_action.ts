@@ -60,7 +60,6 @@ export const ReceiveMessage: Action = queueAction('receive', RECEIVE, async (cal
 
 async function optionsOf({ queues, name, exchange, request }: SqsCall, input: Receive): Promise<ReceiveOptions> {
   const { MaxNumberOfMessages: max = 1, VisibilityTimeout, WaitTimeSeconds } = input;
-  // An interruption reaches only a signal that exists already.
   const { signal } = exchange;
   const attempt_id = isFifo(name) ? input.ReceiveRequestAttemptId : undefined;
   checkToken('ReceiveRequestAttemptId', attempt_id);
