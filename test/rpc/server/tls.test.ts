@@ -21,14 +21,16 @@ import { TEST_TIMEOUT_MS, until } from '../../support/waiting.js';
 const HOST = '127.0.0.1';
 const BODY = Buffer.from('body');
 const OPERATOR =
-  'Members MemberList Status HandOver Peek Replay ResetFences Reconcile DeadLetters DropDeadLetter Upgrade';
+  'Members MemberList Status HandOver Peek Replay ResetFences Reconcile DeadLetters DropDeadLetter Upgrade Backup';
 const PRIVILEGED = [...Object.keys(QUEUE_METHODS), ...OPERATOR.split(' '), 'AddedLater'];
+/** The methods of clients that the C++ original does not have. */
+const EXTENSIONS = ['AddMany', 'GetMany', 'TakeTokens', 'TakeOver', 'Bury'];
 
 /** Starts a server whose methods return their request, except that Get answers NOT_MASTER. */
 async function serve(t: ExecutionContext, options: Partial<RpcServerOptions>) {
   const called: string[] = [];
   const lines: string[] = [];
-  const methods = ['Add', 'Get', ...PRIVILEGED].map((name): [string, RpcMethod] => [
+  const methods = ['Add', 'Get', ...EXTENSIONS, ...PRIVILEGED].map((name): [string, RpcMethod] => [
     name,
     async (body) => {
       called.push(name);
@@ -98,13 +100,18 @@ test('allow and prefer accept plain text and TLS on one port, and prefer logs pl
   }
 });
 
-test('the plain port serves only the methods of clients, and sends no redirect', async (t) => {
+test('the plain port serves only the methods of C++ clients, and sends no redirect', async (t) => {
   const { node, client } = await makeCertificates(scratchFolder(t));
   const [plain_port = 0] = await freePorts(1);
   const { server, port, called } = await serve(t, { tls: node, plain: { host: HOST, port: plain_port } });
   const call = caller(t, plain_port);
   for (const method of PRIVILEGED) await t.throwsAsync(call(method), { message: /was refused/ });
+  for (const method of EXTENSIONS) {
+    const url = `http://${HOST}:${plain_port}/phxqueue_phxrpc/store/${method}`;
+    t.is((await fetch(url, { method: 'POST', body: BODY })).status, 404);
+  }
   t.deepEqual(called, []);
+  for (const method of EXTENSIONS) t.is((await caller(t, port, client)(method)).result, RetCode.OK);
   t.is((await call('Add')).result, RetCode.OK);
   t.like(await call('Get'), { result: RetCode.NOT_MASTER, body: { length: 0 } });
   t.like(await caller(t, port, client)('Get'), { result: RetCode.NOT_MASTER, body: { length: BODY.length } });

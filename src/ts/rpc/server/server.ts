@@ -23,7 +23,7 @@ import { type RpcService, rpcPath } from '../envelope.js';
 import { rpc_events } from '../events.js';
 import { RPC_LIMITS_DEFAULT, type RpcLimits } from '../limits.js';
 import { SpareBuffers } from '../spare_buffers.js';
-import { CLIENT_METHODS, warnOfPlainText } from './access.js';
+import { CLIENT_METHODS, ORIGINAL_METHODS, warnOfPlainText } from './access.js';
 import { ByteBudget } from './byte_budget.js';
 import { Connection, type RpcCaller } from './connection.js';
 import { ReplyHeads } from './http/reply_head.js';
@@ -72,7 +72,7 @@ export interface RpcServerOptions {
   readonly shares_port?: boolean;
   /** Mutual TLS. A client's certificate may call only `CLIENT_METHODS`. */
   readonly tls?: TlsSettings | undefined;
-  /** A second, unencrypted port for C++ clients, which serves only `CLIENT_METHODS`. */
+  /** A second, unencrypted port for C++ clients, which serves only `ORIGINAL_METHODS`. */
   readonly plain?: { readonly host: string; readonly port: number } | undefined;
   readonly service: RpcService;
   readonly methods: Readonly<Record<string, RpcMethod>>;
@@ -107,6 +107,7 @@ export class RpcServer {
   /** The connections of `#plain_listener`. */
   readonly #plain_connections = new WeakSet<Connection>();
   readonly #client_paths: ReadonlySet<string>;
+  readonly #original_paths: ReadonlySet<string>;
   readonly #limits: RpcLimits;
   readonly #routes: ReadonlyMap<string, RpcMethod>;
   /** The exceptions to `limits.body_bytes_max`, by path. */
@@ -135,6 +136,7 @@ export class RpcServer {
     const methods = Object.entries({ PHXEcho: echo, ...options.methods });
     this.#routes = new Map(methods.map(([name, method]) => [rpcPath(options.service, name), method]));
     this.#client_paths = new Set(CLIENT_METHODS[options.service].map((name) => rpcPath(options.service, name)));
+    this.#original_paths = new Set(ORIGINAL_METHODS[options.service].map((name) => rpcPath(options.service, name)));
     const body_limits = Object.entries(options.body_bytes_max_by_method ?? {});
     this.#body_limits = new Map(body_limits.map(([name, bytes]) => [rpcPath(options.service, name), bytes]));
     this.#oversize = { status: 200, result: options.oversize_result ?? RetCode.SIZE_TOO_LARGE };
@@ -311,6 +313,8 @@ export class RpcServer {
     if (connection.is_over_limit) return TOO_MANY_CONNECTIONS;
     if (!this.#routes.has(target)) return NO_SUCH_METHOD;
     if (!is_privileged && !this.#client_paths.has(target)) return NOT_PRIVILEGED;
+    // A server of the C++ original answers the same, so a client falls back to Add and Get.
+    if (this.#plain_connections.has(connection) && !this.#original_paths.has(target)) return NO_SUCH_METHOD;
     if (fields.has('origin')) return FROM_A_BROWSER;
     if (method !== 'POST') return NOT_A_POST;
     if (!awaits_continue && fields.has('expect')) return UNSUPPORTED_EXPECT;
