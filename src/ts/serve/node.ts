@@ -5,7 +5,6 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import { Registry } from 'prom-client';
 import { Credentials } from '../common/net/credentials.js';
-import { refusesPlainText } from '../common/net/tls_settings.js';
 import { PhxError } from '../errors.js';
 import { type GatewayThread, startGatewayThread } from '../gateway/process/thread.js';
 import type { Condition } from '../ops/admin.js';
@@ -72,9 +71,6 @@ export class ServeNode {
       const record = await this.#folder.read();
       const self = ownAddress(settings, record);
       checkPorts(settings, self);
-      if (self !== null && this.requires_keys && !refusesPlainText(settings.tls)) {
-        settings.logger.warn('the peer port accepts callers without a certificate, and they need no API key');
-      }
       const own = self === null ? { ip: await this.#folder.socketPath(), port: 0 } : rpcAddressOf(self);
       this.#addresses = [own];
       const api_settings = { keys: settings.keys, tls: settings.api_tls, peer_tls: settings.tls, ...settings.listen };

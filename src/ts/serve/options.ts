@@ -8,7 +8,7 @@ import type { EngineChoice } from '../config/server/server_conf.js';
 import { PhxError } from '../errors.js';
 import type { KeyOptions } from '../gateway/auth/first_key.js';
 import { type ApiProtection, protectApi } from '../gateway/auth/protect_api.js';
-import { checkExposure } from '../gateway/process/exposure.js';
+import { checkExposure, checkKeysProtect } from '../gateway/process/exposure.js';
 import { REPLICAS_MAX } from '../paxos/core/member_ids.js';
 import { canonicalNodeAddress } from '../protocol/member_list.js';
 
@@ -106,11 +106,13 @@ export function peerListener({ peer_listen }: NodeSettings, self: string): Liste
   return peer_listen ?? listenAddress('--self', self);
 }
 
-/** Throws PhxError CONFIG if other machines could reach an unprotected port. `self` is the node's peer address. */
+/** Throws PhxError CONFIG if the peer port, whose address is `self`, is open to other machines or bypasses keys. */
 export function checkPorts(settings: NodeSettings, self: string | null): void {
-  const { insecure, tls } = settings;
+  if (self === null) return;
+  const { insecure, tls, keys } = settings;
   const remedy = 'node certificates (see `phxqueue certs init`) with --tls-mode require, or --insecure';
-  if (self !== null) checkExposure({ host: peerListener(settings, self).host, insecure, tls }, remedy);
+  checkExposure({ host: peerListener(settings, self).host, insecure, tls }, remedy);
+  checkKeysProtect(keys, { insecure, tls }, remedy);
 }
 
 function nodeAddress(flag: string, text: string): string {

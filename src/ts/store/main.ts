@@ -3,7 +3,7 @@
 import { refusesPlainText } from '../common/net/tls_settings.js';
 import { type ApiSettings, loadStoreConf, type StoreConf } from '../config/server/server_conf.js';
 import { protectApi } from '../gateway/auth/protect_api.js';
-import { checkExposure } from '../gateway/process/exposure.js';
+import { checkKeysProtect } from '../gateway/process/exposure.js';
 import { startGatewayThread } from '../gateway/process/thread.js';
 import { type RunningServer, runServer, type ServerContext } from '../ops/lifecycle.js';
 import { SERVERS } from '../ops/server_commands.js';
@@ -42,10 +42,9 @@ async function startWithApi(conf: StoreConf, api: ApiSettings, context: ServerCo
   const remedy = `CertFile, BehindTlsProxy = 1 or Insecure = 1 in the [Api] section of ${conf.file}`;
   const admin_key = process.env['PHXQUEUE_ADMIN_KEY'];
   const keys = protectApi({ admin_key, data: conf.data_dir, has_tls: refusesPlainText(api.tls), ...api }, remedy);
-  const { listen_ip, tls } = conf.server;
-  // A caller of the protobuf port could read the keys and the queues that they protect.
+  const { tls } = conf.server;
   const store_remedy = `a [TLS] section with Mode = require, or Insecure = 1 in the [Api] section of ${conf.file}`;
-  if (keys.required) checkExposure({ host: listen_ip, insecure: api.insecure, tls }, store_remedy);
+  checkKeysProtect(keys, { insecure: api.insecure, tls }, store_remedy);
   const settings = { host: api.host, port: api.port, keys, tls: api.tls, peer_tls: tls };
   const { topic_name } = resolveReplica(conf, () => undefined).files.info;
   let started: Store | undefined;

@@ -60,7 +60,7 @@ test.serial('a gateway turns keys on for the cluster with the key from its envir
   t.teardown(() => cluster.close());
   const node = await cluster.newNode();
   await node.start(['--peers', node.address, '--self', node.address]).ready();
-  const args = ['gateway', '--peers', node.address, '--listen', '127.0.0.1:0', '--behind-tls-proxy'];
+  const args = ['gateway', '--peers', node.address, '--listen', '127.0.0.1:0', '--behind-tls-proxy', '--insecure'];
   const gateway = new Run(PHXQUEUE, args, { env: { PHXQUEUE_ADMIN_KEY: admin } });
   t.teardown(() => gateway.child.kill('SIGKILL'));
   await gateway.prints('"msg":"ready"');

@@ -27,6 +27,9 @@ export class KeyCache {
   onWatched: () => void = () => undefined;
   /** Whether keys have ever been on. */
   was_enabled = false;
+  /** Resolves when keys are first seen to be on. */
+  readonly enabled: Promise<void>;
+  #onEnabled: () => void = () => undefined;
   readonly #connection: QueueConnection;
   readonly #logger: Logger;
   readonly #stopping = new AbortController();
@@ -40,6 +43,9 @@ export class KeyCache {
   constructor(connection: QueueConnection, logger: Logger) {
     this.#connection = connection;
     this.#logger = logger;
+    this.enabled = new Promise((resolve) => {
+      this.#onEnabled = resolve;
+    });
     void this.#watch();
   }
 
@@ -117,6 +123,7 @@ export class KeyCache {
     const by_id = revision === known.revision ? known.keys : new Map(keys.map((key) => [key.id, key]));
     this.#snapshot = { revision, version, keys: by_id };
     this.was_enabled ||= this.is_enabled;
+    if (this.is_enabled) this.#onEnabled();
     if (wait_ms > 0 || revision !== known.revision) this.onWatched();
   }
 }

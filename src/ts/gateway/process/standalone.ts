@@ -4,6 +4,7 @@ import type { Logger } from '../../common/logger.js';
 import { Credentials } from '../../common/net/credentials.js';
 import { PhxError } from '../../errors.js';
 import { processMetrics } from '../../ops/metrics.js';
+import { warnOfOpenStores } from './exposure.js';
 import { type FileSettings, watchFileTopology } from './file_topology.js';
 import { type GatewaySettings, startHostedGateway } from './hosted_gateway.js';
 import { watchPeerTopology } from './peer_topology.js';
@@ -43,6 +44,7 @@ export async function startStandaloneGateway(
     await stores.close();
     throw error;
   });
+  warnOfOpenStores(gateway.keys, { topology: stores.topology, tls: settings.peer_tls }, logger);
   const closing = new AbortController();
   const stopped = new Promise((resolve) => closing.signal.addEventListener('abort', resolve))
     .then(() => gateway.close())

@@ -10,6 +10,7 @@ import {
 } from '../../common/logger.js';
 import { assert, PhxError } from '../../errors.js';
 import type { Topology } from '../../store_client/queues/connection.js';
+import { warnOfOpenStores } from './exposure.js';
 import { type GatewayHost, startHostedGateway } from './hosted_gateway.js';
 import type { Probes, ThreadData, ToHost, ToThread } from './thread_messages.js';
 
@@ -68,7 +69,11 @@ const logger: Logger = {
   error: logMethod('error'),
 };
 const probes = { health: () => ask('health'), ready: () => ask('ready'), metrics: () => ask('metrics') };
-const starting = openTopology().then((source) => startHostedGateway(settings, { ...source, ...probes, logger }));
+const starting = openTopology().then(async (source) => {
+  const gateway = await startHostedGateway(settings, { ...source, ...probes, logger });
+  warnOfOpenStores(gateway.keys, { topology: source.topology, tls: settings.peer_tls }, logger);
+  return gateway;
+});
 
 port.on('message', async (message: ToThread) => {
   if (message.type === 'topology') {

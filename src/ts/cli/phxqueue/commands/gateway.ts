@@ -36,7 +36,7 @@ export function register(program: Command): void {
     new Option('--config <file>', 'The global configuration file of a deployment from files.'),
     new Option('--topic <name>', 'The topic to serve, if that file has several.'),
     ...keyOptions(),
-    new Option('--insecure', 'Allow an unencrypted port beyond loopback. The API needs keys there all the same.'),
+    new Option('--insecure', 'Allow plain HTTP beyond loopback, and API keys in front of stores without TLS.'),
     ...tlsOptions(),
   ];
   addServerOptions(command, options).action(run);
@@ -64,11 +64,14 @@ function sourceOf({ peers, config, topic }: Flags): StoreSource {
 
 async function settingsOf({ listen, insecure, ...flags }: Flags): Promise<GatewaySettings> {
   const { protectApi } = await import('../../../gateway/auth/protect_api.js');
+  const { checkKeysProtect } = await import('../../../gateway/process/exposure.js');
   const { host, port } = addressOf('--listen', listen, 0);
   try {
     const { tls, api_tls } = tlsSettingsOf(tlsChoices(flags), true);
     const api_port = { host, insecure, has_tls: refusesPlainText(api_tls), ...protectionOf(flags) };
     const keys = protectApi(api_port, '--api-tls-cert, --behind-tls-proxy or --insecure');
+    const remedy = "a gateway's --tls-cert with --tls-mode require, or --insecure";
+    checkKeysProtect(keys, { insecure: insecure === true, tls }, remedy);
     return { host, port, keys, tls: api_tls, peer_tls: tls };
   } catch (error) {
     throw error instanceof PhxError ? new UsageError(error.message) : error;

@@ -39,7 +39,7 @@ export function register(program: Command): void {
     new Option('--join <list>', 'The --self addresses of one or more nodes of an existing cluster.'),
     new Option('--peer-listen <host:port>', 'Listen for the other nodes here instead of on --self.'),
     ...keyOptions(),
-    new Option('--insecure', 'Allow unencrypted ports beyond loopback. The API needs keys there all the same.'),
+    new Option('--insecure', 'Allow unencrypted ports beyond loopback, and API keys beside a peer port without TLS.'),
     new Option('--engine <name>', 'The log engine.').choices(['auto', 'native', 'portable']).default('auto'),
     ...tlsOptions(),
   ];
