@@ -17,13 +17,13 @@ export const MUTANTS: readonly Mutant[] = [
   {
     name: 'an extension does not move the deadline',
     violation: /two leases of a message:/,
-    seeds: { sim_queues: 3 },
+    seeds: { sim_queues: 2 },
     changes: [{ file: 'store/leases/settle.js', from: 'now.clock_ms + lease_ms', to: 'delivery.due_ms' }],
   },
   {
     name: 'the clock of a new master is ahead, which ends the running leases',
     violation: /two leases of a message:/,
-    seeds: { sim_queues: 11 },
+    seeds: { sim_queues: 38 },
     changes: [
       {
         file: 'store/named_queues/context.js',
@@ -45,7 +45,7 @@ export const MUTANTS: readonly Mutant[] = [
   {
     name: 'a message that waits for a retry does not block its key',
     violation: /key out of order:/,
-    seeds: { sim_queues: 19 },
+    seeds: { sim_queues: 4 },
     changes: [
       {
         file: 'store/leases/grant.js',
@@ -84,7 +84,7 @@ export const MUTANTS: readonly Mutant[] = [
   {
     name: 'a dead-letter queue forgets what its sources have forwarded',
     violation: /dead letter stored twice:/,
-    seeds: { sim_queues: 6 },
+    seeds: { sim_queues: 18 },
     changes: [{ file: 'store/leases/append.js', from: 'partition.sources.get(send.source)', to: 'undefined' }],
   },
   {
@@ -96,7 +96,7 @@ export const MUTANTS: readonly Mutant[] = [
   {
     name: 'a message survives the expiry of its last lease',
     violation: /too many attempts:/,
-    seeds: { sim_queues: 1 },
+    seeds: { sim_queues: 3 },
     changes: [{ file: 'store/leases/settle.js', from: 'isExhausted(group, leased)', to: 'false' }],
   },
   {
