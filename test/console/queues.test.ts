@@ -4,6 +4,7 @@ import { promisify } from 'node:util';
 import test from 'ava';
 import { CHROMIUM } from '../../harness/browser.js';
 import { ServeCluster } from '../../harness/serve_cluster.js';
+import { FIFO, newQueue, sqsClient } from '../gateway/sqs/fixture.js';
 import { apiAt, browserTest, Tab } from './fixture.js';
 
 const HOUR_MS = 3_600_000;
@@ -47,6 +48,17 @@ browserTest('an empty server shows commands that send the first message', async 
   await tab.row('Queues', 'hello').waitFor();
   await run(1);
   t.like(JSON.parse(await run(2)).messages, [{ body: 'Hello, world' }]);
+  t.deepEqual(tab.problems, []);
+});
+
+browserTest('shows a message that SQS has sent, with its attributes', async (t) => {
+  const sqs = sqsClient(url);
+  const { QueueUrl, name } = await newQueue(sqs, FIFO);
+  const MessageAttributes = { source: { DataType: 'String', StringValue: 'the shop' } };
+  const message = { QueueUrl, MessageBody: 'from SQS', MessageGroupId: 'order-7', MessageAttributes };
+  const { MessageId } = await sqs.sendMessage(message);
+  const tab = await Tab.open(t, url, `queues/${name}/messages/${MessageId}`);
+  for (const text of ['from SQS', 'order-7', 'the shop']) await tab.sees(text);
   t.deepEqual(tab.problems, []);
 });
 

@@ -4,6 +4,7 @@ import test, { type ExecutionContext } from 'ava';
 import { ServeCluster } from '../../../harness/serve_cluster.js';
 import { PHXQUEUE, Run } from '../../cli/phxqueue/fixture.js';
 import { StoreCluster } from '../../store/store_fixture.js';
+import { newQueue, sqsClient } from '../sqs/fixture.js';
 
 async function startCommand(t: ExecutionContext, args: string[], env = {}) {
   const run = new Run(PHXQUEUE, ['gateway', '--listen', '127.0.0.1:0', ...args], { env });
@@ -31,6 +32,9 @@ test.serial('a gateway with --peers starts before the cluster, serves it, and st
   const received = await fetch(`${node.url}/v1/queues/orders/receive`, { method: 'POST' });
   t.like(await received.json(), { messages: [{ id, body: 'hello' }] });
   t.regex(await (await fetch(`${url}/metrics`)).text(), /^process_cpu_seconds_total.*route="sendRaw"/ms);
+  const sqs_queue = await newQueue(sqsClient(url));
+  await sqs_queue.send('through SQS');
+  t.is((await sqs_queue.next()).Body, 'through SQS');
 
   run.child.kill('SIGTERM');
   t.regex((await run.succeeded()).stdout, /"msg":"stopped"/);
