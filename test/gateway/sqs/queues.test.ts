@@ -156,6 +156,16 @@ test('a gateway learns of attributes that another gateway has changed', async (t
   await until('the send succeeds', async () => (await codeOf(queue.send('a', 'g'))) === 'ok', 200);
 });
 
+test('replacing the tags through the HTTP API keeps the attributes', async (t) => {
+  const attributes = { ContentBasedDeduplication: 'true', DeduplicationScope: 'messageGroup' };
+  const { QueueUrl, name } = await newQueue(sqs, { FifoQueue: 'true', ...attributes });
+  for (const tags of [{ team: 'a' }, {}]) {
+    t.is((await api.call('PATCH', `/v1/queues/${name}`, { tags })).status, 200);
+    t.deepEqual((await sqs.listQueueTags({ QueueUrl })).Tags ?? {}, tags);
+    t.like(await attributesOf(QueueUrl), attributes);
+  }
+});
+
 test('a queue stays usable if the HTTP API has overwritten the reserved tag', async (t) => {
   const queue = await newQueue(sqs);
   for (const text of ['{', 'null', '{"attributes":null}', '{"moves":[null]}']) {

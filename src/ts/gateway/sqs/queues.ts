@@ -5,12 +5,9 @@
 import type { QueueEntry, QueueSettings, Tag } from '../../protocol/messages.js';
 import { hasReason, QueueError } from '../../protocol/queues/errors.js';
 import { BATCH_MESSAGES_MAX } from '../../protocol/queues/limits.js';
-import { settingsOf } from '../../protocol/queues/settings.js';
+import { SQS_TAG, settingsOf } from '../../protocol/queues/settings.js';
 import type { CatalogClient } from '../../store_client/queues/catalog_client.js';
 import type { CallOptions } from '../../store_client/queues/connection.js';
-
-/** AWS reserves the prefix `aws:`, so no SQS client has a tag with this name. */
-export const STATE_TAG = 'aws:sqs';
 
 /** How long a gateway sends and receives with attributes that another gateway may have changed. */
 const FRESH_MS = 1_000;
@@ -121,8 +118,8 @@ export class Queues {
 
 function toSqsQueue(entry: QueueEntry): SqsQueue {
   const all = settingsOf(entry);
-  const settings = { ...all, tags: all.tags.filter(({ name }) => name !== STATE_TAG) };
-  return { entry, settings, ...parseState(all.tags.find(({ name }) => name === STATE_TAG)?.value ?? '{}') };
+  const settings = { ...all, tags: all.tags.filter(({ name }) => name !== SQS_TAG) };
+  return { entry, settings, ...parseState(all.tags.find(({ name }) => name === SQS_TAG)?.value ?? '{}') };
 }
 
 /** The HTTP API can write any text into the tag. */
@@ -140,5 +137,5 @@ function parseState(text: string): SqsState {
 
 function withState(tags: readonly Tag[] = [], state: SqsState): Tag[] {
   const is_empty = Object.keys(state.attributes).length === 0 && state.moves.length === 0;
-  return is_empty ? [...tags] : [...tags, { name: STATE_TAG, value: JSON.stringify(state) }];
+  return is_empty ? [...tags] : [...tags, { name: SQS_TAG, value: JSON.stringify(state) }];
 }

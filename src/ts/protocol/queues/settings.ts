@@ -24,6 +24,9 @@ export const DEFAULT_SETTINGS: Readonly<QueueSettings> = {
   tags: [],
 };
 
+/** The tag that holds a queue's SQS attributes. AWS reserves the prefix `aws:`, so no SQS client has such a tag. */
+export const SQS_TAG = 'aws:sqs';
+
 const GROUP_FIELDS = ['lease_ms', 'max_attempts', 'backoff_min_ms', 'backoff_max_ms', 'rate_per_s'] as const;
 
 /** The settings that a group may override. */

@@ -15,6 +15,7 @@ import {
   DEFAULT_SETTINGS,
   fromPatch,
   pubIdOfName,
+  SQS_TAG,
   settingsOf,
 } from '../../protocol/queues/settings.js';
 import type { StoreEntry } from '../../store_client/queues/connection.js';
@@ -60,9 +61,12 @@ export function createQueue(directory: Directory, stores: readonly StoreEntry[],
 /** Changes some settings of a named queue. */
 export function updateQueue(directory: Directory, entry: QueueEntry, changes: Partial<QueueSettings>): QueueEntry {
   checkNamed(entry);
-  checkSettings(changes);
   const before = settingsOf(entry);
-  const settings = { ...before, ...changes };
+  const { tags = before.tags } = changes;
+  // New tags replace the old ones, but deduplication depends on the SQS attributes.
+  const kept = tags.some(({ name }) => name === SQS_TAG) ? [] : before.tags.filter(({ name }) => name === SQS_TAG);
+  const settings = { ...before, ...changes, tags: [...tags, ...kept] };
+  checkSettings(settings);
   checkArgument(settings.partitions === before.partitions, 'the number of partitions is fixed when a queue is created');
   if (isDeepStrictEqual(settings, before)) return entry;
   checkDeadLetterQueue(directory, entry.name, settings.dead_letter_queue);
