@@ -21,6 +21,8 @@ export class Lease {
   abort_reason: PhxQueueError | undefined;
   readonly #settlers: Settlers;
   #settled: Promise<void> | undefined;
+  /** The latest settlement that has failed. */
+  #failed: { readonly action: Settlement; readonly fields: object | undefined } | undefined;
   #controller: AbortController | undefined;
 
   constructor(settlers: Settlers, json: ReceivedJson, lease_ms: number, now_ms: number) {
@@ -52,11 +54,17 @@ export class Lease {
     this.settlement = action;
     this.#settled = this.#settlers[action].add(this.json.receipt, fields).catch((error: PhxQueueError) => {
       this.settlement = undefined;
+      this.#failed = { action, fields };
       throw this.#noteLoss(error);
     });
     // A worker reports the failure of a settlement that its handler has not awaited.
     this.#settled.catch(ignore);
     return this.#settled;
+  }
+
+  /** Acknowledges the message, unless another settlement has failed. That one is repeated, since an ack would undo it. */
+  complete(): Promise<void> {
+    return this.settle(this.#failed?.action ?? 'ack', this.#failed?.fields);
   }
 
   /** Moves the deadline to `lease_ms` from now. */

@@ -77,7 +77,9 @@ export class QueueLink {
 
   #toLeases(reply: ReceiveReply | undefined): Lease[] {
     const { messages, lease_ms = 0 } = reply ?? {};
-    if (!Array.isArray(messages)) throw new PhxQueueError('bad_reply', 'the reply to a receive lacks its messages');
+    if (!Array.isArray(messages) || !messages.every((json) => json?.receipt && lease_ms > 0)) {
+      throw new PhxQueueError('bad_reply', 'the reply to a receive lacks its messages or their leases');
+    }
     const now_ms = performance.now();
     return messages.map((json) => new Lease(this.#settlers, json, lease_ms, now_ms));
   }

@@ -6,7 +6,12 @@ import { RETRY_BACKOFF, type Transport } from './transport.js';
 import { type ResultJson, resultsOf } from './wire.js';
 
 /** With these codes a server refuses several messages, although it might accept some of them alone. */
-const SHARED_CODES: ReadonlySet<string> = new Set(['invalid_argument', 'message_too_large', 'queue_full']);
+const SHARED_CODES: ReadonlySet<string> = new Set([
+  'invalid_argument',
+  'message_too_large',
+  'request_too_large',
+  'queue_full',
+]);
 
 /** The confirmation that a message is on disk on a majority of the nodes. */
 export interface SentMessage {
@@ -57,19 +62,25 @@ export async function sendRequest(target: SendTarget, sends: readonly PendingSen
 /** Returns whether a server has answered for each message. Otherwise the transport has done all useful retries. */
 async function attempt(target: SendTarget, sends: readonly PendingSend[], first_sequence: number): Promise<boolean> {
   const { transport, path, producer_id: id, settled_below, until_ms } = target;
-  const body = { messages: sends.map(({ json }) => json), producer: { id, first_sequence, settled_below } };
+  const messages = sends.map(({ json }) => json);
+  // A pub ignores the numbers, and refuses a request with this mark instead of storing duplicates.
+  const bodyOf = (repeated?: true): object => ({ messages, producer: { id, first_sequence, settled_below, repeated } });
+  const body = bodyOf(sends.some(({ state, error }) => state === 'stored' || error?.outcomeUnknown) || undefined);
   const options = { body, repeatable: true, timeoutMs: until_ms - performance.now() };
   // The transport may repeat the request, and then only it knows that an attempt may have been stored.
   let was_repeated = false;
-  const onRepeat = (): undefined => {
+  const onRepeat = (): object => {
     was_repeated = true;
+    return bodyOf(true);
   };
   try {
-    const results = resultsOf(await transport.request('POST', path, { onRepeat, ...options }), sends.length);
+    const results = resultsOf(await transport.request('POST', path, { onRepeat, ...options }), sends.length, 'id');
     for (const [at, send] of sends.entries()) record(send, results[at] ?? {}, was_repeated);
     return true;
-  } catch (error) {
-    for (const send of sends) fail(send, asPhxQueueError(error), false);
+  } catch (caught) {
+    const error = asPhxQueueError(caught);
+    // The failure that led to the repetition tells the caller more than its refusal.
+    for (const send of sends) fail(send, error.code === 'not_repeatable' ? (send.error ?? error) : error, false);
     return false;
   }
 }

@@ -73,7 +73,7 @@ export class Settler {
       while (open.length > 0) {
         const body = { receipts: open.map(({ receipt }) => receipt), ...fields };
         const options = { body, repeatable: true, timeoutMs: until_ms - performance.now() };
-        const results = resultsOf(await this.#transport.request('POST', this.#path, options), open.length);
+        const results = resultsOf(await this.#transport.request('POST', this.#path, options), open.length, 'ok');
         const pause_ms = backoff.next();
         const has_time = performance.now() + pause_ms < until_ms;
         open = open.filter((pending, at) => {

@@ -23,6 +23,7 @@ export interface ReceivedJson extends MessageJson {
 export interface ResultJson {
   readonly id?: string;
   readonly duplicate?: boolean;
+  readonly ok?: true;
   readonly error?: Problem;
 }
 
@@ -38,9 +39,16 @@ function toSegment(name: string): string {
   throw argumentError(`${JSON.stringify(name)} is not a valid name or id: ${rule}`);
 }
 
-/** Returns the results of a reply. Throws unless there are `count` of them, because a missing one is no success. */
-export function resultsOf(reply: { readonly results?: ResultJson[] } | undefined, count: number): ResultJson[] {
-  if (Array.isArray(reply?.results) && reply.results.length === count) return reply.results;
+/** Returns the results of a reply. Throws unless there are `count` of them, each with an error or the field `proof`. */
+export function resultsOf(
+  reply: { readonly results?: ResultJson[] } | undefined,
+  count: number,
+  proof: 'id' | 'ok',
+): ResultJson[] {
+  const isResult = (result: ResultJson | null): boolean =>
+    Boolean(result?.error === undefined ? result?.[proof] : result.error?.code);
+  if (Array.isArray(reply?.results) && reply.results.length === count && reply.results.every(isResult))
+    return reply.results;
   throw new PhxQueueError('bad_reply', `the reply lacks the results of ${count} messages`, { outcomeUnknown: true });
 }
 

@@ -183,7 +183,7 @@ export class QueueWorker<Body> implements Worker, Isolated {
         });
         Promise.resolve(this.#call(message)).then(resolve, reject);
       });
-      if (lease.settlement === undefined) void lease.settle('ack');
+      if (lease.settlement === undefined) void lease.complete();
     } catch (error) {
       const is_abandoned = error === lease.abort_reason && lease.abort_reason?.code === 'closed';
       if (!is_abandoned) this.#report(error, message);

@@ -249,3 +249,38 @@ test('a full buffer refuses sends until earlier ones have ended', async (t) => {
   await queue.send('small');
   t.deepEqual(await readyBodies(queue), ['small']);
 });
+
+// It is serial because it keeps both the client and the server busy.
+test.serial('messages that together have more headers than a request may have are all stored', async (t) => {
+  const queue = await (await open(t, url)).createQueue<number>(newName(), SETTINGS);
+  const headers = Object.fromEntries(range(500).map((at) => [`h${at}`, '']));
+  await queue.sendBatch(range(201).map((body) => ({ body, headers })));
+  t.is((await queue.info()).sent, 201);
+});
+
+test('a result that confirms nothing is no success', async (t) => {
+  const nonsense = [null, {}, 'ok', { error: null }];
+  let result: unknown;
+  const server = await proxy(t, url, ({ method, path }, forward) =>
+    method === 'POST' && !path.endsWith('/receive') ? { body: { results: [result] } } : forward(),
+  );
+  const direct = await (await open(t, url)).createQueue(newName(), SETTINGS);
+  await direct.send(1);
+  const queue = (await open(t, server.url)).queue(direct.name);
+  const [message] = await queue.receive();
+  for (result of nonsense) {
+    t.like(await t.throwsAsync(queue.send(2)), { code: 'bad_reply', outcomeUnknown: true });
+    await t.throwsAsync(async () => message?.ack(), { code: 'bad_reply' });
+  }
+});
+
+test('a receive refuses messages that it could not settle', async (t) => {
+  const replies = [
+    { messages: [null], lease_ms: 1_000 },
+    { messages: [{}], lease_ms: 1_000 },
+    { messages: [{ receipt: 'r' }] },
+  ];
+  const server = await fakeServer(t, ({ method }) => ({ body: method === 'GET' ? { queues: [] } : replies.pop() }));
+  const queue = (await open(t, server.url)).queue('any');
+  for (const _ of range(replies.length)) await t.throwsAsync(queue.receive(), { code: 'bad_reply' });
+});

@@ -3,7 +3,7 @@ import test, { type ExecutionContext } from 'ava';
 import { lineLogger } from '../../../src/ts/common/logger.js';
 import { type Message, NonRetryableError, type PhxQueueError, type Queue, textCodec } from '../../../src/ts/index.js';
 import { until } from '../../support/waiting.js';
-import { proxy } from './fake_server.js';
+import { problem, proxy } from './fake_server.js';
 import { all, gate, newName, open, range, SETTINGS, sharedServer } from './fixture.js';
 
 const url = await sharedServer();
@@ -241,4 +241,21 @@ test('work refuses invalid options at once', async (t) => {
   for (const options of [{ concurrency: 0 }, { concurrency: Number.NaN }, { leaseMs: 0.5 }, { perKey: 1_001 }]) {
     t.throws(() => queue.work(String, options), { code: 'invalid_argument' });
   }
+});
+
+test('a handler that returns after its nack has failed does not acknowledge the message', async (t) => {
+  let nacks = 0;
+  const server = await proxy(t, url, ({ path }, forward) => {
+    if (path.endsWith('/nack')) nacks += 1;
+    return path.endsWith('/nack') && nacks === 1 ? problem(500, 'internal') : forward();
+  });
+  const { queue } = await newQueue(t, server.url);
+  await queue.send(1);
+  queue.work((message) => message.nack({ dead: true }).catch(() => undefined));
+  const settled = async () => {
+    const { acknowledged = 0, dead = 0 } = await queue.group().info();
+    return acknowledged + dead > 0;
+  };
+  await until('the message is settled', settled);
+  t.like(await queue.group().info(), { acknowledged: 0, dead: 1 });
 });

@@ -47,6 +47,7 @@ export const PROBLEM_STATUS = {
   method_not_allowed: 405,
   request_timeout: 408,
   conflict: 409,
+  not_repeatable: 409,
   unsupported_media_type: 415,
   headers_too_large: 431,
   rate_limited: 429,

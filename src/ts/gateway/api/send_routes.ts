@@ -49,6 +49,11 @@ const Producer = Type.Object(
     settled_below: Type.Optional(
       Type.Integer({ minimum: 0, description: 'The sender will not send a lower number to this queue again.' }),
     ),
+    repeated: Type.Optional(
+      Type.Boolean({
+        description: 'An earlier request may have stored some of these messages. A pub then refuses them.',
+      }),
+    ),
   },
   { description: 'Numbers the messages, so that repeating the request stores none of them twice.' },
 );
@@ -75,7 +80,7 @@ const sendMessages = route({
     const { messages, producer } = call.body;
     const pathOf = (at: number): string => `messages[${at}]`;
     const outgoing = messages.map((json, at) => toMessage(json, pathOf(at)));
-    const results = await send(call, outgoing, pathOf, producer && toSequence(producer)).catch((error: unknown) => {
+    const results = await send(call, outgoing, pathOf, producer).catch((error: unknown) => {
       throw hasReason(error, 'request_too_large') ? new ApiError(error.reason, error.message, 'messages') : error;
     });
     return {
@@ -115,8 +120,9 @@ async function send(
   { client, pubs, params }: Call<Static<typeof QueueParams>>,
   messages: readonly ApiMessage[],
   pathOf: (at: number) => string,
-  producer?: ProducerSequence,
+  producer?: Static<typeof Producer>,
 ): Promise<SendResult[]> {
+  const sequence = producer && toSequence(producer);
   const queue = await client.catalog.withQueue(params.queue, undefined, async (entry) => entry);
   const is_pub = queue.pub_id !== 0;
   const unsupported = is_pub ? 'dedup_id' : 'handle_id';
@@ -125,7 +131,10 @@ async function send(
     const rule = `${is_pub ? 'does not apply' : 'applies only'} to a pub from the configuration files`;
     throw invalidField(memberPath(pathOf(at), unsupported), rule);
   }
-  return is_pub ? pubs.send(queue, messages) : client.send(params.queue, messages, { producer });
+  if (!is_pub) return client.send(params.queue, messages, { producer: sequence });
+  if (producer?.repeated !== true) return pubs.send(queue, messages);
+  const problem = `an earlier attempt may have stored messages, and the pub "${queue.name}" cannot recognize a repetition`;
+  throw new ApiError('not_repeatable', `${problem}: send them again only if a duplicate does no harm`);
 }
 
 /** Converts and checks the message at `path` of the request. */
