@@ -11,6 +11,7 @@ import { Consumer } from '../../dist/src/ts/consumer/consumer.js';
 import { consumerMetrics } from '../../dist/src/ts/consumer/server/metrics.js';
 import { requestMetrics } from '../../dist/src/ts/gateway/process/request_metrics.js';
 import { startLockServer } from '../../dist/src/ts/lock/lock_server.js';
+import { tlsMetrics } from '../../dist/src/ts/ops/tls_metrics.js';
 import { producerMetrics } from '../../dist/src/ts/producer/metrics.js';
 import { startScheduler } from '../../dist/src/ts/scheduler/scheduler_server.js';
 import { startStore } from '../../dist/src/ts/store/store.js';
@@ -54,6 +55,7 @@ const PROGRAMS = {
   Store: serverMetrics(startStore, conf.loadStoreConf, 'etc/store_server.0.conf'),
   Gateway: (registry) => {
     requestMetrics(registry);
+    tlsMetrics(registry, 'gateway', {});
     return () => undefined;
   },
   'Lock server': serverMetrics(startLockServer, conf.loadLockConf, 'etc/lock_server.0.conf'),
@@ -62,6 +64,7 @@ const PROGRAMS = {
     const { global_config_path, ip, port } = conf.loadConsumerConf('etc/consumer_server.0.conf');
     const consumer = new Consumer({ global_config_path, ip, port, handlers: { 1: async () => 'OK' }, log: () => {} });
     consumerMetrics(consumer, registry);
+    tlsMetrics(registry, 'server', {});
     return () => consumer.stop();
   },
   Producer: producerMetrics,

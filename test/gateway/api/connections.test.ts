@@ -171,7 +171,7 @@ for (const late of ['release', 'lease']) {
         connection.close();
         await until('the gateway notices', () => options?.signal?.aborted === true);
         resolve(await queue.receive({ request_id: 'r' }));
-        // This signal fires while the lease is on its way to the store.
+        // This signal fires while the lease request is in flight.
         const controller = new AbortController();
         const messages = early ?? receive(name, { ...options, signal: controller.signal });
         setImmediate(() => controller.abort());

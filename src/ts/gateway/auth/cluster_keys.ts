@@ -82,7 +82,7 @@ export class ClusterKeys {
     return this.cache.get(id);
   }
 
-  /** Returns the reason why a request with this key, or without any, may not go on at this moment, or null. */
+  /** Returns the reason why a request with this key, or without any, must be refused at this moment, or null. */
   refusalOf(key: KeyEntry | null): Error | null {
     if (!this.are_usable) return keysUnavailable();
     if (key === null)
