@@ -164,6 +164,8 @@ async function verify(file: string, flags: { readonly json?: boolean }): Promise
 async function restore(file: string, flags: RestoreFlags): Promise<void> {
   const { restoreBackup } = await import('../../../restore/from_backup.js');
   const target = await targetOf(flags);
+  // The data folder may be a mounted volume that other users can read.
+  process.umask(0o077);
   const { manifest, counts, warnings } = await withProgress((report) =>
     restoreBackup(file, target, (phase, at) => report(describe(phase, at))),
   );
