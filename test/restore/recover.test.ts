@@ -91,14 +91,15 @@ test.serial('takes the newest state, whatever the order of the folders, also fro
   t.deepEqual(await bodiesIn(node, 'orders'), ['order 2', 'order 3']);
 });
 
-test.serial('keeps the queues and consumer groups that are newer than the catalog', async (t) => {
+/** Writes a folder that has one Paxos group from the older copy, and all others from the newer folder. */
+async function withOlderGroup(t: ExecutionContext, older_group: number): Promise<string> {
   const mixed = join(scratchFolder(t), 'mixed');
   await withLog(mixed, identity, async (log) => {
     for (const from of [older, newer]) {
       await withLog(await copyFolder(from, `${mixed}.${from === older}`), identity, async (source) => {
         for (const group of source
           .groups()
-          .filter((each) => each !== NODE_GROUP && (each === 0) === (from === older))) {
+          .filter((each) => each !== NODE_GROUP && (each === older_group) === (from === older))) {
           for (const { instance, body } of await source.readRange(group, 1, 1_000, 2 ** 20)) {
             await appendDurably(log, [{ kind: RecordKind.entry, group, instance, body: [body] }]);
           }
@@ -106,6 +107,21 @@ test.serial('keeps the queues and consumer groups that are newer than the catalo
       });
     }
   });
+  return mixed;
+}
+
+test.serial('does not call a queue complete if a Paxos group is older than one of its partitions', async (t) => {
+  const isComplete = async (older_group: number) => {
+    const { queues } = await recoverInto('unused', [await withOlderGroup(t, older_group)], { dry_run: true });
+    return queues.filter(({ complete_until }) => complete_until !== null).map(({ name }) => name);
+  };
+  // The partitions of "late" are in the Paxos groups 3 to 5.
+  t.false((await isComplete(4)).includes('late'));
+  t.true((await isComplete(6)).includes('late'));
+});
+
+test.serial('keeps the queues and consumer groups that are newer than the catalog', async (t) => {
+  const mixed = await withOlderGroup(t, 0);
   const { node, report } = await recovered(t, [mixed]);
   t.regex(
     report.warnings.join('\n'),

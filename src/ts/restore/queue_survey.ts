@@ -67,6 +67,13 @@ export class QueueSurvey {
     return [...new Set([...listed, ...found].map(({ name }) => name))];
   }
 
+  /** Whether the Paxos group of one of a queue's partitions in this store is older than that partition. */
+  lacksPartition({ entry, numbers }: FoundQueue): boolean {
+    const listed = this.#listed.get(entry.name);
+    if (listed?.queue_uid !== entry.queue_uid) return this.has_catalog && numbers.size < settingsOf(entry).partitions;
+    return listed.partitions.some(({ store_id }, index) => store_id === this.#store_id && !numbers.has(index));
+  }
+
   /** Records a replayed Paxos group. */
   add({ id, features: { catalog, partitions } }: GroupState): void {
     if (id === CATALOG_GROUP) {

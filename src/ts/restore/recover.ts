@@ -98,8 +98,9 @@ async function recoverFrom(logs: readonly OldLog[], options: RecoverOptions): Pr
 
   const has_every_majority = states.every((state) => absentVoters(state, logs) === null);
   const with_gaps = new Set(states.flatMap(({ group, gaps }) => (gaps.length > 0 ? survey.namesIn(group) : [])));
-  const queues = survey.queues.map(({ entry, until_ms }) => {
-    const is_known = !with_gaps.has(entry.name) && until_ms > 1;
+  const queues = survey.queues.map((queue) => {
+    const { entry, until_ms } = queue;
+    const is_known = !with_gaps.has(entry.name) && !survey.lacksPartition(queue) && until_ms > 1;
     return { name: entry.name, complete_until: is_known ? new Date(until_ms).toISOString() : null };
   });
   return {
