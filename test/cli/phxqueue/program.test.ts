@@ -74,6 +74,11 @@ test('--version prints the version', async (t) => {
   t.regex(createProgram().version() ?? '', /^\d+\.\d+\.\d+/);
 });
 
+test('the help command describes a nested command', async (t) => {
+  const { stdout } = await new Run(PHXQUEUE, ['help', 'cluster', 'members', 'add']).succeeded();
+  t.regex(stdout, /^Usage: phxqueue cluster members add /);
+});
+
 for (const [args, message] of [
   ['recieve q', /Did you mean receive\?/],
   ['send q x --dely 1s', /Did you mean --delay\?/],
@@ -85,6 +90,8 @@ for (const [args, message] of [
   ['queue update q', /give a setting/],
   ['dead-letters drop q', /either the ids/],
   ['store', /--conf/],
+  ['--json queue list', /--json must follow the command/],
+  ['cluster members ad d:7401', /unknown command "ad".*add, replace, remove/],
 ] as const) {
   test(`"${args}" is wrong usage, and the error says why`, async (t) => {
     // Port 0 cannot be connected to, in case a mistake gets as far as a request.

@@ -1,5 +1,5 @@
 /** The `phxqueue` program: one command line for the server and for the clients of its HTTP API. */
-import { CommanderError } from 'commander';
+import { type Command, CommanderError } from 'commander';
 import { UsageError } from '../../common/command_line.js';
 import { AssertionError, errorMessage, errorStack } from '../../errors.js';
 import { printable, printError } from './output.js';
@@ -17,10 +17,29 @@ export async function main(argv: readonly string[]): Promise<void> {
     process.exitCode = EXIT_FAILED;
   });
   try {
-    await createProgram().parseAsync(argv, { from: 'user' });
+    const program = createProgram();
+    if (argv[0] === 'help') printNestedHelp(program, argv.slice(1));
+    refuseEarlyOption(program, argv);
+    await program.parseAsync(argv, { from: 'user' });
   } catch (error) {
     process.exitCode = report(error);
   }
+}
+
+/** Commander's own help command reads only the first name of `help queue create`. */
+function printNestedHelp(parent: Command, [name, ...rest]: readonly string[]): void {
+  const command = parent.commands.find((each) => each.name() === name);
+  if (command === undefined) return;
+  printNestedHelp(command, rest);
+  command.help();
+}
+
+/** For `phxqueue --url URL queue list`, commander would say that the option is unknown. */
+function refuseEarlyOption(program: Command, [first = '']: readonly string[]): void {
+  const [flag] = first.split('=');
+  const hasOption = (command: Command): boolean => command.options.some(({ long }) => long === flag);
+  const accepts = (command: Command): boolean => hasOption(command) || command.commands.some(accepts);
+  if (!hasOption(program) && accepts(program)) throw new UsageError(`the option ${flag} must follow the command`);
 }
 
 /** Prints a failure and returns its exit status. */

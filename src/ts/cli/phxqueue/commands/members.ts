@@ -1,6 +1,7 @@
 /** `phxqueue cluster members`: lists, adds, replaces and removes the nodes of a cluster. */
 import { setTimeout as delay } from 'node:timers/promises';
 import { type Command, Option } from 'commander';
+import { UsageError } from '../../../common/command_line.js';
 import type { Members } from '../../../gateway/api/member_routes.js';
 import { type Api, withApi } from '../api.js';
 import { addClientCommand, addCommand, type ClientOptions, findCommand } from '../command.js';
@@ -64,6 +65,13 @@ function addListCommand(members: Command): void {
   });
   // Commander has no public way to make an existing subcommand the default.
   Reflect.set(members, '_defaultCommandName', list.name());
+  // Commander would pass a mistyped subcommand to the default one, as an argument.
+  members.hook('preSubcommand', () => {
+    const [word = list.name()] = members.args;
+    const names = members.commands.map((command) => command.name());
+    if (word.startsWith('-') || names.includes(word)) return;
+    throw new UsageError(`unknown command "${word}"; use one of: ${names.join(', ')}`);
+  });
   list.action((options: ClientOptions) =>
     withApi(options, async (api) => {
       const result = await api.request<Members>('GET', PATH);
