@@ -120,7 +120,9 @@ test.serial('startServer runs independent servers, and reports a port that is ta
   t.teardown(() => Promise.all([one.stop(), two.stop()]).then(() => undefined));
   await request([one], 'PUT', '/v1/queues/orders');
   await t.throwsAsync(request([two], 'GET', '/v1/queues/orders'), { code: 'queue_not_found' });
-  await t.throwsAsync(startServer({ port: Number(new URL(one.url).port) }), { message: /already in use/ });
+  await t.throwsAsync(startServer({ port: Number(new URL(one.url).port) }), {
+    message: /already in use; .* choose another port$/,
+  });
   await one.stop();
   await t.throwsAsync(fetch(one.url));
 });

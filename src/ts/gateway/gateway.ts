@@ -6,8 +6,9 @@ import { once } from 'node:events';
 import { createServer, type RequestListener, type Server } from 'node:http';
 import { isIPv6, type Socket } from 'node:net';
 import { type FastifyInstance, fastify } from 'fastify';
+import { systemCode } from '../common/disk.js';
 import { type Logger, SILENT_LOGGER } from '../common/logger.js';
-import { isLoopback } from '../common/net/address.js';
+import { formatAddress, isLoopback } from '../common/net/address.js';
 import { Credentials } from '../common/net/credentials.js';
 import type { ApiTlsSettings, TlsSettings } from '../common/net/tls_settings.js';
 import { errorMessage, PhxError } from '../errors.js';
@@ -186,7 +187,11 @@ async function listen(server: Server, { host, port }: GatewayOptions): Promise<n
   try {
     await once(server.listen({ host, port, backlog: LISTEN_BACKLOG }), 'listening');
   } catch (cause) {
-    throw new PhxError('CONFIG', `the API cannot listen on ${host}:${port}: ${errorMessage(cause)}`, { cause });
+    const problem =
+      systemCode(cause) === 'EADDRINUSE'
+        ? 'the address is already in use; stop the process that has it, or choose another port'
+        : errorMessage(cause);
+    throw new PhxError('CONFIG', `the API cannot listen on ${formatAddress(host, port)}: ${problem}`, { cause });
   }
   const address = server.address();
   return typeof address === 'object' && address !== null ? address.port : port;
