@@ -144,7 +144,11 @@ function summarize(failures: readonly PhxQueueError[], outcomeUnknown: boolean):
   const answer = failures.findLast((failure) => !isSilence(failure));
   if (answer !== undefined) return withOutcome(answer, outcomeUnknown);
   const servers = failures.map(({ message }) => message).join(', ');
-  const message = `no PhxQueue server answers at ${servers}: check the URL, or start one with "phxqueue serve"`;
+  // A node holds requests while it waits for a master, which can take longer than the client waits.
+  const remedy = failures.some(({ code }) => code === 'timeout')
+    ? 'the URL may be wrong, or the cluster overloaded or without a majority; see "phxqueue cluster status"'
+    : 'check the URL, or start one with "phxqueue serve"';
+  const message = `no PhxQueue server answers at ${servers}: ${remedy}`;
   return new PhxQueueError('unreachable', message, { retryable: true, outcomeUnknown, cause: failures[0]?.cause });
 }
 

@@ -89,6 +89,12 @@ test('names every server and the remedy when none answers', async (t) => {
   await t.throwsAsync(open(t, await refusingUrl(t), { timeoutMs: 100 }).request('GET', '/'), { code: 'unreachable' });
 });
 
+test('suggests a lost majority, and not a missing server, when a server accepts a request but stays silent', async (t) => {
+  const { url } = await fakeServer(t, () => 'hang');
+  const error = await t.throwsAsync(open(t, url, { timeoutMs: 100 }).request('GET', '/'), { code: 'unreachable' });
+  t.regex(error.message, /no reply within.*majority.*phxqueue cluster status/);
+});
+
 test("retries a proxy's 502, and reports other replies that are not the API's", async (t) => {
   const { url } = await scripted(t, { status: 502, body: '<html>' }, { status: 404, body: '<html>' });
   await t.throwsAsync(open(t, url).request('GET', '/'), { code: 'bad_reply', message: /HTTP 404.*PhxQueue server\?/ });
