@@ -5,6 +5,7 @@ import { lineLogger } from '../../src/ts/common/logger.js';
 import { type GatewayOptions, startGateway } from '../../src/ts/gateway/gateway.js';
 import { STORE_ID, TOPIC_ID } from '../store/requests.js';
 import { StoreCluster, type StoreClusterOptions } from '../store/store_fixture.js';
+import { until } from '../support/waiting.js';
 
 /** A lease, delay or backoff that outlasts every test. */
 export const HOUR_MS = 3_600_000;
@@ -70,7 +71,9 @@ export async function startApi(
   t.teardown(() => {
     if (cluster.fatal.length > 0) throw cluster.fatal[0];
   });
-  return addGateway(t, cluster, options);
+  const api = await addGateway(t, cluster, options);
+  if (options.topology === undefined) await until('the gateway has the keys', () => api.gateway.keys.isReady());
+  return api;
 }
 
 /** Like `startApi`, for all tests of a file. The result is filled in before the first test. */

@@ -19,7 +19,11 @@ export class Lease {
   settlement: Settlement | undefined;
   /** Why a handler should stop working on the message. */
   abort_reason: PhxQueueError | undefined;
+  /** Whether a worker extends the lease until its handler ends. */
+  is_kept = false;
   readonly #settlers: Settlers;
+  /** The latest extension. Concurrent ones could reach the store in either order. */
+  #extension: Promise<void> | undefined;
   #settled: Promise<void> | undefined;
   /** The latest settlement that has failed. */
   #failed: { readonly action: Settlement; readonly fields: object | undefined } | undefined;
@@ -67,8 +71,24 @@ export class Lease {
     return this.settle(this.#failed?.action ?? 'ack', this.#failed?.fields);
   }
 
-  /** Moves the deadline to `lease_ms` from now. */
-  async extend(lease_ms = this.lease_ms): Promise<void> {
+  /** Moves the deadline to `lease_ms` from now. A worker's timer relies on a kept lease not getting shorter. */
+  extend(lease_ms = this.lease_ms): Promise<void> {
+    return this.#afterExtensions(() => this.#setDeadline(this.is_kept ? Math.max(lease_ms, this.lease_ms) : lease_ms));
+  }
+
+  /** Extends the lease by its first duration, unless more time than that is left. */
+  renew(): Promise<void> {
+    return this.#afterExtensions(async () => {
+      if (this.until_ms < performance.now() + this.lease_ms) await this.#setDeadline(this.lease_ms);
+    });
+  }
+
+  #afterExtensions(extend: () => Promise<void>): Promise<void> {
+    this.#extension = this.#extension?.then(extend, extend) ?? extend();
+    return this.#extension;
+  }
+
+  async #setDeadline(lease_ms: number): Promise<void> {
     const until_ms = performance.now() + lease_ms;
     await this.#settlers.extend.add(this.json.receipt, { lease_ms }).catch((error: PhxQueueError) => {
       throw this.#noteLoss(error);

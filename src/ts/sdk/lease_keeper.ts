@@ -38,6 +38,7 @@ export class LeaseKeeper {
   /** Starts to extend a lease. */
   hold(lease: Lease): Held {
     const held = { lease, timeout_at_ms: Number.POSITIVE_INFINITY, extend_after_ms: 0, interrupt: undefined };
+    lease.is_kept = true;
     this.#held.add(held);
     this.#watch(held);
     return held;
@@ -94,7 +95,7 @@ export class LeaseKeeper {
   async #extend(held: Held): Promise<void> {
     held.extend_after_ms = Number.POSITIVE_INFINITY;
     // A failure shows when the lease is lost. Until then the keeper tries again.
-    await held.lease.extend().catch(() => undefined);
+    await held.lease.renew().catch(() => undefined);
     held.extend_after_ms = performance.now() + held.lease.lease_ms * (1 - EARLY_SHARE);
     if (this.#held.has(held)) this.#watch(held);
   }

@@ -37,6 +37,7 @@ export class StoredMessage<Body = unknown> {
   /** The decoded body. Reading it throws `invalid_body` if the codec or the schema has refused it. */
   declare readonly body: Body;
   readonly key: string | undefined;
+  /** The headers whose values are text. Only the HTTP API shows the binary ones that SQS clients can send. */
   readonly headers: Readonly<Record<string, string>>;
   readonly #json: MessageJson;
 
@@ -101,7 +102,10 @@ export class Message<Body = unknown> extends StoredMessage<Body> {
     return this.#lease.settle('nack', { delay_ms: delayMs, reason: reason?.slice(0, REASON_LENGTH_MAX), dead });
   }
 
-  /** Moves the end of the lease to `leaseMs` from now. The default is the lease's first duration. */
+  /**
+   * Moves the end of the lease to `leaseMs` from now. The default is the lease's first duration, which is also the
+   * minimum in a worker's handler.
+   */
   async extend(leaseMs?: number): Promise<void> {
     checkRange('leaseMs', leaseMs, 1, LEASE_MS_MAX);
     return this.#lease.extend(leaseMs);

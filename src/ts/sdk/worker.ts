@@ -19,6 +19,8 @@ import type { CloseOptions, MessageHandler, Worker, WorkOptions } from './worker
 
 /** The duration of a long poll. It is below the idle timeouts of common proxies. */
 const POLL_MS = 20_000;
+/** The least time between empty receives, in case a server or proxy ends long polls at once. */
+const EMPTY_POLL_MS_MIN = 50;
 const HANDLER_TIMEOUT_MS = 15 * 60_000;
 /** The pauses after failed receives. */
 const RECEIVE_BACKOFF: BackoffLimits = { first_ms: 250, longest_ms: 5_000 };
@@ -116,7 +118,9 @@ export class QueueWorker<Body> implements Worker, Isolated {
     const request = { group, max: this.#free_slots, wait_ms: POLL_MS, lease_ms, per_key, worker: this.#name };
     this.#is_receiving = true;
     try {
+      const earliest_next_ms = performance.now() + EMPTY_POLL_MS_MIN;
       const leases = await session.link(queue).receive(request, signal);
+      if (leases.length === 0) await pause(Math.max(0, earliest_next_ms - performance.now()), signal);
       if (signal.aborted) await releaseAll(leases);
       else if (leases[0]?.json.isolate) await this.#handleAlone(leases.map((lease) => this.#keeper.hold(lease)));
       else for (const run of this.#holdByKey(leases)) void this.#handleInOrder(run);
