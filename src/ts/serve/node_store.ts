@@ -104,6 +104,8 @@ export async function startNodeStore(options: NodeStoreOptions): Promise<NodeSto
 
 /** Lowers routine lines to the debug level. On a single node, that includes all lines about elections and the log. */
 function storeLogger(logger: Logger, isSingle: () => boolean): Logger {
+  const isRoutine = (message: string): boolean =>
+    message !== 'audit' && (isSingle() || message.startsWith('changed members'));
   const method =
     (levelOf: (message: string) => keyof Logger): LogMethod =>
     (first: LogFields | string, message: string = ''): void => {
@@ -112,7 +114,7 @@ function storeLogger(logger: Logger, isSingle: () => boolean): Logger {
     };
   return {
     debug: method(() => 'debug'),
-    info: method((message) => (isSingle() || message.startsWith('changed members') ? 'debug' : 'info')),
+    info: method((message) => (isRoutine(message) ? 'debug' : 'info')),
     warn: method((message) => (EXPECTED_WARNINGS.includes(message) ? 'debug' : 'warn')),
     error: method(() => 'error'),
   };

@@ -1,8 +1,13 @@
 import type { Socket } from 'node:net';
+import { TLSSocket } from 'node:tls';
 import type { ByteBudget } from './byte_budget.js';
 
-/** Lets a method detect that its client has disconnected. */
+/** Tells a method who its client is, and whether it has disconnected. */
 export interface RpcCaller {
+  /** The client's IP address. A Unix socket has none. */
+  readonly address?: string | undefined;
+  /** The common name in the client's certificate, if it uses TLS. */
+  readonly certificate_name?: string | undefined;
   /**
    * The client has closed its side of the connection. It may still read a reply, but a long poll should stop waiting.
    */
@@ -75,6 +80,11 @@ export class Connection implements RpcCaller {
   /** The client's IP address, for the log. */
   get address(): string | undefined {
     return this.#socket.remoteAddress;
+  }
+
+  get certificate_name(): string | undefined {
+    // A closed socket returns null.
+    return this.#socket instanceof TLSSocket ? this.#socket.getPeerCertificate()?.subject?.CN?.toString() : undefined;
   }
 
   /** No reply can be sent any more. */

@@ -24,6 +24,7 @@ import { rpc_events } from '../events.js';
 import { RPC_LIMITS_DEFAULT, type RpcLimits } from '../limits.js';
 import { SpareBuffers } from '../spare_buffers.js';
 import { CLIENT_METHODS, ORIGINAL_METHODS, warnOfPlainText } from './access.js';
+import { audited } from './audit.js';
 import { ByteBudget } from './byte_budget.js';
 import { Connection, type RpcCaller } from './connection.js';
 import { ReplyHeads } from './http/reply_head.js';
@@ -134,7 +135,9 @@ export class RpcServer {
   private constructor(options: RpcServerOptions) {
     this.#limits = { ...RPC_LIMITS_DEFAULT, ...options.limits };
     const methods = Object.entries({ PHXEcho: echo, ...options.methods });
-    this.#routes = new Map(methods.map(([name, method]) => [rpcPath(options.service, name), method]));
+    this.#routes = new Map(
+      methods.map(([name, method]) => [rpcPath(options.service, name), audited(name, method, options.logger)]),
+    );
     this.#client_paths = new Set(CLIENT_METHODS[options.service].map((name) => rpcPath(options.service, name)));
     this.#original_paths = new Set(ORIGINAL_METHODS[options.service].map((name) => rpcPath(options.service, name)));
     const body_limits = Object.entries(options.body_bytes_max_by_method ?? {});
