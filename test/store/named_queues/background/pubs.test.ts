@@ -4,6 +4,7 @@ import test, { type ExecutionContext } from 'ava';
 import { DeadLetters } from '../../../../src/ts/producer/dead_letter_client.js';
 import { Producer } from '../../../../src/ts/producer/producer.js';
 import { encode } from '../../../../src/ts/protocol/messages.js';
+import { FIRST_PARTITION_NUMBER } from '../../../../src/ts/protocol/queues/limits.js';
 import { EntryState } from '../../../../src/ts/protocol/queues/methods.js';
 import { RpcClient } from '../../../../src/ts/rpc/client/client.js';
 import { LONG_PRODUCER_TIMEOUTS, until } from '../../../support/waiting.js';
@@ -108,4 +109,26 @@ test('a lease group gets the items of a queue that a reload adds to its pub', as
   });
   await new Caller(t, cluster).add(5, ['a']);
   t.deepEqual(bodiesOf(await receiveAll(client, 'pub-1', 1, WORKERS)), ['a']);
+});
+
+test('a pub and a named queue keep their messages apart although they use the same queue number', async (t) => {
+  const queue_id = FIRST_PARTITION_NUMBER;
+  const layout = { queue_infos: [{ queue_info_id: 1, ranges: [String(queue_id)] }] };
+  const { cluster, client } = await startQueues(t, { groups: 1, layout });
+  const caller = new Caller(t, cluster);
+  await client.catalog.putGroup('pub-1', 'workers');
+  const { queue } = await client.catalog.createQueue('named', { partitions: 1, groups: ['workers'] });
+  t.like(queue.partitions, [{ queue_id }]);
+  await caller.add(queue_id, ['pub 1']);
+  await client.send('named', [message('named')]);
+  await caller.add(queue_id, ['pub 2']);
+  t.deepEqual(bodiesOf(await receiveAll(client, 'named', 1, WORKERS)), ['named']);
+  t.like([await client.admin.stats('named'), await client.admin.stats('pub-1')], [{ sent: 1 }, { sent: 2 }]);
+  await client.catalog.deleteQueue('named');
+  t.deepEqual(bodiesOf(await receiveAll(client, 'pub-1', 2, WORKERS)), ['pub 1', 'pub 2']);
+  const { items } = await caller.get(queue_id, NO_CURSOR, NO_CURSOR);
+  t.deepEqual(
+    items.map(({ buffer }) => Buffer.from(buffer).toString()),
+    ['pub 1', 'pub 2'],
+  );
 });
