@@ -54,6 +54,20 @@ test('a group is unattended while its messages wait and no worker takes or holds
   t.deepEqual(unattended(4, { received: 1, ready: 0 }), []);
 });
 
+test('the time in which a master is silent does not make its groups unattended', (t) => {
+  const counts = new Counts();
+  const unattended = (now_ms: number, paxos_groups: readonly number[]) => {
+    for (const each of paxos_groups) counts.update(1, each, [partition('jobs', 1, 9, { ready: 5 * each })]);
+    return counts.summarize(now_ms * UNATTENDED_MS).queues.get('jobs')?.unattended_groups;
+  };
+  t.deepEqual(unattended(0, [0, 1]), []);
+  t.deepEqual(unattended(1, [0]), []);
+  // The silent partition has no backlog, but a worker may be busy with it.
+  t.deepEqual(unattended(2, [1]), []);
+  t.deepEqual(unattended(2.5, [0, 1]), []);
+  t.deepEqual(unattended(3.5, [0, 1]), ['default']);
+});
+
 test('the history keeps one hour, marks unknown samples, and spends no memory on idle queues', (t) => {
   const history = new History();
   const record = (backlog: number | null, busy = IDLE) =>

@@ -26,6 +26,8 @@ interface GroupCounts extends StateCounts {
   paused: boolean;
   deliverable: boolean;
   progress: number;
+  /** The master of one of its partitions has not reported since the previous summary. */
+  is_outdated: boolean;
 }
 
 interface Report {
@@ -41,6 +43,8 @@ interface Report {
 export class Counts {
   /** By store id and Paxos group. */
   readonly #reports = new Map<string, Report>();
+  /** The keys of the reports that have arrived since the previous summary. */
+  readonly #fresh = new Set<string>();
   #traffic = { total: { sent: 0, acknowledged: 0 }, queues: new Map<string, Traffic>() };
   /** By queue and group name: the groups whose messages wait for a worker. */
   #waiting = new Map<string, { readonly progress: number; readonly since_ms: number }>();
@@ -66,6 +70,7 @@ export class Counts {
         count(queue, `${id} ${stats?.group_id}`, 'acknowledged', stats?.acknowledged ?? 0);
     }
     this.#reports.set(key, { store_id, partitions, counters });
+    this.#fresh.add(key);
   }
 
   /** Forgets the stores that are no longer configured. */
@@ -80,9 +85,10 @@ export class Counts {
     return traffic;
   }
 
-  /** Adds up the reports. */
+  /** Adds up the reports. Call it once after each round of updates. */
   summarize(now_ms: number): { total: StateCounts; queues: Map<string, QueueCounts> } {
     const { total, by_queue } = this.#sumGroups();
+    this.#fresh.clear();
     const waited = this.#waiting;
     this.#waiting = new Map();
     const queues = new Map<string, QueueCounts>();
@@ -90,11 +96,13 @@ export class Counts {
       const counts: QueueCounts = { paused_groups: [], unattended_groups: [], ...noCounts() };
       queues.set(queue, counts);
       for (const [name, group] of groups) {
-        const { paused, deliverable, in_flight, progress } = group;
+        const { paused, deliverable, in_flight, progress, is_outdated } = group;
         addCounts(counts, group);
         if (paused) counts.paused_groups.push(name);
-        if (!deliverable || in_flight > 0) continue;
         const key = `${queue} ${name}`;
+        // Outdated counts hide what the workers do, so the wait starts again.
+        if (is_outdated) this.#waiting.set(key, { progress, since_ms: now_ms });
+        if (is_outdated || !deliverable || in_flight > 0) continue;
         const earlier = waited.get(key);
         const first_ms = progress === 0 ? now_ms - group.oldest_ready_age_ms : now_ms;
         const since_ms = earlier?.progress === progress ? earlier.since_ms : first_ms;
@@ -108,15 +116,22 @@ export class Counts {
   #sumGroups(): { total: StateCounts; by_queue: Map<string, Map<string, GroupCounts>> } {
     const total = noCounts();
     const by_queue = new Map<string, Map<string, GroupCounts>>();
-    for (const { partitions } of this.#reports.values()) {
+    for (const [key, { partitions }] of this.#reports) {
       const counted = new Set<string>();
       for (const { queue, queue_uid, queue_id, groups } of partitions) {
         const sums = entryOf(by_queue, queue, () => new Map<string, GroupCounts>());
         for (const { name, paused, deliverable, stats } of groups) {
           if (stats === undefined) continue;
-          const sum = entryOf(sums, name, () => ({ paused, deliverable, progress: 0, ...noCounts() }));
+          const sum = entryOf(sums, name, () => ({
+            paused,
+            deliverable,
+            progress: 0,
+            is_outdated: false,
+            ...noCounts(),
+          }));
           addCounts(sum, stats);
           sum.deliverable ||= deliverable;
+          sum.is_outdated ||= !this.#fresh.has(key);
           sum.progress += stats.received + stats.acknowledged;
           const id = `${queue_uid} ${queue_id} ${stats.group_id}`;
           if (!counted.has(id)) addCounts(total, stats);
