@@ -57,6 +57,8 @@ export interface ProcessOptions {
   readonly joins_only?: boolean;
   /** The port to listen on, if the peers reach it under another number, as through a container's port mapping. */
   readonly listen_port?: number | undefined;
+  /** Makes the start reject with an AbortError instead of waiting for the replica's host name to resolve. */
+  readonly signal?: AbortSignal | undefined;
   /** Called once, after the replica has stopped because of an unrecoverable error. The process must then exit. */
   readonly onFatal: (error: unknown) => void;
 }
@@ -280,6 +282,7 @@ export class ReplicaServer<Machine extends StateMachine> {
         request_timeout_ms: server.socket_timeout_ms,
       },
       logger: this.#options.logger,
+      signal: this.#options.signal,
       onBug: (error) => this.fail(error),
     });
     this.#rpc = rpc;

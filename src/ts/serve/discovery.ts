@@ -59,6 +59,7 @@ export async function findCluster(options: DiscoveryOptions): Promise<NodeRecord
   const server = await RpcServer.listen({
     ...peerListener(settings, self),
     tls: settings.tls,
+    signal,
     service: 'store',
     methods: { MemberList: answer },
     limits: { body_bytes_max: REQUEST_BYTES_MAX },

@@ -146,6 +146,7 @@ export class ServeNode {
       record,
       own,
       rpc,
+      signal,
       registry: this.#registry,
       onList: (list, is_listed) => this.#onList(list, is_listed),
       onFatal: (error) => this.#fail(error),

@@ -25,6 +25,8 @@ export interface NodeStoreOptions {
   /** The address of the store: the node's peer address, or a Unix socket. */
   readonly own: RpcAddress;
   readonly rpc: RpcClient;
+  /** Ends the wait for the node's own host name to resolve. */
+  readonly signal: AbortSignal;
   readonly registry: Registry;
   /** Called with each newer member list. `is_listed` is false once the node has been removed or replaced. */
   readonly onList: (list: MemberList, is_listed: boolean) => void;
@@ -40,7 +42,7 @@ export interface NodeStore {
 
 /** Resolves once the store has replayed its log. Rejects with PhxError CONFIG or LOG_*. */
 export async function startNodeStore(options: NodeStoreOptions): Promise<NodeStore> {
-  const { settings, folder, record, own, rpc, registry, onFatal } = options;
+  const { settings, folder, record, own, rpc, signal, registry, onFatal } = options;
   const { logger } = settings;
   const self = record.list.members.find(({ id }) => id === record.id);
   assert(self !== undefined, 'a node must be on its member list');
@@ -80,6 +82,7 @@ export async function startNodeStore(options: NodeStoreOptions): Promise<NodeSto
     registry,
     logger: storeLogger(logger, () => list.members.length === 1),
     listen_port: settings.peer_listen?.port,
+    signal,
     joins_only: list.version > 0,
     onFatal,
   }).catch(async (error: unknown) => {

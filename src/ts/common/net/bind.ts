@@ -18,6 +18,8 @@ export interface BindOptions {
   /** Names the port in error messages, such as "paxos port". */
   readonly purpose?: string | undefined;
   readonly logger?: Logger | undefined;
+  /** Ends the wait for the host name with an AbortError. */
+  readonly signal?: AbortSignal | undefined;
 }
 
 /**
@@ -29,23 +31,29 @@ export async function bind(server: Server, options: BindOptions): Promise<void> 
   try {
     await (isSocketPath(host) ? bindPath(server, host) : bindHost(server, options));
   } catch (cause) {
+    if (options.signal?.aborted === true) {
+      // A lookup that is still running must not open the port later.
+      server.close();
+      throw options.signal.reason;
+    }
     const where = `${purpose === undefined ? '' : `${purpose} `}${formatAddress(host, port)}`;
     throw new PhxError('CONFIG', `cannot listen on ${where}: ${errorMessage(cause)}`, { cause });
   }
 }
 
-async function bindHost(server: Server, { host, port, logger }: BindOptions): Promise<void> {
+async function bindHost(server: Server, { host, port, logger, signal }: BindOptions): Promise<void> {
   const until_ms = performance.now() + OWN_NAME_WAIT_MS;
   const backoff = new Backoff(OWN_NAME_BACKOFF);
   for (let attempt = 1; ; attempt += 1) {
+    signal?.throwIfAborted();
     try {
-      await once(server.listen(socketOptions(host, port)), 'listening');
+      await once(server.listen(socketOptions(host, port)), 'listening', { signal });
       return;
     } catch (error) {
       if (isIP(host) !== 0 || !isNameProblem(error) || performance.now() >= until_ms) throw error;
       const fields = { host, error: errorMessage(error), wait_ms: OWN_NAME_WAIT_MS };
       if (attempt === 1) logger?.warn(fields, 'waiting for the host name of this server to resolve to this machine');
-      await pause(backoff.next());
+      await pause(backoff.next(), signal);
     }
   }
 }

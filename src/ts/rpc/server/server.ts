@@ -83,6 +83,8 @@ export interface RpcServerOptions {
   /** The return code for a body that is too large. By default SIZE_TOO_LARGE. */
   readonly oversize_result?: number;
   readonly logger: Logger;
+  /** Makes `listen` reject with an AbortError instead of waiting for `host` to resolve. */
+  readonly signal?: AbortSignal | undefined;
   /** Receives unexpected errors from methods. By default they become uncaught exceptions, which end the process. */
   readonly onBug?: (error: unknown) => void;
 }
@@ -156,8 +158,13 @@ export class RpcServer {
       pause: ({ connection }) => connection.pause(),
       resume: ({ connection }) => connection.resume(),
     });
-    const { host, port, tls, plain, logger } = options;
-    const shared = { connections_max: 2 * connections_max, onDrop: () => this.#countOverload('connection'), logger };
+    const { host, port, tls, plain, logger, signal } = options;
+    const shared = {
+      connections_max: 2 * connections_max,
+      onDrop: () => this.#countOverload('connection'),
+      logger,
+      signal,
+    };
     const protocol = options.shares_port === true ? 'both' : 'rpc';
     this.listener = new Listener({ host, port, protocol, tls, ...shared });
     this.listener.handle(

@@ -1,0 +1,29 @@
+/** Tests a node whose own host name does not resolve. */
+import test from 'ava';
+import { freePorts } from '../../harness/free_ports.js';
+import { startNode } from '../../src/ts/serve/node.js';
+import { scratchFolder } from '../cli/phxqueue/fixture.js';
+import { LOOKUPS, NAMES } from '../support/resolver.js';
+import { until } from '../support/waiting.js';
+
+for (const [host, kind] of [
+  ['new.test', 'a new node'],
+  ['old.test', 'a restarted node'],
+] as const) {
+  test(`${kind} stops without an error while it waits for its own name`, async (t) => {
+    const [port] = await freePorts(1);
+    const options = { data: scratchFolder(t), listen: '127.0.0.1:0', self: `${host}:${port}`, insecure: true };
+    if (host === 'old.test') {
+      NAMES.set(host, ['127.0.0.1']);
+      const first = await startNode(options);
+      await first.whenReady().finally(() => first.close());
+      NAMES.delete(host);
+    }
+    const lookups = (): number => LOOKUPS.filter((name) => name === host).length;
+    const before = lookups();
+    const node = await startNode(options);
+    await until('the node retries its name', () => lookups() >= before + 3);
+    // A node that kept waiting would fail with "cannot listen".
+    await t.notThrowsAsync(node.close());
+  });
+}
