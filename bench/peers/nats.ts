@@ -73,7 +73,7 @@ async function createQueue(
   return {
     send: (body) => client.publish(name, body),
     async consume(prefetch, handle) {
-      // The limit also counts the acknowledgements that are on their way, like that of a PhxQueue worker.
+      // The limit also counts the acknowledgements that are in flight, like that of a PhxQueue worker.
       const config = { durable_name: CONSUMER, ack_policy: AckPolicy.Explicit, max_ack_pending: 2 * prefetch };
       await servers.retry(() => manager.consumers.add(name, config));
       const consumer = await client.consumers.get(name, CONSUMER);

@@ -77,7 +77,7 @@ async function createQueue(publisher: ChannelModel, consumer: ChannelModel, name
         );
       }),
     async consume(prefetch, handle) {
-      // The limit also counts the acknowledgements that are on their way, like that of a PhxQueue worker.
+      // The limit also counts the acknowledgements that are in flight, like that of a PhxQueue worker.
       await receiving.prefetch(2 * prefetch);
       const { consumerTag } = await receiving.consume(name, (message) => {
         if (message === null) return;

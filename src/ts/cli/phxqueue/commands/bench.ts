@@ -64,7 +64,7 @@ export function register(program: Command): void {
     .option('--size <size>', 'The size of each body.', parseBytes, 100)
     .option(
       '--in-flight <count>',
-      'The messages that are on their way at once.',
+      'The messages that are in flight at once.',
       integerParser(1, IN_FLIGHT_MAX),
       1_000,
     )
