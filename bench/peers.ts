@@ -70,20 +70,19 @@ await runSubject(
   {
     subject: 'peers',
     about: 'Compares PhxQueue with the RabbitMQ and NATS servers on the PATH, each with three durable replicas.',
-    options: { engine: 'native', only: PARTS.join(), rounds: '3', seconds: '3', 'warm-up': '8' },
+    options: { engine: 'native', only: PARTS.join(), rounds: '3', seconds: '3', 'warm-up': '2.5' },
     parts: PARTS,
   },
   async (options) => {
     const workloads = WORKLOADS.filter(({ part }) => options.runs(part));
     const rows: Row[] = [];
     for (const engine of options.engines) {
-      const [warm_up] = workloads;
-      if (warm_up !== undefined) {
+      if (workloads.length > 0) {
         await withPeers(PEERS, (peers) =>
           withPhxQueue(engine, async (own) => {
             for (const broker of [own, ...peers]) {
               progress(`peers: warming up ${broker.name}`);
-              await measureRound(broker, warm_up, options.number('warm-up'));
+              for (const workload of workloads) await measureRound(broker, workload, options.number('warm-up'));
             }
             for (const workload of workloads) rows.push(...(await compare(own, peers, workload, options, engine)));
           }),

@@ -1,14 +1,7 @@
 /** Three NATS servers with JetStream, which sync every write, used through the official client. */
 import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import {
-  AckPolicy,
-  type ConsumerMessages,
-  jetstream,
-  jetstreamManager,
-  RetentionPolicy,
-  StorageType,
-} from '@nats-io/jetstream';
+import { AckPolicy, type ConsumerMessages, jetstream, jetstreamManager, StorageType } from '@nats-io/jetstream';
 import { connect, type NatsConnection } from '@nats-io/transport-node';
 import { freePorts } from '../../harness/free_ports.js';
 import { assert } from '../../src/ts/errors.js';
@@ -54,7 +47,10 @@ export function withNats<T>(program: string, use: (broker: Broker) => Promise<T>
   );
 }
 
-/** Creates a work-queue stream with a durable pull consumer. The client talks to the stream's leader, which saves a hop. */
+/**
+ * Creates a stream with a durable pull consumer. The stream keeps acknowledged messages, as PhxQueue does, so that an
+ * ack need not delete one. The client talks to the stream's leader, which saves a hop.
+ */
 async function createQueue(
   servers: Servers,
   connections: readonly NatsConnection[],
@@ -64,9 +60,7 @@ async function createQueue(
   assert(first !== undefined, 'the cluster must have a node');
   const manager = await servers.retry(() => jetstreamManager(first));
   const stream = { name, subjects: [name], num_replicas: REPLICAS, storage: StorageType.File };
-  const { cluster } = await servers.retry(() =>
-    manager.streams.add({ ...stream, retention: RetentionPolicy.Workqueue }),
-  );
+  const { cluster } = await servers.retry(() => manager.streams.add(stream));
   const leader = connections.find(({ info }) => info?.server_name === cluster?.leader) ?? first;
   const client = jetstream(leader, { timeout: REQUEST_MS_MAX });
   let messages: ConsumerMessages | undefined;
