@@ -21,7 +21,7 @@ const PEERS = [
 ];
 const PARTS = [...WORKLOADS.map(({ part }) => part), 'idle'];
 /** The idle workers are measured for this many times `--seconds`. By default that covers one of their long polls. */
-const IDLE_FACTOR = 7;
+const IDLE_FACTOR = 8;
 
 /** Calls `use` with the running clusters of the peers that are installed. */
 function withPeers<T>([peer, ...rest]: typeof PEERS, use: (brokers: readonly Broker[]) => Promise<T>): Promise<T> {
@@ -70,7 +70,7 @@ await runSubject(
   {
     subject: 'peers',
     about: 'Compares PhxQueue with the RabbitMQ and NATS servers on the PATH, each with three durable replicas.',
-    options: { engine: 'native', only: PARTS.join(), rounds: '3', seconds: '3', 'warm-up': '2.5' },
+    options: { engine: 'native', only: PARTS.join(), rounds: '3', seconds: '2.5', 'warm-up': '2.5' },
     parts: PARTS,
   },
   async (options) => {

@@ -15,7 +15,7 @@ import { resultsOf, summaryOf, withGenerated } from './report/tables.js';
 const RUNS: readonly string[] = [
   'peers',
   'bare --seconds 2',
-  'enqueue --seconds 3 --warm-up 8 --load 0',
+  'enqueue --seconds 2.5 --warm-up 6 --load 0',
   'bare --size 1024 --concurrency 0 --window 10000 --grow --seconds 3',
   'enqueue --size 1024 --concurrency 0 --window 10000 --load 0 --seconds 3 --warm-up 4',
   'bare --size 65536 --concurrency 0 --window 100 --grow --seconds 3',

@@ -62,12 +62,7 @@ export function register(program: Command): void {
       new Option('--duration <duration>', 'How long to run, up to 1h.').argParser(parseDuration).default(10_000, '10s'),
     )
     .option('--size <size>', 'The size of each body.', parseBytes, 100)
-    .option(
-      '--in-flight <count>',
-      'The messages that are in flight at once.',
-      integerParser(1, IN_FLIGHT_MAX),
-      1_000,
-    )
+    .option('--in-flight <count>', 'The messages that are in flight at once.', integerParser(1, IN_FLIGHT_MAX), 1_000)
     .option('--keys <count>', 'Spread the messages over this many keys; 0 means no keys.', integerParser(0), 0)
     .option('--partitions <count>', 'The partitions of the queue.', integerParser(1, PARTITIONS_MAX), 1)
     .action(async (options: BenchOptions) => {
