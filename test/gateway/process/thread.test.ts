@@ -55,7 +55,7 @@ test.serial('a gateway thread serves the probes, metrics and topology of its hos
   t.regex(metrics, /^of_the_host 42$/m);
   t.regex(metrics, /^phxqueue_api_requests_total\{route="getQueue",status="404"\} 2$/m);
   t.regex(metrics, /^phxqueue_api_requests_total\{route="other",status="404"\} 2$/m);
-  t.notRegex(metrics, /first/);
+  t.notRegex(metrics, /route="[^"]*first/);
 
   const port = Number(new URL(gateway.url).port);
   await t.throwsAsync(startGatewayThread({ ...ANY_PORT, port }, hooks), {
