@@ -5,7 +5,8 @@ import test from 'ava';
 import { StoreCluster } from '../store/store_fixture.js';
 
 /** Labels whose values come from the configuration or from fixed names in the code. */
-const BOUNDED_LABELS = 'replica kind consumer_group group method queue reason result site source store'.split(' ');
+const BOUNDED_LABELS =
+  'certificate replica kind consumer_group group method queue reason result site source store'.split(' ');
 
 const CONFIGURATION = readFileSync('docs/reference/configuration.md', 'utf8');
 const METRICS = readFileSync('docs/reference/metrics.md', 'utf8');
