@@ -86,7 +86,7 @@ fullTest('with two of three disks wiped, no replica serves and each logs the rea
   cluster.stores[0]?.start();
   for (const store of [1, 2])
     t.true(await cluster.storeLogged(store, 'its data folder was empty, but the cluster already exists'));
-  t.true(await cluster.storeLogged(0, 'waiting for 1 of replica 2'));
+  t.true(await cluster.storeLogged(0, 'cannot regain a majority by itself: 2 of 3 voters'));
   for (const store of [0, 1, 2]) t.is(await getResult(cluster, store), RetCode.NO_MASTER);
 });
 
