@@ -3,7 +3,6 @@
 import test from 'ava';
 import { lineLogger } from '../../src/ts/common/logger.js';
 import { Checkpointer } from '../../src/ts/paxos/checkpoint/checkpointer.js';
-import { decodeConfigurations } from '../../src/ts/paxos/checkpoint/members_format.js';
 import { CheckpointStore } from '../../src/ts/paxos/checkpoint/store.js';
 import { ballotFrom } from '../../src/ts/paxos/core/ballot.js';
 import { batchValue, commandsOf } from '../../src/ts/paxos/core/value.js';
@@ -125,7 +124,7 @@ test('an empty replica receives a checkpoint and its entries, and reaches the sa
 
   const { gap, checkpoint } = await restored(receiver_log, receiver_store, receiver_machine);
   t.deepEqual(gap, { from: record?.first_needed, through: INSTANCES });
-  t.deepEqual(decodeConfigurations(checkpoint?.payload.configurations ?? new Uint8Array()), [INITIAL_CONFIGURATION]);
+  t.deepEqual(checkpoint?.configurations, [INITIAL_CONFIGURATION]);
   if (gap === null) return;
   let batches = 0;
   await new Promise<void>((resolve, reject) => {

@@ -17,6 +17,7 @@ import { recordOf, restoreGroup } from '../../../src/ts/paxos/storage/records.js
 import { type LogEngine, RecordKind } from '../../../src/ts/wal/engine.js';
 import type { LogFiles } from '../../../src/ts/wal/files.js';
 import { openPortable } from '../../../src/ts/wal/portable.js';
+import { countSurvivors } from '../../support/collector.js';
 import { append, entry, filesOf, folderInMemory, identity, open, putFiles, state } from '../../wal/fixture.js';
 import { VolatileFiles } from '../../wal/volatile_files.js';
 import { INITIAL_CONFIGURATION, INITIAL_GROUP_STATE } from '../bootstrap/initial_state.js';
@@ -82,6 +83,21 @@ test('reads a checkpoint back after the log is reopened', async (t) => {
   const read = await new CheckpointStore(reopened).read(GROUP);
   t.deepEqual(read?.record, last);
   t.is(read?.record.chain, (10 + 3 * CHUNK_BYTES + 17) * 7);
+});
+
+test('a restored group does not keep the payload of its checkpoint in memory', async (t) => {
+  const log = await open(t, 'portable', folderInMemory(t));
+  const store = new CheckpointStore(log);
+  await store.write(GROUP, checkpoint(5, 100, { first_needed: 6 }));
+  const payloads: WeakRef<object>[] = [];
+  const restored = await restoreGroup(log, store, GROUP, INITIAL_GROUP_STATE, {
+    restore: ({ buffer }) => void payloads.push(new WeakRef(buffer)),
+    reindex: () => t.fail(),
+    restored: () => t.is(payloads.length, 1),
+    apply: () => t.fail(),
+  });
+  t.is(await countSurvivors(payloads, 0), 0);
+  t.deepEqual(restored.checkpoint?.configurations, [INITIAL_CONFIGURATION]);
 });
 
 test('an empty payload has no chunk', async (t) => {

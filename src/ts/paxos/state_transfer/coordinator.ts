@@ -13,7 +13,6 @@ import type { Logger } from '../../common/logger.js';
 import { assert, errorMessage, PhxError } from '../../errors.js';
 import type { LogEngine } from '../../wal/engine.js';
 import type { CheckpointHead } from '../checkpoint/format.js';
-import { decodeConfigurations } from '../checkpoint/members_format.js';
 import { replicaNumberOf } from '../core/member_ids.js';
 import type { Effect, Input } from '../core/types.js';
 import type { GroupStatus } from '../driver/group_status.js';
@@ -350,8 +349,7 @@ export class StateTransfer {
     assert(checkpoint !== null, 'the installed checkpoint is in the log');
     // `chain` is the running checksum of all values up to the checkpoint's instance.
     const { instance: through, chain, first_needed: retained_from } = checkpoint.record;
-    const configurations = decodeConfigurations(checkpoint.payload.configurations);
-    const snapshot = { through, chain, configurations, retained_from };
+    const snapshot = { through, chain, configurations: checkpoint.configurations, retained_from };
     return { inputs: [{ type: 'snapshot_installed', snapshot }] };
   }
 

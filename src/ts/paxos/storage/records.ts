@@ -13,7 +13,7 @@ import { PhxError } from '../../errors.js';
 import { type LogEngine, type LogRecord, RecordKind } from '../../wal/engine.js';
 import type { CheckpointRecord } from '../checkpoint/format.js';
 import { decodeConfigurations } from '../checkpoint/members_format.js';
-import type { Checkpoint, CheckpointStore } from '../checkpoint/store.js';
+import type { CheckpointStore } from '../checkpoint/store.js';
 import { type Ballot, ballotFrom, NO_BALLOT } from '../core/ballot.js';
 import { type Configuration, Members } from '../core/members.js';
 import type { Restored } from '../core/state.js';
@@ -130,11 +130,17 @@ export interface Gap {
   readonly through: number;
 }
 
+/** A checkpoint without the bytes of its state, which can take hundreds of megabytes. */
+export interface RestoredCheckpoint {
+  readonly record: CheckpointRecord;
+  readonly configurations: Configuration[];
+}
+
 /** The result of replaying a group's log. */
 export interface RestoredGroup {
   /** The initial state of the core. */
   readonly core: Restored;
-  readonly checkpoint: Checkpoint | null;
+  readonly checkpoint: RestoredCheckpoint | null;
   /** If not null, the replay is incomplete: fetch these entries, then restore again. */
   readonly gap: Gap | null;
 }
@@ -154,10 +160,7 @@ export async function restoreGroup(
   const { checkpoint, gap } = await restoreCheckpoint(log, checkpoints, group, replay);
   const instance = checkpoint?.record.instance ?? 0;
   const chain = new ValueChain(checksum, { instance, chain: checkpoint?.record.chain ?? 0 });
-  const members = new Members(
-    0,
-    checkpoint === null ? [initial_members] : decodeConfigurations(checkpoint.payload.configurations),
-  );
+  const members = new Members(0, checkpoint?.configurations ?? [initial_members]);
   const apply = (applied: number, value: Uint8Array): void => {
     chain.add(applied, value);
     const membership = membershipOf(value);
@@ -185,11 +188,9 @@ export async function restoreBelowGap(
   initial_members: Configuration,
   gap: Gap,
 ): Promise<RestoredGroup> {
-  const checkpoint = await checkpoints.read(group);
-  checkpoints.truncate(group);
+  const checkpoint = await readCheckpoint(checkpoints, group, null);
   const { instance, chain } = checkpoint?.record ?? { instance: 0, chain: 0 };
-  const configurations =
-    checkpoint === null ? [initial_members] : decodeConfigurations(checkpoint.payload.configurations);
+  const configurations = checkpoint?.configurations ?? [initial_members];
   const retained_from = retainedFrom(checkpoint);
   const votes = votesIn(log, group);
   const core = { chosen_through: instance, chain, configurations, entries: [], retained_from, ...votes };
@@ -201,7 +202,7 @@ function votesIn(log: LogEngine, group: number): Pick<Restored, 'promised' | 'lo
   return { promised: promisedIn(log, group), longest_grant_ms: longest === null ? 0 : readU64(longest) };
 }
 
-function retainedFrom(checkpoint: Checkpoint | null): number {
+function retainedFrom(checkpoint: RestoredCheckpoint | null): number {
   return checkpoint?.record.first_retained ?? 1;
 }
 
@@ -215,23 +216,38 @@ export async function restoreCheckpoint(
   group: number,
   replay: CheckpointReplay,
 ): Promise<Pick<RestoredGroup, 'checkpoint' | 'gap'>> {
-  const checkpoint = await checkpoints.read(group);
-  // Truncation is not durable, so truncated entries can reappear after a crash.
-  checkpoints.truncate(group);
-  const gap = checkpoint === null ? null : await reindexRetained(log, group, checkpoint, replay);
+  const checkpoint = await readCheckpoint(checkpoints, group, replay);
+  const gap = checkpoint === null ? null : await reindexRetained(log, group, checkpoint.record, replay);
   if (checkpoint !== null && gap === null) replay.restored();
   return { checkpoint, gap };
 }
 
-/** Replays the checkpoint and the entries that it needs. Returns the range that is still missing, or null. */
+/**
+ * Reads a group's checkpoint and passes its state to `replay`. Nothing refers to the payload afterwards, so its memory
+ * can be freed while the log is replayed.
+ */
+async function readCheckpoint(
+  checkpoints: CheckpointStore,
+  group: number,
+  replay: CheckpointReplay | null,
+): Promise<RestoredCheckpoint | null> {
+  const checkpoint = await checkpoints.read(group);
+  // Truncation is not durable, so truncated entries can reappear after a crash.
+  checkpoints.truncate(group);
+  if (checkpoint === null) return null;
+  const { record, payload } = checkpoint;
+  replay?.restore(payload.state, payload.retention);
+  return { record, configurations: decodeConfigurations(payload.configurations) };
+}
+
+/** Replays the entries that a checkpoint needs. Returns the range that is still missing, or null. */
 async function reindexRetained(
   log: LogEngine,
   group: number,
-  { record, payload }: Checkpoint,
+  record: CheckpointRecord,
   replay: CheckpointReplay,
 ): Promise<Gap | null> {
   const { instance: through, first_needed, own_through } = record;
-  replay.restore(payload.state, payload.retention);
   let next = first_needed;
   for await (const entry of entriesFrom(log, group, first_needed, through)) {
     if (entry.instance !== next || !isKnownChosen(record, entry)) break;
