@@ -46,8 +46,10 @@ async function serveAndUse(t: ExecutionContext, cwd: string, npm_args: string[],
   return server.stderr + server.stdout;
 }
 
+/** Bash replaces itself with the command. Dash stays in between, and does not pass npm's signals on. */
+const NPX = ['exec', '--no', '--script-shell', 'bash', '--'];
 const npxServe = (t: ExecutionContext, project: string): Promise<string> =>
-  serveAndUse(t, project, ['exec', '--no', '--', 'phxqueue', 'serve'], 'node_modules/.bin/phxqueue');
+  serveAndUse(t, project, [...NPX, 'phxqueue', 'serve'], 'node_modules/.bin/phxqueue');
 const portableLines = (output: string): number => output.match(/^\{.*portable.*$/gm)?.length ?? 0;
 const PORTABLE_LINES = nativeAvailable().available ? 0 : 1;
 
