@@ -1,6 +1,6 @@
 /** Assembles the commands of `phxqueue`. A command's file imports server code only inside its action. */
-import { readFileSync } from 'node:fs';
 import { Command, Help, type Option } from 'commander';
+import { packageVersion } from '../../common/version.js';
 import { addExamples, CLIENT_HEADING } from './command.js';
 
 /** The files in commands/ under their headings in the help. A file that adds subcommands follows their parent. */
@@ -72,9 +72,4 @@ function groupItems<T extends Command | Option>(
 ): Map<string, T[]> {
   const groups = [...new Help().groupItems(all, visible, headingOf)];
   return new Map(groups.sort(([one], [other]) => Number(one === CLIENT_HEADING) - Number(other === CLIENT_HEADING)));
-}
-
-function packageVersion(): string {
-  // The path is relative to dist/src/ts/cli/phxqueue/.
-  return JSON.parse(readFileSync(new URL('../../../../../package.json', import.meta.url), 'utf8')).version;
 }
