@@ -55,7 +55,7 @@ export interface Problem {
   readonly field?: string;
 }
 
-/** These are retryable, but last until someone consumes messages or frees space. The caller should hear of them. */
+/** These errors are retryable, but last until messages are consumed or space is freed, so the SDK reports them. */
 const FULL_CODES: ReadonlySet<string> = new Set(['queue_full', 'dedup_table_full', 'store_full']);
 
 /** Converts a problem document. */

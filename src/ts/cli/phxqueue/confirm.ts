@@ -11,7 +11,7 @@ export function yesOption(): Option {
   return new Option('-y, --yes', 'Do not ask for confirmation on a terminal.');
 }
 
-/** Rejects unless the user agrees. Scripts are not asked, because nobody could answer. */
+/** Rejects unless the user agrees. It asks only on a terminal, because a script cannot answer. */
 export async function confirm({ yes }: ConfirmOptions, question: string): Promise<void> {
   if (yes || !process.stdin.isTTY || !process.stderr.isTTY) return;
   const { createInterface } = await import('node:readline');

@@ -11,7 +11,7 @@ import { NO_FIELDS, parseQuery, validate } from './validation.js';
 /** The default of `Route.body_bytes_max`. */
 const REQUEST_BYTES_MAX = 256 * 1024;
 
-const NOBODY: Caller = { may: () => false };
+const UNAUTHENTICATED: Caller = { may: () => false };
 
 /** Adds the routes of the table to a Fastify scope of their own. */
 export function addRoutes(scope: FastifyInstance, context: GatewayContext, authenticate: Authenticate): void {
@@ -24,7 +24,7 @@ export function addRoutes(scope: FastifyInstance, context: GatewayContext, authe
     const { access } = route;
     const { params, headers } = request;
     if (traffic.is_closing) throw new ApiError('unavailable', 'the server is shutting down: use another node');
-    let caller = NOBODY;
+    let caller = UNAUTHENTICATED;
     if (access !== 'public') {
       traffic.checkCapacity();
       caller = await authenticate(reply);

@@ -15,9 +15,9 @@ import type { Exchange, Traffic } from './traffic.js';
 export type Right = 'send' | 'receive' | 'monitor' | 'admin' | 'any';
 
 /**
- * Who may use a route. With `on_queue`, the right must cover the queue in the `:queue` parameter. Otherwise it must
- * cover all queues, unless it is `any`. A route with `lists` shows only the queues on which the caller has that right,
- * and refuses a caller who has it on none.
+ * The right that a route needs. With `on_queue`, the right must cover the queue in the `:queue` parameter. Otherwise
+ * it must cover all queues, unless it is `any`. A route with `lists` shows only the queues on which the caller has that
+ * right, and refuses a caller who has it on none.
  */
 export type Access = 'public' | { readonly right: Right; readonly on_queue: boolean; readonly lists?: Right };
 
