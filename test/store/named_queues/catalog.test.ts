@@ -197,6 +197,16 @@ test('a client that has cached a deleted group uses the new group of that name',
   t.like(await store.countsOf(name), { in_flight: 1, acknowledged: 0 });
 });
 
+test('a worker that settles a message of a deleted queue is told the name of the queue', async (t) => {
+  const name = await store.newQueue();
+  const worker = connectThrough(t, store.cluster);
+  await sendAll(store.client, name, message('late'));
+  const receipts = receiptsOf(await worker.receive(name));
+  await store.client.catalog.deleteQueue(name);
+  const [refusal] = await worker.leases.ack(name, receipts);
+  await assertRefused(t, refusal, 'queue_not_found', new RegExp(`queue "${name}"`));
+});
+
 test('changes of the catalog succeed although their first reply is lost', async (t) => {
   const losing = (method: string) => connectThrough(t, store.cluster, loseFirstReply(method)).catalog;
   await losing('CreateQueue').createQueue('lossy', { groups: [] });

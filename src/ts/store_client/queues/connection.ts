@@ -120,7 +120,11 @@ export class QueueConnection {
     options: PartitionCallOptions = {},
   ): Promise<ResponseOf<Method>> {
     const attempt_ms = UNREPEATABLE_METHODS.has(method) ? LONG_ATTEMPT_MS : ATTEMPT_MS;
-    return this.#call(method, this.targetOf(partition), fields, options, attempt_ms);
+    return this.#call(method, this.targetOf(partition), fields, options, attempt_ms).catch((error: unknown) => {
+      if (!hasReason(error, 'queue_not_found')) throw error;
+      // The store keeps only the id of a deleted queue, so its message cannot name the queue.
+      throw new QueueError(error.reason, `queue "${partition.queue.name}" has been deleted`, error.outcome_unknown);
+    });
   }
 
   /** Calls the master of the catalog. `expected` makes the call fail if the queue or group has been replaced. */
