@@ -68,7 +68,7 @@ export const MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a stale copy of a data folder is not detected',
-    seeds: { sim: 1 },
+    seeds: { sim: 9 },
     changes: [
       {
         file: 'paxos/bootstrap/peer_memory.js',
@@ -176,7 +176,7 @@ export const MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a learned entry advances the commit index at recovery',
-    seeds: { sim: 32 },
+    seeds: { sim: 50 },
     changes: [
       {
         file: 'paxos/storage/records.js',
@@ -214,7 +214,7 @@ export const MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a failed write is reported as done',
-    seeds: { sim: 1 },
+    seeds: { sim: 4 },
     changes: [{ file: 'wal/portable.js', from: 'else\n                    this.fail(error);', to: '' }],
   },
   {
