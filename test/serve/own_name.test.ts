@@ -1,6 +1,7 @@
 /** Tests a node whose own host name does not resolve. */
 import test from 'ava';
 import { freePorts } from '../../harness/free_ports.js';
+import { lineLogger } from '../../src/ts/common/logger.js';
 import { startNode } from '../../src/ts/serve/node.js';
 import { scratchFolder } from '../cli/phxqueue/fixture.js';
 import { LOOKUPS, NAMES } from '../support/resolver.js';
@@ -10,7 +11,7 @@ for (const [host, kind] of [
   ['new.test', 'a new node'],
   ['old.test', 'a restarted node'],
 ] as const) {
-  test(`${kind} stops without an error while it waits for its own name`, async (t) => {
+  test(`${kind} warns that it waits for its own name, and then stops without an error`, async (t) => {
     const [port] = await freePorts(1);
     const options = { data: scratchFolder(t), listen: '127.0.0.1:0', self: `${host}:${port}`, insecure: true };
     if (host === 'old.test') {
@@ -21,9 +22,12 @@ for (const [host, kind] of [
     }
     const lookups = (): number => LOOKUPS.filter((name) => name === host).length;
     const before = lookups();
-    const node = await startNode(options);
+    const lines: string[] = [];
+    const logger = lineLogger((level, line) => void lines.push(`${level} ${line}`));
+    const node = await startNode({ logger, ...options });
     await until('the node retries its name', () => lookups() >= before + 3);
     // A node that kept waiting would fail with "cannot listen".
     await t.notThrowsAsync(node.close());
+    t.regex(lines.join('\n'), /^warn waiting for the host name/m);
   });
 }

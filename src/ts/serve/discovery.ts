@@ -63,8 +63,9 @@ export async function findCluster(options: DiscoveryOptions): Promise<NodeRecord
     service: 'store',
     methods: { MemberList: answer },
     limits: { body_bytes_max: REQUEST_BYTES_MAX },
-    // The members already try to open Paxos connections, which this server would report as malformed requests.
-    logger: { ...logger, info: logger.debug.bind(logger), warn: logger.debug.bind(logger) },
+    // The members already try to open Paxos connections. A shared port closes them instead of logging bad requests.
+    shares_port: true,
+    logger,
   });
   try {
     const others = [...peers, ...join].filter((address) => address !== self);
