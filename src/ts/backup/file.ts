@@ -3,8 +3,8 @@ import { randomBytes } from 'node:crypto';
 import { createReadStream, existsSync } from 'node:fs';
 import { open, rename, rm } from 'node:fs/promises';
 import { dirname } from 'node:path';
-import { syncFolder } from '../common/disk.js';
-import { errorMessage, PhxError } from '../errors.js';
+import { fileProblem, syncFolder } from '../common/disk.js';
+import { PhxError } from '../errors.js';
 import { type Progress, type VerifiedBackup, verifyBackup } from './reader.js';
 
 const OWNER_ONLY = 0o600;
@@ -12,9 +12,13 @@ const CHUNK_BYTES = 1024 * 1024;
 /** The file is synced after this many bytes. A single sync at the end would stall a log on the same disk. */
 const UNSYNCED_BYTES_MAX = 8 * 1024 * 1024;
 
-/** Returns the bytes of a file. */
-export function readBackupFile(path: string): AsyncIterable<Uint8Array> {
-  return createReadStream(path, { highWaterMark: CHUNK_BYTES });
+/** Yields the bytes of a file. Throws PhxError CONFIG if the file cannot be read. */
+export async function* readBackupFile(path: string): AsyncGenerator<Uint8Array> {
+  try {
+    yield* createReadStream(path, { highWaterMark: CHUNK_BYTES });
+  } catch (cause) {
+    throw new PhxError('CONFIG', `${path} cannot be read: ${fileProblem(cause)}`, { cause });
+  }
 }
 
 /**
@@ -31,7 +35,7 @@ export async function saveBackup(
     if (existsSync(path)) throw new PhxError('CONFIG', `${path} exists, and is never overwritten: choose another name`);
   };
   const cannotWrite = (cause: unknown): never => {
-    throw new PhxError('CONFIG', `${path} cannot be written: ${errorMessage(cause)}`, { cause });
+    throw new PhxError('CONFIG', `${path} cannot be written: ${fileProblem(cause)}`, { cause });
   };
   checkAbsent();
   const draft = `${path}.${randomBytes(4).toString('hex')}.partial`;
@@ -52,8 +56,8 @@ export async function saveBackup(
     const backup = await verifyBackup(written(), onProgress);
     await file.sync().catch(cannotWrite);
     checkAbsent();
-    await rename(draft, path);
-    await syncFolder(dirname(path));
+    await rename(draft, path).catch(cannotWrite);
+    await syncFolder(dirname(path)).catch(cannotWrite);
     return backup;
   } finally {
     await file.close();

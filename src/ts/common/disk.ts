@@ -3,6 +3,8 @@ import { statfsSync } from 'node:fs';
 import { open, realpath, stat } from 'node:fs/promises';
 import { constants } from 'node:os';
 import { dirname } from 'node:path';
+import { getSystemErrorMap } from 'node:util';
+import { errorMessage } from '../errors.js';
 
 /** The errors that mean that a folder cannot be synced: this user may not read it, or its file system lacks support. */
 const UNSYNCABLE_CODES: readonly unknown[] = ['EACCES', 'EPERM', 'EROFS', 'EINVAL', 'ENOTSUP'];
@@ -28,6 +30,14 @@ export function systemCode(error: unknown): unknown {
   if (!(error instanceof Error) || !('code' in error)) return undefined;
   // Node.js has no name for EDQUOT: its code reads "Unknown system error -122".
   return 'errno' in error && error.errno === -constants.errno.EDQUOT ? 'EDQUOT' : error.code;
+}
+
+/** Describes why a file operation failed, without the code, system call and path that Node.js puts into its message. */
+export function fileProblem(error: unknown): string {
+  const code = systemCode(error);
+  if (code === 'EISDIR') return 'it is a directory';
+  if (code === 'EDQUOT') return 'the disk quota is used up';
+  return getSystemErrorMap().get(Object(error).errno)?.[1] ?? errorMessage(error);
 }
 
 /**

@@ -3,8 +3,7 @@
  * This file writes the folder, so that a crash at any point leaves one that no server starts on.
  */
 import { createHash } from 'node:crypto';
-import { existsSync } from 'node:fs';
-import { readdir, rm, writeFile } from 'node:fs/promises';
+import { rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { syncFolder, syncFolderAndAncestors } from '../common/disk.js';
 import { assert } from '../errors.js';
@@ -16,10 +15,9 @@ import { appendDurably, CheckpointStore } from '../paxos/checkpoint/store.js';
 import { originOf } from '../paxos/core/value.js';
 import { MARK_LEARNED, recordOf } from '../paxos/storage/records.js';
 import { LOG_FOLDER } from '../replica/wal/log_directory.js';
-import { DataFolder } from '../serve/data_folder.js';
+import { DataFolder, folderContents } from '../serve/data_folder.js';
 import { refuse } from '../serve/options.js';
 import type { LogEngine, LogRecord } from '../wal/engine.js';
-import { isLockName } from '../wal/folder_lock.js';
 import { openLog } from '../wal/open.js';
 import { type GroupImage, Rebuilder, type Summary } from './rebuild.js';
 import type { Target } from './target.js';
@@ -66,8 +64,7 @@ export async function writeNewFolder(target: Target, images: AsyncIterable<Group
 
 /** Rejects with PhxError CONFIG unless the folder is missing or empty, or holds an unfinished restore or recovery. */
 export async function checkEmpty(data_dir: string): Promise<void> {
-  if (!existsSync(data_dir)) return;
-  const names = (await readdir(data_dir)).filter((name) => !isLockName(name) && name !== 'lost+found');
+  const names = await folderContents(data_dir);
   if (!names.includes(INCOMPLETE_MARKER) && names.length > 0) {
     refuse(`${data_dir} is not empty, and is never overwritten: move it away, or choose another data folder`);
   }

@@ -1,8 +1,9 @@
 /** Describes the data folder that a restore or a recovery writes, and the new cluster to which it belongs. */
 import { randomBytes } from 'node:crypto';
 import { readFileSync } from 'node:fs';
+import { fileProblem } from '../common/disk.js';
 import { type EngineChoice, loadLockConf, loadStoreConf } from '../config/server/server_conf.js';
-import { errorMessage, PhxError } from '../errors.js';
+import { PhxError } from '../errors.js';
 import { findIdentity } from '../lock/identity.js';
 import type { Identity } from '../paxos/bootstrap/identity.js';
 import type { Replica } from '../paxos/replicated_log.js';
@@ -107,6 +108,6 @@ function readConf(path: string): string {
   try {
     return readFileSync(path, 'utf8');
   } catch (cause) {
-    throw new PhxError('CONFIG', `${path} cannot be read: ${errorMessage(cause)}`, { cause });
+    throw new PhxError('CONFIG', `${path} cannot be read: ${fileProblem(cause)}`, { cause });
   }
 }

@@ -1,21 +1,21 @@
 /** The files that a node keeps beside its store's log. */
-import { existsSync } from 'node:fs';
 import { chmod, mkdir, mkdtemp, open, readdir, readFile, rename, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { syncFolder, systemCode } from '../common/disk.js';
+import { fileProblem, syncFolder, systemCode } from '../common/disk.js';
 import { SOCKET_PATH_BYTES_MAX } from '../common/net/address.js';
-import { errorMessage, PhxError } from '../errors.js';
+import { PhxError } from '../errors.js';
 import { checkComplete } from '../paxos/bootstrap/identity.js';
 import { decodeJson, isMemberList, type MemberList } from '../protocol/member_list.js';
 import type { FolderLock } from '../wal/files.js';
-import { lockFolder } from '../wal/folder_lock.js';
+import { isLockName, lockFolder } from '../wal/folder_lock.js';
 import { refuse } from './options.js';
 
 const FILE = 'cluster.json';
 const FORMAT = 1;
 const SOCKET = 'rpc.sock';
 const OWNER_ONLY = 0o700;
+const PRIVATE_UMASK = 0o077;
 
 /** A node's place in its cluster. The node needs it before it has read its log, to find its peers. */
 export interface NodeRecord {
@@ -23,6 +23,25 @@ export interface NodeRecord {
   readonly id: number;
   /** The newest list that the node knows. */
   readonly list: MemberList;
+}
+
+/**
+ * Lists a folder without the names that an empty one may have: locks, and what file systems and tools leave on a new
+ * volume. Rejects with PhxError CONFIG.
+ */
+export async function folderContents(path: string): Promise<string[]> {
+  const names = await readdir(path).catch((error: unknown) =>
+    systemCode(error) === 'ENOENT' ? [] : refuseFolder(path, error),
+  );
+  return names.filter((name) => !isLockName(name) && name !== 'lost+found' && !name.startsWith('.')).sort();
+}
+
+function refuseFolder(path: string, error: unknown): never {
+  const is_locked = error instanceof PhxError && error.code === 'LOG_LOCKED';
+  // `mkdir` reports a file in the folder's place as EEXIST.
+  const reason = systemCode(error) === 'EEXIST' ? 'not a directory' : fileProblem(error);
+  const problem = is_locked ? 'is in use by another process' : `cannot be used (${reason})`;
+  refuse(`the data folder ${path} ${problem}; choose another one with --data`);
 }
 
 /** A data folder that this process has locked. */
@@ -36,17 +55,19 @@ export class DataFolder {
     this.#lock = lock;
   }
 
-  /** Creates the folder if it is missing, and locks it. Throws PhxError CONFIG. */
+  /**
+   * Creates the folder if it is missing, and locks it. From then on, the process creates files for their owner alone,
+   * because the folder may be a mounted volume that other users can read. Throws PhxError CONFIG.
+   */
   static async open(path: string): Promise<DataFolder> {
+    process.umask(PRIVATE_UMASK);
     try {
       await mkdir(path, { recursive: true, mode: OWNER_ONLY });
       // A mounted volume may belong to another user, who then decides on its permissions.
       if ((await readdir(path)).length === 0) await chmod(path, OWNER_ONLY).catch(() => undefined);
       return new DataFolder(path, await lockFolder(path));
     } catch (error) {
-      const is_locked = error instanceof PhxError && error.code === 'LOG_LOCKED';
-      const problem = is_locked ? 'is in use by another process' : `cannot be used (${errorMessage(error)})`;
-      return refuse(`the data folder ${path} ${problem}; choose another one with --data`);
+      return refuseFolder(path, error);
     }
   }
 
@@ -58,9 +79,9 @@ export class DataFolder {
       const { format, id, list } = decodeJson<Record<string, unknown>>(await readFile(path));
       if (format === FORMAT && typeof id === 'number' && isMemberList(list)) return { id, list };
     } catch (error) {
-      if (systemCode(error) !== 'ENOENT') refuse(`${path} cannot be read: ${errorMessage(error)}`);
-      if (!existsSync(join(this.path, 'identity.json'))) return null;
-      refuse(`${this.path} has a store's data but no ${FILE}; start that store with \`phxqueue store -c FILE\``);
+      if (systemCode(error) !== 'ENOENT') refuse(`${path} cannot be read: ${fileProblem(error)}`);
+      await this.#checkUnused();
+      return null;
     }
     return refuse(`${path} is damaged, or a newer release wrote it`);
   }
@@ -79,7 +100,7 @@ export class DataFolder {
       await rename(`${path}.new`, path);
       await syncFolder(this.path);
     } catch (cause) {
-      throw new PhxError('LOG_IO', `${path} cannot be written: ${errorMessage(cause)}`, { cause });
+      throw new PhxError('LOG_IO', `${path} cannot be written: ${fileProblem(cause)}`, { cause });
     }
   }
 
@@ -96,5 +117,15 @@ export class DataFolder {
   async close(): Promise<void> {
     if (this.#socket_folder !== null) await rm(this.#socket_folder, { recursive: true, force: true });
     await this.#lock.release();
+  }
+
+  /** The record is the first file that a node writes, so a folder without it must be empty. */
+  async #checkUnused(): Promise<void> {
+    const names = (await folderContents(this.path)).filter((name) => name !== `${FILE}.new`);
+    if (names.includes('identity.json')) {
+      refuse(`${this.path} has a store's data but no ${FILE}; start that store with \`phxqueue store -c FILE\``);
+    }
+    if (names.length === 0) return;
+    refuse(`${this.path} is neither empty nor a data folder: it has ${names[0]}; choose another folder with --data`);
   }
 }

@@ -1,6 +1,7 @@
 /** Calls the public HTTP API for the client commands. */
 import { readFileSync } from 'node:fs';
 import { UsageError } from '../../common/command_line.js';
+import { fileProblem } from '../../common/disk.js';
 import { errorMessage } from '../../errors.js';
 import type { Client, ConnectOptions } from '../../sdk/client.js';
 import { PhxQueueError } from '../../sdk/errors.js';
@@ -94,7 +95,7 @@ function readOptionFile(flag: string, path: string): string {
   try {
     text = readFileSync(path, 'utf8').trim();
   } catch (error) {
-    throw new UsageError(`cannot read the file of ${flag}: ${errorMessage(error)}`);
+    throw new UsageError(`cannot read ${flag} ${path}: ${fileProblem(error)}`);
   }
   if (text === '') throw new UsageError(`the file of ${flag} is empty: ${path}`);
   return text;

@@ -3,6 +3,7 @@ import { once } from 'node:events';
 import { request as httpRequest, type IncomingMessage } from 'node:http';
 import { request as httpsRequest } from 'node:https';
 import { UsageError } from '../../common/command_line.js';
+import { systemCode } from '../../common/disk.js';
 import { errorMessage, PhxError } from '../../errors.js';
 import { fromProblem } from '../../sdk/errors.js';
 import { connectOptions, explain } from './api.js';
@@ -14,15 +15,31 @@ const PROBLEM_BYTES_MAX = 64 * 1024;
 
 /** A POST request with a JSON body. */
 export interface Download {
-  /** The URL of one server. */
-  readonly url: string;
+  /** The request goes to the first of these servers that accepts a connection. */
+  readonly urls: readonly string[];
   readonly path: string;
   readonly body: object;
   readonly signal: AbortSignal;
 }
 
-/** Yields the bytes of the reply. Throws a retryable error if the connection fails or the server is unavailable. */
-export async function* download(options: ClientOptions, { url, path, body, signal }: Download): AsyncGenerator<Buffer> {
+/** Yields the bytes of the reply. Throws a retryable error if the connection breaks or the server is unavailable. */
+export async function* download(options: ClientOptions, request: Download): AsyncGenerator<Buffer> {
+  const unreachable: string[] = [];
+  for (const url of request.urls) {
+    const problem = yield* downloadFrom(url, options, request);
+    if (problem === null) return;
+    unreachable.push(`${url} (${problem})`);
+  }
+  const remedy = 'check the URL, or start one with "phxqueue serve"';
+  throw new PhxError('RPC_IO', `no PhxQueue server answers at ${unreachable.join(', ')}: ${remedy}`);
+}
+
+/** Returns why the server accepted no connection, or null after the whole reply. */
+async function* downloadFrom(
+  url: string,
+  options: ClientOptions,
+  { path, body, signal }: Download,
+): AsyncGenerator<Buffer, string | null> {
   if (!/^https?:\/\//.test(url) || !URL.canParse(url)) throw new UsageError(`"${url}" is not an http or https URL`);
   const { apiKey: key, tls } = connectOptions(options);
   const headers = { 'content-type': 'application/json', ...(key && { authorization: `Bearer ${key}` }) };
@@ -31,12 +48,22 @@ export async function* download(options: ClientOptions, { url, path, body, signa
   request.setTimeout(SILENCE_MS_MAX, () => request.destroy(new Error(`no data for ${SILENCE_MS_MAX} ms`)));
   // Once the response has begun, its stream reports the failure too.
   request.on('error', () => undefined).end(JSON.stringify(body));
+  let is_connected = false;
+  request.once('socket', (socket) =>
+    socket.once('connect', () => {
+      is_connected = true;
+    }),
+  );
   let refusal: Error;
   try {
     const [response]: IncomingMessage[] = await once(request, 'response');
-    if (response?.statusCode === 200) return yield* response;
+    if (response?.statusCode === 200) {
+      yield* response;
+      return null;
+    }
     refusal = await refusalOf(url, response);
   } catch (cause) {
+    if (!is_connected && !signal.aborted) return String(systemCode(cause) ?? errorMessage(cause));
     throw new PhxError('RPC_IO', `the connection to ${url} failed: ${errorMessage(cause)}`, { retryable: true, cause });
   } finally {
     request.destroy();

@@ -4,6 +4,7 @@ import { readFileSync } from 'node:fs';
 import type { Socket } from 'node:net';
 import { createSecureContext, type PeerCertificate, type SecureContext } from 'node:tls';
 import { errorMessage, PhxError } from '../../errors.js';
+import { fileProblem } from '../disk.js';
 import { type Logger, SILENT_LOGGER } from '../logger.js';
 import { ThrottledLogger } from '../throttled_logger.js';
 import type { ApiTlsSettings, TlsFiles } from './tls_settings.js';
@@ -157,9 +158,9 @@ function readText(path: string): string {
   try {
     return readFileSync(path, 'utf8');
   } catch (error) {
-    // The system's message repeats the path, which would be a private key if a caller has passed its text by mistake.
+    // The error repeats the path, which would be a private key if a caller has passed its text by mistake.
     if (path.includes('-----BEGIN')) return refuse('a TLS setting holds PEM text, but must be the path of a PEM file');
-    return refuse(`cannot read the TLS file ${path}: ${errorMessage(error)}`);
+    return refuse(`cannot read the TLS file ${path}: ${fileProblem(error)}`);
   }
 }
 

@@ -101,7 +101,7 @@ async function create(file: string, given: Omit<CreateFlags, 'rate'>): Promise<v
   const interruption = new AbortController();
   for (const name of ['SIGINT', 'SIGTERM']) process.once(name, () => interruption.abort());
   const { signal } = interruption;
-  // Each further URL may belong to a node that is down.
+  // Each further URL may belong to a node that is cut off from the majority.
   const last_attempt = RESTARTS_MAX + flags.url.split(',').length - 1;
   for (let attempt = 0; ; attempt += 1) {
     const chunks =
@@ -118,12 +118,13 @@ async function create(file: string, given: Omit<CreateFlags, 'rate'>): Promise<v
   }
 }
 
-/** Each attempt uses the next of the URLs. */
+/** Each attempt begins with the next of the URLs. */
 async function* fromApi(flags: CreateFlags, attempt: number, signal: AbortSignal): AsyncGenerator<Uint8Array> {
   const { download } = await import('../download.js');
-  const urls = flags.url.split(',');
-  const url = urls[attempt % urls.length]?.trim() ?? '';
-  yield* download(flags, { url, path: '/v1/backup', body: { bytes_per_s: flags.rate }, signal });
+  const listed = flags.url.split(',').map((url) => url.trim());
+  const first = attempt % listed.length;
+  const urls = [...listed.slice(first), ...listed.slice(0, first)];
+  yield* download(flags, { urls, path: '/v1/backup', body: { bytes_per_s: flags.rate }, signal });
 }
 
 async function* fromServers(config: string, flags: CreateFlags, signal: AbortSignal): AsyncGenerator<Uint8Array> {
@@ -164,8 +165,6 @@ async function verify(file: string, flags: { readonly json?: boolean }): Promise
 async function restore(file: string, flags: RestoreFlags): Promise<void> {
   const { restoreBackup } = await import('../../../restore/from_backup.js');
   const target = await targetOf(flags);
-  // The data folder may be a mounted volume that other users can read.
-  process.umask(0o077);
   const { manifest, counts, warnings } = await withProgress((report) =>
     restoreBackup(file, target, (phase, at) => report(describe(phase, at))),
   );

@@ -4,10 +4,11 @@ import { chmod, mkdir, readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { type Command, InvalidArgumentError, Option } from 'commander';
 import { UsageError } from '../../../common/command_line.js';
+import { fileProblem } from '../../../common/disk.js';
 import { canonicalHost, isHost, parseAddress } from '../../../common/net/address.js';
 import { ROLES, type Role } from '../../../common/net/credentials.js';
 import { writePrivateFile } from '../../../common/private_file.js';
-import { errorMessage, PhxError } from '../../../errors.js';
+import { PhxError } from '../../../errors.js';
 import type { KeyPair } from '../authority.js';
 import { addCommand } from '../command.js';
 import { printResult, printTable } from '../output.js';
@@ -84,7 +85,9 @@ async function initialize(flags: Flags & { readonly nodes: readonly string[] }):
   for (const name of ['ca', ...nodes]) checkNew(dir, name, 'use "phxqueue certs issue", or another --dir');
   const { createAuthority } = await import('../authority.js');
   const expires = daysFromNow(AUTHORITY_DAYS);
-  await mkdir(dir, { recursive: true, mode: 0o700 });
+  await mkdir(dir, { recursive: true, mode: 0o700 }).catch((cause: unknown) => {
+    throw new PhxError('CONFIG', `cannot create the folder ${dir}: ${fileProblem(cause)}`, { cause });
+  });
   const files = await writeFiles(dir, 'ca', await createAuthority(expires));
   const written: Written[] = [{ role: 'ca', ...files, hosts: [], expires_at: expires.toISOString() }];
   for (const name of nodes) written.push(await issueFiles(name, { role: 'node', ...flags }));
@@ -108,7 +111,7 @@ async function readAuthority(dir: string): Promise<KeyPair> {
     return { cert: await readFile(cert_file, 'utf8'), key: await readFile(key_file, 'utf8') };
   } catch (error) {
     const remedy = 'run "phxqueue certs init", or name its folder with --dir';
-    throw new PhxError('CONFIG', `cannot read the certificate authority: ${errorMessage(error)}; ${remedy}`);
+    throw new PhxError('CONFIG', `cannot read the certificate authority in ${dir}: ${fileProblem(error)}; ${remedy}`);
   }
 }
 

@@ -44,8 +44,6 @@ async function run(folders: string[], flags: Flags): Promise<void> {
   const { dryRun: dry_run = false, dropUnusable: drop_unusable } = flags;
   const target = await targetOf(flags);
   const { recover } = await import('../../../restore/recover.js');
-  // The data folder may be a mounted volume that other users can read.
-  process.umask(0o077);
   const report = await withProgress((onProgress) => recover({ folders, target, dry_run, drop_unusable, onProgress }));
   const written = dry_run ? { data: null, cluster_id: null } : { data: target.data_dir, cluster_id: target.cluster_id };
   printResult(flags, { ...written, ...report }, () => {

@@ -68,8 +68,6 @@ async function run({ self, peerListen, peers, join, logLevel, logFormat, ...rest
     import('../../../serve/node.js'),
     import('../../../ops/metrics.js'),
   ]);
-  // The data folder may be a mounted volume that other users can read.
-  process.umask(0o077);
   await runInForeground(
     { log_level: logLevel, log_format: logFormat },
     (logger) => startNode({ logger, registry: processMetrics(), ...options }),
