@@ -3,38 +3,10 @@ import { existsSync, readFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import test from 'ava';
 import { checkoutTest, trackedPaths } from '../support/checkout.js';
+import { anchorsOf, linksOf } from './markdown.js';
 
 const SOURCE = /\.(?:ts|mjs|js|rs|proto|json|toml|conf|sh|yml|template)$|^bin\/|^\.ci\//;
 const DOC_PATH = /\bdocs\/[\w/-]+\.md(?:#[\w-]+)?/g;
-const CODE_BLOCK = /^ *```.*?^ *```/gms;
-const CODE_SPAN = /`[^`\n]*`/g;
-/** Captures the target of an inline link or image, or of a link reference definition. */
-const LINK = /\]\(([^)\s]+)[^)]*\)|^\[[^\]\n]+\]: +(\S+)/gm;
-const URL_SCHEME = /^[a-z]+:/;
-
-/** Returns the anchors of a page's headings, as GitHub generates them. */
-function anchorsOf(markdown: string): Set<string> {
-  const anchors = new Set<string>();
-  for (const [, heading = ''] of markdown.replace(CODE_BLOCK, '').matchAll(/^#{1,6} +(.+)$/gm)) {
-    const text = heading.replace(/\]\([^)]*\)/g, '').trim();
-    const slug = text
-      .toLowerCase()
-      .replace(/[^\p{L}\p{N}_ -]/gu, '')
-      .replaceAll(' ', '-');
-    let anchor = slug;
-    for (let repeat = 1; anchors.has(anchor); repeat++) anchor = `${slug}-${repeat}`;
-    anchors.add(anchor);
-  }
-  return anchors;
-}
-
-/** Returns the targets of a page's relative links, ignoring code. */
-function linksOf(markdown: string): string[] {
-  const prose = markdown.replace(CODE_BLOCK, '').replace(CODE_SPAN, '');
-  return [...prose.matchAll(LINK)]
-    .map(([, inline, reference]) => inline ?? reference ?? '')
-    .filter((target) => !URL_SCHEME.test(target));
-}
 
 /**
  * Checks that a link's file and anchor exist. `page` is the file that contains the link, and the link's path is

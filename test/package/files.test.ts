@@ -4,6 +4,7 @@ import { isBuiltin } from 'node:module';
 import { dirname, join, normalize } from 'node:path';
 import test from 'ava';
 import { Run } from '../cli/phxqueue/fixture.js';
+import { linksOf } from '../guide/markdown.js';
 
 const manifest = JSON.parse(readFileSync('package.json', 'utf8'));
 const { stdout } = await new Run('npm', ['pack', '--dry-run', '--json', '--ignore-scripts']).succeeded();
@@ -18,6 +19,18 @@ test('the package has every file that its manifest names', (t) => {
   t.true(named.includes('bin/phxqueue'));
   t.deepEqual(
     named.filter((path) => !packed.has(path)),
+    [],
+  );
+});
+
+test('the packed pages link only to packed files and folders', (t) => {
+  const paths = new Set([...packed, ...[...packed].map((path) => dirname(path))]);
+  const linked = [...packed]
+    .filter((path) => path.endsWith('.md'))
+    .flatMap((page) => linksOf(readFileSync(page, 'utf8')).map((link) => join(dirname(page), link.replace(/#.*/, ''))));
+  t.true(linked.includes('docs/install.md'));
+  t.deepEqual(
+    linked.filter((path) => !paths.has(path)),
     [],
   );
 });
