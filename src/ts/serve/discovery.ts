@@ -63,9 +63,9 @@ export async function findCluster(options: DiscoveryOptions): Promise<NodeRecord
     service: 'store',
     methods: { MemberList: answer },
     limits: { body_bytes_max: REQUEST_BYTES_MAX },
-    // The members already try to open Paxos connections. A shared port closes them instead of logging bad requests.
-    shares_port: true,
     logger,
+    // The members already send Paxos messages and other calls, which this server would report as invalid requests.
+    request_logger: { ...logger, info: logger.debug.bind(logger), warn: logger.debug.bind(logger) },
   });
   try {
     const others = [...peers, ...join].filter((address) => address !== self);

@@ -83,6 +83,8 @@ export interface RpcServerOptions {
   /** The return code for a body that is too large. By default SIZE_TOO_LARGE. */
   readonly oversize_result?: number;
   readonly logger: Logger;
+  /** Takes the lines about refused and failed requests instead of `logger`. */
+  readonly request_logger?: Logger;
   /** Makes `listen` reject with an AbortError instead of waiting for `host` to resolve. */
   readonly signal?: AbortSignal | undefined;
   /** Receives unexpected errors from methods. By default they become uncaught exceptions, which end the process. */
@@ -145,7 +147,7 @@ export class RpcServer {
     const body_limits = Object.entries(options.body_bytes_max_by_method ?? {});
     this.#body_limits = new Map(body_limits.map(([name, bytes]) => [rpcPath(options.service, name), bytes]));
     this.#oversize = { status: 200, result: options.oversize_result ?? RetCode.SIZE_TOO_LARGE };
-    this.#log = new ThrottledLogger(options.logger);
+    this.#log = new ThrottledLogger(options.request_logger ?? options.logger);
     this.#onBug = options.onBug ?? throwUncaught;
     const { idle_timeout_ms, connections_max, turn_ms_max, buffered_bytes_max } = this.#limits;
     this.#reply_heads = new ReplyHeads(idle_timeout_ms);
