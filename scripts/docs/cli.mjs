@@ -22,8 +22,9 @@ const INTRODUCTION = `# Command-line reference
 The programs are in \`bin/\`. Each prints its part of this page with \`--help\`. Relative paths are resolved against the
 working directory. The [glossary](../glossary.md) defines terms such as pub, uin, cursor and master.`;
 
-const CONVENTIONS = `Durations are written \`500ms\`, \`30s\`, \`10m\`, \`2h\` or \`7d\`. The exit status is 0 when the command is done, 1
-when it failed, and 2 after wrong usage. The [guide](../guide/cli.md) shows the commands at work.`;
+const CONVENTIONS = `Durations are written \`500ms\`, \`30s\`, \`10m\`, \`2h\` or \`7d\`, and sizes
+\`4096\`, \`64KiB\` or \`500MB\`. The exit status is 0 when the command is done, 1 when it failed, and 2 after wrong
+usage. The [guide](../guide/cli.md) shows the commands at work.`;
 
 const load = (module) => import(`../../dist/src/ts/${module}.js`);
 

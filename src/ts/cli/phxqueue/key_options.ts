@@ -13,8 +13,8 @@ export function keyOptions(): Option[] {
   return [
     new Option(
       '--require-keys',
-      'Turn API keys on for the whole cluster, for good. An API beyond loopback always does. The first admin key ' +
-        'is PHXQUEUE_ADMIN_KEY, or else one node writes it to admin.key in its data folder.',
+      'Turn API keys on permanently for the whole cluster. A --listen address beyond loopback implies this. ' +
+        'The first admin key is PHXQUEUE_ADMIN_KEY, or else one node writes it to admin.key in its data folder.',
     ),
     new Option('--behind-tls-proxy', 'Allow plain HTTP because a proxy terminates TLS. Implies --require-keys.'),
   ];

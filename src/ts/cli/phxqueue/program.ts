@@ -54,14 +54,23 @@ export function createProgram(): Command {
     program.commandsGroup(heading);
     for (const { register } of files) register(program);
   }
-  program.commandsGroup('Help:').helpCommand('help [command]', 'Print the help of a command.');
+  addHelpCommands(program.commandsGroup('Help:'));
   addExamples(program, [
     'phxqueue serve',
     'phxqueue queue create emails',
     `phxqueue send emails '{"to":"ada@example.com"}' --key user-42`,
     'phxqueue receive emails --follow',
   ]);
-  return program.addHelpText('after', '\nExit status: 0 done, 1 failed, 2 wrong usage.');
+  return program.addHelpText(
+    'after',
+    '\nDurations: 500ms, 30s, 10m, 2h, 7d. Sizes: 4096, 64KiB, 500MB.\nExit status: 0 done, 1 failed, 2 wrong usage.',
+  );
+}
+
+/** Commander adds `help` to every parent by itself, but with a text of its own. */
+function addHelpCommands(command: Command): void {
+  if (command.commands.length > 0) command.helpCommand('help [command]', 'Print the help of a command.');
+  command.commands.forEach(addHelpCommands);
 }
 
 /** Puts the options that all client commands share after a command's own. */

@@ -14,7 +14,7 @@ const SWITCH_VALUES: Readonly<Record<string, boolean>> = { 1: true, true: true, 
 /** Adds `options` and the logging flags to a command. Each of them can also be set by a `PHXQUEUE_*` variable. */
 export function addServerOptions(command: Command, options: readonly Option[]): Command {
   const level = new Option('--log-level <level>', 'The lowest level to log.');
-  const format = new Option('--log-format <format>', 'auto is text on a terminal, and JSON otherwise.');
+  const format = new Option('--log-format <format>', 'The log format. auto is text on a terminal, and JSON otherwise.');
   level.choices(['debug', 'info', 'warn', 'error']).default('info');
   format.choices(['auto', 'text', 'json']).default('auto');
   for (const option of [...options, level, format]) {

@@ -11,6 +11,8 @@ const NONE = 'none';
 export interface Setting {
   readonly field: string;
   readonly flags: string;
+  /** The server's default for a new queue, as a user would type it. Only the help uses it. */
+  readonly default: string;
   readonly description: string;
   readonly parse: (text: string) => unknown;
   readonly format?: (value: number) => string;
@@ -20,28 +22,38 @@ const DURATION = { parse: parseDuration, format: formatDuration };
 
 /** The settings that a group may override. */
 export const GROUP_SETTINGS: readonly Setting[] = [
-  { field: 'lease_ms', flags: '--lease <duration>', description: 'How long a worker may hold a message.', ...DURATION },
+  {
+    field: 'lease_ms',
+    flags: '--lease <duration>',
+    default: '30s',
+    description: 'How long a worker may hold a message.',
+    ...DURATION,
+  },
   {
     field: 'max_attempts',
     flags: '--max-attempts <count>',
+    default: '5',
     description: 'The failed deliveries after which a message becomes a dead letter; 0 means unlimited.',
     parse: integerParser(0),
   },
   {
     field: 'backoff_min_ms',
     flags: '--backoff-min <duration>',
+    default: '1s',
     description: 'The first wait for a retry.',
     ...DURATION,
   },
   {
     field: 'backoff_max_ms',
     flags: '--backoff-max <duration>',
+    default: '5m',
     description: 'The longest wait for a retry.',
     ...DURATION,
   },
   {
     field: 'rate_per_s',
     flags: '--rate <number>',
+    default: NONE,
     description: 'The most deliveries per second to a group, or `none`.',
     parse: orNone(parseRate),
   },
@@ -53,24 +65,28 @@ export const QUEUE_SETTINGS: readonly Setting[] = [
   {
     field: 'delay_ms',
     flags: '--delay <duration>',
+    default: '0s',
     description: 'The delay of a message that sets none.',
     ...DURATION,
   },
   {
     field: 'dedup_window_ms',
     flags: '--dedup-window <duration>',
+    default: '5m',
     description: 'How long the queue remembers a deduplication id.',
     ...DURATION,
   },
   {
     field: 'history_ms',
     flags: '--history <duration>',
+    default: '1d',
     description: 'How long acknowledged messages stay for a replay.',
     ...DURATION,
   },
   {
     field: 'retention_ms',
     flags: '--retention <duration>',
+    default: NONE,
     description: 'The age at which unconsumed messages expire, or `none`.',
     parse: orNone(parseDuration),
     format: formatDuration,
@@ -78,6 +94,7 @@ export const QUEUE_SETTINGS: readonly Setting[] = [
   {
     field: 'max_bytes',
     flags: '--max-bytes <size>',
+    default: NONE,
     description: 'The size at which the queue refuses sends, such as 500MiB, or `none`.',
     parse: orNone(parseBytes),
     format: formatBytes,
@@ -85,6 +102,7 @@ export const QUEUE_SETTINGS: readonly Setting[] = [
   {
     field: 'dead_letter_queue',
     flags: '--dead-letter-queue <queue>',
+    default: NONE,
     description: 'Move dead letters to this queue, or `none` to keep them in their group.',
     parse: String,
   },
@@ -94,6 +112,14 @@ export const QUEUE_SETTINGS: readonly Setting[] = [
 export function addSettings(command: Command, settings: readonly Setting[]): Command {
   for (const { flags, description, parse } of settings) command.option(flags, description, parse);
   return command;
+}
+
+/** Adds the defaults to the descriptions. Commander's own defaults would be sent, and conflict with an existing queue. */
+export function withDefaults(settings: readonly Setting[]): Setting[] {
+  return settings.map((setting) => ({
+    ...setting,
+    description: `${setting.description} (default: ${setting.default})`,
+  }));
 }
 
 /** Returns the request fields for the flags that were given. */

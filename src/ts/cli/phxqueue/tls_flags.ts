@@ -15,7 +15,8 @@ export interface TlsFlags {
 
 /** Returns the flags. */
 export function tlsOptions(): Option[] {
-  const mode = 'allow and prefer still accept plain text, while a cluster turns TLS on. The default is require.';
+  const mode =
+    'Use allow and then prefer to turn TLS on in a running cluster; both accept plain text. The default is require.';
   const api_mode = 'Whether the API port serves HTTP, both, or HTTPS. The default follows --tls-mode.';
   return [
     new Option('--tls-cert <file>', 'The PEM certificate for connections between servers, and for the API port.'),

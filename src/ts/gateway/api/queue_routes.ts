@@ -50,7 +50,7 @@ const createQueue = route({
   method: 'PUT',
   url: '/v1/queues/:queue',
   name: 'createQueue',
-  summary: 'Create a queue, or confirm that it exists with the given settings',
+  summary: 'Create a queue, or confirm that it exists with the given settings. Only the right `admin` can create one',
   access: { right: 'any', on_queue: true },
   params: QueueParams,
   body: Type.Object(

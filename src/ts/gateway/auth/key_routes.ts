@@ -134,7 +134,7 @@ export function keyRoutes({ cache, connection }: ClusterKeys): Route[] {
       method: 'DELETE',
       url: '/v1/keys/:key',
       name: 'revokeKey',
-      summary: 'Revoke an API key for good',
+      summary: 'Revoke an API key permanently',
       access: ADMIN,
       params: Type.Object({ key: Type.String({ description: "The key's id or name." }) }),
       query: Type.Object({ force: Type.Optional(Type.Boolean({ description: 'Revokes even the last admin key.' })) }),

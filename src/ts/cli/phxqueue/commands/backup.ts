@@ -51,7 +51,7 @@ export function register(program: Command): void {
     ],
   })
     .argument('<file>', 'The file to create.')
-    .option('--rate <bytes>', 'The most bytes per second. The default is 32MiB.', parseBytes)
+    .option('--rate <bytes>', 'The most bytes to copy per second. (default: 32MiB)', parseBytes)
     .optionsGroup(FILES_HEADING)
     .option('-f, --config <file>', 'The global configuration.')
     .option('--topic <name>', 'The topic, if the configuration has several.')

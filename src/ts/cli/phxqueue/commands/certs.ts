@@ -66,7 +66,7 @@ export function register(program: Command): void {
   });
   issue
     .argument('<name>', 'Names the holder and the files.')
-    .addOption(new Option('--role <role>', 'What the holder may do.').choices(ROLES).makeOptionMandatory())
+    .addOption(new Option('--role <role>', 'What the holder may do. Required.').choices(ROLES).makeOptionMandatory())
     .option('--hosts <hosts>', 'The names and addresses of a node or gateway. The default is NAME.', parseHosts)
     .option('--force', 'Replace existing files, to renew a certificate.')
     .action(async (name: string, flags: IssueFlags) => report(flags, [await issueFiles(name, flags)]));

@@ -72,7 +72,7 @@ export function register(program: Command): void {
       'phxqueue group replay orders billing --since 2030-01-31T09:00:00Z',
     ],
   })
-    .requiredOption('--since <time>', 'An RFC 3339 time, or a duration before now.', parseSince)
+    .requiredOption('--since <time>', 'An RFC 3339 time, or a duration before now. Required.', parseSince)
     .action(async (queue: string, group: string, options: ClientOptions & { since: string }) => {
       const reply = await post(options, queuePath(queue, 'groups', group, 'replay'), {
         body: { since: options.since },

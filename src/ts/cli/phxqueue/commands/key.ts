@@ -49,7 +49,7 @@ export function register(program: Command): void {
   addClientCommand(parent, 'list', { summary: 'List the keys, without secrets.', examples: ['phxqueue key list'] })
     .option('--all', 'Include revoked keys.')
     .action(listKeys);
-  addClientCommand(parent, 'revoke', { summary: 'Revoke a key for good.', examples: ['phxqueue key revoke shop'] })
+  addClientCommand(parent, 'revoke', { summary: 'Revoke a key permanently.', examples: ['phxqueue key revoke shop'] })
     .argument('<key>', "The key's name or id.")
     .option('--force', 'Revoke it even if it is the last admin key.')
     .action(revokeKey);

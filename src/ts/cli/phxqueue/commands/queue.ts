@@ -6,7 +6,7 @@ import { type Api, queuePath, withApi } from '../api.js';
 import { addClientCommand, addCommand, type ClientOptions } from '../command.js';
 import { type ConfirmOptions, confirm, yesOption } from '../confirm.js';
 import { print, printable, printError, printFields, printResult, printTable } from '../output.js';
-import { addSettings, givenSettings, QUEUE_SETTINGS, settingFields } from '../settings.js';
+import { addSettings, givenSettings, QUEUE_SETTINGS, settingFields, withDefaults } from '../settings.js';
 import { collect, collectPairs, formatAge, integerParser } from '../values.js';
 
 const COUNTS = ['ready', 'in_flight', 'delayed', 'dead'] as const;
@@ -46,17 +46,17 @@ export function register(program: Command): void {
   const create = addClientCommand(parent, 'create', {
     summary: 'Create a queue.',
     details: `The command also succeeds if the queue exists with the given settings.
-      docs/reference/named-queues.md lists the defaults and ranges.`,
+      docs/reference/named-queues.md lists the ranges.`,
     examples: [
       'phxqueue queue create emails',
       'phxqueue queue create orders --partitions 8 --group billing --group shipping --lease 2m',
     ],
   })
     .argument('<queue>', 'The name: 1 to 80 letters, digits, dots, underscores and hyphens.')
-    .option('--partitions <count>', 'The number of partitions. It cannot change later.', integerParser(1))
+    .option('--partitions <count>', 'The number of partitions. It cannot change later. (default: 1)', integerParser(1))
     .option('--group <group>', 'Create this group instead of `default`. May be repeated.', collect)
-    .addOption(new Option('--no-groups', 'Create no group. The queue keeps its messages for one.').conflicts('group'));
-  addSettings(create, QUEUE_SETTINGS)
+    .addOption(new Option('--no-groups', 'Create no group. The messages wait for a later one.').conflicts('group'));
+  addSettings(create, withDefaults(QUEUE_SETTINGS))
     .option('--tag <name=value>', 'Attach a tag. May be repeated.', collectPairs)
     .action(createQueue);
 

@@ -32,7 +32,9 @@ export function register(program: Command): void {
     ],
   });
   const options = [
-    new Option('--data <dir>', 'The data folder.').default('./phxqueue-data'),
+    new Option('--data <dir>', 'The data folder. At the first start, it must be missing or empty.').default(
+      './phxqueue-data',
+    ),
     new Option('--listen <host:port>', 'The address of the HTTP API.').default(new URL(DEFAULT_URL).host),
     new Option('--self <host:port>', 'The address at which the other nodes reach this one.'),
     new Option('--peers <list>', 'The --self addresses of all nodes of a new cluster, separated by commas.'),
@@ -40,7 +42,9 @@ export function register(program: Command): void {
     new Option('--peer-listen <host:port>', 'Listen for the other nodes here instead of on --self.'),
     ...keyOptions(),
     new Option('--insecure', 'Allow unencrypted ports beyond loopback, and API keys beside a peer port without TLS.'),
-    new Option('--engine <name>', 'The log engine.').choices(['auto', 'native', 'portable']).default('auto'),
+    new Option('--engine <name>', 'The log engine. auto uses native (Rust) if it is built, and portable otherwise.')
+      .choices(['auto', 'native', 'portable'])
+      .default('auto'),
     ...tlsOptions(),
   ];
   addServerOptions(command, options).action(run);
