@@ -24,5 +24,3 @@ export async function buildUndici() {
     logLevel: 'error',
   });
 }
-
-if (process.argv[1] === fileURLToPath(import.meta.url)) await buildUndici();

@@ -4,14 +4,16 @@ import { join } from 'node:path';
 import test from 'ava';
 import { createBackup } from '../../src/ts/backup/create.js';
 import { saveBackup } from '../../src/ts/backup/file.js';
-import { SERVE_IDS } from '../../src/ts/protocol/member_list.js';
+import type { Positions } from '../../src/ts/protocol/backup.js';
+import { decodeJson, SERVE_IDS } from '../../src/ts/protocol/member_list.js';
 import { newSecret } from '../../src/ts/protocol/queues/keys.js';
 import { restoreBackup } from '../../src/ts/restore/from_backup.js';
 import { newClusterId, serveTarget } from '../../src/ts/restore/target.js';
+import type { RpcReply } from '../../src/ts/rpc/client/call.js';
 import { RpcClient } from '../../src/ts/rpc/client/client.js';
 import { rpcAddressOf } from '../../src/ts/store_client/operator/member_list.js';
 import { startCluster } from '../serve/fixture.js';
-import { until } from '../support/waiting.js';
+import { TEST_TIMEOUT_MS, until } from '../support/waiting.js';
 import { Api, bodiesOf, Operator, runbook } from './fixture.js';
 
 function stable(text: string): string {
@@ -73,7 +75,8 @@ test.serial('loses nothing that moves between Paxos groups, and follows the cata
   const leased = await api.receiveAll('orders');
   const forward = async (from: number, to: number): Promise<void> => {
     await api.settle('orders', 'nack', leased.slice(from, to), { dead: true });
-    await until('the dead letters have moved', async () => (await api.counts('failed')).ready === to);
+    await until('the dead letters have arrived', async () => (await api.counts('failed')).ready === to);
+    await until('the source has dropped them', async () => (await api.counts('orders')).dead === 0);
   };
   /** What happens before each `positions` call: the choice of a replica, the second cut, and the catalog's cut. */
   const changes = [
@@ -85,11 +88,19 @@ test.serial('loses nothing that moves between Paxos groups, and follows the cata
       await api.call('PUT', 'created', { partitions: 16 });
     },
   ];
-  const client = new RpcClient();
+  const client = new RpcClient({ connect_timeout_ms: TEST_TIMEOUT_MS, socket_timeout_ms: TEST_TIMEOUT_MS });
   t.teardown(() => client.close());
   const call: RpcClient['call'] = async (...args) => {
-    if (Buffer.from(args[3]).includes('positions')) await changes.shift()?.();
-    return client.call(...args);
+    if (!Buffer.from(args[3]).includes('positions')) return client.call(...args);
+    await changes.shift()?.();
+    // If a stall has ended a master's lease, the backup would ask again, and so trigger the next change too early.
+    let reply!: RpcReply;
+    await until('the node leads every Paxos group', async () => {
+      reply = await client.call(...args);
+      const { is_ready, groups } = decodeJson<Positions>(reply.body);
+      return is_ready && groups.every(({ is_master }) => is_master);
+    });
+    return reply;
   };
   const sets = [{ service: 'store', topic_id: SERVE_IDS.topic_id, id: 1, addrs: [rpcAddressOf(old.address)] }] as const;
   const file = join(cluster.folder, 'file');

@@ -5,7 +5,8 @@ import { join } from 'node:path';
 import { freePorts } from '../../harness/free_ports.js';
 import { LocalCluster } from '../../harness/local_cluster.js';
 import { newSecret } from '../../src/ts/protocol/queues/keys.js';
-import { until } from '../support/waiting.js';
+import { LENIENT_PROPOSE_LIMITS } from '../cluster/fixture.js';
+import { assertEventually, until } from '../support/waiting.js';
 import { apiAt, browserTest, serve, Tab } from './fixture.js';
 
 browserTest('an admin creates a restricted key, which is offered only its actions until it is revoked', async (t) => {
@@ -36,7 +37,13 @@ browserTest('an admin creates a restricted key, which is offered only its action
   const tab = await Tab.open(t, url);
   await tab.signIn(secret);
   await tab.row('Queues', 'orders').waitFor();
-  t.deepEqual(await tab.page.getByRole('link').allInnerTexts(), ['PhxQueue', 'Overview', 'orders', '1', 'payouts']);
+  await assertEventually(t, () => tab.page.getByRole('link').allInnerTexts(), [
+    'PhxQueue',
+    'Overview',
+    'orders',
+    '1',
+    'payouts',
+  ]);
   const views = [
     ['', 'payouts', []],
     ['queues/orders', 'Workers', []],
@@ -50,7 +57,7 @@ browserTest('an admin creates a restricted key, which is offered only its action
   for (const [path, text, buttons] of views) {
     await tab.visit(path);
     await tab.sees(text);
-    t.deepEqual(await tab.buttons(), ['Sign out', ...buttons], path);
+    await assertEventually(t, async () => [path, await tab.buttons()], [path, ['Sign out', ...buttons]]);
   }
   await tab.page.reload();
   await tab.follow('Overview');
@@ -66,7 +73,7 @@ browserTest('an admin creates a restricted key, which is offered only its action
   const monitor = await api('POST', 'keys', { name: 'monitor', grants: [{ right: 'monitor', queues: 'pay*' }] });
   await tab.signIn(monitor.secret);
   await tab.sees('Messages per second');
-  t.deepEqual(await tab.rows('Queues').getByRole('link').allInnerTexts(), ['payouts']);
+  await assertEventually(t, () => tab.rows('Queues').getByRole('link').allInnerTexts(), ['payouts']);
   for (const each of [admin, tab]) await each.press('Sign out');
   for (const { page } of [admin, tab]) t.is(await page.evaluate('sessionStorage.length + localStorage.length'), 0);
 });
@@ -95,7 +102,7 @@ browserTest('a killed node, a lost majority and a lost gateway are reported, and
 
 browserTest('a deployment from files shows its pub, and an added group shows what is sent', async (t) => {
   const folder = await mkdtemp(join(tmpdir(), 'phxqueue-console-'));
-  const cluster = await LocalCluster.prepare({ folder, stores: 1, consumers: 0 });
+  const cluster = await LocalCluster.prepare({ folder, stores: 1, consumers: 0, topic: LENIENT_PROPOSE_LIMITS });
   t.teardown(async () => {
     await cluster.stop();
     await rm(folder, { recursive: true, force: true });
@@ -109,12 +116,12 @@ browserTest('a deployment from files shows its pub, and an added group shows wha
   const tab = await Tab.open(t, url);
   await tab.follow('pub-1');
   await tab.row('Groups', 'group-1By cursor').waitFor();
-  t.deepEqual(await tab.buttons(), ['Send a message', 'Add a group']);
+  await assertEventually(t, () => tab.buttons(), ['Send a message', 'Add a group']);
   await tab.follow('Messages');
   await tab.sees('consume by cursor');
   await tab.follow('Settings');
   await tab.sees('pub 1 of the configuration files');
-  t.deepEqual(await tab.buttons(), ['Send a message']);
+  await assertEventually(t, () => tab.buttons(), ['Send a message']);
 
   await tab.follow('Summary');
   await tab.press('Add a group');

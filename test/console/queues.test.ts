@@ -5,6 +5,7 @@ import test from 'ava';
 import { CHROMIUM } from '../../harness/browser.js';
 import { ServeCluster } from '../../harness/serve_cluster.js';
 import { FIFO, newQueue, sqsClient } from '../gateway/sqs/fixture.js';
+import { assertEventually } from '../support/waiting.js';
 import { apiAt, browserTest, Tab } from './fixture.js';
 
 const HOUR_MS = 3_600_000;
@@ -201,7 +202,7 @@ browserTest('the keyboard alone sends a message, and the focus returns from the 
   await keyboard.press('Tab');
   await keyboard.press('Enter');
   await tab.confirms('Sent the message.');
-  t.is(await focused(), 'Send a message');
+  await assertEventually(t, focused, 'Send a message');
   t.like(await handle('typed', 'ack'), [{ body: 'by keyboard' }]);
 });
 

@@ -3,6 +3,7 @@ import { join } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
 import { lineLogger } from '../../src/ts/common/logger.js';
 import { type GatewayOptions, startGateway } from '../../src/ts/gateway/gateway.js';
+import { LENIENT_PROPOSE_LIMITS } from '../cluster/fixture.js';
 import { STORE_ID, TOPIC_ID } from '../store/requests.js';
 import { StoreCluster, type StoreClusterOptions } from '../store/store_fixture.js';
 import { until } from '../support/waiting.js';
@@ -18,7 +19,7 @@ export interface ApiReply {
   readonly body: any;
 }
 
-/** Starts a gateway for a store. The test fails if the gateway logs an error. */
+/** Starts a gateway for a store, and resolves once it can serve requests. The test fails if the gateway logs an error. */
 export async function addGateway(t: ExecutionContext, cluster: StoreCluster, options: Partial<GatewayOptions> = {}) {
   const errors: string[] = [];
   const topology = { topic_id: TOPIC_ID, stores: [{ store_id: STORE_ID, addrs: cluster.addresses, scale: 100 }] };
@@ -34,6 +35,7 @@ export async function addGateway(t: ExecutionContext, cluster: StoreCluster, opt
     await gateway.close();
     if (errors.length > 0) throw new Error(`the gateway logged: ${errors.join('\n')}`);
   });
+  if (options.topology === undefined) await until('the gateway has the keys', () => gateway.keys.isReady());
   let queues = 0;
 
   /** Sends a request with a JSON body. `init` overrides any part of it. */
@@ -67,13 +69,16 @@ export async function startApi(
   store_options: Partial<StoreClusterOptions> = {},
   options: Partial<GatewayOptions> = {},
 ): Promise<Api> {
-  const cluster = await StoreCluster.start(t, { replicas: 1, groups: 2, ...store_options });
+  const cluster = await StoreCluster.start(t, {
+    replicas: 1,
+    groups: 2,
+    topic: LENIENT_PROPOSE_LIMITS,
+    ...store_options,
+  });
   t.teardown(() => {
     if (cluster.fatal.length > 0) throw cluster.fatal[0];
   });
-  const api = await addGateway(t, cluster, options);
-  if (options.topology === undefined) await until('the gateway has the keys', () => api.gateway.keys.isReady());
-  return api;
+  return addGateway(t, cluster, options);
 }
 
 /** Like `startApi`, for all tests of a file. The result is filled in before the first test. */

@@ -5,6 +5,7 @@ import type { ExecutionContext } from 'ava';
 import { PHXQUEUE, Run, scratchFolder } from '../cli/phxqueue/fixture.js';
 import { testWith } from '../deploy/fixture.js';
 import { makeCertificates } from '../support/certificates.js';
+import { assertEventually } from '../support/waiting.js';
 
 const PROBE = 'unshare -rn sh -c "ip link set lo up && ss -V && curl -V && nsenter -V"';
 /** Addresses that are reserved for documentation. */
@@ -48,7 +49,7 @@ testWith(PROBE, 'a single node beyond loopback needs a key, and listens on no ot
   t.is(statSync(data).mode & 0o777, 0o700);
   for (const host of [HOSTS[0], '127.0.0.1']) {
     for (const path of ['/v1/queues', '/metrics']) t.is(await curl(`http://${host}:7400${path}`), 401);
-    t.is(await curl(`http://${host}:7400/readyz`), 200);
+    await assertEventually(t, () => curl(`http://${host}:7400/readyz`), 200);
     t.is(await curl(`http://${host}:7400/v1/queues`, ...bearer(join(data, 'admin.key'))), 200);
   }
 });

@@ -9,6 +9,7 @@ import { RpcClient } from '../../src/ts/rpc/client/client.js';
 import { Transport } from '../../src/ts/sdk/transport.js';
 import { type NodeOptions, settingsOf } from '../../src/ts/serve/options.js';
 import { PHXQUEUE, Run, scratchFolder } from '../cli/phxqueue/fixture.js';
+import { LENIENT_PROPOSE_LIMITS } from '../cluster/fixture.js';
 import { startCluster } from '../serve/fixture.js';
 import { makeCertificates } from '../support/certificates.js';
 import { TEST_TIMEOUT_MS, until } from '../support/waiting.js';
@@ -17,7 +18,13 @@ const WARNING = /API keys are on, but the stores may accept callers without a ce
 
 async function prepareFiles(t: ExecutionContext) {
   const folder = scratchFolder(t);
-  const cluster = await LocalCluster.prepare({ folder, stores: 1, consumers: 0, groups: 2 });
+  const cluster = await LocalCluster.prepare({
+    folder,
+    stores: 1,
+    consumers: 0,
+    groups: 2,
+    topic: LENIENT_PROPOSE_LIMITS,
+  });
   t.teardown(() => cluster.stop());
   return { folder, cluster, conf: join(folder, 'etc/store_server.0.conf') };
 }

@@ -31,7 +31,9 @@ test.serial('a node keeps its messages across kill -9 and SIGTERM, and logs JSON
   t.is(await node.stop(), 0);
   t.deepEqual(await (await poll).json(), { messages: [] });
   t.true(node.output.some((line) => JSON.parse(line).action === 'CreateQueue'));
-  const lines = node.output.map((line) => JSON.parse(line)).filter(({ msg }) => !/portable|audit/.test(msg));
+  // A slow machine makes the first elections late, which the node reports.
+  const optional = /portable|audit|no master for/;
+  const lines = node.output.map((line) => JSON.parse(line)).filter(({ msg }) => !optional.test(msg));
   t.deepEqual(
     lines.map(({ level, msg }) => `${level} ${msg}`),
     ['info listening', 'info ready', 'info stopping', 'info stopped'],

@@ -28,18 +28,18 @@ export class Caller {
 
   async add(queue_id: number, texts: readonly string[]): Promise<bigint> {
     const items = texts.map((text) => testItem(text));
-    return decode('AddResponse', await this.#call('Add', addBody(queue_id, items))).cursor_id;
+    return decode('AddResponse', await this.call('Add', addBody(queue_id, items))).cursor_id;
   }
 
   /** Sends the same Add `times` times. */
   async addRepeatedly(body: Uint8Array, times: number): Promise<void> {
-    for (let time = 0; time < times; time += 1) await this.#call('Add', body);
+    for (let time = 0; time < times; time += 1) await this.call('Add', body);
   }
 
   async get(queue_id: number, prev: bigint, next: bigint, more: Init<GetRequest> = {}): Promise<GetResponse> {
     const request = { topic_id: TOPIC_ID, store_id: STORE_ID, queue_id, limit: 1_000, consumer_group_id: 1 };
     const body = encode('GetRequest', { ...request, ...more, prev_cursor_id: prev, next_cursor_id: next });
-    return decode('GetResponse', await this.#call('Get', body));
+    return decode('GetResponse', await this.call('Get', body));
   }
 
   /** Returns all unacknowledged items. It loops because one Get may stop early at its time limit. */
@@ -67,7 +67,8 @@ export class Caller {
     return handed_over;
   }
 
-  async #call(method: string, body: Uint8Array): Promise<Uint8Array> {
+  /** Calls a method on the master, and resolves to the body of its reply. */
+  async call(method: string, body: Uint8Array): Promise<Uint8Array> {
     let reply: Uint8Array | null = null;
     await this.#cluster.until(`${method} is answered`, async () => {
       for (const address of this.#cluster.addresses) reply ??= await this.#tryAt(address, method, body);

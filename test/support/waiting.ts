@@ -1,4 +1,6 @@
 import { setTimeout as delay } from 'node:timers/promises';
+import { isDeepStrictEqual } from 'node:util';
+import type { ExecutionContext } from 'ava';
 import { assert } from '../../src/ts/errors.js';
 
 /**
@@ -22,6 +24,9 @@ export async function until(what: string, holds: () => boolean | Promise<boolean
 /** Poll interval for conditions that hold only briefly, and for conditions whose check also advances the test. */
 export const SHORT_POLL_MS = 10;
 
+/** Poll interval for conditions whose check makes a request or runs a program. */
+const REQUEST_POLL_MS = 100;
+
 /** Like `until`, but resolves to the first result of `find` that is not undefined. */
 export async function untilFound<T>(what: string, find: () => T | undefined): Promise<T> {
   let found: T | undefined;
@@ -32,4 +37,15 @@ export async function untilFound<T>(what: string, find: () => T | undefined): Pr
   await until(what, isFound, SHORT_POLL_MS);
   assert(found !== undefined, what);
   return found;
+}
+
+/** Asserts that `read` returns `expected` within `TEST_TIMEOUT_MS`. A failure shows the last value that it returned. */
+export async function assertEventually(t: ExecutionContext, read: () => unknown, expected: unknown): Promise<void> {
+  const deadline_ms = performance.now() + TEST_TIMEOUT_MS;
+  let actual = await read();
+  while (!isDeepStrictEqual(actual, expected) && performance.now() < deadline_ms) {
+    await delay(REQUEST_POLL_MS);
+    actual = await read();
+  }
+  t.deepEqual(actual, expected);
 }

@@ -11,6 +11,7 @@ import { LockClient } from '../../src/ts/lock_client/lock_client.js';
 import { Producer } from '../../src/ts/producer/producer.js';
 import { Transport } from '../../src/ts/sdk/transport.js';
 import { Run, scratchFolder } from '../cli/phxqueue/fixture.js';
+import { LENIENT_PROPOSE_LIMITS, NO_LEADER_BALANCING } from '../cluster/fixture.js';
 import { fullTest } from '../support/tiers.js';
 import { LONG_PRODUCER_TIMEOUTS, TEST_TIMEOUT_MS, until } from '../support/waiting.js';
 import { example, shell } from './guide.js';
@@ -20,7 +21,8 @@ const ITEM = { pub_id: 1, handle_id: 2 };
 /** Prepares a deployment and the certificates of the guide, and returns the `tls` option of the guide's client. */
 async function prepare(t: ExecutionContext, options: Omit<LocalClusterOptions, 'folder'>) {
   const folder = scratchFolder(t);
-  const cluster = await LocalCluster.prepare({ folder, ...options });
+  const topic = { ...LENIENT_PROPOSE_LIMITS, ...NO_LEADER_BALANCING };
+  const cluster = await LocalCluster.prepare({ folder, topic, ...options });
   t.teardown(() => cluster.stop());
   await shell(folder, example('certs init --nodes') + example('--role client'));
   const files: TlsFiles = JSON.parse(example('"cert_file"'));

@@ -1,4 +1,5 @@
 /** Follows docs/operations/tls.md with real `phxqueue serve` processes. */
+import { randomUUID } from 'node:crypto';
 import { readFileSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
@@ -9,7 +10,7 @@ import { Transport } from '../../src/ts/sdk/transport.js';
 import { PHXQUEUE, Run, scratchFolder } from '../cli/phxqueue/fixture.js';
 import { startCluster } from '../serve/fixture.js';
 import { makeCertificates } from '../support/certificates.js';
-import { TEST_TIMEOUT_MS, until } from '../support/waiting.js';
+import { assertEventually, TEST_TIMEOUT_MS, until } from '../support/waiting.js';
 import { example, shell } from './guide.js';
 
 const QUEUE = '/v1/queues/orders';
@@ -57,7 +58,8 @@ class Load {
     const received: Record<string, string[]> = Object.fromEntries(KEYS.map((key) => [key, []]));
     await until('the queue is empty', async () => {
       type Reply = { messages: { key: string; body: string; receipt: string }[] };
-      const { messages } = await this.request<Reply>('POST', `${QUEUE}/receive`, { max: 1_000, per_key: 250 });
+      const receive = { max: 1_000, per_key: 250, request_id: randomUUID() };
+      const { messages } = await this.request<Reply>('POST', `${QUEUE}/receive`, receive);
       for (const { key, body } of messages) received[key]?.push(body);
       if (messages.length > 0) await this.request('POST', `${QUEUE}/ack`, { receipts: messages.map((m) => m.receipt) });
       return Object.values(received).flat().length >= Object.values(this.sent).flat().length;
@@ -157,11 +159,11 @@ test.serial('no send fails while a cluster turns TLS on, renews a certificate an
 
   t.deepEqual(load.failures, []);
   t.deepEqual(await load.drain(), load.sent);
-  const { members } = await load.request<{ members: { ready: boolean }[] }>('GET', '/v1/cluster/members');
-  t.deepEqual(
-    members.map(({ ready }) => ready),
-    [true, true, true],
-  );
+  const readiness = async (): Promise<boolean[]> => {
+    const { members } = await load.request<{ members: { ready: boolean }[] }>('GET', '/v1/cluster/members');
+    return members.map(({ ready }) => ready);
+  };
+  await assertEventually(t, readiness, [true, true, true]);
 });
 
 test.serial(

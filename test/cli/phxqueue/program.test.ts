@@ -14,6 +14,7 @@ import { readLines } from '../../../src/ts/cli/phxqueue/input.js';
 import { jsonLine, printable } from '../../../src/ts/cli/phxqueue/output.js';
 import { createProgram } from '../../../src/ts/cli/phxqueue/program.js';
 import { formatAge, formatDuration, parseBytes, parseDuration } from '../../../src/ts/cli/phxqueue/values.js';
+import { refusingUrl } from '../../sdk/client/fake_server.js';
 import { PHXQUEUE, Run, scratchFolder } from './fixture.js';
 
 const run = (...args: string[]): Promise<Run> => new Run(PHXQUEUE, args).ended();
@@ -28,7 +29,7 @@ async function scriptedServer(t: ExecutionContext, replies: readonly object[]) {
   });
   await once(server.listen(0, '127.0.0.1'), 'listening');
   t.teardown(() => void server.close());
-  return { url: `http://127.0.0.1:${(server.address() as AddressInfo).port}`, requests, server };
+  return { url: `http://127.0.0.1:${(server.address() as AddressInfo).port}`, requests };
 }
 
 test('every command has a description and examples', (t) => {
@@ -103,8 +104,7 @@ for (const [args, message] of [
 }
 
 test('without a server, the error says how to start one', async (t) => {
-  const { url, server } = await scriptedServer(t, []);
-  await once(server.close(), 'close');
+  const url = await refusingUrl(t);
   const { status, stderr } = await run('queue', 'list', '--url', url);
   t.is(status, 1);
   t.true(stderr.includes(url) && stderr.includes('phxqueue serve'), stderr);

@@ -1,4 +1,4 @@
-/** Slow, idle, oversized and broken connections, overload, and shutdown. */
+/** Slow, idle, oversized and broken connections, overload, and shutdown. The tests with short timeouts are serial. */
 import test, { type ExecutionContext } from 'ava';
 import type { GatewayContext } from '../../../src/ts/gateway/api/route.js';
 import type { GatewayOptions } from '../../../src/ts/gateway/gateway.js';
@@ -31,7 +31,7 @@ async function replyOf(connection: RawConnection) {
   return { retry_after: headers.get('retry-after'), ...JSON.parse(body.toString()) };
 }
 
-test('a silent connection, slow headers and a slow body get 408 and are closed', async (t) => {
+test.serial('a silent connection, slow headers and a slow body get 408 and are closed', async (t) => {
   const { connect, idle, queue } = await setUp(t, { headers_timeout_ms: 200, request_timeout_ms: 400 });
   const texts = ['', 'POST /v1/queues HTTP/1.1\r\nHost: loc', postText(`${queue.path}/send`, 'half', 8)];
   for (const connection of await Promise.all(texts.map(connect))) {
@@ -42,7 +42,7 @@ test('a silent connection, slow headers and a slow body get 408 and are closed',
   t.is((await queue.get()).sent, 0);
 });
 
-test('a long poll outlasts the time limit for a request, and an idle connection is then closed', async (t) => {
+test.serial('a long poll outlasts the time limit for a request, and an idle connection is then closed', async (t) => {
   const { connect, queue } = await setUp(t, { headers_timeout_ms: 2_000, request_timeout_ms: 2_000, keep_alive_ms: 1 });
   const connection = await connect(postText(`${queue.path}/receive`, '{"wait_ms":3000}'));
   t.like(await replyOf(connection), { messages: [] });
@@ -187,14 +187,13 @@ for (const late of ['release', 'lease']) {
   });
 }
 
-test('a client that stops reading a large reply is disconnected, and costs no attempt', async (t) => {
-  const { own, context, connect, queue } = await setUp(t, { silence_timeout_ms: 1_500 });
+test.serial('a client that stops reading a large reply is disconnected, and costs no attempt', async (t) => {
+  const { context, connect, queue } = await setUp(t, { silence_timeout_ms: 1_500 });
   // JSON needs six bytes for each of these characters, so the reply exceeds the buffers of the operating system.
   await queue.send(...Array(4).fill('\u0001'.repeat(MIB)));
-  // With these cached, the gateway asks for the leases before the connection can time out.
-  await until('the keys are known', () => own.gateway.keys.isReady());
+  // With a cached queue and no wait, the gateway asks for the leases before the connection can time out.
   await context.client.catalog.getQueue(queue.name);
-  const connection = await connect(postText(`${queue.path}/receive`, LONG_POLL));
+  const connection = await connect(postText(`${queue.path}/receive`, '{"max":100}'));
   connection.socket.pause();
   await until('the release', async () => {
     const [{ received, ready }] = (await queue.get()).groups;

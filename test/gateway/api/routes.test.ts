@@ -1,3 +1,4 @@
+// The tests with large bodies are serial, because they block the event loop that the store and the gateway share.
 import { randomBytes } from 'node:crypto';
 import test from 'ava';
 import { HOUR_MS, shareGateway } from '../fixture.js';
@@ -68,7 +69,7 @@ test('queues are listed by name in pages', async (t) => {
   t.like(last, { queues: [{ name: 'z3', sent: undefined }], next: null });
 });
 
-test('bodies come back byte for byte from both routes that send', async (t) => {
+test.serial('bodies come back byte for byte from both routes that send', async (t) => {
   const texts = ['', '😀 é\u0000\r\n"\\', '\ufeffmark', '{"id":18446744073709551615, "x":1.0}', '\u0001'.repeat(MIB)];
   const binary = [Buffer.from([0xff, 0xfe, 0]), Buffer.from([0xed, 0xa0, 0x80]), randomBytes(MIB)];
   const queue = await openQueue(api);
@@ -106,7 +107,7 @@ test('a dedup_id or a producer sequence stores a repeated send once', async (t) 
   t.is((await queue.get()).sent, 4);
 });
 
-test('a request may have 1,000 messages or receipts, and a reply stops at 8 MiB', async (t) => {
+test.serial('a request may have 1,000 messages or receipts, and a reply stops at 8 MiB', async (t) => {
   const queue = await openQueue(api);
   const ids = await queue.send(...Array(1_000).fill('m'));
   const received = await queue.receive();

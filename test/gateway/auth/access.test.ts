@@ -5,6 +5,7 @@ import type { FastifyInstance, RouteOptions } from 'fastify';
 import { checkRouteRule } from '../../../src/ts/gateway/auth/route_rules.js';
 import { startGateway } from '../../../src/ts/gateway/gateway.js';
 import { newSecret, RIGHTS, type Right } from '../../../src/ts/protocol/queues/keys.js';
+import { assertEventually } from '../../support/waiting.js';
 import { HOUR_MS } from '../fixture.js';
 import { ADMIN, addKeyedGateway, type KeyedApi, send, startStore } from './fixture.js';
 
@@ -108,7 +109,8 @@ test.serial('every route refuses every key without its right, and nothing change
       if (status !== 403)
         failures.push(`${method} ${url}, which checks callers by itself, answers ${status} to no key`);
     } else if (ruleOf(endpoint) === 'public') {
-      await expect('no', null, [200]);
+      // Readiness lapses for a moment after a stall.
+      await assertEventually(t, async () => [line, (await api.call(null, line)).status], [line, 200]);
     } else {
       for (const [who, secret] of Object.entries(invalid)) await expect(who, secret, [401]);
       for (const { right, pattern, secret } of keys) {

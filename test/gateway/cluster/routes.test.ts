@@ -10,7 +10,7 @@ import { FEATURE_LEVEL_MAX } from '../../../src/ts/paxos/features/levels.js';
 import { RpcClient } from '../../../src/ts/rpc/client/client.js';
 import { message, receiptsOf, receiveAll, sendAll, startQueues } from '../../store/named_queues/fixture.js';
 import { STORE_ID, TOPIC_ID } from '../../store/requests.js';
-import { until } from '../../support/waiting.js';
+import { assertEventually, until } from '../../support/waiting.js';
 
 async function start(t: ExecutionContext, replicas: number) {
   const { cluster, client } = await startQueues(t, { replicas });
@@ -73,11 +73,11 @@ test.serial('reports a healthy cluster, a stopped node, and the loss of the majo
       .on('error', () => undefined),
   );
   await once(frozen.listen(cluster.addresses[1]?.port, '127.0.0.1').unref(), 'listening');
-  const lost = await poll<ClusterJson>('/v1/cluster', ({ health }) => health.status === 'unavailable');
-  t.is(lost.health.reason, `There is no majority: 2 of 3 nodes cannot be reached (${second}, ${third}).`);
-  const readiness = await fetch(`${url}/readyz`);
-  t.deepEqual([readiness.status, await readiness.text()], [503, `${lost.health.reason}\n`]);
-  t.like(await call('/v1/stats'), { complete: false });
+  const reason = `There is no majority: 2 of 3 nodes cannot be reached (${second}, ${third}).`;
+  await assertEventually(t, async () => (await call('/v1/cluster')).health, { status: 'unavailable', reason });
+  const readiness = () => fetch(`${url}/readyz`).then(async (reply) => [reply.status, await reply.text()]);
+  await assertEventually(t, readiness, [503, `${reason}\n`]);
+  await assertEventually(t, async () => (await call('/v1/stats')).complete, false);
   frozen.close();
 });
 
@@ -89,8 +89,11 @@ test.serial('counts, sorts, searches and pages the queues, including pubs', asyn
   await sendAll(client, 'refunds', message('later', { delay_ms: 3_600_000 }));
   await receiveAll(client, 'Orders', 1, { group: 'billing', lease_ms: 3_600_000 });
   await client.catalog.setPaused('Orders', 'audit', true);
-  const all = await poll<StatsJson>('/v1/stats', ({ queues }) => queues[0]?.paused_groups.length === 1);
-  t.like(all, { complete: true, totals: { queues: 3, ready: 7, in_flight: 1, delayed: 1, dead: 0 } });
+  const all = await poll<StatsJson>(
+    '/v1/stats',
+    ({ complete, queues }) => complete && queues[0]?.paused_groups.length === 1,
+  );
+  t.like(all, { totals: { queues: 3, ready: 7, in_flight: 1, delayed: 1, dead: 0 } });
   t.like(all.queues[0], { name: 'Orders', ready: 7, paused_groups: ['audit'], unattended_groups: [] });
   const names = async (query: string) =>
     (await call(`/v1/stats?${query}`)).queues.map(({ name }: { name: string }) => name);

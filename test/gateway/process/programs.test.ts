@@ -6,6 +6,7 @@ import { join, resolve } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
 import { freePorts } from '../../../harness/free_ports.js';
 import { LocalCluster, type LocalClusterOptions } from '../../../harness/local_cluster.js';
+import { LENIENT_PROPOSE_LIMITS } from '../../cluster/fixture.js';
 import { until } from '../../support/waiting.js';
 
 const PHXQUEUE = resolve('bin/phxqueue');
@@ -24,7 +25,13 @@ async function curl(...args: string[]) {
 
 async function prepare(t: ExecutionContext, options: Partial<LocalClusterOptions> = {}) {
   const folder = await mkdtemp(join(tmpdir(), 'phxqueue-api-'));
-  const cluster = await LocalCluster.prepare({ folder, stores: 1, consumers: 0, ...options });
+  const cluster = await LocalCluster.prepare({
+    folder,
+    stores: 1,
+    consumers: 0,
+    topic: LENIENT_PROPOSE_LIMITS,
+    ...options,
+  });
   t.teardown(async () => {
     await cluster.stop();
     await rm(folder, { recursive: true, force: true });
@@ -52,9 +59,13 @@ test.serial("an item of test_producer_echo_main is received with curl through a 
     /^phxqueue_paxos_feature_level.*^phxqueue_api_requests_total/ms,
   );
 
-  const status = await run(PHXQUEUE, ['cluster', 'status', '--url', url]);
+  // A stall makes the node lose its master lease for a moment, and the command then exits with 1.
+  let status = { code: null as unknown, output: '' };
+  await until('the status is good', async () => {
+    status = await run(PHXQUEUE, ['cluster', 'status', '--url', url]);
+    return status.code === 0;
+  });
   t.regex(status.output, /^healthy: The node is ready\.\n.*^1 +127\.0\.0\.1:\d+ +ready +voter /ms);
-  t.is(status.code, 0);
   t.regex((await run(PHXQUEUE, ['cluster', 'reconcile', '--url', url])).output, /^Clean/m);
   const refused = await run(PHXQUEUE, ['cluster', 'upgrade', '--level', '99', '--url', url]);
   t.regex(refused.output, /replica 1 supports only feature level/);

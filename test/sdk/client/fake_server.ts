@@ -38,6 +38,8 @@ export async function fakeServer(
       response.destroy();
     }
   });
+  // After a stall, the server could otherwise close an idle connection just as the client reuses it.
+  server.keepAliveTimeout = 0;
   await once(server.listen(0, '127.0.0.1'), 'listening');
   const close = () => server.close().closeAllConnections();
   t.teardown(close);

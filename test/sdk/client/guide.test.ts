@@ -20,7 +20,9 @@ function complete({ language, code }: Snippet, webhook_url: string): string {
     ${code.includes('.receive(') ? SEND_ONE : ''}
     ${code}
     ${has_worker ? SEND_ONE : ''}
-    while (${has_worker} && (await emails.group('${group}').info()).ready > 0) {
+    // A closing client releases a leased message whose handler has not started, so this also waits for the leases.
+    const isBusy = ({ ready, inFlight }) => ready + inFlight > 0;
+    while (${has_worker} && isBusy(await emails.group('${group}').info())) {
       await new Promise((resolve) => setTimeout(resolve, 50));
     }
     await client.close();`;

@@ -12,7 +12,6 @@ import { newName, sharedServer } from './fixture.js';
 const url = await sharedServer();
 const folder = mkdtempSync(join(tmpdir(), 'phxqueue-bundles-'));
 test.after.always(() => rmSync(folder, { recursive: true }));
-test.before(() => node('scripts/build_undici.mjs'));
 
 /** Returns all that a process prints, so that a warning fails the test too. */
 async function node(...args: string[]): Promise<string> {

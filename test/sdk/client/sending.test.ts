@@ -1,3 +1,4 @@
+// A test is serial if it has a short timeout, or if it blocks the client or the server for long enough to cause one.
 import test from 'ava';
 import { z } from 'zod';
 import { bytesCodec, connect, PhxQueueError, SendBatchError, textCodec } from '../../../src/ts/index.js';
@@ -26,7 +27,7 @@ test('a message arrives with its id, key, headers and time', async (t) => {
   t.true(Number(message?.sentAt) > 0);
 });
 
-test('bodies come back byte for byte', async (t) => {
+test.serial('bodies come back byte for byte', async (t) => {
   const queue = await (await open(t, url)).createQueue(newName(), { codec: bytesCodec, ...SETTINGS });
   const texts = ['🙂👩‍👩‍👧', '{"id":18446744073709551615, "n":-9223372036854775807}', '', '\ufeffBOM', '\0\r\n"\\'];
   const bodies = [
@@ -87,7 +88,7 @@ test('delays and deduplication ids reach the server', async (t) => {
   t.deepEqual((await all(queue.peek({ state: 'delayed' }))).map(({ body }) => body).sort(), ['delayed', 'timed']);
 });
 
-test('concurrent sends, extensions and acks share requests', async (t) => {
+test.serial('concurrent sends, extensions and acks share requests', async (t) => {
   const counter = await proxy(t, url, (_, forward) => forward());
   const queue = await (await open(t, counter.url)).createQueue(newName(), SETTINGS);
   await Promise.all(range(1_500).map((n) => queue.send(n)));
@@ -175,7 +176,7 @@ test('an aborted send says whether the message may be stored', async (t) => {
   t.deepEqual(await readyBodies(queue), ['in flight', 'next']);
 });
 
-test('a send gives up after timeoutMs, and never takes a reply without results for a success', async (t) => {
+test.serial('a send gives up after timeoutMs, and never takes a reply without results for a success', async (t) => {
   const { url: fake } = await fakeServer(t, ({ method, path }) => {
     if (method === 'GET') return { body: { queues: [] } };
     return path.includes('empty') ? { body: { results: [] } } : 'reset';
@@ -222,24 +223,27 @@ test('close waits for the sends in progress, and later calls fail', async (t) =>
   }
 });
 
-test('sends stay within the sequence numbers that a server remembers while an early request stalls', async (t) => {
-  const stalled = gate();
-  const { url: fake, seen } = await fakeServer(t, async ({ body }) => {
-    if (body?.producer.first_sequence === 1) await stalled.opened;
-    return { body: { queues: [], results: body?.messages.map(() => ({ id: 'id' })) } };
-  });
-  const queue = (await open(t, fake)).queue('any');
-  const sends = range(17_000).map((n) => queue.send(n));
-  await sends[16_383];
-  stalled.open();
-  await Promise.all(sends);
-  const spans = seen.filter(isSend).map(({ body: { producer, messages } }) => {
-    return producer.first_sequence + messages.length - producer.settled_below;
-  });
-  t.is(Math.max(...spans), 16_384);
-});
+test.serial(
+  'sends stay within the sequence numbers that a server remembers while an early request stalls',
+  async (t) => {
+    const stalled = gate();
+    const { url: fake, seen } = await fakeServer(t, async ({ body }) => {
+      if (body?.producer.first_sequence === 1) await stalled.opened;
+      return { body: { queues: [], results: body?.messages.map(() => ({ id: 'id' })) } };
+    });
+    const queue = (await open(t, fake)).queue('any');
+    const sends = range(17_000).map((n) => queue.send(n));
+    await sends[16_383];
+    stalled.open();
+    await Promise.all(sends);
+    const spans = seen.filter(isSend).map(({ body: { producer, messages } }) => {
+      return producer.first_sequence + messages.length - producer.settled_below;
+    });
+    t.is(Math.max(...spans), 16_384);
+  },
+);
 
-test('a full buffer refuses sends until earlier ones have ended', async (t) => {
+test.serial('a full buffer refuses sends until earlier ones have ended', async (t) => {
   const queue = await (await open(t, url)).createQueue(newName());
   const [controller, body] = [new AbortController(), 'x'.repeat(2 ** 20 - 2)];
   const sends = range(257).map(() => queue.send(body, { signal: controller.signal }).catch(({ code }) => code));
@@ -250,7 +254,6 @@ test('a full buffer refuses sends until earlier ones have ended', async (t) => {
   t.deepEqual(await readyBodies(queue), ['small']);
 });
 
-// It is serial because it keeps both the client and the server busy.
 test.serial('messages that together have more headers than a request may have are all stored', async (t) => {
   const queue = await (await open(t, url)).createQueue<number>(newName(), SETTINGS);
   const headers = Object.fromEntries(range(500).map((at) => [`h${at}`, '']));

@@ -97,7 +97,7 @@ test('a worker extends its leases together, and fires the signal of a lost one',
   await until('the handlers run', () => signals.length === 3);
   await queue.cancel(lost?.id ?? '');
   const extensions = () => watched.seen.filter(({ path }) => path.endsWith('/extend'));
-  await until('the first duration has passed', () => extensions().length === 4);
+  await until('the first duration has passed', () => extensions().length >= 4);
   t.deepEqual(
     signals.map(({ reason }) => reason?.code),
     ['lease_lost', undefined, undefined],

@@ -8,20 +8,28 @@ import { FIRST_PARTITION_NUMBER } from '../../../src/ts/protocol/queues/limits.j
 import { QUEUE_METHODS, type QueueMethod } from '../../../src/ts/protocol/queues/methods.js';
 import { toPatch } from '../../../src/ts/protocol/queues/settings.js';
 import { RetCode, retCodeName, TransportResult } from '../../../src/ts/protocol/ret_code.js';
+import type { RpcReply } from '../../../src/ts/rpc/client/call.js';
 import { RpcClient } from '../../../src/ts/rpc/client/client.js';
 import { SEND_BODY_BYTES_MAX } from '../../../src/ts/store/named_queues/service.js';
 import { IS_FULL } from '../../support/tiers.js';
-import { TEST_TIMEOUT_MS } from '../../support/waiting.js';
+import { TEST_TIMEOUT_MS, until } from '../../support/waiting.js';
 import { addBody, TOPIC_ID, testItem } from '../requests.js';
 import { bodiesOf, message, receiptsOf, sendAll } from './fixture.js';
 import { numbered, shareStore } from './shared_store.js';
 
 const store = shareStore();
-const rpc = new RpcClient({ socket_timeout_ms: TEST_TIMEOUT_MS });
+const rpc = new RpcClient({ connect_timeout_ms: TEST_TIMEOUT_MS, socket_timeout_ms: TEST_TIMEOUT_MS });
 test.after.always(() => rpc.close());
 
-const call = (method: string, body: Uint8Array) =>
-  rpc.call(store.cluster.addresses[0] ?? { ip: '127.0.0.1', port: 0 }, 'store', method, body);
+/** Waits out NO_MASTER as a client must, because a stall of the process outlasts the lease even of a single replica. */
+async function call(method: string, body: Uint8Array): Promise<RpcReply> {
+  let reply!: RpcReply;
+  await until('the store has a master', async () => {
+    reply = await rpc.call(store.cluster.addresses[0] ?? { ip: '127.0.0.1', port: 0 }, 'store', method, body);
+    return reply.result !== RetCode.NO_MASTER;
+  });
+  return reply;
+}
 
 /** Resolves to the reason of a QueueError, or else to the name of the return code. */
 async function outcomeOf(method: QueueMethod, request: object): Promise<string> {

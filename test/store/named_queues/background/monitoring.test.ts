@@ -3,6 +3,7 @@ import test from 'ava';
 import { decode, encode } from '../../../../src/ts/protocol/messages.js';
 import { RpcClient } from '../../../../src/ts/rpc/client/client.js';
 import { Ledger } from '../../../../src/ts/store/leases/ledger.js';
+import { TEST_TIMEOUT_MS } from '../../../support/waiting.js';
 import { message, receiptsOf, receiveAll, sendAll, startQueues } from '../fixture.js';
 
 test.serial('the metrics add up the partitions of each queue and group, and end with the queue', async (t) => {
@@ -48,7 +49,7 @@ test.serial('the metrics add up the partitions of each queue and group, and end 
 
 test.serial('Reconcile is clean until a message leaves a group without being accounted for', async (t) => {
   const { cluster, client } = await startQueues(t);
-  const rpc = new RpcClient();
+  const rpc = new RpcClient({ connect_timeout_ms: TEST_TIMEOUT_MS, socket_timeout_ms: TEST_TIMEOUT_MS });
   t.teardown(() => rpc.close());
   const reconcile = async () => {
     const request = encode('StringValue', { value: '' });

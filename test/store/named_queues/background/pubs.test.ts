@@ -6,7 +6,6 @@ import { Producer } from '../../../../src/ts/producer/producer.js';
 import { encode } from '../../../../src/ts/protocol/messages.js';
 import { FIRST_PARTITION_NUMBER } from '../../../../src/ts/protocol/queues/limits.js';
 import { EntryState } from '../../../../src/ts/protocol/queues/methods.js';
-import { RpcClient } from '../../../../src/ts/rpc/client/client.js';
 import { LONG_PRODUCER_TIMEOUTS, until } from '../../../support/waiting.js';
 import { Caller } from '../../caller.js';
 import { addBody, NO_CURSOR, STORE_ID, TOPIC_ID, testItem } from '../../requests.js';
@@ -58,8 +57,8 @@ test('pubs appear as queues whose settings and cursor groups belong to the files
 
 test('a lease group sees what a Producer sent, but not the retries and redrives of a cursor group', async (t) => {
   const { cluster, client, options, enqueue } = await startPubs(t);
-  const [caller, rpc, dead_letters] = [new Caller(t, cluster), new RpcClient(), new DeadLetters(options)];
-  t.teardown(() => Promise.all([rpc.close(), dead_letters.close()]).then(() => undefined));
+  const [caller, dead_letters] = [new Caller(t, cluster), new DeadLetters(options)];
+  t.teardown(() => dead_letters.close());
   await client.catalog.putGroup('pub-1', 'workers');
   await enqueue(1, 'for all', { uin: 42n, user_cookies: { trace: '7' } });
   await enqueue(1, 'for group 1', { consumer_group_ids: [1] });
@@ -75,7 +74,7 @@ test('a lease group sees what a Producer sent, but not the retries and redrives 
     return { queue_id: 0, cursor_id: item.cursor_id, consumer_group_id: 1, pub_id: 1, item: encode('QItem', item) };
   });
   const bury = encode('BuryRequest', { topic_id: TOPIC_ID, store_id: STORE_ID, letters });
-  for (const address of cluster.addresses) await rpc.call(address, 'store', 'Bury', bury);
+  await caller.call('Bury', bury);
   const buried = await dead_letters.list(STORE_ID);
   t.is(buried.length, 2);
   for (const { letter_id } of buried) await dead_letters.redrive(STORE_ID, letter_id);
