@@ -14,7 +14,11 @@ const SCALARS: Readonly<Record<string, fc.Arbitrary<unknown>>> = {
   fixed64: fc.bigInt(0n, 2n ** 64n - 1n),
   int32: fc.integer(),
   int64: fc.oneof(fc.maxSafeInteger(), fc.nat(300)),
-  string: fc.string({ unit: 'grapheme' }),
+  string: fc.oneof(
+    fc.string({ unit: 'grapheme' }),
+    fc.string({ unit: 'binary-ascii', maxLength: 200, size: 'max' }),
+    fc.string(),
+  ),
   uint32: fc.nat(2 ** 32 - 1),
 };
 

@@ -48,6 +48,8 @@ test.serial('int64 fields work if the application has turned off Long support in
 
 test('message ids and receipts keep their textual forms', (t) => {
   t.is(formatMessageId(QUEUE, { index: 3, id: 2 ** 52 + 255 }), '01234567-89ab-8003-8010-0000000000ff');
+  t.is(formatMessageId(QUEUE, { index: 3, id: 2 ** 48 - 1 }), '01234567-89ab-8003-8000-ffffffffffff');
+  t.is(formatMessageId(QUEUE, { index: 3, id: 2 ** 48 }), '01234567-89ab-8003-8001-000000000000');
   t.is(formatReceipt(QUEUE, { group_id: 1, index: 3, id: 36, lease: 35 }), '2rrvthnxtr.7.1.3.10.z');
 });
 

@@ -1,6 +1,9 @@
 /** Writes protobuf values for the generated codecs of batches, which compute the size of a message first. */
 import { varintBytes, writeVarint } from './varint.js';
 
+/** Up to this length, which covers most keys, a loop over a text is faster than the calls into Node.js. */
+const SHORT_TEXT_LENGTH_MAX = 36;
+
 /** The encoded size of a value of each protobuf type, without its tag. */
 export const SIZE_OF = {
   bool: (_value: boolean): number => 1,
@@ -10,7 +13,7 @@ export const SIZE_OF = {
   int32: (value: number): number => SIZE_OF.int64(value | 0),
   int64: (value: number): number => (isUnsigned(value) ? varintBytes(value) : wideVarint(value).length),
   bytes: (value: Uint8Array): number => SIZE_OF.delimited(value.length),
-  string: (value: string): number => SIZE_OF.delimited(Buffer.byteLength(value)),
+  string: (value: string): number => SIZE_OF.delimited(isShortAscii(value) ? value.length : Buffer.byteLength(value)),
   /** The size of some content together with its length. */
   delimited: (content_bytes: number): number => varintBytes(content_bytes) + content_bytes,
   /** The size of the content of a packed list. */
@@ -58,8 +61,14 @@ export class WireWriter {
   }
 
   string(value: string): void {
-    this.uint32(Buffer.byteLength(value));
-    this.pos += this.buffer.write(value, this.pos);
+    if (isShortAscii(value)) {
+      this.uint32(value.length);
+      for (let at = 0; at < value.length; at += 1) this.buffer[this.pos + at] = value.charCodeAt(at);
+      this.pos += value.length;
+    } else {
+      this.uint32(Buffer.byteLength(value));
+      this.pos += this.buffer.write(value, this.pos);
+    }
   }
 
   #raw(bytes: ArrayLike<number>): void {
@@ -67,6 +76,12 @@ export class WireWriter {
     this.buffer.set(bytes, this.pos);
     this.pos += bytes.length;
   }
+}
+
+function isShortAscii(text: string): boolean {
+  if (text.length > SHORT_TEXT_LENGTH_MAX) return false;
+  for (let at = 0; at < text.length; at += 1) if (text.charCodeAt(at) >= 0x80) return false;
+  return true;
 }
 
 function isUnsigned(value: number): boolean {

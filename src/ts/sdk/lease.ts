@@ -56,13 +56,13 @@ export class Lease {
       return Promise.reject(new PhxQueueError('lease_lost', `${this.settlement}() has already ended the lease`));
     }
     this.settlement = action;
-    this.#settled = this.#settlers[action].add(this.json.receipt, fields).catch((error: PhxQueueError) => {
+    this.#settled = this.#settlers[action].add(this.json.receipt, fields, (error) => {
+      // A worker reports the failure of a settlement that its handler has not awaited.
+      this.#settled?.catch(ignore);
       this.settlement = undefined;
       this.#failed = { action, fields };
-      throw this.#noteLoss(error);
+      this.#noteLoss(error);
     });
-    // A worker reports the failure of a settlement that its handler has not awaited.
-    this.#settled.catch(ignore);
     return this.#settled;
   }
 
@@ -90,16 +90,13 @@ export class Lease {
 
   async #setDeadline(lease_ms: number): Promise<void> {
     const until_ms = performance.now() + lease_ms;
-    await this.#settlers.extend.add(this.json.receipt, { lease_ms }).catch((error: PhxQueueError) => {
-      throw this.#noteLoss(error);
-    });
+    await this.#settlers.extend.add(this.json.receipt, { lease_ms }, (error) => this.#noteLoss(error));
     this.until_ms = until_ms;
   }
 
   /** An extension that crosses the message's own ack also fails with `lease_lost`, which is no loss. */
-  #noteLoss(error: PhxQueueError): PhxQueueError {
+  #noteLoss(error: PhxQueueError): void {
     if (error.code === 'lease_lost' && this.settlement === undefined) this.abort(error);
-    return error;
   }
 }
 

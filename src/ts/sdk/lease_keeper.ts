@@ -15,7 +15,7 @@ export interface Held {
   timeout_at_ms: number;
   /** No extension starts before this time. It is Infinity while one is in progress. */
   extend_after_ms: number;
-  /** Stops the wait for the handler. It is set while the handler runs. */
+  /** Stops the wait for the handler. It is set once the handler has returned a promise. */
   interrupt: ((reason: PhxQueueError) => void) | undefined;
 }
 
@@ -45,8 +45,7 @@ export class LeaseKeeper {
   }
 
   /** Starts the handler's time. */
-  start(held: Held, interrupt: (reason: PhxQueueError) => void): void {
-    held.interrupt = interrupt;
+  start(held: Held): void {
     held.timeout_at_ms = performance.now() + this.#timeout_ms;
     this.#watch(held);
   }

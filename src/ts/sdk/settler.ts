@@ -13,6 +13,7 @@ interface Pending {
   readonly receipt: string;
   readonly resolve: () => void;
   readonly reject: (error: PhxQueueError) => void;
+  readonly onFailure: (error: PhxQueueError) => void;
   /** Whether an earlier attempt may have taken effect. */
   is_unknown: boolean;
 }
@@ -39,14 +40,19 @@ export class Settler {
     this.#path = path;
   }
 
-  /** Resolves once the action is durable. `fields` are the request's other fields. */
-  add(receipt: string, fields?: object): Promise<void> {
+  /**
+   * Resolves once the action is durable. `fields` are the request's other fields. `onFailure` runs before a rejection,
+   * which spares each message the promise of a `catch`.
+   */
+  add(receipt: string, fields: object | undefined, onFailure: (error: PhxQueueError) => void): Promise<void> {
     const key = fields === undefined ? '' : JSON.stringify(fields);
     const batch = this.#waiting.get(key) ?? { fields, pending: [], until_ms: 0 };
     batch.until_ms = performance.now() + this.#transport.timeout_ms;
     this.#waiting.set(key, batch);
     this.#schedule();
-    return new Promise((resolve, reject) => batch.pending.push({ receipt, resolve, reject, is_unknown: false }));
+    return new Promise((resolve, reject) =>
+      batch.pending.push({ receipt, resolve, reject, onFailure, is_unknown: false }),
+    );
   }
 
   /** Resolves once every call has its outcome. */
@@ -81,15 +87,21 @@ export class Settler {
           if (problem === undefined) return pending.resolve();
           pending.is_unknown ||= problem.outcome_unknown === true;
           if (has_time && isTransient(problem)) return true;
-          return pending.reject(withOutcome(fromProblem(problem), pending.is_unknown));
+          return fail(pending, fromProblem(problem));
         });
         if (open.length > 0) await pause(pause_ms);
       }
     } catch (caught) {
       const error = asPhxQueueError(caught);
-      for (const { reject, is_unknown } of open) reject(withOutcome(error, is_unknown || error.outcomeUnknown));
+      for (const pending of open) fail(pending, error);
     }
     this.#requests -= 1;
     this.#schedule();
   }
+}
+
+function fail({ onFailure, reject, is_unknown }: Pending, cause: PhxQueueError): void {
+  const error = withOutcome(cause, is_unknown || cause.outcomeUnknown);
+  onFailure(error);
+  reject(error);
 }

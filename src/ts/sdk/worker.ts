@@ -4,7 +4,7 @@ import { Backoff, type BackoffLimits, pause } from '../common/backoff.js';
 import { timeoutOption } from '../common/option_check.js';
 import { startTimer } from '../common/timers.js';
 import type { DecodedBody } from './body.js';
-import { closedError, NonRetryableError, type PhxQueueError } from './errors.js';
+import { closedError, NonRetryableError } from './errors.js';
 import { queue_events } from './events.js';
 import type { Isolated } from './isolation.js';
 import type { Lease } from './lease.js';
@@ -180,13 +180,10 @@ export class QueueWorker<Body> implements Worker, Isolated {
     const message = new Message(lease, decoded);
     try {
       if (decoded.error !== undefined) throw decoded.error;
-      await new Promise((resolve, reject) => {
-        this.#keeper.start(held, (reason: PhxQueueError) => {
-          reject(reason);
-          lease.abort(reason);
-        });
-        Promise.resolve(this.#call(message)).then(resolve, reject);
-      });
+      this.#keeper.start(held);
+      const result = this.#call(message);
+      // A handler that has already returned needs no promises, which are a large part of a message's cost.
+      if (result !== undefined) await untilInterrupted(held, result);
       if (lease.settlement === undefined) void lease.complete();
     } catch (error) {
       const is_abandoned = error === lease.abort_reason && lease.abort_reason?.code === 'closed';
@@ -233,6 +230,17 @@ export class QueueWorker<Body> implements Worker, Isolated {
     if (onError === undefined) log(error, message === undefined ? 'cannot receive, retrying' : 'message failed');
     else new Promise((resolve) => resolve(onError(error, message))).catch((cause) => log(cause, 'onError failed'));
   }
+}
+
+/** Waits for the result of a handler, unless `held.interrupt` ends the wait first. */
+function untilInterrupted(held: Held, result: unknown): Promise<unknown> {
+  return new Promise((resolve, reject) => {
+    held.interrupt = (reason) => {
+      reject(reason);
+      held.lease.abort(reason);
+    };
+    Promise.resolve(result).then(resolve, reject);
+  });
 }
 
 /** The name also identifies an error from another copy of this package, and `instanceof` one of a subclass. */

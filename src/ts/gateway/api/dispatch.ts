@@ -83,9 +83,10 @@ function sendResult(reply: FastifyReply, exchange: Exchange, result: unknown): v
     exchange.count(result.length);
     reply.send(result);
   } else {
-    const text = JSON.stringify(result);
-    exchange.count(text.length);
-    reply.header('content-type', 'application/json; charset=utf-8').send(text);
+    // Node.js would join a string with the head of the reply, and then encode it into a buffer of three times its size.
+    const bytes = Buffer.from(JSON.stringify(result));
+    exchange.count(bytes.length);
+    reply.header('content-type', 'application/json; charset=utf-8').send(bytes);
   }
 }
 

@@ -135,8 +135,12 @@ function noneIfAborted(error: unknown): ReceivedMessage[] {
 }
 
 function receivedJson(message: ReceivedMessage): Static<typeof Received> {
-  const { receipt, attempt, isolate } = message;
-  return Object.assign(messageJson(message), { receipt, attempt, isolate });
+  // `Object.assign` is much slower than these assignments.
+  const json = messageJson(message) as Static<typeof Received>;
+  json.receipt = message.receipt;
+  json.attempt = message.attempt;
+  json.isolate = message.isolate;
+  return json;
 }
 
 function settledJson(results: SettleResults): Static<typeof Settled> {

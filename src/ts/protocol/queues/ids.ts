@@ -21,6 +21,8 @@ export interface Receipt extends MessageAddress {
 }
 
 const RADIX = 36;
+/** A lower number fits in the last group of a UUID, so its digits need not be split. */
+const LAST_GROUP_END = 2 ** 48;
 const [DOT, DIGIT_0, LETTER_A] = [0x2e, 0x30, 0x61];
 const MESSAGE_ID = /^([0-9a-f]{8})-([0-9a-f]{4})-8([0-9a-f]{3})-8([0-9a-f]{3})-([0-9a-f]{12})$/;
 const RECEIPT = /^[0-9a-z]{1,11}(?:\.[0-9a-z]{1,11}){5}$/;
@@ -34,7 +36,9 @@ export function formatMessageId(queue: QueueEntry, { index, id }: MessageAddress
 export function messageIdFormatter({ nonce }: QueueEntry, index: number): (id: number) => string {
   const queue = hex(nonce, 12);
   const prefix = [queue.slice(0, 8), queue.slice(8), `8${hex(index, 3)}`, '8'].join('-');
+  const usual_prefix = `${prefix}000-`;
   return (id) => {
+    if (id < LAST_GROUP_END) return usual_prefix + hex(id, 12);
     const number = hex(id, 15);
     return `${prefix}${number.slice(0, 3)}-${number.slice(3)}`;
   };
