@@ -68,7 +68,7 @@ spec:
       containers:
         - name: phxqueue
           # Replace this with the name under which you have pushed the image.
-          image: registry.example/phxqueue:0.1.0
+          image: registry.example/phxqueue:0.2.0
           env:
             - name: POD_NAME
               valueFrom:
