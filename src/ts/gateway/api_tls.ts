@@ -27,6 +27,7 @@ export function acceptTls(server: Server, settings: ApiTlsSettings): void {
   };
   const acceptor = new Acceptor({
     credentials: Credentials.of(settings),
+    is_mutual: false,
     protocols: ['http/1.1'],
     timeout_ms: server.headersTimeout,
     onSecure: serveHttp,

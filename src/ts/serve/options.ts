@@ -57,6 +57,8 @@ export interface NodeSettings extends Pick<NodeOptions, 'registry'>, ServerTls {
   readonly engine: EngineChoice;
   readonly insecure: boolean;
   readonly keys: KeyOptions;
+  /** They are checked again if the data folder turns out to record a peer address. */
+  readonly tls_choices: TlsChoices;
   readonly logger: Logger;
 }
 
@@ -94,6 +96,7 @@ export function settingsOf(options: NodeOptions): NodeSettings {
     keys,
     tls,
     api_tls,
+    tls_choices: options,
     logger,
     registry,
   };
@@ -106,10 +109,14 @@ export function peerListener({ peer_listen }: NodeSettings, self: string): Liste
   return peer_listen ?? listenAddress('--self', self);
 }
 
-/** Throws PhxError CONFIG if the peer port, whose address is `self`, is open to other machines or bypasses keys. */
+/**
+ * Throws PhxError CONFIG if the peer port, whose address is `self`, has incomplete TLS flags, is open to other machines,
+ * or bypasses keys.
+ */
 export function checkPorts(settings: NodeSettings, self: string | null): void {
   if (self === null) return;
-  const { insecure, tls, keys } = settings;
+  const { insecure, tls_choices, keys } = settings;
+  const { tls } = tlsSettingsOf(tls_choices, true);
   const remedy = 'node certificates (see `phxqueue certs init`) with --tls-mode require, or --insecure';
   checkExposure({ host: peerListener(settings, self).host, insecure, tls }, remedy);
   checkKeysProtect(keys, { insecure, tls }, remedy);

@@ -85,7 +85,7 @@ test('the metric gives the time to expiry, and follows a renewal', async (t) => 
 
 test("the API port follows the node's certificate and mode unless it has its own", (t) => {
   const api = (choices: TlsChoices) => tlsSettingsOf(choices, true).api_tls;
-  t.deepEqual(api(FLAGS), { cert_file: 'a.crt', key_file: 'a.key', mode: 'require' });
+  t.deepEqual(api(FLAGS), { cert_file: 'a.crt', key_file: 'a.key', ca_file: 'ca.crt', mode: 'require' });
   t.is(api({ tls_mode: 'prefer', ...FLAGS })?.mode, 'allow');
   t.is(api({ api_tls_cert: 'b.crt', api_tls_key: 'b.key', ...FLAGS })?.cert_file, 'b.crt');
   t.is(api({ api_tls_mode: 'off', ...FLAGS }), undefined);

@@ -13,13 +13,15 @@ const TLS_HANDSHAKE = 0x16;
 export interface AcceptorOptions {
   /** Without credentials, every connection counts as plain text. */
   readonly credentials: Credentials | undefined;
+  /** Whether clients are asked for a certificate. */
+  readonly is_mutual: boolean;
   /** The application protocols (ALPN) to offer. */
   readonly protocols: readonly string[];
   /** The time for the first bytes and the handshake together. */
   readonly timeout_ms: number;
   /** Takes a plain connection, from which `first_bytes` have been read. */
   readonly onPlain: (socket: Socket, first_bytes: Buffer) => void;
-  /** Takes a TLS connection. If the credentials name authorities, it must check the client's certificate. */
+  /** Takes a TLS connection. With `is_mutual`, it must check the client's certificate. */
   readonly onSecure: (socket: TLSSocket) => void;
   readonly onFailure?: (address: string | undefined, error: Error) => void;
 }
@@ -73,15 +75,15 @@ export class Acceptor {
   /** Returns a server for this version of the files. It never listens, and only performs handshakes. */
   #tlsServer(loaded: LoadedCredentials): Server {
     if (this.#tls?.loaded === loaded) return this.#tls.server;
-    const { protocols, onSecure, onFailure } = this.#options;
+    const { is_mutual, protocols, onSecure, onFailure } = this.#options;
     // A resumed session would skip the check of the client's certificate, so mutual TLS issues no session tickets.
     const mutual: TlsOptions = { requestCert: true, minVersion: 'TLSv1.3', secureOptions: constants.SSL_OP_NO_TICKET };
-    const options = { ...loaded.pem, ...(loaded.pem.ca === undefined ? {} : mutual) };
+    const options = is_mutual ? { ...loaded.pem, ...mutual } : { cert: loaded.pem.cert, key: loaded.pem.key };
     // `onSecure` refuses an unverified client itself, so that it can tell the client why.
     const server = createServer({ rejectUnauthorized: false, ALPNProtocols: [...protocols], ...options }, (socket) => {
       socket.on('error', () => socket.destroy());
       // The trusted authorities may have changed during the handshake.
-      if (this.#options.credentials?.current.pem.ca !== loaded.pem.ca) return void socket.destroy();
+      if (is_mutual && this.#options.credentials?.current.pem.ca !== loaded.pem.ca) return void socket.destroy();
       this.#release(connectionKey(socket));
       onSecure(socket);
     });

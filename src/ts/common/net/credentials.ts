@@ -1,5 +1,5 @@
 /** Loads certificate files, checks them, and follows their changes. */
-import { X509Certificate } from 'node:crypto';
+import { createPrivateKey, X509Certificate } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import type { Socket } from 'node:net';
 import { createSecureContext, type PeerCertificate, type SecureContext } from 'node:tls';
@@ -12,6 +12,7 @@ import type { ApiTlsSettings, TlsFiles } from './tls_settings.js';
 /** The files are read again at most this often. */
 const RELOAD_MS = 1_000;
 const PEM_CERTIFICATE = /-----BEGIN CERTIFICATE-----[\s\S]*?(?:-----END CERTIFICATE-----|$)/g;
+const KEY_USAGE_OIDS = { serverAuth: '1.3.6.1.5.5.7.3.1', clientAuth: '1.3.6.1.5.5.7.3.2' };
 
 /** What the holder of a certificate may do, from most to least. */
 export const ROLES = ['node', 'gateway', 'client'] as const;
@@ -46,16 +47,14 @@ export interface LoadedCredentials {
   readonly authorities: readonly X509Certificate[];
 }
 
-type Files = ApiTlsSettings & { readonly ca_file?: string };
-
-const by_settings = new WeakMap<Files, Credentials>();
+const by_settings = new WeakMap<ApiTlsSettings, Credentials>();
 
 /**
  * The certificate, key and trusted authorities of one settings object. Invalid changed files are logged, and the last
  * valid ones stay in use. It needs no closing, because its timer runs only while a tracked connection is open.
  */
 export class Credentials {
-  readonly #files: Files;
+  readonly #files: ApiTlsSettings;
   readonly #sockets = new Set<Socket>();
   #logger: Logger = SILENT_LOGGER;
   #dial_log = new ThrottledLogger(SILENT_LOGGER);
@@ -64,7 +63,7 @@ export class Credentials {
   #last_problem = '';
   #timer: NodeJS.Timeout | undefined;
 
-  private constructor(files: Files) {
+  private constructor(files: ApiTlsSettings) {
     this.#files = files;
     this.#loaded = load(files, read(files));
   }
@@ -73,7 +72,7 @@ export class Credentials {
    * Returns the credentials that all users of this settings object share. They keep the first logger, which is that of
    * the server or application, and not that of a component. Throws PhxError CONFIG.
    */
-  static of(files: Files, logger?: Logger): Credentials {
+  static of(files: ApiTlsSettings, logger?: Logger): Credentials {
     const credentials = by_settings.get(files) ?? new Credentials(files);
     by_settings.set(files, credentials);
     if (logger !== undefined && credentials.#logger === SILENT_LOGGER) {
@@ -149,7 +148,7 @@ export function expiryMs(certificates: readonly X509Certificate[]): number {
   return Math.min(...certificates.map(({ validTo }) => Date.parse(validTo)));
 }
 
-function read({ cert_file, key_file, ca_file }: Files): Pem {
+function read({ cert_file, key_file, ca_file }: ApiTlsSettings): Pem {
   const own = { cert: readText(cert_file), key: readText(key_file) };
   return ca_file === undefined ? own : { ca: readText(ca_file), ...own };
 }
@@ -164,7 +163,7 @@ function readText(path: string): string {
   }
 }
 
-function load({ cert_file, key_file, ca_file = '' }: Files, pem: Pem): LoadedCredentials {
+function load({ cert_file, key_file, ca_file = '' }: ApiTlsSettings, pem: Pem): LoadedCredentials {
   const chain = parseCertificates(cert_file, pem.cert);
   const [own] = chain;
   const authorities = pem.ca === undefined ? [] : parseCertificates(ca_file, pem.ca);
@@ -176,12 +175,22 @@ function load({ cert_file, key_file, ca_file = '' }: Files, pem: Pem): LoadedCre
   if (role === 'node' && pem.ca !== undefined && !chain.some(isTrusted)) {
     refuse(`${cert_file} is not signed by a certificate authority in ${ca_file}`);
   }
+  if (pem.ca !== undefined) checkUsages(cert_file, own, role);
   try {
-    // node:tls would accept an empty key, and then fail every handshake.
+    // node:tls would accept an empty key or one of another algorithm, and then fail every handshake.
     if (pem.key.trim() === '') throw new Error('the file is empty');
+    if (!own.checkPrivateKey(createPrivateKey(pem.key))) throw new Error('the two do not match');
     return { pem, role, chain, authorities, context: createSecureContext(pem) };
   } catch (error) {
     return refuse(`${key_file} is not the unencrypted private key of ${cert_file}: ${errorMessage(error)}`);
+  }
+}
+
+/** Refuses a certificate that no peer would accept. Open connections would hide that until the next reconnect. */
+function checkUsages(path: string, { keyUsage }: X509Certificate, role: Role): void {
+  for (const usage of role === 'node' ? (['serverAuth', 'clientAuth'] as const) : (['clientAuth'] as const)) {
+    // A certificate without the extension allows every usage.
+    if (keyUsage?.includes(KEY_USAGE_OIDS[usage]) === false) refuse(`${path} lacks the extended key usage ${usage}`);
   }
 }
 

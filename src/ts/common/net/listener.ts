@@ -71,6 +71,7 @@ export class Listener {
     this.#tls = isSocketPath(options.host) ? undefined : options.tls;
     this.#acceptor = new Acceptor({
       credentials: this.#tls && nodeCredentials(this.#tls, options.logger),
+      is_mutual: true,
       protocols: Object.values(ALPN_NAMES),
       timeout_ms: this.#timeout_ms,
       onPlain: (socket, first_bytes) => this.#onPlain(socket, first_bytes),

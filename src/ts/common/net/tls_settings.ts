@@ -29,7 +29,10 @@ export interface TlsSettings extends TlsFiles {
 }
 
 /** TLS on the API port, whose clients present no certificate. */
-export type ApiTlsSettings = Omit<TlsSettings, 'ca_file'>;
+export interface ApiTlsSettings extends Omit<TlsSettings, 'ca_file'> {
+  /** Set if the API port shares the peer port's certificate, so that both ports refuse the same invalid files. */
+  readonly ca_file?: string;
+}
 
 /** The values of the TLS flags of a server. An empty text counts as unset. */
 export interface TlsChoices {
@@ -85,7 +88,9 @@ export function tlsSettingsOf(choices: TlsChoices, has_peers: boolean, names: ty
   const { tls_cert: cert_file = '', tls_key: key_file = '', tls_ca: ca_file } = choices;
   const mode = choices.tls_mode || 'require';
   const api_mode = choices.api_tls_mode || (mode === 'require' ? 'require' : 'allow');
-  const api_files = { cert_file: choices.api_tls_cert || cert_file, key_file: choices.api_tls_key || key_file };
+  const api_files = choices.api_tls_cert
+    ? { cert_file: choices.api_tls_cert, key_file: choices.api_tls_key ?? '' }
+    : { cert_file, key_file, ...(ca_file && { ca_file }) };
   return {
     tls: ca_file ? { cert_file, key_file, ca_file, mode } : undefined,
     api_tls: api_mode === 'off' || api_files.cert_file === '' ? undefined : { mode: api_mode, ...api_files },

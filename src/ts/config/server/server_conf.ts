@@ -457,7 +457,7 @@ class ServerFile<T extends CommonSections> {
 
   /** Combines the TLS keys of the `[Api]` section with the `[TLS]` section, whose certificate is the default. */
   apiTls(own: TlsChoices, tls: TlsSettings | undefined): ApiTlsSettings | undefined {
-    const shared = { tls_cert: tls?.cert_file, tls_key: tls?.key_file, tls_mode: tls?.mode };
+    const shared = { tls_cert: tls?.cert_file, tls_key: tls?.key_file, tls_ca: tls?.ca_file, tls_mode: tls?.mode };
     try {
       return tlsSettingsOf({ ...shared, ...own }, false, TLS_KEYS).api_tls;
     } catch (error) {

@@ -6,7 +6,7 @@ import { type Command, InvalidArgumentError, Option } from 'commander';
 import { UsageError } from '../../../common/command_line.js';
 import { fileProblem } from '../../../common/disk.js';
 import { canonicalHost, isHost, parseAddress } from '../../../common/net/address.js';
-import { ROLES, type Role } from '../../../common/net/credentials.js';
+import { parseCertificates, ROLES, type Role } from '../../../common/net/credentials.js';
 import { writePrivateFile } from '../../../common/private_file.js';
 import { PhxError } from '../../../errors.js';
 import type { KeyPair } from '../authority.js';
@@ -68,7 +68,7 @@ export function register(program: Command): void {
     .argument('<name>', 'Names the holder and the files.')
     .addOption(new Option('--role <role>', 'What the holder may do. Required.').choices(ROLES).makeOptionMandatory())
     .option('--hosts <hosts>', 'The names and addresses of a node or gateway. The default is NAME.', parseHosts)
-    .option('--force', 'Replace existing files, to renew a certificate.')
+    .option('--force', 'Replace existing files, to renew a certificate. It keeps its hosts by default.')
     .action(async (name: string, flags: IssueFlags) => report(flags, [await issueFiles(name, flags)]));
 
   for (const command of [init, issue]) {
@@ -98,11 +98,21 @@ async function issueFiles(name: string, { dir, days, role, force, hosts: given }
   checkName(name);
   if (role === 'client' && given !== undefined) throw new UsageError('--hosts applies only to nodes and gateways');
   if (force !== true) checkNew(dir, name, 'add --force to replace it');
-  const hosts = role === 'client' ? [] : [...new Set([...(given ?? [name]), ...LOOPBACK_HOSTS])];
+  const hosts =
+    role === 'client' ? [] : [...new Set([...(given ?? (await defaultHosts(dir, name))), ...LOOPBACK_HOSTS])];
   const { issueCertificate } = await import('../authority.js');
   const expires = daysFromNow(days);
   const pair = await issueCertificate(await readAuthority(dir), { name, role, hosts, expires });
   return { role, ...(await writeFiles(dir, name, pair)), hosts, expires_at: expires.toISOString() };
+}
+
+/** A renewed certificate keeps its hosts, because peers and clients would otherwise refuse it when they reconnect. */
+async function defaultHosts(dir: string, name: string): Promise<string[]> {
+  const { cert_file } = pathsOf(dir, name);
+  if (!existsSync(cert_file)) return [name];
+  const [{ subjectAltName = '' }] = parseCertificates(cert_file, await readFile(cert_file, 'utf8'));
+  const hosts = [...subjectAltName.matchAll(/(?:DNS|IP Address):([^,]+)/g)];
+  return hosts.length === 0 ? [name] : hosts.map(([, host = '']) => canonicalHost(host) ?? host);
 }
 
 async function readAuthority(dir: string): Promise<KeyPair> {
