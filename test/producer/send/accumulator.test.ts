@@ -158,6 +158,16 @@ test('sends a full request without waiting for the previous reply', async (t) =>
   t.is(store.many.length, 1);
 });
 
+test('large items of separate calls share Adds of at most 512 KiB', async (t) => {
+  const { store, producer } = await startProducer(t, true);
+  const large = item('x'.repeat(64 * 1024));
+  await Promise.all(Array.from({ length: 20 }, () => producer.enqueue(large)));
+  t.deepEqual(
+    store.adds.map(({ request }) => request.items.length),
+    [7, 7, 6],
+  );
+});
+
 test('hung requests do not block other calls', async (t) => {
   const { store, producer } = await startProducer(t, true);
   store.addFault = ({ items }) => (Buffer.from(items[0]?.buffer ?? []).toString() === 'stuck' ? 'silence' : null);

@@ -32,6 +32,8 @@ const REQUEST_ITEMS_MAX = 3_000;
  * requests wait, because merging them saves CPU on both sides.
  */
 const PIPELINE_ITEMS_MIN = 200;
+/** The same for large items. Without it, the store would idle while the next request is built and sent. */
+const PIPELINE_BYTES_MIN = 512 * 1024;
 /**
  * After this time a request counts as slow and stops holding back others. It may be stuck, or the server may be far
  * away.
@@ -81,6 +83,7 @@ export class Accumulator {
     if (!batch.ready && batch.half_full) this.#markReady(batch);
     const { send_queue } = batch;
     send_queue.items += items.length;
+    send_queue.bytes += bytes;
     if (send_queue.items >= REQUEST_ITEMS_MAX && maySend(send_queue)) this.#sendNext(send_queue);
   }
 
@@ -125,6 +128,7 @@ export class Accumulator {
   #enqueue(batch: OpenBatch, send_queue: SendQueue): void {
     batch.send_queue = send_queue;
     send_queue.items += batch.items.length;
+    send_queue.bytes += batch.bytes;
     send_queue.waiting.push(batch);
     this.#schedule(send_queue);
   }
@@ -175,6 +179,7 @@ export class Accumulator {
     const { waiting } = send_queue;
     send_queue.waiting = [];
     send_queue.items = 0;
+    send_queue.bytes = 0;
     let items = 0;
     let bytes = 0;
     let is_full = false;
@@ -187,6 +192,7 @@ export class Accumulator {
       } else if (is_full || !batch.ready) {
         send_queue.waiting.push(batch);
         send_queue.items += batch.items.length;
+        send_queue.bytes += batch.bytes;
       } else if (this.#isAhead(batch)) {
         this.#park(batch);
       } else if (this.#keepOrMove(batch, send_queue)) {
@@ -319,10 +325,9 @@ export class Accumulator {
   }
 }
 
-function maySend({ requests, slow_requests, items }: SendQueue): boolean {
-  return (
-    slow_requests < SLOW_REQUESTS_MAX && (requests === 0 || (requests < REQUESTS_MAX && items >= PIPELINE_ITEMS_MIN))
-  );
+function maySend({ requests, slow_requests, items, bytes }: SendQueue): boolean {
+  const is_large = items >= PIPELINE_ITEMS_MIN || bytes >= PIPELINE_BYTES_MIN;
+  return slow_requests < SLOW_REQUESTS_MAX && (requests === 0 || (requests < REQUESTS_MAX && is_large));
 }
 
 /** Whether the store stored nothing and a retry would fail in the same way. */

@@ -7,7 +7,8 @@ import type { CallDeadline, Waiter } from './call_deadline.js';
 
 /**
  * Size limits of a batch that several calls share, if the store supports AddMany. Such a batch may exceed the topic's
- * `batch_limit`. Larger batches would save little, and consumers would have to read more at once.
+ * `batch_limit`. Larger batches would save little, and consumers would have to read more at once. A batch becomes one
+ * Paxos value, and every replica needs fresh memory pages for a value of 640 KiB or more (docs/optimisations.md).
  */
 const SHARED_ITEMS_MAX = 1_000;
 const SHARED_BYTES_MAX = 512 * 1024;
@@ -156,13 +157,13 @@ export class OpenBatch {
     if (this.request !== null) this.request.entries -= 1;
   }
 
-  /** Whether more items fit. Stores with AddMany get larger batches, which cost them less work per item. */
+  /** Whether more items fit. Stores with AddMany get the batch size that costs them the least work per item. */
   hasCapacity(items: number, bytes: number): boolean {
     const all_items = this.items.length + items;
     const all_bytes = this.bytes + bytes;
     if (all_bytes > this.limits.bytes_max) return false;
-    if (all_items <= this.limits.items_max) return true;
-    return this.send_queue.master !== null && all_items <= SHARED_ITEMS_MAX && all_bytes <= SHARED_BYTES_MAX;
+    if (this.send_queue.master === null) return all_items <= this.limits.items_max;
+    return all_items <= Math.max(this.limits.items_max, SHARED_ITEMS_MAX) && all_bytes <= SHARED_BYTES_MAX;
   }
 
   get half_full(): boolean {
@@ -213,6 +214,8 @@ export class SendQueue {
   waiting: OpenBatch[] = [];
   /** The number of waiting items. It may still include items of expired calls. */
   items = 0;
+  /** The total size of those items. */
+  bytes = 0;
   /** The number of requests in flight, not counting slow ones. */
   requests = 0;
   /** The number of requests in flight that have taken so long that batches stopped waiting for them. */
