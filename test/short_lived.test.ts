@@ -8,6 +8,7 @@ import test from 'ava';
 import { SILENT_LOGGER } from '../src/ts/common/logger.js';
 import { consumedItem } from '../src/ts/consumer/dispatch/consumed_item.js';
 import { SingleContext } from '../src/ts/consumer/dispatch/contexts.js';
+import { HandlerDeadlines } from '../src/ts/consumer/dispatch/handler_deadlines.js';
 import { HandlerRun } from '../src/ts/consumer/dispatch/handler_run.js';
 import { RpcClient } from '../src/ts/rpc/client/client.js';
 import { RpcServer } from '../src/ts/rpc/server/server.js';
@@ -47,7 +48,7 @@ test.serial('a minor GC frees the buffers that a handler context references', as
   const queue = { consumer_group_id: 1, store_id: 1, queue_id: 0, fence_token: 0n };
   const { signal } = new AbortController();
   const handle = (buffer: Buffer): SingleContext => {
-    const run = new HandlerRun({ deadline_ms: 0, grace_ms: 0 }, signal);
+    const run = new HandlerRun({ deadline_ms: 0, grace_ms: 0 }, new HandlerDeadlines(0).next(), signal);
     const update = (_position: number, bytes: Uint8Array): void => buffer.set(bytes);
     return new SingleContext(consumedItem(queueItem('item')), 1, queue, run, () => undefined, update);
   };

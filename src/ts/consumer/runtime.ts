@@ -248,7 +248,7 @@ export class ConsumerRuntime {
       handlers_concurrent_max: settings.handlers_concurrent_max,
       hasBatchHandler: (handle_id) => this.#handling.hasBatchHandler(handle_id),
       admit: (items, signal) => !this.#rate_limits.appliesTo(key) || this.#admit(items, queue, signal),
-      handle: (items, signal) => this.#handling.handle(items, fenced, signal),
+      handle: (items, signal, onHandled) => this.#handling.handle(items, fenced, signal, onHandled),
       forward: (items, signal, onDead) => this.#retry.forward(items, queue, signal, onDead),
       onHung,
       isolation,

@@ -12,15 +12,22 @@ import { deploy } from '../../support/deployment.js';
 import { queueItem } from '../../support/items.js';
 
 /** Adds a task to the lanes, and resolves when it has finished. */
-function run(lanes: Lanes, lane_keys: readonly LaneKey[], task: () => Promise<void>): Promise<void> {
-  return new Promise((resolve) => lanes.enter(lane_keys, () => task().then(resolve)));
+function run(lanes: Lanes, lane_keys: readonly LaneKey[], work: () => Promise<void>): Promise<void> {
+  return new Promise((resolve) =>
+    lanes.enter(lane_keys, async (task) => {
+      await work();
+      lanes.finish(task);
+      resolve();
+    }),
+  );
 }
 
 /** Whether all the lanes are free. Only then does a task that needs all of them start synchronously. */
 function areFree(lanes: Lanes, lane_keys: readonly LaneKey[]): boolean {
   let started = false;
-  lanes.enter(lane_keys, async () => {
+  lanes.enter(lane_keys, (task) => {
     started = true;
+    lanes.finish(task);
   });
   return started;
 }
@@ -97,11 +104,11 @@ test('runs items without keys concurrently, even if they share a cursor', async 
       handlers_concurrent_max: 10,
       hasBatchHandler: () => false,
       admit: () => true,
-      handle: async () => {
+      handle: async (_items, _signal, onHandled) => {
         running += 1;
         if (running === 2) both.open();
         await both.opened;
-        return { results: ['OK'], hung: null };
+        onHandled({ results: ['OK'], hung: null });
       },
       forward: async () => new Set(),
       onHung: () => t.fail(),
@@ -116,6 +123,20 @@ test('runs items without keys concurrently, even if they share a cursor', async 
   );
   await delivery.idle();
   t.is(running, 2);
+});
+
+test('runs a long series of tasks that finish as soon as they start', async (t) => {
+  const lanes = new Lanes(1);
+  const first = run(lanes, ['a'], async () => undefined);
+  let finished = 0;
+  for (let task = 0; task < 50_000; task += 1) {
+    lanes.enter(['a'], (started) => {
+      finished += 1;
+      lanes.finish(started);
+    });
+  }
+  await first;
+  t.is(finished, 50_000);
 });
 
 test('keeps the order of a key across fetches', async (t) => {

@@ -14,7 +14,7 @@ import { type AssignedQueue, queueKey } from '../assigned_queue.js';
 import type { Outcome } from '../fetch/handling_counts.js';
 import { type ForwardFailed, RetryBuffer } from '../retry/retry_buffer.js';
 import type { DeliveredItem } from './consumed_item.js';
-import type { Isolation } from './isolation.js';
+import type { Isolation, Turn } from './isolation.js';
 import type { Handled } from './item_handling.js';
 import { type LaneKey, Lanes, type Task } from './lanes.js';
 
@@ -46,8 +46,8 @@ export interface DeliveryOptions {
   readonly hasBatchHandler: (handle_id: number) => boolean;
   /** Waits until the rate limits admit the items. Resolves to false if `signal` fires first. Never rejects. */
   readonly admit: (items: readonly QItem[], signal: AbortSignal) => boolean | Promise<boolean>;
-  /** Runs the handler of the items. Never rejects. */
-  readonly handle: (items: readonly QItem[], signal: AbortSignal) => Promise<Handled>;
+  /** Runs the handler of the items, and calls `onHandled` once, after this call has returned. Never throws. */
+  readonly handle: (items: readonly QItem[], signal: AbortSignal, onHandled: (handled: Handled) => void) => void;
   readonly forward: ForwardFailed;
   /** Decides which items must run alone, because they are suspected of having crashed an earlier process. */
   readonly isolation: Isolation;
@@ -59,6 +59,18 @@ export interface DeliveryOptions {
 interface Batch {
   readonly items: QItem[];
   readonly lane_keys: Set<LaneKey>;
+}
+
+/** One item or batch, from its first attempt to its last. Later items in its lanes wait until its task is finished. */
+interface Job {
+  readonly task: Task;
+  /** The cursor of the first item. */
+  readonly cursor_id: bigint;
+  /** Cancels the attempts that have not started. */
+  readonly signal: AbortSignal;
+  readonly onDone: OnDone;
+  /** Set once an item is held after a failure. */
+  backoff: Backoff | null;
 }
 
 /** Called when an item can be acknowledged. */
@@ -169,43 +181,71 @@ export class Delivery {
 
   #enter(items: readonly QItem[], lane_keys: readonly LaneKey[], onDone: OnDone): void {
     const { signal } = this.#halt;
-    this.#lanes.enter(lane_keys, (task) => this.#serve(task, items, signal, onDone));
+    const first = items[0];
+    if (first === undefined) return;
+    this.#lanes.enter(lane_keys, (task) => {
+      const { cursor_id } = first;
+      if (this.#options.isolation.isPoison(cursor_id)) {
+        void this.#failPoison(first, signal, onDone).then(() => this.#lanes.finish(task));
+      } else {
+        this.#attempt({ task, cursor_id, signal, onDone, backoff: null }, items);
+      }
+    });
   }
 
-  /** The task of one item or batch. Later items in its lanes wait until it resolves. */
-  async #serve(task: Task, items: readonly QItem[], signal: AbortSignal, onDone: OnDone): Promise<void> {
-    const { admit, handle, onHung, isolation } = this.#options;
-    const [first] = items;
-    if (first === undefined) return;
-    if (isolation.isPoison(first.cursor_id)) return this.#failPoison(first, signal, onDone);
-    let backoff: Backoff | undefined;
-    let open = items;
-    while (open.length > 0 && !signal.aborted) {
-      const admitted = admit(open, signal);
-      if (admitted !== true && !(await admitted)) return;
-      const turn = isolation.tryEnter(first.cursor_id) ? 'shared' : await isolation.enter(first.cursor_id, signal);
-      if (turn === 'cancelled') return;
-      if (turn === 'shared') this.#leaveSuspects(task);
-      this.#active_items += open.length;
-      const handled = await handle(open, this.#give_up.signal);
-      const failed = this.#settle(open, handled, onDone);
+  /**
+   * Starts one attempt at the items. An attempt that need not wait and succeeds uses only callbacks, because async
+   * functions would cost more than the rest of its dispatch (docs/optimisations.md).
+   */
+  #attempt(job: Job, items: readonly QItem[]): void {
+    const { admit, isolation } = this.#options;
+    const admitted = !job.signal.aborted && admit(items, job.signal);
+    if (admitted === false) this.#lanes.finish(job.task);
+    else if (admitted === true && isolation.tryEnter(job.cursor_id)) this.#handle(job, items, 'shared');
+    else void this.#awaitTurn(job, items, admitted);
+  }
+
+  /** Continues an attempt that must wait for the rate limits or for a suspect. */
+  async #awaitTurn(job: Job, items: readonly QItem[], admitted: true | Promise<boolean>): Promise<void> {
+    const { isolation } = this.#options;
+    const { task, cursor_id, signal } = job;
+    if (admitted !== true && !(await admitted)) return this.#lanes.finish(task);
+    const turn = isolation.tryEnter(cursor_id) ? 'shared' : await isolation.enter(cursor_id, signal);
+    if (turn === 'cancelled') this.#lanes.finish(task);
+    else this.#handle(job, items, turn);
+  }
+
+  #handle(job: Job, items: readonly QItem[], turn: Exclude<Turn, 'cancelled'>): void {
+    const { handle, isolation } = this.#options;
+    if (turn === 'shared') this.#leaveSuspects(job.task);
+    this.#active_items += items.length;
+    handle(items, this.#give_up.signal, (handled) => {
+      const failed = this.#settle(items, handled, job.onDone);
       if (turn === 'shared') isolation.leaveShared();
       else void isolation.leaveIsolated();
-      if (handled.hung !== null) {
-        onHung({ queue: queueKey(this.#queue), cursor_id: (open[0] ?? first).cursor_id }, handled.hung);
-        this.#leaveSuspects(task);
-        // Keep the key blocked for as long as the handler runs, which may be forever.
-        await handled.hung;
-        return;
-      }
-      if (failed.length === 0) return;
-      open = this.#options.on_error === 'hold' ? this.#nextAttempts(failed, onDone) : [];
-      if (open.length === 0) return;
-      backoff ??= new Backoff(HOLD_BACKOFF);
-      // Free the lanes of items that succeeded, and the concurrency slot, so that other keys continue.
-      this.#lanes.keepOnly(task, lanesOf(open));
-      await this.#lanes.suspend(pause(Math.max(backoff.next(), this.#delayMs(open)), signal));
-    }
+      if (handled.hung !== null) void this.#awaitHung(job, items, handled.hung);
+      else if (failed.length > 0 && this.#options.on_error === 'hold') void this.#hold(job, failed);
+      else this.#lanes.finish(job.task);
+    });
+  }
+
+  /** Keeps the keys blocked for as long as a hung handler runs, which may be forever. */
+  async #awaitHung({ task, cursor_id }: Job, items: readonly QItem[], ended: Promise<void>): Promise<void> {
+    this.#options.onHung({ queue: queueKey(this.#queue), cursor_id: items[0]?.cursor_id ?? cursor_id }, ended);
+    this.#leaveSuspects(task);
+    await ended;
+    this.#lanes.finish(task);
+  }
+
+  /** Attempts the failed items again after a pause, while later items with their keys wait. */
+  async #hold(job: Job, failed: readonly QItem[]): Promise<void> {
+    const held = this.#nextAttempts(failed, job.onDone);
+    if (held.length === 0) return this.#lanes.finish(job.task);
+    job.backoff ??= new Backoff(HOLD_BACKOFF);
+    // Free the lanes of items that succeeded, and the concurrency slot, so that other keys continue.
+    this.#lanes.keepOnly(job.task, lanesOf(held));
+    await this.#lanes.suspend(pause(Math.max(job.backoff.next(), this.#delayMs(held)), job.signal));
+    this.#attempt(job, held);
   }
 
   /** Lets the next suspect start without waiting for this task. */
@@ -236,10 +276,10 @@ export class Delivery {
   /** Completes the successful items, and forwards failed items that are not held. Returns all failed items. */
   #settle(items: readonly QItem[], { results, hung }: Handled, onDone: OnDone): QItem[] {
     const failed: QItem[] = [];
-    for (const [index, item] of items.entries()) {
+    items.forEach((item, index) => {
       if (results[index] === 'ERROR') failed.push(item);
       else onDone(item, 'handled');
-    }
+    });
     this.#end(items.length - failed.length);
     if (failed.length === 0) return failed;
     // A hung item is forwarded even in `hold` mode, because its attempt count would be lost with the process.

@@ -2,6 +2,7 @@ import { setMaxListeners } from 'node:events';
 import { startTimer } from '../../common/timers.js';
 import { PhxError } from '../../errors.js';
 import type { HandlerLimits } from '../handler.js';
+import type { SharedDeadline } from './handler_deadlines.js';
 
 /** The outcome of one handler call. */
 export type RunOutcome =
@@ -18,19 +19,21 @@ export class HandlerRun {
   /** When the signal fires, in Unix milliseconds. */
   readonly deadline_at_ms: number;
   readonly #limits: HandlerLimits;
+  readonly #deadline: SharedDeadline;
   readonly #give_up: AbortSignal;
   #controller: AbortController | undefined;
   #onGiveUp: (() => void) | undefined;
   #expired = false;
-  #timer: NodeJS.Timeout | undefined;
+  #grace_timer: NodeJS.Timeout | undefined;
   /** Set once the call counts as hung. Resolves the outcome's `ended`. */
   #onEnded: (() => void) | undefined;
 
   /** `give_up` fires when a stopping consumer has finished waiting for handlers. */
-  constructor(limits: HandlerLimits, give_up: AbortSignal) {
+  constructor(limits: HandlerLimits, deadline: SharedDeadline, give_up: AbortSignal) {
     this.#limits = limits;
     this.#give_up = give_up;
-    this.deadline_at_ms = limits.deadline_ms === 0 ? Number.POSITIVE_INFINITY : Date.now() + limits.deadline_ms;
+    this.#deadline = deadline;
+    this.deadline_at_ms = deadline.at_ms;
   }
 
   get signal(): AbortSignal {
@@ -50,26 +53,26 @@ export class HandlerRun {
     return this.#controller.signal;
   }
 
-  /** Runs `work` and calls `onOutcome` exactly once. */
-  async run(work: () => unknown, onOutcome: (outcome: RunOutcome) => void): Promise<void> {
-    const { deadline_ms } = this.#limits;
-    // Unreferenced, so that the deadline alone does not keep the process alive.
-    if (deadline_ms > 0) this.#timer = setTimeout(() => this.#onDeadline(onOutcome), deadline_ms).unref();
-    let outcome: RunOutcome;
-    try {
-      outcome = { kind: 'returned', value: await work() };
-    } catch (cause) {
-      outcome = { kind: 'thrown', cause };
-    }
-    clearTimeout(this.#timer);
-    if (this.#onGiveUp !== undefined) this.#give_up.removeEventListener('abort', this.#onGiveUp);
-    if (this.#onEnded === undefined) onOutcome(outcome);
-    else this.#onEnded();
+  /** Runs `work`, and calls `onOutcome` exactly once, after this call has returned. */
+  run(work: () => unknown, onOutcome: (outcome: RunOutcome) => void): void {
+    const watch = this.#deadline.watch(() => this.#onDeadline(onOutcome));
+    const end = (outcome: RunOutcome): void => {
+      this.#deadline.unwatch(watch);
+      clearTimeout(this.#grace_timer);
+      if (this.#onGiveUp !== undefined) this.#give_up.removeEventListener('abort', this.#onGiveUp);
+      if (this.#onEnded === undefined) onOutcome(outcome);
+      else this.#onEnded();
+    };
+    // This runs for every item, and `then` allocates less than an async function.
+    void promiseOf(work).then(
+      (value) => end({ kind: 'returned', value }),
+      (cause: unknown) => end({ kind: 'thrown', cause }),
+    );
   }
 
   #onDeadline(onOutcome: (outcome: RunOutcome) => void): void {
     this.#expire();
-    this.#timer = startTimer(() => {
+    this.#grace_timer = startTimer(() => {
       const ended = new Promise<void>((resolve) => {
         this.#onEnded = resolve;
       });
@@ -81,5 +84,14 @@ export class HandlerRun {
     this.#expired = true;
     const message = `the handler did not finish within ${this.#limits.deadline_ms} ms`;
     this.#controller?.abort(new PhxError('HANDLER_DEADLINE', message));
+  }
+}
+
+/** Calls `work`, and returns its value or its exception as a promise. */
+function promiseOf(work: () => unknown): Promise<unknown> {
+  try {
+    return Promise.resolve(work());
+  } catch (cause) {
+    return Promise.reject(cause);
   }
 }

@@ -10,6 +10,7 @@ import type { BatchHandlers, ConsumedItem, HandlerLimits, HandlerResult, Handler
 import type { StatsCollector } from '../stats.js';
 import { attemptOf, consumedItem, type DeliveredItem } from './consumed_item.js';
 import { BatchHandlerContext, SingleContext } from './contexts.js';
+import { HandlerDeadlines } from './handler_deadlines.js';
 import { HandlerRun, type RunOutcome } from './handler_run.js';
 
 const RESULTS: readonly unknown[] = ['OK', 'IGNORE', 'ERROR'] satisfies HandlerResult[];
@@ -48,10 +49,12 @@ export interface ItemHandlingOptions {
 /** Decompresses items, calls their handler, and validates and counts its results. */
 export class ItemHandling {
   readonly #options: ItemHandlingOptions;
+  readonly #deadlines: HandlerDeadlines;
   readonly #handlerLog = (line: string): void => this.#options.logger.info(String(line));
 
   constructor(options: ItemHandlingOptions) {
     this.#options = options;
+    this.#deadlines = new HandlerDeadlines(options.limits.deadline_ms);
   }
 
   /** Whether this `handle_id` has a batch handler. */
@@ -61,28 +64,31 @@ export class ItemHandling {
 
   /**
    * Handles one item, or one batch of items with the same `handle_id`. The result is ERROR if the handler is missing,
-   * throws, hangs or returns an invalid value. A handler's `updateBuffer` modifies `items`. Never rejects.
+   * throws, hangs or returns an invalid value. A handler's `updateBuffer` modifies `items`. Calls `onHandled` once,
+   * after this call has returned. Never throws.
    */
-  handle(items: readonly QItem[], queue: FencedQueue, give_up: AbortSignal): Promise<Handled> {
+  handle(
+    items: readonly QItem[],
+    queue: FencedQueue,
+    give_up: AbortSignal,
+    onHandled: (handled: Handled) => void,
+  ): void {
     const { handle, handle_end } = consumer_events;
     if (handle.active) for (const item of items) handle.publish(eventItem(item, queue));
     const began_ms = handle_end.active ? performance.now() : 0;
-    return new Promise((resolve) => {
-      const run = new HandlerRun(this.#options.limits, give_up);
-      const decoded = this.#decode(items, queue);
-      const onOutcome = (outcome: RunOutcome): void => {
-        const results = this.#resultsOf(outcome, decoded.items, queue);
-        const handled = {
-          results: decoded.items === items ? results : resultsAmong(items, decoded.items, results),
-          hung: outcome.kind === 'hung' ? outcome.ended : null,
-        };
-        this.#count(handled.results);
-        if (handle_end.active) publishEnd(items, queue, handled, performance.now() - began_ms);
-        resolve(handled);
+    const run = new HandlerRun(this.#options.limits, this.#deadlines.next(), give_up);
+    const decoded = this.#decode(items, queue);
+    const onOutcome = (outcome: RunOutcome): void => {
+      const results = this.#resultsOf(outcome, decoded.items, queue);
+      const handled = {
+        results: decoded.items === items ? results : resultsAmong(items, decoded.items, results),
+        hung: outcome.kind === 'hung' ? outcome.ended : null,
       };
-      if (decoded.items.length === 0) onOutcome({ kind: 'returned', value: 'ERROR' });
-      else void run.run(() => this.#call(decoded, queue, run), onOutcome);
-    });
+      this.#count(handled.results);
+      if (handle_end.active) publishEnd(items, queue, handled, performance.now() - began_ms);
+      onHandled(handled);
+    };
+    run.run(() => (decoded.items.length === 0 ? 'ERROR' : this.#call(decoded, queue, run)), onOutcome);
   }
 
   /** Decompresses the items. An item that cannot be decompressed fails without affecting the rest of its batch. */
@@ -107,7 +113,7 @@ export class ItemHandling {
   /** Calls the handler and returns its value unchecked. */
   #call({ items, consumed }: DecodedItems, queue: FencedQueue, run: HandlerRun): unknown {
     const { handlers, batch_handlers, decompression } = this.#options;
-    const [first] = consumed;
+    const first = consumed[0];
     const handle_id = first?.handle_id ?? 0;
     const updateBuffer = (index: number, buffer: Uint8Array): void => {
       const item = items[index];
@@ -119,7 +125,7 @@ export class ItemHandling {
       return batch(consumed, new BatchHandlerContext(first?.topic_id ?? 0, queue, run, this.#handlerLog, updateBuffer));
     }
     const handler = handlers[handle_id];
-    const [item] = items;
+    const item = items[0];
     if (handler === undefined || first === undefined || item === undefined) {
       throw new PhxError('CONFIG', `no handler for handle_id ${handle_id} (${RetCode.RANGE_HANDLE})`);
     }

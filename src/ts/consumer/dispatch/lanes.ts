@@ -5,7 +5,7 @@ export type LaneKey = string | number;
 
 /** A running or waiting unit of work. */
 export interface Task {
-  readonly run: (task: Task) => Promise<void>;
+  readonly run: (task: Task) => void;
   /** The lanes that the task occupies. */
   lane_keys: readonly LaneKey[];
   /** Number of lanes in which the task waits for a predecessor. */
@@ -27,11 +27,13 @@ interface Follower {
 export class Lanes {
   readonly #concurrent_max: number;
   /** The last task of each lane. An entry exists while the lane is busy. */
-  readonly #last = new Map<LaneKey, Task>();
+  #last = new Map<LaneKey, Task>();
   /** FIFO of unblocked tasks, and of callbacks that resume suspended tasks, waiting for a concurrency slot. */
   #ready: (Task | (() => void))[] = [];
   #ready_head = 0;
   #running = 0;
+  /** Whether `#startReady` is on the call stack. */
+  #starting = false;
 
   constructor(concurrent_max: number) {
     assert(Number.isInteger(concurrent_max) && concurrent_max >= 1, 'the concurrency limit is a positive integer');
@@ -45,9 +47,9 @@ export class Lanes {
 
   /**
    * Calls `run` after all earlier tasks that share one of `lane_keys`. The keys must be distinct, and `run` must not
-   * reject. A task without keys waits only for a concurrency slot.
+   * throw. The task lasts until it is passed to `finish`. A task without keys waits only for a concurrency slot.
    */
-  enter(lane_keys: readonly LaneKey[], run: (task: Task) => Promise<void>): void {
+  enter(lane_keys: readonly LaneKey[], run: (task: Task) => void): void {
     const task: Task = { run, lane_keys, blocked: 0, followers: null };
     for (const key of lane_keys) {
       const before = this.#last.get(key);
@@ -61,6 +63,13 @@ export class Lanes {
     if (task.blocked > 0) return;
     this.#ready.push(task);
     this.#startReady();
+  }
+
+  /** Ends a running task, which frees its lanes and its concurrency slot. */
+  finish(task: Task): void {
+    this.#running -= 1;
+    assert(this.#running >= 0, 'a task finishes once');
+    this.#leave(task, task.lane_keys, task.followers);
   }
 
   /** Releases all lanes of a running task except `kept`, which unblocks its successors in the released lanes. */
@@ -88,6 +97,9 @@ export class Lanes {
   }
 
   #startReady(): void {
+    // A task may finish within its `run`. A long series of such tasks would otherwise overflow the stack.
+    if (this.#starting) return;
+    this.#starting = true;
     while (this.#running < this.#concurrent_max) {
       const task = this.#ready[this.#ready_head];
       if (task === undefined) break;
@@ -100,20 +112,17 @@ export class Lanes {
       }
       this.#running += 1;
       if (typeof task === 'function') task();
-      else void this.#runTask(task);
+      else task.run(task);
     }
-  }
-
-  async #runTask(task: Task): Promise<void> {
-    await task.run(task);
-    this.#running -= 1;
-    assert(this.#running >= 0, 'a task finishes once');
-    this.#leave(task, task.lane_keys, task.followers);
+    this.#starting = false;
   }
 
   /** Releases the lanes `lane_keys`, and unblocks the task's `followers` in them. */
   #leave(task: Task, lane_keys: readonly LaneKey[], followers: readonly Follower[] | null): void {
     for (const key of lane_keys) if (this.#last.get(key) === task) this.#last.delete(key);
+    // Once a Map is in the old generation, V8 allocates each of its later hash tables there too. Those tables would
+    // keep finished tasks and their items alive until a full collection.
+    if (this.#last.size === 0) this.#last = new Map();
     if (followers !== null) {
       for (const { task: next } of followers) {
         next.blocked -= 1;

@@ -25,6 +25,7 @@
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { pause } from '../../common/backoff.js';
 import type { Logger } from '../../common/logger.js';
+import { startTimer } from '../../common/timers.js';
 import type { QueueInfo, TopicConfig } from '../../config/topic.js';
 import { WIRE_CURSOR_NONE } from '../../protocol/limits.js';
 import { type GetRequest, type GetResponse, type Init, SessionState } from '../../protocol/messages.js';
@@ -288,8 +289,9 @@ export class PullLoop implements ServedQueue {
     this.#deliver(items, queue_info.drop_all !== 0, queue_info.handle_by_random_uin !== 0);
     const { fixed_us, interruptible_us } = pausesAfterItems(queue_info, items.length, elapsed_ms);
     if (fixed_us > 0) await this.#pauseWithHeartbeats(fixed_us, (ms) => this.#pause(ms));
-    // Let fast handlers finish, so that the next Get acknowledges them. With a backlog, fetch while they run.
-    else if (items.length < limit) await nextTurn();
+    // Let fast handlers finish, so that the next Get acknowledges them. With a backlog, fetch while they run, unless
+    // the window lacks capacity for a full Get: one full Get costs less than two halves.
+    else if (items.length < limit || this.#capacity < this.#limit) await nextTurn();
     return interruptible_us;
   }
 
@@ -483,29 +485,37 @@ export class PullLoop implements ServedQueue {
   }
 
   /** Waits until `isEnough` holds or the loop stops. Resolves to false if `wait_ms` passes first. */
-  async #waitUntil(wait_ms: number, isEnough: () => boolean): Promise<boolean> {
-    const enough = new AbortController();
-    // Without an explicit reason, `abort` would allocate an error with a stack trace.
-    const onStop = (): void => enough.abort(null);
-    this.#stop.signal.addEventListener('abort', onStop, { once: true });
-    let is_scheduled = false;
-    const check = (): void => {
-      is_scheduled = false;
-      this.#advance();
-      if (isEnough()) enough.abort(null);
-    };
-    // Check once for all items that finish together.
-    const onWake = (): void => {
-      if (!is_scheduled) queueMicrotask(check);
-      is_scheduled = true;
-    };
-    // V8 would allocate a directly assigned function literal in the old generation (see CONTRIBUTING.md).
-    this.#onWake = onWake;
-    check();
-    await pause(this.#stop.signal.aborted ? 0 : wait_ms, enough.signal);
-    this.#stop.signal.removeEventListener('abort', onStop);
-    this.#onWake = null;
-    return enough.signal.aborted || this.#stop.signal.aborted;
+  #waitUntil(wait_ms: number, isEnough: () => boolean): Promise<boolean> {
+    const { signal } = this.#stop;
+    this.#advance();
+    if (isEnough() || signal.aborted) return Promise.resolve(true);
+    if (wait_ms <= 0) return Promise.resolve(false);
+    // With a backlog, most Gets wait here. `pause` would need an AbortController each time, which is costly.
+    return new Promise((resolve) => {
+      const end = (is_enough: boolean): void => {
+        clearTimeout(timer);
+        signal.removeEventListener('abort', onStop);
+        this.#onWake = null;
+        resolve(is_enough);
+      };
+      const onStop = (): void => end(true);
+      const timer = startTimer(() => end(false), wait_ms);
+      let is_scheduled = false;
+      const check = (): void => {
+        is_scheduled = false;
+        if (this.#onWake !== onWake) return;
+        this.#advance();
+        if (isEnough()) end(true);
+      };
+      // Check once for all items that finish together.
+      const onWake = (): void => {
+        if (!is_scheduled) queueMicrotask(check);
+        is_scheduled = true;
+      };
+      // V8 would allocate a directly assigned function literal in the old generation (see CONTRIBUTING.md).
+      this.#onWake = onWake;
+      signal.addEventListener('abort', onStop, { once: true });
+    });
   }
 
   /** Returns the length of a pause with jitter, 1 to 2 times `pause_us`, and publishes the `pause` event. */

@@ -130,7 +130,7 @@ export class Window {
   /** Returns the index of the first entry whose cursor is at least `cursor`. */
   #indexOf(cursor: bigint): number {
     const entries = this.#entries;
-    const [first] = entries;
+    const first = entries[0];
     const newest = entries.at(-1);
     if (first === undefined || newest === undefined || cursor > newest.cursor) return entries.length;
     if (cursor <= first.cursor) return 0;
