@@ -22,6 +22,8 @@ const PEERS = [
 const PARTS = [...WORKLOADS.map(({ part }) => part), 'idle'];
 /** The idle workers are measured for this many times `--seconds`. By default that covers one of their long polls. */
 const IDLE_FACTOR = 8;
+/** The warm-up rounds of a workload that sends messages singly. A JIT compiler needs thousands of calls on each node. */
+const UNBATCHED_WARM_UPS = 6;
 
 /** Calls `use` with the running clusters of the peers that are installed. */
 function withPeers<T>([peer, ...rest]: typeof PEERS, use: (brokers: readonly Broker[]) => Promise<T>): Promise<T> {
@@ -33,6 +35,11 @@ function withPeers<T>([peer, ...rest]: typeof PEERS, use: (brokers: readonly Bro
   }
   progress(`peers: starting ${peer.program}`);
   return peer.start(program, (broker) => withPeers(rest, (others) => use([broker, ...others])));
+}
+
+async function warmUp(broker: Broker, workload: Workload, seconds: number): Promise<void> {
+  const rounds = workload.concurrency > 1 ? 1 : UNBATCHED_WARM_UPS;
+  for (let round = 0; round < rounds; round += 1) await measureRound(broker, workload, seconds);
 }
 
 async function compare(own: Broker, peers: readonly Broker[], workload: Workload, options: Options, engine: Engine) {
@@ -82,7 +89,7 @@ await runSubject(
           withPhxQueue(engine, async (own) => {
             for (const broker of [own, ...peers]) {
               progress(`peers: warming up ${broker.name}`);
-              for (const workload of workloads) await measureRound(broker, workload, options.number('warm-up'));
+              for (const workload of workloads) await warmUp(broker, workload, options.number('warm-up'));
             }
             for (const workload of workloads) rows.push(...(await compare(own, peers, workload, options, engine)));
           }),
