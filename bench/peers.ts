@@ -22,7 +22,7 @@ const PEERS = [
 const PARTS = [...WORKLOADS.map(({ part }) => part), 'idle'];
 /** The idle workers are measured for this many times `--seconds`. By default that covers one of their long polls. */
 const IDLE_FACTOR = 8;
-/** The warm-up rounds of a workload that sends messages singly. A JIT compiler needs thousands of calls on each node. */
+/** The warm-up rounds of a workload without batches. A JIT compiler needs thousands of calls on each node. */
 const UNBATCHED_WARM_UPS = 6;
 
 /** Calls `use` with the running clusters of the peers that are installed. */

@@ -28,6 +28,8 @@ export const BATCH_BYTES_MAX = 8 * MIB;
 export const REASON_BYTES_MAX = KIB;
 /** The longest wait of a receive. */
 export const WAIT_MS_MAX = 60_000;
+/** The longest wait of a Lease request. It is short, because an aborted receive must wait for the request's outcome. */
+export const LEASE_WAIT_MS_MAX = 25;
 /** The longest lease: 12 hours. */
 export const LEASE_MS_MAX = 12 * 3_600_000;
 /** Each header counts with this overhead, which bounds the number of headers. */

@@ -17,6 +17,7 @@ import type { GroupPartitions } from '../leases/state.js';
 import { groupOfQueue } from '../queue/paxos_group.js';
 import type { Findings } from '../reconciliation/findings.js';
 import type { StoreStateMachine } from '../state/state_machine.js';
+import { DeferredAcks } from './deferred_acks.js';
 import { Workers } from './workers.js';
 
 /** The parts of a store that named queues use. The simulator supplies its own. */
@@ -70,11 +71,14 @@ export class QueueContext {
   is_stopped = false;
   readonly #process_id: number;
   readonly #clocks = new Map<number, GroupClock>();
+  /** By Paxos group. */
+  readonly #acks: readonly DeferredAcks[];
 
   constructor(options: NamedQueuesOptions) {
     this.options = options;
     this.workers = new Workers(options.environment);
     this.#process_id = options.environment.random() % 2 ** 32;
+    this.#acks = Array.from({ length: options.log.groups }, () => new DeferredAcks(options.environment));
     for (let group = 0; group < options.log.groups; group += 1) this.resetClock(group);
   }
 
@@ -153,11 +157,20 @@ export class QueueContext {
   ): Promise<PartitionResults[Operation]> {
     const { queue_uid, queue_id, group_id } = target;
     const group = this.groupOf(target);
+    this.#acks[group]?.flush();
+    if (operation === 'send') this.#acks[group]?.noteSend();
     const stamp = { stamped_by: this.#process_id, ...this.now(group) };
     const command = encodePartitionCommand(stamp, { queue_uid, queue_id, group_id, [operation]: fields });
     const result = await this.propose(group, command);
     if (result instanceof QueueError) throw result;
     return result as PartitionResults[Operation];
+  }
+
+  /** Like `apply`, for an ack that no message waits for. It may be proposed a few milliseconds later. */
+  applyAck(target: CommandTarget, fields: Init<PartitionCommand['settle']>): Promise<PartitionResults['settle']> {
+    return new Promise((resolve) => {
+      this.#acks[this.groupOf(target)]?.add(() => resolve(this.apply(target, 'settle', fields)));
+    });
   }
 
   /** Replicates an encoded command of named queues, and resolves to its result. */

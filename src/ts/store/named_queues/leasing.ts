@@ -13,9 +13,11 @@ import {
   checkBatch,
   checkKey,
   LEASE_MS_MAX,
+  LEASE_WAIT_MS_MAX,
   REASON_BYTES_MAX,
 } from '../../protocol/queues/limits.js';
 import { SettleAction } from '../../protocol/queues/methods.js';
+import type { RpcCaller } from '../../rpc/server/connection.js';
 import { digestOf, digestText } from '../leases/digests.js';
 import type { Grant } from '../leases/grant.js';
 import type { QueueContext } from './context.js';
@@ -45,12 +47,15 @@ export class Leasing {
     this.#watches = watches;
   }
 
-  async lease(target: QueueTarget, request: LeaseRequest): Promise<Init<LeaseResponse>> {
+  async lease(target: QueueTarget, request: LeaseRequest, caller: RpcCaller): Promise<Init<LeaseResponse>> {
     checkInteger('max', request.max, 0, BATCH_MESSAGES_MAX);
     checkInteger('per_key', request.per_key, 0, BATCH_MESSAGES_MAX);
     checkInteger('lease_ms', request.lease_ms, 0, LEASE_MS_MAX);
     checkKey('request_id', request.request_id);
-    const grants = await this.#grant(target, request).finally(() => this.#watches.leaseFinished(target));
+    checkInteger('wait_ms', request.wait_ms, 0, LEASE_WAIT_MS_MAX);
+    const is_woken =
+      this.#mustWait(target, request) && (await this.#watches.waitToLease(target, request.wait_ms, caller));
+    const grants = await this.#grant(target, request, is_woken).finally(() => this.#watches.leaseFinished(target));
     const records = await this.#reader.read(target.queue_id, grants).catch((error: unknown) => {
       // The leases exist, and repeating the request returns them.
       throw error instanceof QueueError ? new QueueError(error.reason, error.message, true) : error;
@@ -77,7 +82,7 @@ export class Leasing {
       else checkInteger('lease_ms', duration_ms, 1, LEASE_MS_MAX);
     }
     checkInteger('the size of the reason', settlement.reason.length, 0, REASON_BYTES_MAX);
-    this.#context.partition(target).group(target.group_id);
+    const group = this.#context.partition(target).group(target.group_id);
     if (ids.length === 0) return { applied: [] };
     const reason = settlement.reason.length > 0 ? settlement.reason : DEFAULT_REASON;
     const lease_ms = duration_ms === -1 ? undefined : duration_ms;
@@ -96,6 +101,8 @@ export class Leasing {
             unless_repeated: unless_repeated || undefined,
           },
         };
+    const is_drained = group.backlog_count + group.unsettled.ready.size + group.unsettled.blocked.size === 0;
+    if (action === SettleAction.ACK && is_drained) return { applied: await this.#context.applyAck(target, command) };
     const applied = await this.#context.apply(target, 'settle', command);
     return action === SettleAction.EXTEND
       ? { applied, deadlines: this.#laterDeadlines(target, settlement) }
@@ -117,8 +124,19 @@ export class Leasing {
     return deadlines.some((deadline) => deadline > 0) ? deadlines : [];
   }
 
-  /** Proposes a lease only if it can have an effect, so that polling an empty queue writes nothing. */
-  async #grant(target: QueueTarget, { max, per_key, lease_ms, request_id }: LeaseRequest): Promise<readonly Grant[]> {
+  /** A rate-limited group must take its tokens before it leases, which needs the messages to be stored. */
+  #mustWait(target: QueueTarget, { max, wait_ms }: LeaseRequest): boolean {
+    if (wait_ms === 0 || max === 0) return false;
+    const { settings } = this.#context.partition(target).group(target.group_id);
+    return settings.rate_per_s === 0 && this.#watches.available(target) === 0;
+  }
+
+  /**
+   * Proposes a lease only if it can have an effect, so that polling an empty queue writes nothing. `is_woken` means
+   * that a send may precede the lease in the log, although its messages are not available yet.
+   */
+  async #grant(target: QueueTarget, request: LeaseRequest, is_woken: boolean): Promise<readonly Grant[]> {
+    const { max, per_key, lease_ms, request_id } = request;
     const partition = this.#context.partition(target);
     const group = partition.group(target.group_id);
     const request_digest = request_id === '' ? new Uint8Array(0) : digestOf(request_id);
@@ -127,7 +145,7 @@ export class Leasing {
     if (group.unsettled.leasedBy(digestText(request_digest)).length > 0) return propose(0);
     const wanted = Math.min(max, this.#watches.available(target));
     const is_limited = group.settings.rate_per_s > 0;
-    if (!is_limited) return wanted === 0 ? [] : propose(max);
+    if (!is_limited) return wanted === 0 && !is_woken ? [] : propose(max);
     // An earlier attempt may have taken the tokens. Its leases would expire unseen if this one returned nothing.
     const attempt = `${target.queue_id} ${request_id}`;
     const earlier = this.#rate_limited.get(attempt);

@@ -73,6 +73,6 @@ export function observeNamedQueues(metrics: ReplicaMetrics, { context, watches }
   metrics.gauge('phxqueue_store_queue_state_bytes', state_help, ['group'], (set) => {
     for (const group of paxos_groups) set(context.state(group).state_bytes, String(group));
   });
-  const watch_help = 'Watch requests that wait for messages of named queues';
+  const watch_help = 'Watch and Lease requests that wait for messages of named queues';
   metrics.gauge('phxqueue_store_watches', watch_help, [], (set) => set(watches.count));
 }

@@ -78,8 +78,8 @@ export class NamedQueues implements PartitionListener {
     this.#forwarder = new Forwarder(context, connection, reader);
     this.#copier = new PubCopier(context);
     this.handlers = {
-      Send: (target, request) => send(context, target, request),
-      Lease: (target, request) => leasing.lease(target, request),
+      Send: (target, request) => send(context, watches, target, request),
+      Lease: (target, request, caller) => leasing.lease(target, request, caller),
       Settle: (target, { settlement }) => leasing.settle(target, settlement),
       Watch: (target, request, caller) => watches.watch(target, request, caller),
       GetTotals: () => ledTotals(context, watches),

@@ -18,12 +18,18 @@ import { checkSend } from '../leases/append.js';
 import { digestOf, keyHash } from '../leases/digests.js';
 import type { Partition } from '../leases/partition.js';
 import { type QueueContext, RefusalError, targetOf } from './context.js';
+import type { Watches } from './watches.js';
 
 const NO_DIGEST = new Uint8Array(0);
 const TOO_LATE = `deliver_at_ms must be at most ${DELAY_MS_MAX} ms ahead`;
 
 /** Handles a Send request. */
-export async function send(context: QueueContext, target: QueueTarget, request: SendRequest): Promise<SendResponse> {
+export async function send(
+  context: QueueContext,
+  watches: Watches,
+  target: QueueTarget,
+  request: SendRequest,
+): Promise<SendResponse> {
   const { messages, producer_id, sequences, settled_below, source } = request;
   checkSequences(request);
   // A forwarded dead letter may be an item of a pub, which can exceed the limits of named queues.
@@ -40,7 +46,10 @@ export async function send(context: QueueContext, target: QueueTarget, request: 
   });
   const command = { messages: prepared, producer_id, settled_below, source, copied_through: 0 };
   try {
-    return await proposeSend(context, partition, command);
+    const onProposed = (): void => {
+      if (prepared.some(({ due_ms }) => due_ms === 0)) watches.sendProposed(partition);
+    };
+    return await proposeSend(context, partition, command, onProposed);
   } catch (error) {
     if (source === '' && hasReason(error, 'queue_full')) checkFitsEmptyPartition(partition, prepared);
     throw error;
@@ -58,6 +67,7 @@ export async function proposeSend(
   context: QueueContext,
   partition: Partition,
   command: SendCommand,
+  onProposed?: () => void,
 ): Promise<SendResponse> {
   const { gate, view, hasSpace } = context.options;
   const group = context.groupOf(partition);
@@ -69,7 +79,9 @@ export async function proposeSend(
   }
   const proposal = gate.begin(group);
   try {
-    return await context.apply(targetOf(partition), 'send', command);
+    const stored = context.apply(targetOf(partition), 'send', command);
+    onProposed?.();
+    return await stored;
   } finally {
     gate.end(group, proposal);
   }

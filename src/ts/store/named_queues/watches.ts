@@ -2,6 +2,7 @@ import type { QueueTarget, WatchRequest, WatchResponse } from '../../protocol/me
 import { checkArgument, checkInteger, QueueError } from '../../protocol/queues/errors.js';
 import { PUB_PARTITIONS_MAX, WAIT_MS_MAX } from '../../protocol/queues/limits.js';
 import type { RpcCaller } from '../../rpc/server/connection.js';
+import type { Partition } from '../leases/partition.js';
 import type { CommandTarget, QueueContext } from './context.js';
 import type { RateLimits } from './rate_limits.js';
 
@@ -12,6 +13,8 @@ interface Watcher {
   readonly queue_ids: readonly number[];
   /** When the sender began to wait, by the local monotonic clock. */
   readonly since_ms: number;
+  /** Whether it is a Lease request, which needs no round trip to lease once it is woken. */
+  readonly is_lease: boolean;
   readonly answer: (available: number[]) => void;
 }
 
@@ -52,7 +55,7 @@ export class Watches {
 
   /** Handles a Watch request. The reply is empty if the time is up. */
   watch(target: QueueTarget, request: WatchRequest, caller: RpcCaller): Promise<WatchResponse> {
-    const { environment, wait_limits } = this.#context.options;
+    const { wait_limits } = this.#context.options;
     const { queue_ids, wait_ms, waited_ms } = request;
     checkInteger('wait_ms', wait_ms, 1, WAIT_MS_MAX);
     checkInteger('waited_ms', waited_ms, 0);
@@ -62,25 +65,31 @@ export class Watches {
     if (this.#count >= wait_limits.waits_max) {
       throw new QueueError('overloaded', `this replica already has ${wait_limits.waits_max} watches`);
     }
-    return new Promise((resolve) => {
-      const line = this.#lineOf(target);
-      const answer = (available: number[]): void => {
-        const index = line.watchers.indexOf(watcher);
-        if (index === -1) return;
-        line.watchers.splice(index, 1);
-        this.#count -= 1;
-        cancelTimeout();
-        unsubscribe();
-        this.#removeIfIdle(line);
-        resolve({ available });
-      };
-      const watcher = { queue_ids, since_ms: environment.monotonic_ms() - waited_ms, answer };
-      const cancelTimeout = environment.after(Math.min(wait_ms, wait_limits.wait_max_ms), () => answer([]));
-      const unsubscribe = caller.onGone(() => answer([]));
-      line.watchers.splice(line.watchers.findLastIndex(({ since_ms }) => since_ms <= watcher.since_ms) + 1, 0, watcher);
-      this.#count += 1;
-      this.#wakeNext(line);
-    });
+    return this.#wait(target, request, caller, false);
+  }
+
+  /** Lets a Lease request wait among the watchers. Resolves to whether messages are ready or about to be stored. */
+  async waitToLease(target: QueueTarget, wait_ms: number, caller: RpcCaller): Promise<boolean> {
+    if (this.#is_closed || this.#count >= this.#context.options.wait_limits.waits_max) return false;
+    const { available } = await this.#wait(
+      target,
+      { queue_ids: [target.queue_id], wait_ms, waited_ms: 0 },
+      caller,
+      true,
+    );
+    return available.length > 0;
+  }
+
+  /**
+   * Wakes the Lease requests whose turn it is, right after a send has been proposed. Their commands then share its
+   * Paxos instance, so the delivery waits for one commit instead of two.
+   */
+  sendProposed({ queue, queue_id, groups }: Partition): void {
+    for (const line of this.#lines.get(queue.queue_uid)?.values() ?? []) {
+      const [next] = line.watchers;
+      const is_due = !line.has_turn && next?.is_lease === true && next.queue_ids.includes(queue_id);
+      if (is_due && groups.get(line.group_id)?.entry.paused === false) this.#wake(line, next, [1]);
+    }
   }
 
   /** An upper bound on the messages that a group can lease from a partition now. The caller checks mastership. */
@@ -115,6 +124,40 @@ export class Watches {
     }
   }
 
+  #wait(
+    target: QueueTarget,
+    { queue_ids, wait_ms, waited_ms }: Omit<WatchRequest, 'target'>,
+    caller: RpcCaller,
+    is_lease: boolean,
+  ): Promise<WatchResponse> {
+    const { environment, wait_limits } = this.#context.options;
+    return new Promise((resolve) => {
+      const line = this.#lineOf(target);
+      const answer = (available: number[]): void => {
+        const index = line.watchers.indexOf(watcher);
+        if (index === -1) return;
+        line.watchers.splice(index, 1);
+        this.#count -= 1;
+        cancelTimeout();
+        unsubscribe();
+        this.#removeIfIdle(line);
+        resolve({ available });
+      };
+      const watcher = { queue_ids, since_ms: environment.monotonic_ms() - waited_ms, is_lease, answer };
+      const cancelTimeout = environment.after(Math.min(wait_ms, wait_limits.wait_max_ms), () => answer([]));
+      const unsubscribe = caller.onGone(() => answer([]));
+      line.watchers.splice(line.watchers.findLastIndex(({ since_ms }) => since_ms <= watcher.since_ms) + 1, 0, watcher);
+      this.#count += 1;
+      this.#wakeNext(line);
+    });
+  }
+
+  #wake(line: Line, watcher: Watcher, available: number[]): void {
+    line.has_turn = true;
+    this.#resumeAfter(line, TURN_MS);
+    watcher.answer(available);
+  }
+
   #wakeNext(line: Line): void {
     if (line.has_turn) return;
     const { queue_uid, group_id } = line;
@@ -137,12 +180,10 @@ export class Watches {
       known.set(queue_id, reported);
       return reported;
     };
-    for (const { queue_ids, answer } of line.watchers) {
-      const available = queue_ids.map((queue_id) => known.get(queue_id) ?? availableIn(queue_id));
+    for (const watcher of line.watchers) {
+      const available = watcher.queue_ids.map((queue_id) => known.get(queue_id) ?? availableIn(queue_id));
       if (available.every((count) => count === 0)) continue;
-      line.has_turn = true;
-      this.#resumeAfter(line, TURN_MS);
-      answer(available);
+      this.#wake(line, watcher, available);
       return;
     }
     if (throttled_ms < Number.POSITIVE_INFINITY) this.#resumeAfter(line, Math.ceil(throttled_ms));

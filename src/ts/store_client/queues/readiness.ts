@@ -2,6 +2,7 @@ import { setMaxListeners } from 'node:events';
 import { sleep } from '../../common/environment.js';
 import { PhxError } from '../../errors.js';
 import { type Addr, decode, encode } from '../../protocol/messages.js';
+import { LEASE_WAIT_MS_MAX } from '../../protocol/queues/limits.js';
 import { RetCode } from '../../protocol/ret_code.js';
 import type { RpcClient } from '../../rpc/client/client.js';
 import type { GroupOfQueue } from './catalog_client.js';
@@ -44,6 +45,10 @@ export class Readiness {
   readonly #watching = new Set<string>();
   readonly #closing = new AbortController();
   #refresh_at_ms = 0;
+  /** The replica whose watch last reported messages, which is probably the master. */
+  #reporter = '';
+  /** A group is busy for a moment after a receive got its messages within the time that a Lease request can wait. */
+  #busy_until_ms = 0;
 
   constructor(connection: QueueConnection, rpc: Pick<RpcClient, 'call'>, target: GroupOfQueue) {
     this.#connection = connection;
@@ -61,6 +66,25 @@ export class Readiness {
   /** Whether `next` would resolve without waiting. */
   get has_messages(): boolean {
     return this.#available.size > 0;
+  }
+
+  /**
+   * Whether a new receive should wait in a Lease request instead of calling `next`. That saves a round trip and a
+   * commit if a message arrives in time. Only one receive gets this answer until the next call of `received`.
+   */
+  claimLeaseWait(): boolean {
+    const is_busy = this.#connection.environment.monotonic_ms() < this.#busy_until_ms;
+    if (!is_busy || this.has_messages || this.#target.queue.partitions.length > 1) return false;
+    // The master would wake an earlier watch first, even if no receive waits for it any more.
+    if (this.#waiters.length > 0 || this.#watching.has(this.#reporter)) return false;
+    this.#busy_until_ms = 0;
+    return true;
+  }
+
+  /** Records that a receive has got messages. */
+  received({ since_ms }: Wait): void {
+    const now_ms = this.#connection.environment.monotonic_ms();
+    this.#busy_until_ms = now_ms - since_ms <= LEASE_WAIT_MS_MAX ? now_ms + LEASE_WAIT_MS_MAX : 0;
   }
 
   /** Resolves to the index of a partition that probably has messages, or to null if the wait ends first. */
@@ -138,7 +162,9 @@ export class Readiness {
     this.#watching.delete(key);
     for (const [at, index] of indexes.entries()) {
       const count = available?.[at] ?? 0;
-      if (count > 0) this.#available.set(index, count);
+      if (count === 0) continue;
+      this.#available.set(index, count);
+      this.#reporter = key;
     }
     this.#dispatch();
   }

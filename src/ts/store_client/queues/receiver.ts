@@ -7,7 +7,13 @@ import {
   messageIdFormatter,
   receiptFormatter,
 } from '../../protocol/queues/ids.js';
-import { BATCH_MESSAGES_MAX, checkKey, LEASE_MS_MAX, WAIT_MS_MAX } from '../../protocol/queues/limits.js';
+import {
+  BATCH_MESSAGES_MAX,
+  checkKey,
+  LEASE_MS_MAX,
+  LEASE_WAIT_MS_MAX,
+  WAIT_MS_MAX,
+} from '../../protocol/queues/limits.js';
 import { type ArgumentsOf, SettleAction } from '../../protocol/queues/methods.js';
 import { DEFAULT_GROUP } from '../../protocol/queues/settings.js';
 import type { RpcClient } from '../../rpc/client/client.js';
@@ -93,6 +99,8 @@ const EMPTY_LEASES_MAX = 21;
 const PATIENCE_MS = 200;
 /** How long a repeated receive waits for a partition that may hold its leases. This outlasts a failover. */
 const LOOK_UP_MS = 10_000;
+/** The most Lease requests that wait at a time. Each holds one of the connections that all other calls share. */
+const WAITING_LEASES_MAX = 32;
 const NOTHING: Leased = { messages: [], available: 0 };
 /** The number of `Readiness` objects from which idle ones are discarded. */
 const READINESS_CLEANUP_MIN = 64;
@@ -108,6 +116,7 @@ export class Receiver {
   readonly #id: string;
   /** The number of receives so far. */
   #count = 0;
+  #waiting_leases = 0;
 
   constructor(connection: QueueConnection, catalog: CatalogClient, watch_rpc: Pick<RpcClient, 'call'>) {
     const { environment } = connection;
@@ -142,9 +151,12 @@ export class Receiver {
           const earlier = await this.#findEarlier(target, request, options);
           if (earlier.length > 0) return earlier;
         }
-        const messages = wait_ms > 0 ? await this.#leaseWhenReady(target, request, wait, options) : [];
+        let messages = wait_ms > LEASE_WAIT_MS_MAX ? await this.#leaseIfBusy(target, request, options) : [];
+        if (messages.length === 0 && wait_ms > 0) messages = await this.#leaseWhenReady(target, request, wait, options);
         // This finds the messages that a short wait has missed, and reports a failure that the watches have hidden.
-        return messages.length > 0 ? messages : await this.#leaseFromAny(target, request, options);
+        if (messages.length === 0) return await this.#leaseFromAny(target, request, options);
+        this.#readinessOf(target).received(wait);
+        return messages;
       } finally {
         if (receives !== undefined) receives.active -= 1;
       }
@@ -173,6 +185,24 @@ export class Receiver {
       ),
     );
     return replies.find(({ messages }) => messages.length > 0)?.messages ?? [];
+  }
+
+  /** Waits briefly at the master of the only partition, if the group's messages follow each other closely. */
+  async #leaseIfBusy(target: GroupOfQueue, request: Request, options: CallOptions): Promise<ReceivedMessage[]> {
+    if (this.#waiting_leases >= WAITING_LEASES_MAX || !this.#readinessOf(target).claimLeaseWait()) return [];
+    const limits = { signal: options.signal, timeout_ms: options.timeout_ms, patience_ms: 0 };
+    this.#waiting_leases += 1;
+    try {
+      const { messages, available } = await this.#lease(target, 0, { wait_ms: LEASE_WAIT_MS_MAX, ...request }, limits);
+      this.#readinessOf(target).report(0, available);
+      return messages;
+    } catch (error) {
+      // A watch finds the next master sooner than retries would.
+      if (hasReason(error, 'unavailable', 'overloaded') && !error.outcome_unknown) return [];
+      throw error;
+    } finally {
+      this.#waiting_leases -= 1;
+    }
   }
 
   /** Leases from the partitions that the watches report, until one has messages or the wait ends. */
