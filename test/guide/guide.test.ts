@@ -17,6 +17,7 @@ import { DeadLetters } from '../../src/ts/producer/dead_letter_client.js';
 import { producer_events } from '../../src/ts/producer/events.js';
 import { rpc_events } from '../../src/ts/rpc/events.js';
 import { scheduler_events } from '../../src/ts/scheduler/events.js';
+import { queue_events } from '../../src/ts/sdk/events.js';
 import { store_events } from '../../src/ts/store/events.js';
 import { LENIENT_PROPOSE_LIMITS, NO_LEADER_BALANCING, prepare } from '../cluster/fixture.js';
 import { fullTest } from '../support/tiers.js';
@@ -198,7 +199,7 @@ fullTest('all producer and consumer examples work against a cluster with the doc
 });
 
 test('the events page lists exactly the channels that exist', (t) => {
-  const clients = [producer_events, consumer_events, config_events];
+  const clients = [queue_events, producer_events, consumer_events, config_events];
   const servers = [store_events, lock_events, scheduler_events, paxos_events, rpc_events];
   const channels = [...clients, ...servers].flatMap((events) => Object.values(events).map(({ name }) => name));
   // A table row gives its first channel in full, and abbreviates the others as `…:event`.
