@@ -1,7 +1,7 @@
-import { setImmediate as nextTurn } from 'node:timers/promises';
+import { setTimeout as delay, setImmediate as nextTurn } from 'node:timers/promises';
 import test, { type ExecutionContext } from 'ava';
 import { PhxError } from '../../src/ts/errors.js';
-import type { HeldLock } from '../../src/ts/lock_client/held_lock.js';
+import { HeldLock } from '../../src/ts/lock_client/held_lock.js';
 import { LockCalls } from '../../src/ts/lock_client/lock_calls.js';
 import { LockClient, type StoredValue } from '../../src/ts/lock_client/lock_client.js';
 import { LockError } from '../../src/ts/lock_client/lock_error.js';
@@ -87,7 +87,7 @@ test('a lock that was taken away is lost', async (t) => {
   await t.notThrowsAsync(lock.release());
 });
 
-test('reports a lock as lost before its lease expires if renewal fails', async (t) => {
+test('reports a lock as lost if its server stops', async (t) => {
   const cluster = await singleReplica(t);
   const locks = await openClient(t, cluster);
   // Long enough that a busy machine cannot use up the lease before the server is stopped.
@@ -98,8 +98,17 @@ test('reports a lock as lost before its lease expires if renewal fails', async (
   await whenAborted(lock.lost);
   t.false(lock.held);
   t.true(performance.now() >= began_ms + lease_ms / 2, 'the lock is not given up before a renewal was tried');
-  await cluster.startAll();
-  t.not(await locks.get('k'), null, 'the lease is still valid on the server');
+});
+
+test('reports a lock as lost before its lease expires if renewal fails', async (t) => {
+  const acquireLock = () => Promise.reject(new LockError(RetCode.NO_MASTER, 'there is no master'));
+  const calls = { acquireLock } as unknown as LockCalls;
+  const options = { calls, key: 'k', owner: 'test', lease_ms: 2_000, version: 1n, timeout_ms: 0, onEnd: () => {} };
+  const lock = new HeldLock({ started_ms: performance.now(), ...options });
+  // Timers fire in the order of their deadlines, however late a busy machine runs them.
+  await delay(options.lease_ms * 0.95);
+  t.true(lock.lost.aborted);
+  t.false(lock.held);
 });
 
 test('keeps mutual exclusion and increasing tokens across a failover', async (t) => {
