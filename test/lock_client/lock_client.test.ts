@@ -80,7 +80,7 @@ fullTest('a lock is renewed for as long as it is held', async (t) => {
 test('a lock that was taken away is lost', async (t) => {
   const cluster = await singleReplica(t);
   const locks = await openClient(t, cluster);
-  const lock = await locks.acquire('k', { lease_ms: 300 });
+  const lock = await locks.acquire('k', { lease_ms: 6_000 });
   t.true(await locks.delete('k'));
   t.like(await whenAborted(lock.lost), { ret: RetCode.ACQUIRE_LOCK_FAIL });
   t.false(lock.held);
