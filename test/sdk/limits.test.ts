@@ -1,11 +1,13 @@
 // Time limits, closing and option checks of all clients. The tests count requests instead of measuring time.
 import { setTimeout as delay } from 'node:timers/promises';
 import test, { type ExecutionContext } from 'ava';
+import { PhxError } from '../../src/ts/errors.js';
 import { LockCalls } from '../../src/ts/lock_client/lock_calls.js';
 import { LockClient, type LockClientOptions } from '../../src/ts/lock_client/lock_client.js';
 import { DeadLetters } from '../../src/ts/producer/dead_letter_client.js';
 import { Producer } from '../../src/ts/producer/producer.js';
 import { gzip } from '../../src/ts/protocol/compression.js';
+import { attemptTimeoutMs, type MasterCall } from '../../src/ts/rpc/client/master_client.js';
 import { deploy } from '../support/deployment.js';
 import { OriginalLocks, originalServer } from '../support/original_server.js';
 import { LONG_PRODUCER_TIMEOUTS, TEST_TIMEOUT_MS, until } from '../support/waiting.js';
@@ -42,6 +44,22 @@ test('the timeout of a lock call covers all its attempts', async (t) => {
     t.like(await t.throwsAsync(call(locks)), { retryable: true });
     t.true(servers.unanswered <= 1, `${servers.unanswered} attempts each waited for the whole timeout`);
   }
+});
+
+test('the timeout of tryAcquire includes the time that it takes to start the request', async (t) => {
+  const methods: string[] = [];
+  const call = async ({ method, until_ms }: MasterCall): Promise<never> => {
+    methods.push(method);
+    const timed_out = delay(attemptTimeoutMs(Number(until_ms), false));
+    // Blocks the thread, as the setup of a first connection does.
+    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 20);
+    await timed_out;
+    throw new PhxError('RPC_TIMEOUT', 'no reply', { retryable: true });
+  };
+  const locks = new LockClient(new LockCalls({ call }, { topic_id: 1, lock_id: 1, addrs: [] }), { timeout_ms: 50 });
+  t.teardown(() => locks.close());
+  await t.throwsAsync(locks.tryAcquire('k', LEASE), { code: 'RPC_TIMEOUT' });
+  t.deepEqual(methods, ['AcquireLock']);
 });
 
 test('a read succeeds although one lock server is frozen', async (t) => {

@@ -249,8 +249,6 @@ export class LockClient {
     const closing = this.#closing.signal;
     if (closing.aborted) throw closedError();
     let is_wanted = true;
-    // The request itself is never aborted: its reply shows whether there is a lock to release.
-    const acquiring = this.#tryAcquire(key, lease_ms, () => is_wanted);
     return new Promise((resolve, reject) => {
       const stopWaiting = (): void => {
         clearTimeout(timer);
@@ -267,7 +265,10 @@ export class LockClient {
         else if (closing.aborted) reject(closedError());
         else resolve('timeout');
       };
+      // The timer starts first, so that the request's own timeout cannot expire before it and cause another request.
       const timer = startTimer(abandon, timeout_ms);
+      // The request itself is never aborted: its reply shows whether there is a lock to release.
+      const acquiring = this.#tryAcquire(key, lease_ms, () => is_wanted);
       signal?.addEventListener('abort', abandon);
       closing.addEventListener('abort', abandon);
       const settle = <T>(end: (outcome: T) => void) => {
