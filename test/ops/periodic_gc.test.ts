@@ -60,3 +60,7 @@ test.serial(
     t.true(Math.max(...first_s, ...second_s) < 3_600);
   },
 );
+
+test('collects a heap of the size that 100,000 leases and their garbage take', async (t) => {
+  t.notDeepEqual(await collectingPolls({ heapBytes: () => 90 * 2 ** 20 }), []);
+});

@@ -5,7 +5,7 @@
 const POLL_MIN_MS = 5_000;
 const POLL_MAX_MS = 15_000;
 /** No collection is started for a larger heap, because a collection takes longer as the heap grows. */
-export const GC_HEAP_BYTES_MAX = 64 * 1024 * 1024;
+export const GC_HEAP_BYTES_MAX = 128 * 1024 * 1024;
 
 /** The dependencies of `PeriodicGc`. */
 export interface PeriodicGcOptions {
