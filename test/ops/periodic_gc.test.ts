@@ -61,6 +61,6 @@ test.serial(
   },
 );
 
-test('collects a heap of the size that 100,000 leases and their garbage take', async (t) => {
+test.serial('collects a heap of the size that 100,000 leases and their garbage take', async (t) => {
   t.notDeepEqual(await collectingPolls({ heapBytes: () => 90 * 2 ** 20 }), []);
 });
