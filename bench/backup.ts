@@ -10,7 +10,7 @@ import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { PHXQUEUE, ServeCluster } from '../harness/serve_cluster.js';
 import { assert } from '../src/ts/errors.js';
-import { Transport } from '../src/ts/sdk/transport.js';
+import { Transport } from '../src/ts/sdk/transport/transport.js';
 import { withCleanup } from './common/cleanup.js';
 import type { Engine, Options } from './common/options.js';
 import { progress } from './common/output.js';

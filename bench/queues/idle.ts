@@ -2,7 +2,7 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import type { LocalCluster } from '../../harness/local_cluster.js';
 import { assert } from '../../src/ts/errors.js';
-import { WAIT_MS_MAX } from '../../src/ts/protocol/queues/limits.js';
+import { RECEIVE_WAIT_MS_MAX } from '../../src/ts/protocol/queues/limits.js';
 import type { Engine, Options } from '../common/options.js';
 import { progress, whole } from '../common/output.js';
 import { NO_COST, NO_LATENCIES, type Row } from '../common/row.js';
@@ -41,7 +41,7 @@ export function measureIdle(options: Options, engine: Engine): Promise<Row[]> {
       const signal = AbortSignal.any([stop.signal]);
       try {
         for (;;) {
-          const messages = await store.client.receive(queue, { wait_ms: WAIT_MS_MAX, signal, ...CALL });
+          const messages = await store.client.receive(queue, { wait_ms: RECEIVE_WAIT_MS_MAX, signal, ...CALL });
           assert(messages.length === 0, 'an idle queue has no messages');
         }
       } catch (error) {

@@ -1,7 +1,7 @@
 /** bench/queues/ holds the parts of the `queues` benchmark. This file starts a store and puts load on its queues. */
 import type { LocalCluster } from '../../harness/local_cluster.js';
 import { assert } from '../../src/ts/errors.js';
-import { BATCH_MESSAGES_MAX, LEASE_MS_MAX, WAIT_MS_MAX } from '../../src/ts/protocol/queues/limits.js';
+import { BATCH_MESSAGES_MAX, LEASE_MS_MAX, RECEIVE_WAIT_MS_MAX } from '../../src/ts/protocol/queues/limits.js';
 import type { GroupCounts } from '../../src/ts/store_client/queues/admin_client.js';
 import { QueueClient } from '../../src/ts/store_client/queues/queue_client.js';
 import type { OutgoingMessage } from '../../src/ts/store_client/queues/sender.js';
@@ -99,7 +99,11 @@ export class Load {
   /** Leases `count` messages, and passes the receipts of each reply to `settle`. Without it, they stay in flight. */
   async receive(count: number, settle?: (receipts: string[]) => Promise<SettleResults>): Promise<void> {
     for (let left = count; left > 0; ) {
-      const messages = await this.store.client.receive(this.queue, { max: left, wait_ms: WAIT_MS_MAX, ...CALL });
+      const messages = await this.store.client.receive(this.queue, {
+        max: left,
+        wait_ms: RECEIVE_WAIT_MS_MAX,
+        ...CALL,
+      });
       assert(messages.length > 0, 'the messages that were sent can be received');
       left -= messages.length;
       for (const error of (await settle?.(messages.map(({ receipt }) => receipt))) ?? []) if (error) throw error;

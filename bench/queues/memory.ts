@@ -1,7 +1,7 @@
 /** The parts that measure the memory of a store with one replica, which holds many messages in one partition. */
 import { setTimeout as delay } from 'node:timers/promises';
 import { assert } from '../../src/ts/errors.js';
-import { groupOfQueue } from '../../src/ts/store/queue/paxos_group.js';
+import { groupOfQueue } from '../../src/ts/store/shared/paxos_group.js';
 import type { OutgoingMessage } from '../../src/ts/store_client/queues/sender.js';
 import type { Engine, Options } from '../common/options.js';
 import { progress, whole } from '../common/output.js';

@@ -2,7 +2,7 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import type { LocalCluster } from '../../harness/local_cluster.js';
 import { WIRE_CURSOR_NONE } from '../../src/ts/protocol/limits.js';
-import { groupOfQueue } from '../../src/ts/store/queue/paxos_group.js';
+import { groupOfQueue } from '../../src/ts/store/shared/paxos_group.js';
 import { paced } from '../common/calls.js';
 import { applied, caughtUp } from '../common/catching_up.js';
 import { latenciesOf } from '../common/latencies.js';

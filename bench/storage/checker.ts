@@ -1,5 +1,5 @@
 import { assert } from '../../src/ts/errors.js';
-import { type AddChecker, checkAddPortably, nativeAddChecker } from '../../src/ts/store/add/add_check.js';
+import { type AddChecker, checkAddPortably, nativeAddChecker } from '../../src/ts/store/numbered/add/add_check.js';
 import type { EngineName } from './command.js';
 
 /** Returns the function with which a store validates Add bodies when it uses this engine. */

@@ -1,5 +1,5 @@
 import { assert } from '../../src/ts/errors.js';
-import type { AddChecker } from '../../src/ts/store/add/add_check.js';
+import type { AddChecker } from '../../src/ts/store/numbered/add/add_check.js';
 import { type LogEngine, type LogStats, RecordKind } from '../../src/ts/wal/engine.js';
 import { recordBytes } from '../../src/ts/wal/format/format.js';
 import { openLog } from '../../src/ts/wal/open.js';

@@ -3,15 +3,13 @@
 export type { LogFields, Logger, LogMethod } from './common/logger.js';
 export { type BodyCodec, type BodyOptions, type BodySchema, bytesCodec, textCodec } from './sdk/body.js';
 export { type Client, type ConnectOptions, connect } from './sdk/client.js';
-export type { TlsOptions } from './sdk/endpoint.js';
 export { NonRetryableError, PhxQueueError } from './sdk/errors.js';
 export { type HandleEvent, queue_events, type SendEvent } from './sdk/events.js';
 export type { Group } from './sdk/group.js';
-export type { Message, MessageOrigin, NackOptions, StoredMessage } from './sdk/message.js';
-export type { MessageOptions } from './sdk/outgoing.js';
 export type { Queue, ReceiveOptions } from './sdk/queue.js';
-export { type BatchMessage, SendBatchError, type SendOptions } from './sdk/send_calls.js';
-export type { SentMessage } from './sdk/send_request.js';
+export type { MessageOptions } from './sdk/sending/outgoing.js';
+export { type BatchMessage, SendBatchError, type SendOptions } from './sdk/sending/send_calls.js';
+export type { SentMessage } from './sdk/sending/send_request.js';
 export type {
   DeadLetterSelection,
   GroupInfo,
@@ -23,4 +21,6 @@ export type {
   QueueInfo,
   QueueSettings,
 } from './sdk/settings.js';
-export type { CloseOptions, LeaseOptions, MessageHandler, Worker, WorkOptions } from './sdk/worker_options.js';
+export type { TlsOptions } from './sdk/transport/endpoint.js';
+export type { Message, MessageOrigin, NackOptions, StoredMessage } from './sdk/working/message.js';
+export type { CloseOptions, LeaseOptions, MessageHandler, Worker, WorkOptions } from './sdk/working/worker_options.js';

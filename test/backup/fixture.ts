@@ -3,7 +3,7 @@ import { readFileSync } from 'node:fs';
 import { dirname, resolve } from 'node:path';
 import type { ServeProcess } from '../../harness/serve_cluster.js';
 import { assert } from '../../src/ts/errors.js';
-import { Transport } from '../../src/ts/sdk/transport.js';
+import { Transport } from '../../src/ts/sdk/transport/transport.js';
 import { PHXQUEUE, Run, type RunOptions } from '../cli/phxqueue/fixture.js';
 import { TEST_TIMEOUT_MS, until } from '../support/waiting.js';
 

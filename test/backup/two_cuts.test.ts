@@ -2,7 +2,15 @@
 import test from 'ava';
 import { StoreRenewal } from '../../src/ts/store/backup/renewal.js';
 import { TwoCutMachine } from '../../src/ts/store/backup/two_cuts.js';
-import { bodies, COMMAND_OFFSET, keyed, LEASE_MS, Replica, refusalOf, TestQueue } from '../store/leases/fixture.js';
+import {
+  bodies,
+  COMMAND_OFFSET,
+  keyed,
+  LEASE_MS,
+  Replica,
+  refusalOf,
+  TestQueue,
+} from '../store/named/leases/fixture.js';
 
 const GAP = 2 ** 40;
 

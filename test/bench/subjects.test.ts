@@ -257,8 +257,8 @@ test('compares each goal only with the rows of its workload', (t) => {
 test('sums the self time of a profile by module, without idle time', (t) => {
   const frame = (functionName: string, url: string) => ({ functionName, url });
   const nodes = [
-    { id: 1, callFrame: frame('a', 'file:///x/dist/src/ts/store/get/get.js') },
-    { id: 2, callFrame: frame('b', 'file:///x/dist/src/ts/store/get/get.js') },
+    { id: 1, callFrame: frame('a', 'file:///x/dist/src/ts/store/numbered/get/get.js') },
+    { id: 2, callFrame: frame('b', 'file:///x/dist/src/ts/store/numbered/get/get.js') },
     { id: 3, callFrame: frame('(idle)', '') },
     { id: 4, callFrame: frame('writev', '') },
     { id: 5, callFrame: frame('c', 'file:///x/node_modules/undici/lib/pool.js') },

@@ -2,7 +2,7 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import test from 'ava';
 import { PhxError } from '../../src/ts/errors.js';
-import { WAIT_MS_MAX } from '../../src/ts/protocol/queues/limits.js';
+import { RECEIVE_WAIT_MS_MAX } from '../../src/ts/protocol/queues/limits.js';
 import type { QueueClient } from '../../src/ts/store_client/queues/queue_client.js';
 import type { ReceivedMessage } from '../../src/ts/store_client/queues/receiver.js';
 import { IS_FULL } from '../support/tiers.js';
@@ -59,7 +59,7 @@ class Workers {
 
   async #receive(client: QueueClient): Promise<void> {
     for (;;) {
-      for (const message of await client.receive(QUEUE, { max: 2, wait_ms: WAIT_MS_MAX, ...PATIENT })) {
+      for (const message of await client.receive(QUEUE, { max: 2, wait_ms: RECEIVE_WAIT_MS_MAX, ...PATIENT })) {
         this.#jobs.push(this.#run(client, message).catch((error: unknown) => void this.#errors.push(error)));
       }
     }

@@ -5,7 +5,7 @@ import { type LocalCluster, TOPIC_QUEUES } from '../../harness/local_cluster.js'
 import { fetchReconciliationReport, reconcile } from '../../src/ts/cli/store_tool/reconcile.js';
 import type { Addr } from '../../src/ts/protocol/messages.js';
 import { RpcClient } from '../../src/ts/rpc/client/client.js';
-import type { ReconciliationReport, ReportedQueue } from '../../src/ts/store/reconciliation/report.js';
+import type { ReconciliationReport, ReportedQueue } from '../../src/ts/store/numbered/reconciliation/report.js';
 import { assertBalanced, type Deployment, SETTLE_WITHIN_MS } from './fixture.js';
 
 /**

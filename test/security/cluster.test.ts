@@ -9,7 +9,7 @@ import { newSecret } from '../../src/ts/protocol/queues/keys.js';
 import { QUEUE_METHODS } from '../../src/ts/protocol/queues/methods.js';
 import { RpcClient } from '../../src/ts/rpc/client/client.js';
 import { connect } from '../../src/ts/sdk/client.js';
-import { Transport } from '../../src/ts/sdk/transport.js';
+import { Transport } from '../../src/ts/sdk/transport/transport.js';
 import { rpcAddressOf } from '../../src/ts/store_client/operator/member_list.js';
 import { PHXQUEUE, Run } from '../cli/phxqueue/fixture.js';
 import { startCluster } from '../serve/fixture.js';

@@ -6,7 +6,7 @@ import { freePorts } from '../../harness/free_ports.js';
 import { LocalCluster } from '../../harness/local_cluster.js';
 import { newSecret } from '../../src/ts/protocol/queues/keys.js';
 import { RpcClient } from '../../src/ts/rpc/client/client.js';
-import { Transport } from '../../src/ts/sdk/transport.js';
+import { Transport } from '../../src/ts/sdk/transport/transport.js';
 import { type NodeOptions, settingsOf } from '../../src/ts/serve/options.js';
 import { PHXQUEUE, Run, scratchFolder } from '../cli/phxqueue/fixture.js';
 import { LENIENT_PROPOSE_LIMITS } from '../cluster/fixture.js';

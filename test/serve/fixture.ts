@@ -3,7 +3,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import type { ExecutionContext } from 'ava';
 import { ServeCluster, type ServeClusterOptions, type ServeProcess } from '../../harness/serve_cluster.js';
 import type { Members } from '../../src/ts/gateway/api/member_routes.js';
-import { type RequestOptions, Transport } from '../../src/ts/sdk/transport.js';
+import { type RequestOptions, Transport } from '../../src/ts/sdk/transport/transport.js';
 import { PHXQUEUE, Run } from '../cli/phxqueue/fixture.js';
 import { TEST_TIMEOUT_MS, until } from '../support/waiting.js';
 

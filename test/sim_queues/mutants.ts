@@ -8,7 +8,7 @@ export const MUTANTS: readonly Mutant[] = [
     seeds: { sim_queues: 1 },
     changes: [
       {
-        file: 'store/leases/settle.js',
+        file: 'store/named/leases/settle.js',
         from: 'unsettled.setState(leased, DeliveryState.WAITING);',
         to: "group.settle(leased, 'acknowledged');",
       },
@@ -18,7 +18,7 @@ export const MUTANTS: readonly Mutant[] = [
     name: 'an extension does not move the deadline',
     violation: /two leases of a message:/,
     seeds: { sim_queues: 2 },
-    changes: [{ file: 'store/leases/settle.js', from: 'now.clock_ms + lease_ms', to: 'delivery.due_ms' }],
+    changes: [{ file: 'store/named/leases/settle.js', from: 'now.clock_ms + lease_ms', to: 'delivery.due_ms' }],
   },
   {
     name: 'the clock of a new master is ahead, which ends the running leases',
@@ -26,9 +26,9 @@ export const MUTANTS: readonly Mutant[] = [
     seeds: { sim_queues: 38 },
     changes: [
       {
-        file: 'store/named_queues/context.js',
-        from: 'applied(this.state(group).clock_ms, stamped_by)',
-        to: 'applied(this.state(group).clock_ms + 60_000, stamped_by)',
+        file: 'store/named/context.js',
+        from: 'applied(this.state(paxos_group).clock_ms, stamped_by)',
+        to: 'applied(this.state(paxos_group).clock_ms + 60_000, stamped_by)',
       },
     ],
   },
@@ -37,9 +37,9 @@ export const MUTANTS: readonly Mutant[] = [
     violation: /two leases of a key:/,
     seeds: { sim_queues: 2 },
     changes: [
-      { file: 'store/leases/grant.js', from: '?? command.per_key)', to: '?? 0)' },
+      { file: 'store/named/leases/grant.js', from: '?? command.per_key)', to: '?? 0)' },
       // Without this, a single receive would exceed a `per_key` of 1, which breaks another rule.
-      { file: 'store/leases/grant.js', from: 'if (command.per_key > 1)', to: '' },
+      { file: 'store/named/leases/grant.js', from: 'if (command.per_key > 1)', to: '' },
     ],
   },
   {
@@ -48,7 +48,7 @@ export const MUTANTS: readonly Mutant[] = [
     seeds: { sim_queues: 4 },
     changes: [
       {
-        file: 'store/leases/grant.js',
+        file: 'store/named/leases/grant.js',
         from: 'state === DeliveryState.WAITING &&',
         to: `state === DeliveryState.WAITING && previous?.state === DeliveryState.BACKOFF ||
           state === DeliveryState.WAITING &&`,
@@ -61,7 +61,7 @@ export const MUTANTS: readonly Mutant[] = [
     seeds: { sim_queues: 1 },
     changes: [
       {
-        file: 'store/leases/settle.js',
+        file: 'store/named/leases/settle.js',
         from: 'return acknowledge(group, delivery);',
         to: 'return delivery.state !== DeliveryState.IN_FLIGHT || acknowledge(group, delivery);',
       },
@@ -72,39 +72,47 @@ export const MUTANTS: readonly Mutant[] = [
     violation: /dedup_id stored twice:/,
     seeds: { sim_queues: 1 },
     changes: [
-      { file: 'store/leases/append.js', from: 'dedup.find(digest, wall_ms - settings.dedup_window_ms) ?? ', to: '' },
+      {
+        file: 'store/named/leases/append.js',
+        from: 'dedup.find(digest, wall_ms - settings.dedup_window_ms) ?? ',
+        to: '',
+      },
     ],
   },
   {
     name: "a partition ignores the producer's sequence numbers",
     violation: /retried send stored twice:/,
     seeds: { sim_queues: 1 },
-    changes: [{ file: 'store/leases/append.js', from: 'cursorOf?.(sequence)', to: 'undefined' }],
+    changes: [{ file: 'store/named/leases/append.js', from: 'cursorOf?.(sequence)', to: 'undefined' }],
   },
   {
     name: 'a dead-letter queue forgets what its sources have forwarded',
     violation: /dead letter stored twice:/,
     seeds: { sim_queues: 18 },
-    changes: [{ file: 'store/leases/append.js', from: 'partition.sources.get(send.source)', to: 'undefined' }],
+    changes: [{ file: 'store/named/leases/append.js', from: 'partition.sources.get(send.source)', to: 'undefined' }],
   },
   {
     name: 'a receipt of an earlier delivery settles a later one',
     violation: /stale receipt accepted:/,
     seeds: { sim_queues: 2 },
-    changes: [{ file: 'store/leases/settle.js', from: 'delivery?.lease !== lease', to: '!delivery?.lease' }],
+    changes: [{ file: 'store/named/leases/settle.js', from: 'delivery?.lease !== lease', to: '!delivery?.lease' }],
   },
   {
     name: 'a message survives the expiry of its last lease',
     violation: /too many attempts:/,
     seeds: { sim_queues: 3 },
-    changes: [{ file: 'store/leases/settle.js', from: 'isExhausted(group, leased)', to: 'false' }],
+    changes: [{ file: 'store/named/leases/settle.js', from: 'isExhausted(group, leased)', to: 'false' }],
   },
   {
     name: 'a restored checkpoint forgets when messages were first received',
     violation: /has a different snapshot/,
     seeds: { sim_queues: 3 },
     changes: [
-      { file: 'store/leases/unsettled.js', from: 'delivery.first_received_ms = reader.u64();', to: 'reader.u64();' },
+      {
+        file: 'store/named/leases/unsettled.js',
+        from: 'delivery.first_received_ms = reader.u64();',
+        to: 'reader.u64();',
+      },
     ],
   },
 ];

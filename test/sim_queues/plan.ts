@@ -1,5 +1,5 @@
 /** Adapts the plan of the simulator of whole replicas to short runs with named queues. */
-import { NAMED_QUEUES_LEVEL } from '../../src/ts/store/leases/command.js';
+import { NAMED_QUEUES_LEVEL } from '../../src/ts/store/named/leases/command.js';
 import type { Faults, Plan } from '../sim/faults.js';
 import type { Random } from '../sim/random.js';
 

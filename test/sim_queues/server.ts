@@ -2,11 +2,11 @@
 import type { Environment } from '../../src/ts/common/environment.js';
 import { lineLogger } from '../../src/ts/common/logger.js';
 import type { PaxosNode } from '../../src/ts/paxos/node.js';
-import { ProposeGate } from '../../src/ts/store/add/propose_gate.js';
 import type { QueueView } from '../../src/ts/store/config/queue_view.js';
-import { NamedQueues } from '../../src/ts/store/named_queues/named_queues.js';
-import { QueueService } from '../../src/ts/store/named_queues/service.js';
-import { describeFinding } from '../../src/ts/store/reconciliation/findings.js';
+import { NamedQueues } from '../../src/ts/store/named/named_queues.js';
+import { QueueService } from '../../src/ts/store/named/service.js';
+import { describeFinding } from '../../src/ts/store/numbered/reconciliation/findings.js';
+import { ProposeGate } from '../../src/ts/store/shared/propose_gate.js';
 import type { Random } from '../sim/random.js';
 import type { Replica } from '../sim/replica.js';
 import type { Service } from '../sim/scenario.js';

@@ -1,5 +1,5 @@
-import type { IndexEntry, QueueIndex } from '../../src/ts/store/queue/queue_index.js';
-import { ReadWindow } from '../../src/ts/store/queue/read_window.js';
+import type { IndexEntry, QueueIndex } from '../../src/ts/store/numbered/queue/queue_index.js';
+import { ReadWindow } from '../../src/ts/store/numbered/queue/read_window.js';
 
 /** Reads the index entries after `cursor` in batches, as a Get does, until `items_max` or `bytes_max` is reached. */
 export function entriesAfter(

@@ -1,7 +1,7 @@
 import { readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import test from 'ava';
-import { GROWTH_ITEMS_MAX } from '../../src/ts/store/retention/retention_watch.js';
+import { GROWTH_ITEMS_MAX } from '../../src/ts/store/numbered/retention/retention_watch.js';
 import { fullTest } from '../support/tiers.js';
 import { Caller, fillAndConsume, firstRetained } from './caller.js';
 import { addBody, NO_CURSOR, testItem } from './requests.js';

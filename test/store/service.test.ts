@@ -4,7 +4,7 @@ import { SILENT_LOGGER } from '../../src/ts/common/logger.js';
 import { RetCode } from '../../src/ts/protocol/ret_code.js';
 import { StoreMetrics } from '../../src/ts/store/metrics.js';
 import { StoreService } from '../../src/ts/store/service.js';
-import { TestCaller } from './get/get_fixture.js';
+import { TestCaller } from './numbered/get/get_fixture.js';
 import { testView } from './requests.js';
 
 const EMPTY_REQUEST = new Uint8Array();

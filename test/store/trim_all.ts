@@ -1,4 +1,4 @@
-import { NO_HISTORY, retain } from '../../src/ts/store/retention/retention.js';
+import { NO_HISTORY, retain } from '../../src/ts/store/numbered/retention/retention.js';
 import type { StoreStateMachine } from '../../src/ts/store/state/state_machine.js';
 
 /** Deletes every item that all consumer groups in `groupsOf` have acknowledged, and keeps no history. */

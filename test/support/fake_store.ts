@@ -11,7 +11,7 @@ import {
 } from '../../src/ts/protocol/messages.js';
 import { RetCode } from '../../src/ts/protocol/ret_code.js';
 import { type RpcAnswer, RpcServer } from '../../src/ts/rpc/server/server.js';
-import { addMany } from '../../src/ts/store/add/add_many.js';
+import { addMany } from '../../src/ts/store/numbered/add/add_many.js';
 import { TEST_TIMEOUT_MS } from './waiting.js';
 
 const HOST = '127.0.0.1';

@@ -9,7 +9,7 @@ import { LocalCluster, type LocalClusterOptions } from '../../harness/local_clus
 import type { TlsFiles } from '../../src/ts/common/net/tls_settings.js';
 import { LockClient } from '../../src/ts/lock_client/lock_client.js';
 import { Producer } from '../../src/ts/producer/producer.js';
-import { Transport } from '../../src/ts/sdk/transport.js';
+import { Transport } from '../../src/ts/sdk/transport/transport.js';
 import { Run, scratchFolder } from '../cli/phxqueue/fixture.js';
 import { LENIENT_PROPOSE_LIMITS, NO_LEADER_BALANCING } from '../cluster/fixture.js';
 import { fullTest } from '../support/tiers.js';

@@ -6,7 +6,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import test from 'ava';
 import { freePorts } from '../../harness/free_ports.js';
 import type { ServeCluster, ServeProcess } from '../../harness/serve_cluster.js';
-import { Transport } from '../../src/ts/sdk/transport.js';
+import { Transport } from '../../src/ts/sdk/transport/transport.js';
 import { PHXQUEUE, Run, scratchFolder } from '../cli/phxqueue/fixture.js';
 import { startCluster } from '../serve/fixture.js';
 import { makeCertificates } from '../support/certificates.js';

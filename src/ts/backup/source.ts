@@ -8,7 +8,7 @@ import { RetCode } from '../protocol/ret_code.js';
 import type { RpcAddress, RpcClient } from '../rpc/client/client.js';
 
 /** How long a backup waits for a master, or for its replica to catch up. */
-const WAIT_MS_MAX = 30_000;
+const RECEIVE_WAIT_MS_MAX = 30_000;
 const RETRY_MS = 100;
 /** How often a backup asks again whether its preferred replica has caught up, before it takes another one. */
 const CATCH_UP_ROUNDS = 10;
@@ -143,7 +143,7 @@ export class Source {
   }
 
   async #retry<Result>(problem: string, attempt: () => Promise<Result | null>): Promise<Result> {
-    const until_ms = performance.now() + WAIT_MS_MAX;
+    const until_ms = performance.now() + RECEIVE_WAIT_MS_MAX;
     for (;;) {
       if (this.#signal?.aborted) throw new PhxError('ABORTED', 'the backup was interrupted');
       const result = await attempt();

@@ -187,7 +187,7 @@ const QUEUE_WATCH_MS = 250;
  * Longest finite time limit: one week. The handler deadline, the handler grace and `silence_ms` are added up, and the
  * sum must stay below the 24 days that a Node.js timer supports.
  */
-const WAIT_MS_MAX = 7 * 24 * 3_600 * 1_000;
+const RECEIVE_WAIT_MS_MAX = 7 * 24 * 3_600 * 1_000;
 const IN_FLIGHT_ITEMS_MAX = 1_000;
 const IN_FLIGHT_BYTES_MAX = 8 * 1024 * 1024;
 /**
@@ -453,7 +453,8 @@ export class Consumer {
   #serving(): ServingSettings {
     const options = this.#options;
     const { topic } = this.#files.topic;
-    const deadline_ms = options.handler_deadline_ms ?? Math.min(topic.consumer_handler_deadline_ms, WAIT_MS_MAX);
+    const deadline_ms =
+      options.handler_deadline_ms ?? Math.min(topic.consumer_handler_deadline_ms, RECEIVE_WAIT_MS_MAX);
     return {
       dead_letter_path: options.dead_letter_path ?? `data/consumer.${options.port}/dead_letters.jsonl`,
       handlers_concurrent_max: options.handlers_concurrent_max ?? HANDLERS_CONCURRENT_MAX,
@@ -461,7 +462,7 @@ export class Consumer {
       tls: options.tls,
       handler_limits: {
         deadline_ms: deadline_ms === Number.POSITIVE_INFINITY ? 0 : deadline_ms,
-        grace_ms: finite(options.handler_grace_ms ?? Math.min(topic.consumer_handler_grace_ms, WAIT_MS_MAX)),
+        grace_ms: finite(options.handler_grace_ms ?? Math.min(topic.consumer_handler_grace_ms, RECEIVE_WAIT_MS_MAX)),
       },
       window_limits: {
         items_max: options.in_flight_items_max ?? IN_FLIGHT_ITEMS_MAX,
@@ -583,7 +584,7 @@ function checkOptions(options: ConsumerOptions, logger: Logger): void {
   for (const name of counts) requireInteger(name, options[name], 1);
   for (const name of ['silence_ms', 'handler_deadline_ms', 'handler_grace_ms', 'grace_ms'] as const) {
     if (options[name] === 0 || options[name] === Number.POSITIVE_INFINITY) continue;
-    requireInteger(name, options[name], name === 'silence_ms' ? SILENCE_MIN_MS : 0, WAIT_MS_MAX);
+    requireInteger(name, options[name], name === 'silence_ms' ? SILENCE_MIN_MS : 0, RECEIVE_WAIT_MS_MAX);
   }
   const { on_error = 'retry' } = options;
   if (on_error !== 'retry' && on_error !== 'hold') {

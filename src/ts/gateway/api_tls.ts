@@ -1,8 +1,8 @@
 /** Adds TLS to the API port. */
 import type { Server } from 'node:http';
 import type { Socket } from 'node:net';
-import { Acceptor } from '../common/net/acceptor.js';
 import { Credentials } from '../common/net/credentials.js';
+import { ProtocolDetector } from '../common/net/protocol_detector.js';
 import { type ApiTlsSettings, refusesPlainText } from '../common/net/tls_settings.js';
 
 const PROBLEM = JSON.stringify({
@@ -25,7 +25,7 @@ export function acceptTls(server: Server, settings: ApiTlsSettings): void {
   const serveHttp = (socket: Socket): void => {
     for (const listener of http_listeners) listener.call(server, socket);
   };
-  const acceptor = new Acceptor({
+  const detector = new ProtocolDetector({
     credentials: Credentials.of(settings),
     is_mutual: false,
     protocols: ['http/1.1'],
@@ -42,5 +42,5 @@ export function acceptTls(server: Server, settings: ApiTlsSettings): void {
       socket.resume();
     },
   });
-  server.removeAllListeners('connection').on('connection', (socket) => acceptor.accept(socket));
+  server.removeAllListeners('connection').on('connection', (socket) => detector.accept(socket));
 }

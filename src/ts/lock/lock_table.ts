@@ -22,7 +22,7 @@ export interface WriteResult {
 }
 
 /** A group's replicated state apart from its records. */
-export interface GroupState {
+export interface LockGroupState {
   readonly time_ms: number;
   readonly counter: number;
 }
@@ -37,7 +37,7 @@ export class LockTable {
   #counter: number;
   #bytes = 0;
 
-  constructor({ time_ms, counter }: GroupState = { time_ms: 0, counter: 0 }) {
+  constructor({ time_ms, counter }: LockGroupState = { time_ms: 0, counter: 0 }) {
     this.#time_ms = time_ms;
     this.#counter = counter;
     this.#expiries = new ExpiryBuckets(time_ms);

@@ -10,7 +10,7 @@
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { PhxError } from '../errors.js';
 import { fromWire, toWire } from './command.js';
-import { type GroupState, LockTable } from './lock_table.js';
+import { type LockGroupState, LockTable } from './lock_table.js';
 import { encodedBytes, type LockRecord, RECORD_HEADER_BYTES } from './record.js';
 
 const VERSION = 1;
@@ -82,7 +82,7 @@ export function decodeSnapshot(bytes: Uint8Array): LockTable {
   return table;
 }
 
-function header(count: number, { time_ms, counter }: GroupState): Uint8Array {
+function header(count: number, { time_ms, counter }: LockGroupState): Uint8Array {
   const bytes = Buffer.alloc(HEADER_BYTES);
   bytes.writeUInt16LE(VERSION, 0);
   bytes.writeUInt32LE(count, 4);

@@ -5,8 +5,8 @@
 import type { PartitionAddress, QueueEntry } from '../protocol/messages.js';
 import { EntryState } from '../protocol/queues/methods.js';
 import { settingsOf } from '../protocol/queues/settings.js';
-import { CATALOG_GROUP } from '../store/catalog/feature.js';
-import { groupOfQueue } from '../store/queue/paxos_group.js';
+import { CATALOG_GROUP } from '../store/named/catalog/feature.js';
+import { groupOfQueue } from '../store/shared/paxos_group.js';
 import type { GroupState } from '../store/state/group_state.js';
 
 /** A queue as its partitions describe it. */

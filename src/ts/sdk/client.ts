@@ -2,14 +2,14 @@
 import { type Logger, lineLogger } from '../common/logger.js';
 import { NameCheck, type NamesOf, timeoutOption } from '../common/option_check.js';
 import type { BodyOptions } from './body.js';
-import type { TlsOptions } from './endpoint.js';
 import { PhxQueueError } from './errors.js';
 import { Queue } from './queue.js';
 import { Session } from './session.js';
 import type { NewQueueSettings, QueueInfo } from './settings.js';
-import { FAILOVER_MS, TIMEOUT_MS, Transport } from './transport.js';
+import type { TlsOptions } from './transport/endpoint.js';
+import { FAILOVER_MS, TIMEOUT_MS, Transport } from './transport/transport.js';
 import { pathOf, toCamelCase, toSnakeCase } from './wire.js';
-import type { CloseOptions } from './worker_options.js';
+import type { CloseOptions } from './working/worker_options.js';
 
 /** Options of `connect`. */
 export interface ConnectOptions {

@@ -1,7 +1,7 @@
 /** The diagnostics channels of the SDK. `phxqueue/opentelemetry` makes spans from them. */
 import { EventChannel } from '../common/event_channel.js';
-import type { Message } from './message.js';
-import type { SentMessage } from './send_request.js';
+import type { SentMessage } from './sending/send_request.js';
+import type { Message } from './working/message.js';
 
 /** The start of a send, published in the caller's asynchronous context. */
 export interface SendEvent {

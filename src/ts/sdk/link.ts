@@ -1,11 +1,11 @@
 /** The traffic of one client with one queue. All `Queue` objects with the same name share it. */
 import { randomUUID } from 'node:crypto';
 import { abortError, asPhxQueueError, PhxQueueError } from './errors.js';
-import { Lease, type Settlers } from './lease.js';
-import { Sender } from './sender.js';
-import { Settler } from './settler.js';
-import type { Transport } from './transport.js';
+import { QueueSender } from './sending/sender.js';
+import type { Transport } from './transport/transport.js';
 import { pathOf, type ReceivedJson } from './wire.js';
+import { Lease, type Settlers } from './working/lease.js';
+import { Settler } from './working/settler.js';
 
 /** How long an aborted receive searches for the leases that it may have been granted. */
 const RECOVERY_MS_MAX = 5_000;
@@ -27,14 +27,14 @@ interface ReceiveReply {
 
 /** Sends, receives and settles the messages of one queue. */
 export class QueueLink {
-  readonly sender: Sender;
+  readonly sender: QueueSender;
   readonly #transport: Transport;
   readonly #receive_path: string;
   readonly #settlers: Settlers;
 
   constructor(transport: Transport, name: string) {
     const settler = (action: string): Settler => new Settler(transport, pathOf(name, action));
-    this.sender = new Sender(transport, pathOf(name, 'messages'));
+    this.sender = new QueueSender(transport, pathOf(name, 'messages'));
     this.#transport = transport;
     this.#receive_path = pathOf(name, 'receive');
     this.#settlers = {

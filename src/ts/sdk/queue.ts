@@ -3,19 +3,19 @@ import { BodyFormat, type BodyOptions } from './body.js';
 import { argumentError } from './errors.js';
 import { Group } from './group.js';
 import { BATCH_MESSAGES_MAX, checkRange, LEASE_MS_MAX } from './limits.js';
-import { Message, StoredMessage } from './message.js';
-import { type BatchMessage, type SendDestination, type SendOptions, sendMany, sendOne } from './send_calls.js';
-import type { SentMessage } from './send_request.js';
+import { type BatchMessage, type SendDestination, type SendOptions, sendMany, sendOne } from './sending/send_calls.js';
+import type { SentMessage } from './sending/send_request.js';
 import type { Session } from './session.js';
 import type { DeadLetterSelection, ListedMessage, PeekOptions, QueueInfo, QueueSettings } from './settings.js';
 import { type MessageJson, pathOf, toCamelCase, toSnakeCase } from './wire.js';
-import { QueueWorker } from './worker.js';
-import type { LeaseOptions, MessageHandler, Worker, WorkOptions } from './worker_options.js';
+import { Message, StoredMessage } from './working/message.js';
+import { QueueWorker } from './working/worker.js';
+import type { LeaseOptions, MessageHandler, Worker, WorkOptions } from './working/worker_options.js';
 
 /** The highest `concurrency` of a worker. */
 const CONCURRENCY_MAX = 100_000;
 /** The longest wait of a receive. */
-const WAIT_MS_MAX = 60_000;
+const RECEIVE_WAIT_MS_MAX = 60_000;
 
 /** Options of `Queue.receive`. */
 export interface ReceiveOptions extends LeaseOptions {
@@ -99,7 +99,7 @@ export class Queue<Input = unknown, Body = Input> {
     RECEIVE_CHECK.check(options);
     checkLeaseOptions(options);
     checkRange('max', max, 1, BATCH_MESSAGES_MAX);
-    checkRange('waitMs', wait_ms, 0, WAIT_MS_MAX);
+    checkRange('waitMs', wait_ms, 0, RECEIVE_WAIT_MS_MAX);
     const leases = await this.#session.receive(this.name, { group, max, wait_ms, lease_ms, per_key }, signal);
     return Promise.all(leases.map(async (lease) => new Message(lease, await this.#format.decode(lease.json))));
   }

@@ -2,12 +2,12 @@
 import { randomUUID } from 'node:crypto';
 import type { Logger } from '../common/logger.js';
 import { abortError, closedError } from './errors.js';
-import { Isolation } from './isolation.js';
-import type { Lease } from './lease.js';
 import { QueueLink, type ReceiveRequest, releaseAll } from './link.js';
-import type { RequestOptions, Transport } from './transport.js';
-import { Changes, onAbort } from './waiting.js';
-import type { CloseOptions, Worker } from './worker_options.js';
+import type { RequestOptions, Transport } from './transport/transport.js';
+import { ConditionVariable, onAbort } from './waiting.js';
+import { Isolation } from './working/isolation.js';
+import type { Lease } from './working/lease.js';
+import type { CloseOptions, Worker } from './working/worker_options.js';
 
 /** The number of remembered leases from which the ended ones are forgotten. */
 const LEASES_CLEANUP_MIN = 1_024;
@@ -25,7 +25,7 @@ export class Session {
   readonly #transport: Transport;
   readonly #links = new Map<string, QueueLink>();
   readonly #name = newWorkerName();
-  readonly #changes = new Changes();
+  readonly #changes = new ConditionVariable();
   /** The calls of `receive` in progress. */
   readonly #receives = new Set<AbortController>();
   /** The leases that `receive` has returned, which `close` releases unless they have ended. */

@@ -1,5 +1,5 @@
 /** The settings and counts of queues and groups. docs/reference/named-queues.md has their ranges. */
-import type { StoredMessage } from './message.js';
+import type { StoredMessage } from './working/message.js';
 
 /** The settings of a queue that a group may override. */
 export interface GroupSettings {

@@ -5,7 +5,7 @@ import { setImmediate } from 'node:timers';
 const ABORT_CALLBACKS = new WeakMap<AbortSignal, Set<() => void>>();
 
 /** Lets callers wait until a condition holds. The owner calls `notify` after each change. */
-export class Changes {
+export class ConditionVariable {
   #waiters: (() => void)[] = [];
 
   /** Resolves once `isMet` returns true. */

@@ -6,7 +6,7 @@ import type { Condition } from '../ops/admin.js';
 import type { PaxosNode } from '../paxos/node.js';
 import { type MemberList, SERVE_IDS } from '../protocol/member_list.js';
 import type { RpcAddress, RpcClient } from '../rpc/client/client.js';
-import { NAMED_QUEUES_LEVEL } from '../store/leases/command.js';
+import { NAMED_QUEUES_LEVEL } from '../store/named/leases/command.js';
 import { type Embedding, startStore } from '../store/store.js';
 import { nativeAvailable } from '../wal/open.js';
 import type { DataFolder, NodeRecord } from './data_folder.js';

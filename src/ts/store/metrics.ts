@@ -4,12 +4,12 @@ import { mirrorAsCounter } from '../ops/metrics.js';
 import type { PaxosNode } from '../paxos/node.js';
 import { ReplicaMetrics } from '../replica/metrics.js';
 import type { StoreView } from './config/store_view.js';
-import { backlogs } from './get/backlogs.js';
-import type { CursorSync } from './get/cursor_sync.js';
-import type { LongPolls } from './get/long_polls.js';
-import { observeReconciliation } from './reconciliation/metrics.js';
-import type { Reconciler } from './reconciliation/reconciler.js';
-import type { StrandedItems } from './retention/stranded_items.js';
+import { backlogs } from './numbered/get/backlogs.js';
+import type { CursorSync } from './numbered/get/cursor_sync.js';
+import type { LongPolls } from './numbered/get/long_polls.js';
+import { observeReconciliation } from './numbered/reconciliation/metrics.js';
+import type { Reconciler } from './numbered/reconciliation/reconciler.js';
+import type { StrandedItems } from './numbered/retention/stranded_items.js';
 import { sentBySite } from './site_traffic.js';
 import type { StoreStateMachine } from './state/state_machine.js';
 

@@ -1,9 +1,9 @@
 /** The store's fields of the `/status` page, which `store_tool_main` also reads. */
 
 import type { StoreView } from './config/store_view.js';
-import type { CursorSync } from './get/cursor_sync.js';
-import { CURSOR_NONE } from './queue/cursors.js';
-import type { StrandedItems } from './retention/stranded_items.js';
+import type { CursorSync } from './numbered/get/cursor_sync.js';
+import { CURSOR_NONE } from './numbered/queue/cursors.js';
+import type { StrandedItems } from './numbered/retention/stranded_items.js';
 import type { QueueState, StoreStateMachine } from './state/state_machine.js';
 
 type Stranded = Pick<StrandedItems, 'backlogs' | 'count'>;

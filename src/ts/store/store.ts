@@ -18,8 +18,8 @@ import { type OpenConfigSource, StoreConfiguration, watchedFiles } from './confi
 import { resolveReplica } from './config/identity.js';
 import { addBodyBytesMax, coreOptions } from './config/paxos_options.js';
 import { StoreMetrics } from './metrics.js';
-import { QueueService, SEND_BODY_BYTES_MAX } from './named_queues/service.js';
-import { indexedItems, RetentionWatch } from './retention/retention_watch.js';
+import { QueueService, SEND_BODY_BYTES_MAX } from './named/service.js';
+import { indexedItems, RetentionWatch } from './numbered/retention/retention_watch.js';
 import { StoreService } from './service.js';
 import { StoreServing } from './serving.js';
 import { StoreStateMachine } from './state/state_machine.js';

@@ -5,7 +5,7 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
 import type { ExecutionContext } from 'ava';
-import { Transport } from '../../../src/ts/sdk/transport.js';
+import { Transport } from '../../../src/ts/sdk/transport/transport.js';
 
 export const PHXQUEUE = resolve('bin/phxqueue');
 

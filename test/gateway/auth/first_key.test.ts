@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import test from 'ava';
 import { protectApi } from '../../../src/ts/gateway/auth/protect_api.js';
 import { newSecret } from '../../../src/ts/protocol/queues/keys.js';
-import { REQUEST_FILE, requestAdminKey } from '../../../src/ts/store/named_queues/key_recovery.js';
+import { REQUEST_FILE, requestAdminKey } from '../../../src/ts/store/keys/key_recovery.js';
 import { TEST_TIMEOUT_MS } from '../../support/waiting.js';
 import { ADMIN, addKeyedGateway, startStore } from './fixture.js';
 

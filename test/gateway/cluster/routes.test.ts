@@ -8,7 +8,7 @@ import type { ClusterJson, StatsJson } from '../../../src/ts/gateway/cluster/sch
 import { startHostedGateway } from '../../../src/ts/gateway/process/hosted_gateway.js';
 import { FEATURE_LEVEL_MAX } from '../../../src/ts/paxos/features/levels.js';
 import { RpcClient } from '../../../src/ts/rpc/client/client.js';
-import { message, receiptsOf, receiveAll, sendAll, startQueues } from '../../store/named_queues/fixture.js';
+import { message, receiptsOf, receiveAll, sendAll, startQueues } from '../../store/named/fixture.js';
 import { STORE_ID, TOPIC_ID } from '../../store/requests.js';
 import { assertEventually, until } from '../../support/waiting.js';
 

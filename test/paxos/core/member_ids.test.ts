@@ -14,7 +14,7 @@ import {
 } from '../../../src/ts/paxos/core/member_ids.js';
 import type { Configuration } from '../../../src/ts/paxos/core/members.js';
 import type { Message } from '../../../src/ts/paxos/core/types.js';
-import { resolveSender, type Sender } from '../../../src/ts/paxos/driver/sender_check.js';
+import { type MessageSender, resolveSender } from '../../../src/ts/paxos/driver/sender_check.js';
 import type { GroupMessage } from '../../../src/ts/paxos/transport/codec.js';
 import { INITIAL_CONFIGURATION } from '../bootstrap/initial_state.js';
 import { reportOf } from '../transport/sockets.js';
@@ -47,7 +47,7 @@ function messageOf(from: number, to: number, message: Message = fetch): GroupMes
   return { group: 0, from, to, message };
 }
 
-function resolve(configuration: Configuration, sender: Sender, message: GroupMessage, self = 1): number | null {
+function resolve(configuration: Configuration, sender: MessageSender, message: GroupMessage, self = 1): number | null {
   return resolveSender({ self, configurations: [INITIAL_CONFIGURATION, configuration] }, sender, message);
 }
 

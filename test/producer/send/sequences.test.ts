@@ -5,7 +5,7 @@
 import test, { type ExecutionContext } from 'ava';
 import { type EnqueueOptions, Producer, type ProducerOptions } from '../../../src/ts/producer/producer.js';
 import { AHEAD_MAX } from '../../../src/ts/producer/send/sequences.js';
-import { GroupSequences, SEQUENCE_LIMITS } from '../../../src/ts/store/dedup/state.js';
+import { GroupSequences, SEQUENCE_LIMITS } from '../../../src/ts/store/shared/producer_sequences.js';
 import { EnqueueError } from '../../../src/ts/store_client/enqueue_error.js';
 import { deploy, fastPollingQueue } from '../../support/deployment.js';
 import type { FakeStore } from '../../support/fake_store.js';

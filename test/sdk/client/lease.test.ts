@@ -1,7 +1,7 @@
 import { setImmediate as turn } from 'node:timers/promises';
 import test from 'ava';
-import { Lease } from '../../../src/ts/sdk/lease.js';
-import { LeaseKeeper } from '../../../src/ts/sdk/lease_keeper.js';
+import { Lease } from '../../../src/ts/sdk/working/lease.js';
+import { LeaseKeeper } from '../../../src/ts/sdk/working/lease_keeper.js';
 import { gate } from './fixture.js';
 
 const LEASE_MS = 600_000;

@@ -78,7 +78,7 @@ test.serial('import loads no server code and no addon, and using the SDK changes
   const [, body, before, after, ...scripts] = (await node('--input-type=module', '--eval', source)).split('\n');
   t.is(body, 'hello');
   t.deepEqual(JSON.parse(after ?? ''), JSON.parse(before ?? ''));
-  t.true(scripts.some((path) => path.endsWith('/sdk/worker.js')));
+  t.true(scripts.some((path) => path.endsWith('/sdk/working/worker.js')));
   // The package also exports the diagnostics channels of the servers, which are only names.
   const server =
     /src\/ts\/(?:store|paxos|lock|scheduler|wal|replica|gateway|serve|cli|ops|rpc\/server)\/(?!events\.js)/;

@@ -1,7 +1,7 @@
 import test, { type ExecutionContext } from 'ava';
 import { lineLogger } from '../../../src/ts/common/logger.js';
 import { PhxQueueError } from '../../../src/ts/sdk/errors.js';
-import { Transport, type TransportOptions } from '../../../src/ts/sdk/transport.js';
+import { Transport, type TransportOptions } from '../../../src/ts/sdk/transport/transport.js';
 import { TEST_TIMEOUT_MS } from '../../support/waiting.js';
 import { type Answer, fakeServer, problem, refusingUrl } from './fake_server.js';
 

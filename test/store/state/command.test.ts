@@ -1,6 +1,6 @@
 import test from 'ava';
-import { encodeAudit } from '../../../src/ts/store/reconciliation/command.js';
-import { encodeReplay } from '../../../src/ts/store/replay/command.js';
+import { encodeAudit } from '../../../src/ts/store/numbered/reconciliation/command.js';
+import { encodeReplay } from '../../../src/ts/store/numbered/replay/command.js';
 import { CommandKind, decodeCommand, encodeAdd, encodeCursors } from '../../../src/ts/store/state/command.js';
 
 test('encodes an ADD without copying the request body', (t) => {

@@ -5,7 +5,7 @@ import { fileProblem } from '../../common/disk.js';
 import { errorMessage } from '../../errors.js';
 import type { Client, ConnectOptions } from '../../sdk/client.js';
 import { PhxQueueError } from '../../sdk/errors.js';
-import type { RequestOptions, Transport } from '../../sdk/transport.js';
+import type { RequestOptions, Transport } from '../../sdk/transport/transport.js';
 import type { ClientOptions } from './command.js';
 
 const REQUEST_MS_MAX = 30_000;
@@ -71,7 +71,7 @@ export function queuePath(queue: string, ...parts: readonly string[]): string {
 
 async function openTransport(options: ClientOptions): Promise<Transport> {
   const settings = connectOptions(options);
-  const { Transport } = await import('../../sdk/transport.js');
+  const { Transport } = await import('../../sdk/transport/transport.js');
   try {
     return new Transport(options.url, settings);
   } catch (error) {

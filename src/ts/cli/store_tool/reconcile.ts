@@ -1,6 +1,6 @@
 import type { Addr } from '../../protocol/messages.js';
 import { isClean } from '../../protocol/operator.js';
-import type { ReconciliationReport, ReportedQueue } from '../../store/reconciliation/report.js';
+import type { ReconciliationReport, ReportedQueue } from '../../store/numbered/reconciliation/report.js';
 import { type Client, callJson, formatAddress } from '../../store_client/operator/replica_call.js';
 import { defineSubcommand, EXIT_FAILED, EXIT_OK, IGNORED_JSON_OPTION } from './command.js';
 import type { ReplicaSet } from './json_call.js';

@@ -1,5 +1,5 @@
 import { UsageError } from '../../common/command_line.js';
-import type { ReplayAnswer } from '../../store/replay/service.js';
+import type { ReplayAnswer } from '../../store/numbered/replay/service.js';
 import { defineSubcommand, EXIT_FAILED, EXIT_OK, IGNORED_JSON_OPTION } from './command.js';
 import { callMasters, type ReplicaSet } from './json_call.js';
 

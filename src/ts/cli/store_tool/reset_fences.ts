@@ -1,4 +1,4 @@
-import type { ResetAnswer } from '../../store/fences/service.js';
+import type { ResetAnswer } from '../../store/numbered/fences/service.js';
 import { defineSubcommand, EXIT_FAILED, EXIT_OK, IGNORED_JSON_OPTION } from './command.js';
 import { callMasters } from './json_call.js';
 

@@ -10,7 +10,7 @@ import { decodeLevelRecord } from '../../paxos/features/levels.js';
 import { entryOf, stateOf } from '../../paxos/storage/records.js';
 import { scanAddRequest, scanItem } from '../../protocol/add_request.js';
 import { decode } from '../../protocol/messages.js';
-import type { DeliveryMark } from '../../store/reconciliation/consumer_ledger.js';
+import type { DeliveryMark } from '../../store/numbered/reconciliation/consumer_ledger.js';
 import { CommandKind, commandError, decodeCommand } from '../../store/state/command.js';
 
 /**

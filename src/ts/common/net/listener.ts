@@ -3,10 +3,10 @@ import type { PeerCertificate, TLSSocket } from 'node:tls';
 import { PhxError } from '../../errors.js';
 import type { Logger } from '../logger.js';
 import { ThrottledLogger } from '../throttled_logger.js';
-import { Acceptor } from './acceptor.js';
 import { isSocketPath } from './address.js';
 import { type BindOptions, bind } from './bind.js';
 import { Credentials, type Role, roleOf, unitOf } from './credentials.js';
+import { ProtocolDetector } from './protocol_detector.js';
 import { refusesPlainText, type TlsSettings } from './tls_settings.js';
 
 /** A connection is closed if it has not revealed its protocol, and completed any TLS handshake, within this time. */
@@ -60,7 +60,7 @@ export class Listener {
   /** The connections that have been refused and are not closed yet. */
   readonly #refused = new Set<Socket>();
   readonly #tls: TlsSettings | undefined;
-  readonly #acceptor: Acceptor;
+  readonly #detector: ProtocolDetector;
   readonly #log: ThrottledLogger;
   #port = 0;
 
@@ -69,7 +69,7 @@ export class Listener {
     this.#options = options;
     this.#log = new ThrottledLogger(options.logger);
     this.#tls = isSocketPath(options.host) ? undefined : options.tls;
-    this.#acceptor = new Acceptor({
+    this.#detector = new ProtocolDetector({
       credentials: this.#tls && nodeCredentials(this.#tls, options.logger),
       is_mutual: true,
       protocols: Object.values(ALPN_NAMES),
@@ -117,7 +117,7 @@ export class Listener {
   /** Stops listening, and closes the connections that no handler has taken. */
   close(): void {
     this.stopListening();
-    this.#acceptor.close();
+    this.#detector.close();
     for (const socket of this.#refused) socket.destroy();
   }
 
@@ -125,7 +125,7 @@ export class Listener {
     // A 'close' event follows every error.
     socket.on('error', () => undefined);
     const { protocol } = this.#options;
-    if (protocol === 'both' || this.#tls !== undefined) this.#acceptor.accept(socket);
+    if (protocol === 'both' || this.#tls !== undefined) this.#detector.accept(socket);
     else this.#deliver(protocol, { socket, first_bytes: NO_BYTES, role: null });
   }
 

@@ -2,8 +2,8 @@ import { pause } from '../../common/backoff.js';
 import { TokenBucket, type Tokens } from '../../common/token_bucket.js';
 
 /** Bounds of the wait between two requests while tokens are scarce. */
-const WAIT_MIN_MS = 20;
-const WAIT_MAX_MS = 1_000;
+const TOKEN_WAIT_MS_MIN = 20;
+const TOKEN_WAIT_MS_MAX = 1_000;
 /** Maximum number of tokens in one request. */
 const WANTED_MAX = 10_000;
 /**
@@ -107,7 +107,7 @@ export class TokenSource {
       const { granted, wait_ms } = await this.#tokens(wanted);
       this.#serve(granted);
       if (this.#waiting.length === 0) break;
-      const pause_ms = Math.min(WAIT_MAX_MS, Math.max(WAIT_MIN_MS, wait_ms));
+      const pause_ms = Math.min(TOKEN_WAIT_MS_MAX, Math.max(TOKEN_WAIT_MS_MIN, wait_ms));
       // Jitter keeps processes from requesting in lockstep.
       await this.#pause(pause_ms * (0.75 + this.#random() / 2));
     }
@@ -138,8 +138,8 @@ export class TokenSource {
         this.#retry_at_ms = now_ms + UNSUPPORTED_RETRY_MS;
       } else if (answer === 'unavailable') {
         this.#unavailable_since_ms ??= now_ms;
-        if (now_ms - this.#unavailable_since_ms < FALLBACK_AFTER_MS) return { granted: 0, wait_ms: WAIT_MIN_MS };
-        this.#retry_at_ms = now_ms + WAIT_MAX_MS;
+        if (now_ms - this.#unavailable_since_ms < FALLBACK_AFTER_MS) return { granted: 0, wait_ms: TOKEN_WAIT_MS_MIN };
+        this.#retry_at_ms = now_ms + TOKEN_WAIT_MS_MAX;
       } else {
         this.#unavailable_since_ms = null;
         this.#local_bucket = null;

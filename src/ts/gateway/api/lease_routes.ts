@@ -1,6 +1,6 @@
 /** The routes with which workers receive and settle messages. */
 import { PhxError } from '../../errors.js';
-import { BATCH_MESSAGES_MAX, WAIT_MS_MAX } from '../../protocol/queues/limits.js';
+import { BATCH_MESSAGES_MAX, RECEIVE_WAIT_MS_MAX } from '../../protocol/queues/limits.js';
 import type { ReceivedMessage } from '../../store_client/queues/receiver.js';
 import type { SettleResults } from '../../store_client/queues/settler.js';
 import { duration, leaseMs, Name, QueueParams, shortText } from './fields.js';
@@ -36,7 +36,7 @@ const receive = route({
     Type.AllOptional({
       group: Name,
       max: batchSize('The most messages to return. A reply may have fewer although more are ready.'),
-      wait_ms: Type.Integer({ minimum: 0, maximum: WAIT_MS_MAX, default: 0, description: 'How long to wait.' }),
+      wait_ms: Type.Integer({ minimum: 0, maximum: RECEIVE_WAIT_MS_MAX, default: 0, description: 'How long to wait.' }),
       lease_ms: leaseMs("The duration of the leases. The default is the group's setting."),
       per_key: batchSize('The most messages with the same key. Handle them in order, and stop at a failure.'),
       worker: shortText("The name under which the worker counts among the group's `workers`."),

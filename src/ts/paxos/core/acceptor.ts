@@ -6,23 +6,23 @@ import { assert } from '../../errors.js';
 import { type Ballot, replicaOf } from './ballot.js';
 import { linkFor } from './divergence.js';
 import { advanceChosen, applyChosen, updateCommitIndex } from './learner.js';
-import { type GroupState, type LeaseRequest, recordGrant, stepDown } from './state.js';
+import { type LeaseRequest, type PaxosState, recordGrant, stepDown } from './state.js';
 import type { AcceptedEntry, MessageOf } from './types.js';
 
 /** True while a lease that this replica granted keeps it from voting for `candidate`. */
-export function boundByLease(state: GroupState, candidate: number): boolean {
+export function boundByLease(state: PaxosState, candidate: number): boolean {
   return state.now_ms <= state.grant.until_ms && state.grant.to !== candidate;
 }
 
 /** Replies whether this replica would promise a ballot to `candidate`. Changes no state. */
-export function onPreVote(state: GroupState, candidate: number, round: number, chosen_through: number): void {
+export function onPreVote(state: PaxosState, candidate: number, round: number, chosen_through: number): void {
   const lagging = chosen_through + state.config.options.candidate_lag_max < state.chosen_through;
   const granted = state.voting && !lagging && !boundByLease(state, candidate);
   state.send(candidate, { type: 'pre_vote_reply', round, granted, promised: state.promised });
 }
 
 /** Phase 1b. A prepare gets no reply while another member holds this replica's grant; the candidate retries. */
-export function onPrepare(state: GroupState, candidate: number, ballot: Ballot, known_through: number): void {
+export function onPrepare(state: PaxosState, candidate: number, ballot: Ballot, known_through: number): void {
   assert(replicaOf(ballot) === candidate, 'a candidate must prepare its own ballot');
   if (!state.voting) return;
   if (ballot < state.promised) {
@@ -34,7 +34,7 @@ export function onPrepare(state: GroupState, candidate: number, ballot: Ballot, 
 }
 
 /** Writes a promise; `onPromiseDurable` sends the reply. `known_through` is the candidate's commit index. */
-export function promise(state: GroupState, candidate: number, ballot: Ballot, known_through: number): void {
+export function promise(state: PaxosState, candidate: number, ballot: Ballot, known_through: number): void {
   assert(ballot >= state.promised, 'the promised ballot must not decrease');
   if (ballot > state.promised) state.leader = null;
   state.promised = ballot;
@@ -48,7 +48,7 @@ export function promise(state: GroupState, candidate: number, ballot: Ballot, kn
 }
 
 /** The values accepted above both the local commit index and `known_through`, for phase 1b. */
-export function acceptedAbove(state: GroupState, known_through: number): AcceptedEntry[] {
+export function acceptedAbove(state: PaxosState, known_through: number): AcceptedEntry[] {
   const entries: AcceptedEntry[] = [];
   for (const [instance, { ballot, value }] of state.entries) {
     if (instance > Math.max(state.chosen_through, known_through)) entries.push({ instance, ballot, value });
@@ -60,14 +60,14 @@ export function acceptedAbove(state: GroupState, known_through: number): Accepte
  * Sends a durable promise to the candidate, unless a higher ballot was promised in the meantime. Omits the values that
  * the candidate knows to be chosen: a lagging acceptor may hold many, and sending them would delay the election.
  */
-export function onPromiseDurable(state: GroupState, candidate: number, ballot: Ballot, known_through: number): void {
+export function onPromiseDurable(state: PaxosState, candidate: number, ballot: Ballot, known_through: number): void {
   if (state.promised !== ballot || !state.voting) return;
   const entries = acceptedAbove(state, known_through);
   state.send(candidate, { type: 'promise', ballot, chosen_through: state.chosen_through, entries });
 }
 
 /** Phase 2b: accepts a leader's value, unless a higher ballot was promised. */
-export function onAccept(state: GroupState, leader: number, message: MessageOf<'accept'>): void {
+export function onAccept(state: PaxosState, leader: number, message: MessageOf<'accept'>): void {
   const { ballot, instance, value, chosen_through } = message;
   if (!state.voting) {
     followWithoutVote(state, leader, ballot, chosen_through);
@@ -95,7 +95,7 @@ export function onAccept(state: GroupState, leader: number, message: MessageOf<'
 /**
  * Handles a leader's accept or heartbeat on a non-voting replica, which only tracks the leader and its commit index.
  */
-function followWithoutVote(state: GroupState, leader: number, ballot: Ballot, chosen_through: number): void {
+function followWithoutVote(state: PaxosState, leader: number, ballot: Ballot, chosen_through: number): void {
   if (ballot >= state.highest_seen) state.leader = leader;
   state.election_at_ms = state.now_ms + state.extended(state.config.options.lease_ms) + state.jitter();
   observeBallot(state, ballot);
@@ -108,7 +108,7 @@ function followWithoutVote(state: GroupState, leader: number, ballot: Ballot, ch
  * different value is stale, and the majority that chose the value will reject it.
  */
 export function accept(
-  state: GroupState,
+  state: PaxosState,
   leader: number,
   ballot: Ballot,
   instance: number,
@@ -132,14 +132,14 @@ export function accept(
 }
 
 /** Marks an accepted value as durable, and applies it if it is chosen and next in order. */
-export function onAcceptedDurable(state: GroupState, instance: number, ballot: Ballot): void {
+export function onAcceptedDurable(state: PaxosState, instance: number, ballot: Ballot): void {
   const entry = state.entries.get(instance);
   if (entry !== undefined && entry.ballot === ballot) entry.durable = true;
   applyChosen(state);
 }
 
 /** Handles a heartbeat: takes the leader's commit index and grants its lease if possible. */
-export function onHeartbeat(state: GroupState, leader: number, message: MessageOf<'heartbeat'>): void {
+export function onHeartbeat(state: PaxosState, leader: number, message: MessageOf<'heartbeat'>): void {
   const { ballot, sent_at_ms, lease_ms, chosen_through, applied_through } = message;
   if (!state.voting) {
     followWithoutVote(state, leader, ballot, chosen_through);
@@ -164,7 +164,7 @@ export function onHeartbeat(state: GroupState, leader: number, message: MessageO
  * not persisted, so a restarted replica honours them by not voting for that maximum time. While a higher maximum is
  * being written, the old maximum is granted, so that a slow disk does not make the leader's lease expire.
  */
-export function grantLease(state: GroupState, request: LeaseRequest): void {
+export function grantLease(state: PaxosState, request: LeaseRequest): void {
   if (request.lease_ms > state.written_grant_ms) {
     const { lease_ms } = request;
     state.written_grant_ms = lease_ms;
@@ -195,7 +195,7 @@ export function grantLease(state: GroupState, request: LeaseRequest): void {
  * Lowers the maximum in the `longest_grant` record to `lease_ms`, which shortens the wait after a restart. The caller
  * has checked that no current grant ends later than a new grant of `lease_ms` would.
  */
-function shortenRestartWait(state: GroupState, lease_ms: number): void {
+function shortenRestartWait(state: PaxosState, lease_ms: number): void {
   // Do nothing while a write of a higher maximum is in flight. Its completion would raise the limit in memory again,
   // although the disk would end up with the lower maximum.
   if (lease_ms >= state.longest_grant_ms || state.written_grant_ms > state.longest_grant_ms) return;
@@ -206,7 +206,7 @@ function shortenRestartWait(state: GroupState, lease_ms: number): void {
 }
 
 /** Replies to a heartbeat with a grant of `granted_ms`, or with none if that is 0. */
-function answerHeartbeat(state: GroupState, request: LeaseRequest, granted_ms: number): void {
+function answerHeartbeat(state: PaxosState, request: LeaseRequest, granted_ms: number): void {
   const { leader, ballot, sent_at_ms, applied_through } = request;
   // `chain` is the running checksum of all values up to `instance`. The leader compares it to detect divergence.
   const { instance, chain } = linkFor(state, applied_through);
@@ -216,13 +216,13 @@ function answerHeartbeat(state: GroupState, request: LeaseRequest, granted_ms: n
 }
 
 /** Enables or disables voting. A leader or candidate that loses its vote steps down. */
-export function onVoting(state: GroupState, allowed: boolean): void {
+export function onVoting(state: PaxosState, allowed: boolean): void {
   state.voting = allowed;
   if (!allowed && state.role.type !== 'follower') stepDown(state);
 }
 
 /** Ends this replica's grant for `ballot`, whose leader has given up the lease. */
-export function endGrant(state: GroupState, ballot: Ballot): void {
+export function endGrant(state: PaxosState, ballot: Ballot): void {
   if (state.grant.ballot !== ballot) return;
   state.grant.until_ms = Number.NEGATIVE_INFINITY;
   // Give the leader's successor time to win before starting an election here.
@@ -233,12 +233,12 @@ export function endGrant(state: GroupState, ballot: Ballot): void {
  * Whether the leader of `ballot` has released this replica's grant. A new grant to that leader would block the election
  * of its successor.
  */
-export function wasReleased({ grant }: GroupState, ballot: Ballot): boolean {
+export function wasReleased({ grant }: PaxosState, ballot: Ballot): boolean {
   return grant.ballot === ballot && grant.until_ms === Number.NEGATIVE_INFINITY;
 }
 
 /** Records that `ballot` is in use. A pre-candidate steps down, as does a leader or candidate with a lower ballot. */
-function observeBallot(state: GroupState, ballot: Ballot): void {
+function observeBallot(state: PaxosState, ballot: Ballot): void {
   if (ballot > state.highest_seen) state.highest_seen = ballot;
   const { role } = state;
   if (

@@ -4,18 +4,18 @@
  * one instance. A replica that differs from a majority stops with LOG_DIVERGED.
  */
 import { PhxError } from '../../errors.js';
-import type { GroupState, Leader } from './state.js';
+import type { Leader, PaxosState } from './state.js';
 import type { Link } from './value_chain.js';
 
 /** The link to report to a leader whose applied index is `through`: the highest link that both replicas can have. */
-export function linkFor(state: GroupState, through: number): Link {
+export function linkFor(state: PaxosState, through: number): Link {
   const instance = Math.min(through, state.applied_through);
   const chain = state.chain.at(instance);
   return chain === null ? state.chain.end : { instance, chain };
 }
 
 /** Compares the link that `from` reported. Throws LOG_DIVERGED if no majority can agree with this leader's chain. */
-export function compareChains(state: GroupState, leader: Leader, from: number, theirs: Link): void {
+export function compareChains(state: PaxosState, leader: Leader, from: number, theirs: Link): void {
   const own = state.chain.at(theirs.instance);
   if (own === null) return;
   const known = leader.comparisons.get(from) ?? { same_through: -1, differs_at: null };
@@ -44,12 +44,12 @@ export function compareChains(state: GroupState, leader: Leader, from: number, t
 }
 
 /** Handles a leader's `diverged` message. Throws LOG_DIVERGED if the local link really differs from the majority's. */
-export function onDiverged(state: GroupState, theirs: Link): void {
+export function onDiverged(state: PaxosState, theirs: Link): void {
   const own = state.chain.at(theirs.instance);
   if (own === null || own === theirs.chain) return;
   throw diverged(state, theirs.instance, 'this replica applied different values than the majority');
 }
 
-function diverged(state: GroupState, instance: number, problem: string): PhxError {
+function diverged(state: PaxosState, instance: number, problem: string): PhxError {
   return new PhxError('LOG_DIVERGED', `group ${state.config.group}: ${problem}, at or before instance ${instance}`);
 }

@@ -3,14 +3,14 @@ import { acceptedAbove, boundByLease, promise } from './acceptor.js';
 import { type Ballot, nextBallot } from './ballot.js';
 import { becomeLeader } from './leader.js';
 import { leaseUntil } from './lease.js';
-import { type GroupState, stepDown } from './state.js';
+import { type PaxosState, stepDown } from './state.js';
 import type { AcceptedEntry, MessageOf } from './types.js';
 
 /**
  * Starts an election once the election timer and the lease that this replica granted have expired, and abandons an
  * election that has timed out.
  */
-export function tickElection(state: GroupState): void {
+export function tickElection(state: PaxosState): void {
   const { role, now_ms } = state;
   if (role.type === 'leader') return;
   if (role.type === 'follower') {
@@ -29,7 +29,7 @@ export function tickElection(state: GroupState): void {
 }
 
 /** A replica that is missing chosen values could not serve yet, so it lets the others campaign first. */
-function electionDueAt({ election_at_ms, chosen_through, commit_index, config }: GroupState): number {
+function electionDueAt({ election_at_ms, chosen_through, commit_index, config }: PaxosState): number {
   return chosen_through < commit_index.through ? election_at_ms + config.options.election_timeout_ms : election_at_ms;
 }
 
@@ -39,7 +39,7 @@ function electionDueAt({ election_at_ms, chosen_through, commit_index, config }:
  * send it that change. A restarted voter whose log does not show its promotion yet needs this too: if it has since been
  * removed, no leader contacts it.
  */
-function fetchWithoutLeader(state: GroupState): void {
+function fetchWithoutLeader(state: PaxosState): void {
   const { others } = state.members;
   const source = others[state.leaderless_fetches % others.length];
   if (source === undefined) return;
@@ -52,13 +52,13 @@ function fetchWithoutLeader(state: GroupState): void {
  * Sends a pre-vote from a replica that the configuration excludes. The leader replies `removed` once the replica's vote
  * is not needed.
  */
-function askWhetherRemoved(state: GroupState): void {
+function askWhetherRemoved(state: PaxosState): void {
   state.election_at_ms = state.now_ms + state.config.options.election_timeout_ms + state.jitter();
   state.broadcast({ type: 'pre_vote', round: 0, chosen_through: state.chosen_through });
 }
 
 /** Asks whether a majority would promise a new ballot to this replica. */
-function startPreVote(state: GroupState): void {
+function startPreVote(state: PaxosState): void {
   const { self, options } = state.config;
   state.pre_vote_round += 1;
   const round = state.pre_vote_round;
@@ -70,7 +70,7 @@ function startPreVote(state: GroupState): void {
 }
 
 /** Counts a pre-vote, and starts phase 1 once a majority has granted one. */
-export function onPreVoteReply(state: GroupState, from: number, message: MessageOf<'pre_vote_reply'>): void {
+export function onPreVoteReply(state: PaxosState, from: number, message: MessageOf<'pre_vote_reply'>): void {
   if (message.promised > state.highest_seen) state.highest_seen = message.promised;
   const { role } = state;
   if (role.type !== 'pre_candidate' || role.round !== message.round || !message.granted) return;
@@ -82,7 +82,7 @@ export function onPreVoteReply(state: GroupState, from: number, message: Message
  * Becomes a candidate with a ballot above all that it has seen, and promises that ballot to itself. The prepare is sent
  * only once this promise is durable: a replica that forgot a ballot in a crash might reuse it for a different value.
  */
-export function startPrepare(state: GroupState): void {
+export function startPrepare(state: PaxosState): void {
   const { self } = state.config;
   const ballot = nextBallot(state.highest_seen, self);
   state.role = { type: 'candidate', ballot, promises: new Map(), until_ms: state.now_ms + state.election_timeout_ms };
@@ -90,7 +90,7 @@ export function startPrepare(state: GroupState): void {
 }
 
 /** Phase 1a: sends the prepare once the candidate's own promise is durable. */
-export function onOwnPromise(state: GroupState, ballot: Ballot): void {
+export function onOwnPromise(state: PaxosState, ballot: Ballot): void {
   const { role } = state;
   if (role.type !== 'candidate' || role.ballot !== ballot) return;
   const { chosen_through } = state;
@@ -103,7 +103,7 @@ export function onOwnPromise(state: GroupState, ballot: Ballot): void {
  * commit index that it knows of.
  */
 export function onPromise(
-  state: GroupState,
+  state: PaxosState,
   from: number,
   ballot: Ballot,
   chosen_through: number,
@@ -118,7 +118,7 @@ export function onPromise(
 }
 
 /** Handles the rejection of `ballot` by an acceptor that has promised a higher one. */
-export function onReject(state: GroupState, ballot: Ballot, promised: Ballot): void {
+export function onReject(state: PaxosState, ballot: Ballot, promised: Ballot): void {
   if (promised > state.highest_seen) state.highest_seen = promised;
   const { role } = state;
   if (role.type === 'candidate' && role.ballot === ballot) stepDown(state);

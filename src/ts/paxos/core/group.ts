@@ -31,7 +31,7 @@ import { checkLeaderMembership, isChangeComplete, isRemoved, onChangeMembers, on
 import { quietUntil } from './quiescence.js';
 import { onSnapshotInstalled } from './snapshot.js';
 import { onStall } from './stall.js';
-import { appliedAt, type Completion, type GroupConfig, GroupState, type Restored } from './state.js';
+import { appliedAt, type Completion, type GroupConfig, PaxosState, type Restored } from './state.js';
 import { continueTransfer, onTakeOver, onTransfer } from './transfer.js';
 import type { AcceptedEntry, Effect, Input, Message } from './types.js';
 
@@ -40,11 +40,11 @@ import type { AcceptedEntry, Effect, Input, Message } from './types.js';
  * performs the returned effects.
  */
 export class Group {
-  readonly #state: GroupState;
+  readonly #state: PaxosState;
 
   /** `restored` is the state recovered from the log. `now_ms` is the time on the monotonic clock. */
   constructor(config: GroupConfig, restored: Restored, now_ms: number) {
-    this.#state = new GroupState(config, restored, now_ms);
+    this.#state = new PaxosState(config, restored, now_ms);
   }
 
   /** Handles one input at time `now_ms`. Returns the effects, which the caller must perform in order. */
@@ -231,7 +231,7 @@ export class Group {
   }
 }
 
-function onMessage(state: GroupState, from: number, message: Message): void {
+function onMessage(state: PaxosState, from: number, message: Message): void {
   if (from === state.config.self) return;
   if (isRemoved(state, from) && !screenRemovedSender(state, from, message)) return;
   switch (message.type) {
@@ -287,7 +287,7 @@ function onMessage(state: GroupState, from: number, message: Message): void {
  * Returns whether a message from a removed member should be handled: only a fetch is. If the member asks for a vote,
  * the leader notifies it of its removal.
  */
-function screenRemovedSender(state: GroupState, from: number, message: Message): boolean {
+function screenRemovedSender(state: PaxosState, from: number, message: Message): boolean {
   const { type } = message;
   const { role } = state;
   const asksForVote = type === 'pre_vote' || type === 'prepare' || type === 'accept' || type === 'heartbeat';
@@ -295,7 +295,7 @@ function screenRemovedSender(state: GroupState, from: number, message: Message):
   return type === 'fetch';
 }
 
-function onDurable(state: GroupState, append: number): void {
+function onDurable(state: PaxosState, append: number): void {
   /** Acceptances by ballot, so that a leader gets one message instead of one per instance. */
   const accepted = new Map<Ballot, { readonly leader: number; readonly instances: number[] }>();
   for (const completion of state.takeCompletions(append)) {
@@ -314,7 +314,7 @@ function onDurable(state: GroupState, append: number): void {
   }
 }
 
-function complete(state: GroupState, completion: Exclude<Completion, { type: 'accepted' }>): void {
+function complete(state: PaxosState, completion: Exclude<Completion, { type: 'accepted' }>): void {
   switch (completion.type) {
     case 'learned':
       onLearnedDurable(state, completion.instance, completion.bytes);

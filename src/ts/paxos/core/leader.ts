@@ -6,7 +6,7 @@ import { advanceChosen, fetchGap } from './learner.js';
 import { giveUpLease, heartbeat, isResponsive, leaseUntil } from './lease.js';
 import { RequestedLengths } from './lease_length.js';
 import { MEMBERS_DELAY } from './members.js';
-import { appliedAt, type GroupState, type Leader, type Role, stepDown } from './state.js';
+import { appliedAt, type Leader, type PaxosState, type Role, stepDown } from './state.js';
 import type { AcceptedEntry, Proposal } from './types.js';
 import { batchValue, membersValue, noopValue } from './value.js';
 
@@ -15,7 +15,7 @@ import { batchValue, membersValue, noopValue } from './value.js';
  * again, with the value accepted at the highest ballot or with a no-op ("Paxos Made Simple", sections 2.2 and 3).
  * Missing values up to that index are fetched from the member that reported it.
  */
-export function becomeLeader(state: GroupState, candidate: Role & { type: 'candidate' }): void {
+export function becomeLeader(state: PaxosState, candidate: Role & { type: 'candidate' }): void {
   const { self } = state.config;
   const { ballot } = candidate;
   let source = self;
@@ -70,7 +70,7 @@ export function becomeLeader(state: GroupState, candidate: Role & { type: 'candi
 }
 
 /** A leader's periodic work: heartbeats, fetches, retransmissions, and the checks that make it step down. */
-export function tickLeader(state: GroupState): void {
+export function tickLeader(state: PaxosState): void {
   const { role, now_ms } = state;
   const { options } = state.config;
   if (role.type !== 'leader') return;
@@ -97,7 +97,7 @@ export function tickLeader(state: GroupState): void {
  * `state.leader` stays null until that election ends, because a member that does not lead yet would redirect clients
  * back here.
  */
-function stepDownIfLagging(state: GroupState, leader: Leader): void {
+function stepDownIfLagging(state: PaxosState, leader: Leader): void {
   const { commit_index, chosen_through, now_ms, config } = state;
   if (chosen_through >= commit_index.through) return;
   if (now_ms - leader.since_ms <= state.extended(2 * config.options.fetch_timeout_ms)) return;
@@ -109,7 +109,7 @@ function stepDownIfLagging(state: GroupState, leader: Leader): void {
  * Heartbeats need no disk, so a leader whose disk hangs keeps its lease although it cannot apply chosen values or
  * answer clients. Such a leader asks another voter to lead, if there is one.
  */
-function stepDownIfDiskHangs(state: GroupState): void {
+function stepDownIfDiskHangs(state: PaxosState): void {
   const { role, applied_through, chosen_through, now_ms, config } = state;
   if (role.type !== 'leader') return;
   const timeout_ms = state.extended(2 * Math.max(config.options.fetch_timeout_ms, config.options.heartbeat_ms));
@@ -128,7 +128,7 @@ function stepDownIfDiskHangs(state: GroupState): void {
  * The other voter with the highest reported applied index. Voters that granted the lease in reply to a recent heartbeat
  * are preferred, because the others may be down.
  */
-export function bestSuccessor(state: GroupState, leader: Leader): number | null {
+export function bestSuccessor(state: PaxosState, leader: Leader): number | null {
   const isBetter = (peer: number, other: number): boolean => {
     const granted = isResponsive(state, leader, peer);
     if (granted !== isResponsive(state, leader, other)) return granted;
@@ -142,7 +142,7 @@ export function bestSuccessor(state: GroupState, leader: Leader): number | null 
 }
 
 /** Queues a proposal, or refuses it at once. */
-export function onPropose(state: GroupState, proposal: Proposal): void {
+export function onPropose(state: PaxosState, proposal: Proposal): void {
   const { options } = state.config;
   if (state.role.type !== 'leader') {
     state.refuse(proposal, state.leader === null ? 'NO_MASTER' : 'NOT_MASTER');
@@ -163,7 +163,7 @@ export function onPropose(state: GroupState, proposal: Proposal): void {
  * Proposes as many instances as possible: first the values recovered in phase 1, then the queued proposals while fewer
  * than `window_max` instances are in flight. Proposals that have to wait form larger batches later.
  */
-export function flushProposals(state: GroupState): void {
+export function flushProposals(state: PaxosState): void {
   const { role } = state;
   if (role.type !== 'leader') return;
   while (mayPropose(state, role, role.next_instance)) {
@@ -180,7 +180,7 @@ export function flushProposals(state: GroupState): void {
  * Whether the configuration at `instance` is known, this leader is a voter, and a majority of that configuration has
  * promised.
  */
-function mayPropose(state: GroupState, leader: Leader, instance: number): boolean {
+function mayPropose(state: PaxosState, leader: Leader, instance: number): boolean {
   if (instance > state.chosen_through + MEMBERS_DELAY) return false;
   const { members, config } = state;
   return members.isVoter(instance, config.self) && members.isQuorum(instance, (id) => leader.promised_by.has(id));
@@ -191,7 +191,7 @@ function recoveredValue(leader: Leader, instance: number): Uint8Array {
 }
 
 /** The next value to propose, or null if there is nothing to propose or the leader has to wait. */
-function nextValue(state: GroupState, leader: Leader, instance: number): Uint8Array | null {
+function nextValue(state: PaxosState, leader: Leader, instance: number): Uint8Array | null {
   const { window_max, accepted_ahead_bytes_max } = state.config.options;
   const { in_flight, ballot } = leader;
   if (state.transfer !== null || in_flight.size >= window_max) return null;
@@ -221,12 +221,12 @@ function nextValue(state: GroupState, leader: Leader, instance: number): Uint8Ar
  * completes without traffic. Once all of those are chosen it proposes one more. Each entry record includes the current
  * commit index, so this last no-op records on the new members' disks that the new configuration is in effect.
  */
-function needsNoop({ members, chosen_through }: GroupState, instance: number): boolean {
+function needsNoop({ members, chosen_through }: PaxosState, instance: number): boolean {
   const { from } = members.newest;
   return instance < from || (instance === from && chosen_through === from - 1);
 }
 
-function takeBatch(state: GroupState): Proposal[] {
+function takeBatch(state: PaxosState): Proposal[] {
   const { batch_bytes_max } = state.config.options;
   let bytes = 0;
   let count = 0;
@@ -240,7 +240,7 @@ function takeBatch(state: GroupState): Proposal[] {
 }
 
 /** Phase 2a. The leader writes to its own disk in parallel with its followers. */
-function proposeAt(state: GroupState, leader: Leader, instance: number, value: Uint8Array): void {
+function proposeAt(state: PaxosState, leader: Leader, instance: number, value: Uint8Array): void {
   assert(!leader.in_flight.has(instance), 'a leader must propose only one value per instance');
   leader.in_flight.set(instance, { acceptors: new Set(), sent_at_ms: state.now_ms });
   const { ballot } = leader;
@@ -251,7 +251,7 @@ function proposeAt(state: GroupState, leader: Leader, instance: number, value: U
   }
 }
 
-function resendAccept(state: GroupState, leader: Leader, instance: number, except: ReadonlySet<number>): void {
+function resendAccept(state: PaxosState, leader: Leader, instance: number, except: ReadonlySet<number>): void {
   const entry = state.entries.get(instance);
   assert(entry !== undefined, 'an instance in flight must have an entry');
   const { ballot } = leader;
@@ -263,7 +263,7 @@ function resendAccept(state: GroupState, leader: Leader, instance: number, excep
 }
 
 /** Counts phase 2b replies. An instance is chosen once a majority has accepted it. */
-export function onAccepted(state: GroupState, from: number, ballot: Ballot, instances: readonly number[]): void {
+export function onAccepted(state: PaxosState, from: number, ballot: Ballot, instances: readonly number[]): void {
   const { role } = state;
   if (role.type !== 'leader' || role.ballot !== ballot) return;
   for (const instance of instances) {
@@ -283,7 +283,7 @@ export function onAccepted(state: GroupState, from: number, ballot: Ballot, inst
 }
 
 /** Times out the proposals whose deadline has passed. Those in flight may still be chosen. */
-export function expireProposals(state: GroupState): void {
+export function expireProposals(state: PaxosState): void {
   // Deadlines are extended like the other timeouts while recent delays have lengthened the lease (lease_length.ts).
   const now_ms = state.now_ms - state.extended(0);
   const expired = state.waiting.findIndex((proposal) => proposal.deadline_ms > now_ms);

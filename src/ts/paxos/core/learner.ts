@@ -1,12 +1,12 @@
 /** The learner: tracks which values are chosen, fetches missing ones, and applies them in order. */
 import { assert } from '../../errors.js';
 import type { Ballot } from './ballot.js';
-import { type GroupState, proposedUpTo, stepDown } from './state.js';
+import { type PaxosState, proposedUpTo, stepDown } from './state.js';
 import type { AcceptedEntry, PendingProposal } from './types.js';
 import { membershipOf, originOf } from './value.js';
 
 /** Handles the commit index `through` that leader `from` announced under `ballot`. */
-export function updateCommitIndex(state: GroupState, from: number, ballot: Ballot, through: number): void {
+export function updateCommitIndex(state: PaxosState, from: number, ballot: Ballot, through: number): void {
   const old = state.commit_index;
   const newer = ballot > old.ballot || (ballot === old.ballot && through > old.through);
   // A new leader may announce a lower index than the old one did. Chosen values stay chosen, so ignore an index below
@@ -21,7 +21,7 @@ export function updateCommitIndex(state: GroupState, from: number, ballot: Ballo
  * announcing ballot or above is the chosen one: once a value is chosen, every higher ballot proposes the same value
  * ("The Part-Time Parliament", theorem 1).
  */
-export function advanceChosen(state: GroupState): void {
+export function advanceChosen(state: PaxosState): void {
   for (;;) {
     const instance = state.chosen_through + 1;
     const entry = state.entries.get(instance);
@@ -41,7 +41,7 @@ export function advanceChosen(state: GroupState): void {
 /**
  * Applies the values that are chosen and durable locally. Every applied value can therefore be read from the local log.
  */
-export function applyChosen(state: GroupState): void {
+export function applyChosen(state: PaxosState): void {
   while (state.applied_through < state.chosen_through) {
     const instance = state.applied_through + 1;
     const entry = state.entries.get(instance);
@@ -69,7 +69,7 @@ export function applyChosen(state: GroupState): void {
 }
 
 /** Emits the outcome of an applied membership value. `proposal` is set if this replica proposed the value. */
-function reportMembership(state: GroupState, instance: number, proposal: PendingProposal | null): void {
+function reportMembership(state: PaxosState, instance: number, proposal: PendingProposal | null): void {
   const configuration = state.members.chosenAt(instance);
   if (state.role.type === 'leader') state.role.changing = false;
   if (configuration !== null) state.emit({ type: 'members', configuration, proposal: proposal?.id ?? null });
@@ -84,7 +84,7 @@ function reportMembership(state: GroupState, instance: number, proposal: Pending
  * missing values are probably in flight. A retry waits while too many fetched bytes are not durable, so that a peer
  * that sends faster than the local disk writes cannot exhaust the memory.
  */
-export function fetchGap(state: GroupState): void {
+export function fetchGap(state: PaxosState): void {
   const { options } = state.config;
   if (fetchSource(state) === null) {
     state.gap_since_ms = null;
@@ -106,7 +106,7 @@ export function fetchGap(state: GroupState): void {
  * The member to fetch from, or null if there is nothing to fetch. The member that announced the commit index is asked
  * first, then the others in turn.
  */
-function fetchSource(state: GroupState): number | null {
+function fetchSource(state: PaxosState): number | null {
   const { from, through } = state.commit_index;
   if (state.chosen_through >= through || from === state.config.self) return null;
   if (state.fetch_misses === 0) return from;
@@ -115,7 +115,7 @@ function fetchSource(state: GroupState): number | null {
   return sources[state.fetch_misses % sources.length] ?? from;
 }
 
-function sendFetch(state: GroupState): void {
+function sendFetch(state: PaxosState): void {
   const source = fetchSource(state);
   if (source === null) return;
   state.fetch_sent_at_ms = state.now_ms;
@@ -124,7 +124,7 @@ function sendFetch(state: GroupState): void {
 }
 
 /** Serves a peer's fetch with applied values only, because those are both chosen and in the log. */
-export function onFetch(state: GroupState, to: number, from: number, through: number): void {
+export function onFetch(state: PaxosState, to: number, from: number, through: number): void {
   if (from < state.retained_from) {
     state.emit({ type: 'serve_snapshot', to });
     return;
@@ -138,7 +138,7 @@ export function onFetch(state: GroupState, to: number, from: number, through: nu
 }
 
 /** Stores the chosen values from the reply to a fetch, and fetches more if they advanced the commit index. */
-export function onLearn(state: GroupState, from: number, entries: readonly AcceptedEntry[]): void {
+export function onLearn(state: PaxosState, from: number, entries: readonly AcceptedEntry[]): void {
   const before = state.chosen_through;
   for (const { instance, ballot, value } of entries) {
     if (instance <= state.chosen_through) continue;
@@ -176,18 +176,18 @@ export function onLearn(state: GroupState, from: number, entries: readonly Accep
 }
 
 /** Whether the fetched values that are not durable yet have reached their size limit. */
-function isDiskBacklogged(state: GroupState): boolean {
+function isDiskBacklogged(state: PaxosState): boolean {
   return state.learned_bytes >= state.config.options.fetch_ahead_bytes_max;
 }
 
-function continueFetch(state: GroupState): void {
+function continueFetch(state: PaxosState): void {
   if (!state.fetch_more || isDiskBacklogged(state)) return;
   state.fetch_more = false;
   sendFetch(state);
 }
 
 /** Marks a fetched value as durable, then continues to apply and to fetch. */
-export function onLearnedDurable(state: GroupState, instance: number, bytes: number): void {
+export function onLearnedDurable(state: PaxosState, instance: number, bytes: number): void {
   state.learned_bytes -= bytes;
   const entry = state.entries.get(instance);
   if (entry !== undefined) entry.durable = true;

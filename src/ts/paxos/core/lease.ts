@@ -4,7 +4,7 @@
  */
 import { endGrant, grantLease } from './acceptor.js';
 import { compareChains } from './divergence.js';
-import { appliedAt, type GroupState, type Leader, recordGrant, stepDown } from './state.js';
+import { appliedAt, type Leader, type PaxosState, recordGrant, stepDown } from './state.js';
 import type { MessageOf } from './types.js';
 
 /**
@@ -19,7 +19,7 @@ const SKIP_GRANT_AGE_MAX = 1.5;
 const HEARTBEATS_MISSED = 3.5;
 
 /** Sends a heartbeat, which requests the lease and announces the commit index. */
-export function heartbeat(state: GroupState, leader: Leader): void {
+export function heartbeat(state: PaxosState, leader: Leader): void {
   const { options, self } = state.config;
   const { now_ms } = state;
   const { ballot } = leader;
@@ -40,7 +40,7 @@ export function heartbeat(state: GroupState, leader: Leader): void {
  * previous heartbeat is never skipped. No peer is skipped if the commit index has changed, if an instance or a transfer
  * is in flight, or if the remaining responsive peers would not make a majority.
  */
-function heartbeatRecipients(state: GroupState, leader: Leader): (peer: number) => boolean {
+function heartbeatRecipients(state: PaxosState, leader: Leader): (peer: number) => boolean {
   const { members, config, now_ms, chosen_through } = state;
   const round = Math.floor(now_ms / config.options.heartbeat_ms);
   const maySkip = (peer: number): boolean =>
@@ -53,7 +53,7 @@ function heartbeatRecipients(state: GroupState, leader: Leader): (peer: number) 
 }
 
 /** Records a peer's grant, round-trip time and applied index, and compares its checksum chain with the leader's. */
-export function onHeartbeatReply(state: GroupState, from: number, message: MessageOf<'heartbeat_reply'>): void {
+export function onHeartbeatReply(state: PaxosState, from: number, message: MessageOf<'heartbeat_reply'>): void {
   const { role } = state;
   if (role.type !== 'leader' || role.ballot !== message.ballot) return;
   if (message.granted) {
@@ -71,7 +71,7 @@ export function onHeartbeatReply(state: GroupState, from: number, message: Messa
  * Measures how late a majority renewed the lease. Only a renewal that arrives counts: silence may mean that the peers
  * are down or cut off, and a longer lease would then only delay the failover.
  */
-function observeRenewal(state: GroupState, leader: Leader): void {
+function observeRenewal(state: PaxosState, leader: Leader): void {
   const previous_ms = leader.renewed_at_ms;
   const renewed_at_ms = state.members.reachedByAll(state.chosen_through, (id) => leader.granted.get(id)?.sent_at_ms);
   if (renewed_at_ms === null || (previous_ms !== null && renewed_at_ms <= previous_ms)) return;
@@ -85,7 +85,7 @@ function observeRenewal(state: GroupState, leader: Leader): void {
  * Invalidates the lease after a clock jump. Replies to earlier heartbeats are ignored too, because their age is
  * unknown.
  */
-export function invalidateLease(state: GroupState, leader: Leader): void {
+export function invalidateLease(state: PaxosState, leader: Leader): void {
   leader.granted.clear();
   leader.renewed_at_ms = null;
   leader.since_ms = state.now_ms;
@@ -98,19 +98,19 @@ export function invalidateLease(state: GroupState, leader: Leader): void {
  * change the lease needs a majority of both the old and the new configuration, because either may elect the next
  * leader.
  */
-export function leaseUntil(state: GroupState): number | null {
+export function leaseUntil(state: PaxosState): number | null {
   const { role } = state;
   if (role.type !== 'leader') return null;
   return state.members.reachedByAll(state.chosen_through, (id) => role.granted.get(id)?.until_ms);
 }
 
 /** Whether `peer` granted one of this leader's recent heartbeats. */
-export function isResponsive(state: GroupState, leader: Leader, peer: number): boolean {
+export function isResponsive(state: PaxosState, leader: Leader, peer: number): boolean {
   return grantedWithin(state, leader, peer, HEARTBEATS_MISSED);
 }
 
 /** Whether `peer` granted a heartbeat that was sent within the last `intervals` heartbeat intervals. */
-function grantedWithin(state: GroupState, leader: Leader, peer: number, intervals: number): boolean {
+function grantedWithin(state: PaxosState, leader: Leader, peer: number, intervals: number): boolean {
   const sent_at_ms = leader.granted.get(peer)?.sent_at_ms ?? Number.NEGATIVE_INFINITY;
   return sent_at_ms >= state.now_ms - intervals * state.config.options.heartbeat_ms;
 }
@@ -120,7 +120,7 @@ function grantedWithin(state: GroupState, leader: Leader, peer: number, interval
  * has stopped serving before any peer learns that its grant has ended. It never leads with this ballot again, so a late
  * grant has no effect.
  */
-export function giveUpLease(state: GroupState, leader: Leader, to: number | null): void {
+export function giveUpLease(state: PaxosState, leader: Leader, to: number | null): void {
   const { ballot } = leader;
   state.transfer = null;
   stepDown(state);

@@ -5,11 +5,11 @@ import { startPrepare } from './election.js';
 import { bestSuccessor } from './leader.js';
 import type { Configuration } from './members.js';
 import { isValidMembership, type Member, type MembershipValue } from './members_codec.js';
-import { appliedAt, type GroupState, type Leader, stepDown } from './state.js';
+import { appliedAt, type Leader, type PaxosState, stepDown } from './state.js';
 import type { MembersChange, Refusal } from './types.js';
 
 /** Queues a membership change, or refuses it at once. */
-export function onChangeMembers(state: GroupState, id: number, deadline_ms: number, change: MembersChange): void {
+export function onChangeMembers(state: PaxosState, id: number, deadline_ms: number, change: MembersChange): void {
   const { role, members } = state;
   const proposal = { id, deadline_ms };
   if (role.type !== 'leader') {
@@ -23,7 +23,7 @@ export function onChangeMembers(state: GroupState, id: number, deadline_ms: numb
 }
 
 /** Why a valid change cannot be made yet, or null if it can. */
-function notReadyReason(state: GroupState, leader: Leader, membership: MembershipValue): Refusal | null {
+function notReadyReason(state: PaxosState, leader: Leader, membership: MembershipValue): Refusal | null {
   const { newest } = state.members;
   if (!isChangeComplete(state, leader) || state.change !== null || leader.changing) return 'MEMBERS_PENDING';
   const voters = new Set(newest.members.flatMap(({ id, role }) => (role === 'voter' ? [id] : [])));
@@ -39,7 +39,7 @@ function notReadyReason(state: GroupState, leader: Leader, membership: Membershi
  * Whether the newest configuration is in effect and a majority of its voters has applied its first instance. From then
  * on the group needs neither the votes nor the logs of former members.
  */
-export function isChangeComplete(state: GroupState, leader: Leader): boolean {
+export function isChangeComplete(state: PaxosState, leader: Leader): boolean {
   const { newest } = state.members;
   if (state.chosen_through < Math.max(leader.barrier, newest.from)) return false;
   const { self } = state.config;
@@ -82,7 +82,7 @@ function membersAfter({ members, next_id }: Configuration, change: MembersChange
  * promises from a majority of a newly chosen configuration repeats phase 1, because it cannot know what the new members
  * have accepted from other leaders.
  */
-export function checkLeaderMembership(state: GroupState): void {
+export function checkLeaderMembership(state: PaxosState): void {
   const { role, members, chosen_through } = state;
   const { self } = state.config;
   const voter = members.isVoter(chosen_through + 1, self);
@@ -97,14 +97,14 @@ export function checkLeaderMembership(state: GroupState): void {
 }
 
 /** Whether `id` is a former member whose vote is not needed for any instance above the local commit index. */
-export function isRemoved({ members, chosen_through }: GroupState, id: number): boolean {
+export function isRemoved({ members, chosen_through }: PaxosState, id: number): boolean {
   return chosen_through >= members.newest.from && members.isExcluded(chosen_through, id);
 }
 
 /**
  * Handles the leader's notice of this replica's removal. The replica still answers messages, but starts no elections.
  */
-export function onRemoved(state: GroupState): void {
+export function onRemoved(state: PaxosState): void {
   if (state.removed) return;
   state.removed = true;
   if (state.role.type !== 'follower') stepDown(state);

@@ -1,10 +1,10 @@
 /**
  * Lets the caller skip the ticks of an idle Paxos group. A replica has hundreds of groups, and most of them are idle.
  */
-import type { GroupState } from './state.js';
+import type { PaxosState } from './state.js';
 
 /** The time before which a tick changes nothing, unless another input arrives first. */
-export function quietUntil(state: GroupState): number {
+export function quietUntil(state: PaxosState): number {
   if (isBusy(state)) return Number.NEGATIVE_INFINITY;
   const { role } = state;
   switch (role.type) {
@@ -23,7 +23,7 @@ export function quietUntil(state: GroupState): number {
 }
 
 /** Whether any work is waiting for a timeout, a reply or the disk. */
-function isBusy(state: GroupState): boolean {
+function isBusy(state: PaxosState): boolean {
   const { commit_index, chosen_through, applied_through } = state;
   if (state.waiting.length > 0 || state.pending.size > 0) return true;
   if (state.change !== null || state.transfer !== null) return true;

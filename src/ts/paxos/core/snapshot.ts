@@ -4,11 +4,11 @@
  */
 import { assert } from '../../errors.js';
 import { advanceChosen } from './learner.js';
-import { type GroupState, proposedUpTo, stepDown } from './state.js';
+import { type PaxosState, proposedUpTo, stepDown } from './state.js';
 import type { Snapshot } from './types.js';
 
 /** Marks all instances up to `snapshot.through` as chosen and applied. */
-export function onSnapshotInstalled(state: GroupState, snapshot: Snapshot): void {
+export function onSnapshotInstalled(state: PaxosState, snapshot: Snapshot): void {
   // `chain` is the running checksum of all values up to `through`.
   const { through, chain, configurations, retained_from } = snapshot;
   if (through <= state.applied_through) return;

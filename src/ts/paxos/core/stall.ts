@@ -2,7 +2,7 @@
  * Handles a stall: a period in which this process did not run, for example for lack of CPU. A stall is no evidence that
  * a peer has failed, so it must not trigger timeouts.
  */
-import type { GroupState } from './state.js';
+import type { PaxosState } from './state.js';
 
 /**
  * After a stall, a follower waits this many heartbeat intervals, because an idle leader sends it only every second
@@ -14,7 +14,7 @@ const GRACE_HEARTBEATS = 2;
  * Postpones timeouts after the process did not run for `duration_ms`. It never extends a lease that this replica holds
  * or has granted.
  */
-export function onStall(state: GroupState, duration_ms: number): void {
+export function onStall(state: PaxosState, duration_ms: number): void {
   const { role, now_ms, lease } = state;
   if (!lease.isSignificant(duration_ms)) return;
   lease.observe(now_ms, duration_ms);

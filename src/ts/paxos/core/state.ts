@@ -84,7 +84,7 @@ export type Role =
  * The lease grants from one acceptor: its promises to elect no other leader for a time. Times are on the leader's
  * clock.
  */
-export interface Grant {
+export interface VoterGrant {
   /** When the newest granted heartbeat was sent. */
   readonly sent_at_ms: number;
   /** Until when the leader may rely on the acceptor. An older, longer grant may outlast the newest one. */
@@ -116,7 +116,7 @@ export interface Leader {
   readonly barrier: number;
   readonly in_flight: Map<number, InFlight>;
   /** The grants for this ballot, by acceptor. */
-  readonly granted: Map<number, Grant>;
+  readonly granted: Map<number, VoterGrant>;
   readonly requested: RequestedLengths;
   /** When the newest heartbeat that a majority granted was sent, or null if there is none. */
   renewed_at_ms: number | null;
@@ -144,13 +144,13 @@ export interface Leader {
 }
 
 /** Whether this replica leads and may have proposed a value, under its current ballot, at or below `instance`. */
-export function proposedUpTo({ role }: GroupState, instance: number): boolean {
+export function proposedUpTo({ role }: PaxosState, instance: number): boolean {
   return role.type === 'leader' && instance > role.prepared_above;
 }
 
 /** Records that `from` granted a lease of `granted_ms` for the heartbeat sent at `sent_at_ms`. */
 export function recordGrant(
-  state: GroupState,
+  state: PaxosState,
   leader: Leader,
   from: number,
   sent_at_ms: number,
@@ -171,7 +171,7 @@ export function appliedAt(leader: Leader, peer: number): number {
 }
 
 /** Becomes a follower, and refuses the proposals that have not been assigned to an instance. */
-export function stepDown(state: GroupState): void {
+export function stepDown(state: PaxosState): void {
   if (state.role.type === 'leader' && state.leader === state.config.self) state.leader = null;
   if (state.role.type === 'candidate') state.failed_elections += 1;
   state.role = { type: 'follower' };
@@ -235,7 +235,7 @@ export interface GroupConfig {
 }
 
 /** The state of one Paxos group on one replica. It also collects the effects of the current step. */
-export class GroupState {
+export class PaxosState {
   config: GroupConfig;
   now_ms: number;
 

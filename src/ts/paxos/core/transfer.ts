@@ -10,11 +10,11 @@ import type { Ballot } from './ballot.js';
 import { startPrepare } from './election.js';
 import { bestSuccessor } from './leader.js';
 import { giveUpLease, heartbeat } from './lease.js';
-import { appliedAt, type GroupState, type Transfer } from './state.js';
+import { appliedAt, type PaxosState, type Transfer } from './state.js';
 import type { TransferRefusal } from './types.js';
 
 /** Starts a transfer to `to`, or to the best successor if `to` is null. */
-export function onTransfer(state: GroupState, to: number | null): void {
+export function onTransfer(state: PaxosState, to: number | null): void {
   const { role } = state;
   const { self, options } = state.config;
   if (role.type !== 'leader') {
@@ -33,7 +33,7 @@ export function onTransfer(state: GroupState, to: number | null): void {
 }
 
 /** Runs after each step. Completes the transfer once the target has caught up, or abandons it. */
-export function continueTransfer(state: GroupState): void {
+export function continueTransfer(state: PaxosState): void {
   const { transfer, role } = state;
   if (transfer === null) return;
   if (role.type === 'follower' || role.type === 'pre_candidate') {
@@ -54,7 +54,7 @@ export function continueTransfer(state: GroupState): void {
 }
 
 /** Starts phase 1 without a pre-vote, at the request of the leader of `ballot`, which has given up its lease. */
-export function onTakeOver(state: GroupState, ballot: Ballot): void {
+export function onTakeOver(state: PaxosState, ballot: Ballot): void {
   // Ignore a request from an older ballot: it does not release the current grant.
   if (ballot !== state.highest_seen || state.role.type !== 'follower') return;
   endGrant(state, ballot);
@@ -64,11 +64,11 @@ export function onTakeOver(state: GroupState, ballot: Ballot): void {
   startPrepare(state);
 }
 
-function abandon(state: GroupState, transfer: Transfer, reason: TransferRefusal): void {
+function abandon(state: PaxosState, transfer: Transfer, reason: TransferRefusal): void {
   state.transfer = null;
   if (transfer.requested) refuse(state, reason);
 }
 
-function refuse(state: GroupState, reason: TransferRefusal): void {
+function refuse(state: PaxosState, reason: TransferRefusal): void {
   state.emit({ type: 'transfer_refused', reason, master: state.leader });
 }

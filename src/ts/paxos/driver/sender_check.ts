@@ -10,7 +10,7 @@ import type { Configuration } from '../core/members.js';
 import type { GroupMessage, PeerMessage } from '../transport/codec.js';
 
 /** The peer at the other end of a connection. */
-export interface Sender {
+export interface MessageSender {
   readonly replica: number;
   readonly incarnation: Incarnation;
   /** Whether this incarnation was one of the cluster's initial members. */
@@ -27,7 +27,7 @@ export interface Receiver {
 /** Returns the sender's member id, or null if the sender is invalid or the message is for another member. */
 export function resolveSender(
   receiver: Receiver,
-  { replica, incarnation, is_initial_member }: Sender,
+  { replica, incarnation, is_initial_member }: MessageSender,
   received: GroupMessage,
 ): number | null {
   const { self, configurations } = receiver;

@@ -27,7 +27,7 @@ export const BATCH_BYTES_MAX = 8 * MIB;
 /** Maximum size of the error text of a nack. */
 export const REASON_BYTES_MAX = KIB;
 /** The longest wait of a receive. */
-export const WAIT_MS_MAX = 60_000;
+export const RECEIVE_WAIT_MS_MAX = 60_000;
 /** The longest wait of a Lease request. It is short, because an aborted receive must wait for the request's outcome. */
 export const LEASE_WAIT_MS_MAX = 25;
 /** The longest lease: 12 hours. */

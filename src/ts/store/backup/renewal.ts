@@ -1,9 +1,9 @@
 import { EntryState } from '../../protocol/queues/methods.js';
-import { CATALOG_GROUP } from '../catalog/feature.js';
-import { type Catalog, installedEntry } from '../catalog/state.js';
-import { DeliveryState } from '../leases/delivery.js';
-import type { LeaseGroup } from '../leases/lease_group.js';
-import { groupOfQueue } from '../queue/paxos_group.js';
+import { CATALOG_GROUP } from '../named/catalog/feature.js';
+import { type Catalog, installedEntry } from '../named/catalog/state.js';
+import { DeliveryState } from '../named/leases/delivery.js';
+import type { LeaseGroup } from '../named/leases/lease_group.js';
+import { groupOfQueue } from '../shared/paxos_group.js';
 import type { GroupState } from '../state/group_state.js';
 
 /** The number of queue ids, and of each queue's group ids, that the old cluster may have issued unseen. */

@@ -12,15 +12,15 @@
  * A replica stops at an unknown kind or version, because skipping a command would make it diverge from the others.
  */
 import { assert } from '../../errors.js';
-import { CATALOG_KIND } from '../catalog/feature.js';
-import { BURY_KIND, DROP_KIND } from '../dead_letters/command.js';
-import { DELAY_KIND } from '../delayed/command.js';
-import { FENCE_KIND } from '../fences/command.js';
-import { PARTITION_KIND } from '../leases/command.js';
-import { AUDIT_KIND } from '../reconciliation/command.js';
-import type { DeliveryMark } from '../reconciliation/consumer_ledger.js';
-import { decodeMark, encodeMark, MARK_BYTES } from '../reconciliation/mark_bytes.js';
-import { REPLAY_KIND } from '../replay/command.js';
+import { CATALOG_KIND } from '../named/catalog/feature.js';
+import { PARTITION_KIND } from '../named/leases/command.js';
+import { BURY_KIND, DROP_KIND } from '../numbered/dead_letters/command.js';
+import { DELAY_KIND } from '../numbered/delayed/command.js';
+import { FENCE_KIND } from '../numbered/fences/command.js';
+import { AUDIT_KIND } from '../numbered/reconciliation/command.js';
+import type { DeliveryMark } from '../numbered/reconciliation/consumer_ledger.js';
+import { decodeMark, encodeMark, MARK_BYTES } from '../numbered/reconciliation/mark_bytes.js';
+import { REPLAY_KIND } from '../numbered/replay/command.js';
 import type { CommandFormat, CommandHandler } from './feature.js';
 import { FEATURES, type FeatureCommand } from './features.js';
 import { MEMBER_LIST_KIND } from './member_list.js';

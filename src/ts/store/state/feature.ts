@@ -2,7 +2,7 @@
  * The interface between the state machine and its features, such as dead letters and delayed items. A new feature
  * implements it and is listed in features.ts.
  */
-import type { SectionContent, Sections } from '../queue/sections.js';
+import type { SectionContent, Sections } from '../shared/sections.js';
 import type { GroupState } from './group_state.js';
 import type { StoreStateMachine } from './state_machine.js';
 

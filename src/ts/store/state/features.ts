@@ -1,13 +1,13 @@
 /** The registry of features. Command dispatch, snapshots and `GroupState` are all derived from this one table. */
-import { CATALOG_FEATURE } from '../catalog/feature.js';
-import { DEAD_LETTERS_FEATURE } from '../dead_letters/feature.js';
-import { DEDUP_FEATURE } from '../dedup/feature.js';
-import { DELAY_FEATURE } from '../delayed/feature.js';
-import { FENCES_FEATURE } from '../fences/feature.js';
-import { PARTITIONS_FEATURE } from '../leases/feature.js';
-import type { Sections } from '../queue/sections.js';
-import { AUDIT_FEATURE } from '../reconciliation/feature.js';
-import { REPLAY_FEATURE } from '../replay/feature.js';
+import { CATALOG_FEATURE } from '../named/catalog/feature.js';
+import { PARTITIONS_FEATURE } from '../named/leases/feature.js';
+import { DEAD_LETTERS_FEATURE } from '../numbered/dead_letters/feature.js';
+import { DEDUP_FEATURE } from '../numbered/dedup/feature.js';
+import { DELAY_FEATURE } from '../numbered/delayed/feature.js';
+import { FENCES_FEATURE } from '../numbered/fences/feature.js';
+import { AUDIT_FEATURE } from '../numbered/reconciliation/feature.js';
+import { REPLAY_FEATURE } from '../numbered/replay/feature.js';
+import type { Sections } from '../shared/sections.js';
 import { CURSOR_GAPS_FEATURE } from './cursor_gaps.js';
 import { MEMBER_LIST_FEATURE } from './member_list.js';
 

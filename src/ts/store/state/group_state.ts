@@ -1,8 +1,8 @@
-import { SkippedItems } from '../dedup/duplicates.js';
-import { QueueCursors } from '../queue/cursors.js';
-import { QueueIndex } from '../queue/queue_index.js';
-import { QueueLedger } from '../reconciliation/queue_ledger.js';
-import { Timeline } from '../retention/timeline.js';
+import { SkippedItems } from '../numbered/dedup/duplicates.js';
+import { QueueCursors } from '../numbered/queue/cursors.js';
+import { QueueIndex } from '../numbered/queue/queue_index.js';
+import { QueueLedger } from '../numbered/reconciliation/queue_ledger.js';
+import { Timeline } from '../shared/timeline.js';
 import { decodeFeatures, type FeatureStates } from './features.js';
 import type { QueueState } from './state_machine.js';
 

@@ -13,10 +13,11 @@
  * The retention record omits queues without items. If no queue has items, the fields of the first item are zero.
  */
 
-import { SkippedItems } from '../dedup/duplicates.js';
-import { CONSUMER_GROUP_MAX, CURSOR_NONE, type QueueCursors } from '../queue/cursors.js';
-import type { Digest } from '../queue/digest.js';
-import type { IndexEntry } from '../queue/queue_index.js';
+import { SkippedItems } from '../numbered/dedup/duplicates.js';
+import { CONSUMER_GROUP_MAX, CURSOR_NONE, type QueueCursors } from '../numbered/queue/cursors.js';
+import type { IndexEntry } from '../numbered/queue/queue_index.js';
+import { decodeDigests, encodeDigests } from '../numbered/reconciliation/section.js';
+import type { Digest } from '../shared/digest.js';
 import {
   decodeSections,
   encodeSections,
@@ -24,8 +25,7 @@ import {
   SectionReader,
   SectionWriter,
   sectionParts,
-} from '../queue/sections.js';
-import { decodeDigests, encodeDigests } from '../reconciliation/section.js';
+} from '../shared/sections.js';
 import { decodeFeatures, FEATURES, type FeatureStates } from './features.js';
 import type { GroupState } from './group_state.js';
 import type { QueueState } from './state_machine.js';

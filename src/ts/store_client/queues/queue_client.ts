@@ -9,7 +9,7 @@ import { AdminClient } from './admin_client.js';
 import { CatalogClient } from './catalog_client.js';
 import { QueueConnection, type Topology } from './connection.js';
 import { type ReceivedMessage, type ReceiveOptions, Receiver } from './receiver.js';
-import { type OutgoingMessage, Sender, type SendOptions, type SendResult } from './sender.js';
+import { type OutgoingMessage, PartitionSender, type SendOptions, type SendResult } from './sender.js';
 import { Settler } from './settler.js';
 
 /** Each watch occupies a connection, so watches get their own, larger pool. */
@@ -39,7 +39,7 @@ export class QueueClient {
   /** Counts, lists, replays and removes messages and dead letters. */
   readonly admin: AdminClient;
   readonly #connection: QueueConnection;
-  readonly #sender: Sender;
+  readonly #sender: PartitionSender;
   readonly #receiver: Receiver;
   readonly #own_clients: RpcClient[] = [];
 
@@ -55,7 +55,7 @@ export class QueueClient {
     this.catalog = new CatalogClient(connection);
     this.leases = new Settler(connection, this.catalog);
     this.admin = new AdminClient(connection, this.catalog);
-    this.#sender = new Sender(connection, this.catalog);
+    this.#sender = new PartitionSender(connection, this.catalog);
     this.#receiver = new Receiver(connection, this.catalog, connect(WATCH_CONNECTIONS_MAX));
   }
 

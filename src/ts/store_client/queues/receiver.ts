@@ -12,16 +12,16 @@ import {
   checkKey,
   LEASE_MS_MAX,
   LEASE_WAIT_MS_MAX,
-  WAIT_MS_MAX,
+  RECEIVE_WAIT_MS_MAX,
 } from '../../protocol/queues/limits.js';
 import { type ArgumentsOf, SettleAction } from '../../protocol/queues/methods.js';
 import { DEFAULT_GROUP } from '../../protocol/queues/settings.js';
 import type { RpcClient } from '../../rpc/client/client.js';
 import type { CatalogClient, GroupOfQueue } from './catalog_client.js';
 import type { CallOptions, PartitionCallOptions, QueueConnection } from './connection.js';
-import { Presence, type WorkerName } from './presence.js';
 import { Readiness, type Wait } from './readiness.js';
 import { readyPartitions } from './ready_partitions.js';
+import { type WorkerName, WorkerReporter } from './worker_reporter.js';
 
 /** Options of a receive. */
 export interface ReceiveOptions extends CallOptions {
@@ -111,7 +111,7 @@ export class Receiver {
   readonly #catalog: CatalogClient;
   readonly #watch_rpc: Pick<RpcClient, 'call'>;
   readonly #readiness = new Map<string, Readiness>();
-  readonly #presence: Presence;
+  readonly #worker_reporter: WorkerReporter;
   #cleanup_at = READINESS_CLEANUP_MIN;
   readonly #id: string;
   /** The number of receives so far. */
@@ -123,7 +123,7 @@ export class Receiver {
     this.#connection = connection;
     this.#catalog = catalog;
     this.#watch_rpc = watch_rpc;
-    this.#presence = new Presence(connection);
+    this.#worker_reporter = new WorkerReporter(connection);
     this.#id = `${environment.random().toString(36)}.${environment.random().toString(36)}`;
   }
 
@@ -132,7 +132,7 @@ export class Receiver {
     const { group = DEFAULT_GROUP, max = 1, wait_ms = 0, lease_ms, per_key = 1, request_id = '', signal } = options;
     checkInteger('max', max, 1, BATCH_MESSAGES_MAX);
     checkInteger('per_key', per_key, 1, BATCH_MESSAGES_MAX);
-    checkInteger('wait_ms', wait_ms, 0, WAIT_MS_MAX);
+    checkInteger('wait_ms', wait_ms, 0, RECEIVE_WAIT_MS_MAX);
     if (lease_ms !== undefined) checkInteger('lease_ms', lease_ms, 1, LEASE_MS_MAX);
     checkKey('request_id', request_id);
     const { worker } = options;
@@ -143,7 +143,7 @@ export class Receiver {
     const wait = { max, since_ms, until_ms: since_ms + wait_ms, signal };
     const may_be_repeated = request_id !== '' && options.repeated !== false;
     return this.#catalog.withGroup(name, group, options, async (target) => {
-      const receives = worker === undefined ? undefined : this.#presence.enter(target, worker);
+      const receives = worker === undefined ? undefined : this.#worker_reporter.enter(target, worker);
       try {
         // A lease from the only partition finds the earlier leases by itself, so a look-up is needed only before a wait.
         const leases_at_once = wait_ms === 0 || this.#readinessOf(target).has_messages;
@@ -166,7 +166,7 @@ export class Receiver {
   /** Ends all waits, watches and reports. */
   close(): void {
     for (const readiness of this.#readiness.values()) readiness.close();
-    this.#presence.close();
+    this.#worker_reporter.close();
   }
 
   /** Returns the leases of an earlier request with the same id, which may have leased from any partition. */

@@ -44,7 +44,7 @@ interface Part {
 }
 
 /** Sends messages to named queues. The order of a key holds within one call, and between calls that do not overlap. */
-export class Sender {
+export class PartitionSender {
   readonly #connection: QueueConnection;
   readonly #catalog: CatalogClient;
   readonly #producer_id: bigint;

@@ -62,7 +62,7 @@ export function register(program: Command): void {
     .addOption(new Option('--data <dir>', "The node's data folder.").env('PHXQUEUE_DATA').default('./phxqueue-data'))
     .option('--json', 'Print JSON for scripts.')
     .action(async (options: { data: string; json?: boolean }) => {
-      const { requestAdminKey } = await import('../../../store/named_queues/key_recovery.js');
+      const { requestAdminKey } = await import('../../../store/keys/key_recovery.js');
       printSecret(options, await requestAdminKey(options.data, RECOVER_TIMEOUT_MS));
     });
 }

@@ -1,0 +1,75 @@
+/** Checks a message before it joins a request, where an invalid one would fail the messages of other callers. */
+import type { EncodedBody } from '../body.js';
+import { argumentError, PhxQueueError } from '../errors.js';
+import {
+  BODY_BYTES_MAX,
+  checkRange,
+  DELAY_MS_MAX,
+  HEADER_OVERHEAD_BYTES,
+  HEADERS_BYTES_MAX,
+  KEY_BYTES_MAX,
+} from '../limits.js';
+import { formatInstant } from '../wire.js';
+
+/** The options of one message. */
+export interface MessageOptions {
+  /**
+   * Messages with the same key are handled one at a time, in the order of the calls. It has 1 to 256 bytes.
+   * @default no order
+   */
+  readonly key?: string | undefined;
+  /** Metadata of up to 64 KiB, such as a W3C `traceparent`. */
+  readonly headers?: Readonly<Record<string, string>> | undefined;
+  /**
+   * Delays the delivery, by at most 366 days.
+   * @default the queue's `delayMs`
+   */
+  readonly delayMs?: number | undefined;
+  /** Delays the delivery until this time, instead of `delayMs`. A number counts milliseconds since 1970. */
+  readonly deliverAt?: Date | number | undefined;
+  /** The queue stores only the first message with this id within its `dedupWindowMs`. It has 1 to 256 bytes. */
+  readonly dedupId?: string | undefined;
+}
+
+/** A checked message. */
+export interface Outgoing {
+  /** The message as the HTTP API takes it. */
+  readonly json: { readonly key: string | undefined; readonly dedup_id: string | undefined };
+  readonly bytes: number;
+}
+
+/** Throws `invalid_argument` or `message_too_large`. */
+export function toOutgoing({ body, body_base64, bytes }: EncodedBody, options: MessageOptions): Outgoing {
+  const { key, dedupId: dedup_id, delayMs: delay_ms, deliverAt } = options;
+  const headers = options.headers && { ...options.headers };
+  checkRange('delayMs', delay_ms, 0, DELAY_MS_MAX);
+  if (delay_ms !== undefined && deliverAt !== undefined) throw argumentError('set either delayMs or deliverAt');
+  const deliver_at = deliverAt === undefined ? undefined : formatInstant('deliverAt', deliverAt);
+  const header_bytes = headers === undefined ? 0 : sizeOfHeaders(headers);
+  checkSize('the body', bytes, BODY_BYTES_MAX);
+  checkSize('the headers', header_bytes, HEADERS_BYTES_MAX);
+  const json = { body, body_base64, key, headers, delay_ms, deliver_at, dedup_id };
+  return { json, bytes: bytes + header_bytes + sizeOfKey('key', key) + sizeOfKey('dedupId', dedup_id) };
+}
+
+function sizeOfKey(name: string, text: string | undefined): number {
+  if (text === undefined) return 0;
+  const bytes = typeof text === 'string' ? Buffer.byteLength(text) : 0;
+  if (bytes === 0 || bytes > KEY_BYTES_MAX)
+    throw argumentError(`${name} must be a string of 1 to ${KEY_BYTES_MAX} bytes`);
+  return bytes;
+}
+
+function sizeOfHeaders(headers: Readonly<Record<string, string>>): number {
+  let bytes = 0;
+  for (const [name, value] of Object.entries(headers)) {
+    if (typeof value !== 'string') throw argumentError(`the header ${JSON.stringify(name)} must be a string`);
+    bytes += HEADER_OVERHEAD_BYTES + Buffer.byteLength(name) + Buffer.byteLength(value);
+  }
+  return bytes;
+}
+
+function checkSize(part: string, bytes: number, bytes_max: number): void {
+  if (bytes <= bytes_max) return;
+  throw new PhxQueueError('message_too_large', `${part} of a message may have ${bytes_max} bytes, but has ${bytes}`);
+}

@@ -1,0 +1,119 @@
+/** The public side of sending: options, the checks of a call, and its result. */
+import { NameCheck, type NamesOf } from '../../common/option_check.js';
+import type { EncodedBody } from '../body.js';
+import { PhxQueueError } from '../errors.js';
+import { queue_events } from '../events.js';
+import { type MessageOptions, type Outgoing, toOutgoing } from './outgoing.js';
+import type { SentMessage } from './send_request.js';
+import type { Outcomes, QueueSender } from './sender.js';
+
+/** Options of `Queue.send`. */
+export interface SendOptions extends MessageOptions {
+  /** Stops the wait. The message may still be stored if the error's `outcomeUnknown` is true. */
+  readonly signal?: AbortSignal | undefined;
+}
+
+/** One message of `Queue.sendBatch`. */
+export interface BatchMessage<Body = unknown> extends MessageOptions {
+  readonly body: Body;
+}
+
+/** Some messages of a `Queue.sendBatch` have failed. The error has the code of the first failure. */
+export class SendBatchError extends PhxQueueError {
+  /** The outcome of each message, in the order of the call. */
+  readonly results: readonly (SentMessage | PhxQueueError)[];
+
+  /** @internal */
+  constructor(first: PhxQueueError, results: readonly (SentMessage | PhxQueueError)[]) {
+    const failures = results.filter((result) => result instanceof PhxQueueError);
+    const outcomeUnknown = failures.length < results.length || failures.some((failure) => failure.outcomeUnknown);
+    const message = `${failures.length} of ${results.length} messages failed: ${first.message}`;
+    super(first.code, message, { ...first, outcomeUnknown, cause: first });
+    this.name = 'SendBatchError';
+    this.results = results;
+  }
+}
+
+const MESSAGE_NAMES: NamesOf<MessageOptions> = {
+  key: true,
+  headers: true,
+  delayMs: true,
+  deliverAt: true,
+  dedupId: true,
+};
+const SEND_NAMES = new NameCheck('send option', { signal: true, ...MESSAGE_NAMES });
+const BATCH_NAMES = new NameCheck('message field', { body: true, ...MESSAGE_NAMES });
+
+/** The queue to which a call sends. */
+export interface SendDestination<Input> {
+  readonly queue: string;
+  readonly sender: QueueSender;
+  readonly encode: (body: Input) => EncodedBody | Promise<EncodedBody>;
+}
+
+/** Sends one message. */
+export function sendOne<Input>(to: SendDestination<Input>, body: Input, options: SendOptions): Promise<SentMessage> {
+  SEND_NAMES.check(options);
+  const first = ([outcome]: Outcomes): Promise<SentMessage> => outcome ?? Promise.reject(new Error('no outcome'));
+  const outcomes = submit(to, [body], [options], options.signal);
+  return outcomes instanceof Promise ? outcomes.then(first) : first(outcomes);
+}
+
+/** Sends several messages, and waits for the outcome of each. */
+export async function sendMany<Input>(
+  to: SendDestination<Input>,
+  messages: readonly BatchMessage<Input>[],
+  signal: AbortSignal | undefined,
+): Promise<SentMessage[]> {
+  for (const message of messages) BATCH_NAMES.check(message);
+  const bodies = messages.map(({ body }) => body);
+  const outcomes = await submit(to, bodies, messages, signal);
+  try {
+    return await Promise.all(outcomes);
+  } catch {
+    const results = await Promise.all(outcomes.map((outcome) => outcome.catch((error: PhxQueueError) => error)));
+    const [first] = results.filter((result) => result instanceof PhxQueueError);
+    throw first && new SendBatchError(first, results);
+  }
+}
+
+/** Hands the messages to the sender, and tells the subscribers of the send channel. */
+function submit<Input>(
+  to: SendDestination<Input>,
+  bodies: readonly Input[],
+  options: readonly MessageOptions[],
+  signal: AbortSignal | undefined,
+): Outcomes | Promise<Outcomes> {
+  if (!queue_events.send.active) return to.sender.add(prepare(to, bodies, options), signal);
+  let start: (outcomes: Promise<Outcomes>) => void = () => undefined;
+  const started = new Promise<Outcomes>((resolve) => {
+    start = resolve;
+  });
+  const traced = options.map((each, at) => {
+    const headers = { ...each.headers };
+    const outcome = started.then((outcomes) => outcomes[at] ?? Promise.reject(new Error('no outcome')));
+    outcome.catch(() => undefined);
+    queue_events.send.publish({ queue: to.queue, key: each.key, headers, outcome });
+    return { ...each, headers };
+  });
+  start(new Promise((resolve) => resolve(to.sender.add(prepare(to, bodies, traced), signal))));
+  return started;
+}
+
+function prepare<Input>(
+  { encode }: SendDestination<Input>,
+  bodies: readonly Input[],
+  options: readonly MessageOptions[],
+): Outgoing[] | Promise<Outgoing[]> {
+  const ready: Outgoing[] = [];
+  for (const [at, body] of bodies.entries()) {
+    const encoded = encode(body);
+    if (encoded instanceof Promise) {
+      const rest = bodies.slice(at + 1).map(async (each) => encode(each));
+      const finish = (each: EncodedBody, offset: number): Outgoing => toOutgoing(each, options[at + offset] ?? {});
+      return Promise.all([encoded, ...rest]).then((all) => ready.concat(all.map(finish)));
+    }
+    ready.push(toOutgoing(encoded, options[at] ?? {}));
+  }
+  return ready;
+}

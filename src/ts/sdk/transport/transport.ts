@@ -1,0 +1,159 @@
+/** JSON requests to the HTTP API, with retries and failover between servers. The SDK and the CLI share this. */
+import { Backoff, type BackoffLimits, pause } from '../../common/backoff.js';
+import { type Logger, SILENT_LOGGER } from '../../common/logger.js';
+import { TIMER_MS_MAX } from '../../common/timers.js';
+import { abortError, argumentError, closedError, isTransient, PhxQueueError, withOutcome } from '../errors.js';
+import { Endpoint, type TlsOptions } from './endpoint.js';
+
+/** The pauses between retries, once every server has been tried. */
+export const RETRY_BACKOFF: BackoffLimits = { first_ms: 50, longest_ms: 1_000 };
+/** The default of `timeoutMs`. */
+export const TIMEOUT_MS = 30_000;
+/** The default of `failoverMs`. */
+export const FAILOVER_MS = 5_000;
+const REPEATABLE_METHODS: ReadonlySet<string> = new Set(['GET', 'PUT', 'PATCH']);
+
+/** Options of a `Transport`. `ConnectOptions` explains them. */
+export interface TransportOptions {
+  readonly apiKey?: string | undefined;
+  readonly tls?: TlsOptions | undefined;
+  readonly logger?: Logger | undefined;
+  readonly timeoutMs?: number | undefined;
+  readonly failoverMs?: number | undefined;
+}
+
+/** Options of one request. */
+export interface RequestOptions {
+  /** Undefined values are left out. */
+  readonly query?: Readonly<Record<string, string | number | boolean | undefined>> | undefined;
+  /** Sent as JSON. */
+  readonly body?: unknown;
+  /** Called before each attempt that follows an unknown outcome. It may return a body to replace `body`. */
+  readonly onRepeat?: (() => unknown) | undefined;
+  readonly signal?: AbortSignal | undefined;
+  /** Replaces the transport's `timeoutMs`. */
+  readonly timeoutMs?: number | undefined;
+  /** How long the server may hold a long poll. Both time limits grow by this much. */
+  readonly waitMs?: number | undefined;
+  /** Whether the request may be sent again after an unknown outcome. By default GET, PUT and PATCH may. */
+  readonly repeatable?: boolean | undefined;
+  /** Gives up as soon as every server has failed to answer, instead of waiting for one to come back. */
+  readonly failFast?: boolean | undefined;
+}
+
+/** Sends each request to the server that answered last, and moves on to the next one in the list when that fails. */
+export class Transport {
+  readonly timeout_ms: number;
+  readonly #failover_ms: number;
+  readonly #endpoints: readonly Endpoint[];
+  readonly #headers: Readonly<Record<string, string>>;
+  readonly #logger: Logger;
+  /** The servers whose failure has been logged, and which have not answered since. */
+  readonly #down = new Set<Endpoint>();
+  #current: Endpoint;
+  #is_closed = false;
+
+  /** A text may hold several URLs, separated by commas. */
+  constructor(urls: string | URL | readonly (string | URL)[], options: TransportOptions = {}) {
+    const { apiKey, tls, logger = SILENT_LOGGER, timeoutMs = TIMEOUT_MS, failoverMs = FAILOVER_MS } = options;
+    const texts = [urls].flat().flatMap((url) => String(url).split(','));
+    this.#endpoints = texts.map((text) => new Endpoint(text.trim(), tls));
+    const [first] = this.#endpoints;
+    if (first === undefined) throw argumentError('the list of URLs is empty');
+    if (apiKey && !/^[!-~]+$/.test(apiKey)) throw argumentError('the API key has a space or a special character');
+    this.#current = first;
+    this.#headers = apiKey ? { authorization: `Bearer ${apiKey}` } : {};
+    this.#logger = logger;
+    this.timeout_ms = timeoutMs;
+    this.#failover_ms = failoverMs;
+  }
+
+  /** Resolves to the reply, whose type the caller states. Rejects with a PhxQueueError. */
+  async request<Reply>(method: string, path: string, options: RequestOptions = {}): Promise<Reply> {
+    const { signal, waitMs = 0, repeatable = REPEATABLE_METHODS.has(method) } = options;
+    let body = toJson(options.body);
+    const headers = body === undefined ? this.#headers : { 'content-type': 'application/json', ...this.#headers };
+    const target = path + formatQuery(options.query);
+    const until_ms = performance.now() + waitMs + (options.timeoutMs ?? this.timeout_ms);
+    const backoff = new Backoff(RETRY_BACKOFF);
+    /** The latest failure of each server. */
+    const failures = new Map<Endpoint, PhxQueueError>();
+    let patience_ms = repeatable ? this.#failover_ms : Number.POSITIVE_INFINITY;
+    let is_unknown = false;
+    for (let attempts = 1; ; attempts += 1) {
+      if (signal?.aborted) throw abortError(signal, is_unknown);
+      if (this.#is_closed) throw closedError(is_unknown);
+      if (is_unknown) body = toJson(options.onRepeat?.()) ?? body;
+      const endpoint = this.#current;
+      const timeout_ms = Math.max(1, Math.min(waitMs + patience_ms, until_ms - performance.now(), TIMER_MS_MAX));
+      try {
+        const reply = await endpoint.send({ method, path: target, headers, body, timeout_ms, signal });
+        if (this.#down.delete(endpoint)) this.#logger.info({ url: endpoint.url }, 'server answers again');
+        return reply as Reply;
+      } catch (error) {
+        if (!(error instanceof PhxQueueError)) throw error;
+        is_unknown ||= error.outcomeUnknown;
+        if (this.#is_closed) throw closedError(is_unknown);
+        if (!isTransient(error)) throw withOutcome(error, is_unknown);
+        failures.set(endpoint, error);
+        // Status 429 asks the client to slow down, which another server would not change.
+        const is_throttled = error.status === 429;
+        if (!is_throttled) this.#leave(endpoint);
+        const has_tried_all = attempts % this.#endpoints.length === 0;
+        const pause_ms = is_throttled || has_tried_all ? Math.max(backoff.next(), error.retryAfterMs ?? 0) : 0;
+        const is_hopeless = options.failFast === true && has_tried_all && [...failures.values()].every(isSilence);
+        if (is_hopeless || (is_unknown && !repeatable) || performance.now() + pause_ms >= until_ms) {
+          throw summarize([...failures.values()], is_unknown);
+        }
+        if (isSilence(error)) this.#reportDown(endpoint, error);
+        // The servers may be slow and not stuck, so each round gives them more time.
+        if (has_tried_all && [...failures.values()].some(({ code }) => code === 'timeout')) patience_ms *= 2;
+        await pause(pause_ms, signal);
+      }
+    }
+  }
+
+  /** Closes all connections. Requests in progress and later ones fail with the code `closed`. */
+  close(): void {
+    this.#is_closed = true;
+    for (const endpoint of this.#endpoints) endpoint.close();
+  }
+
+  /** Moves on to the next server, unless a concurrent request has done that already. */
+  #leave(endpoint: Endpoint): void {
+    if (this.#current !== endpoint) return;
+    this.#current = this.#endpoints[(this.#endpoints.indexOf(endpoint) + 1) % this.#endpoints.length] ?? endpoint;
+  }
+
+  #reportDown(endpoint: Endpoint, error: PhxQueueError): void {
+    if (!this.#down.has(endpoint)) this.#logger.warn({ server: error.message }, 'server does not answer, retrying');
+    this.#down.add(endpoint);
+  }
+}
+
+function toJson(body: unknown): Buffer | undefined {
+  return body === undefined ? undefined : Buffer.from(JSON.stringify(body));
+}
+
+function isSilence({ status }: PhxQueueError): boolean {
+  return status === undefined;
+}
+
+/** The error of a request that has given up. A server's answer explains more than another server's silence. */
+function summarize(failures: readonly PhxQueueError[], outcomeUnknown: boolean): PhxQueueError {
+  const answer = failures.findLast((failure) => !isSilence(failure));
+  if (answer !== undefined) return withOutcome(answer, outcomeUnknown);
+  const servers = failures.map(({ message }) => message).join(', ');
+  // A node holds requests while it waits for a master, which can take longer than the client waits.
+  const remedy = failures.some(({ code }) => code === 'timeout')
+    ? 'the URL may be wrong, or the cluster overloaded or without a majority; see "phxqueue cluster status"'
+    : 'check the URL, or start one with "phxqueue serve"';
+  const message = `no PhxQueue server answers at ${servers}: ${remedy}`;
+  return new PhxQueueError('unreachable', message, { retryable: true, outcomeUnknown, cause: failures[0]?.cause });
+}
+
+function formatQuery(query: RequestOptions['query'] = {}): string {
+  const given = Object.entries(query).filter(([, value]) => value !== undefined);
+  const pairs = given.map(([name, value]): [string, string] => [name, String(value)]);
+  return pairs.length === 0 ? '' : `?${new URLSearchParams(pairs)}`;
+}

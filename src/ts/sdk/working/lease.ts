@@ -1,0 +1,103 @@
+import { PhxQueueError } from '../errors.js';
+import type { ReceivedJson } from '../wire.js';
+import type { Settler } from './settler.js';
+
+/** An action that ends a lease. */
+export type Settlement = 'ack' | 'nack' | 'release';
+
+/** The settlers of one queue. */
+export type Settlers = Readonly<Record<Settlement | 'extend', Settler>>;
+
+/** The client's view of one delivery. All times are by `performance.now()`. */
+export class Lease {
+  readonly json: ReceivedJson;
+  /** The duration with which the server granted the lease. */
+  readonly lease_ms: number;
+  /** When the lease is expected to expire. */
+  until_ms: number;
+  /** The action that has ended the lease, or is about to. */
+  settlement: Settlement | undefined;
+  /** Why a handler should stop working on the message. */
+  abort_reason: PhxQueueError | undefined;
+  /** Whether a worker extends the lease until its handler ends. */
+  is_kept = false;
+  readonly #settlers: Settlers;
+  /** The latest extension. Concurrent ones could reach the store in either order. */
+  #extension: Promise<void> | undefined;
+  #settled: Promise<void> | undefined;
+  /** The latest settlement that has failed. */
+  #failed: { readonly action: Settlement; readonly fields: object | undefined } | undefined;
+  #controller: AbortController | undefined;
+
+  constructor(settlers: Settlers, json: ReceivedJson, lease_ms: number, now_ms: number) {
+    this.#settlers = settlers;
+    this.json = json;
+    this.lease_ms = lease_ms;
+    this.until_ms = now_ms + lease_ms;
+  }
+
+  /** Fires with `abort_reason`. It is created on demand, because few handlers use it and it is expensive. */
+  get signal(): AbortSignal {
+    this.#controller ??= new AbortController();
+    if (this.abort_reason !== undefined) this.#controller.abort(this.abort_reason);
+    return this.#controller.signal;
+  }
+
+  /** Fires the signal, unless it has fired already. */
+  abort(reason: PhxQueueError): void {
+    this.abort_reason ??= reason;
+    this.#controller?.abort(this.abort_reason);
+  }
+
+  /** Ends the lease. Repeating the action returns the first call's promise, unless that has failed. */
+  settle(action: Settlement, fields?: object): Promise<void> {
+    if (this.#settled !== undefined && this.settlement === action) return this.#settled;
+    if (this.settlement !== undefined) {
+      return Promise.reject(new PhxQueueError('lease_lost', `${this.settlement}() has already ended the lease`));
+    }
+    this.settlement = action;
+    this.#settled = this.#settlers[action].add(this.json.receipt, fields, (error) => {
+      // A worker reports the failure of a settlement that its handler has not awaited.
+      this.#settled?.catch(ignore);
+      this.settlement = undefined;
+      this.#failed = { action, fields };
+      this.#noteLoss(error);
+    });
+    return this.#settled;
+  }
+
+  /** Acknowledges the message, unless another settlement has failed. That one is repeated, since an ack would undo it. */
+  complete(): Promise<void> {
+    return this.settle(this.#failed?.action ?? 'ack', this.#failed?.fields);
+  }
+
+  /** Moves the deadline to `lease_ms` from now. A worker's timer relies on a kept lease not getting shorter. */
+  extend(lease_ms = this.lease_ms): Promise<void> {
+    return this.#afterExtensions(() => this.#setDeadline(this.is_kept ? Math.max(lease_ms, this.lease_ms) : lease_ms));
+  }
+
+  /** Extends the lease by its first duration, unless more time than that is left. */
+  renew(): Promise<void> {
+    return this.#afterExtensions(async () => {
+      if (this.until_ms < performance.now() + this.lease_ms) await this.#setDeadline(this.lease_ms);
+    });
+  }
+
+  #afterExtensions(extend: () => Promise<void>): Promise<void> {
+    this.#extension = this.#extension?.then(extend, extend) ?? extend();
+    return this.#extension;
+  }
+
+  async #setDeadline(lease_ms: number): Promise<void> {
+    const until_ms = performance.now() + lease_ms;
+    await this.#settlers.extend.add(this.json.receipt, { lease_ms }, (error) => this.#noteLoss(error));
+    this.until_ms = until_ms;
+  }
+
+  /** An extension that crosses the message's own ack also fails with `lease_lost`, which is no loss. */
+  #noteLoss(error: PhxQueueError): void {
+    if (error.code === 'lease_lost' && this.settlement === undefined) this.abort(error);
+  }
+}
+
+function ignore(): void {}

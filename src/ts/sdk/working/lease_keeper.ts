@@ -1,0 +1,105 @@
+/** Extends the leases of one worker and times its handlers, with a single timer. */
+import { startTimer } from '../../common/timers.js';
+import { PhxQueueError } from '../errors.js';
+import type { Lease } from './lease.js';
+
+/** A lease is extended when this share of it is left, which leaves time for a failover. */
+const DUE_SHARE = 2 / 3;
+/** A lease with this share left joins the request of one that is due. */
+const EARLY_SHARE = 5 / 6;
+
+/** A lease that a worker holds. */
+export interface Held {
+  readonly lease: Lease;
+  /** When the handler's time is over, by `performance.now()`. */
+  timeout_at_ms: number;
+  /** No extension starts before this time. It is Infinity while one is in progress. */
+  extend_after_ms: number;
+  /** Stops the wait for the handler. It is set once the handler has returned a promise. */
+  interrupt: ((reason: PhxQueueError) => void) | undefined;
+}
+
+/** Keeps leases alive from their receipt until their handlers end. */
+export class LeaseKeeper {
+  readonly #timeout_ms: number;
+  readonly #held = new Set<Held>();
+  #timer: NodeJS.Timeout | undefined;
+  #timer_at_ms = Number.POSITIVE_INFINITY;
+
+  constructor(timeout_ms: number) {
+    this.#timeout_ms = timeout_ms;
+  }
+
+  /** The leases whose handlers run or have yet to start. */
+  get held(): ReadonlySet<Held> {
+    return this.#held;
+  }
+
+  /** Starts to extend a lease. */
+  hold(lease: Lease): Held {
+    const held = { lease, timeout_at_ms: Number.POSITIVE_INFINITY, extend_after_ms: 0, interrupt: undefined };
+    lease.is_kept = true;
+    this.#held.add(held);
+    this.#watch(held);
+    return held;
+  }
+
+  /** Starts the handler's time. */
+  start(held: Held): void {
+    held.timeout_at_ms = performance.now() + this.#timeout_ms;
+    this.#watch(held);
+  }
+
+  /** Stops extending a lease. */
+  drop(held: Held): void {
+    this.#held.delete(held);
+  }
+
+  /** Stops the timer. */
+  close(): void {
+    clearTimeout(this.#timer);
+  }
+
+  /** Makes the timer fire no later than at the next event of this lease. */
+  #watch({ lease, timeout_at_ms, extend_after_ms }: Held): void {
+    const extend_at_ms = Math.max(extend_after_ms, lease.until_ms - lease.lease_ms * DUE_SHARE);
+    const at_ms = isLive(lease) ? Math.min(timeout_at_ms, extend_at_ms, lease.until_ms) : timeout_at_ms;
+    if (at_ms >= this.#timer_at_ms) return;
+    clearTimeout(this.#timer);
+    this.#timer_at_ms = at_ms;
+    this.#timer = startTimer(() => this.#tick(), Math.ceil(at_ms - performance.now()));
+  }
+
+  #tick(): void {
+    const now_ms = performance.now();
+    this.#timer_at_ms = Number.POSITIVE_INFINITY;
+    for (const held of this.#held) {
+      const { lease } = held;
+      if (now_ms >= held.timeout_at_ms) {
+        held.timeout_at_ms = Number.POSITIVE_INFINITY;
+        const problem = `the handler did not finish within ${this.#timeout_ms} ms: raise the worker's timeoutMs`;
+        held.interrupt?.(new PhxQueueError('handler_timeout', problem));
+      } else if (isLive(lease) && now_ms >= lease.until_ms) {
+        lease.abort(new PhxQueueError('lease_lost', 'the lease expired before the worker could extend it'));
+      } else if (
+        isLive(lease) &&
+        now_ms >= Math.max(held.extend_after_ms, lease.until_ms - lease.lease_ms * EARLY_SHARE)
+      ) {
+        void this.#extend(held);
+      }
+      this.#watch(held);
+    }
+  }
+
+  async #extend(held: Held): Promise<void> {
+    held.extend_after_ms = Number.POSITIVE_INFINITY;
+    // A failure shows when the lease is lost. Until then the keeper tries again.
+    await held.lease.renew().catch(() => undefined);
+    held.extend_after_ms = performance.now() + held.lease.lease_ms * (1 - EARLY_SHARE);
+    if (this.#held.has(held)) this.#watch(held);
+  }
+}
+
+function isLive({ settlement, abort_reason }: Lease): boolean {
+  return settlement === undefined && abort_reason === undefined;
+}

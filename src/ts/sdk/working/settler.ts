@@ -1,0 +1,107 @@
+/** Collects the concurrent acks, nacks, extensions or releases of one queue into requests. */
+import { Backoff, pause } from '../../common/backoff.js';
+import { asPhxQueueError, fromProblem, isTransient, type PhxQueueError, withOutcome } from '../errors.js';
+import { BATCH_MESSAGES_MAX } from '../limits.js';
+import { RETRY_BACKOFF, type Transport } from '../transport/transport.js';
+import { ConditionVariable, oncePerTurn } from '../waiting.js';
+import { resultsOf } from '../wire.js';
+
+/** The most requests in progress. Receipts that arrive meanwhile form the next request. */
+const REQUESTS_MAX = 4;
+
+interface Pending {
+  readonly receipt: string;
+  readonly resolve: () => void;
+  readonly reject: (error: PhxQueueError) => void;
+  readonly onFailure: (error: PhxQueueError) => void;
+  /** Whether an earlier attempt may have taken effect. */
+  is_unknown: boolean;
+}
+
+/** The receipts that can share a request, because they have the same other fields. */
+interface Batch {
+  readonly fields: object | undefined;
+  readonly pending: Pending[];
+  until_ms: number;
+}
+
+/** Sends receipts to one route. The server answers a repeated request as it did the first, so retries are safe. */
+export class Settler {
+  readonly #transport: Transport;
+  readonly #path: string;
+  readonly #changes = new ConditionVariable();
+  readonly #schedule = oncePerTurn(() => this.#flush());
+  /** By the JSON of their fields. */
+  readonly #waiting = new Map<string, Batch>();
+  #requests = 0;
+
+  constructor(transport: Transport, path: string) {
+    this.#transport = transport;
+    this.#path = path;
+  }
+
+  /**
+   * Resolves once the action is durable. `fields` are the request's other fields. `onFailure` runs before a rejection,
+   * which spares each message the promise of a `catch`.
+   */
+  add(receipt: string, fields: object | undefined, onFailure: (error: PhxQueueError) => void): Promise<void> {
+    const key = fields === undefined ? '' : JSON.stringify(fields);
+    const batch = this.#waiting.get(key) ?? { fields, pending: [], until_ms: 0 };
+    batch.until_ms = performance.now() + this.#transport.timeout_ms;
+    this.#waiting.set(key, batch);
+    this.#schedule();
+    return new Promise((resolve, reject) =>
+      batch.pending.push({ receipt, resolve, reject, onFailure, is_unknown: false }),
+    );
+  }
+
+  /** Resolves once every call has its outcome. */
+  drain(): Promise<void> {
+    return this.#changes.until(() => this.#requests === 0 && this.#waiting.size === 0);
+  }
+
+  #flush(): void {
+    for (const [key, batch] of this.#waiting) {
+      if (this.#requests === REQUESTS_MAX) break;
+      void this.#send(batch, batch.pending.splice(0, BATCH_MESSAGES_MAX));
+      // The rest of a large batch goes to the back, so that it cannot starve the others.
+      this.#waiting.delete(key);
+      if (batch.pending.length > 0) this.#waiting.set(key, batch);
+    }
+    this.#changes.notify();
+  }
+
+  async #send({ fields, until_ms }: Batch, all: readonly Pending[]): Promise<void> {
+    this.#requests += 1;
+    const backoff = new Backoff(RETRY_BACKOFF);
+    let open = all;
+    try {
+      while (open.length > 0) {
+        const body = { receipts: open.map(({ receipt }) => receipt), ...fields };
+        const options = { body, repeatable: true, timeoutMs: until_ms - performance.now() };
+        const results = resultsOf(await this.#transport.request('POST', this.#path, options), open.length, 'ok');
+        const pause_ms = backoff.next();
+        const has_time = performance.now() + pause_ms < until_ms;
+        open = open.filter((pending, at) => {
+          const problem = results[at]?.error;
+          if (problem === undefined) return pending.resolve();
+          pending.is_unknown ||= problem.outcome_unknown === true;
+          if (has_time && isTransient(problem)) return true;
+          return fail(pending, fromProblem(problem));
+        });
+        if (open.length > 0) await pause(pause_ms);
+      }
+    } catch (caught) {
+      const error = asPhxQueueError(caught);
+      for (const pending of open) fail(pending, error);
+    }
+    this.#requests -= 1;
+    this.#schedule();
+  }
+}
+
+function fail({ onFailure, reject, is_unknown }: Pending, cause: PhxQueueError): void {
+  const error = withOutcome(cause, is_unknown || cause.outcomeUnknown);
+  onFailure(error);
+  reject(error);
+}

@@ -1,0 +1,199 @@
+import type { Environment } from '../../common/environment.js';
+import type { Logger } from '../../common/logger.js';
+import { PhxError } from '../../errors.js';
+import type { ReplicatedLog } from '../../paxos/replicated_log.js';
+import type { Init, PartitionCommand, QueueTarget } from '../../protocol/messages.js';
+import { checkArgument, QueueError } from '../../protocol/queues/errors.js';
+import { RetCode } from '../../protocol/ret_code.js';
+import { GroupClock } from '../../replica/group_clock.js';
+import { checkMaster, proposalRefusal, type Refusal, refusal } from '../../replica/leadership/mastership.js';
+import type { RpcClient } from '../../rpc/client/client.js';
+import type { QueueView } from '../config/queue_view.js';
+import type { Findings } from '../numbered/reconciliation/findings.js';
+import { groupOfQueue } from '../shared/paxos_group.js';
+import type { ProposeGate } from '../shared/propose_gate.js';
+import type { StoreStateMachine } from '../state/state_machine.js';
+import { encodePartitionCommand, NAMED_QUEUES_LEVEL, type Times } from './leases/command.js';
+import type { PartitionResults } from './leases/feature.js';
+import type { Partition } from './leases/partition.js';
+import type { GroupPartitions } from './leases/state.js';
+import { DeferredAcks } from './methods/deferred_acks.js';
+import { Workers } from './methods/workers.js';
+
+/** The parts of a store that named queues use. The simulator supplies its own. */
+export interface NamedQueuesOptions {
+  readonly log: ReplicatedLog;
+  readonly machine: StoreStateMachine;
+  readonly view: () => QueueView;
+  readonly environment: Environment;
+  /** Calls other stores, and other replicas of this one. */
+  readonly rpc: Pick<RpcClient, 'call'>;
+  readonly logger: Logger;
+  readonly findings: Pick<Findings, 'add'>;
+  readonly gate: ProposeGate;
+  /** The maximum number and duration of concurrent watches. */
+  readonly wait_limits: { readonly waits_max: number; readonly wait_max_ms: number };
+  /**
+   * A smaller amount of unneeded log is not worth carrying records forward or writing an extra checkpoint.
+   * @default 8 MiB
+   */
+  readonly garbage_bytes_min?: number;
+  /** Whether the disks of a Paxos group have space for new messages. */
+  readonly hasSpace: (paxos_group: number) => boolean;
+  /** Whether a write of this size fits, if necessary in the reserve of a full disk. */
+  readonly admitReserve: (paxos_group: number, bytes: number) => boolean;
+  /** Makes the next checkpoint of a Paxos group free all of the log that is not needed. */
+  readonly compact: (paxos_group: number) => void;
+  /** Tries to transfer the leadership of a Paxos group whose log is damaged. */
+  readonly transferLeadership: (paxos_group: number) => void;
+  /** Receives unexpected errors, which are bugs. Must stop the process. */
+  readonly onFatal: (error: unknown) => void;
+}
+
+/** Ends a request with one of the return codes that all store methods share, such as NOT_MASTER. */
+export class RefusalError extends PhxError {
+  readonly refusal: Refusal;
+
+  constructor(refused: Refusal) {
+    super('RPC_RESULT', `the request was refused with return code ${refused.code}`, { retryable: true });
+    this.refusal = refused;
+  }
+}
+
+/** The partition that a command is for, and the group if it concerns one. */
+export type CommandTarget = Pick<QueueTarget, 'queue_uid' | 'queue_id'> & { readonly group_id?: number };
+
+/** Gives the parts of the named queue service access to the replicated state, its clocks and its log. */
+export class QueueContext {
+  readonly options: NamedQueuesOptions;
+  readonly workers: Workers;
+  /** Set when the store stops, to end the background work. */
+  is_stopped = false;
+  readonly #process_id: number;
+  readonly #clocks = new Map<number, GroupClock>();
+  /** By Paxos group. */
+  readonly #acks: readonly DeferredAcks[];
+
+  constructor(options: NamedQueuesOptions) {
+    this.options = options;
+    this.workers = new Workers(options.environment);
+    this.#process_id = options.environment.random() % 2 ** 32;
+    this.#acks = Array.from({ length: options.log.groups }, () => new DeferredAcks(options.environment));
+    for (let paxos_group = 0; paxos_group < options.log.groups; paxos_group += 1) this.resetClock(paxos_group);
+  }
+
+  /** The current partitions of a Paxos group. Fetch them again after an `await`: a checkpoint may replace them. */
+  state(paxos_group: number): GroupPartitions {
+    return this.options.machine.features(paxos_group).partitions;
+  }
+
+  /** The Paxos group of a partition. */
+  paxosGroupOf({ queue_id }: Pick<QueueTarget, 'queue_id'>): number {
+    return groupOfQueue(queue_id, this.options.log.groups);
+  }
+
+  /** The current state of a partition, or undefined if it does not exist. */
+  find(target: CommandTarget): Partition | undefined {
+    return this.state(this.paxosGroupOf(target)).find(target.queue_uid, target.queue_id);
+  }
+
+  leads(paxos_group: number): boolean {
+    return !this.is_stopped && this.options.log.mastership(paxos_group).role === 'master';
+  }
+
+  /** Restarts the clock of a Paxos group from its replicated time. */
+  resetClock(paxos_group: number): void {
+    const clock = new GroupClock(() => this.options.environment.monotonic_ms(), this.#process_id);
+    clock.restored(this.state(paxos_group).clock_ms);
+    this.#clocks.set(paxos_group, clock);
+  }
+
+  /** Keeps the clock of a Paxos group in step with the process that proposed a command. */
+  commandApplied(paxos_group: number, stamped_by: number): void {
+    this.#clocks.get(paxos_group)?.applied(this.state(paxos_group).clock_ms, stamped_by);
+  }
+
+  /**
+   * The current times of a Paxos group. Its wall time never goes back: while the local clock is behind it, it advances
+   * at half speed, so that delays still end and the local clock catches up.
+   */
+  now(paxos_group: number): Times {
+    const state = this.state(paxos_group);
+    const clock_ms = Math.max(this.#clocks.get(paxos_group)?.now_ms() ?? 0, state.clock_ms);
+    // Halving the difference instead would round down to 0 if a command came every millisecond.
+    const wall_ms_min = state.wall_ms + Math.floor(clock_ms / 2) - Math.floor(state.clock_ms / 2);
+    return { clock_ms, wall_ms: Math.floor(Math.max(this.options.environment.wall_ms(), wall_ms_min)) };
+  }
+
+  /** Checks that a request is addressed to this store. Throws QueueError. */
+  checkTarget(target: QueueTarget | undefined): QueueTarget {
+    checkArgument(target !== undefined && target.queue_id >= 0, 'the request needs a target');
+    const { topic_id, store_id } = this.options.view();
+    if (store_id === null) throw new RefusalError(refusal(RetCode.RANGE_ADDR));
+    if (target.topic_id === topic_id && target.store_id === store_id) return target;
+    const problem = `this is store ${store_id} of topic ${topic_id}, not ${target.store_id} of ${target.topic_id}`;
+    throw new QueueError('wrong_store', `${problem}: compare the configuration of client and store`);
+  }
+
+  /** Throws RefusalError unless this replica is the master of a Paxos group. */
+  checkMaster(paxos_group: number): void {
+    const refused = checkMaster(this.options.view(), this.options.log, paxos_group);
+    if (refused !== null) throw new RefusalError(refused);
+  }
+
+  /** Returns the partition that a request is for. Throws unless this replica is its master. */
+  partition(target: QueueTarget): Partition {
+    const paxos_group = this.paxosGroupOf(target);
+    this.checkMaster(paxos_group);
+    this.state(paxos_group).checkCluster(target.cluster_id);
+    return this.state(paxos_group).get(target.queue_uid, target.queue_id);
+  }
+
+  /** Replicates an operation on a partition, and resolves to its result. Rejects with QueueError or RefusalError. */
+  async apply<Operation extends keyof PartitionResults>(
+    target: CommandTarget,
+    operation: Operation,
+    fields: Init<PartitionCommand[Operation]>,
+  ): Promise<PartitionResults[Operation]> {
+    const { queue_uid, queue_id, group_id } = target;
+    const paxos_group = this.paxosGroupOf(target);
+    this.#acks[paxos_group]?.flush();
+    if (operation === 'send') this.#acks[paxos_group]?.noteSend();
+    const stamp = { stamped_by: this.#process_id, ...this.now(paxos_group) };
+    const command = encodePartitionCommand(stamp, { queue_uid, queue_id, group_id, [operation]: fields });
+    const result = await this.propose(paxos_group, command);
+    if (result instanceof QueueError) throw result;
+    return result as PartitionResults[Operation];
+  }
+
+  /** Like `apply`, for an ack that no message waits for. It may be proposed a few milliseconds later. */
+  applyAck(target: CommandTarget, fields: Init<PartitionCommand['settle']>): Promise<PartitionResults['settle']> {
+    return new Promise((resolve) => {
+      this.#acks[this.paxosGroupOf(target)]?.add(() => resolve(this.apply(target, 'settle', fields)));
+    });
+  }
+
+  /** Replicates an encoded command of named queues, and resolves to its result. */
+  async propose(paxos_group: number, command: readonly Uint8Array[]): Promise<unknown> {
+    const { log, view } = this.options;
+    try {
+      return (await log.propose(paxos_group, command, NAMED_QUEUES_LEVEL)).result;
+    } catch (error) {
+      if (!(error instanceof PhxError)) throw error;
+      if (error.code !== 'UNSUPPORTED') {
+        throw new RefusalError(proposalRefusal(error, () => checkMaster(view(), log, paxos_group)));
+      }
+      // A new cluster raises its level by itself, shortly after its first election.
+      if ((log.initial_level ?? 0) >= NAMED_QUEUES_LEVEL) throw new RefusalError(refusal(RetCode.NO_MASTER));
+      throw new QueueError(
+        'upgrade_required',
+        `store ${view().store_id} cannot hold named queues yet: ${error.message}`,
+      );
+    }
+  }
+}
+
+/** The target of a command for a partition. */
+export function targetOf({ queue, queue_id }: Partition, group_id = 0): Required<CommandTarget> {
+  return { queue_uid: queue.queue_uid, queue_id, group_id };
+}

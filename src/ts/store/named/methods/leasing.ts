@@ -1,0 +1,172 @@
+import { DELAY_MS_MAX } from '../../../protocol/limits.js';
+import type {
+  Init,
+  LeaseRequest,
+  LeaseResponse,
+  QueueTarget,
+  Settlement,
+  SettleResponse,
+} from '../../../protocol/messages.js';
+import { checkArgument, checkInteger, QueueError } from '../../../protocol/queues/errors.js';
+import {
+  BATCH_MESSAGES_MAX,
+  checkBatch,
+  checkKey,
+  LEASE_MS_MAX,
+  LEASE_WAIT_MS_MAX,
+  REASON_BYTES_MAX,
+} from '../../../protocol/queues/limits.js';
+import { SettleAction } from '../../../protocol/queues/methods.js';
+import type { RpcCaller } from '../../../rpc/server/connection.js';
+import type { QueueContext } from '../context.js';
+import { digestOf, digestText } from '../leases/digests.js';
+import type { LeaseGrant } from '../leases/grant.js';
+import type { RecordReader } from '../record_reader.js';
+import type { RateLimits } from './rate_limits.js';
+import type { Watches } from './watches.js';
+
+/** Distinguishes a dead letter that was rejected from one whose last lease expired, which has no stored reason. */
+const DEFAULT_REASON = Buffer.from('the worker rejected the message');
+
+/** Maximum number of unfinished or failed leases of rate-limited groups that a replica remembers. */
+const RATE_LIMITED_ATTEMPTS_MAX = 10_000;
+
+/** The Lease and Settle methods. Both answer only after their command is durable. */
+export class Leasing {
+  readonly #context: QueueContext;
+  readonly #reader: RecordReader;
+  readonly #rates: RateLimits;
+  readonly #watches: Watches;
+  /** The leases of rate-limited groups that are in progress or have failed, by partition and request id. */
+  readonly #rate_limited = new Map<string, Promise<unknown>>();
+
+  constructor(context: QueueContext, reader: RecordReader, rates: RateLimits, watches: Watches) {
+    this.#context = context;
+    this.#reader = reader;
+    this.#rates = rates;
+    this.#watches = watches;
+  }
+
+  async lease(target: QueueTarget, request: LeaseRequest, caller: RpcCaller): Promise<Init<LeaseResponse>> {
+    checkInteger('max', request.max, 0, BATCH_MESSAGES_MAX);
+    checkInteger('per_key', request.per_key, 0, BATCH_MESSAGES_MAX);
+    checkInteger('lease_ms', request.lease_ms, 0, LEASE_MS_MAX);
+    checkKey('request_id', request.request_id);
+    checkInteger('wait_ms', request.wait_ms, 0, LEASE_WAIT_MS_MAX);
+    const is_woken =
+      this.#mustWait(target, request) && (await this.#watches.waitToLease(target, request.wait_ms, caller));
+    const grants = await this.#grant(target, request, is_woken).finally(() => this.#watches.leaseFinished(target));
+    const records = await this.#reader.read(target.queue_id, grants).catch((error: unknown) => {
+      // The leases exist, and repeating the request returns them.
+      throw error instanceof QueueError ? new QueueError(error.reason, error.message, true) : error;
+    });
+    const messages = grants.map(({ id, lease, attempt, isolate, first_received_at_ms }, index) => {
+      return { id, lease, attempt, isolate, first_received_at_ms, message: records[index] };
+    });
+    const lease_ms = request.lease_ms || this.#context.find(target)?.groups.get(target.group_id)?.settings.lease_ms;
+    return { messages, available: this.#watches.available(target), lease_ms };
+  }
+
+  async settle(target: QueueTarget, settlement: Settlement | undefined): Promise<Init<SettleResponse>> {
+    checkArgument(settlement !== undefined, 'the request needs a settlement');
+    const { action, ids, leases, duration_ms, dead, deadlines, unless_repeated } = settlement;
+    checkInteger('action', action, SettleAction.ACK, SettleAction.RELEASE);
+    checkBatch(ids.length);
+    checkArgument(leases.length === ids.length, 'the request needs one lease number for each id');
+    for (const number of [...ids, ...leases]) checkInteger('each id and lease number', number, 1);
+    checkArgument([0, ids.length].includes(deadlines.length), 'the request needs no deadlines, or one for each id');
+    for (const deadline of deadlines) checkInteger('each deadline', deadline, 0);
+    const is_nack = action === SettleAction.NACK;
+    if (duration_ms !== -1) {
+      if (is_nack) checkInteger('delay_ms', duration_ms, 0, DELAY_MS_MAX);
+      else checkInteger('lease_ms', duration_ms, 1, LEASE_MS_MAX);
+    }
+    checkInteger('the size of the reason', settlement.reason.length, 0, REASON_BYTES_MAX);
+    const group = this.#context.partition(target).group(target.group_id);
+    if (ids.length === 0) return { applied: [] };
+    const reason = settlement.reason.length > 0 ? settlement.reason : DEFAULT_REASON;
+    const lease_ms = duration_ms === -1 ? undefined : duration_ms;
+    const command = is_nack
+      ? {
+          settlement: { action, ids, leases, duration_ms, reason, dead },
+          jitter_seed: this.#context.options.environment.random() % 2 ** 32,
+        }
+      : {
+          settlement: {
+            action,
+            ids,
+            leases,
+            deadlines,
+            duration_ms: lease_ms,
+            unless_repeated: unless_repeated || undefined,
+          },
+        };
+    const is_drained = group.backlog_count + group.unsettled.ready.size + group.unsettled.blocked.size === 0;
+    if (action === SettleAction.ACK && is_drained) return { applied: await this.#context.applyAck(target, command) };
+    const applied = await this.#context.apply(target, 'settle', command);
+    return action === SettleAction.EXTEND
+      ? { applied, deadlines: this.#laterDeadlines(target, settlement) }
+      : { applied };
+  }
+
+  /** The deadlines of the leases that last longer than an extension has asked for; see `SettleResponse`. */
+  #laterDeadlines(target: QueueTarget, { ids, leases, duration_ms }: Settlement): number[] {
+    const group = this.#context.find(target)?.groups.get(target.group_id);
+    if (group === undefined) return [];
+    const { clock_ms } = this.#context.state(this.#context.paxosGroupOf(target));
+    const wanted_ms = clock_ms + (duration_ms === -1 ? group.settings.lease_ms : duration_ms);
+    const deadlines = ids.map((id, index) => {
+      const delivery = group.unsettled.get(id);
+      return delivery !== undefined && delivery.lease === leases[index] && delivery.due_ms > wanted_ms
+        ? delivery.due_ms
+        : 0;
+    });
+    return deadlines.some((deadline) => deadline > 0) ? deadlines : [];
+  }
+
+  /** A rate-limited group must take its tokens before it leases, which needs the messages to be stored. */
+  #mustWait(target: QueueTarget, { max, wait_ms }: LeaseRequest): boolean {
+    if (wait_ms === 0 || max === 0) return false;
+    const { settings } = this.#context.partition(target).group(target.group_id);
+    return settings.rate_per_s === 0 && this.#watches.available(target) === 0;
+  }
+
+  /**
+   * Proposes a lease only if it can have an effect, so that polling an empty queue writes nothing. `is_woken` means
+   * that a send may precede the lease in the log, although its messages are not available yet.
+   */
+  async #grant(target: QueueTarget, request: LeaseRequest, is_woken: boolean): Promise<readonly LeaseGrant[]> {
+    const { max, per_key, lease_ms, request_id } = request;
+    const partition = this.#context.partition(target);
+    const group = partition.group(target.group_id);
+    const request_digest = request_id === '' ? new Uint8Array(0) : digestOf(request_id);
+    const propose = (count: number): Promise<readonly LeaseGrant[]> =>
+      this.#context.apply(target, 'lease', { max: count, per_key, lease_ms, request_digest });
+    if (group.unsettled.leasedBy(digestText(request_digest)).length > 0) return propose(0);
+    const wanted = Math.min(max, this.#watches.available(target));
+    const is_limited = group.settings.rate_per_s > 0;
+    if (!is_limited) return wanted === 0 && !is_woken ? [] : propose(max);
+    // An earlier attempt may have taken the tokens. Its leases would expire unseen if this one returned nothing.
+    const attempt = `${target.queue_id} ${request_id}`;
+    const earlier = this.#rate_limited.get(attempt);
+    if (earlier !== undefined) {
+      await earlier.catch(() => undefined);
+      const repeated = await propose(0);
+      this.#rate_limited.delete(attempt);
+      if (repeated.length > 0) return repeated;
+    }
+    if (wanted === 0) return [];
+    const granting = this.#rates.take(partition, group, wanted).then(async (tokens) => {
+      const grants = tokens === 0 ? [] : await propose(tokens);
+      this.#rates.giveBack(group, tokens - grants.length);
+      return grants;
+    });
+    if (request_id === '') return granting;
+    this.#rate_limited.set(attempt, granting);
+    const [oldest] = this.#rate_limited.size > RATE_LIMITED_ATTEMPTS_MAX ? this.#rate_limited.keys() : [];
+    if (oldest !== undefined) this.#rate_limited.delete(oldest);
+    const grants = await granting;
+    this.#rate_limited.delete(attempt);
+    return grants;
+  }
+}

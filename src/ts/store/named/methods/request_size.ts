@@ -1,0 +1,50 @@
+/**
+ * Limits the size of a request before it is decoded. Two bytes on the wire can become an object of hundreds of bytes,
+ * so a request within the limit on bodies could otherwise exhaust the heap, or stall the master for many seconds.
+ */
+import { QueueError } from '../../../protocol/queues/errors.js';
+import { checkBatch, HEADER_OVERHEAD_BYTES } from '../../../protocol/queues/limits.js';
+import type { QueueMethod } from '../../../protocol/queues/methods.js';
+import { WireReader, WireType } from '../../../protocol/wire_reader.js';
+
+/** Maximum size of a request, not counting the messages of a Send. */
+const REQUEST_BYTES_MAX = 128 * 1024;
+/** The tags of `SendRequest.messages` and `QueueMessage.headers`. */
+const MESSAGE_TAG = 2 * 8 + WireType.BYTES;
+const HEADER_TAG = 3 * 8 + WireType.BYTES;
+
+/** Throws QueueError `request_too_large`, or PhxError PROTOBUF_PARSE for a large request that is malformed. */
+export function checkRequestSize(method: QueueMethod, body: Uint8Array): void {
+  if (body.length <= REQUEST_BYTES_MAX) return;
+  if (method !== 'Send') throw tooLarge();
+  const reader = new WireReader(body);
+  let [messages, headers, other_bytes] = [0, 0, 0];
+  while (reader.pos < reader.end) {
+    const start = reader.pos;
+    const tag = reader.tag();
+    if (tag === MESSAGE_TAG) {
+      messages += 1;
+      headers += countHeaders(new WireReader(reader.content()));
+      // Each header counts with its overhead and a name of at least one byte.
+      checkBatch(messages, headers * (HEADER_OVERHEAD_BYTES + 1));
+    } else {
+      reader.skip(tag);
+      other_bytes += reader.pos - start;
+      if (other_bytes > REQUEST_BYTES_MAX) throw tooLarge();
+    }
+  }
+}
+
+function countHeaders(message: WireReader): number {
+  let headers = 0;
+  while (message.pos < message.end) {
+    const tag = message.tag();
+    if (tag === HEADER_TAG) headers += 1;
+    message.skip(tag);
+  }
+  return headers;
+}
+
+function tooLarge(): QueueError {
+  return new QueueError('request_too_large', `a request may have ${REQUEST_BYTES_MAX} bytes besides its messages`);
+}

@@ -1,0 +1,123 @@
+/** The Send method: validates messages, and prepares everything that the replicas need to store them. */
+import { DELAY_MS_MAX } from '../../../protocol/limits.js';
+import {
+  encode,
+  type Init,
+  type QueueMessage,
+  type QueueTarget,
+  type SendCommand,
+  type SendRequest,
+  type SendResponse,
+  type SentMessage,
+} from '../../../protocol/messages.js';
+import { checkArgument, checkInteger, hasReason, QueueError } from '../../../protocol/queues/errors.js';
+import { checkBatch, checkKey, checkMessage } from '../../../protocol/queues/limits.js';
+import { RetCode } from '../../../protocol/ret_code.js';
+import { refusal } from '../../../replica/leadership/mastership.js';
+import { type QueueContext, RefusalError, targetOf } from '../context.js';
+import { checkSend } from '../leases/append.js';
+import { digestOf, keyHash } from '../leases/digests.js';
+import type { Partition } from '../leases/partition.js';
+import type { Watches } from './watches.js';
+
+const NO_DIGEST = new Uint8Array(0);
+const TOO_LATE = `deliver_at_ms must be at most ${DELAY_MS_MAX} ms ahead`;
+
+/** Handles a Send request. */
+export async function send(
+  context: QueueContext,
+  watches: Watches,
+  target: QueueTarget,
+  request: SendRequest,
+): Promise<SendResponse> {
+  const { messages, producer_id, sequences, settled_below, source } = request;
+  checkSequences(request);
+  // A forwarded dead letter may be an item of a pub, which can exceed the limits of named queues.
+  checkBatch(messages.length, source === '' ? messages.reduce((sum, each) => sum + checkMessage(each), 0) : 0);
+  const partition = context.partition(target);
+  if (partition.queue.pub_id !== 0) throw new QueueError('defined_in_files', 'send to a pub with the Add method');
+  if (messages.length === 0) return { ids: [], duplicates: [] };
+  const { wall_ms } = context.now(context.paxosGroupOf(target));
+  const prepared = messages.map((message, index) => {
+    const sequence = sequences[index] ?? 0;
+    if (source === '') return prepareNew(partition, message, sequence, wall_ms);
+    const { body, key, headers, origin, buffer_type } = message;
+    return prepare(partition, { body, key, headers, origin, buffer_type, sent_at_ms: wall_ms }, sequence);
+  });
+  const command = { messages: prepared, producer_id, settled_below, source, copied_through: 0 };
+  try {
+    const onProposed = (): void => {
+      if (prepared.some(({ due_ms }) => due_ms === 0)) watches.sendProposed(partition);
+    };
+    return await proposeSend(context, partition, command, onProposed);
+  } catch (error) {
+    if (source === '' && hasReason(error, 'queue_full')) checkFitsEmptyPartition(partition, prepared);
+    throw error;
+  }
+}
+
+/** Turns a message into the part of a send command that stores it without delay or deduplication. */
+export function prepare({ queue }: Partition, message: Init<QueueMessage>, sequence: number): SentMessage {
+  const key_hash = keyHash(message.key ?? '', queue.nonce);
+  return { record: encode('QueueMessage', message), key_hash, due_ms: 0, dedup_digest: NO_DIGEST, sequence };
+}
+
+/** Replicates a send, unless the partition or the store has no capacity for it. */
+export async function proposeSend(
+  context: QueueContext,
+  partition: Partition,
+  command: SendCommand,
+  onProposed?: () => void,
+): Promise<SendResponse> {
+  const { gate, view, hasSpace } = context.options;
+  const paxos_group = context.paxosGroupOf(partition);
+  // The replicas check again. This check keeps the bodies of refused sends out of the log.
+  checkSend(context.state(paxos_group), partition, command, context.now(paxos_group).wall_ms);
+  if (!hasSpace(paxos_group)) throw new QueueError('store_full', 'the disks of the store are full: free some space');
+  if (gate.isStuck(paxos_group, view().propose_wait_threshold_ms)) {
+    throw new RefusalError(refusal(RetCode.PROPOSE_FAST_REJECT));
+  }
+  const proposal = gate.begin(paxos_group);
+  try {
+    const stored = context.apply(targetOf(partition), 'send', command);
+    onProposed?.();
+    return await stored;
+  } finally {
+    gate.end(paxos_group, proposal);
+  }
+}
+
+/** `queue_full` invites a retry, which could never succeed for such a message. */
+function checkFitsEmptyPartition({ queue, settings }: Partition, messages: readonly SentMessage[]): void {
+  const share = Math.floor(settings.max_bytes / settings.partitions);
+  if (settings.max_bytes === 0 || messages.every(({ record }) => record.length <= share)) return;
+  const problem = `a message exceeds the ${share} bytes that a partition of queue "${queue.name}" may hold`;
+  throw new QueueError('message_too_large', `${problem}: raise max_bytes`);
+}
+
+function prepareNew(partition: Partition, message: QueueMessage, sequence: number, wall_ms: number): SentMessage {
+  const { body, key, headers, dedup_id, deliver_at_ms } = message;
+  const { settings } = partition;
+  checkArgument(deliver_at_ms <= wall_ms + DELAY_MS_MAX, TOO_LATE);
+  const stored = { body, key: key || undefined, headers, dedup_id: dedup_id || undefined, sent_at_ms: wall_ms };
+  const prepared = prepare(partition, stored, sequence);
+  const delay_ms = message.delay_ms < 0 ? settings.delay_ms : message.delay_ms;
+  prepared.due_ms = deliver_at_ms || (delay_ms === 0 ? 0 : wall_ms + delay_ms);
+  // With several partitions, equal ids with different keys may be in different partitions, so they never match.
+  const scope = settings.partitions === 1 ? '' : key;
+  if (dedup_id !== '') prepared.dedup_digest = digestOf(`${scope.length}:${scope}${dedup_id}`);
+  return prepared;
+}
+
+function checkSequences({ messages, producer_id, sequences, settled_below, source }: SendRequest): void {
+  checkKey('source', source);
+  checkArgument(producer_id === 0n || source === '', 'set either producer_id or source, not both');
+  const expected = producer_id === 0n && source === '' ? 0 : messages.length;
+  checkArgument(sequences.length === expected, `the request needs ${expected} sequence numbers`);
+  checkInteger('settled_below', settled_below, 0, sequences[0]);
+  let previous = 0;
+  for (const sequence of sequences) {
+    checkInteger('each sequence number', sequence, previous + 1, Number.MAX_SAFE_INTEGER - 1);
+    previous = sequence;
+  }
+}

@@ -1,0 +1,78 @@
+/** The Prometheus metrics of named queues. Every replica of a store reports the sums over that store's partitions. */
+import type { ReplicaMetrics } from '../../replica/metrics.js';
+import type { Partition } from './leases/partition.js';
+import { type PartitionCounts, partitionStats } from './methods/stats.js';
+import type { NamedQueues } from './named_queues.js';
+
+type Kind = 'gauge' | 'counter';
+type QueueField = Exclude<keyof PartitionCounts, 'groups'>;
+
+const QUEUE_METRICS: readonly (readonly [Kind, string, QueueField, string])[] = [
+  ['counter', 'sent_total', 'sent', 'Messages stored in a named queue, without duplicates'],
+  ['gauge', 'unconsumed_bytes', 'bytes', 'Size of the messages that count against the max_bytes of a named queue'],
+  [
+    'counter',
+    'expired_without_group_total',
+    'expired',
+    'Messages that outlived retention_ms in a queue without groups',
+  ],
+];
+
+const GROUP_METRICS: readonly (readonly [Kind, string, keyof PartitionCounts['groups'][number], string])[] = [
+  ['gauge', 'ready', 'ready', 'Messages that wait for a worker of a lease group, or for an earlier one of their key'],
+  ['gauge', 'in_flight', 'in_flight', 'Messages that the workers of a lease group hold'],
+  ['gauge', 'delayed', 'delayed', 'Messages that wait for their delivery time or for a retry'],
+  ['gauge', 'dead', 'dead', 'Dead letters of a lease group'],
+  ['gauge', 'oldest_ready_age_seconds', 'oldest_ready_age_ms', 'Time since the oldest ready message became ready'],
+  ['counter', 'received_total', 'received', 'Leases granted to a lease group'],
+  ['counter', 'acknowledged_total', 'acknowledged', 'Messages that a lease group acknowledged'],
+  ['counter', 'dead_lettered_total', 'dead_lettered', 'Messages of a lease group that became dead letters'],
+  ['counter', 'expired_total', 'expired', 'Messages that outlived retention_ms before a lease group settled them'],
+  ['counter', 'discarded_total', 'discarded', 'Messages of a lease group that were purged or cancelled'],
+];
+
+/** Registers the metrics. */
+export function observeNamedQueues(metrics: ReplicaMetrics, { context, watches }: NamedQueues): void {
+  const paxos_groups = Array.from({ length: context.options.log.groups }, (_, paxos_group) => paxos_group);
+  let snapshot: (readonly [Partition, PartitionCounts])[] | null = null;
+  // A scrape reads all metrics in one synchronous step, so the counts are computed once for all of them.
+  const allStats = (): (readonly [Partition, PartitionCounts])[] => {
+    if (snapshot !== null) return snapshot;
+    queueMicrotask(() => {
+      snapshot = null;
+    });
+    snapshot = paxos_groups.flatMap((paxos_group) => {
+      const { wall_ms } = context.now(paxos_group);
+      return Array.from(context.state(paxos_group).values(), (each) => [each, partitionStats(each, wall_ms)] as const);
+    });
+    return snapshot;
+  };
+  for (const [kind, name, field, help] of QUEUE_METRICS) {
+    metrics[kind](`phxqueue_queue_${name}`, help, ['queue'], (set) => {
+      const sums = new Map<string, number>();
+      for (const [{ queue }, stats] of allStats()) sums.set(queue.name, (sums.get(queue.name) ?? 0) + stats[field]);
+      for (const [queue, sum] of sums) set(sum, queue);
+    });
+  }
+  for (const [kind, name, field, help] of GROUP_METRICS) {
+    const combine = (before: number, value: number): number =>
+      field === 'oldest_ready_age_ms' ? Math.max(before, value / 1_000) : before + value;
+    metrics[kind](`phxqueue_group_${name}`, help, ['queue', 'group'], (set) => {
+      // Names cannot contain a space, so it separates the two labels.
+      const values = new Map<string, number>();
+      for (const [{ queue, groups }, stats] of allStats()) {
+        for (const each of stats.groups) {
+          const labels = `${queue.name} ${groups.get(each.group_id)?.entry.name}`;
+          values.set(labels, combine(values.get(labels) ?? 0, each[field]));
+        }
+      }
+      for (const [labels, value] of values) set(value, ...labels.split(' '));
+    });
+  }
+  const state_help = 'Estimated size of the state of named queues in a Paxos group; sends are refused at 448 MiB';
+  metrics.gauge('phxqueue_store_queue_state_bytes', state_help, ['group'], (set) => {
+    for (const paxos_group of paxos_groups) set(context.state(paxos_group).state_bytes, String(paxos_group));
+  });
+  const watch_help = 'Watch and Lease requests that wait for messages of named queues';
+  metrics.gauge('phxqueue_store_watches', watch_help, [], (set) => set(watches.count));
+}

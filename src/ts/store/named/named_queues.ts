@@ -1,0 +1,241 @@
+/**
+ * This folder serves named queues (docs/internals/named-queues.md). It turns requests into the commands of leases/ and
+ * catalog/, and does the background work of a master. Nothing here is replicated. This file assembles the parts.
+ */
+import { QueueConnection } from '../../store_client/queues/connection.js';
+import { KeyMethods } from '../keys/key_methods.js';
+import { PubCopier } from '../pub_bridge/pub_copier.js';
+import type { Digest } from '../shared/digest.js';
+import { sameDigest } from '../shared/digest.js';
+import { CatalogMaster } from './background/catalog_master.js';
+import { Compactor } from './background/compactor.js';
+import { Forwarder } from './background/forwarder.js';
+import { Ticker } from './background/ticker.js';
+import { type NamedQueuesOptions, QueueContext } from './context.js';
+import type { PartitionListener } from './leases/feature.js';
+import type { MessageSum } from './leases/message_ref.js';
+import type { Partition } from './leases/partition.js';
+import { adminMethods } from './methods/admin_methods.js';
+import { catalogMethods } from './methods/catalog_methods.js';
+import { Leasing } from './methods/leasing.js';
+import { RateLimits } from './methods/rate_limits.js';
+import { send } from './methods/send.js';
+import { ledTotals } from './methods/totals.js';
+import { Watches } from './methods/watches.js';
+import { RecordReader } from './record_reader.js';
+import type { Handlers } from './service.js';
+
+/** How often a replica that holds named queues looks for Paxos groups whose master it has become. */
+const MASTERSHIP_POLL_MS = 100;
+/** The interval of the sweep, which finds the work that no command or timer has started. */
+const SWEEP_MS = 1_000;
+/**
+ * A Paxos group that has applied no command for this many sweeps has its log and times checked this much less often.
+ */
+const IDLE_SWEEPS = 5;
+
+/** The named queues of one replica of a store. The constructor starts their background work. */
+export class NamedQueues implements PartitionListener {
+  readonly context: QueueContext;
+  readonly handlers: Handlers;
+  readonly watches: Watches;
+  readonly connection: QueueConnection;
+  readonly #keys: KeyMethods;
+  readonly #rates: RateLimits;
+  readonly #catalog: CatalogMaster;
+  readonly #ticker: Ticker;
+  readonly #compactor: Compactor;
+  readonly #forwarder: Forwarder;
+  readonly #copier: PubCopier;
+  /** The Paxos groups that this replica led at the last poll. */
+  readonly #led = new Set<number>();
+  /** The partitions and queues that commands have changed since the last call of `#react`. */
+  readonly #changed = new Set<Partition>();
+  readonly #changed_queues = new Set<number>();
+  /** The partitions that have changed since the last sweep. */
+  readonly #unreconciled = new Set<Partition>();
+  /** By Paxos group: the number of sweeps since its last command. */
+  readonly #idle_sweeps = new Map<number, number>();
+  #next_sweep_ms = 0;
+  #cancelPoll: () => void = () => undefined;
+
+  constructor(options: NamedQueuesOptions) {
+    const { rpc, view, environment, machine } = options;
+    const context = new QueueContext(options);
+    const connection = new QueueConnection({ rpc, topology: view, environment });
+    const reader = new RecordReader(context);
+    const rates = new RateLimits(context, connection);
+    const watches = new Watches(context, rates);
+    const leasing = new Leasing(context, reader, rates, watches);
+    this.context = context;
+    this.watches = watches;
+    this.connection = connection;
+    this.#rates = rates;
+    this.#catalog = new CatalogMaster(context, connection);
+    this.#keys = new KeyMethods(context, this.#catalog);
+    this.#ticker = new Ticker(context);
+    this.#compactor = new Compactor(context, reader);
+    this.#forwarder = new Forwarder(context, connection, reader);
+    this.#copier = new PubCopier(context);
+    this.handlers = {
+      Send: (target, request) => send(context, watches, target, request),
+      Lease: (target, request, caller) => leasing.lease(target, request, caller),
+      Settle: (target, { settlement }) => leasing.settle(target, settlement),
+      Watch: (target, request, caller) => watches.watch(target, request, caller),
+      GetTotals: () => ledTotals(context, watches),
+      TakeRate(target, { wanted }) {
+        const partition = context.partition(target);
+        return rates.takeFromBucket(partition, partition.group(target.group_id), wanted);
+      },
+      ...catalogMethods(context, this.#catalog),
+      ...this.#keys.handlers,
+      ...adminMethods(context, reader),
+    };
+    machine.partition_listener = this;
+    for (let paxos_group = 0; paxos_group < options.log.groups; paxos_group += 1) this.restored(paxos_group);
+    this.#poll();
+  }
+
+  applied(paxos_group: number, stamped_by: number, queue_uid: number, queue_id: number): void {
+    this.context.commandApplied(paxos_group, stamped_by);
+    this.#idle_sweeps.set(paxos_group, 0);
+    this.#noteChange(queue_uid, this.context.state(paxos_group).find(queue_uid, queue_id));
+  }
+
+  restored(paxos_group: number): void {
+    this.context.resetClock(paxos_group);
+    this.#idle_sweeps.set(paxos_group, 0);
+    for (const partition of this.context.state(paxos_group).values()) this.#unreconciled.add(partition);
+  }
+
+  /** Called after an Add has been applied to the queue of a pub. */
+  itemsAppended(queue_id: number): void {
+    for (const partition of this.context.state(this.context.paxosGroupOf({ queue_id })).ofPubs()) {
+      if (partition.queue_id === queue_id) this.#noteChange(partition.queue.queue_uid, partition);
+    }
+  }
+
+  /** Whether lease groups get copies of all items of a pub's queue. Such a queue needs no cursor group. */
+  copiesAllOf(queue_id: number): boolean {
+    return this.#copier.copiesAllOf(queue_id);
+  }
+
+  /** The queues of pubs whose items retention must keep, because lease groups need them but cannot copy them yet. */
+  queuesAwaitingPartition(): ReadonlySet<number> {
+    return this.#copier.queuesAwaitingPartition();
+  }
+
+  /** Reconciles all lease groups. The sweep reconciles only those that have changed. */
+  reconcile(): void {
+    for (let paxos_group = 0; paxos_group < this.context.options.log.groups; paxos_group += 1) {
+      this.#reconcile(this.context.state(paxos_group).values());
+    }
+  }
+
+  /** Answers all watches, so that a shutdown need not wait for them. */
+  endWatches(): void {
+    this.watches.close();
+    this.#keys.close();
+  }
+
+  stop(): void {
+    this.context.is_stopped = true;
+    this.context.options.machine.partition_listener = null;
+    this.#cancelPoll();
+    this.#ticker.stop();
+    this.endWatches();
+    this.connection.close();
+  }
+
+  /** The reaction is deferred, because the Paxos node must not be called while it applies a command. */
+  #noteChange(queue_uid: number, partition: Partition | undefined): void {
+    if (this.#changed_queues.size === 0) {
+      Promise.resolve()
+        .then(() => this.#react())
+        .catch(this.context.options.onFatal);
+    }
+    this.#changed_queues.add(queue_uid);
+    if (partition !== undefined) this.#changed.add(partition);
+  }
+
+  #react(): void {
+    const [partitions, queue_uids] = [[...this.#changed], [...this.#changed_queues]];
+    this.#changed.clear();
+    this.#changed_queues.clear();
+    for (const partition of partitions) {
+      this.#unreconciled.add(partition);
+      const paxos_group = this.context.paxosGroupOf(partition);
+      if (!this.context.leads(paxos_group)) continue;
+      this.#ticker.changed(paxos_group, partition);
+      this.#forwarder.check(partition);
+      this.#copier.check(partition);
+    }
+    for (const queue_uid of queue_uids) this.watches.changed(queue_uid);
+  }
+
+  #poll(): void {
+    const { environment, log, onFatal } = this.context.options;
+    const paxos_groups = Array.from({ length: log.groups }, (_, paxos_group) => paxos_group);
+    // The time of a Paxos group is 0 until its first command for a partition.
+    const used = paxos_groups.filter((paxos_group) => this.context.state(paxos_group).wall_ms > 0);
+    const is_sweep = environment.monotonic_ms() >= this.#next_sweep_ms;
+    if (is_sweep) this.#next_sweep_ms = environment.monotonic_ms() + SWEEP_MS;
+    this.#cancelPoll = environment.after(used.length > 0 ? MASTERSHIP_POLL_MS : SWEEP_MS, () => this.#poll());
+    try {
+      const gained = this.#updateMastership(paxos_groups);
+      for (const paxos_group of gained) this.#idle_sweeps.set(paxos_group, 0);
+      this.#sweep(used.filter((paxos_group) => is_sweep || gained.includes(paxos_group)));
+      // A change is hidden from the watches if it happens while this replica briefly is not master.
+      if (is_sweep || gained.length > 0) this.watches.recheck();
+      if (!is_sweep) return;
+      this.#catalog.sweep();
+      this.#reconcile(this.#unreconciled);
+      this.#unreconciled.clear();
+    } catch (error) {
+      onFatal(error);
+    }
+  }
+
+  /** Returns the Paxos groups whose master this replica has become since the last poll. */
+  #updateMastership(paxos_groups: readonly number[]): number[] {
+    const changed = paxos_groups.filter(
+      (paxos_group) => this.context.leads(paxos_group) !== this.#led.has(paxos_group),
+    );
+    for (const paxos_group of changed) {
+      if (!this.#led.delete(paxos_group)) this.#led.add(paxos_group);
+      this.#rates.mastershipChanged(paxos_group, this.#led.has(paxos_group));
+    }
+    return changed.filter((paxos_group) => this.#led.has(paxos_group));
+  }
+
+  #sweep(paxos_groups: readonly number[]): void {
+    const due = paxos_groups.filter((paxos_group) => {
+      const idle = this.#idle_sweeps.get(paxos_group) ?? 0;
+      this.#idle_sweeps.set(paxos_group, idle + 1);
+      return idle < IDLE_SWEEPS || idle % IDLE_SWEEPS === 0;
+    });
+    for (const paxos_group of due) this.#compactor.sweep(paxos_group);
+    this.#ticker.sweep(due.filter((paxos_group) => this.#led.has(paxos_group)));
+    const led = paxos_groups.filter((paxos_group) => this.#led.has(paxos_group));
+    for (const partition of led.flatMap((paxos_group) => [...this.context.state(paxos_group).values()])) {
+      this.#forwarder.check(partition);
+      this.#copier.check(partition);
+    }
+  }
+
+  /** Checks that every message that entered a lease group is settled or still in the group's tables. */
+  #reconcile(partitions: Iterable<Partition>): void {
+    for (const { queue_id, groups } of partitions) {
+      for (const [consumer_group, group] of groups) {
+        const [expected, found] = [toDigest(group.ledger.entered), toDigest(group.accountedFor())];
+        if (sameDigest(expected, found)) continue;
+        const range = { from_cursor: 0, through_cursor: group.next_position };
+        this.context.options.findings.add({ kind: 'settlement', queue_id, consumer_group, expected, found, ...range });
+      }
+    }
+  }
+}
+
+function toDigest({ count, bytes, digest }: MessageSum): Digest {
+  return { items: count, a: digest, b: bytes | 0 };
+}

@@ -1,0 +1,51 @@
+import { Counter, Gauge, type Registry } from 'prom-client';
+import type { StoreStateMachine } from '../../state/state_machine.js';
+import type { FindingKind } from './findings.js';
+import type { Reconciler } from './reconciler.js';
+import { totalsOf } from './report.js';
+
+const KINDS: readonly FindingKind[] = ['delivery', 'handling', 'index', 'divergence', 'replicated', 'settlement'];
+
+/** Registers the reconciliation metrics. */
+export function observeReconciliation(registry: Registry, machine: StoreStateMachine, reconciler: Reconciler): void {
+  const registers = [registry];
+  const findings: Counter<'kind'> = new Counter({
+    name: 'phxqueue_store_reconciliation_findings_total',
+    help:
+      'Mismatches that this replica has found in reconciliation, the continuous check that delivered items ' +
+      'equal appended items and that replicas agree, by kind of check',
+    labelNames: ['kind'],
+    registers,
+    collect: () => {
+      findings.reset();
+      for (const kind of KINDS) findings.labels(kind).inc(reconciler.findings.count(kind));
+    },
+  });
+  const gauge = (name: string, help: string, read: () => number): void => {
+    const metric: Gauge = new Gauge({ name, help, registers, collect: () => metric.set(read()) });
+  };
+  gauge(
+    'phxqueue_store_reconciliation_mismatches',
+    'Mismatches between appended and delivered items that any master has ever found; the count is ' +
+      'replicated and never reset',
+    () => totalsOf(machine.queues()).mismatches,
+  );
+  gauge(
+    'phxqueue_store_reconciliation_unaccounted_items',
+    'Items whose delivery reconciliation could not check, because a retention limit deleted them first or ' +
+      'because their acknowledgement came without a checksum of the delivered items',
+    () => totalsOf(machine.queues()).unaccounted,
+  );
+  gauge(
+    'phxqueue_store_reconciliation_rounds',
+    'Rounds of the reconciliation checks completed since the start of the process; the count keeps rising ' +
+      'on a healthy replica',
+    () => reconciler.rounds,
+  );
+  gauge(
+    'phxqueue_store_reconciliation_compared_queues',
+    "Times since the start of the process that this replica compared the count and hash of a queue's items " +
+      "with the master's",
+    () => machine.audit_results.compared,
+  );
+}

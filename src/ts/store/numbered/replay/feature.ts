@@ -1,0 +1,35 @@
+/**
+ * This folder implements replay: moving a consumer group's cursor back so that retained items are delivered again. An
+ * operator requests a replay through the `Replay` RPC or with a `replay_infos` entry in the configuration.
+ */
+import { assert } from '../../../errors.js';
+import type { Feature } from '../../state/feature.js';
+import type { GroupState } from '../../state/group_state.js';
+import type { StoreStateMachine } from '../../state/state_machine.js';
+import { REPLAY_FORMAT, type ReplayCommand } from './command.js';
+import { GroupReplays } from './state.js';
+
+/** Registers REPLAY and the snapshot sections "replays" and "replay_gaps". */
+export const REPLAY_FEATURE: Feature<GroupReplays, ReplayCommand> = {
+  level: 0,
+  commands: [{ apply: applyReplay, ...REPLAY_FORMAT }],
+  sections: {
+    replays: ({ features }) => features.replays.encode(),
+    replay_gaps: ({ features }) => features.replays.encodeGaps(),
+  },
+  decode: (sections) => GroupReplays.decode(sections.get('replays'), sections.get('replay_gaps')),
+};
+
+function applyReplay({ identity, entries }: ReplayCommand, group: GroupState, machine: StoreStateMachine): void {
+  const { replays, audits } = group.features;
+  for (const { queue_id, consumer_group, target, through, epoch, point } of entries) {
+    assert(target <= group.last_cursor, 'a replay target is not beyond the newest item');
+    const { cursors, ledger, added_items } = machine.queueIn(group, queue_id);
+    // A queue that never had items has nothing to replay, and a snapshot might omit it.
+    if (added_items === 0) continue;
+    cursors.replay(consumer_group, target);
+    if (epoch > 0 && audits.last_instance > 0) ledger.group(consumer_group).replay(epoch, target, point);
+    replays.record({ queue_id, consumer_group, target, through });
+  }
+  if (identity !== '') replays.identities.add(identity);
+}

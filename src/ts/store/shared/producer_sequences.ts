@@ -1,0 +1,209 @@
+/**
+ * The replicated deduplication state. For each producer and queue it holds the open sequence numbers: those of accepted
+ * items that the producer may still resend. A resent item gets the cursor of the original and is not appended again.
+ *
+ * With each request the producer reports `settled_below`: it will never resend a lower number. Those lower numbers are
+ * called settled, and are removed from the state. A late item below that number, from an abandoned connection, is not
+ * appended. The state therefore covers only items in flight, and `SequenceLimits` bounds it further. Time comes from
+ * the commands' timestamps, so that all replicas agree.
+ *
+ * The snapshot section "sequences" lists the least recently seen producer first:
+ *
+ *   producers u32 | time_ms u64 | producers x (producer u64, queue i32, seen_ms u64, settled_below u64, open u32,
+ *   open x (sequence u64, cursor u64))
+ */
+import type { AddSequences, SequenceRun } from '../../protocol/add_sequences.js';
+import { CURSOR_NONE } from '../numbered/queue/cursors.js';
+import { cursorIn, OpenSequences } from './open_sequences.js';
+import { SectionReader, SectionWriter } from './sections.js';
+
+/** Bounds on the deduplication state of one Paxos group. */
+export interface SequenceLimits {
+  /** Maximum number of (producer, queue) pairs. Beyond it, the least recently seen pair is evicted. */
+  readonly producers_max: number;
+  /** Maximum open sequence numbers of one producer in one queue. Beyond it, the lowest are treated as settled. */
+  readonly open_max: number;
+  /** Maximum open sequence numbers in total. Beyond it, the least recently seen producers are evicted. */
+  readonly open_total_max: number;
+  /** A producer that has been idle for longer than this is evicted. */
+  readonly idle_ms_max: number;
+}
+
+/**
+ * The limits in use, which allow about 16 MiB per Paxos group. All replicas must use the same values, so changing one
+ * requires a new version of the ADD command.
+ */
+export const SEQUENCE_LIMITS: SequenceLimits = {
+  producers_max: 16_384,
+  open_max: 16_384,
+  open_total_max: 131_072,
+  idle_ms_max: 600_000,
+};
+
+const HEADER_BYTES = 12;
+const PRODUCER_BYTES = 32;
+const OPEN_BYTES = 16;
+
+/** The state of one producer in one queue. */
+interface ProducerState {
+  readonly producer: string;
+  readonly queue_id: number;
+  seen_ms: number;
+  settled_below: number;
+  readonly open: OpenSequences;
+}
+
+/** The outcome for consecutive items of a command. */
+export interface Taken {
+  readonly items: number;
+  /** Cursor of the first item. It is `CURSOR_NONE` for a settled item, whose producer is not waiting for a reply. */
+  readonly cursor: number;
+  /** False if the items are duplicates or settled. */
+  readonly is_new: boolean;
+}
+
+/** Detects duplicate items in one Paxos group by their producer and sequence number. */
+export class GroupSequences {
+  readonly #limits: SequenceLimits;
+  /** Keyed by queue and producer, least recently seen first. */
+  readonly #producers = new Map<string, ProducerState>();
+  #open_total = 0;
+  #time_ms = 0;
+
+  constructor(limits = SEQUENCE_LIMITS) {
+    this.#limits = limits;
+  }
+
+  /** Number of (producer, queue) pairs. */
+  get producers(): number {
+    return this.#producers.size;
+  }
+
+  /** Total number of open sequence numbers. */
+  get open(): number {
+    return this.#open_total;
+  }
+
+  /**
+   * Deduplicates the items of a command and returns their outcomes in order. For each run of new items it calls
+   * `append`, which must append `items` items starting at `position` and return the cursor of the first.
+   */
+  take(
+    queue_id: number,
+    { producer, settled_below, runs }: AddSequences,
+    timestamp_ms: number,
+    append: (position: number, items: number) => number,
+  ): Taken[] {
+    const state = this.#touch(queue_id, producer, timestamp_ms);
+    const taken: Taken[] = [];
+    let position = 0;
+    for (const run of runs) {
+      // A run above all earlier numbers is entirely new, which is the common case. Check other runs item by item.
+      const is_new = run.first === 0 || (run.first > state.open.last && run.first >= state.settled_below);
+      for (const part of is_new ? [run] : singles(run)) {
+        const known = knownCursor(state, part.first);
+        const cursor = known ?? append(position, part.items);
+        taken.push({ items: part.items, cursor, is_new: known === undefined });
+        if (known === undefined && part.first !== 0) {
+          state.open.add({ first: part.first, items: part.items, cursor });
+          this.#open_total += part.items;
+        }
+        position += part.items;
+      }
+    }
+    this.#settle(state, settled_below);
+    this.#evict(state);
+    return taken;
+  }
+
+  /**
+   * Returns a function that looks up a producer's sequence numbers without changing the state. It gives the cursor of a
+   * duplicate, `CURSOR_NONE` for a settled item, and undefined for a new item.
+   */
+  lookup(queue_id: number, producer: string): (sequence: number) => number | undefined {
+    const state = this.#producers.get(keyOf(queue_id, producer));
+    return (sequence) => (state === undefined ? undefined : knownCursor(state, sequence));
+  }
+
+  encode(): Uint8Array {
+    if (this.#time_ms === 0) return new Uint8Array(0);
+    const writer = new SectionWriter(
+      HEADER_BYTES + this.#producers.size * PRODUCER_BYTES + this.#open_total * OPEN_BYTES,
+    );
+    writer.counted().u64(this.#time_ms);
+    for (const { producer, queue_id, seen_ms, settled_below, open } of this.#producers.values()) {
+      writer.raw(Buffer.from(producer, 'hex')).i32(queue_id).u64(seen_ms).u64(settled_below).u32(open.size);
+      for (const run of open.runs) {
+        for (let sequence = run.first; sequence < run.first + run.items; sequence += 1) {
+          writer.u64(sequence).u64(cursorIn(run, sequence));
+        }
+      }
+    }
+    return writer.finish(this.#producers.size);
+  }
+
+  /** Decodes the section, which may be absent. Throws LOG_CORRUPT. */
+  static decode(section: Uint8Array | undefined): GroupSequences {
+    const group = new GroupSequences();
+    if (section === undefined || section.length === 0) return group;
+    const reader = new SectionReader(section, 'snapshot');
+    const producers = reader.u32();
+    group.#time_ms = reader.u64();
+    for (let i = 0; i < producers; i += 1) {
+      const producer = Buffer.from(reader.bytes(8)).toString('hex');
+      const [queue_id, seen_ms, settled_below] = [reader.i32(), reader.u64(), reader.u64()];
+      const open = new OpenSequences();
+      for (let left = reader.u32(); left > 0; left -= 1) {
+        open.add({ first: reader.u64(), items: 1, cursor: reader.u64() });
+      }
+      group.#producers.set(keyOf(queue_id, producer), { producer, queue_id, seen_ms, settled_below, open });
+      group.#open_total += open.size;
+    }
+    reader.end();
+    return group;
+  }
+
+  #touch(queue_id: number, producer: string, timestamp_ms: number): ProducerState {
+    this.#time_ms = Math.max(this.#time_ms, timestamp_ms);
+    const key = keyOf(queue_id, producer);
+    let state = this.#producers.get(key);
+    if (state === undefined) state = { producer, queue_id, seen_ms: 0, settled_below: 0, open: new OpenSequences() };
+    else this.#producers.delete(key);
+    state.seen_ms = this.#time_ms;
+    this.#producers.set(key, state);
+    return state;
+  }
+
+  #settle(state: ProducerState, settled_below: number): void {
+    if (settled_below <= state.settled_below) return;
+    this.#open_total -= state.open.settle(settled_below);
+    state.settled_below = settled_below;
+  }
+
+  /** Enforces the limits. Never evicts `current`, the producer of the command that is being applied. */
+  #evict(current: ProducerState): void {
+    const { producers_max, open_max, open_total_max, idle_ms_max } = this.#limits;
+    if (current.open.size > open_max) this.#settle(current, current.open.lowestOf(open_max));
+    for (const [key, state] of this.#producers) {
+      const is_idle = state.seen_ms < this.#time_ms - idle_ms_max;
+      const is_over_limit = this.#producers.size > producers_max || this.#open_total > open_total_max;
+      if (state === current || !(is_idle || is_over_limit)) return;
+      this.#producers.delete(key);
+      this.#open_total -= state.open.size;
+    }
+  }
+}
+
+/** The cursor of a duplicate, `CURSOR_NONE` for a settled item, or undefined for a new item. */
+function knownCursor({ open, settled_below }: ProducerState, sequence: number): number | undefined {
+  if (sequence === 0) return undefined;
+  return sequence < settled_below ? CURSOR_NONE : open.cursorOf(sequence);
+}
+
+function singles({ first, items }: SequenceRun): SequenceRun[] {
+  return Array.from({ length: items }, (_, i) => ({ first: first + i, items: 1 }));
+}
+
+function keyOf(queue_id: number, producer: string): string {
+  return `${queue_id}:${producer}`;
+}
