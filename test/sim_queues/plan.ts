@@ -1,5 +1,5 @@
 /** Adapts the plan of the simulator of whole replicas to short runs with named queues. */
-import { NAMED_QUEUES_LEVEL } from '../../src/ts/store/named/leases/command.js';
+import { FEATURE_LEVEL_MAX } from '../../src/ts/paxos/features/levels.js';
 import type { Faults, Plan } from '../sim/faults.js';
 import type { Random } from '../sim/random.js';
 
@@ -44,7 +44,7 @@ export function adjustPlan(drawn: Plan, random: Random): Plan {
     ...drawn,
     replicas: random.chance(0.1) ? 5 : 3,
     groups: random.pick([1, 2, 2]),
-    level_max: NAMED_QUEUES_LEVEL,
+    level_max: FEATURE_LEVEL_MAX,
     // Clocks that are years apart would end every `dedup_window_ms` at the first failover.
     wall_spread_ms: random.pick([10, 2_000]),
     core: {

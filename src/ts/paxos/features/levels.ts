@@ -9,7 +9,9 @@ import { assert, PhxError } from '../../errors.js';
 import type { Command, StateMachine } from '../replicated_log.js';
 
 /** The highest feature level that this release supports. docs/operations/upgrades.md lists what each level adds. */
-export const FEATURE_LEVEL_MAX = 2;
+export const FEATURE_LEVEL_MAX = 3;
+/** The feature level that introduced the job features of named queues, and the records that recognise a repetition. */
+export const JOBS_LEVEL = 3;
 
 /**
  * A level record is this prefix and the level as a little-endian u16. It is both a command and the start of a

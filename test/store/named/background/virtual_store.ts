@@ -4,6 +4,7 @@ import { sleep } from '../../../../src/ts/common/environment.js';
 import { lineLogger } from '../../../../src/ts/common/logger.js';
 import { PhxError } from '../../../../src/ts/errors.js';
 import { commandsIn } from '../../../../src/ts/paxos/driver/recovery.js';
+import { FEATURE_LEVEL_MAX } from '../../../../src/ts/paxos/features/levels.js';
 import { decode, type Init, type QItem } from '../../../../src/ts/protocol/messages.js';
 import type { RpcClient } from '../../../../src/ts/rpc/client/client.js';
 import type { PubView } from '../../../../src/ts/store/config/queue_view.js';
@@ -27,7 +28,7 @@ const OPERATIONS = ['install', 'close', 'send', 'lease', 'settle', 'tick', 'carr
 
 /** A log on which a proposal takes a virtual millisecond. */
 class TimedLog extends MemoryLog {
-  level = 2;
+  level = FEATURE_LEVEL_MAX;
   /** The operation of each command that was chosen, such as "send" or "catalog". */
   readonly chosen: string[] = [];
   /** Runs before each proposal, which fails if this throws. */
@@ -48,6 +49,10 @@ class TimedLog extends MemoryLog {
     this.intercept = (operation) => {
       if (operation === refused) throw new PhxError('PROPOSE_FAST_REJECT', 'the log is overloaded');
     };
+  }
+
+  override featureLevel() {
+    return this.level;
   }
 
   override async propose(group: number, command: readonly Uint8Array[], level = 0) {
