@@ -30,7 +30,7 @@ if (name === undefined || name === '--help') {
 } else {
   install(root);
   await build();
-  // A large young generation holds the calls in flight, as recommended for producers in docs/guide/producing.md.
+  // A large young generation holds the calls in flight, as recommended for producers in docs/from-files/producing.md.
   const node_args = ['--max-semi-space-size=64', '--heap-growing-percent=300', `dist/bench/${name}.js`];
   const child = spawn(process.execPath, [...node_args, ...args], { cwd: root, stdio: 'inherit' });
   // Forward signals, so that the benchmark cleans up. It tolerates a duplicate signal from the terminal.

@@ -10,7 +10,7 @@ import { SILENT_REPORTER } from '../../dist/src/ts/config/report.js';
 import * as json from '../../dist/src/ts/config/schema.js';
 import * as server from '../../dist/src/ts/config/server/server_conf.js';
 
-export const path = 'docs/reference/configuration.md';
+export const path = 'docs/from-files/configuration.md';
 
 const SCHEMAS = {
   global: json.GLOBAL_CONFIG,

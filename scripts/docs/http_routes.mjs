@@ -36,7 +36,7 @@ function outline(schema) {
 
 function fieldRows({ properties = {}, required = [] }, prefix = '') {
   return Object.entries(properties).flatMap(([name, schema]) => {
-    const description = schema.pattern === undefined ? schema.description : 'A [name](named-queues.md#limits).';
+    const description = schema.pattern === undefined ? schema.description : 'A [name](queues.md#limits).';
     const fallback = schema.default === undefined ? '' : `Default: \`${JSON.stringify(schema.default)}\`.`;
     const notes = [required.includes(name) && 'Required.', description, fallback].filter(Boolean).join(' ');
     return [`| \`${prefix}${name}\` | ${typeOf(schema)} | ${notes} |\n`, ...fieldRows(schema, `${prefix}${name}.`)];

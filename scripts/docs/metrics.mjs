@@ -25,13 +25,13 @@ const INTRODUCTION = `# Metrics
 Every server serves Prometheus metrics at \`/metrics\` on its admin port, and a gateway on its API port. To get the
 producer's metrics, an application passes its prom-client registry to \`producerMetrics(registry)\` from
 \`phxqueue/metrics\`; they cover all producers of the process. [Monitoring](../operations/monitoring.md) says what to
-alert on. The [glossary](../glossary.md) defines terms such as item (a message), Add and Get (the requests that append
+alert on. The [glossary](../internals/glossary.md) defines terms such as item (a message), Add and Get (the requests that append
 and fetch items) and instance (a position in a Paxos log).
 
 - Counters and histograms (\`_bucket\`, \`_sum\`, \`_count\`) count from the start of the process.
 - Every label has a bounded set of values. \`group\` is a Paxos group. \`queue\`, \`consumer_group\` and \`store\` come from the
   configuration. \`method\`, \`result\` and \`reason\` are fixed names.
-- The metrics of [named queues](named-queues.md#counts-and-listings), \`phxqueue_queue_*\` and \`phxqueue_group_*\`, differ in two
+- The metrics of [named queues](queues.md#counts-and-listings), \`phxqueue_queue_*\` and \`phxqueue_group_*\`, differ in two
   ways. Their \`queue\` and \`group\` are the names of a queue (\`pub-N\` for a pub) and a lease group. Their counters are
   replicated, and count from the creation of that queue or lease group.
 - Deprecated names are still served, for existing dashboards. Some of them are gauges that only ever rise; use their

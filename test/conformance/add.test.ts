@@ -1,4 +1,4 @@
-/** Tests a store's replies to Add over raw HTTP. Each test checks one rule of docs/reference/wire-protocol.md. */
+/** Tests a store's replies to Add over raw HTTP. Each test checks one rule of docs/from-files/wire-protocol.md. */
 import test from 'ava';
 import { decode, encode } from '../../src/ts/protocol/messages.js';
 import { RetCode, TransportResult } from '../../src/ts/protocol/ret_code.js';

@@ -1,4 +1,4 @@
-/** Tests Adds of delayed items over raw HTTP. Each test checks one rule of docs/reference/wire-protocol.md. */
+/** Tests Adds of delayed items over raw HTTP. Each test checks one rule of docs/from-files/wire-protocol.md. */
 import test from 'ava';
 import { type AddResponse, type DelayedItem, decode, encode, type Init } from '../../src/ts/protocol/messages.js';
 import { RetCode, TransportResult } from '../../src/ts/protocol/ret_code.js';

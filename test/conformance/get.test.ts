@@ -1,5 +1,5 @@
 /**
- * Tests a store's replies to Get over raw HTTP. Each test checks one rule of docs/reference/wire-protocol.md. In
+ * Tests a store's replies to Get over raw HTTP. Each test checks one rule of docs/from-files/wire-protocol.md. In
  * titles, "prev" and "next" are the request's `prev_cursor_id`, the last item that the consumer acknowledges, and
  * `next_cursor_id`, the last item that it has received.
  */

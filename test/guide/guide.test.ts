@@ -28,8 +28,10 @@ const EXAMPLE_PORT = 8003;
 /** Long enough that a master keeps its lease on an overloaded machine. */
 const LEASE_MS = 4_000;
 const PAGES = [
-  'docs/from-files.md',
-  ...['producing', 'consuming', 'retries-and-dead-letters', 'locks', 'events'].map((name) => `docs/guide/${name}.md`),
+  'docs/from-files/README.md',
+  ...['producing', 'consuming', 'retries-and-dead-letters', 'locks', 'events'].map(
+    (name) => `docs/from-files/${name}.md`,
+  ),
 ];
 const docs = PAGES.map((path) => readFileSync(path, 'utf8')).join('\n');
 

@@ -8,7 +8,7 @@ import { StoreCluster } from '../store/store_fixture.js';
 const BOUNDED_LABELS =
   'certificate replica kind consumer_group group method queue reason result site source store'.split(' ');
 
-const CONFIGURATION = readFileSync('docs/reference/configuration.md', 'utf8');
+const CONFIGURATION = readFileSync('docs/from-files/configuration.md', 'utf8');
 const METRICS = readFileSync('docs/reference/metrics.md', 'utf8');
 
 /** Returns the rows of one section of the metrics page. */

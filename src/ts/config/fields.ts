@@ -7,7 +7,7 @@
  * misreads.
  *
  * scripts/docs/configuration.mjs derives the documented types and ranges from the `fix` texts of the errors in this
- * file, so rewording one can change docs/reference/configuration.md.
+ * file, so rewording one can change docs/from-files/configuration.md.
  */
 import { isIPv4 } from 'node:net';
 import { nearestName } from '../common/nearest.js';

@@ -1,5 +1,5 @@
 /**
- * This folder parses, validates and reloads the configuration files; docs/reference/configuration.md describes them.
+ * This folder parses, validates and reloads the configuration files; docs/from-files/configuration.md describes them.
  * This file loads the global file together with the five files that it names for each topic.
  */
 

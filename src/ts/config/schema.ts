@@ -1,5 +1,5 @@
 /**
- * The schemas of the global file and the five topic files. docs/reference/configuration.md is generated from them;
+ * The schemas of the global file and the five topic files. docs/from-files/configuration.md is generated from them;
  * describe a new key in scripts/docs/configuration.template. Defaults are those of the C++ original unless a comment
  * explains the difference. An extension is a key that the C++ original lacks.
  */

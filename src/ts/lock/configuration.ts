@@ -75,7 +75,7 @@ export class LockConfiguration implements AddressBook {
   }
 }
 
-/** Configuration keys whose changes take effect only after a restart. docs/reference/configuration.md marks them. */
+/** Configuration keys whose changes take effect only after a restart. docs/from-files/configuration.md marks them. */
 const RESTART_KEYS = [
   'lock_paxos_master_lease',
   'lock_paxos_max_hold_threads',

@@ -1,4 +1,4 @@
-/** The producer's event channels (node:diagnostics_channel), for metrics and tracing. See docs/guide/events.md. */
+/** The producer's event channels (node:diagnostics_channel), for metrics and tracing. See docs/from-files/events.md. */
 import { EventChannel } from '../common/event_channel.js';
 import { ADD_EVENTS, type AddEvents } from '../store_client/add_events.js';
 import type { EnqueueItem } from './item.js';

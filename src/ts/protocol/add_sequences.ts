@@ -1,4 +1,4 @@
-/** Reads the sequence numbers by which a store deduplicates resent items. See docs/reference/wire-protocol.md. */
+/** Reads the sequence numbers by which a store deduplicates resent items. See docs/from-files/wire-protocol.md. */
 import { PhxError } from '../errors.js';
 import { AddRequestTag, SequenceRunTag } from './generated/types.js';
 import { WireReader } from './wire_reader.js';

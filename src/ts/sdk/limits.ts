@@ -1,4 +1,4 @@
-/** The limits of the HTTP API that the SDK checks itself. docs/reference/named-queues.md lists them all. */
+/** The limits of the HTTP API that the SDK checks itself. docs/reference/queues.md lists them all. */
 import { argumentError } from './errors.js';
 
 /** The most messages or receipts in one request or reply. */

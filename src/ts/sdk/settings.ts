@@ -1,4 +1,4 @@
-/** The settings and counts of queues and groups. docs/reference/named-queues.md has their ranges. */
+/** The settings and counts of queues and groups. docs/reference/queues.md has their ranges. */
 import type { StoredMessage } from './working/message.js';
 
 /** The settings of a queue that a group may override. */

@@ -78,11 +78,11 @@ test.serial('serve refuses plain HTTP beyond loopback before it creates or opens
   t.deepEqual(readdirSync(cwd), []);
 });
 
-test.serial('the commands of docs/security.md work', async (t) => {
+test.serial('the commands of docs/operations/security.md work', async (t) => {
   const cwd = scratchFolder(t);
-  const [serve = '', ...steps] = [...readFileSync('docs/security.md', 'utf8').matchAll(/^```sh\n(.*?)^```/gms)].map(
-    ([, commands]) => commands,
-  );
+  const [serve = '', ...steps] = [
+    ...readFileSync('docs/operations/security.md', 'utf8').matchAll(/^```sh\n(.*?)^```/gms),
+  ].map(([, commands]) => commands);
   const [port] = await freePorts(1);
   const PATH = `${dirname(PHXQUEUE)}:${process.env['PATH']}`;
   const env = { PATH, PHXQUEUE_LISTEN: `127.0.0.1:${port}`, PHXQUEUE_URL: `http://127.0.0.1:${port}` };

@@ -59,7 +59,7 @@ export const QUEUES_COMMAND = defineSubcommand(
     }
     for (const { queue, stranded_items } of selected) {
       if (stranded_items === 0) continue;
-      printError(`warning: queue ${queue} has ${stranded_items} stranded items; see docs/operations/maintenance.md`);
+      printError(`warning: queue ${queue} has ${stranded_items} stranded items; see docs/from-files/maintenance.md`);
     }
     for (const line of errors) printError(line);
     const masterless = groupsLedBy(masters, null);

@@ -1,5 +1,5 @@
 /**
- * The consumer's side of a session with the master of a queue (docs/reference/wire-protocol.md). The master grants the
+ * The consumer's side of a session with the master of a queue (docs/from-files/wire-protocol.md). The master grants the
  * session to one process per consumer group, which serves the queue while any other process stands by. When it grants a
  * session, the master also sends the crash history: which items were in flight when earlier processes died.
  */

@@ -1,6 +1,6 @@
 /**
- * This folder decides who may use the HTTP API (docs/security.md). This file identifies the caller of each request,
- * checks its rights, and interrupts the request if its key stops being valid.
+ * This folder decides who may use the HTTP API (docs/operations/security.md). This file identifies the caller of each
+ * request, checks its rights, and interrupts the request if its key stops being valid.
  */
 import { timingSafeEqual } from 'node:crypto';
 import type { FastifyReply, FastifyRequest } from 'fastify';

@@ -1,6 +1,6 @@
 /**
- * This folder serves the Amazon SQS API over named queues (docs/sqs.md). This file speaks the AWS JSON protocol: it
- * admits a request, checks its signature and its parameters, runs its action and replies.
+ * This folder serves the Amazon SQS API over named queues (docs/guide/sqs.md). This file speaks the AWS JSON protocol:
+ * it admits a request, checks its signature and its parameters, runs its action and replies.
  */
 import { randomUUID } from 'node:crypto';
 import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';

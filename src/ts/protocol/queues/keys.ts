@@ -1,4 +1,4 @@
-/** The secrets, rights and limits of API keys, which stores and gateways share. docs/security.md explains them. */
+/** The secrets, rights and limits of API keys (docs/operations/security.md). Stores and gateways share them. */
 import { createHash, randomBytes } from 'node:crypto';
 import type { Grant, KeyEntry } from '../messages.js';
 import { checkArgument, checkInteger } from './errors.js';

@@ -1,4 +1,4 @@
-/** The limits of named queues that both stores and clients check. docs/reference/named-queues.md lists all limits. */
+/** The limits of named queues that both stores and clients check. docs/reference/queues.md lists all limits. */
 import { DELAY_MS_MAX } from '../limits.js';
 import type { Init, QueueMessage } from '../messages.js';
 import { checkArgument, checkInteger, QueueError } from './errors.js';

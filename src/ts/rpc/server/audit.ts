@@ -1,4 +1,4 @@
-/** Logs the administrative calls that an RPC server answers. docs/security.md describes the lines. */
+/** Logs the administrative calls that an RPC server answers. docs/operations/security.md describes the lines. */
 import type { LogFields, Logger } from '../../common/logger.js';
 import { PhxError } from '../../errors.js';
 import { decodeJson } from '../../protocol/member_list.js';

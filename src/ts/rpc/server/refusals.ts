@@ -1,4 +1,4 @@
-/** The replies to requests that never reach a method. docs/reference/wire-protocol.md lists them. */
+/** The replies to requests that never reach a method. docs/from-files/wire-protocol.md lists them. */
 import { RetCode, TransportResult } from '../../protocol/ret_code.js';
 import type { UnreadableRequest } from './http/request_head.js';
 

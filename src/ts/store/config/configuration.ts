@@ -154,7 +154,7 @@ export function mastershipSettings(topic: Topic, store: StoreConfig | null): Mas
   };
 }
 
-/** Replication reads these keys only at start-up, so a change needs a restart (docs/reference/configuration.md). */
+/** Replication reads these keys only at start-up, so a change needs a restart (docs/from-files/configuration.md). */
 const FIXED_KEYS = ['store_paxos_master_lease', 'store_paxos_max_hold_threads', 'store_paxos_batch_count'] as const;
 
 function fixedKeys(reloaded: Topic, started: Topic): readonly (keyof Topic)[] {

@@ -1,4 +1,4 @@
-/** Maps the topic's `store_paxos_*` keys to Paxos options. docs/reference/cpp-compatibility.md covers each key. */
+/** Maps the topic's `store_paxos_*` keys to Paxos options. docs/from-files/cpp-compatibility.md covers each key. */
 import { ITEMS_BYTES_MAX, type Topic } from '../../config/schema.js';
 import { type CheckpointOptions, DEFAULT_CHECKPOINT_OPTIONS } from '../../paxos/checkpoint/checkpointer.js';
 import type { CoreOptions } from '../../paxos/core/types.js';

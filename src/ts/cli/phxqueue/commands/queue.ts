@@ -46,7 +46,7 @@ export function register(program: Command): void {
   const create = addClientCommand(parent, 'create', {
     summary: 'Create a queue.',
     details: `The command also succeeds if the queue exists with the given settings.
-      docs/reference/named-queues.md lists the ranges.`,
+      docs/reference/queues.md lists the ranges.`,
     examples: [
       'phxqueue queue create emails',
       'phxqueue queue create orders --partitions 8 --group billing --group shipping --lease 2m',

@@ -27,7 +27,7 @@ interface Dependencies {
 }
 
 /**
- * The dead-letter RPCs: consumers bury items, and operators list, read and drop them (docs/reference/wire-protocol.md).
+ * The dead-letter RPCs: consumers bury items; operators list, read and drop them (docs/from-files/wire-protocol.md).
  * Every method returns NO_MASTER until `serve` is called.
  *
  * The id of a dead letter is `number * groups + group`, where `number` is its serial number in Paxos group `group`, and

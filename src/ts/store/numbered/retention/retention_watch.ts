@@ -101,7 +101,7 @@ export class RetentionWatch {
     if (names.length === 0) return;
     const hint =
       'list them with `store_tool_main queues --lagging`, and restore the configuration to drain them; ' +
-      'docs/operations/maintenance.md says how long they are kept';
+      'docs/from-files/maintenance.md says how long they are kept';
     this.#logger.warn(
       { queues: list(names), hint },
       'stranded items: their consumer groups were removed from these queues',
