@@ -142,6 +142,16 @@ test('no file imports its own code through a cycle', (t) => {
   t.deepEqual(cycles, []);
 });
 
+test('the modules that the console shares with the server import nothing', (t) => {
+  const shared = new Set(['common/api_limits.ts', 'common/duration.ts']);
+  const used = CODE_IMPORTS.filter(({ from, to }) => from.startsWith('console/') && shared.has(to));
+  t.deepEqual(new Set(used.map(({ to }) => to)), shared);
+  t.deepEqual(
+    IMPORTS.filter(({ from }) => shared.has(from)),
+    [],
+  );
+});
+
 test('the Paxos core imports nothing but itself and errors.ts', (t) => {
   const outside = IMPORTS.filter(
     ({ from, to }) => from.startsWith('paxos/core/') && to !== 'errors.ts' && !to?.startsWith('paxos/core/'),

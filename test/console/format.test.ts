@@ -1,7 +1,8 @@
 import test from 'ava';
 import fc from 'fast-check';
+import { formatDuration } from '../../src/ts/common/duration.js';
 import { bytesOf, formatHex, formatJson } from '../../src/ts/console/body_format.js';
-import { formatAge, formatDuration, parseDuration } from '../../src/ts/console/format.js';
+import { formatAge, parseDurationField } from '../../src/ts/console/format.js';
 
 const indent = (text: string): string | undefined =>
   formatJson(text)
@@ -33,8 +34,8 @@ test('a hex dump shows offsets, values and printable characters', (t) => {
 
 test('a formatted duration reads back exactly, and a number without a unit is refused', (t) => {
   for (const duration_ms of [0, 1, 1_500, 90_000, 3_600_000, 366 * 86_400_000]) {
-    t.is(parseDuration(formatDuration(duration_ms), 'Lease'), duration_ms);
+    t.is(parseDurationField(formatDuration(duration_ms), 'Lease'), duration_ms);
   }
-  t.throws(() => parseDuration('30', 'Lease'), { message: /^Lease must be a duration/ });
+  t.throws(() => parseDurationField('30', 'Lease'), { message: /^Lease must be a duration/ });
   t.deepEqual([999, 59_999, 90_000, 90_000_000].map(formatAge), ['<1s', '59s', '1m 30s', '1d 1h']);
 });

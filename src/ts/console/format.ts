@@ -1,18 +1,11 @@
 /** Formats numbers, times and messages for people. */
+import { parseDuration, TIME_UNITS } from '../common/duration.js';
 
 /** Stands for a value that is unknown or does not apply. */
 export const NONE = '–';
 
 const NUMBER = new Intl.NumberFormat('en', { maximumFractionDigits: 1 });
 const COMPACT = new Intl.NumberFormat('en', { notation: 'compact', maximumSignificantDigits: 3 });
-
-const TIME_UNITS = [
-  ['d', 86_400_000],
-  ['h', 3_600_000],
-  ['m', 60_000],
-  ['s', 1_000],
-  ['ms', 1],
-] as const;
 
 /** 1234.56 gives "1,234.6". */
 export function formatNumber(value: number | null | undefined): string {
@@ -29,18 +22,11 @@ export function plural(count: number, noun: string): string {
   return `${formatNumber(count)} ${noun}${count === 1 ? '' : 's'}`;
 }
 
-/** An exact duration in the largest unit that divides it: 90,000 gives "90s". {@link parseDuration} reads it. */
-export function formatDuration(duration_ms: number): string {
-  const [unit, unit_ms] = TIME_UNITS.find(([, each_ms]) => duration_ms % each_ms === 0) ?? ['ms', 1];
-  return duration_ms === 0 ? '0s' : `${duration_ms / unit_ms}${unit}`;
-}
-
 /** Converts a text such as "30s" to milliseconds. Throws an error that names the field by its `label`. */
-export function parseDuration(text: string, label: string): number {
-  const [, amount, unit] = /^(\d+(?:\.\d+)?) ?([a-z]+)$/.exec(text.trim() === '0' ? '0s' : text.trim()) ?? [];
-  const [, unit_ms] = TIME_UNITS.find(([each]) => each === unit) ?? [];
-  if (unit_ms === undefined) throw new Error(`${label} must be a duration, such as 500ms, 30s, 10m, 2h or 7d.`);
-  return Math.round(Number(amount) * unit_ms);
+export function parseDurationField(text: string, label: string): number {
+  const duration_ms = parseDuration(text.trim().replace(/(?<=\d) (?=[a-z])/, ''));
+  if (duration_ms === null) throw new Error(`${label} must be a duration, such as 500ms, 30s, 10m, 2h or 7d.`);
+  return duration_ms;
 }
 
 /** An age in its two largest units: 90,000 gives "1m 30s". */

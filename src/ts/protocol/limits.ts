@@ -1,5 +1,7 @@
 /** Limits and sentinel values that clients and servers share. */
 
+export { DELAY_MS_MAX } from '../common/api_limits.js';
+
 /** The largest value of a protobuf `uint64`. */
 export const UINT64_MAX = 0xffff_ffff_ffff_ffffn;
 /** The wire value of "no cursor". The C++ original writes it as -1. */
@@ -13,5 +15,3 @@ export const GETS_MAX = 64;
  * this value.
  */
 export const CONNECT_TIMEOUT_MS = 200;
-/** The longest delay of a message: 366 days. */
-export const DELAY_MS_MAX = 366 * 24 * 3_600_000;

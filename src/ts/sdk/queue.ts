@@ -1,3 +1,4 @@
+import { RECEIVE_WAIT_MS_MAX } from '../common/api_limits.js';
 import { NameCheck, type NamesOf } from '../common/option_check.js';
 import { BodyFormat, type BodyOptions } from './body.js';
 import { argumentError } from './errors.js';
@@ -14,8 +15,6 @@ import type { LeaseOptions, MessageHandler, Worker, WorkOptions } from './workin
 
 /** The highest `concurrency` of a worker. */
 const CONCURRENCY_MAX = 100_000;
-/** The longest wait of a receive. */
-const RECEIVE_WAIT_MS_MAX = 60_000;
 
 /** Options of `Queue.receive`. */
 export interface ReceiveOptions extends LeaseOptions {

@@ -13,7 +13,8 @@ import { examplesOf } from '../../../src/ts/cli/phxqueue/command.js';
 import { readLines } from '../../../src/ts/cli/phxqueue/input.js';
 import { jsonLine, printable } from '../../../src/ts/cli/phxqueue/output.js';
 import { createProgram } from '../../../src/ts/cli/phxqueue/program.js';
-import { formatAge, formatDuration, parseBytes, parseDuration } from '../../../src/ts/cli/phxqueue/values.js';
+import { formatAge, parseBytes, parseDurationOption } from '../../../src/ts/cli/phxqueue/values.js';
+import { formatDuration } from '../../../src/ts/common/duration.js';
 import { refusingUrl } from '../../sdk/client/fake_server.js';
 import { PHXQUEUE, Run, scratchFolder } from './fixture.js';
 
@@ -151,13 +152,13 @@ test('lines are the same wherever the chunks end, and a long line fails after th
 });
 
 test('durations and sizes take units, and refuse everything else', (t) => {
-  const durations = ['0', '500ms', '30s', '1.5m', '2h', '7d'].map(parseDuration);
+  const durations = ['0', '500ms', '30s', '1.5m', '2h', '7d'].map(parseDurationOption);
   t.deepEqual(durations, [0, 500, 30_000, 90_000, 7_200_000, 604_800_000]);
   t.deepEqual(durations.map(formatDuration), ['0s', '500ms', '30s', '90s', '2h', '7d']);
   t.deepEqual([999, 90_001, 3_000_000].map(formatAge), ['999ms', '1.5m', '50m']);
   t.deepEqual(['10', '2kB', '1.5MiB'].map(parseBytes), [10, 2_000, 1_572_864]);
   for (const text of ['', '10', '-1s', '1w', '1e3s', '1constructor', `${'9'.repeat(20)}d`]) {
-    t.throws(() => parseDuration(text), undefined, text);
+    t.throws(() => parseDurationOption(text), undefined, text);
   }
 });
 

@@ -1,13 +1,13 @@
 /** Fetches and prints the messages of the HTTP API. */
+
 import { isUtf8 } from 'node:buffer';
 import type { Command } from 'commander';
+import { BATCH_MESSAGES_MAX } from '../../common/api_limits.js';
 import { type Api, queuePath } from './api.js';
 import type { ClientOptions } from './command.js';
 import { type Cell, print, printable, printError, printFields, printResult } from './output.js';
 import { integerParser } from './values.js';
 
-/** The most messages in one request or page of the HTTP API. */
-export const BATCH_MESSAGES_MAX = 1_000;
 /** A listing is held in memory. `--after` continues a longer one. */
 const LISTED_MESSAGES_MAX = 100_000;
 const PREVIEW_CHARACTERS_MAX = 60;

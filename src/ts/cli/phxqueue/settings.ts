@@ -1,8 +1,10 @@
 /** The settings of queues and groups: their flags, their fields in the HTTP API, and how they are printed. */
+
 import { type Command, InvalidArgumentError, Option } from 'commander';
+import { formatDuration } from '../../common/duration.js';
 import { formatBytes } from '../table.js';
 import type { Cell } from './output.js';
-import { formatDuration, integerParser, parseBytes, parseDuration } from './values.js';
+import { integerParser, parseBytes, parseDurationOption } from './values.js';
 
 /** Commander cannot hold null as an option's value, so a setting that is turned off holds this word. */
 const NONE = 'none';
@@ -18,7 +20,7 @@ export interface Setting {
   readonly format?: (value: number) => string;
 }
 
-const DURATION = { parse: parseDuration, format: formatDuration };
+const DURATION = { parse: parseDurationOption, format: formatDuration };
 
 /** The settings that a group may override. */
 export const GROUP_SETTINGS: readonly Setting[] = [
@@ -88,7 +90,7 @@ export const QUEUE_SETTINGS: readonly Setting[] = [
     flags: '--retention <duration>',
     default: NONE,
     description: 'The age at which unconsumed messages expire, or `none`.',
-    parse: orNone(parseDuration),
+    parse: orNone(parseDurationOption),
     format: formatDuration,
   },
   {

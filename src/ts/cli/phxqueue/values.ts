@@ -1,23 +1,25 @@
 /** Parses the values of options, and formats them the same way. Commander turns a parser's error into a usage error. */
-import { InvalidArgumentError } from 'commander';
 
-const UNIT_MS: Readonly<Record<string, number>> = { d: 86_400_000, h: 3_600_000, m: 60_000, s: 1_000, ms: 1 };
+import { InvalidArgumentError } from 'commander';
+import { parseDuration, TIME_UNITS } from '../../common/duration.js';
+
 const UNIT_BYTES: Readonly<Record<string, number>> = {
   ...{ '': 1, b: 1, kb: 1e3, mb: 1e6, gb: 1e9, tb: 1e12 },
   ...{ kib: 2 ** 10, mib: 2 ** 20, gib: 2 ** 30, tib: 2 ** 40 },
 };
 
 /** Parses `500ms`, `30s`, `10m`, `1.5h` or `7d` into milliseconds. Only 0 needs no unit. */
-export function parseDuration(text: string): number {
-  const duration_ms = text === '0' ? 0 : scale(text, UNIT_MS);
+export function parseDurationOption(text: string): number {
+  const duration_ms = parseDuration(text);
   if (duration_ms === null) throw new InvalidArgumentError('Write a duration such as 500ms, 30s, 10m, 2h or 7d.');
   return duration_ms;
 }
 
 /** Parses `4096`, `64KiB` or `10GB` into bytes. */
 export function parseBytes(text: string): number {
-  const bytes = scale(text.toLowerCase(), UNIT_BYTES);
-  if (bytes === null) throw new InvalidArgumentError('Write a size such as 4096, 64KiB, 500MB or 10GiB.');
+  const [, number, unit = ''] = /^(\d+(?:\.\d+)?)([a-z]*)$/.exec(text.toLowerCase()) ?? [];
+  const bytes = Math.round(Number(number) * Number(UNIT_BYTES[unit]));
+  if (!Number.isSafeInteger(bytes)) throw new InvalidArgumentError('Write a size such as 4096, 64KiB, 500MB or 10GiB.');
   return bytes;
 }
 
@@ -49,21 +51,9 @@ export function collectPairs(text: string, earlier: Readonly<Record<string, stri
   return { ...earlier, [text.slice(0, split)]: text.slice(split + 1) };
 }
 
-/** Formats a setting exactly, in the largest unit that divides it: "90s", "2h". */
-export function formatDuration(duration_ms: number): string {
-  const [unit, unit_ms] = Object.entries(UNIT_MS).find(([, each]) => duration_ms % each === 0) ?? ['ms', 1];
-  return duration_ms === 0 ? '0s' : `${duration_ms / unit_ms}${unit}`;
-}
-
 /** Formats a measured time roughly, in the largest unit that it reaches: "1.5m", "26d". */
 export function formatAge(age_ms: number): string {
-  const [unit, unit_ms] = Object.entries(UNIT_MS).find(([, each]) => age_ms >= each) ?? ['ms', 1];
+  const [unit, unit_ms] = TIME_UNITS.find(([, each]) => age_ms >= each) ?? ['ms', 1];
   const value = age_ms / unit_ms;
   return `${Number(value.toFixed(value < 10 ? 1 : 0))}${unit}`;
-}
-
-function scale(text: string, units: Readonly<Record<string, number>>): number | null {
-  const [, number, unit = ''] = /^(\d+(?:\.\d+)?)([a-z]*)$/.exec(text) ?? [];
-  const value = Math.round(Number(number) * Number(units[unit]));
-  return Number.isSafeInteger(value) ? value : null;
 }

@@ -8,7 +8,7 @@ import { Badge, CopyButton, Empty, Loaded } from '../components/feedback.js';
 import { PageTitle } from '../components/layout.js';
 import { Time } from '../components/message_cells.js';
 import { type Column, Pager, Table } from '../components/table.js';
-import { formatNumber, parseDuration, plural } from '../format.js';
+import { formatNumber, parseDurationField, plural } from '../format.js';
 import { useGet } from '../resource.js';
 import { linkWith, place } from '../router.js';
 import { session, signOut } from '../session.js';
@@ -113,7 +113,7 @@ function KeyList({ keys }: { keys: readonly Key[] }): JSX.Element {
 function NewKey(): JSX.Element {
   const [rows, setRows] = useState([0]);
   const submit = async (field: FieldReader): Promise<JSX.Element> => {
-    const lifetime_ms = field('lifetime') === '' ? null : parseDuration(field('lifetime'), 'The lifetime');
+    const lifetime_ms = field('lifetime') === '' ? null : parseDurationField(field('lifetime'), 'The lifetime');
     const { name, secret } = await request<Key & { secret: string }>('POST', 'keys', {
       name: field('name'),
       grants: rows.map((row) => ({ right: field(`right-${row}`), queues: field(`queues-${row}`).trim() })),

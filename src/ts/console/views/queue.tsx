@@ -6,7 +6,7 @@ import { sumCounts } from '../components/counts.js';
 import { DialogButton, Field, type FieldReader, FormDialog } from '../components/dialog.js';
 import { Empty, Loaded, Notice } from '../components/feedback.js';
 import { PageTitle, Tabs } from '../components/layout.js';
-import { formatBytes, parseDuration, plural, sentence } from '../format.js';
+import { formatBytes, parseDurationField, plural, sentence } from '../format.js';
 import { useGet } from '../resource.js';
 import { may } from '../session.js';
 import { DeadLetters } from './dead_letters.js';
@@ -90,7 +90,7 @@ function SendMessage({ queue }: { queue: string }): JSX.Element {
     const message = {
       body: field('body'),
       ...(field('key') !== '' && { key: field('key') }),
-      ...(field('delay') !== '' && { delay_ms: parseDuration(field('delay'), 'The delay') }),
+      ...(field('delay') !== '' && { delay_ms: parseDurationField(field('delay'), 'The delay') }),
       ...(field('headers').trim() !== '' && { headers: parseHeaders(field('headers')) }),
     };
     const reply = await request<{ results: [{ error?: Problem }] }>('POST', queuePath(queue, 'messages'), {

@@ -1,5 +1,7 @@
 /** The tables of queues. The server filters, sorts and pages them, and the URL holds these choices. */
+
 import type { JSX } from 'preact';
+import { NAME_LENGTH_MAX } from '../../common/api_limits.js';
 import { type Query, queuePath, withQuery } from '../api.js';
 import type { GroupCounts, Queue, QueueSummaryJson, StatsJson } from '../api_types.js';
 import { countColumns, sumCounts } from '../components/counts.js';
@@ -13,7 +15,6 @@ import { go, linkTo, linkWith, place } from '../router.js';
 import { may } from '../session.js';
 
 const PAGE_SIZE = 25;
-const NAME_LENGTH_MAX = 80;
 
 type Row = GroupCounts & Pick<QueueSummaryJson, 'name' | 'paused_groups' | 'unattended_groups'>;
 

@@ -1,12 +1,14 @@
 /** Shows and changes the settings of a queue, and deletes it. */
+
 import type { JSX } from 'preact';
+import { formatDuration } from '../../common/duration.js';
 import { queuePath, request } from '../api.js';
 import type { Group, Queue, Settings } from '../api_types.js';
 import { DialogButton, Field, type FieldReader, FormDialog } from '../components/dialog.js';
 import { Notice } from '../components/feedback.js';
 import { Card, Facts } from '../components/layout.js';
 import { Time } from '../components/message_cells.js';
-import { formatDuration, parseDuration } from '../format.js';
+import { parseDurationField } from '../format.js';
 import { go, linkTo } from '../router.js';
 import { may } from '../session.js';
 
@@ -147,7 +149,7 @@ function textOf({ name }: Setting, value: Settings[keyof Settings]): string {
 function parseSetting({ name, label, is_optional }: Setting, text: string): Settings[keyof Settings] {
   if (text === '' && is_optional) return null;
   if (name === 'dead_letter_queue') return text;
-  if (name.endsWith('_ms')) return parseDuration(text, label);
+  if (name.endsWith('_ms')) return parseDurationField(text, label);
   if (!/^\d+(?:\.\d+)?$/.test(text)) throw new Error(`${label} must be a number.`);
   return Number(text);
 }

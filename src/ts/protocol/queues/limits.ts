@@ -1,39 +1,24 @@
-/** The limits of named queues that both stores and clients check. docs/reference/queues.md lists all limits. */
-import { DELAY_MS_MAX } from '../limits.js';
+/** The limits of named queues and their checks, which both stores and clients use. */
+import {
+  BATCH_BYTES_MAX,
+  BATCH_MESSAGES_MAX,
+  BODY_BYTES_MAX,
+  DELAY_MS_MAX,
+  HEADER_OVERHEAD_BYTES,
+  HEADERS_BYTES_MAX,
+  KEY_BYTES_MAX,
+} from '../../common/api_limits.js';
 import type { Init, QueueMessage } from '../messages.js';
 import { checkArgument, checkInteger, QueueError } from './errors.js';
 
-const KIB = 1024;
-const MIB = 1024 * KIB;
+export * from '../../common/api_limits.js';
 
 /** The number of the first partition of a named queue. Lower numbers belong to the queues of pubs. */
 export const FIRST_PARTITION_NUMBER = 2 ** 30;
-/** Maximum number of partitions of a named queue. */
-export const PARTITIONS_MAX = 64;
 /** Maximum number of partitions of a pub that has lease groups. */
 export const PUB_PARTITIONS_MAX = 4_096;
-/** Maximum number of lease groups of a queue. */
-export const GROUPS_MAX = 32;
-/** Maximum size of a key, a `dedup_id` or a request id. */
-export const KEY_BYTES_MAX = 256;
-/** Maximum size of the body of a message. */
-export const BODY_BYTES_MAX = MIB;
-/** Maximum size of the headers of a message. */
-export const HEADERS_BYTES_MAX = 64 * KIB;
-/** Maximum number of messages or receipts in one request or reply. */
-export const BATCH_MESSAGES_MAX = 1_000;
-/** Maximum size of the messages in one request or reply. A reply always has space for one message. */
-export const BATCH_BYTES_MAX = 8 * MIB;
-/** Maximum size of the error text of a nack. */
-export const REASON_BYTES_MAX = KIB;
-/** The longest wait of a receive. */
-export const RECEIVE_WAIT_MS_MAX = 60_000;
 /** The longest wait of a Lease request. It is short, because an aborted receive must wait for the request's outcome. */
 export const LEASE_WAIT_MS_MAX = 25;
-/** The longest lease: 12 hours. */
-export const LEASE_MS_MAX = 12 * 3_600_000;
-/** Each header counts with this overhead, which bounds the number of headers. */
-export const HEADER_OVERHEAD_BYTES = 8;
 
 const UNPAIRED_SURROGATE = /\p{Surrogate}/u;
 

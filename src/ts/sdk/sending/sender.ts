@@ -1,5 +1,7 @@
 /** Collects the concurrent sends to one queue into requests, and keeps the order of each key. */
+
 import { randomUUID } from 'node:crypto';
+import { WINDOW_MESSAGES_MAX } from '../../common/api_limits.js';
 import { abortError, PhxQueueError } from '../errors.js';
 import { BATCH_MESSAGES_MAX } from '../limits.js';
 import type { Transport } from '../transport/transport.js';
@@ -11,8 +13,6 @@ import { type PendingSend, type SentMessage, sendRequest } from './send_request.
 const REQUESTS_MAX = 4;
 /** The size of the messages in a request. It stays within the server's limits even if JSON escapes every byte. */
 const REQUEST_BYTES_MAX = 4 * 1024 * 1024;
-/** A server remembers this many sequence numbers from a producer's oldest unfinished one. */
-const WINDOW_MESSAGES_MAX = 16_384;
 /** The size of the unfinished sends from which further calls fail. */
 const BUFFER_BYTES_MAX = 256 * 1024 * 1024;
 /** The memory that an unfinished send needs besides its content. */

@@ -12,6 +12,7 @@
  *   producers u32 | time_ms u64 | producers x (producer u64, queue i32, seen_ms u64, settled_below u64, open u32,
  *   open x (sequence u64, cursor u64))
  */
+import { WINDOW_MESSAGES_MAX } from '../../common/api_limits.js';
 import type { AddSequences, SequenceRun } from '../../protocol/add_sequences.js';
 import { CURSOR_NONE } from '../numbered/queue/cursors.js';
 import { cursorIn, OpenSequences } from './open_sequences.js';
@@ -35,7 +36,7 @@ export interface SequenceLimits {
  */
 export const SEQUENCE_LIMITS: SequenceLimits = {
   producers_max: 16_384,
-  open_max: 16_384,
+  open_max: WINDOW_MESSAGES_MAX,
   open_total_max: 131_072,
   idle_ms_max: 600_000,
 };

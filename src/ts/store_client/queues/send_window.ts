@@ -1,10 +1,8 @@
+import { WINDOW_MESSAGES_MAX } from '../../common/api_limits.js';
 import type { Environment } from '../../common/environment.js';
 import { PhxError } from '../../errors.js';
 import { QueueError } from '../../protocol/queues/errors.js';
 import { type CallOptions, TIMEOUT_MS } from './connection.js';
-
-/** A store remembers this many sequence numbers of one producer in one partition, and refuses older ones. */
-const WINDOW_MESSAGES_MAX = 16_384;
 
 /** The numbers with which one request is sent. */
 export interface Numbering {

@@ -1,8 +1,9 @@
 import test from 'ava';
+import { DELAY_MS_MAX } from '../../../../src/ts/common/api_limits.js';
 import { PhxError } from '../../../../src/ts/errors.js';
 import { type AddRequest, type DelayedItem, encode, type Init } from '../../../../src/ts/protocol/messages.js';
 import { RetCode } from '../../../../src/ts/protocol/ret_code.js';
-import { DELAY_MS_MAX, delayItems } from '../../../../src/ts/store/numbered/delayed/service.js';
+import { delayItems } from '../../../../src/ts/store/numbered/delayed/service.js';
 import { ProposeGate } from '../../../../src/ts/store/shared/propose_gate.js';
 import { StoreStateMachine } from '../../../../src/ts/store/state/state_machine.js';
 import { MemoryLog } from '../../memory_log.js';

@@ -1,20 +1,21 @@
 /** `phxqueue bench`: measures the throughput and latency of a cluster through the SDK, on a temporary queue. */
+
 import { randomUUID } from 'node:crypto';
 import { type Command, Option } from 'commander';
+import { BODY_BYTES_MAX, PARTITIONS_MAX } from '../../../common/api_limits.js';
 import { pause } from '../../../common/backoff.js';
 import { UsageError } from '../../../common/command_line.js';
 import { errorMessage } from '../../../errors.js';
 import { textCodec } from '../../../sdk/body.js';
 import type { Client } from '../../../sdk/client.js';
 import { PhxQueueError } from '../../../sdk/errors.js';
-import { BODY_BYTES_MAX } from '../../../sdk/limits.js';
 import type { Queue } from '../../../sdk/queue.js';
 import { formatBytes } from '../../table.js';
 import { withClient } from '../api.js';
 import { addClientCommand, type ClientOptions } from '../command.js';
 import { formatBars, Histogram, type LatencySummary } from '../histogram.js';
 import { print, printError, printResult, printTable, withProgress } from '../output.js';
-import { integerParser, parseBytes, parseDuration } from '../values.js';
+import { integerParser, parseBytes, parseDurationOption } from '../values.js';
 
 /** A body starts with the number of its message, which needs this much room. */
 const BODY_BYTES_MIN = 16;
@@ -22,7 +23,6 @@ const IN_FLIGHT_MAX = 100_000;
 /** Half of the SDK's send buffer. */
 const IN_FLIGHT_BYTES_MAX = 128 * 1024 * 1024;
 const DURATION_MS_MAX = 3_600_000;
-const PARTITIONS_MAX = 64;
 const PROGRESS_MS = 250;
 const STOP_SIGNALS = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const;
 
@@ -59,7 +59,9 @@ export function register(program: Command): void {
     ],
   })
     .addOption(
-      new Option('--duration <duration>', 'How long to run, up to 1h.').argParser(parseDuration).default(10_000, '10s'),
+      new Option('--duration <duration>', 'How long to run, up to 1h.')
+        .argParser(parseDurationOption)
+        .default(10_000, '10s'),
     )
     .option('--size <size>', 'The size of each body.', parseBytes, 100)
     .option('--in-flight <count>', 'The messages that are in flight at once.', integerParser(1, IN_FLIGHT_MAX), 1_000)

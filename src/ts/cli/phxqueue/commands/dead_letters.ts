@@ -1,5 +1,7 @@
 /** `phxqueue dead-letters`: lists, shows, redrives and drops the messages that have used up their attempts. */
+
 import type { Command } from 'commander';
+import { BATCH_MESSAGES_MAX } from '../../../common/api_limits.js';
 import { UsageError } from '../../../common/command_line.js';
 import { formatCount } from '../../table.js';
 import { type Api, queuePath, withApi } from '../api.js';
@@ -7,7 +9,6 @@ import { addClientCommand, addCommand, type ClientOptions, type CommandHelp } fr
 import { type ConfirmOptions, confirm, yesOption } from '../confirm.js';
 import {
   addPaging,
-  BATCH_MESSAGES_MAX,
   bodyText,
   listMessages,
   noteNextPage,

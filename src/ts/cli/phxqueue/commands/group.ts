@@ -6,7 +6,7 @@ import { addClientCommand, addCommand, type ClientOptions, type CommandHelp } fr
 import { type ConfirmOptions, confirm, yesOption } from '../confirm.js';
 import { print, printResult, withElapsedTime } from '../output.js';
 import { addSettings, GROUP_SETTINGS, givenSettings } from '../settings.js';
-import { parseDuration, parseTime } from '../values.js';
+import { parseDurationOption, parseTime } from '../values.js';
 
 /** Adds `group` and its subcommands. */
 export function register(program: Command): void {
@@ -103,7 +103,9 @@ function post(
 
 function parseSince(text: string): string {
   try {
-    return text.includes(':') ? parseTime(text) : new Date(Math.max(0, Date.now() - parseDuration(text))).toISOString();
+    return text.includes(':')
+      ? parseTime(text)
+      : new Date(Math.max(0, Date.now() - parseDurationOption(text))).toISOString();
   } catch {
     throw new InvalidArgumentError('Write a duration such as 2h, or a time such as 2030-01-31T09:00:00Z.');
   }

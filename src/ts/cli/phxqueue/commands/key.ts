@@ -4,7 +4,7 @@ import { UsageError } from '../../../common/command_line.js';
 import { withApi } from '../api.js';
 import { addClientCommand, addCommand, type ClientOptions } from '../command.js';
 import { print, printError, printResult, printTable } from '../output.js';
-import { collect, parseDuration } from '../values.js';
+import { collect, parseDurationOption } from '../values.js';
 
 const RIGHT_HELP = {
   send: 'Allow sending to these queues.',
@@ -43,7 +43,7 @@ export function register(program: Command): void {
   }).argument('<name>', 'A name that no other key has.');
   for (const [right, help] of Object.entries(RIGHT_HELP)) create.option(`--${right} <pattern>`, help, collect);
   create
-    .option('--expires <duration>', 'Stop accepting the key after this time.', parseDuration)
+    .option('--expires <duration>', 'Stop accepting the key after this time.', parseDurationOption)
     .option('--rate <number>', 'The most requests per second at each node.', Number)
     .action(createKey);
   addClientCommand(parent, 'list', { summary: 'List the keys, without secrets.', examples: ['phxqueue key list'] })

@@ -6,7 +6,7 @@ import type { Members } from '../../../gateway/api/member_routes.js';
 import { type Api, withApi } from '../api.js';
 import { addClientCommand, addCommand, type ClientOptions, findCommand } from '../command.js';
 import { print, printable, printResult, printTable, withProgress } from '../output.js';
-import { parseDuration } from '../values.js';
+import { parseDurationOption } from '../values.js';
 
 const PATH = '/v1/cluster/members';
 const POLL_MS = 200;
@@ -81,7 +81,7 @@ function addListCommand(members: Command): void {
 }
 
 function addChangeCommand(members: Command, name: string, summary: string, example: string): Command {
-  const timeout = new Option('--timeout <duration>', 'How long to wait.').argParser(parseDuration);
+  const timeout = new Option('--timeout <duration>', 'How long to wait.').argParser(parseDurationOption);
   return addClientCommand(members, name, {
     summary,
     examples: [`phxqueue cluster members ${name} ${example}`],

@@ -8,7 +8,7 @@ import { type Api, queuePath, withApi } from '../api.js';
 import { addClientCommand, type ClientOptions } from '../command.js';
 import { bodyBytes, bodyText, type Message } from '../messages.js';
 import { jsonLine, printable, printError, write } from '../output.js';
-import { integerParser, parseDuration } from '../values.js';
+import { integerParser, parseDurationOption } from '../values.js';
 
 /** Small enough that a slow reader gets through a batch within its lease. */
 const LEASED_MESSAGES_MAX = 100;
@@ -55,10 +55,10 @@ export function register(program: Command): void {
     )
     .addOption(
       new Option('--wait <duration>', 'Stop when no message has arrived for this long. The default is not to wait.')
-        .argParser(parseDuration)
+        .argParser(parseDurationOption)
         .conflicts('follow'),
     )
-    .option('--lease <duration>', "Lease the messages for this time instead of the group's.", parseDuration)
+    .option('--lease <duration>', "Lease the messages for this time instead of the group's.", parseDurationOption)
     .option('--no-ack', 'Do not acknowledge. Each message returns when its lease ends, which counts as an attempt.')
     .addOption(new Option('--raw', 'Add no newline after a body.').conflicts('json'))
     .action((queue: string, options: ReceiveOptions) =>

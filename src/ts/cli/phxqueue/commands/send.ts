@@ -1,5 +1,7 @@
 /** `phxqueue send`: sends an argument, standard input, or each line of standard input. */
+
 import { type Command, Option } from 'commander';
+import { BATCH_MESSAGES_MAX, BODY_BYTES_MAX } from '../../../common/api_limits.js';
 import { Backoff, pause } from '../../../common/backoff.js';
 import { UsageError } from '../../../common/command_line.js';
 import { fromProblem, isTransient, type Problem } from '../../../sdk/errors.js';
@@ -7,12 +9,10 @@ import { formatCount } from '../../table.js';
 import { type Api, queuePath, withApi } from '../api.js';
 import { addClientCommand, type ClientOptions } from '../command.js';
 import { readAll, readLines } from '../input.js';
-import { BATCH_MESSAGES_MAX, bodyField } from '../messages.js';
+import { bodyField } from '../messages.js';
 import { jsonLine, print, printError, printResult, withProgress } from '../output.js';
-import { collectPairs, parseDuration, parseTime } from '../values.js';
+import { collectPairs, parseDurationOption, parseTime } from '../values.js';
 
-/** The HTTP API's limit for one body. */
-const BODY_BYTES_MAX = 1024 * 1024;
 /** Headers repeat in every message of a request. This leaves room for its bodies within the API's 8 MiB. */
 const BATCH_HEADER_BYTES_MAX = 4 * 1024 * 1024;
 /** How long a request is repeated while the server reports some of its messages as retryable. */
@@ -53,7 +53,7 @@ export function register(program: Command): void {
     .argument('[body]', 'The body. Without it, standard input is sent byte for byte.')
     .option('--key <key>', 'Messages with the same key are handled in order.')
     .option('--header <name=value>', 'Attach a header. May be repeated.', collectPairs)
-    .option('--delay <duration>', 'Deliver the message after this time.', parseDuration)
+    .option('--delay <duration>', 'Deliver the message after this time.', parseDurationOption)
     .addOption(new Option('--at <time>', 'Deliver it at this RFC 3339 time.').argParser(parseTime).conflicts('delay'))
     .option('--dedup-id <id>', 'The queue ignores later sends with this id during its deduplication window.')
     .addOption(new Option('--lines', 'Send each line of standard input that is not empty.').conflicts('dedupId'))

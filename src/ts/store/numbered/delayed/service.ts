@@ -1,3 +1,4 @@
+import { DELAY_MS_MAX } from '../../../common/api_limits.js';
 import { assert, PhxError } from '../../../errors.js';
 import type { ReplicatedLog } from '../../../paxos/replicated_log.js';
 import { ItemScan } from '../../../protocol/add_request.js';
@@ -12,9 +13,6 @@ import type { StoreStateMachine } from '../../state/state_machine.js';
 import { encodeDelay, type ItemToDelay } from './command.js';
 import { DELAY_FEATURE, type DelayResult } from './feature.js';
 import { delayedBytes } from './state.js';
-
-/** The longest allowed delay: 366 days. */
-export const DELAY_MS_MAX = 366 * 24 * 3_600_000;
 
 /** Dependencies of {@link delayItems}. */
 export interface DelayDependencies {

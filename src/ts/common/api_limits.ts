@@ -1,0 +1,36 @@
+/** The limits of the HTTP API. This file imports nothing, so that the server, the SDK, the CLI and the console share it. */
+
+const KIB = 1024;
+const MIB = 1024 * KIB;
+
+/** Maximum number of partitions of a named queue. */
+export const PARTITIONS_MAX = 64;
+/** Maximum number of lease groups of a queue. */
+export const GROUPS_MAX = 32;
+/** Maximum length of the name of a queue or a group. */
+export const NAME_LENGTH_MAX = 80;
+/** Maximum size of a key, a `dedup_id` or a request id. */
+export const KEY_BYTES_MAX = 256;
+/** Maximum size of the body of a message. */
+export const BODY_BYTES_MAX = MIB;
+/** Maximum size of the headers of a message. */
+export const HEADERS_BYTES_MAX = 64 * KIB;
+/** Each header counts with this overhead, which bounds the number of headers. */
+export const HEADER_OVERHEAD_BYTES = 8;
+/** Maximum number of messages or receipts in one request or reply. */
+export const BATCH_MESSAGES_MAX = 1_000;
+/** Maximum size of the messages in one request or reply. A reply always has space for one message. */
+export const BATCH_BYTES_MAX = 8 * MIB;
+/** Maximum size of the error text of a nack. */
+export const REASON_BYTES_MAX = KIB;
+/** The longest wait of a receive. */
+export const RECEIVE_WAIT_MS_MAX = 60_000;
+/** The longest lease: 12 hours. */
+export const LEASE_MS_MAX = 12 * 3_600_000;
+/** The longest delay of a message: 366 days. */
+export const DELAY_MS_MAX = 366 * 24 * 3_600_000;
+/**
+ * A store remembers this many sequence numbers of one producer in one partition, from the oldest unfinished one on.
+ * Replicas apply this limit, so changing it needs a new feature level.
+ */
+export const WINDOW_MESSAGES_MAX = 16_384;
