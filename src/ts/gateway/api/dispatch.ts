@@ -1,6 +1,5 @@
 /** Serves the route table: admits a request, checks its caller and its fields, runs its handler and replies. */
 import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
-import { hasReason } from '../../protocol/queues/errors.js';
 import { sendError } from './error_replies.js';
 import { parseJsonBody } from './json_body.js';
 import { ApiError } from './problem.js';
@@ -57,7 +56,7 @@ export function addRoutes(scope: FastifyInstance, context: GatewayContext, authe
       if (result !== reply) sendResult(reply, exchange, result);
     } catch (error) {
       if (context.traffic.is_closing) reply.header('connection', 'close');
-      sendError(reply, withField(error, route), context.logger);
+      sendError(reply, error, context.logger);
     } finally {
       exchange.end();
     }
@@ -88,13 +87,4 @@ function sendResult(reply: FastifyReply, exchange: Exchange, result: unknown): v
     exchange.count(bytes.length);
     reply.header('content-type', 'application/json; charset=utf-8').send(bytes);
   }
-}
-
-/** A store names an invalid field only in its text, possibly in the singular and after the quoted name of a queue. */
-function withField(error: unknown, { body, query }: Route): unknown {
-  if (!hasReason(error, 'invalid_argument', 'queue_exists', 'too_many_groups') || error.outcome_unknown) return error;
-  const fields = Object.keys({ ...body?.properties, ...query?.properties });
-  const words = error.message.replace(/"[^"]*"/g, '').split(/\W+/);
-  const field = [...words, ...words.map((word) => `${word}s`)].find((word) => fields.includes(word));
-  return new ApiError(error.reason, error.message, field);
 }

@@ -15,7 +15,8 @@ const OK = { ok: true };
 const batchSize = (description: string) =>
   Type.Integer({ minimum: 1, maximum: BATCH_MESSAGES_MAX, default: 1, description });
 
-const Received = Type.Object(
+/** The schema of a message in the reply to a receive. */
+export const Received = Type.Object(
   {
     ...MESSAGE_FIELDS,
     receipt: Type.String({ description: 'Settles this delivery.' }),

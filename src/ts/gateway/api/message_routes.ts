@@ -21,7 +21,8 @@ const Status = Type.Object({
   attempts: Count,
   reason: Type.Optional(Type.String({ description: 'The last error of a dead letter.' })),
 });
-const Page = Type.Object({
+/** The schema of a page of messages. */
+export const Page = Type.Object({
   messages: Type.Array(Type.Object({ ...MESSAGE_FIELDS, ...Status.properties }, { title: 'ListedMessage' })),
   next: Next,
 });

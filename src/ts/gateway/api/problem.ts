@@ -100,19 +100,25 @@ export function invalidField(field: string, rule: string): ApiError {
 
 /** Describes a caught value. An unexpected one gives the code `internal`, and its text is not disclosed. */
 export function problemOf(error: unknown): Problem {
-  if (error instanceof QueueError) return problem(error.reason, error.message, error.outcome_unknown);
-  if (error instanceof ApiError) {
-    const document = problem(error.code, error.message, false);
-    return error.field === undefined ? document : { field: error.field, ...document };
-  }
+  if (error instanceof QueueError) return problem(error.reason, error.message, error.outcome_unknown, error.field);
+  if (error instanceof ApiError) return problem(error.code, error.message, false, error.field);
   if (error instanceof PhxError && (error.code === 'CLOSED' || error.code === 'ABORTED')) {
     return problem('unavailable', 'the server is shutting down: try again, or use another node', true);
   }
   return problem('internal', 'the server failed unexpectedly: see its log', true);
 }
 
-function problem(code: ProblemCode, detail: string, outcome_unknown: boolean): Problem {
+function problem(code: ProblemCode, detail: string, outcome_unknown: boolean, field?: string): Problem {
   const status = PROBLEM_STATUS[code];
   const retryable = RETRYABLE_STATUSES.includes(status);
-  return { type: 'about:blank', title: STATUS_CODES[status] ?? '', status, code, detail, retryable, outcome_unknown };
+  const document = {
+    type: 'about:blank',
+    title: STATUS_CODES[status] ?? '',
+    status,
+    code,
+    detail,
+    retryable,
+    outcome_unknown,
+  };
+  return field === undefined ? document : { field, ...document };
 }

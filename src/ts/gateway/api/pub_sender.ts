@@ -13,20 +13,14 @@ import { checkBatch } from '../../protocol/queues/limits.js';
 import { RetCode } from '../../protocol/ret_code.js';
 import { EnqueueError } from '../../store_client/enqueue_error.js';
 import { TIMEOUT_MS } from '../../store_client/queues/connection.js';
-import type { OutgoingMessage, SendResult } from '../../store_client/queues/sender.js';
+import type { SendResult } from '../../store_client/queues/sender.js';
+import type { ApiMessage } from './send.js';
 
 /** The configuration files that define the pubs. */
 export interface PubFiles {
   readonly global_config_path: string;
   /** The name of the topic. */
   readonly topic: string;
-}
-
-/** A message that the API has checked. */
-export interface ApiMessage extends OutgoingMessage {
-  readonly body: Uint8Array;
-  readonly headers: readonly { readonly name: string; readonly value: Uint8Array }[];
-  readonly handle_id: number | undefined;
 }
 
 interface OpenProducer {

@@ -3,7 +3,7 @@ import { isDeepStrictEqual } from 'node:util';
 import type { QueueEntry } from '../../protocol/messages.js';
 import { hasReason } from '../../protocol/queues/errors.js';
 import { BATCH_MESSAGES_MAX, GROUPS_MAX } from '../../protocol/queues/limits.js';
-import { pubIdOfName, settingsOf } from '../../protocol/queues/settings.js';
+import { settingsOf } from '../../protocol/queues/settings.js';
 import type { NewQueueSettings } from '../../store_client/queues/catalog_client.js';
 import type { QueueClient } from '../../store_client/queues/queue_client.js';
 import { requireRight } from './dispatch.js';
@@ -66,10 +66,7 @@ const createQueue = route({
     const settings = { ...settingsFromJson(json), ...(groups !== undefined && { groups }) };
     if (!caller.may('admin', params.queue)) return describe(client, await confirmQueue(call, params.queue, settings));
     if (json.dead_letter_queue) requireRight(caller, 'send', json.dead_letter_queue);
-    const { queue, created } = await client.catalog.createQueue(params.queue, settings).catch((error: unknown) => {
-      const is_reserved = hasReason(error, 'invalid_argument') && pubIdOfName(params.queue) !== null;
-      throw is_reserved && error.message.includes('pub-N') ? new ApiError(error.reason, error.message, 'queue') : error;
-    });
+    const { queue, created } = await client.catalog.createQueue(params.queue, settings);
     reply.code(created ? 201 : 200);
     return describe(client, queue);
   },

@@ -1,15 +1,16 @@
 /** The routes that send messages. */
 import { createHash } from 'node:crypto';
 import { DELAY_MS_MAX } from '../../protocol/limits.js';
+import type { QueueEntry } from '../../protocol/messages.js';
 import { hasReason, QueueError } from '../../protocol/queues/errors.js';
-import { BATCH_MESSAGES_MAX, BODY_BYTES_MAX, checkMessage } from '../../protocol/queues/limits.js';
+import { BATCH_MESSAGES_MAX, BODY_BYTES_MAX } from '../../protocol/queues/limits.js';
 import type { ProducerSequence, SendResult } from '../../store_client/queues/sender.js';
 import { duration, instant, parseInstant, QueueParams, shortText } from './fields.js';
 import { memberPath } from './json_body.js';
 import { ApiError, invalidField, Problem, problemOf } from './problem.js';
-import type { ApiMessage } from './pub_sender.js';
 import { type Call, type Route, route } from './route.js';
 import { type Static, Type } from './schema.js';
+import { type ApiMessage, sendMessages, toApiMessage } from './send.js';
 
 /** Maximum size of the JSON text of a send. Escapes and base64 make it larger than the messages. */
 const SEND_JSON_BYTES_MAX = 32 * 1024 * 1024;
@@ -63,7 +64,7 @@ const Sent = Type.Object({
   duplicate: Type.Boolean({ description: 'Whether the queue already had the message, whose id this is.' }),
 });
 
-const sendMessages = route({
+const sendJson = route({
   method: 'POST',
   url: '/v1/queues/:queue/messages',
   name: 'sendMessages',
@@ -113,28 +114,29 @@ const sendRaw = route({
 });
 
 /** The routes of this file. */
-export const SEND_ROUTES: readonly Route[] = [sendMessages, sendRaw];
+export const SEND_ROUTES: readonly Route[] = [sendJson, sendRaw];
 
 /** `pathOf` returns the place of a message in the request. */
 async function send(
-  { client, pubs, params }: Call<Static<typeof QueueParams>>,
+  call: Call<Static<typeof QueueParams>>,
   messages: readonly ApiMessage[],
   pathOf: (at: number) => string,
   producer?: Static<typeof Producer>,
 ): Promise<SendResult[]> {
-  const sequence = producer && toSequence(producer);
-  const queue = await client.catalog.withQueue(params.queue, undefined, async (entry) => entry);
-  const is_pub = queue.pub_id !== 0;
-  const unsupported = is_pub ? 'dedup_id' : 'handle_id';
-  const at = messages.findIndex((message) => message[unsupported] !== undefined);
-  if (at !== -1) {
-    const rule = `${is_pub ? 'does not apply' : 'applies only'} to a pub from the configuration files`;
-    throw invalidField(memberPath(pathOf(at), unsupported), rule);
-  }
-  if (!is_pub) return client.send(params.queue, messages, { producer: sequence });
-  if (producer?.repeated !== true) return pubs.send(queue, messages);
-  const problem = `an earlier attempt may have stored messages, and the pub "${queue.name}" cannot recognize a repetition`;
-  throw new ApiError('not_repeatable', `${problem}: send them again only if a duplicate does no harm`);
+  const checkQueue = ({ name, pub_id }: QueueEntry): void => {
+    const is_pub = pub_id !== 0;
+    const unsupported = is_pub ? 'dedup_id' : 'handle_id';
+    const at = messages.findIndex((message) => message[unsupported] !== undefined);
+    if (at !== -1) {
+      const rule = `${is_pub ? 'does not apply' : 'applies only'} to a pub from the configuration files`;
+      throw invalidField(memberPath(pathOf(at), unsupported), rule);
+    }
+    if (!is_pub || producer?.repeated !== true) return;
+    const problem = `an earlier attempt may have stored messages, and the pub "${name}" cannot recognize a repetition`;
+    throw new ApiError('not_repeatable', `${problem}: send them again only if a duplicate does no harm`);
+  };
+  const options = { producer: producer && toSequence(producer), checkQueue };
+  return (await sendMessages(call, call.params.queue, messages, options)).results;
 }
 
 /** Converts and checks the message at `path` of the request. */
@@ -143,13 +145,12 @@ function toMessage(json: Static<typeof NewMessage>, path: string, body = bodyOf(
   const headers = headersOf(json, path);
   const message = { body, key, headers, dedup_id, delay_ms, deliver_at_ms: deliverAtMs(json, path), handle_id };
   try {
-    checkMessage(message);
+    return toApiMessage(message);
   } catch (error) {
     if (!(error instanceof QueueError)) throw error;
-    const [name = 'headers'] = /\b(?:key|dedup_id|body)\b/.exec(error.message) ?? [];
-    throw new ApiError(error.reason, path === '' ? error.message : `${path}: ${error.message}`, memberPath(path, name));
+    const field = memberPath(path, error.field ?? 'body');
+    throw new ApiError(error.reason, path === '' ? error.message : `${path}: ${error.message}`, field);
   }
-  return message;
 }
 
 function bodyOf({ body, body_base64 }: Static<typeof NewMessage>, path: string): Buffer {

@@ -2,9 +2,9 @@
 import { createHash } from 'node:crypto';
 import type { MessageHeader } from '../../protocol/messages.js';
 import { parseMessageId } from '../../protocol/queues/ids.js';
-import { BODY_BYTES_MAX, checkMessage } from '../../protocol/queues/limits.js';
-import type { ApiMessage } from '../api/pub_sender.js';
+import { BODY_BYTES_MAX } from '../../protocol/queues/limits.js';
 import { Type } from '../api/schema.js';
+import { type ApiMessage, sendMessages, toApiMessage } from '../api/send.js';
 import { type Action, queueAction, type SqsCall, type Structure, structure } from './action.js';
 import { type Outcome, onlyOutcome, runBatch, runValid } from './batch.js';
 import { checkParameter, required, SqsError } from './errors.js';
@@ -57,11 +57,8 @@ export const SEND_ACTIONS: Readonly<Record<string, Action>> = { SendMessage, Sen
 async function send({ context, queues, name }: SqsCall, entries: readonly NewMessage[]): Promise<Outcome[]> {
   const queue = await queues.recent(name);
   const store = async (valid: Prepared[]): Promise<Map<Prepared, Outcome>> => {
-    const { client, pubs } = context;
     const messages = valid.map(({ message }) => message);
-    const results = await (queue.entry.pub_id === 0 ? client.send(name, messages) : pubs.send(queue.entry, messages));
-    // The send may have found that the queue was created again.
-    const entry = await client.catalog.withQueue(name, undefined, async (cached) => cached).catch(() => queue.entry);
+    const { queue: entry, results } = await sendMessages(context, name, messages);
     const outcomes = new Map<Prepared, Outcome>();
     for (const [at, prepared] of valid.entries()) {
       const result = results[at];
@@ -97,8 +94,7 @@ function prepare(queue: SqsQueue, input: NewMessage): Prepared {
   checkParameter(is_trace, 'the only system attribute is AWSTraceHeader, of type String');
   const headers = [...attributes, ...system.map((each) => ({ ...each, name: SYSTEM_HEADERS.trace }))].map(toHeader);
   const fields = isFifo(queue.entry.name) ? fifoFields(queue, input, body) : standardFields(input, headers);
-  const message = { body, headers, handle_id: undefined, ...fields };
-  checkMessage(message);
+  const message = toApiMessage({ body, headers, handle_id: undefined, ...fields });
   const digests = {
     MD5OfMessageBody: md5OfBody(body),
     MD5OfMessageAttributes: md5OfAttributes(attributes),

@@ -41,12 +41,15 @@ export class QueueError extends PhxError {
   readonly reason: QueueErrorReason;
   /** Whether the operation may have taken effect, or may still do so. */
   readonly outcome_unknown: boolean;
+  /** The field of the HTTP API whose value caused the failure, if there is one. */
+  readonly field: string | undefined;
 
-  constructor(reason: QueueErrorReason, detail: string, outcome_unknown = false) {
+  constructor(reason: QueueErrorReason, detail: string, outcome_unknown = false, field?: string) {
     super('QUEUE', detail, { retryable: RETRYABLE[reason] });
     this.name = 'QueueError';
     this.reason = reason;
     this.outcome_unknown = outcome_unknown;
+    this.field = field;
   }
 }
 
@@ -60,13 +63,18 @@ export function hasReason(error: unknown, ...reasons: readonly QueueErrorReason[
   return error instanceof QueueError && reasons.includes(error.reason);
 }
 
-/** Throws `invalid_argument` with this detail unless the condition holds. */
-export function checkArgument(condition: boolean, detail: string): asserts condition {
-  if (!condition) throw new QueueError('invalid_argument', detail);
+/** Throws `invalid_argument` with this detail and field unless the condition holds. */
+export function checkArgument(condition: boolean, detail: string, field?: string): asserts condition {
+  if (!condition) throw new QueueError('invalid_argument', detail, false, field);
 }
 
-/** Throws `invalid_argument` unless `value` is an integer from `min` to `max`. */
+/** Throws `invalid_argument` for the field `name` unless `value` is an integer from `min` to `max`. */
 export function checkInteger(name: string, value: number, min: number, max = Number.MAX_SAFE_INTEGER): void {
   if (Number.isInteger(value) && value >= min && value <= max) return;
-  throw new QueueError('invalid_argument', `${name} must be an integer from ${min} to ${max}, but is ${value}`);
+  throw new QueueError(
+    'invalid_argument',
+    `${name} must be an integer from ${min} to ${max}, but is ${value}`,
+    false,
+    name,
+  );
 }

@@ -74,8 +74,8 @@ export function allows(grants: readonly Grant[], right: Right | 'any', queue?: s
 export function checkNewKey({ name, digest, grants, expires_at_ms, rate_per_s }: KeyEntry): void {
   const rule = 'must have 1 to 63 characters from A-Z, a-z, 0-9, ".", "_" and "-", and must not begin with a dot';
   // A name is too short to be a secret that was pasted in the wrong place.
-  checkArgument(isValidName(name) && name.length < 64, `the name of a key ${rule}`);
-  checkArgument(!KEY_ID.test(name), 'the name of a key must not look like an id');
+  checkArgument(isValidName(name) && name.length < 64, `the name of a key ${rule}`, 'name');
+  checkArgument(!KEY_ID.test(name), 'the name of a key must not look like an id', 'name');
   checkArgument(digest.length === DIGEST_BYTES, `the digest of a key must have ${DIGEST_BYTES} bytes`);
   checkInteger('the number of grants', grants.length, 1, GRANTS_MAX);
   for (const { right, queues } of grants) {
@@ -83,12 +83,15 @@ export function checkNewKey({ name, digest, grants, expires_at_ms, rate_per_s }:
     checkArgument(
       queues === '*' || isValidName(queues.replace(/\*$/, '')),
       'the queues of a grant must be a name, a prefix followed by "*", or "*" alone',
+      'grants',
     );
   }
-  checkInteger('expires_at_ms', expires_at_ms, 0, INSTANT_MS_MAX);
+  const is_instant = Number.isInteger(expires_at_ms) && expires_at_ms >= 0 && expires_at_ms <= INSTANT_MS_MAX;
+  checkArgument(is_instant, 'the expiry of a key must be a time from 1970 to 9999', 'expires_at');
   const { min, max } = KEY_RATE_PER_S;
   checkArgument(
     rate_per_s === 0 || (rate_per_s >= min && rate_per_s <= max),
     `rate_per_s must be 0 (unlimited) or from ${min} to ${max}, but is ${rate_per_s}`,
+    'rate_per_s',
   );
 }

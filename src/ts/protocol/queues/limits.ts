@@ -27,10 +27,11 @@ export function checkKey(name: string, text: string): void {
   if (text === '') return;
   // A UTF-16 unit takes at most three bytes, so a short text needs no measuring.
   if (text.length > KEY_BYTES_MAX / 3 && Buffer.byteLength(text) > KEY_BYTES_MAX) {
-    throw new QueueError('invalid_argument', `${name} must not exceed ${KEY_BYTES_MAX} bytes`);
+    throw new QueueError('invalid_argument', `${name} must not exceed ${KEY_BYTES_MAX} bytes`, false, name);
   }
   // UTF-8 encodes every unpaired surrogate alike, which would make different texts equal.
-  if (UNPAIRED_SURROGATE.test(text)) throw new QueueError('invalid_argument', `${name} must be valid Unicode`);
+  if (UNPAIRED_SURROGATE.test(text))
+    throw new QueueError('invalid_argument', `${name} must be valid Unicode`, false, name);
 }
 
 /** Checks a message against the limits, and returns its size. Throws QueueError. */
@@ -44,11 +45,11 @@ export function checkMessage(message: Init<QueueMessage>): number {
   const body_bytes = body?.length ?? 0;
   let header_bytes = 0;
   for (const { name = '', type = '', value } of headers) {
-    checkArgument(name !== '', 'every header needs a name');
+    checkArgument(name !== '', 'every header needs a name', 'headers');
     header_bytes += HEADER_OVERHEAD_BYTES + Buffer.byteLength(name) + Buffer.byteLength(type) + (value?.length ?? 0);
   }
-  checkSize('the body', body_bytes, BODY_BYTES_MAX);
-  checkSize('the headers', header_bytes, HEADERS_BYTES_MAX);
+  checkSize('body', body_bytes, BODY_BYTES_MAX);
+  checkSize('headers', header_bytes, HEADERS_BYTES_MAX);
   return body_bytes + header_bytes;
 }
 
@@ -59,7 +60,12 @@ export function checkBatch(count: number, bytes = 0): void {
   throw new QueueError('request_too_large', `a request may have at most ${limit}: split it`);
 }
 
-function checkSize(part: string, bytes: number, bytes_max: number): void {
+function checkSize(field: string, bytes: number, bytes_max: number): void {
   if (bytes <= bytes_max) return;
-  throw new QueueError('message_too_large', `${part} of a message may have ${bytes_max} bytes, but has ${bytes}`);
+  throw new QueueError(
+    'message_too_large',
+    `the ${field} of a message may have ${bytes_max} bytes, but has ${bytes}`,
+    false,
+    field,
+  );
 }

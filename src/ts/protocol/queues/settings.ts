@@ -63,9 +63,9 @@ export function pubIdOfName(name: string): number | null {
 }
 
 /** Throws `invalid_argument` unless `name` is a valid name for a queue or a group. */
-export function checkName(kind: 'queue' | 'group', name: string): void {
+export function checkName(kind: 'queue' | 'group', name: string, field?: string): void {
   const rule = 'must have 1 to 80 characters from A-Z, a-z, 0-9, ".", "_" and "-", and must not begin with a dot';
-  checkArgument(isValidName(name), `the name of a ${kind} ${rule}`);
+  checkArgument(isValidName(name), `the name of a ${kind} ${rule}`, field);
 }
 
 /** Throws `invalid_argument` if a name is not a setting, or if a value is outside the range of its setting. */
@@ -79,14 +79,16 @@ export function checkSettings(settings: Partial<QueueSettings>): void {
   checkArgument(
     rate_per_s === 0 || (rate_per_s >= RATE_PER_S_MIN && rate_per_s <= RATE_PER_S_MAX),
     `rate_per_s must be 0 (unlimited) or from ${RATE_PER_S_MIN} to ${RATE_PER_S_MAX}, but is ${rate_per_s}`,
+    'rate_per_s',
   );
-  if (dead_letter_queue !== '') checkName('queue', dead_letter_queue);
+  if (dead_letter_queue !== '') checkName('queue', dead_letter_queue, 'dead_letter_queue');
   const tag_bytes = tags.reduce((sum, { name, value }) => sum + Buffer.byteLength(name + value), 0);
   const names = new Set(tags.map(({ name }) => name));
-  checkArgument(names.size === tags.length && !names.has(''), 'every tag needs a name of its own');
+  checkArgument(names.size === tags.length && !names.has(''), 'every tag needs a name of its own', 'tags');
   checkArgument(
     tags.length <= TAGS_MAX && tag_bytes <= TAGS_BYTES_MAX,
     `a queue may have at most ${TAGS_MAX} tags with ${TAGS_BYTES_MAX} bytes in all`,
+    'tags',
   );
 }
 

@@ -75,6 +75,6 @@ function failureReply(error: unknown): RpcAnswer {
     return { result: code, body: [encode('QueueFailure', { redirect_addr: redirect ?? undefined })] };
   }
   if (!(error instanceof QueueError)) throw error;
-  const { reason, message: detail, outcome_unknown } = error;
-  return { result: RetCode.QUEUE, body: [encode('QueueFailure', { reason, detail, outcome_unknown })] };
+  const { reason, message: detail, outcome_unknown, field } = error;
+  return { result: RetCode.QUEUE, body: [encode('QueueFailure', { reason, detail, outcome_unknown, field })] };
 }

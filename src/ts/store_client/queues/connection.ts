@@ -203,7 +203,7 @@ export class QueueConnection {
       const is_safe = !(outcome_unknown && UNREPEATABLE_METHODS.has(method));
       const give_up_ms = outcome_unknown ? until_ms : Math.min(until_ms, patient_until_ms);
       if (!is_transient || !is_safe || now_ms + wait_ms >= give_up_ms) {
-        throw new QueueError(outcome.reason, outcome.message, outcome_unknown);
+        throw new QueueError(outcome.reason, outcome.message, outcome_unknown, outcome.field);
       }
       await sleep(this.environment, wait_ms);
     }
@@ -246,8 +246,13 @@ export class QueueConnection {
 
 function failureOf({ result, body }: RpcReply, store_id: number): QueueError {
   if (result === RetCode.QUEUE) {
-    const { reason, detail, outcome_unknown } = decode('QueueFailure', body);
-    return new QueueError(isKnownReason(reason) ? reason : 'invalid_argument', detail, outcome_unknown);
+    const { reason, detail, outcome_unknown, field } = decode('QueueFailure', body);
+    return new QueueError(
+      isKnownReason(reason) ? reason : 'invalid_argument',
+      detail,
+      outcome_unknown,
+      field || undefined,
+    );
   }
   const detail = `store ${store_id} replied ${retCodeName(result)}`;
   if (result === RetCode.PROPOSE_FAST_REJECT) return new QueueError('overloaded', `store ${store_id} is overloaded`);

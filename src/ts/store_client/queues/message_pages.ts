@@ -46,7 +46,7 @@ export async function readPage(
 ): Promise<MessagePage> {
   const { state = 'ready', key, after = '', limit = PAGE_SIZE } = options;
   checkInteger('limit', limit, 1, BATCH_MESSAGES_MAX);
-  checkArgument(/^(?:\d{1,4}-\d{1,16})?$/.test(after), 'after must be the next of an earlier page');
+  checkArgument(/^(?:\d{1,4}-\d{1,16})?$/.test(after), 'after must be the next of an earlier page', 'after');
   const messages: MessagePage['messages'] = [];
   let [index = 0, position = 0] = after.split('-').map(Number);
   let bytes = 0;

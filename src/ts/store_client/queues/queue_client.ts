@@ -2,8 +2,10 @@
  * This folder holds the client of named queues: it finds the catalog and the masters of partitions, and hides
  * failovers. Stores use its connection to call each other.
  */
+
 import { type Environment, PROCESS_ENVIRONMENT } from '../../common/environment.js';
 import type { TlsSettings } from '../../common/net/tls_settings.js';
+import type { QueueEntry } from '../../protocol/messages.js';
 import { RpcClient } from '../../rpc/client/client.js';
 import { AdminClient } from './admin_client.js';
 import { CatalogClient } from './catalog_client.js';
@@ -62,6 +64,11 @@ export class QueueClient {
   /** Sends messages, and resolves to the outcome of each once it is durable. */
   send(queue: string, messages: readonly OutgoingMessage[], options?: SendOptions): Promise<SendResult[]> {
     return this.#sender.send(queue, messages, options);
+  }
+
+  /** Like `send`, for messages that have passed `checkMessage` and `checkBatch`. Call it inside `catalog.withQueue`. */
+  sendChecked(queue: QueueEntry, messages: readonly OutgoingMessage[], options: SendOptions): Promise<SendResult[]> {
+    return this.#sender.sendChecked(queue, messages, options);
   }
 
   /** Leases messages, and waits for some if `wait_ms` is set. */

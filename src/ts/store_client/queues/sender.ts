@@ -66,37 +66,46 @@ export class PartitionSender {
    * Resolves to the outcome of each message. Rejects, and sends nothing, if a message is invalid or there is no queue.
    */
   async send(name: string, messages: readonly OutgoingMessage[], options: SendOptions = {}): Promise<SendResult[]> {
+    checkBatch(
+      messages.length,
+      messages.reduce((sum, message) => sum + checkMessage(message), 0),
+    );
+    return this.#catalog.withQueue(name, options, (queue) => this.sendChecked(queue, messages, options));
+  }
+
+  /** Like `send`, for messages that have passed `checkMessage` and `checkBatch`. Call it inside `withQueue`. */
+  async sendChecked(
+    queue: QueueEntry,
+    messages: readonly OutgoingMessage[],
+    options: SendOptions,
+  ): Promise<SendResult[]> {
     const { producer } = options;
-    const bytes = messages.reduce((sum, message) => sum + checkMessage(message), 0);
-    checkBatch(messages.length, bytes);
     if (producer !== undefined) checkProducer(producer);
+    if (queue.pub_id !== 0) {
+      throw new QueueError('defined_in_files', `"${queue.name}" is a pub: send to it with a Producer`);
+    }
     const first_number = producer?.first_sequence ?? this.#count + 1;
     this.#count += messages.length;
-    return this.#catalog.withQueue(name, options, async (queue) => {
-      if (queue.pub_id !== 0) {
-        throw new QueueError('defined_in_files', `"${name}" is a pub: send to it with a Producer`);
-      }
-      const results = new Array<SendResult>(messages.length);
-      const parts = split(queue, messages, producer?.id ?? this.#producer_id, first_number);
-      const calls = Array.from(parts, async ([index, part]) => {
-        try {
-          const { ids, duplicates } = await this.#sendPart(queue, index, part, options);
-          const idOf = messageIdFormatter(queue, index);
-          for (const [at, position] of part.positions.entries()) {
-            // The client's own retry is no duplicate from the caller's point of view.
-            const is_identified = producer !== undefined || Boolean(part.messages[at]?.dedup_id);
-            results[position] = { id: idOf(ids[at] ?? 0), duplicate: is_identified && duplicates[at] === true };
-          }
-        } catch (error) {
-          if (!(error instanceof QueueError) || error.reason === 'queue_not_found') throw error;
-          // The send cannot start again with a fresh entry, because other partitions may have stored their parts.
-          if (error.reason === 'wrong_store') this.#catalog.forget(name);
-          for (const position of part.positions) results[position] = { error };
+    const results = new Array<SendResult>(messages.length);
+    const parts = split(queue, messages, producer?.id ?? this.#producer_id, first_number);
+    const calls = Array.from(parts, async ([index, part]) => {
+      try {
+        const { ids, duplicates } = await this.#sendPart(queue, index, part, options);
+        const idOf = messageIdFormatter(queue, index);
+        for (const [at, position] of part.positions.entries()) {
+          // The client's own retry is no duplicate from the caller's point of view.
+          const is_identified = producer !== undefined || Boolean(part.messages[at]?.dedup_id);
+          results[position] = { id: idOf(ids[at] ?? 0), duplicate: is_identified && duplicates[at] === true };
         }
-      });
-      await Promise.all(calls);
-      return results;
+      } catch (error) {
+        if (!(error instanceof QueueError) || error.reason === 'queue_not_found') throw error;
+        // The send cannot start again with a fresh entry, because other partitions may have stored their parts.
+        if (error.reason === 'wrong_store') this.#catalog.forget(queue.name);
+        for (const position of part.positions) results[position] = { error };
+      }
     });
+    await Promise.all(calls);
+    return results;
   }
 
   async #sendPart(queue: QueueEntry, index: number, part: Part, options: SendOptions): Promise<SendResponse> {

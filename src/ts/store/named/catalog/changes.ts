@@ -48,13 +48,14 @@ export function createQueue(directory: Directory, stores: readonly StoreEntry[],
     checkMatch(directory.describe(existing), queue);
     return existing;
   }
-  checkArgument(pubIdOfName(name) === null, 'names of the form pub-N are reserved for the pubs in the files');
+  checkArgument(pubIdOfName(name) === null, 'names of the form pub-N are reserved for the pubs in the files', 'queue');
   const settings = { ...DEFAULT_SETTINGS, ...queue.settings };
   checkDeadLetterQueue(directory, name, settings.dead_letter_queue);
   checkCapacity(directory.catalog, 1, settings.partitions);
   const partitions = placePartitions(directory.catalog, stores, settings.partitions);
   let entry: QueueEntry = { ...blankEntry(name), state: EntryState.CREATING, settings, partitions };
-  for (const group of new Set(groups ?? [DEFAULT_GROUP])) entry = withNewGroup(entry, { ...NEW_GROUP, name: group });
+  for (const group of new Set(groups ?? [DEFAULT_GROUP]))
+    entry = withNewGroup(entry, { ...NEW_GROUP, name: group }, 'groups');
   return entry;
 }
 
@@ -67,7 +68,11 @@ export function updateQueue(directory: Directory, entry: QueueEntry, changes: Pa
   const kept = tags.some(({ name }) => name === SQS_TAG) ? [] : before.tags.filter(({ name }) => name === SQS_TAG);
   const settings = { ...before, ...changes, tags: [...tags, ...kept] };
   checkSettings(settings);
-  checkArgument(settings.partitions === before.partitions, 'the number of partitions is fixed when a queue is created');
+  checkArgument(
+    settings.partitions === before.partitions,
+    'the number of partitions is fixed when a queue is created',
+    'partitions',
+  );
   if (isDeepStrictEqual(settings, before)) return entry;
   checkDeadLetterQueue(directory, entry.name, settings.dead_letter_queue);
   return updated(entry, { settings });
@@ -152,10 +157,10 @@ function withGroup(entry: QueueEntry, group: GroupEntry): QueueEntry {
   return updated(entry, { groups: entry.groups.map((each) => (each.group_id === group.group_id ? group : each)) });
 }
 
-function withNewGroup(entry: QueueEntry, group: GroupEntry): QueueEntry {
+function withNewGroup(entry: QueueEntry, group: GroupEntry, field?: string): QueueEntry {
   checkName('group', group.name);
   if (entry.groups.length === GROUPS_MAX) {
-    throw new QueueError('too_many_groups', `a queue may have at most ${GROUPS_MAX} lease groups`);
+    throw new QueueError('too_many_groups', `a queue may have at most ${GROUPS_MAX} lease groups`, false, field);
   }
   const group_id = entry.last_group_id + 1;
   return updated(entry, { last_group_id: group_id, groups: [...entry.groups, { ...group, group_id }] });
@@ -181,18 +186,31 @@ function checkMatch(entry: QueueEntry, { settings, groups }: NewQueue): void {
   const group = groups?.find((name) => !entry.groups.some((each) => each.name === name));
   if (setting === undefined && group === undefined) return;
   const difference = setting === undefined ? 'without one of the given groups' : `with a different ${setting[0]}`;
-  throw new QueueError('queue_exists', `queue "${entry.name}" exists ${difference}: update it, or use another name`);
+  throw new QueueError(
+    'queue_exists',
+    `queue "${entry.name}" exists ${difference}: update it, or use another name`,
+    false,
+    setting?.[0] ?? 'groups',
+  );
 }
 
 function checkDeadLetterQueue(directory: Directory, source: string, name: string): void {
   if (name === '') return;
-  checkArgument(name !== source, 'a queue cannot be its own dead_letter_queue');
+  checkArgument(name !== source, 'a queue cannot be its own dead_letter_queue', 'dead_letter_queue');
   const target = directory.show(name);
-  checkArgument(target?.pub_id === 0, `the dead_letter_queue "${name}" must be an existing named queue`);
+  checkArgument(
+    target?.pub_id === 0,
+    `the dead_letter_queue "${name}" must be an existing named queue`,
+    'dead_letter_queue',
+  );
   // In a cycle, a message that always fails would never come to rest.
   const passed = new Set<string>();
   for (let next = name; next !== '' && !passed.has(next); next = deadLetterQueueOf(directory, next)) {
-    checkArgument(next !== source, `the dead letters of "${name}" already move to "${source}", which would be a cycle`);
+    checkArgument(
+      next !== source,
+      `the dead letters of "${name}" already move to "${source}", which would be a cycle`,
+      'dead_letter_queue',
+    );
     passed.add(next);
   }
 }

@@ -27,7 +27,7 @@ export function createKey(keys: KeyTable, key: KeyEntry, now_ms: number): KeyEnt
     if (existing.revoked_at_ms === 0 && isDeepStrictEqual(termsOf(existing), termsOf(entry))) return null;
     throw new QueueError('key_exists', `this secret has been used for key ${existing.id}: use a new one`);
   }
-  checkArgument(stateOfKey(entry, now_ms) === 'active', 'the expiry of a new key must be in the future');
+  checkArgument(stateOfKey(entry, now_ms) === 'active', 'the expiry of a new key must be in the future', 'expires_at');
   const unrevoked = keys.entries().filter(({ revoked_at_ms }) => revoked_at_ms === 0);
   const namesake = unrevoked.find(({ name }) => name === entry.name);
   if (namesake !== undefined) {
