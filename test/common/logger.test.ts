@@ -1,7 +1,9 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import test from 'ava';
 import { formatLine, type Logger, lineLogger } from '../../src/ts/common/logger.js';
+import { printableLines } from '../../src/ts/common/printable.js';
 import { ThrottledLogger } from '../../src/ts/common/throttled_logger.js';
+import { consoleLogger } from '../../src/ts/serve/console_logger.js';
 
 function recordingLogger(): { logger: Logger; lines: string[] } {
   const lines: string[] = [];
@@ -39,4 +41,31 @@ test('ThrottledLogger logs each key once per second and reports the suppressed c
   await delay(1_100);
   throttled.warn('a', { key: 'a' }, 'refused');
   t.deepEqual(lines, ['warn: refused key=a', 'warn: refused key=b', 'warn: refused suppressed=2 key=a']);
+});
+
+const HOSTILE = 'é😀\u001b\u007f\u009b\u202e\u2066\u200f\u061c';
+const ESCAPED = 'é😀\\u001b\\u007f\\u009b\\u202e\\u2066\\u200f\\u061c';
+
+test('escapes control characters and direction marks in messages, names and values', (t) => {
+  const { logger, lines } = recordingLogger();
+  logger.warn(`${HOSTILE}\n`);
+  logger.warn({ [HOSTILE]: HOSTILE, nested: { text: HOSTILE } }, HOSTILE);
+  t.deepEqual(lines, [`warn: ${ESCAPED}\\n`, `warn: ${ESCAPED} ${ESCAPED}=${ESCAPED} nested={"text":"${ESCAPED}"}`]);
+});
+
+test('the log of serve escapes them too, and its JSON keeps the value', (t) => {
+  const lines: string[] = [];
+  const { write } = process.stdout;
+  process.stdout.write = (line: string) => lines.push(line) > 0;
+  for (const format of ['text', 'json'] as const) consoleLogger('info', format).warn({ key: HOSTILE }, 'failed');
+  process.stdout.write = write;
+  t.deepEqual(
+    lines.map((line) => line.includes(ESCAPED)),
+    [true, true],
+  );
+  t.is(JSON.parse(lines[1] ?? '').key, HOSTILE);
+});
+
+test('printableLines keeps line ends and tabs, but no lone carriage return', (t) => {
+  t.is(printableLines(`a\r\n\tb\n\r${HOSTILE}`), `a\r\n\tb\n\\r${ESCAPED}`);
 });

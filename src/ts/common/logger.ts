@@ -1,6 +1,7 @@
 /**
  * The logging interface of all servers and clients. A line is a fixed phrase plus fields, which makes it searchable.
  */
+import { printable } from './printable.js';
 
 /** Severity of a log line. */
 export type LogLevel = 'debug' | 'info' | 'warn' | 'error';
@@ -17,13 +18,13 @@ export interface LogMethod {
 /** The part of a pino logger that the project uses. */
 export type Logger = Readonly<Record<LogLevel, LogMethod>>;
 
-/** Formats a line as `message key=value key="two words"`. Undefined fields are omitted. */
+/** Formats a line as `message key=value key="two words"`. It omits undefined fields and escapes control characters. */
 export function formatLine(message: string, fields: Readonly<Record<string, unknown>>): string {
   let line = message;
   for (const [key, value] of Object.entries(fields)) {
     if (value !== undefined) line += ` ${key}=${formatValue(value)}`;
   }
-  return line;
+  return printable(line);
 }
 
 /** Makes a logger that passes formatted lines to a callback, such as the `log` option of a client. */
@@ -31,7 +32,7 @@ export function lineLogger(write: (level: LogLevel, line: string) => void): Logg
   const method =
     (level: LogLevel): LogMethod =>
     (first: LogFields | string, message: string = ''): void =>
-      write(level, typeof first === 'string' ? first : formatLine(message, first));
+      write(level, typeof first === 'string' ? printable(first) : formatLine(message, first));
   return { debug: method('debug'), info: method('info'), warn: method('warn'), error: method('error') };
 }
 

@@ -1,4 +1,5 @@
 /** Checks of the option objects that applications pass to the clients. Mistakes cause warnings, not errors. */
+import { describeValue } from './describe.js';
 import { nearestName } from './nearest.js';
 import { limitMs } from './timers.js';
 
@@ -77,6 +78,6 @@ export function timeoutOption(
   // JavaScript callers also pass null, or a string from the environment.
   const timeout_ms = Number(given ?? default_ms);
   if (timeout_ms >= 0) return limitMs(timeout_ms);
-  warn(`${name} must be a number of milliseconds, or 0 for no limit, not ${String(given)}; using ${default_ms}`);
+  warn(`${name} must be a number of milliseconds, or 0 for no limit, not ${describeValue(given)}; using ${default_ms}`);
   return default_ms;
 }

@@ -7,6 +7,7 @@ import {
   type LogMethod,
   withPlainValues,
 } from '../common/logger.js';
+import { printable } from '../common/printable.js';
 
 const LEVELS: readonly LogLevel[] = ['debug', 'info', 'warn', 'error'];
 
@@ -19,7 +20,7 @@ export function consoleLogger(lowest: LogLevel, format: 'text' | 'json'): Logger
       const now = new Date();
       const line =
         format === 'json'
-          ? JSON.stringify({ time: now.toISOString(), level, msg, ...fields }, stringifyBigint)
+          ? printable(JSON.stringify({ time: now.toISOString(), level, msg, ...fields }, stringifyBigint))
           : `${now.toTimeString().slice(0, 8)} ${level.toUpperCase().padEnd(5)} ${formatLine(msg, fields)}`;
       process.stdout.write(`${line}\n`);
     };

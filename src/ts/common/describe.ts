@@ -1,0 +1,79 @@
+/** Describes arbitrary values for error messages, logs and dead letters. No function here throws. */
+import { inspect, types } from 'node:util';
+
+/** The most errors in one description: the thrown one, its causes and the members of aggregates. */
+const ERRORS_MAX = 8;
+/** The most bytes of a description of several errors. A dead letter keeps no more. */
+const CHAIN_BYTES_MAX = 1024;
+const CAUSE = '; caused by ';
+const UNREADABLE = 'a value that cannot be described';
+const BRIEF = { depth: 0, breakLength: Number.POSITIVE_INFINITY, maxStringLength: 100, maxArrayLength: 10 } as const;
+
+/** Describes a refused value so that its type shows: `10`, `the string "10"`, `10n` or `[ 10 ]`. */
+export function describeValue(value: unknown): string {
+  if (typeof value === 'string') return `the string ${JSON.stringify(value.slice(0, BRIEF.maxStringLength))}`;
+  return attempt(() => inspect(value, BRIEF));
+}
+
+/**
+ * Describes a thrown value with its causes and, for an `AggregateError`, its members. For example:
+ * `TypeError: fetch failed; caused by Error: connect ECONNREFUSED 127.0.0.1:80`.
+ */
+export function describeError(error: unknown): string {
+  const parts: string[] = [];
+  const seen = new Set<unknown>();
+  const visit = (value: unknown, prefix: string): void => {
+    if (seen.has(value) || seen.size === ERRORS_MAX) return;
+    seen.add(value);
+    const is_inner = parts.length > 0;
+    // Many wrappers copy the message of their cause.
+    const is_repeated = prefix === CAUSE && isError(value) && value.message && parts.at(-1)?.endsWith(value.message);
+    if (!is_repeated) parts.push(prefix + attempt(() => describeOne(value, is_inner)));
+    if (!isError(value)) return;
+    // A list as a cause holds data, such as the issues that a schema has found in a body.
+    if (value.cause !== undefined && value.cause !== null && !Array.isArray(value.cause)) visit(value.cause, CAUSE);
+    if ('errors' in value && Array.isArray(value.errors)) {
+      for (const member of value.errors.slice(0, ERRORS_MAX)) visit(member, '; includes ');
+    }
+  };
+  try {
+    visit(error, '');
+  } catch {
+    // A getter or a proxy has thrown. The parts so far still help.
+  }
+  return parts.length > 1 ? joinWithin(parts, CHAIN_BYTES_MAX) : (parts[0] ?? UNREADABLE);
+}
+
+/** `instanceof` misses an error from another realm, such as that of a Jest test. */
+function isError(value: unknown): value is Error {
+  return value instanceof Error || types.isNativeError(value);
+}
+
+function describeOne(value: unknown, is_inner: boolean): string {
+  if (typeof value === 'string' && value !== '') return value;
+  if (!isError(value)) return is_inner ? inspect(value, BRIEF) : inspect(value);
+  const text = String(value);
+  const code = 'code' in value && (is_inner || value.message === '') ? value.code : undefined;
+  return typeof code === 'string' && !text.includes(code) ? `${text} (${code})` : text;
+}
+
+/** Cuts the longest parts, so that a long message cannot push out its cause. */
+function joinWithin(parts: readonly string[], bytes_max: number): string {
+  const sizes = parts.map((part) => Buffer.byteLength(part)).sort((one, other) => one - other);
+  let share = bytes_max;
+  let left = bytes_max;
+  for (const [at, size] of sizes.entries()) {
+    share = Math.floor(left / (sizes.length - at));
+    if (size > share) break;
+    left -= size;
+  }
+  return parts.map((part) => part.slice(0, new TextEncoder().encodeInto(part, new Uint8Array(share)).read)).join('');
+}
+
+function attempt(describe: () => string): string {
+  try {
+    return describe();
+  } catch {
+    return UNREADABLE;
+  }
+}
