@@ -3,6 +3,7 @@
 export type { LogFields, Logger, LogMethod } from './common/logger.js';
 export { type BodyCodec, type BodyOptions, type BodySchema, bytesCodec, textCodec } from './sdk/body.js';
 export { type Client, type ConnectOptions, connect } from './sdk/client.js';
+export type { CreateQueueOptions } from './sdk/create_queue.js';
 export { NonRetryableError, PhxQueueError } from './sdk/errors.js';
 export { type HandleEvent, queue_events, type SendEvent } from './sdk/events.js';
 export type { Group } from './sdk/group.js';
@@ -21,6 +22,6 @@ export type {
   QueueInfo,
   QueueSettings,
 } from './sdk/settings.js';
-export type { TlsOptions } from './sdk/transport/endpoint.js';
+export type { TlsOptions } from './sdk/transport/connector.js';
 export type { Message, MessageOrigin, NackOptions, StoredMessage } from './sdk/working/message.js';
 export type { CloseOptions, LeaseOptions, MessageHandler, Worker, WorkOptions } from './sdk/working/worker_options.js';

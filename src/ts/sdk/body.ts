@@ -1,7 +1,9 @@
 /** Converts between the bodies that an application sees and those in the JSON of the HTTP API. */
 import { isUtf8 } from 'node:buffer';
+import { isDeepStrictEqual } from 'node:util';
 import { errorMessage } from '../errors.js';
 import { PhxQueueError } from './errors.js';
+import { toJsonBody } from './json_body.js';
 import type { MessageJson } from './wire.js';
 
 const UNPAIRED_SURROGATE = /\p{Surrogate}/u;
@@ -35,6 +37,7 @@ export interface BodyOptions<Input, Body = Input> {
   readonly codec?: BodyCodec<Input> | undefined;
   /**
    * Checks each body before it is sent and after it is received. The queue stores the input, and handlers get the output.
+   * A body must also match once it has been encoded and decoded, which turns a Date into a string.
    * @default no check
    */
   readonly schema?: BodySchema<Input, Body> | undefined;
@@ -46,10 +49,11 @@ export const bytesCodec: BodyCodec<Uint8Array> = { encode: (bytes) => bytes, dec
 /** A codec for bodies that are UTF-8 text. */
 export const textCodec: BodyCodec<string> = { encode: (text) => Buffer.from(text), decode: toText };
 
+/** A body as the HTTP API carries it. */
+type BodyJson = Pick<MessageJson, 'body' | 'body_base64'>;
+
 /** An encoded body, with its size before any escaping. */
-export interface EncodedBody {
-  readonly body?: string;
-  readonly body_base64?: string;
+export interface EncodedBody extends BodyJson {
   readonly bytes: number;
 }
 
@@ -74,23 +78,43 @@ export class BodyFormat<Input, Body> {
     } catch (cause) {
       throw bodyError('cannot be encoded', cause);
     }
-    const accept = ({ error }: DecodedBody<Body>): EncodedBody => {
+    if (this.#schema === undefined) return encoded;
+    return whenChecked(this.#validate(body), ({ error }) => {
       if (error !== undefined) throw error;
-      return encoded;
-    };
-    const checked = this.#validate(body);
-    return checked instanceof Promise ? checked.then(accept) : accept(checked);
+      return this.#checkAsReceived(body, encoded);
+    });
   }
 
   /** Never throws or rejects. */
   decode(json: MessageJson): DecodedBody<Body> | Promise<DecodedBody<Body>> {
     try {
-      const codec = this.#codec;
-      if (codec === (textCodec as unknown) && json.body !== undefined) return this.#validate(json.body);
-      return this.#validate(codec ? codec.decode(bytesOf(json)) : JSON.parse(json.body ?? toText(bytesOf(json))));
+      return this.#validate(this.#parse(json));
     } catch (cause) {
       return { error: bodyError(this.#codec ? 'cannot be decoded' : 'is not JSON, so the queue needs a codec', cause) };
     }
+  }
+
+  /** Refuses a body that encoding changes so much that a worker with the same schema would make it a dead letter. */
+  #checkAsReceived(body: Input, encoded: EncodedBody): EncodedBody | Promise<EncodedBody> {
+    let received: unknown;
+    try {
+      received = this.#parse(encoded);
+    } catch (cause) {
+      throw bodyError('cannot be decoded again', cause);
+    }
+    if (isDeepStrictEqual(received, body)) return encoded;
+    return whenChecked(this.#validate(received), ({ error }) => {
+      if (error === undefined) return encoded;
+      const example = this.#codec ? '' : '. For example, JSON turns a Date into a string';
+      const message = `a worker would refuse the body, because after encoding ${error.message}${example}`;
+      throw new PhxQueueError('invalid_body', message, { cause: error.cause });
+    });
+  }
+
+  #parse(json: BodyJson): unknown {
+    const codec = this.#codec;
+    if (codec === (textCodec as unknown) && json.body !== undefined) return json.body;
+    return codec ? codec.decode(bytesOf(json)) : JSON.parse(json.body ?? toText(bytesOf(json)));
   }
 
   #validate(value: unknown): DecodedBody<Body> | Promise<DecodedBody<Body>> {
@@ -102,21 +126,26 @@ export class BodyFormat<Input, Body> {
 }
 
 /** Returns the stored bytes of a message's body. */
-export function bytesOf({ body, body_base64 = '' }: MessageJson): Buffer {
+export function bytesOf({ body, body_base64 = '' }: BodyJson): Buffer {
   return body === undefined ? Buffer.from(body_base64, 'base64') : Buffer.from(body);
 }
 
-function encodeWith<Input>(codec: BodyCodec<Input> | undefined, body: Input): EncodedBody {
-  if (codec === undefined) return encodeJson(body);
-  // The API carries text as it is, so converting it to bytes and back would change only unpaired surrogates.
-  const is_text = codec === (textCodec as unknown) && typeof body === 'string' && !UNPAIRED_SURROGATE.test(body);
-  return is_text ? { body, bytes: Buffer.byteLength(body) } : encodeBytes(codec.encode(body));
+function whenChecked<Body>(
+  checked: DecodedBody<Body> | Promise<DecodedBody<Body>>,
+  next: (checked: DecodedBody<Body>) => EncodedBody | Promise<EncodedBody>,
+): EncodedBody | Promise<EncodedBody> {
+  return checked instanceof Promise ? checked.then(next) : next(checked);
 }
 
-function encodeJson(value: unknown): EncodedBody {
-  if (ArrayBuffer.isView(value)) throw new TypeError('bytes are not JSON: open the queue with { codec: bytesCodec }');
-  const body: string | undefined = JSON.stringify(value);
-  if (body === undefined) throw new TypeError(`JSON has no value of type ${typeof value}`);
+function encodeWith<Input>(codec: BodyCodec<Input> | undefined, body: Input): EncodedBody {
+  if (codec === undefined) return encodeText(toJsonBody(body));
+  if (codec !== (textCodec as unknown)) return encodeBytes(codec.encode(body));
+  // The API carries text as it is, so converting it to bytes and back would change only unpaired surrogates.
+  if (typeof body === 'string' && !UNPAIRED_SURROGATE.test(body)) return encodeText(body);
+  return encodeText(toText(Buffer.from(codec.encode(body))));
+}
+
+function encodeText(body: string): EncodedBody {
   return { body, bytes: Buffer.byteLength(body) };
 }
 

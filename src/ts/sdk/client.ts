@@ -2,13 +2,14 @@
 import { type Logger, lineLogger } from '../common/logger.js';
 import { NameCheck, type NamesOf, timeoutOption } from '../common/option_check.js';
 import type { BodyOptions } from './body.js';
+import { type CreateQueueOptions, createQueue } from './create_queue.js';
 import { PhxQueueError } from './errors.js';
 import { Queue } from './queue.js';
 import { Session } from './session.js';
-import type { NewQueueSettings, QueueInfo } from './settings.js';
-import type { TlsOptions } from './transport/endpoint.js';
+import type { QueueInfo } from './settings.js';
+import type { TlsOptions } from './transport/connector.js';
 import { FAILOVER_MS, TIMEOUT_MS, Transport } from './transport/transport.js';
-import { pathOf, toCamelCase, toSnakeCase } from './wire.js';
+import { toCamelCase } from './wire.js';
 import type { CloseOptions } from './working/worker_options.js';
 
 /** Options of `connect`. */
@@ -86,15 +87,15 @@ export class Client {
   }
 
   /**
-   * Creates a queue, or confirms that it exists with the given settings, so every process may call this when it starts.
-   * Rejects with `queue_exists` if a given setting differs.
+   * Creates a queue unless it exists, so every process may call this when it starts. If a given setting differs from the
+   * existing queue's, `ifExists` decides; by default the call rejects with `queue_exists`.
    */
   async createQueue<Input = unknown, Body = Input>(
     name: string,
-    options: NewQueueSettings & BodyOptions<Input, Body> = {},
+    options: CreateQueueOptions & BodyOptions<Input, Body> = {},
   ): Promise<Queue<Input, Body>> {
     const { codec, schema, ...settings } = options;
-    await this.#session.request('PUT', pathOf(name), { body: toSnakeCase(settings) });
+    await createQueue(this.#session, name, settings);
     return this.queue(name, { codec, schema });
   }
 
@@ -122,6 +123,7 @@ export class Client {
   /**
    * Closes the workers and waits for their handlers, which may still send. Then it releases the received messages that
    * are not settled, waits for the calls in progress, and closes the connections. A handler must not await this.
+   * Calls that are still in progress 3 s after `timeoutMs` fail with `closed`.
    */
   close(options?: CloseOptions): Promise<void> {
     return this.#session.close(options);

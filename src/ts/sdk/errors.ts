@@ -1,4 +1,5 @@
 /** The errors of the SDK. docs/guide/sdk.md lists their codes. */
+import { emitWarning } from '../common/option_check.js';
 
 /** The facts about a failure, besides its code and message. */
 export interface ErrorDetails {
@@ -57,6 +58,15 @@ export interface Problem {
 
 /** These errors are retryable, but last until messages are consumed or space is freed, so the SDK reports them. */
 const FULL_CODES: ReadonlySet<string> = new Set(['queue_full', 'dedup_table_full', 'store_full']);
+
+/** The kinds of mistakes that `warnOnce` has reported. */
+const WARNED = new Set<string>();
+
+/** Warns of a probable mistake in the application, unless this process has warned of the same kind before. */
+export function warnOnce(kind: string, line: string): void {
+  if (!WARNED.has(kind)) emitWarning(line);
+  WARNED.add(kind);
+}
 
 /** Converts a problem document. */
 export function fromProblem(problem: Problem, retryAfterMs?: number): PhxQueueError {

@@ -1,5 +1,6 @@
 /** The limits of the HTTP API that the SDK checks itself. */
 import { REASON_BYTES_MAX } from '../common/api_limits.js';
+import { describeValue } from '../common/describe.js';
 import { argumentError } from './errors.js';
 
 export * from '../common/api_limits.js';
@@ -7,8 +8,11 @@ export * from '../common/api_limits.js';
 /** The most characters of a nack's reason that are worth sending, because a dead letter keeps only 1 KiB. */
 export const REASON_LENGTH_MAX = REASON_BYTES_MAX;
 
+/** How long a `close` whose `timeoutMs` has passed still waits for the server to confirm releases and sends. */
+export const CLOSE_GRACE_MS = 3_000;
+
 /** Throws `invalid_argument` unless the option is absent or an integer in the range. */
 export function checkRange(name: string, value: number | undefined, min: number, max: number): void {
   if (value === undefined || (Number.isInteger(value) && value >= min && value <= max)) return;
-  throw argumentError(`${name} must be an integer from ${min} to ${max}, not ${String(value)}`);
+  throw argumentError(`${name} must be an integer from ${min} to ${max}, not ${describeValue(value)}`);
 }

@@ -1,7 +1,9 @@
 /** The state that all queues and workers of one client share. */
 import { randomUUID } from 'node:crypto';
 import type { Logger } from '../common/logger.js';
-import { abortError, closedError } from './errors.js';
+import { now, startTimeLimit, startTimer, stopTimer } from './clock.js';
+import { abortError, closedError, PhxQueueError } from './errors.js';
+import { CLOSE_GRACE_MS } from './limits.js';
 import { QueueLink, type ReceiveRequest, releaseAll } from './link.js';
 import type { RequestOptions, Transport } from './transport/transport.js';
 import { ConditionVariable, onAbort } from './waiting.js';
@@ -9,8 +11,14 @@ import { Isolation } from './working/isolation.js';
 import type { Lease } from './working/lease.js';
 import type { CloseOptions, Worker } from './working/worker_options.js';
 
-/** The number of remembered leases from which the ended ones are forgotten. */
-const LEASES_CLEANUP_MIN = 1_024;
+/** The number of links from which the idle ones are forgotten. */
+const LINKS_CLEANUP_MIN = 256;
+
+/** The leases that one call of `receive` has returned. */
+interface Received {
+  readonly queue: string;
+  readonly leases: readonly Lease[];
+}
 
 /** Returns a name under which a receiver counts among its group's `workers`. */
 export function newWorkerName(): string {
@@ -24,20 +32,30 @@ export class Session {
   readonly workers = new Set<Worker>();
   readonly #transport: Transport;
   readonly #links = new Map<string, QueueLink>();
+  /** The queues whose links are forgotten once their settlements have ended, unless `link` is called first. */
+  readonly #unused = new Set<string>();
+  #links_cleanup_at = LINKS_CLEANUP_MIN;
   readonly #name = newWorkerName();
   readonly #changes = new ConditionVariable();
-  /** The calls of `receive` in progress. */
-  readonly #receives = new Set<AbortController>();
+  /** The calls of `receive` in progress, with their queues. */
+  readonly #receives = new Map<AbortController, string>();
   /** The leases that `receive` has returned, which `close` releases unless they have ended. */
-  #leases: Lease[] = [];
-  #cleanup_at = LEASES_CLEANUP_MIN;
+  #received: Received[] = [];
+  #received_cleanup_at = 0;
   #requests = 0;
   #closing: Promise<void> | undefined;
   #is_closed = false;
+  /** Whether `close` has stopped waiting. */
+  #has_ended = false;
 
   constructor(transport: Transport, logger: Logger) {
     this.#transport = transport;
     this.logger = logger;
+  }
+
+  /** The URL of the server that gets the next request. */
+  get url(): string {
+    return this.#transport.url;
   }
 
   /** Throws `closed` once `close` has been called. */
@@ -49,7 +67,9 @@ export class Session {
   link(queue: string): QueueLink {
     if (this.#is_closed) throw closedError();
     let link = this.#links.get(queue);
+    this.#unused.delete(queue);
     if (link === undefined) {
+      if (this.#links.size >= this.#links_cleanup_at) this.#forgetIdleLinks();
       link = new QueueLink(this.#transport, queue);
       this.#links.set(queue, link);
     }
@@ -61,7 +81,10 @@ export class Session {
     if (this.#is_closed) throw closedError();
     this.#requests += 1;
     try {
-      return await this.#transport.request<Reply>(method, path, options);
+      const reply = await this.#transport.request<Reply>(method, path, options);
+      if (typeof reply !== 'string') return reply;
+      const problem = `${this.url} answered with text instead of JSON: is it a PhxQueue server?`;
+      throw new PhxQueueError('bad_reply', problem, { outcomeUnknown: method !== 'GET' });
     } finally {
       this.#requests -= 1;
       this.#changes.notify();
@@ -74,10 +97,10 @@ export class Session {
     const link = this.link(queue);
     const poll = new AbortController();
     const forgetSignal = signal && onAbort(signal, () => poll.abort(signal.reason));
-    this.#receives.add(poll);
+    this.#receives.set(poll, queue);
     try {
       const leases = await link.receive({ worker: this.#name, ...request }, poll.signal);
-      this.#remember(leases);
+      if (leases.length > 0) this.#remember({ queue, leases });
       return leases;
     } catch (error) {
       throw this.#is_closed && poll.signal.aborted ? closedError() : error;
@@ -91,27 +114,73 @@ export class Session {
   /** See `Client.close`. A later call can set a shorter `timeoutMs`. */
   close(options?: CloseOptions): Promise<void> {
     const stopped = Promise.all([...this.workers].map((worker) => worker.close(options)));
-    this.#closing ??= stopped.then(() => this.#finish());
+    this.#closing ??= this.#close(stopped);
+    void this.#endAfter(options?.timeoutMs ?? Number.POSITIVE_INFINITY);
     return this.#closing;
   }
 
-  async #finish(): Promise<void> {
-    this.#is_closed = true;
-    for (const poll of this.#receives) poll.abort();
-    await this.#changes.until(() => this.#receives.size === 0 && this.#requests === 0);
-    await releaseAll(this.#leases.filter(isOpen));
-    await Promise.all([...this.#links.values()].map((link) => link.drain()));
-    this.#transport.close();
+  async #close(workers_stopped: Promise<unknown>): Promise<void> {
+    try {
+      await Promise.race([workers_stopped.then(() => this.#drain()), this.#changes.until(() => this.#has_ended)]);
+    } finally {
+      this.#end();
+    }
   }
 
-  #remember(leases: readonly Lease[]): void {
-    this.#leases.push(...leases);
-    if (this.#leases.length < this.#cleanup_at) return;
-    this.#leases = this.#leases.filter(isOpen);
-    this.#cleanup_at = Math.max(LEASES_CLEANUP_MIN, 2 * this.#leases.length);
+  async #drain(): Promise<void> {
+    this.#is_closed = true;
+    for (const poll of this.#receives.keys()) poll.abort();
+    await this.#changes.until(() => this.#receives.size === 0 && this.#requests === 0);
+    await releaseAll(this.#received.flatMap(({ leases }) => leases.filter(isOpen)));
+    await Promise.all([...this.#links.values()].map((link) => link.drain()));
+  }
+
+  /** After the time limit, calls stop waiting for a server to come back. Soon after that they fail. */
+  async #endAfter(timeout_ms: number): Promise<void> {
+    let cancelGrace: (() => void) | undefined;
+    const timer = startTimer(() => {
+      this.#transport.failFast();
+      cancelGrace = startTimeLimit(() => this.#end(), CLOSE_GRACE_MS);
+    }, timeout_ms);
+    await this.#changes.until(() => this.#has_ended);
+    stopTimer(timer);
+    cancelGrace?.();
+  }
+
+  #end(): void {
+    this.#is_closed = true;
+    this.#has_ended = true;
+    this.#transport.close();
+    this.#changes.notify();
+  }
+
+  #remember(received: Received): void {
+    if (this.#received.length >= this.#received_cleanup_at) this.#forgetEndedLeases();
+    this.#received.push(received);
+  }
+
+  /** A lease holds its message, so ended ones may be at most about as many as open ones. */
+  #forgetEndedLeases(): void {
+    const open = this.#received.map(({ queue, leases }) => ({ queue, leases: leases.filter(isOpen) }));
+    this.#received = open.filter(({ leases }) => leases.length > 0);
+    this.#received_cleanup_at = 2 * this.#received.length;
+  }
+
+  /** An application may use ever new queues, such as one for each job. */
+  #forgetIdleLinks(): void {
+    this.#forgetEndedLeases();
+    const receiving = new Set([...this.#receives.values(), ...this.#received.map(({ queue }) => queue)]);
+    const idle = [...this.#links].filter(([queue, link]) => !receiving.has(queue) && link.sender.is_replaceable);
+    this.#links_cleanup_at = LINKS_CLEANUP_MIN + 2 * (this.#links.size - idle.length);
+    for (const [queue, link] of idle) {
+      this.#unused.add(queue);
+      void link
+        .drain()
+        .then(() => this.#unused.delete(queue) && link.sender.is_replaceable && this.#links.delete(queue));
+    }
   }
 }
 
 function isOpen({ settlement, until_ms }: Lease): boolean {
-  return settlement === undefined && until_ms > performance.now();
+  return settlement === undefined && until_ms > now();
 }

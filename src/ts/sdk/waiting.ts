@@ -1,8 +1,16 @@
-/** The ways in which the parts of the SDK wait for each other. None of them uses a timer. */
-// The imported function keeps working when an application's tests replace the global one.
-import { setImmediate } from 'node:timers';
+/** The ways in which the parts of the SDK wait for each other. */
+import * as timers from 'node:timers';
+import { startTimer, stopTimer } from './clock.js';
 
-const ABORT_CALLBACKS = new WeakMap<AbortSignal, Set<() => void>>();
+// This function keeps working when an application's tests install fake timers.
+const { setImmediate } = timers;
+
+interface AbortListener {
+  readonly callbacks: Set<() => void>;
+  readonly fire: () => void;
+}
+
+const ABORT_LISTENERS = new WeakMap<AbortSignal, AbortListener>();
 
 /** Lets callers wait until a condition holds. The owner calls `notify` after each change. */
 export class ConditionVariable {
@@ -38,21 +46,42 @@ export function endOfTurn(): Promise<void> {
   return new Promise((resolve) => setImmediate(resolve));
 }
 
+/** Waits `wait_ms`, or until one of the signals fires. It never rejects, so the caller must check its signals. */
+export function pause(wait_ms: number, ...signals: readonly (AbortSignal | undefined)[]): Promise<void> {
+  if (wait_ms <= 0 || signals.some((signal) => signal?.aborted)) return Promise.resolve();
+  return new Promise((resolve) => {
+    const finish = (): void => {
+      stopTimer(timer);
+      for (const cancel of cancels) cancel?.();
+      resolve();
+    };
+    const timer = startTimer(finish, wait_ms);
+    const cancels = signals.map((signal) => signal && onAbort(signal, finish));
+  });
+}
+
 /**
  * Calls `callback` when the signal fires, and returns a function that cancels this. All callbacks of a signal share one
  * listener, because Node.js warns of a leak from the eleventh on.
  */
 export function onAbort(signal: AbortSignal, callback: () => void): () => void {
-  const callbacks = ABORT_CALLBACKS.get(signal) ?? listenTo(signal);
-  callbacks.add(callback);
-  return () => void callbacks.delete(callback);
+  const listener = ABORT_LISTENERS.get(signal) ?? listenTo(signal);
+  listener.callbacks.add(callback);
+  return () => {
+    if (!listener.callbacks.delete(callback) || listener.callbacks.size > 0) return;
+    // Node.js keeps a signal of `AbortSignal.any` or `AbortSignal.timeout` in memory while it has a listener.
+    signal.removeEventListener('abort', listener.fire);
+    ABORT_LISTENERS.delete(signal);
+  };
 }
 
-function listenTo(signal: AbortSignal): Set<() => void> {
+function listenTo(signal: AbortSignal): AbortListener {
   const callbacks = new Set<() => void>();
-  ABORT_CALLBACKS.set(signal, callbacks);
-  signal.addEventListener('abort', () => {
+  const fire = (): void => {
     for (const callback of callbacks) callback();
-  });
-  return callbacks;
+  };
+  const listener = { callbacks, fire };
+  ABORT_LISTENERS.set(signal, listener);
+  signal.addEventListener('abort', fire);
+  return listener;
 }

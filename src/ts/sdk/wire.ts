@@ -1,11 +1,16 @@
 /** The paths and JSON forms of the HTTP API. */
-import { argumentError, PhxQueueError, type Problem } from './errors.js';
+import { describeValue } from '../common/describe.js';
+import { argumentError, PhxQueueError, type Problem, warnOnce } from './errors.js';
+
+/** As milliseconds this is in 1973, and as seconds in the year 5138. */
+const PLAUSIBLE_INSTANT_MS_MIN = 1e11;
 
 /** The fields that every reply with a message has. */
 export interface MessageJson {
   readonly id: string;
   readonly sent_at: string;
   readonly headers: Record<string, string>;
+  readonly headers_base64?: Record<string, string>;
   readonly body?: string;
   readonly body_base64?: string;
   readonly key?: string;
@@ -36,7 +41,7 @@ export function pathOf(queue: string, ...rest: readonly string[]): string {
 function toSegment(name: string): string {
   if (typeof name === 'string' && /^[\w-][\w.-]*$/.test(name)) return name;
   const rule = 'use A-Z, a-z, 0-9, ".", "_" and "-", and do not begin with a dot';
-  throw argumentError(`${JSON.stringify(name)} is not a valid name or id: ${rule}`);
+  throw argumentError(`${describeValue(name)} is not a valid name or id: ${rule}`);
 }
 
 /** Returns the results of a reply. Throws unless there are `count` of them, each with an error or the field `proof`. */
@@ -69,7 +74,13 @@ export function toCamelCase<Result>(json: object): Result {
 
 /** Formats the option `name` as an RFC 3339 time. */
 export function formatInstant(name: string, at: Date | number): string {
-  const date = new Date(at);
-  if (Number.isNaN(date.getTime())) throw argumentError(`${name} must be a valid Date, or milliseconds since 1970`);
+  const date = new Date(typeof at === 'bigint' ? Number.NaN : at);
+  const at_ms = date.getTime();
+  if (Number.isNaN(at_ms)) {
+    throw argumentError(`${name} must be a valid Date, or milliseconds since 1970, not ${describeValue(at)}`);
+  }
+  if (at_ms > 0 && at_ms < PLAUSIBLE_INSTANT_MS_MIN) {
+    warnOnce(name, `${name} is ${date.toISOString()}: pass milliseconds since 1970, not seconds or a duration`);
+  }
   return date.toISOString();
 }

@@ -16,7 +16,10 @@ export interface Seen {
 export type Answer = { status?: number; headers?: Record<string, string>; body?: unknown } | 'hang' | 'reset';
 
 export function problem(status: number, code: string, fields: object = {}) {
-  return { status, body: { status, code, detail: `detail of ${code}`, retryable: false, ...fields } };
+  return {
+    status,
+    body: { status, code, detail: `detail of ${code}`, retryable: false, outcome_unknown: false, ...fields },
+  };
 }
 
 /** Starts a server that records its requests in `seen`. */

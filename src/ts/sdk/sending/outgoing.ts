@@ -1,4 +1,5 @@
 /** Checks a message before it joins a request, where an invalid one would fail the messages of other callers. */
+import { describeValue } from '../../common/describe.js';
 import type { EncodedBody } from '../body.js';
 import { argumentError, PhxQueueError } from '../errors.js';
 import {
@@ -55,15 +56,19 @@ export function toOutgoing({ body, body_base64, bytes }: EncodedBody, options: M
 function sizeOfKey(name: string, text: string | undefined): number {
   if (text === undefined) return 0;
   const bytes = typeof text === 'string' ? Buffer.byteLength(text) : 0;
-  if (bytes === 0 || bytes > KEY_BYTES_MAX)
-    throw argumentError(`${name} must be a string of 1 to ${KEY_BYTES_MAX} bytes`);
+  if (bytes === 0 || bytes > KEY_BYTES_MAX) {
+    const given = bytes === 0 ? describeValue(text) : `one of ${bytes}`;
+    throw argumentError(`${name} must be a string of 1 to ${KEY_BYTES_MAX} bytes, not ${given}`);
+  }
   return bytes;
 }
 
 function sizeOfHeaders(headers: Readonly<Record<string, string>>): number {
   let bytes = 0;
   for (const [name, value] of Object.entries(headers)) {
-    if (typeof value !== 'string') throw argumentError(`the header ${JSON.stringify(name)} must be a string`);
+    if (typeof value !== 'string') {
+      throw argumentError(`the header ${JSON.stringify(name)} must be a string, not ${describeValue(value)}`);
+    }
     bytes += HEADER_OVERHEAD_BYTES + Buffer.byteLength(name) + Buffer.byteLength(value);
   }
   return bytes;

@@ -47,6 +47,8 @@ const BATCH_NAMES = new NameCheck('message field', { body: true, ...MESSAGE_NAME
 /** The queue to which a call sends. */
 export interface SendDestination<Input> {
   readonly queue: string;
+  /** The server that the client uses at present. */
+  readonly url?: string;
   readonly sender: QueueSender;
   readonly encode: (body: Input) => EncodedBody | Promise<EncodedBody>;
 }
@@ -93,7 +95,8 @@ function submit<Input>(
     const headers = { ...each.headers };
     const outcome = started.then((outcomes) => outcomes[at] ?? Promise.reject(new Error('no outcome')));
     outcome.catch(() => undefined);
-    queue_events.send.publish({ queue: to.queue, key: each.key, headers, outcome });
+    const event = { queue: to.queue, url: to.url, key: each.key, headers, outcome };
+    queue_events.send.publish(event);
     return { ...each, headers };
   });
   start(new Promise((resolve) => resolve(to.sender.add(prepare(to, bodies, traced), signal))));

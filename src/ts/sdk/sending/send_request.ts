@@ -1,7 +1,9 @@
 /** Repeats one numbered request until each of its messages is stored or has failed for good. */
-import { Backoff, pause } from '../../common/backoff.js';
+import { Backoff } from '../../common/backoff.js';
+import { now } from '../clock.js';
 import { asPhxQueueError, fromProblem, isTransient, type PhxQueueError, withOutcome } from '../errors.js';
 import { RETRY_BACKOFF, type Transport } from '../transport/transport.js';
+import { pause } from '../waiting.js';
 import { type ResultJson, resultsOf } from '../wire.js';
 import type { Outgoing } from './outgoing.js';
 
@@ -23,8 +25,8 @@ export interface SentMessage {
 
 /** A message whose caller waits for the outcome. */
 export interface PendingSend extends Outgoing {
-  /** When the call gives up, by `performance.now()`. */
-  readonly until_ms: number;
+  /** Shared by the calls of one turn of the event loop. */
+  readonly deadline: { until_ms: number };
   readonly resolve: (sent: SentMessage) => void;
   readonly reject: (error: PhxQueueError) => void;
   state: 'waiting' | 'aborted' | 'sending' | 'stored';
@@ -39,6 +41,10 @@ export interface SendTarget {
   readonly producer_id: string;
   readonly settled_below: number;
   readonly until_ms: number;
+  /** Called when some messages may have been stored, before the others are tried again. */
+  readonly onRetry: () => void;
+  /** Called with several messages that together are too large for a proxy. */
+  readonly onTooLarge: (sends: readonly PendingSend[]) => void;
 }
 
 /** Resolves the messages that get stored, and sets `error` in the others. It never rejects. */
@@ -46,10 +52,13 @@ export async function sendRequest(target: SendTarget, sends: readonly PendingSen
   const backoff = new Backoff(RETRY_BACKOFF);
   while ((await attempt(target, sends, first)) && hasError(sends, isTransient)) {
     const pause_ms = backoff.next();
-    if (performance.now() + pause_ms >= target.until_ms) return;
+    if (now() + pause_ms >= target.until_ms) return;
+    target.onRetry();
     await pause(pause_ms);
   }
-  if (sends.length === 1 || !hasError(sends, ({ code }) => SHARED_CODES.has(code))) return;
+  if (sends.length === 1) return;
+  if (hasError(sends, ({ code, status }) => code === 'bad_reply' && status === 413)) target.onTooLarge(sends);
+  else if (!hasError(sends, ({ code }) => SHARED_CODES.has(code))) return;
   // Halving finds the messages at fault, so that the other callers do not fail with them.
   const middle = sends.length >> 1;
   const [head, tail] = [sends.slice(0, middle), sends.slice(middle)];
@@ -66,7 +75,7 @@ async function attempt(target: SendTarget, sends: readonly PendingSend[], first_
   // A pub ignores the numbers, and refuses a request with this mark instead of storing duplicates.
   const bodyOf = (repeated?: true): object => ({ messages, producer: { id, first_sequence, settled_below, repeated } });
   const body = bodyOf(sends.some(({ state, error }) => state === 'stored' || error?.outcomeUnknown) || undefined);
-  const options = { body, repeatable: true, timeoutMs: until_ms - performance.now() };
+  const options = { body, repeatable: true, timeoutMs: until_ms - now() };
   // The transport may repeat the request, and then only it knows that an attempt may have been stored.
   let was_repeated = false;
   const onRepeat = (): object => {

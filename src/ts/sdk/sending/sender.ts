@@ -2,10 +2,12 @@
 
 import { randomUUID } from 'node:crypto';
 import { WINDOW_MESSAGES_MAX } from '../../common/api_limits.js';
+import { now } from '../clock.js';
 import { abortError, PhxQueueError } from '../errors.js';
 import { BATCH_MESSAGES_MAX } from '../limits.js';
 import type { Transport } from '../transport/transport.js';
 import { ConditionVariable, onAbort, oncePerTurn } from '../waiting.js';
+import { Backlog } from './backlog.js';
 import type { Outgoing } from './outgoing.js';
 import { type PendingSend, type SentMessage, sendRequest } from './send_request.js';
 
@@ -17,13 +19,15 @@ const REQUEST_BYTES_MAX = 4 * 1024 * 1024;
 const BUFFER_BYTES_MAX = 256 * 1024 * 1024;
 /** The memory that an unfinished send needs besides its content. */
 const SEND_OVERHEAD_BYTES = 512;
+/** How long a server remembers a silent producer. */
+const PRODUCER_MEMORY_MS = 600_000;
 
 /** The outcome of each message of a call. */
 export type Outcomes = Promise<SentMessage>[];
 
 /**
- * Sends messages in the order of the calls. A key is in at most one unfinished request, because two requests can
- * overtake each other.
+ * Sends the messages of each key in the order of the calls. A key has unconfirmed messages in at most one request,
+ * because two requests can overtake each other.
  */
 export class QueueSender {
   readonly #transport: Transport;
@@ -31,20 +35,33 @@ export class QueueSender {
   readonly #producer_id = randomUUID();
   readonly #changes = new ConditionVariable();
   readonly #schedule = oncePerTurn(() => this.#flush());
-  readonly #waiting: PendingSend[] = [];
+  readonly #backlog = new Backlog();
   /** The first sequence numbers of the unfinished requests, ascending. */
   readonly #open = new Set<number>();
-  readonly #busy_keys = new Set<string | undefined>();
+  /** The keys whose next message must wait, each with the first sequence number of the request that it waits for. */
+  readonly #busy_keys = new Map<string | undefined, number>();
+  /**
+   * The keys of messages that were given up but could still arrive. Only a `settled_below` above their request shuts
+   * them out, so these keys stay busy until all earlier requests have ended.
+   */
+  readonly #must_drain = new Set<string>();
+  /** The deadline of the calls since the last flush. It starts at the flush, in case the process is frozen before. */
+  #next_deadline = { until_ms: 0 };
+  #request_bytes_max = REQUEST_BYTES_MAX;
+  #gave_up_ms = Number.NEGATIVE_INFINITY;
   #next_sequence = 1;
   #buffered_bytes = 0;
-  /** Resolves once the calls that wait for an asynchronous schema have joined `#waiting`. */
+  /** Resolves once the calls that wait for an asynchronous schema have joined the backlog. */
   #validations: Promise<unknown> | undefined;
-  /** Whether a request that was given up could still arrive. Only a later `settled_below` shuts it out. */
-  #must_drain = false;
 
   constructor(transport: Transport, path: string) {
     this.#transport = transport;
     this.#path = path;
+  }
+
+  /** Whether a new sender could take over. Only this one can shut out the messages that it has given up. */
+  get is_replaceable(): boolean {
+    return this.#isIdle() && now() - this.#gave_up_ms > PRODUCER_MEMORY_MS;
   }
 
   /** Accepts all of the messages or none. A call whose messages are not checked yet keeps its place in the order. */
@@ -66,7 +83,11 @@ export class QueueSender {
 
   /** Resolves once every call has its outcome. */
   drain(): Promise<void> {
-    return this.#changes.until(() => this.#validations === undefined && this.#buffered_bytes === 0);
+    return this.#changes.until(() => this.#isIdle());
+  }
+
+  #isIdle(): boolean {
+    return this.#validations === undefined && this.#buffered_bytes === 0;
   }
 
   #accept(messages: readonly Outgoing[], signal: AbortSignal | undefined): Outcomes {
@@ -75,16 +96,16 @@ export class QueueSender {
       const problem = `unfinished sends fill the client's buffer of ${BUFFER_BYTES_MAX} bytes: await some of them first`;
       throw new PhxQueueError('buffer_full', problem, { retryable: true });
     }
-    const until_ms = performance.now() + this.#transport.timeout_ms;
     this.#schedule();
-    return messages.map((message) => this.#push(message, until_ms, signal));
+    return messages.map((message) => this.#push(message, signal));
   }
 
-  #push({ json, bytes }: Outgoing, until_ms: number, signal: AbortSignal | undefined): Promise<SentMessage> {
+  #push({ json, bytes }: Outgoing, signal: AbortSignal | undefined): Promise<SentMessage> {
     let cancel = (): void => undefined;
     const outcome = new Promise<SentMessage>((resolve, reject) => {
-      const send: PendingSend = { json, bytes, until_ms, resolve, reject, state: 'waiting', error: undefined };
-      this.#waiting.push(send);
+      const deadline = this.#next_deadline;
+      const send: PendingSend = { json, bytes, deadline, resolve, reject, state: 'waiting', error: undefined };
+      this.#backlog.push(send);
       this.#buffered_bytes += bytes + SEND_OVERHEAD_BYTES;
       if (signal === undefined) return;
       cancel = onAbort(signal, () => {
@@ -96,9 +117,15 @@ export class QueueSender {
   }
 
   #flush(): void {
-    if (this.#open.size === 0) this.#must_drain = false;
-    while (this.#open.size < REQUESTS_MAX && !this.#must_drain) {
-      const [settled_below = this.#next_sequence] = this.#open;
+    this.#next_deadline.until_ms = now() + this.#transport.timeout_ms;
+    this.#next_deadline = { until_ms: 0 };
+    const [settled_below = this.#next_sequence] = this.#open;
+    for (const key of this.#must_drain) {
+      if ((this.#busy_keys.get(key) ?? 0) >= settled_below) continue;
+      this.#must_drain.delete(key);
+      this.#busy_keys.delete(key);
+    }
+    while (this.#open.size < REQUESTS_MAX) {
       const sends = this.#take(Math.min(BATCH_MESSAGES_MAX, settled_below + WINDOW_MESSAGES_MAX - this.#next_sequence));
       if (sends.length === 0) break;
       void this.#send(sends, settled_below);
@@ -106,44 +133,62 @@ export class QueueSender {
     this.#changes.notify();
   }
 
-  /** Removes the messages of the next request from the front of `#waiting`. */
+  /** Removes the messages of the next request from the backlog. */
   #take(count_max: number): PendingSend[] {
-    const now_ms = performance.now();
-    const sends: PendingSend[] = [];
-    let [passed, bytes] = [0, 0];
-    for (const send of this.#waiting) {
-      if (send.state === 'aborted' || send.until_ms <= now_ms) {
+    const now_ms = now();
+    let [count, bytes] = [0, 0];
+    return this.#backlog.take(this.#busy_keys, (send) => {
+      if (send.state === 'aborted' || send.deadline.until_ms <= now_ms) {
         const problem = `the message waited ${this.#transport.timeout_ms} ms for earlier sends, and was not sent`;
         send.reject(new PhxQueueError('timeout', problem, { retryable: true }));
         this.#buffered_bytes -= send.bytes + SEND_OVERHEAD_BYTES;
-      } else {
-        bytes += send.bytes;
-        if (sends.length === count_max || bytes > REQUEST_BYTES_MAX || this.#busy_keys.has(send.json.key)) break;
-        send.state = 'sending';
-        sends.push(send);
+        return 'drop';
       }
-      passed += 1;
-    }
-    this.#waiting.splice(0, passed);
-    return sends;
+      bytes += send.bytes;
+      if (count === count_max || (count > 0 && bytes > this.#request_bytes_max)) return 'full';
+      count += 1;
+      send.state = 'sending';
+      return 'take';
+    });
   }
 
   async #send(sends: readonly PendingSend[], settled_below: number): Promise<void> {
     const first = this.#next_sequence;
     this.#next_sequence += sends.length;
     this.#open.add(first);
-    for (const { json } of sends) if (json.key !== undefined) this.#busy_keys.add(json.key);
-    const until_ms = sends.at(-1)?.until_ms ?? 0;
+    let until_ms = 0;
+    for (const { json, deadline } of sends) {
+      if (json.key !== undefined) this.#busy_keys.set(json.key, first);
+      until_ms = Math.max(until_ms, deadline.until_ms);
+    }
+    const onRetry = (): void => {
+      const unconfirmed = sends.filter(({ state }) => state !== 'stored');
+      this.#freeKeys(sends, first, new Set(unconfirmed.map(({ json }) => json.key)));
+    };
     const target = { transport: this.#transport, path: this.#path, producer_id: this.#producer_id };
-    await sendRequest({ settled_below, until_ms, ...target }, sends, first);
+    await sendRequest({ settled_below, until_ms, onRetry, onTooLarge: this.#shrinkRequests, ...target }, sends, first);
     for (const { json, bytes, error, reject } of sends) {
-      this.#busy_keys.delete(json.key);
       this.#buffered_bytes -= bytes + SEND_OVERHEAD_BYTES;
       if (error === undefined) continue;
-      this.#must_drain ||= error.outcomeUnknown;
       reject(error);
+      if (!error.outcomeUnknown || json.key === undefined) continue;
+      this.#must_drain.add(json.key);
+      this.#gave_up_ms = now();
     }
     this.#open.delete(first);
+    this.#freeKeys(sends, first, this.#must_drain);
+  }
+
+  /** Lets the keys of the request `first` continue, except `kept`. A later request may own some of them already. */
+  #freeKeys(sends: readonly PendingSend[], first: number, kept: ReadonlySet<string | undefined>): void {
+    for (const { json } of sends) {
+      if (this.#busy_keys.get(json.key) === first && !kept.has(json.key)) this.#busy_keys.delete(json.key);
+    }
     this.#schedule();
   }
+
+  readonly #shrinkRequests = (refused: readonly PendingSend[]): void => {
+    const bytes = refused.reduce((sum, send) => sum + send.bytes, 0);
+    this.#request_bytes_max = Math.min(this.#request_bytes_max, bytes / 2);
+  };
 }

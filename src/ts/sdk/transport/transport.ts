@@ -1,9 +1,12 @@
 /** JSON requests to the HTTP API, with retries and failover between servers. The SDK and the CLI share this. */
-import { Backoff, type BackoffLimits, pause } from '../../common/backoff.js';
+import { Backoff, type BackoffLimits } from '../../common/backoff.js';
 import { type Logger, SILENT_LOGGER } from '../../common/logger.js';
 import { TIMER_MS_MAX } from '../../common/timers.js';
+import { now, STALL_MS_MIN } from '../clock.js';
 import { abortError, argumentError, closedError, isTransient, PhxQueueError, withOutcome } from '../errors.js';
-import { Endpoint, type TlsOptions } from './endpoint.js';
+import { pause } from '../waiting.js';
+import { diagnose, isTlsFailure, type TlsOptions } from './connector.js';
+import { Endpoint } from './endpoint.js';
 
 /** The pauses between retries, once every server has been tried. */
 export const RETRY_BACKOFF: BackoffLimits = { first_ms: 50, longest_ms: 1_000 };
@@ -28,8 +31,11 @@ export interface RequestOptions {
   readonly query?: Readonly<Record<string, string | number | boolean | undefined>> | undefined;
   /** Sent as JSON. */
   readonly body?: unknown;
-  /** Called before each attempt that follows an unknown outcome. It may return a body to replace `body`. */
-  readonly onRepeat?: (() => unknown) | undefined;
+  /**
+   * Called before each attempt that follows an unknown outcome, with the rest of `waitMs`. It may return a body to
+   * replace `body`.
+   */
+  readonly onRepeat?: ((wait_ms: number) => unknown) | undefined;
   readonly signal?: AbortSignal | undefined;
   /** Replaces the transport's `timeoutMs`. */
   readonly timeoutMs?: number | undefined;
@@ -50,8 +56,9 @@ export class Transport {
   readonly #logger: Logger;
   /** The servers whose failure has been logged, and which have not answered since. */
   readonly #down = new Set<Endpoint>();
+  readonly #closed = new AbortController();
   #current: Endpoint;
-  #is_closed = false;
+  #fails_fast = false;
 
   /** A text may hold several URLs, separated by commas. */
   constructor(urls: string | URL | readonly (string | URL)[], options: TransportOptions = {}) {
@@ -68,13 +75,21 @@ export class Transport {
     this.#failover_ms = failoverMs;
   }
 
+  /** The URL of the server that gets the next request. */
+  get url(): string {
+    return this.#current.url;
+  }
+
   /** Resolves to the reply, whose type the caller states. Rejects with a PhxQueueError. */
   async request<Reply>(method: string, path: string, options: RequestOptions = {}): Promise<Reply> {
     const { signal, waitMs = 0, repeatable = REPEATABLE_METHODS.has(method) } = options;
     let body = toJson(options.body);
     const headers = body === undefined ? this.#headers : { 'content-type': 'application/json', ...this.#headers };
     const target = path + formatQuery(options.query);
-    const until_ms = performance.now() + waitMs + (options.timeoutMs ?? this.timeout_ms);
+    const wait_until_ms = now() + waitMs;
+    const until_ms = wait_until_ms + (options.timeoutMs ?? this.timeout_ms);
+    // Leaving a silent server helps only if there is another one.
+    const probe_ms = waitMs > 0 && repeatable && this.#endpoints.length > 1 ? this.#failover_ms : undefined;
     const backoff = new Backoff(RETRY_BACKOFF);
     /** The latest failure of each server. */
     const failures = new Map<Endpoint, PhxQueueError>();
@@ -82,40 +97,51 @@ export class Transport {
     let is_unknown = false;
     for (let attempts = 1; ; attempts += 1) {
       if (signal?.aborted) throw abortError(signal, is_unknown);
-      if (this.#is_closed) throw closedError(is_unknown);
-      if (is_unknown) body = toJson(options.onRepeat?.()) ?? body;
+      if (this.#closed.signal.aborted) throw closedError(is_unknown);
+      if (is_unknown) body = toJson(options.onRepeat?.(Math.max(0, Math.round(wait_until_ms - now())))) ?? body;
       const endpoint = this.#current;
-      const timeout_ms = Math.max(1, Math.min(waitMs + patience_ms, until_ms - performance.now(), TIMER_MS_MAX));
+      let left_ms = until_ms - now();
+      // The time has passed while the process stood still, so the request gets one more attempt.
+      if (left_ms < -STALL_MS_MIN && !is_unknown) left_ms = Math.min(this.timeout_ms, this.#failover_ms);
+      const timeout_ms = Math.max(1, Math.min(waitMs + patience_ms, left_ms, TIMER_MS_MAX));
       try {
-        const reply = await endpoint.send({ method, path: target, headers, body, timeout_ms, signal });
+        const reply = await endpoint.send({ method, path: target, headers, body, timeout_ms, signal, probe_ms });
         if (this.#down.delete(endpoint)) this.#logger.info({ url: endpoint.url }, 'server answers again');
         return reply as Reply;
       } catch (error) {
         if (!(error instanceof PhxQueueError)) throw error;
         is_unknown ||= error.outcomeUnknown;
-        if (this.#is_closed) throw closedError(is_unknown);
+        if (this.#closed.signal.aborted) throw closedError(is_unknown);
         if (!isTransient(error)) throw withOutcome(error, is_unknown);
-        failures.set(endpoint, error);
+        // The deadline may leave the last attempt too little time to find the cause that an earlier one found.
+        const is_cut_short = error.code === 'timeout' && timeout_ms < STALL_MS_MIN && failures.has(endpoint);
+        if (!is_cut_short) failures.set(endpoint, error);
         // Status 429 asks the client to slow down, which another server would not change.
         const is_throttled = error.status === 429;
         if (!is_throttled) this.#leave(endpoint);
         const has_tried_all = attempts % this.#endpoints.length === 0;
         const pause_ms = is_throttled || has_tried_all ? Math.max(backoff.next(), error.retryAfterMs ?? 0) : 0;
-        const is_hopeless = options.failFast === true && has_tried_all && [...failures.values()].every(isSilence);
-        if (is_hopeless || (is_unknown && !repeatable) || performance.now() + pause_ms >= until_ms) {
+        const fails_fast = options.failFast === true || this.#fails_fast;
+        const is_hopeless = fails_fast && has_tried_all && [...failures.values()].every(isSilence);
+        if (is_hopeless || (is_unknown && !repeatable) || now() + pause_ms >= until_ms) {
           throw summarize([...failures.values()], is_unknown);
         }
         if (isSilence(error)) this.#reportDown(endpoint, error);
         // The servers may be slow and not stuck, so each round gives them more time.
         if (has_tried_all && [...failures.values()].some(({ code }) => code === 'timeout')) patience_ms *= 2;
-        await pause(pause_ms, signal);
+        await pause(pause_ms, signal, this.#closed.signal);
       }
     }
   }
 
+  /** Applies `failFast` to all requests from now on, including those in progress. */
+  failFast(): void {
+    this.#fails_fast = true;
+  }
+
   /** Closes all connections. Requests in progress and later ones fail with the code `closed`. */
   close(): void {
-    this.#is_closed = true;
+    this.#closed.abort();
     for (const endpoint of this.#endpoints) endpoint.close();
   }
 
@@ -145,10 +171,12 @@ function summarize(failures: readonly PhxQueueError[], outcomeUnknown: boolean):
   if (answer !== undefined) return withOutcome(answer, outcomeUnknown);
   const servers = failures.map(({ message }) => message).join(', ');
   // A node holds requests while it waits for a master, which can take longer than the client waits.
-  const remedy = failures.some(({ code }) => code === 'timeout')
-    ? 'the URL may be wrong, or the cluster overloaded or without a majority; see "phxqueue cluster status"'
-    : 'check the URL, or start one with "phxqueue serve"';
-  const message = `no PhxQueue server answers at ${servers}: ${remedy}`;
+  const silence =
+    'the URL may be wrong, or the cluster overloaded or without a majority; see "phxqueue cluster status"';
+  const remedies = new Set(failures.map(({ code, cause }) => (code === 'timeout' ? silence : diagnose(cause).remedy)));
+  const is_tls = failures.every(({ cause }) => isTlsFailure(cause));
+  const summary = is_tls ? 'no TLS connection can be made to' : 'no PhxQueue server answers at';
+  const message = `${summary} ${servers}: ${[...remedies].join('; ')}`;
   return new PhxQueueError('unreachable', message, { retryable: true, outcomeUnknown, cause: failures[0]?.cause });
 }
 

@@ -1,0 +1,40 @@
+/** The SDK's clock and timers. They are Node's own, so they keep running when a test installs fake global ones. */
+import { performance } from 'node:perf_hooks';
+import * as timers from 'node:timers';
+import { TIMER_MS_MAX } from '../common/timers.js';
+
+// Some fake timers also replace the functions of the module.
+const { setTimeout, clearTimeout } = timers;
+
+/** A timer that fires later than this shows that the process has stood still. */
+export const STALL_MS_MIN = 100;
+/** How much longer a time limit lasts if it passed while the process stood still. */
+const STALL_GRACE_MS = 2_000;
+
+/** Milliseconds on a monotonic clock, like `performance.now()`. */
+export function now(): number {
+  return performance.now();
+}
+
+/** Like `setTimeout`, but a wait above `TIMER_MS_MAX` never ends, and a negative one ends at once. */
+export function startTimer(callback: () => void, wait_ms: number): NodeJS.Timeout | undefined {
+  return wait_ms > TIMER_MS_MAX ? undefined : setTimeout(callback, Math.max(wait_ms, 0));
+}
+
+/** Cancels a timer of `startTimer`. */
+export function stopTimer(timer: NodeJS.Timeout | undefined): void {
+  clearTimeout(timer);
+}
+
+/**
+ * Limits a wait for the network, and returns a function that cancels the limit. A process that was frozen or blocked
+ * runs its timers before it reads its sockets, so a limit that has passed meanwhile is extended once.
+ */
+export function startTimeLimit(onExpiry: () => void, limit_ms: number): () => void {
+  const due_ms = now() + limit_ms;
+  let timer = startTimer(() => {
+    if (now() - due_ms < STALL_MS_MIN) onExpiry();
+    else timer = startTimer(onExpiry, Math.min(limit_ms, STALL_GRACE_MS));
+  }, limit_ms);
+  return () => stopTimer(timer);
+}

@@ -1,0 +1,43 @@
+/** Encodes a body as JSON, and refuses values whose content JSON would drop. */
+import { types } from 'node:util';
+import { warnOnce } from './errors.js';
+
+/** What JSON makes of the values that it cannot represent. A text without these needs no further check. */
+const TRACES_OF_LOSS = /\{\}|null/;
+
+/** Returns the JSON text of a body. Throws a TypeError that names the part that JSON cannot represent. */
+export function toJsonBody(value: unknown): string {
+  if (ArrayBuffer.isView(value)) throw new TypeError('bytes are not JSON: open the queue with { codec: bytesCodec }');
+  const text: string | undefined = JSON.stringify(value);
+  if (text === undefined) throw new TypeError(`JSON has no value of type ${typeof value}`);
+  if (TRACES_OF_LOSS.test(text)) checkContent(value, []);
+  return text;
+}
+
+function checkContent(given: unknown, path: string[]): void {
+  const value = hasToJson(given) ? given.toJSON(path.at(-1) ?? '') : given;
+  if ((typeof value === 'number' && !Number.isFinite(value)) || (value === null && types.isDate(given))) {
+    warnOnce('null in a body', `${nameOf(path)} is ${given}, which JSON stores as null`);
+  }
+  if (typeof value !== 'object' || value === null || types.isTypedArray(value) || types.isBoxedPrimitive(value)) return;
+  const keys = Object.keys(value);
+  // Unlike `instanceof`, the tag also identifies the objects of another realm, such as a Jest test.
+  const kind = keys.length === 0 ? Object.prototype.toString.call(value).slice('[object '.length, -1) : 'Object';
+  if (kind !== 'Object' && kind !== 'Array') {
+    const remedy = kind === 'Promise' ? 'await it' : 'convert it to an array, an object or a string, or use a codec';
+    throw new TypeError(`${nameOf(path)} has the type ${kind}, which JSON stores as {}: ${remedy}`);
+  }
+  for (const key of keys) {
+    path.push(key);
+    checkContent(Reflect.get(value, key), path);
+    path.pop();
+  }
+}
+
+function hasToJson(value: unknown): value is { toJSON: (key: string) => unknown } {
+  return typeof value === 'object' && value !== null && 'toJSON' in value && typeof value.toJSON === 'function';
+}
+
+function nameOf(path: readonly string[]): string {
+  return ['body', ...path].join('.');
+}

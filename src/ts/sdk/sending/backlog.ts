@@ -1,0 +1,45 @@
+/** The sends that wait for a request. */
+import type { PendingSend } from './send_request.js';
+
+/** What the next request does with a send: it takes it, removes it unsent, or has no room for it. */
+export type Verdict = 'take' | 'drop' | 'full';
+
+/** Hands out sends in the order of their calls, but lets the sends of other keys pass those of a busy key. */
+export class Backlog {
+  readonly #waiting: PendingSend[] = [];
+  /** The sends that others have passed, by key. They are older than all of `#waiting`. */
+  readonly #passed = new Map<string | undefined, PendingSend[]>();
+
+  push(send: PendingSend): void {
+    this.#waiting.push(send);
+  }
+
+  /** Removes and returns the sends of the next request. It skips `busy_keys`, and stops at the first verdict `full`. */
+  take(busy_keys: ReadonlyMap<string | undefined, unknown>, judge: (send: PendingSend) => Verdict): PendingSend[] {
+    const taken: PendingSend[] = [];
+    const offer = (send: PendingSend): boolean => {
+      const verdict = judge(send);
+      if (verdict === 'take') taken.push(send);
+      return verdict !== 'full';
+    };
+    for (const [key, sends] of this.#passed) {
+      if (busy_keys.has(key)) continue;
+      if (!removeWhile(sends, offer)) return taken;
+      this.#passed.delete(key);
+    }
+    removeWhile(this.#waiting, (send) => {
+      const { key } = send.json;
+      if (!busy_keys.has(key)) return offer(send);
+      if (this.#passed.get(key)?.push(send) === undefined) this.#passed.set(key, [send]);
+      return true;
+    });
+    return taken;
+  }
+}
+
+/** Removes sends from the front until `accept` refuses one. Returns whether the list is empty. */
+function removeWhile(sends: PendingSend[], accept: (send: PendingSend) => boolean): boolean {
+  const refused_at = sends.findIndex((send) => !accept(send));
+  sends.splice(0, refused_at === -1 ? sends.length : refused_at);
+  return sends.length === 0;
+}

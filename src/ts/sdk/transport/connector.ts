@@ -1,0 +1,108 @@
+/** Opens the connections to one server, and explains why that fails. */
+import { connect as connectTcp, isIP, type Socket } from 'node:net';
+import { type ConnectionOptions, connect as connectTls } from 'node:tls';
+import type { buildConnector } from 'undici';
+import { startTimeLimit } from '../clock.js';
+
+const CONNECT_MS_MAX = 10_000;
+/** The idle time after which the kernel checks that the server still exists. */
+const TCP_KEEP_ALIVE_MS = 60_000;
+
+/** The TLS settings for `https:` URLs, as in `tls.connect`. */
+export type TlsOptions = Pick<
+  ConnectionOptions,
+  'ca' | 'cert' | 'key' | 'pfx' | 'passphrase' | 'servername' | 'rejectUnauthorized' | 'checkServerIdentity'
+>;
+
+/** What went wrong with a connection, and what the user can do about it. */
+export interface Diagnosis {
+  readonly problem: string;
+  readonly remedy: string;
+}
+
+const TLS_CODES = /^ERR_(SSL|OSSL|TLS)_|CERT|^(EPROTO|UNABLE_TO_VERIFY_LEAF_SIGNATURE|INVALID_CA|INVALID_PURPOSE)$/;
+const START = 'check the URL, or start one with "phxqueue serve"';
+const NETWORK = 'check the URL, the network and its firewalls';
+const DNS = 'check the host name in the URL, and the DNS settings of this machine';
+const TRUST = 'pass the certificate of its authority with the option tls.ca, or on the command line with --ca-file';
+
+/** The first row that matches an error's code applies. A row without a problem uses the error's message. */
+const DIAGNOSES: readonly (readonly [code: RegExp, remedy: string, problem?: string])[] = [
+  [/^ECONNREFUSED$/, START, 'connection refused'],
+  [/^ENOTFOUND$/, DNS, 'unknown host'],
+  [/^EAI_/, DNS, 'the DNS lookup failed'],
+  [/^E(HOST|NET)UNREACH$/, NETWORK, 'no route to the host'],
+  [/^ETIMEDOUT$/, NETWORK, 'the connection timed out'],
+  [/^UND_ERR_SOCKET$/, START, 'the server closed the connection'],
+  [/^E[MN]FILE$/, 'raise the limit of open files of this process', 'too many open files'],
+  [/SELF_SIGNED|^UNABLE_TO_(GET_ISSUER|VERIFY_LEAF)|^CERT_(UNTRUSTED|SIGNATURE_FAILURE)$/, TRUST],
+  [/^ERR_TLS_CERT_ALTNAME/, 'use a host name that the certificate lists, or set the option tls.servername'],
+  [/^CERT_(HAS_EXPIRED|NOT_YET_VALID)$/, "check this machine's clock, or renew the certificate"],
+  [/ALERT_(CERTIFICATE_|BAD_CERTIFICATE|UNKNOWN_CA)/, 'pass a certificate that it trusts with tls.cert and tls.key'],
+  [
+    /^(EPROTO|ERR_SSL_(WRONG_VERSION_NUMBER|PACKET_LENGTH_TOO_LONG))$/,
+    'check the scheme and the port of the URL',
+    'the TLS handshake failed: does the server use plain http?',
+  ],
+  [TLS_CODES, 'check the TLS settings of the client and the server'],
+];
+
+/** Explains the error of a socket. */
+export function diagnose(error: unknown): Diagnosis {
+  // OpenSSL's `reason` is the readable part of its message.
+  const { code = '', message, reason } = (error ?? {}) as NodeJS.ErrnoException & { reason?: string };
+  const [, remedy = START, problem = reason || message || code] = DIAGNOSES.find(([codes]) => codes.test(code)) ?? [];
+  return { problem, remedy };
+}
+
+/** Whether the error of a socket shows that a server is there, but the TLS handshake failed. */
+export function isTlsFailure(error: unknown): boolean {
+  return TLS_CODES.test((error as NodeJS.ErrnoException | undefined)?.code ?? '');
+}
+
+/**
+ * Replaces undici's connector, which can cancel a connection attempt only through an AbortSignal. Node.js keeps every
+ * socket that was given a signal in memory for as long as the signal.
+ */
+export class Connector {
+  readonly #tls: TlsOptions | undefined;
+  readonly #connecting = new Set<Socket>();
+  /** Lets the next connection skip most of the TLS handshake. */
+  #session: Buffer | undefined;
+
+  constructor(tls: TlsOptions | undefined) {
+    this.#tls = tls;
+  }
+
+  /** The `connect` option of undici's pool. */
+  readonly connect: buildConnector.connector = ({ protocol, hostname, port }, callback) => {
+    const is_tls = protocol === 'https:';
+    const address = { host: hostname, port: Number(port) || (is_tls ? 443 : 80), highWaterMark: 64 * 1024 };
+    const socket = is_tls ? this.#connectTls(address) : connectTcp(address);
+    const expire = (): void => void socket.destroy(Object.assign(new Error('no connection'), { code: 'ETIMEDOUT' }));
+    const cancelLimit = startTimeLimit(expire, CONNECT_MS_MAX);
+    const finish = (error?: Error): void => {
+      if (!this.#connecting.delete(socket)) return;
+      cancelLimit();
+      if (error === undefined) callback(null, socket);
+      else callback(error, null);
+    };
+    this.#connecting.add(socket);
+    socket.setNoDelay(true).setKeepAlive(true, TCP_KEEP_ALIVE_MS);
+    socket.once(is_tls ? 'secureConnect' : 'connect', () => finish()).on('error', finish);
+  };
+
+  /** Destroys the sockets that are still connecting, which the pool does not know yet. */
+  close(): void {
+    for (const socket of this.#connecting) socket.destroy(new Error('the client is closed'));
+  }
+
+  #connectTls(address: { readonly host: string; readonly port: number }): Socket {
+    // TLS does not allow an IP address as a server name.
+    const servername = this.#tls?.servername || (isIP(address.host) === 0 ? address.host : undefined);
+    const options = { ...this.#tls, ...address, servername, session: this.#session, ALPNProtocols: ['http/1.1'] };
+    return connectTls(options).on('session', (session: Buffer) => {
+      this.#session = session;
+    });
+  }
+}

@@ -1,0 +1,66 @@
+/** Reads a reply, and tells the errors of a PhxQueue server from those of a proxy in front of it. */
+import type { IncomingHttpHeaders } from 'node:http';
+import { fromProblem, PhxQueueError, type Problem } from '../errors.js';
+
+/** The statuses with which a proxy reports that the server behind it is busy or away. 52x are Cloudflare's. */
+const PROXY_STATUSES: ReadonlySet<number> = new Set([408, 429, 502, 503, 504, 520, 521, 522, 523, 524]);
+/** The most characters of a proxy's JSON that an error quotes. */
+const QUOTE_LENGTH_MAX = 200;
+
+/** The request's server and method, with the status and the headers of the reply. */
+export interface ReplyHead {
+  readonly url: string;
+  readonly method: string;
+  readonly status: number;
+  readonly headers: IncomingHttpHeaders;
+}
+
+/** Returns the reply's content, or the error that it reports. */
+export function readReply(head: ReplyHead, text: string): unknown {
+  const { status, headers } = head;
+  let content: unknown = text === '' ? undefined : text;
+  try {
+    if (text !== '' && headers['content-type']?.includes('json')) content = JSON.parse(text);
+  } catch {
+    return badReply(head, 'invalid JSON');
+  }
+  if (status >= 200 && status < 300) return content;
+  if (isProblem(content)) {
+    return fromProblem({ outcome_unknown: mayHaveTakenEffect(head), ...content, status }, retryAfterMs(head));
+  }
+  const quote = typeof content === 'object' ? JSON.stringify(content).slice(0, QUOTE_LENGTH_MAX) : undefined;
+  return badReply(head, quote ?? 'no problem document');
+}
+
+/** The error for a reply that is not the API's. `content` describes what the reply had. */
+export function badReply(head: ReplyHead, content: string): PhxQueueError {
+  const { url, status } = head;
+  const retryable = PROXY_STATUSES.has(status);
+  const details = { retryable, outcomeUnknown: mayHaveTakenEffect(head), status, retryAfterMs: retryAfterMs(head) };
+  return new PhxQueueError('bad_reply', `${url} answered with HTTP ${status} and ${content}${hintOf(head)}`, details);
+}
+
+/** Proxies also send JSON with a `code`, even as RFC 9457 documents, and some change the media type of a reply. */
+function isProblem(content: unknown): content is Problem {
+  const { code, detail, retryable } = (content ?? {}) as Partial<Problem>;
+  return typeof code === 'string' && typeof detail === 'string' && typeof retryable === 'boolean';
+}
+
+/** A proxy refuses a request with 3xx or 4xx before it forwards it, except that it may report a timeout as 408 or 499. */
+function mayHaveTakenEffect({ method, status }: ReplyHead): boolean {
+  return method !== 'GET' && (status < 300 || status === 408 || status >= 499);
+}
+
+function hintOf({ status, headers }: ReplyHead): string {
+  if (PROXY_STATUSES.has(status)) return '';
+  if (status === 413) return ': a proxy limits the size of requests; in nginx, raise client_max_body_size';
+  if (status < 400 && headers.location) return `: the client does not follow the redirect to ${headers.location}`;
+  return ': is it a PhxQueue server?';
+}
+
+/** Reads Retry-After, which holds seconds or a date. */
+function retryAfterMs({ headers }: ReplyHead): number | undefined {
+  const text = headers['retry-after'] ?? '';
+  const wait_ms = /^\d+$/.test(text) ? Number(text) * 1000 : Date.parse(text) - Date.now();
+  return Number.isNaN(wait_ms) ? undefined : Math.max(0, wait_ms);
+}
