@@ -16,6 +16,11 @@ export function now(): number {
   return performance.now();
 }
 
+/** Milliseconds since 1970, by a clock that neither a fake `Date` nor a change of the system's time moves. */
+export function epochMs(): number {
+  return performance.timeOrigin + performance.now();
+}
+
 /** Like `setTimeout`, but a wait above `TIMER_MS_MAX` never ends, and a negative one ends at once. */
 export function startTimer(callback: () => void, wait_ms: number): NodeJS.Timeout | undefined {
   return wait_ms > TIMER_MS_MAX ? undefined : setTimeout(callback, Math.max(wait_ms, 0));

@@ -118,3 +118,18 @@ test('refuses malformed URLs and API keys without repeating a secret', (t) => {
   t.notRegex(t.throws(() => new Transport('http://user:secret@localhost')).message, /secret/);
   t.notRegex(t.throws(() => new Transport('http://localhost', { apiKey: 'secret\n' })).message, /secret/);
 });
+
+test("the attempts of a change share an id, and carry the server's time once a reply has told it", async (t) => {
+  const server_ms = Date.UTC(2200, 0);
+  const early = { ...problem(503, 'unavailable', { retryable: true }), headers: { 'phxqueue-time': `${server_ms}` } };
+  const { url, seen } = await scripted(t, early, 'reset');
+  const transport = open(t, url);
+  for (const method of ['PUT', 'PUT', 'GET']) await transport.request(method, '/');
+  const [first, second, third, other, read] = seen.map(({ headers }) =>
+    Object.fromEntries(new URLSearchParams(String(headers['phxqueue-change'] ?? '').replaceAll(', ', '&'))),
+  );
+  t.like([second, third], [{ id: first?.['id'], age: '0' }, { id: first?.['id'] }]);
+  t.true(Number(first?.['sent']) < server_ms && Number(second?.['sent']) >= server_ms && Number(third?.['age']) > 0);
+  t.not(other?.['id'], first?.['id']);
+  t.deepEqual(read, {});
+});

@@ -2,7 +2,7 @@
 import type { Dispatcher } from 'undici';
 // This is undici's pool alone, because its index would install a global dispatcher. See scripts/build_undici.mjs.
 import Pool from '#undici';
-import { startTimeLimit, startTimer } from '../clock.js';
+import { epochMs, startTimeLimit, startTimer } from '../clock.js';
 import { abortError, argumentError, PhxQueueError } from '../errors.js';
 import { onAbort } from '../waiting.js';
 import { Connector, diagnose, type TlsOptions } from './connector.js';
@@ -37,6 +37,8 @@ export class Endpoint {
   /** The functions that fail the long polls in progress. */
   readonly #polls = new Set<(problem: string) => void>();
   #is_probing = false;
+  /** How far the server's clock is ahead of `epochMs`, as of its last reply to a change. */
+  #clock_offset_ms = 0;
 
   constructor(text: string, tls: TlsOptions | undefined) {
     const { origin, pathname } = parseUrl(text);
@@ -45,6 +47,11 @@ export class Endpoint {
     this.url = origin + this.#base_path;
     const limits = { headersTimeout: 0, bodyTimeout: 0, keepAliveMaxTimeout: IDLE_MS_MAX };
     this.#pool = new Pool(origin, { connect: this.#connector.connect, ...limits });
+  }
+
+  /** An estimate of the server's time, in milliseconds since 1970. */
+  get time_ms(): number {
+    return Math.round(epochMs() + this.#clock_offset_ms);
   }
 
   /** Resolves to the reply: parsed if it is JSON, undefined if it is empty, and otherwise as text. */
@@ -89,6 +96,7 @@ export class Endpoint {
         },
         onResponseStart: (_, status, reply_headers) => {
           head = { url: this.url, method, status, headers: reply_headers };
+          this.#clock_offset_ms = Number(reply_headers['phxqueue-time']) - epochMs() || this.#clock_offset_ms;
         },
         onResponseData: (_, chunk) => {
           bytes += chunk.length;

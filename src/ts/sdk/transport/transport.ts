@@ -1,4 +1,5 @@
 /** JSON requests to the HTTP API, with retries and failover between servers. The SDK and the CLI share this. */
+import { randomUUID } from 'node:crypto';
 import { Backoff, type BackoffLimits } from '../../common/backoff.js';
 import { type Logger, SILENT_LOGGER } from '../../common/logger.js';
 import { TIMER_MS_MAX } from '../../common/timers.js';
@@ -84,9 +85,11 @@ export class Transport {
   async request<Reply>(method: string, path: string, options: RequestOptions = {}): Promise<Reply> {
     const { signal, waitMs = 0, repeatable = REPEATABLE_METHODS.has(method) } = options;
     let body = toJson(options.body);
-    const headers = body === undefined ? this.#headers : { 'content-type': 'application/json', ...this.#headers };
+    const common = body === undefined ? this.#headers : { 'content-type': 'application/json', ...this.#headers };
     const target = path + formatQuery(options.query);
-    const wait_until_ms = now() + waitMs;
+    const change_id = method === 'GET' ? undefined : randomUUID();
+    const began_ms = now();
+    const wait_until_ms = began_ms + waitMs;
     const until_ms = wait_until_ms + (options.timeoutMs ?? this.timeout_ms);
     // Leaving a silent server helps only if there is another one.
     const probe_ms = waitMs > 0 && repeatable && this.#endpoints.length > 1 ? this.#failover_ms : undefined;
@@ -104,6 +107,9 @@ export class Transport {
       // The time has passed while the process stood still, so the request gets one more attempt.
       if (left_ms < -STALL_MS_MIN && !is_unknown) left_ms = Math.min(this.timeout_ms, this.#failover_ms);
       const timeout_ms = Math.max(1, Math.min(waitMs + patience_ms, left_ms, TIMER_MS_MAX));
+      const age_ms = is_unknown ? Math.max(1, Math.ceil(now() - began_ms)) : 0;
+      const change = change_id && changeHeader(change_id, endpoint, timeout_ms, age_ms);
+      const headers = change ? { 'phxqueue-change': change, ...common } : common;
       try {
         const reply = await endpoint.send({ method, path: target, headers, body, timeout_ms, signal, probe_ms });
         if (this.#down.delete(endpoint)) this.#logger.info({ url: endpoint.url }, 'server answers again');
@@ -155,6 +161,11 @@ export class Transport {
     if (!this.#down.has(endpoint)) this.#logger.warn({ server: error.message }, 'server does not answer, retrying');
     this.#down.add(endpoint);
   }
+}
+
+/** With this header, a server applies a change at most once, and only while the client still awaits the attempt. */
+function changeHeader(id: string, { time_ms }: Endpoint, timeout_ms: number, age_ms: number): string {
+  return `id=${id}, sent=${time_ms}, timeout=${Math.ceil(timeout_ms)}, age=${age_ms}`;
 }
 
 function toJson(body: unknown): Buffer | undefined {
