@@ -50,8 +50,9 @@ export class QueueLink {
     const body = { request_id: randomUUID(), ...request };
     const first = { repeated: false, ...body };
     const options = { body: first, onRepeat: () => body, repeatable: true, waitMs: request.wait_ms, signal };
+    const asked_ms = performance.now();
     try {
-      return this.#toLeases(await this.#transport.request('POST', this.#receive_path, options));
+      return this.#toLeases(await this.#transport.request('POST', this.#receive_path, options), asked_ms);
     } catch (error) {
       if (!signal.aborted) throw error;
       if (asPhxQueueError(error).outcomeUnknown) await this.#releaseUnseen(body);
@@ -75,13 +76,13 @@ export class QueueLink {
     }
   }
 
-  #toLeases(reply: ReceiveReply | undefined): Lease[] {
+  #toLeases(reply: ReceiveReply | undefined, asked_ms?: number): Lease[] {
     const { messages, lease_ms = 0 } = reply ?? {};
     if (!Array.isArray(messages) || !messages.every((json) => json?.receipt && lease_ms > 0)) {
       throw new PhxQueueError('bad_reply', 'the reply to a receive lacks its messages or their leases');
     }
     const now_ms = performance.now();
-    return messages.map((json) => new Lease(this.#settlers, json, lease_ms, now_ms));
+    return messages.map((json) => new Lease(this.#settlers, json, lease_ms, now_ms, asked_ms));
   }
 }
 

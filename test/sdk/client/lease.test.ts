@@ -1,5 +1,6 @@
 import { setImmediate as turn } from 'node:timers/promises';
 import test from 'ava';
+import { PhxQueueError } from '../../../src/ts/sdk/errors.js';
 import { Lease } from '../../../src/ts/sdk/working/lease.js';
 import { LeaseKeeper } from '../../../src/ts/sdk/working/lease_keeper.js';
 import { gate } from './fixture.js';
@@ -37,4 +38,56 @@ test("a worker's extension does not undo a longer one that is in flight", async 
   await extended;
   while (held.extend_after_ms === Number.POSITIVE_INFINITY) await turn();
   t.deepEqual(asked, [10 * LEASE_MS]);
+});
+
+/** Returns a lease whose requests wait in `requests` until the test lets them fail. */
+function leaseThatFails() {
+  const requests: ((code: string) => void)[] = [];
+  const add = (_receipt: string, _fields: unknown, onFailure: (error: PhxQueueError) => void) =>
+    new Promise((_, reject) =>
+      requests.push((code) => {
+        const error = new PhxQueueError(code, code);
+        onFailure(error);
+        reject(error);
+      }),
+    );
+  const settlers = { extend: { add }, ack: { add } };
+  return { requests, lease: new Lease(settlers as never, {} as never, LEASE_MS, performance.now()) };
+}
+
+test("an extension that fails because it has crossed the message's ack fires no signal", async (t) => {
+  const { requests, lease } = leaseThatFails();
+  const extended = lease.extend();
+  void lease.settle('ack');
+  requests[0]?.('lease_lost');
+  await t.throwsAsync(extended);
+  t.false(lease.signal.aborted);
+});
+
+test('a failed extension moves no deadline and does not hold back the next one', async (t) => {
+  const { requests, lease } = leaseThatFails();
+  const { until_ms } = lease;
+  const [first, second] = [lease.extend(2 * LEASE_MS), lease.extend()];
+  t.is(requests.length, 1);
+  requests[0]?.('internal');
+  await t.throwsAsync(first);
+  t.deepEqual([lease.until_ms, lease.abort_reason, requests.length], [until_ms, undefined, 2]);
+  requests[1]?.('lease_lost');
+  await t.throwsAsync(second);
+  lease.abort(new PhxQueueError('closed', 'a later reason'));
+  t.is(lease.signal.reason.code, 'lease_lost');
+});
+
+test('a lease that is dropped during its extension starts no timer', async (t) => {
+  const { asked, reply, lease } = leaseWith(LEASE_MS / 2);
+  const keeper = new LeaseKeeper(LEASE_MS);
+  t.teardown(() => keeper.close());
+  const held = keeper.hold(lease);
+  while (asked.length === 0) await turn();
+  keeper.drop(held);
+  // Only the scheduling of a timer reads this field.
+  Object.defineProperty(held, 'timeout_at_ms', { get: () => t.fail() });
+  reply.open();
+  while (held.extend_after_ms === Number.POSITIVE_INFINITY) await turn();
+  t.deepEqual(asked, [LEASE_MS]);
 });

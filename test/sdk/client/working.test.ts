@@ -3,7 +3,7 @@ import test, { type ExecutionContext } from 'ava';
 import { lineLogger } from '../../../src/ts/common/logger.js';
 import { type Message, NonRetryableError, type PhxQueueError, type Queue, textCodec } from '../../../src/ts/index.js';
 import { until } from '../../support/waiting.js';
-import { problem, proxy } from './fake_server.js';
+import { problem, proxy, refusingUrl } from './fake_server.js';
 import { all, gate, newName, open, range, SETTINGS, sharedServer } from './fixture.js';
 
 const url = await sharedServer();
@@ -107,13 +107,18 @@ test('a worker extends its leases together, and fires the signal of a lost one',
 
 test('the signal fires when a lease expires because no extension gets through', async (t) => {
   const reconnected = gate();
+  let is_cut = false;
   const cut = await proxy(t, url, ({ path }, forward) =>
-    path.endsWith('/extend') ? reconnected.opened.then(forward) : forward(),
+    is_cut && path.endsWith('/extend') ? reconnected.opened.then(forward) : forward(),
   );
-  const { queue } = await newQueue(t, cut.url);
+  const { queue } = await newQueue(t, cut.url, { maxAttempts: 0 });
   await queue.send(1);
   const reason = gate<PhxQueueError>();
-  queue.work(({ signal }) => once(signal, 'abort').then(() => reason.open(signal.reason)), { leaseMs: 300 });
+  const handler = ({ signal }: Message<number>): Promise<void> => {
+    is_cut = true;
+    return once(signal, 'abort').then(() => reason.open(signal.reason));
+  };
+  queue.work(handler, { leaseMs: 1_000 });
   t.is((await reason.opened).code, 'lease_lost');
   reconnected.open();
 });
@@ -234,6 +239,41 @@ test('a worker logs why it cannot receive, and starts once the queue exists', as
   t.regex(await line.opened, new RegExp(`cannot receive.*${name}`));
   await (await client.createQueue(name)).send('hello');
   t.is(await handled.opened, 'hello');
+});
+
+test('a dead letter and the log name the cause of an error', async (t) => {
+  const line = gate<string>();
+  const client = await open(t, url, { logger: lineLogger((_, text) => line.open(text)) });
+  const queue = await client.createQueue<number>(newName(), { ...SETTINGS, maxAttempts: 1 });
+  const target = await refusingUrl(t);
+  await queue.sendBatch(range(2).map((body) => ({ body })));
+  queue.work(({ body }) => (body === 0 ? fetch(target) : Promise.reject(`x${'😀'.repeat(600)}`)));
+  await untilCount(queue, 'dead', 2);
+  const [refused, long] = await all(queue.deadLetters());
+  t.regex(refused?.reason ?? '', /^TypeError: fetch failed; caused by .*ECONNREFUSED/);
+  t.regex(long?.reason ?? '', /^x😀😀/);
+  t.regex(await line.opened, /message failed.*ECONNREFUSED/);
+});
+
+test('received and listed messages show their binary headers', async (t) => {
+  const { queue } = await newQueue(t);
+  const messages = [{ body: '1', headers: { text: 'é' }, headers_base64: { digest: '/wA=' } }, { body: '2' }];
+  const request = {
+    method: 'POST',
+    headers: { 'content-type': 'application/json' },
+    body: JSON.stringify({ messages }),
+  };
+  await (await fetch(`${url}/v1/queues/${queue.name}/messages`, request)).text();
+  const expected = [
+    [{ text: 'é' }, { digest: Buffer.of(255, 0) }],
+    [{}, {}],
+  ];
+  for (const list of [await all(queue.peek()), await queue.receive({ max: 2 })]) {
+    t.deepEqual(
+      list.map(({ headers, binaryHeaders }) => [headers, binaryHeaders]),
+      expected,
+    );
+  }
 });
 
 test('work refuses invalid options at once', async (t) => {

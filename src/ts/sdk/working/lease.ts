@@ -2,6 +2,11 @@ import { PhxQueueError } from '../errors.js';
 import type { ReceivedJson } from '../wire.js';
 import type { Settler } from './settler.js';
 
+/** A handler starts only with this share of its lease left. */
+const FRESH_SHARE = 1 / 2;
+/** The share that must be left for certain. The default lease has a third left after the longest poll of a worker. */
+const CERTAIN_SHARE = 1 / 4;
+
 /** An action that ends a lease. */
 export type Settlement = 'ack' | 'nack' | 'release';
 
@@ -15,6 +20,8 @@ export class Lease {
   readonly lease_ms: number;
   /** When the lease is expected to expire. */
   until_ms: number;
+  /** The lease cannot expire before this time. A reply may have waited in a network or a blocked process for long. */
+  certain_until_ms: number;
   /** The action that has ended the lease, or is about to. */
   settlement: Settlement | undefined;
   /** Why a handler should stop working on the message. */
@@ -29,11 +36,13 @@ export class Lease {
   #failed: { readonly action: Settlement; readonly fields: object | undefined } | undefined;
   #controller: AbortController | undefined;
 
-  constructor(settlers: Settlers, json: ReceivedJson, lease_ms: number, now_ms: number) {
+  /** `asked_ms` is when the receive began, and `now_ms` is when its reply arrived. */
+  constructor(settlers: Settlers, json: ReceivedJson, lease_ms: number, now_ms: number, asked_ms = now_ms) {
     this.#settlers = settlers;
     this.json = json;
     this.lease_ms = lease_ms;
     this.until_ms = now_ms + lease_ms;
+    this.certain_until_ms = asked_ms + lease_ms;
   }
 
   /** Fires with `abort_reason`. It is created on demand, because few handlers use it and it is expensive. */
@@ -41,6 +50,12 @@ export class Lease {
     this.#controller ??= new AbortController();
     if (this.abort_reason !== undefined) this.#controller.abort(this.abort_reason);
     return this.#controller.signal;
+  }
+
+  /** Whether enough of the lease is left to start a handler. */
+  isFresh(now_ms: number): boolean {
+    const { lease_ms, until_ms, certain_until_ms } = this;
+    return until_ms - now_ms >= lease_ms * FRESH_SHARE && certain_until_ms - now_ms >= lease_ms * CERTAIN_SHARE;
   }
 
   /** Fires the signal, unless it has fired already. */
@@ -55,20 +70,32 @@ export class Lease {
     if (this.settlement !== undefined) {
       return Promise.reject(new PhxQueueError('lease_lost', `${this.settlement}() has already ended the lease`));
     }
+    if (action === 'ack' && this.#failed !== undefined && this.#failed.action !== 'ack') {
+      const problem = `${this.#failed.action}() has been called, so the message cannot be acknowledged`;
+      return Promise.reject(new PhxQueueError('lease_lost', problem));
+    }
     this.settlement = action;
     this.#settled = this.#settlers[action].add(this.json.receipt, fields, (error) => {
       // A worker reports the failure of a settlement that its handler has not awaited.
       this.#settled?.catch(ignore);
       this.settlement = undefined;
-      this.#failed = { action, fields };
+      this.noteFailure(action, fields);
       this.#noteLoss(error);
     });
     return this.#settled;
   }
 
-  /** Acknowledges the message, unless another settlement has failed. That one is repeated, since an ack would undo it. */
-  complete(): Promise<void> {
-    return this.settle(this.#failed?.action ?? 'ack', this.#failed?.fields);
+  /** Remembers a settlement that the application has asked for in vain, so that `finish` repeats it. */
+  noteFailure(action: Settlement, fields: object | undefined): void {
+    this.#failed = { action, fields };
+  }
+
+  /** Ends the lease with `action`, unless another settlement has started or has failed. A failed one is repeated. */
+  finish(action: Settlement, fields?: object): Promise<void> {
+    if (this.settlement !== undefined) return this.settle(this.settlement);
+    return this.#failed === undefined
+      ? this.settle(action, fields)
+      : this.settle(this.#failed.action, this.#failed.fields);
   }
 
   /** Moves the deadline to `lease_ms` from now. A worker's timer relies on a kept lease not getting shorter. */
@@ -92,12 +119,18 @@ export class Lease {
     const until_ms = performance.now() + lease_ms;
     await this.#settlers.extend.add(this.json.receipt, { lease_ms }, (error) => this.#noteLoss(error));
     this.until_ms = until_ms;
+    this.certain_until_ms = until_ms;
   }
 
   /** An extension that crosses the message's own ack also fails with `lease_lost`, which is no loss. */
   #noteLoss(error: PhxQueueError): void {
     if (error.code === 'lease_lost' && this.settlement === undefined) this.abort(error);
   }
+}
+
+/** The error for a lease whose time has run out on the client's clock. */
+export function expiryError(): PhxQueueError {
+  return new PhxQueueError('lease_lost', 'the lease expired before the worker could extend it');
 }
 
 function ignore(): void {}

@@ -1,7 +1,7 @@
 /** Extends the leases of one worker and times its handlers, with a single timer. */
 import { startTimer } from '../../common/timers.js';
 import { PhxQueueError } from '../errors.js';
-import type { Lease } from './lease.js';
+import { expiryError, type Lease } from './lease.js';
 
 /** A lease is extended when this share of it is left, which leaves time for a failover. */
 const DUE_SHARE = 2 / 3;
@@ -15,7 +15,7 @@ export interface Held {
   timeout_at_ms: number;
   /** No extension starts before this time. It is Infinity while one is in progress. */
   extend_after_ms: number;
-  /** Stops the wait for the handler. It is set once the handler has returned a promise. */
+  /** Stops the wait for the handler, or for the extension before it. It is set once there is such a wait. */
   interrupt: ((reason: PhxQueueError) => void) | undefined;
 }
 
@@ -80,7 +80,7 @@ export class LeaseKeeper {
         const problem = `the handler did not finish within ${this.#timeout_ms} ms: raise the worker's timeoutMs`;
         held.interrupt?.(new PhxQueueError('handler_timeout', problem));
       } else if (isLive(lease) && now_ms >= lease.until_ms) {
-        lease.abort(new PhxQueueError('lease_lost', 'the lease expired before the worker could extend it'));
+        lease.abort(expiryError());
       } else if (
         isLive(lease) &&
         now_ms >= Math.max(held.extend_after_ms, lease.until_ms - lease.lease_ms * EARLY_SHARE)

@@ -1,5 +1,7 @@
 /** The messages that applications see. */
+import { describeError, describeValue } from '../../common/describe.js';
 import { bytesOf, type DecodedBody } from '../body.js';
+import { argumentError } from '../errors.js';
 import { checkRange, DELAY_MS_MAX, LEASE_MS_MAX, REASON_LENGTH_MAX } from '../limits.js';
 import { type MessageJson, toCamelCase } from '../wire.js';
 import type { Lease } from './lease.js';
@@ -37,9 +39,9 @@ export class StoredMessage<Body = unknown> {
   /** The decoded body. Reading it throws `invalid_body` if the codec or the schema has refused it. */
   declare readonly body: Body;
   readonly key: string | undefined;
-  /** The headers whose values are text. Only the HTTP API shows the binary ones that SQS clients can send. */
+  /** The headers whose values are valid UTF-8. `binaryHeaders` has the others. */
   readonly headers: Readonly<Record<string, string>>;
-  readonly #json: MessageJson;
+  readonly #json: MessageJson & { readonly headers_base64?: Readonly<Record<string, string>> };
 
   /** @internal */
   constructor(json: MessageJson, decoded: DecodedBody<Body>) {
@@ -54,6 +56,12 @@ export class StoredMessage<Body = unknown> {
   /** The body, byte for byte as it was sent. */
   get bytes(): Buffer {
     return bytesOf(this.#json);
+  }
+
+  /** The headers whose values are not valid UTF-8, such as most binary attributes of an SQS message. */
+  get binaryHeaders(): Readonly<Record<string, Buffer>> {
+    const encoded = Object.entries(this.#json.headers_base64 ?? {});
+    return Object.fromEntries(encoded.map(([name, value]) => [name, Buffer.from(value, 'base64')]));
   }
 
   /** When the queue stored the message. */
@@ -74,13 +82,15 @@ export class Message<Body = unknown> extends StoredMessage<Body> {
   /** Whether the last two leases expired, so that the message may be one that crashes its worker. */
   readonly isolate: boolean;
   readonly #lease: Lease;
+  readonly #onFailure: ((error: unknown) => void) | undefined;
 
   /** @internal */
-  constructor(lease: Lease, decoded: DecodedBody<Body>) {
+  constructor(lease: Lease, decoded: DecodedBody<Body>, onFailure?: (error: unknown) => void) {
     super(lease.json, decoded);
     this.attempt = lease.json.attempt;
     this.isolate = lease.json.isolate;
     this.#lease = lease;
+    this.#onFailure = onFailure;
   }
 
   /**
@@ -91,30 +101,64 @@ export class Message<Body = unknown> extends StoredMessage<Body> {
     return this.#lease.signal;
   }
 
-  /** Reports that the message is handled. */
+  /** Reports that the message is handled. It rejects after any call of `nack` or `release`, even a failed one. */
   ack(): Promise<void> {
-    return this.#lease.settle('ack');
+    return this.#watch(this.#lease.settle('ack'));
   }
 
   /** Reports a failure. The message is retried, or becomes a dead letter after its last attempt. */
-  async nack({ delayMs, reason, dead }: NackOptions = {}): Promise<void> {
-    checkRange('delayMs', delayMs, 0, DELAY_MS_MAX);
-    return this.#lease.settle('nack', { delay_ms: delayMs, reason: reason?.slice(0, REASON_LENGTH_MAX), dead });
+  nack(options: NackOptions = {}): Promise<void> {
+    return this.#watch(this.#nack(options));
   }
 
   /**
    * Moves the end of the lease to `leaseMs` from now. The default is the lease's first duration, which is also the
    * minimum in a worker's handler.
    */
-  async extend(leaseMs?: number): Promise<void> {
-    checkRange('leaseMs', leaseMs, 1, LEASE_MS_MAX);
-    return this.#lease.extend(leaseMs);
+  extend(leaseMs?: number): Promise<void> {
+    return this.#watch(this.#extend(leaseMs));
   }
 
   /** Gives the message back without counting an attempt. */
   release(): Promise<void> {
-    return this.#lease.settle('release');
+    return this.#watch(this.#lease.settle('release'));
   }
+
+  async #nack(options: NackOptions | null): Promise<void> {
+    const { delayMs, reason: given, dead } = options ?? {};
+    const reason = given === undefined || given === null ? undefined : toReason(given);
+    try {
+      checkRange('delayMs', delayMs, 0, DELAY_MS_MAX);
+      if (dead !== undefined && typeof dead !== 'boolean') {
+        throw argumentError(`dead must be true or false, not ${describeValue(dead)}`);
+      }
+    } catch (error) {
+      // A worker still fails the attempt, with as much of the options as is valid.
+      const is_in_range = typeof delayMs === 'number' && delayMs >= 0 && delayMs <= DELAY_MS_MAX;
+      const delay_ms = is_in_range ? Math.ceil(delayMs) : undefined;
+      this.#lease.noteFailure('nack', { delay_ms, reason: reason ?? toReason(error), dead: dead === true });
+      throw error;
+    }
+    return this.#lease.settle('nack', { delay_ms: delayMs, reason, dead });
+  }
+
+  async #extend(leaseMs: number | undefined): Promise<void> {
+    checkRange('leaseMs', leaseMs, 1, LEASE_MS_MAX);
+    return this.#lease.extend(leaseMs);
+  }
+
+  /** A worker reports a failed call, which would end the process if its handler has not awaited the call. */
+  #watch(call: Promise<void>): Promise<void> {
+    if (this.#onFailure !== undefined) call.catch(this.#onFailure);
+    return call;
+  }
+}
+
+/** Converts a text or a thrown value to the reason of a nack. */
+export function toReason(error: unknown): string {
+  const reason = typeof error === 'string' ? error : describeError(error);
+  // The cut must not leave half of a surrogate pair.
+  return reason.slice(0, REASON_LENGTH_MAX).replace(/\p{Surrogate}$/u, '');
 }
 
 function thrower(error: Error): () => never {

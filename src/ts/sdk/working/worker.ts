@@ -1,20 +1,16 @@
 /** The loop behind `Queue.work`: receive, call the handler, settle. */
-import { inspect } from 'node:util';
 import { Backoff, type BackoffLimits, pause } from '../../common/backoff.js';
 import { timeoutOption } from '../../common/option_check.js';
 import { startTimer } from '../../common/timers.js';
-import type { DecodedBody } from '../body.js';
-import { closedError, NonRetryableError } from '../errors.js';
-import { queue_events } from '../events.js';
-import { BATCH_MESSAGES_MAX, REASON_LENGTH_MAX } from '../limits.js';
+import { closedError } from '../errors.js';
+import { BATCH_MESSAGES_MAX } from '../limits.js';
 import { releaseAll } from '../link.js';
-import { newWorkerName, type Session } from '../session.js';
+import { newWorkerName } from '../session.js';
 import { endOfTurn, onAbort } from '../waiting.js';
-import type { MessageJson } from '../wire.js';
+import { type Delivery, HandlerRunner, type WorkSource } from './handler_runner.js';
 import type { Isolated } from './isolation.js';
 import type { Lease } from './lease.js';
 import { type Held, LeaseKeeper } from './lease_keeper.js';
-import { Message } from './message.js';
 import type { CloseOptions, MessageHandler, Worker, WorkOptions } from './worker_options.js';
 
 /** The duration of a long poll. It is below the idle timeouts of common proxies. */
@@ -25,17 +21,11 @@ const HANDLER_TIMEOUT_MS = 15 * 60_000;
 /** The pauses after failed receives. */
 const RECEIVE_BACKOFF: BackoffLimits = { first_ms: 250, longest_ms: 5_000 };
 
-/** The queue of a worker. */
-export interface WorkSource<Body> {
-  readonly session: Session;
-  readonly queue: string;
-  readonly decode: (json: MessageJson) => DecodedBody<Body> | Promise<DecodedBody<Body>>;
-}
-
 /** Leases only as many messages as it can start, so that it holds none that another worker could handle. */
 export class QueueWorker<Body> implements Worker, Isolated {
+  readonly timeout_ms: number;
   readonly #source: WorkSource<Body>;
-  readonly #handler: MessageHandler<Body>;
+  readonly #runner: HandlerRunner<Body>;
   readonly #options: WorkOptions<Body>;
   readonly #keeper: LeaseKeeper;
   readonly #name = newWorkerName();
@@ -44,19 +34,22 @@ export class QueueWorker<Body> implements Worker, Isolated {
   /** Ends the receive in progress. */
   #poll = new AbortController();
   #is_receiving = false;
+  /** Whether the worker has given back a message to isolate, which its next receive would only get again. */
+  #awaits_isolation = false;
   /** The messages whose handlers have ended, but whose settlements the server has not confirmed. */
   #settling = 0;
 
   constructor(source: WorkSource<Body>, handler: MessageHandler<Body>, options: WorkOptions<Body>) {
     this.#source = source;
-    this.#handler = handler;
     this.#options = options;
-    this.#keeper = new LeaseKeeper(timeoutOption('timeoutMs', options.timeoutMs, HANDLER_TIMEOUT_MS));
+    this.timeout_ms = timeoutOption('timeoutMs', options.timeoutMs, HANDLER_TIMEOUT_MS);
+    this.#keeper = new LeaseKeeper(this.timeout_ms);
+    this.#runner = new HandlerRunner(source, handler, options, this.#keeper);
     this.#done = this.#run();
   }
 
-  get is_idle(): boolean {
-    return !this.#is_receiving && this.#unsettled === 0;
+  get load(): number {
+    return this.#unsettled + Number(this.#is_receiving);
   }
 
   get #unsettled(): number {
@@ -92,7 +85,10 @@ export class QueueWorker<Body> implements Worker, Isolated {
     if (signal?.aborted) return;
     const forgetSignal = signal && onAbort(signal, () => void this.close());
     const backoff = new Backoff(RECEIVE_BACKOFF);
-    const mayReceive = (): boolean => isolation.owner === undefined && this.#free_slots > 0;
+    const mayReceive = (): boolean => {
+      this.#awaits_isolation &&= isolation.is_taken;
+      return !isolation.is_paused && !this.#awaits_isolation && this.#free_slots > 0;
+    };
     workers.add(this);
     isolation.workers.add(this);
     while (!closing.aborted) {
@@ -103,7 +99,7 @@ export class QueueWorker<Body> implements Worker, Isolated {
       if (await this.#receive()) backoff.reset();
       else await pause(backoff.next(), closing);
     }
-    await isolation.changes.until(() => this.is_idle);
+    await isolation.changes.until(() => this.load === 0);
     this.#keeper.close();
     forgetSignal?.();
     workers.delete(this);
@@ -122,11 +118,11 @@ export class QueueWorker<Body> implements Worker, Isolated {
       const leases = await session.link(queue).receive(request, signal);
       if (leases.length === 0) await pause(Math.max(0, earliest_next_ms - performance.now()), signal);
       if (signal.aborted) await releaseAll(leases);
-      else if (leases[0]?.json.isolate) await this.#handleAlone(leases.map((lease) => this.#keeper.hold(lease)));
+      else if (leases[0]?.json.isolate) await this.#isolate(leases);
       else for (const run of this.#holdByKey(leases)) void this.#handleInOrder(run);
       return true;
     } catch (error) {
-      if (!signal.aborted) this.#report(error);
+      if (!signal.aborted) this.#runner.report(error);
       return signal.aborted;
     } finally {
       this.#is_receiving = false;
@@ -144,111 +140,54 @@ export class QueueWorker<Body> implements Worker, Isolated {
     return runs.values();
   }
 
-  async #handleAlone(run: readonly Held[]): Promise<void> {
+  async #isolate(leases: readonly Lease[]): Promise<void> {
     const { isolation } = this.#source.session;
-    const isAlone = (): boolean => this.#unsettled === run.length && isolation.are_others_idle;
-    isolation.begin(this);
-    await isolation.changes.until(() => this.#closing.signal.aborted || isAlone());
-    await this.#handleInOrder(run);
-    await isolation.changes.until(() => this.#unsettled === 0);
-    isolation.end();
+    // A crash would cost this message an attempt if it waited here for the one that is being isolated.
+    this.#awaits_isolation = isolation.is_taken;
+    if (isolation.is_taken) return releaseAll(leases);
+    const run = leases.map((lease) => this.#keeper.hold(lease));
+    void isolation.runAlone(run.length, this.#closing.signal, () => this.#handleInOrder(run));
   }
 
   /** Handles the messages of one key up to the first failure, and gives the rest back. */
   async #handleInOrder(run: readonly Held[]): Promise<void> {
     let may_continue = true;
     let previous: Promise<void> | undefined;
+    const isWanted = (): boolean => may_continue && !this.#closing.signal.aborted;
+    const stop = (): void => {
+      may_continue = false;
+    };
+    let last: Promise<void> | undefined;
     for (const held of run) {
       const { lease } = held;
-      may_continue &&= !this.#closing.signal.aborted && lease.abort_reason === undefined;
-      if (may_continue) {
-        const message = await this.#handle(held);
-        may_continue = lease.settlement === 'ack' && lease.abort_reason === undefined;
-        previous = this.#finish(held, message);
-      } else {
-        // A release must not overtake the nack before it, and fails harmlessly if the nack has withdrawn the message.
-        void this.#finish(held, undefined, previous);
-      }
+      const delivery = isWanted() ? await this.#runner.run(held, isWanted) : undefined;
+      may_continue &&= lease.settlement === 'ack' && lease.abort_reason === undefined;
+      // A release must not overtake the nack before it, and fails harmlessly if the nack has withdrawn the message.
+      last = this.#finish(held, delivery, stop, delivery === undefined ? previous : undefined);
+      if (delivery !== undefined) previous = last;
     }
-  }
-
-  /** Calls the handler, and starts the settlement unless the handler has done that. It never rejects. */
-  async #handle(held: Held): Promise<Message<Body>> {
-    const { lease } = held;
-    const decoding = this.#source.decode(lease.json);
-    const decoded = decoding instanceof Promise ? await decoding : decoding;
-    const message = new Message(lease, decoded);
-    try {
-      if (decoded.error !== undefined) throw decoded.error;
-      this.#keeper.start(held);
-      const result = this.#call(message);
-      // A handler that has already returned needs no promises, which are a large part of a message's cost.
-      if (result !== undefined) await untilInterrupted(held, result);
-      if (lease.settlement === undefined) void lease.complete();
-    } catch (error) {
-      const is_abandoned = error === lease.abort_reason && lease.abort_reason?.code === 'closed';
-      if (!is_abandoned) this.#report(error, message);
-      const fields = {
-        reason: describe(error).slice(0, REASON_LENGTH_MAX),
-        dead: decoded.error !== undefined || isNonRetryable(error),
-      };
-      if (lease.settlement === undefined) void (is_abandoned ? lease.settle('release') : lease.settle('nack', fields));
-    }
-    return message;
-  }
-
-  #call(message: Message<Body>): unknown {
-    const handler = this.#handler;
-    if (!queue_events.handle.active) return handler(message);
-    const { group = 'default' } = this.#options;
-    const event = { queue: this.#source.queue, group, message, run: () => handler(message) };
-    queue_events.handle.publish(event);
-    return event.run();
+    await last;
   }
 
   /** Frees the slot, and waits for the settlement. A message that no handler has seen is released after `previous`. */
-  async #finish(held: Held, message: Message<Body> | undefined, previous?: Promise<void>): Promise<void> {
+  async #finish(
+    held: Held,
+    delivery: Delivery<Body> | undefined,
+    onFailure: () => void,
+    previous: Promise<void> | undefined,
+  ): Promise<void> {
     const { changes } = this.#source.session.isolation;
     this.#keeper.drop(held);
     this.#settling += 1;
     changes.notify();
     try {
       if (previous !== undefined) await previous;
-      await held.lease.settle(held.lease.settlement ?? 'release');
+      await held.lease.finish('release');
     } catch (error) {
-      if (message !== undefined) this.#report(error, message);
+      onFailure();
+      if (delivery !== undefined) this.#runner.report(error, delivery);
     }
     this.#settling -= 1;
     changes.notify();
   }
-
-  #report(error: unknown, message?: Message<Body>): void {
-    const { session, queue } = this.#source;
-    const log = (cause: unknown, line: string): void =>
-      session.logger.warn({ queue, id: message?.id, attempt: message?.attempt, error: describe(cause) }, line);
-    const { onError } = this.#options;
-    if (onError === undefined) log(error, message === undefined ? 'cannot receive, retrying' : 'message failed');
-    else new Promise((resolve) => resolve(onError(error, message))).catch((cause) => log(cause, 'onError failed'));
-  }
-}
-
-/** Waits for the result of a handler, unless `held.interrupt` ends the wait first. */
-function untilInterrupted(held: Held, result: unknown): Promise<unknown> {
-  return new Promise((resolve, reject) => {
-    held.interrupt = (reason) => {
-      reject(reason);
-      held.lease.abort(reason);
-    };
-    Promise.resolve(result).then(resolve, reject);
-  });
-}
-
-/** The name also identifies an error from another copy of this package, and `instanceof` one of a subclass. */
-function isNonRetryable(error: unknown): boolean {
-  return error instanceof NonRetryableError || (error instanceof Error && error.name === 'NonRetryableError');
-}
-
-/** Describes any thrown value, including one that cannot be converted to a string. */
-function describe(error: unknown): string {
-  return error instanceof Error ? String(error) : typeof error === 'string' ? error : inspect(error);
 }

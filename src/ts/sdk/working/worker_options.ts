@@ -36,7 +36,8 @@ export interface WorkOptions<Body = unknown> extends LeaseOptions {
   /** Closes the worker. */
   readonly signal?: AbortSignal | undefined;
   /**
-   * Is notified of each failed handler, settlement and receive. The worker continues after all of them.
+   * Is notified of each failed handler, receive and call of a message's method, and of each lease that is lost before its
+   * handler starts. The worker continues after all of them.
    * @default a warning in the client's logger
    */
   readonly onError?: ((error: unknown, message?: Message<Body>) => unknown) | undefined;

@@ -1,0 +1,157 @@
+/** Takes one leased message through a worker's handler: decode, wait for the moment to start, call, settle. */
+import { AsyncResource } from 'node:async_hooks';
+import { describeError } from '../../common/describe.js';
+import type { DecodedBody } from '../body.js';
+import { NonRetryableError } from '../errors.js';
+import { queue_events } from '../events.js';
+import type { Session } from '../session.js';
+import { endOfTurn } from '../waiting.js';
+import type { MessageJson } from '../wire.js';
+import { expiryError } from './lease.js';
+import type { Held, LeaseKeeper } from './lease_keeper.js';
+import { Message, toReason } from './message.js';
+import { hasTimeInTurn } from './time_slice.js';
+import type { MessageHandler, WorkOptions } from './worker_options.js';
+
+/** The queue of a worker. */
+export interface WorkSource<Body> {
+  readonly session: Session;
+  readonly queue: string;
+  readonly decode: (json: MessageJson) => DecodedBody<Body> | Promise<DecodedBody<Body>>;
+}
+
+/** A message, and the asynchronous context in which the application's code runs for it. */
+export interface Delivery<Body> {
+  readonly message: Message<Body>;
+  readonly scope: AsyncResource;
+  /** The errors that `onError` has seen. A failed settlement also arrives as the error of a handler that awaits it. */
+  reported: Set<unknown> | undefined;
+}
+
+/** Calls the code that an application has given to one worker: its codec, its handler and its `onError`. */
+export class HandlerRunner<Body> {
+  readonly #source: WorkSource<Body>;
+  readonly #handler: MessageHandler<Body>;
+  readonly #options: WorkOptions<Body>;
+  readonly #keeper: LeaseKeeper;
+  /** The asynchronous context of the call of `work`. Each message gets a copy, which `enterWith` may change. */
+  readonly #context = newScope();
+  /** Whether the handler has ever returned a promise. */
+  #is_async = false;
+
+  constructor(
+    source: WorkSource<Body>,
+    handler: MessageHandler<Body>,
+    options: WorkOptions<Body>,
+    keeper: LeaseKeeper,
+  ) {
+    this.#source = source;
+    this.#handler = handler;
+    this.#options = options;
+    this.#keeper = keeper;
+  }
+
+  /**
+   * Calls the handler and starts the settlement. It resolves to undefined, and does neither, if the lease is lost or
+   * `isWanted` returns false before the handler can start. It never rejects.
+   */
+  async run(held: Held, isWanted: () => boolean): Promise<Delivery<Body> | undefined> {
+    const { lease } = held;
+    const scope = this.#context.runInAsyncScope(newScope);
+    const decoding = scope.runInAsyncScope(this.#source.decode, undefined, lease.json);
+    const decoded = decoding instanceof Promise ? await decoding : decoding;
+    const message = new Message(lease, decoded, (error) => this.report(error, delivery));
+    const delivery: Delivery<Body> = { message, scope, reported: undefined };
+    // The previous handler may block the event loop after an await, which must happen before the lease is checked.
+    if (this.#is_async) await endOfTurn();
+    let may_renew = true;
+    while (true) {
+      if (!isWanted()) return undefined;
+      const now_ms = performance.now();
+      if (now_ms >= (may_renew ? lease.until_ms : lease.certain_until_ms)) lease.abort(expiryError());
+      if (lease.abort_reason !== undefined) return void this.report(lease.abort_reason, delivery);
+      if (may_renew && !lease.isFresh(now_ms)) may_renew = await renew(held);
+      else if (hasTimeInTurn(now_ms)) break;
+      await endOfTurn();
+    }
+    try {
+      if (decoded.error !== undefined) throw decoded.error;
+      this.#keeper.start(held);
+      const result = scope.runInAsyncScope(this.#call, this, message);
+      // A handler that has already returned needs no promises, which are a large part of a message's cost.
+      if (result !== undefined) {
+        this.#is_async ||= typeof result === 'object';
+        await untilInterrupted(held, result);
+      }
+      void lease.finish('ack');
+    } catch (error) {
+      if (isAbandoned(held, error)) {
+        void lease.finish('release');
+      } else {
+        this.report(error, delivery);
+        void lease.finish('nack', {
+          reason: toReason(error),
+          dead: decoded.error !== undefined || isNonRetryable(error),
+        });
+      }
+    }
+    return delivery;
+  }
+
+  /** Passes the failure of a message, or without `delivery` of a receive, to `onError` or else to the logger. */
+  report(error: unknown, delivery?: Delivery<Body>): void {
+    if (delivery?.reported?.has(error)) return;
+    if (delivery !== undefined) delivery.reported = (delivery.reported ?? new Set()).add(error);
+    const { session, queue } = this.#source;
+    const { message, scope = this.#context.runInAsyncScope(newScope) } = delivery ?? {};
+    const log = (cause: unknown, line: string): void =>
+      session.logger.warn({ queue, id: message?.id, attempt: message?.attempt, error: describeError(cause) }, line);
+    const { onError } = this.#options;
+    scope.runInAsyncScope(() => {
+      if (onError === undefined) log(error, message === undefined ? 'cannot receive, retrying' : 'message failed');
+      else new Promise((resolve) => resolve(onError(error, message))).catch((cause) => log(cause, 'onError failed'));
+    });
+  }
+
+  #call(message: Message<Body>): unknown {
+    const handler = this.#handler;
+    if (!queue_events.handle.active) return handler(message);
+    const { group = 'default' } = this.#options;
+    const event = { queue: this.#source.queue, group, message, run: () => handler(message) };
+    queue_events.handle.publish(event);
+    return event.run();
+  }
+}
+
+function newScope(): AsyncResource {
+  return new AsyncResource('PhxQueueHandler');
+}
+
+/** Extends a lease before its handler starts. Returns false if that has failed, or if `close` has stopped waiting. */
+function renew(held: Held): Promise<boolean> {
+  return untilInterrupted(held, held.lease.renew()).then(
+    () => true,
+    () => false,
+  );
+}
+
+/** Waits for a result, unless `held.interrupt` ends the wait first. */
+function untilInterrupted(held: Held, result: unknown): Promise<unknown> {
+  return new Promise((resolve, reject) => {
+    held.interrupt = (reason) => {
+      reject(reason);
+      held.lease.abort(reason);
+    };
+    Promise.resolve(result).then(resolve, reject);
+  });
+}
+
+/** Whether the error only says that `close` has stopped waiting for the handler. */
+function isAbandoned({ lease }: Held, error: unknown): boolean {
+  return error === lease.abort_reason && lease.abort_reason?.code === 'closed';
+}
+
+/** The name also identifies an error from another copy of this package, and `instanceof` one of a subclass. */
+function isNonRetryable(error: unknown): boolean {
+  return error instanceof NonRetryableError || (error instanceof Error && error.name === 'NonRetryableError');
+}

@@ -1,0 +1,139 @@
+// AVA fails this file if a call that a handler does not await causes an unhandled rejection.
+import { setImmediate as turn } from 'node:timers/promises';
+import test from 'ava';
+import type { Message, NackOptions } from '../../../src/ts/index.js';
+import { until } from '../../support/waiting.js';
+import { gate } from './fixture.js';
+import { scripted } from './scripted_worker.js';
+
+const ACTIONS = ['ack', 'nack', 'release'] as const;
+const STYLES = ['awaited', 'caught', 'not awaited', 'failed unseen'] as const;
+const NACK = { delayMs: 7, reason: 'mine', dead: true };
+
+const call = (message: Message, action: (typeof ACTIONS)[number]): Promise<void> =>
+  action === 'nack' ? message.nack(NACK) : message[action]();
+
+for (const action of ACTIONS) {
+  test(`a failed ${action} never becomes another settlement, however the handler treats it and ends`, async (t) => {
+    const failed = new Set<string>();
+    const server = await scripted(t, (_, id) => (failed.size < failed.add(id).size ? 'internal' : undefined));
+    const ids = STYLES.flatMap((style) => [`${style},returns`, `${style},throws`]);
+    server.offer('q', ...ids.map((id) => ({ id })));
+    const handler = async (message: Message): Promise<void> => {
+      const [style, end] = message.id.split(',');
+      const result = call(message, action);
+      if (style === 'awaited') await result;
+      if (style === 'caught') await result.catch(() => undefined);
+      if (style === 'failed unseen') await until('it fails', () => server.errors.includes(`internal ${message.id}`));
+      if (end === 'throws') throw new Error('the handler fails');
+    };
+    const worker = server.client.queue('q').work(handler, { concurrency: ids.length, onError: server.onError });
+    await until('every call has failed', () => failed.size === ids.length);
+    await worker.close();
+    const expected = ids.flatMap((id) => Array(id.startsWith('not awaited') ? 1 : 2).fill(`${action} ${id}`));
+    t.deepEqual(server.actions.toSorted(), expected.toSorted());
+    t.deepEqual(
+      server.errors.filter((error) => error.startsWith('internal')).sort(),
+      ids.map((id) => `internal ${id}`).sort(),
+    );
+    for (const { path, body } of server.seen) {
+      if (path.endsWith('/nack')) t.like(body, { delay_ms: 7, reason: 'mine', dead: true });
+    }
+  });
+}
+
+test('a nack with invalid options fails the attempt with the valid ones, awaited or not', async (t) => {
+  const cases: [unknown, object][] = [
+    [
+      { delayMs: 60_000.5, reason: 'later' },
+      { delay_ms: 60_001, reason: 'later', dead: false },
+    ],
+    [
+      { delayMs: -1, dead: true },
+      { delay_ms: undefined, dead: true },
+    ],
+    [{ delayMs: '5' }, { delay_ms: undefined, dead: false }],
+    [{ dead: 'no' }, { reason: 'PhxQueueError: dead must be true or false, not the string "no"', dead: false }],
+  ];
+  for (const [options, fields] of cases) {
+    const server = await scripted(t);
+    server.offer('q', { id: 'awaited' }, { id: 'ignored' });
+    const handler = (message: Message): unknown => {
+      const result = message.nack(options as NackOptions);
+      return message.id === 'awaited' ? result : undefined;
+    };
+    const worker = server.client.queue('q').work(handler, { concurrency: 2, onError: server.onError });
+    await until('both are settled', () => server.actions.length === 2);
+    await worker.close();
+    t.deepEqual(server.actions.sort(), ['nack awaited', 'nack ignored']);
+    t.deepEqual(server.errors.sort(), ['invalid_argument awaited', 'invalid_argument ignored']);
+    for (const { path, body } of server.seen) if (path.endsWith('/nack')) t.like(body, fields);
+  }
+});
+
+test('a nack takes an error as its reason, and null as its options', async (t) => {
+  const server = await scripted(t);
+  server.offer('q', { id: 'a' }, { id: 'b' });
+  const [a, b] = await server.client.queue('q').receive({ max: 2, waitMs: 60_000 });
+  await a?.nack({ reason: new Error('outer', { cause: 'inner' }) as never });
+  t.is(server.seen.at(-1)?.body.reason, 'Error: outer; caused by inner');
+  await b?.nack(null as never);
+  t.deepEqual(server.actions, ['nack a', 'nack b']);
+});
+
+test('ack is refused after a nack or a release that has failed, but nack may follow a failed ack', async (t) => {
+  const server = await scripted(t, (action, id) => (action === id ? 'internal' : undefined));
+  server.offer('q', ...ACTIONS.map((id) => ({ id })));
+  const messages = await server.client.queue('q').receive({ max: 3, waitMs: 60_000 });
+  for (const [at, action] of ACTIONS.entries()) {
+    const message = messages[at] as Message;
+    await t.throwsAsync(call(message, action), { code: 'internal' });
+    if (action === 'ack') await message.nack();
+    else
+      await t.throwsAsync(message.ack(), {
+        message: `${action}() has been called, so the message cannot be acknowledged`,
+      });
+  }
+  t.deepEqual(server.actions, ['ack ack', 'nack ack', 'nack nack', 'release release']);
+});
+
+test('the first of two settlements counts, and the worker reports a second one that differs', async (t) => {
+  const server = await scripted(t);
+  const pairs = ACTIONS.flatMap((first) => ACTIONS.map((second) => [first, second] as const));
+  server.offer('q', ...pairs.map((pair) => ({ id: pair.join() })));
+  const handler = (message: Message): void => {
+    for (const action of pairs.find((pair) => pair.join() === message.id) ?? []) void call(message, action);
+  };
+  const worker = server.client.queue('q').work(handler, { concurrency: pairs.length, onError: server.onError });
+  await until('all are settled', () => server.actions.length === pairs.length);
+  await worker.close();
+  t.deepEqual(server.actions.sort(), pairs.map((pair) => `${pair[0]} ${pair}`).sort());
+  const different = pairs.filter(([first, second]) => first !== second);
+  t.deepEqual(server.errors.sort(), different.map((pair) => `lease_lost ${pair}`).sort());
+});
+
+test('the worker reports a failed extension and a nack that comes after the handler has returned', async (t) => {
+  const server = await scripted(t);
+  server.offer('q', { id: 'a' });
+  const handled = gate<Message>();
+  server.client.queue('q').work((message) => handled.open(message), { onError: server.onError });
+  const message = await handled.opened;
+  await server.sees('ack a');
+  void message.extend(0.5);
+  void message.nack();
+  await turn();
+  t.deepEqual(server.errors, ['invalid_argument a', 'lease_lost a']);
+});
+
+test('a timeout and a close repeat the failed settlement of the handler that they interrupt', async (t) => {
+  for (const timeoutMs of [20, 0]) {
+    const server = await scripted(t);
+    server.offer('q', { id: 'a' });
+    const handler = (message: Message) => new Promise(() => message.nack({ delayMs: 0.5, dead: true }));
+    const worker = server.client.queue('q').work(handler, { timeoutMs, onError: server.onError });
+    await until('the worker has reported', () => server.errors.length === (timeoutMs === 0 ? 1 : 2));
+    await worker.close({ timeoutMs: 0 });
+    t.deepEqual(server.actions, ['nack a']);
+    t.like(server.seen.find(({ path }) => path.endsWith('/nack'))?.body, { dead: true });
+  }
+});
