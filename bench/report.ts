@@ -1,5 +1,5 @@
 /**
- * `npm run bench -- report`: regenerates the figures of docs/performance.md and of the README. It runs the benchmarks in
+ * `npm run bench -- report`: regenerates the figures of the README and of the manual. It runs the benchmarks in
  * sequence, takes about ten minutes, and needs an otherwise idle machine.
  */
 import { readFile, writeFile } from 'node:fs/promises';
@@ -31,7 +31,7 @@ const ROOT = new URL('../../', import.meta.url);
 
 const options = readOptions({
   subject: 'report',
-  about: 'Runs the benchmarks, and regenerates the figures of docs/performance.md and of the README.',
+  about: 'Runs the benchmarks, and regenerates the figures of the README and of the manual.',
   options: { only: SUBJECTS.join(','), from: '' },
   parts: SUBJECTS,
 });
@@ -42,9 +42,9 @@ if (options !== null) {
       ? await report(options, () => runAll(RUNS.filter((run) => options.runs(subjectOf(run)))))
       : JSON.parse(await readFile(from, 'utf8'));
   await writeFile(new URL('docs/performance.svg', ROOT), chartOf(measured.rows));
-  await rewrite('docs/performance.md', resultsOf(measured));
-  await rewrite('README.md', summaryOf(measured));
-  console.log('\nwritten: README.md, docs/performance.md and its chart');
+  const pages = { 'README.md': summaryOf(measured), ...resultsOf(measured) };
+  for (const [path, parts] of Object.entries(pages)) await rewrite(path, parts);
+  console.log(`\nwritten: ${Object.keys(pages).join(', ')} and the chart`);
 }
 
 async function rewrite(path: string, parts: readonly string[]): Promise<void> {

@@ -1,4 +1,4 @@
-/** Generates the tables of docs/performance.md and of the README. */
+/** Generates the tables of measured figures in the README and the manual. */
 import { assert } from '../../src/ts/errors.js';
 import { fixed, whole } from '../common/output.js';
 import type { Report } from '../common/report.js';
@@ -22,8 +22,8 @@ export function summaryOf({ machine, rows }: Report): string[] {
   return [peersTable(comparisonsOf(rows)), about];
 }
 
-/** Returns the paragraphs of docs/performance.md. */
-export function resultsOf({ machine, raw, rows }: Report): string[] {
+/** Returns the paragraphs of each page of the manual that has figures of the report, by the page's path. */
+export function resultsOf({ machine, raw, rows }: Report): Record<string, string[]> {
   // Recompute `report.targets`, because an older report that `--from` loads may name its goals differently.
   const targets = goalResults(rows);
   const comparisons = comparisonsOf(rows);
@@ -39,23 +39,26 @@ export function resultsOf({ machine, raw, rows }: Report): string[] {
       goals.flatMap((goal) => goalRows(goal, targets, bareFor(goal, rows))),
     );
   const peer_goals = targets.filter(({ name }) => GOALS.some((goal) => goal.name === name && goal.subject === 'peers'));
-  return [
-    about,
-    '### Compared with other queues',
-    '![The workloads of the table below, as bars](performance.svg)',
-    peersTable(comparisons),
-    verdictOf(comparisons),
-    table(['Workload', 'Goal', 'PhxQueue'], peer_goals.map(goalCells)),
-    '### Producer and Consumer, by engine',
-    goalTable(measured.filter(({ subject }) => subject !== 'peers' && subject !== 'footprint')),
-    '### Failover and recovery',
-    table(
-      ['Case', 'Engine', 'Items/s', 'p50 ms', 'p99 ms'],
-      rows.filter(({ subject }) => subject === 'recovery').map(rowCells),
-    ),
-    '### Memory of a store',
-    goalTable(measured.filter(({ subject }) => subject === 'footprint')),
-  ];
+  return {
+    'docs/performance.md': [
+      about,
+      '![The workloads of the table below, as bars](performance.svg)',
+      peersTable(comparisons),
+      verdictOf(comparisons),
+    ],
+    'docs/internals/benchmarks.md': [table(['Workload', 'Goal', 'PhxQueue'], peer_goals.map(goalCells))],
+    'docs/from-files/performance.md': [
+      '## Producer and Consumer, by engine',
+      goalTable(measured.filter(({ subject }) => subject !== 'peers' && subject !== 'footprint')),
+      '## Failover and recovery',
+      table(
+        ['Case', 'Engine', 'Items/s', 'p50 ms', 'p99 ms'],
+        rows.filter(({ subject }) => subject === 'recovery').map(rowCells),
+      ),
+      '## Memory of a store',
+      goalTable(measured.filter(({ subject }) => subject === 'footprint')),
+    ],
+  };
 }
 
 function peersTable(comparisons: readonly Comparison[]): string {

@@ -30,7 +30,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} does not vote; /readyz says why."
-          runbook: docs/operations/recovery.md#a-replica-has-lost-its-disk
+          runbook: docs/operations/recovery.md#a-node-has-lost-its-disk
       - alert: PhxQueueGroupSuspended
         expr: max by (job, instance) (phxqueue_paxos_suspended) == 1
         for: 10m
@@ -46,7 +46,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} lags behind in Paxos group {{ $labels.group }}."
-          runbook: docs/operations/recovery.md#a-replica-lags-behind
+          runbook: docs/operations/recovery.md#a-node-lags-behind
       - alert: PhxQueueApiErrors
         expr: |
           sum by (job) (rate(phxqueue_api_requests_total{status=~"5..", route!="getReadiness"}[5m]))
@@ -107,7 +107,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "Paxos group {{ $labels.group }} of {{ $labels.job }} will soon refuse sends."
-          runbook: docs/operations/capacity.md#named-queues
+          runbook: docs/operations/capacity.md#memory
 
   - name: phxqueue-queues
     rules:
@@ -118,13 +118,13 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "Messages of {{ $labels.queue }} have waited 10 minutes for the group {{ $labels.group }}."
-          runbook: docs/operations/monitoring.md#named-queues
+          runbook: docs/guide/stuck-messages.md
       - alert: PhxQueueDeadLetters
         expr: max by (job, queue, group) (increase(phxqueue_group_dead_lettered_total[15m])) > 0
         labels: { severity: warning }
         annotations:
           summary: "Messages of {{ $labels.queue }} have failed all attempts in the group {{ $labels.group }}."
-          runbook: docs/operations/monitoring.md#named-queues
+          runbook: docs/guide/retries.md#redrive-dead-letters
       - alert: PhxQueueMessagesExpired
         expr: |
           max by (job, queue) (increase(phxqueue_group_expired_total[15m])) > 0
@@ -132,4 +132,4 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "Unconsumed messages of {{ $labels.queue }} have expired."
-          runbook: docs/operations/monitoring.md#named-queues
+          runbook: docs/reference/queues.md#settings

@@ -56,13 +56,15 @@ function renderDeclaration([, comment = '', code]) {
 export function render() {
   const parts = [
     '# API reference',
-    'Generated from the TSDoc comments by `npm run docs`. Error codes are explained in [errors.md](errors.md).',
+    'Generated from the TSDoc comments by `npm run docs`. Error codes are explained in [Errors](errors.md).',
   ];
   for (const [entry, entry_file] of Object.entries(ENTRIES)) {
     const exported = exportedNames(entry_file).sort((a, b) => a.name.localeCompare(b.name, 'en'));
     parts.push(`## Module \`${entry}\``, exported.map(({ name }) => `[${name}](#${name.toLowerCase()})`).join(',\n'));
     if (entry === 'phxqueue') {
-      parts.push('This module also exports all of `phxqueue/client`.');
+      parts.push(
+        'This module also exports all of `phxqueue/client`. The rest is for the [deployment from files](../from-files/README.md).',
+      );
       parts.push('The producer, lock and dead-letter clients share these options:');
       parts.push(...declarationsOf('dist/src/ts/config/client_config.d.ts', 'ClientOptions').map(renderDeclaration));
     }

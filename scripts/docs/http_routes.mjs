@@ -9,6 +9,7 @@ const INTRODUCTION = `# HTTP routes
 
 This page lists every route of the [HTTP API](http-api.md) with its fields. A field is optional unless it is marked as
 required. \`GET /v1/openapi.json\` has the same in machine-readable form, and also describes each field of the replies.
+The rights apply if the server uses [API keys](../operations/security.md).
 `;
 
 const nameOf = ({ $ref }) => $ref.split('/').at(-1);
@@ -58,7 +59,8 @@ function section(title, { summary, description = 'It needs no API key.', paramet
   const reply = type === undefined ? 'no body' : outline(content.schema) || `\`${type}\``;
   const body = requestBody?.content['application/json']?.schema ?? {};
   const tables = table('Query parameter', { properties }) + table('Field', body);
-  return `\n### ${title}\n\n${summary}. ${description}\n${tables}\nReply (${statuses.join(' or ')}): ${reply}\n`;
+  const right = description.replace('If the server uses API keys, this needs', 'Needs');
+  return `\n### ${title}\n\n${summary}. ${right}\n${tables}\nReply (${statuses.join(' or ')}): ${reply}\n`;
 }
 
 export async function render() {

@@ -1,6 +1,6 @@
 /**
  * The `code` of a `PhxError`, for applications to switch on. The numeric codes of the wire protocol are in `RetCode`.
- * See docs/reference/errors.md.
+ * See docs/from-files/errors.md.
  */
 export type ErrorCode =
   | 'CONFIG' // a configuration file is missing, malformed or inconsistent

@@ -19,9 +19,9 @@ export interface Step {
   readonly output: string;
 }
 
-/** The commands in one section of docs/operations/backup.md. */
-export function runbook(heading: string): Step[] {
-  const sections = readFileSync('docs/operations/backup.md', 'utf8').split(/^## /m);
+/** The commands in one section of a page about backups. */
+export function runbook(heading: string, page = 'docs/operations/backup.md'): Step[] {
+  const sections = readFileSync(page, 'utf8').split(/^## /m);
   const section = sections.find((text) => text.startsWith(`${heading}\n`)) ?? '';
   const sessions = [...section.matchAll(/^```console\n(.*?)^```/gms)].map(([, text]) => text).join('');
   const steps = [...sessions.matchAll(/^(\w*)\$ (.+)\n((?:(?!\w*\$ ).*\n)*)/gm)];

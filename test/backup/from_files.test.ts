@@ -90,7 +90,7 @@ fullTest(
     await clients.locks.set('settings', 'blue');
 
     const operator = new Operator();
-    const [create, ...restores] = runbook('Deployments from files');
+    const [create, ...restores] = runbook('Backups', 'docs/from-files/recovery.md');
     t.regex((await operator.run(create?.command ?? '', { cwd: old.folder })).stdout, / of lock 1, store 1, store 2 /);
     rmSync(join(old.folder, 'monday.backup'));
 

@@ -311,12 +311,15 @@ test('a benchmark report replaces the tables in the docs, says where a peer wins
   };
   const rows = [row, bare, compared('PhxQueue', 9_000, 150), compared('Other', 3_000, 50)];
   const report: Report = { ...rest, machine, raw, rows, targets: goalResults([row]) };
-  const written = withGenerated(readFileSync('docs/performance.md', 'utf8'), resultsOf(report));
+  const pages = Object.entries(resultsOf(report)).map(([path, parts]) => {
+    const page = withGenerated(readFileSync(path, 'utf8'), parts);
+    t.is(withGenerated(page, parts), page);
+    return page.slice(page.indexOf('<!-- written by'), page.indexOf('<!-- end of'));
+  });
+  const written = pages.join('');
   t.true(written.includes('| 1 connection, one item per Add | ≥ 950/s | 2,500/s | **1,900/s** |'));
-  const tables = written.slice(written.indexOf('<!-- written by'), written.indexOf('<!-- end of'));
-  t.false(tables.includes('| 1,000 enqueues in flight |'), 'the tables omit workloads that were not measured');
-  t.regex(tables, /Another queue wins these rows:\n\n- memory[^\n]*: Other\n\n/);
-  t.is(withGenerated(written, resultsOf(report)), written);
+  t.false(written.includes('| 1,000 enqueues in flight |'), 'the tables omit workloads that were not measured');
+  t.regex(written, /Another queue wins these rows:\n\n- memory[^\n]*: Other\n\n/);
   const readme = withGenerated(readFileSync('README.md', 'utf8'), summaryOf(report));
   for (const page of [written, readme]) t.true(page.includes('| whole cycle | **9,000/s** | 3,000/s |'));
   t.regex(chartOf(rows), /^<svg .+9,000\/s PhxQueue.+3,000\/s Other.+<\/svg>\n$/s);

@@ -13,7 +13,7 @@ const SENDS_MAX = 100_000;
 const DISK_MIB = 256;
 
 fullTest('the upgrade runbook restarts every node, and no send fails', async (t) => {
-  const [check = '', wait = '', raise = ''] = commandsOf('upgrades.md', 'Upgrade a cluster of `phxqueue serve` nodes');
+  const [check = '', wait = '', raise = ''] = commandsOf('upgrades.md', 'Upgrade a cluster');
   const cluster = await ServeCluster.start({ nodes: 3 });
   t.teardown(() => cluster.close());
   const env = { PHXQUEUE_URL: cluster.urls.join() };

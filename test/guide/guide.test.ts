@@ -200,12 +200,13 @@ fullTest('all producer and consumer examples work against a cluster with the doc
   t.is(await server.stop(), 0);
 });
 
-test('the events page lists exactly the channels that exist', (t) => {
+test('the pages on events and tracing list exactly the channels that exist', (t) => {
   const clients = [queue_events, producer_events, consumer_events, config_events];
   const servers = [store_events, lock_events, scheduler_events, paxos_events, rpc_events];
   const channels = [...clients, ...servers].flatMap((events) => Object.values(events).map(({ name }) => name));
   // A table row gives its first channel in full, and abbreviates the others as `…:event`.
-  const rows = [...docs.matchAll(/^\| (`phxqueue:(\w+):.+?) \|/gm)];
+  const pages = docs + readFileSync('docs/guide/tracing.md', 'utf8');
+  const rows = [...pages.matchAll(/^\| (`phxqueue:(\w+):.+?) \|/gm)];
   const documented = rows.flatMap(([, names = '', component]) =>
     [...names.matchAll(/:(\w+)`/g)].map(([, event]) => `phxqueue:${component}:${event}`),
   );

@@ -22,10 +22,14 @@ export function anchorsOf(markdown: string): Set<string> {
   return anchors;
 }
 
+/** Returns a page without its code blocks and code spans. */
+export function proseOf(markdown: string): string {
+  return markdown.replace(CODE_BLOCK, '').replace(CODE_SPAN, '');
+}
+
 /** Returns the targets of a page's relative links, ignoring code. */
 export function linksOf(markdown: string): string[] {
-  const prose = markdown.replace(CODE_BLOCK, '').replace(CODE_SPAN, '');
-  return [...prose.matchAll(LINK)]
+  return [...proseOf(markdown).matchAll(LINK)]
     .map(([, inline, reference]) => inline ?? reference ?? '')
     .filter((target) => !URL_SCHEME.test(target));
 }

@@ -5,6 +5,7 @@ import { transform } from 'esbuild';
 import { startServer } from '../../src/ts/testing.js';
 import { PHXQUEUE, Run } from '../cli/phxqueue/fixture.js';
 import { TEST_TIMEOUT_MS } from '../support/waiting.js';
+import { linksOf } from './markdown.js';
 
 /** The address that pages use. The runner replaces it with that of its server. */
 const DEFAULT_ADDRESS = /(?:127\.0\.0\.1|localhost):7400/g;
@@ -26,6 +27,12 @@ export interface SnippetOptions {
   readonly prepare?: (snippet: Snippet) => string | undefined;
 }
 
+/** Lists the guides in the manual's order, other than those whose examples are for other clients. */
+export function sdkGuides(): string[] {
+  const links = linksOf(readFileSync('docs/README.md', 'utf8')).filter((link) => /^guide\/(?!cli|sqs)/.test(link));
+  return [...new Set(links)].map((link) => `docs/${link}`);
+}
+
 /** Lists the `ts`, `js` and `sh` blocks of a page. */
 export function snippetsOf(path: string): Snippet[] {
   const snippets: Snippet[] = [];
@@ -39,18 +46,18 @@ export function snippetsOf(path: string): Snippet[] {
 }
 
 /**
- * Runs the blocks in the page's order against one server, and returns each with its output. Each block is a process in
+ * Runs the blocks of the pages in order against one server, and returns each with its output. Each block is a process in
  * the root of the checkout, with `phxqueue` on its PATH and PHXQUEUE_URL set. Rejects if one fails or does not end.
  */
 export async function runSnippets(
-  path: string,
+  paths: readonly string[],
   { prepare = ({ code }) => code }: SnippetOptions = {},
 ): Promise<(Snippet & { readonly stdout: string; readonly stderr: string })[]> {
   const server = await startServer();
   const env = { PHXQUEUE_URL: server.url, PATH: `${dirname(PHXQUEUE)}:${process.env['PATH']}` };
   const results = [];
   try {
-    for (const snippet of snippetsOf(path)) {
+    for (const snippet of paths.flatMap(snippetsOf)) {
       const code = prepare(snippet)?.replace(DEFAULT_ADDRESS, new URL(server.url).host);
       if (code === undefined) continue;
       const run =

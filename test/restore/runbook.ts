@@ -1,12 +1,12 @@
-/** Reads and runs the commands of docs/operations/recovery.md. */
+/** Reads and runs the commands of the recovery runbooks. */
 import { createHash } from 'node:crypto';
 import { readdirSync, readFileSync, statSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { PHXQUEUE, Run, type RunOptions } from '../cli/phxqueue/fixture.js';
 
 /** The lines of the shell blocks between a heading and the next one. */
-export function commandsUnder(heading: string): string[] {
-  const sections = readFileSync('docs/operations/recovery.md', 'utf8').split(/^#+ /m);
+export function commandsUnder(heading: string, page = 'docs/operations/recovery.md'): string[] {
+  const sections = readFileSync(page, 'utf8').split(/^#+ /m);
   const section = sections.find((text) => text.startsWith(`${heading}\n`)) ?? '';
   const blocks = [...section.matchAll(/```sh\n(.*?)\n *```/gs)].map(([, block = '']) => block);
   if (blocks.length === 0) throw new Error(`"${heading}" has no commands`);

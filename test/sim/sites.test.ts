@@ -19,7 +19,7 @@ const OFFERED_PER_S = (1_000 / ADD_MEAN_MS) * (0.97 + 0.03 * 30);
 const KNOW_MASTER = 0.8;
 const EXPECTED_PER_S = OFFERED_PER_S * (KNOW_MASTER + (1 - KNOW_MASTER) / 3);
 
-/** Returns acknowledged Adds per simulated second, with a lease of ten round trips (docs/operations/deployment.md). */
+/** Returns acknowledged Adds per simulated second, with a lease of ten round trips (docs/from-files/deployment.md). */
 async function throughput(
   round_trip_ms: (from: number, to: number) => number,
   longest_ms: number,

@@ -1,10 +1,11 @@
-/** Reads and runs the examples of docs/operations/tls.md. */
+/** Reads and runs the TLS examples of the manual. */
 import { readFileSync } from 'node:fs';
 import { dirname } from 'node:path';
 import { assert } from '../../src/ts/errors.js';
 import { PHXQUEUE, Run } from '../cli/phxqueue/fixture.js';
 
-const BLOCKS = [...readFileSync('docs/operations/tls.md', 'utf8').matchAll(/^ *```\w+\n(.*?)^ *```/gms)];
+const PAGES = ['docs/operations/tls.md', 'docs/from-files/security.md'].map((page) => readFileSync(page, 'utf8'));
+const BLOCKS = [...PAGES.join('').matchAll(/^ *```\w+\n(.*?)^ *```/gms)];
 
 /** Returns the code block that contains a text. */
 export function example(text: string): string {

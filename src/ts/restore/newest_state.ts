@@ -1,4 +1,4 @@
-/** Combines what several logs hold of one Paxos group. docs/internals/recover.md gives the reasons for the rules. */
+/** Combines what several logs hold of one Paxos group. docs/internals/backup.md gives the reasons for the rules. */
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import type { CheckpointPayload, CheckpointRecord } from '../paxos/checkpoint/format.js';
 import { decodeConfigurations, initialConfigurationOf } from '../paxos/checkpoint/members_format.js';

@@ -1,4 +1,4 @@
-/** Makes the data folder of a new cluster from what is left of an old one (docs/internals/recover.md). */
+/** Makes the data folder of a new cluster from what is left of an old one (docs/internals/backup.md). */
 import { replicaNumberOf, UNKNOWN_INCARNATION } from '../paxos/core/member_ids.js';
 import type { Member } from '../paxos/core/members_codec.js';
 import type { Gap } from '../paxos/storage/records.js';

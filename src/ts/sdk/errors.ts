@@ -1,4 +1,4 @@
-/** The errors of the SDK. docs/guide/sdk.md lists their codes. */
+/** The errors of the SDK. docs/reference/errors.md lists their codes. */
 import { emitWarning } from '../common/option_check.js';
 
 /** The facts about a failure, besides its code and message. */

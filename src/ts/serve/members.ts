@@ -1,6 +1,6 @@
 /**
  * Keeps a running node's member list current, and brings the members of its Paxos groups in line with the list.
- * docs/internals/members.md has the steps and their reasons.
+ * docs/internals/bootstrap.md has the steps and their reasons.
  */
 import { setTimeout as delay } from 'node:timers/promises';
 import type { Logger } from '../common/logger.js';

@@ -1,4 +1,4 @@
-/** Checks docs/reference/http-api.md against the server. */
+/** Checks docs/reference/http-api.md and docs/reference/errors.md against the server. */
 import { readFileSync } from 'node:fs';
 import test from 'ava';
 import { PROBLEM_STATUS } from '../../../src/ts/gateway/api/problem.js';
@@ -21,8 +21,9 @@ test('the curl examples print what the page shows', async (t) => {
   );
 });
 
-test('the page lists every problem code with its status', (t) => {
-  const listed = [...PAGE.matchAll(/^\| (\d{3}) \|([^|]+)\|/gm)].flatMap(([, status, codes = '']) =>
+test('the page of errors lists every problem code with its status', (t) => {
+  const errors = readFileSync('docs/reference/errors.md', 'utf8');
+  const listed = [...errors.matchAll(/^\| (\d{3}) \|([^|]+)\|/gm)].flatMap(([, status, codes = '']) =>
     (codes.match(/\w+/g) ?? []).map((code) => [code, Number(status)]),
   );
   t.deepEqual(Object.fromEntries(listed), { ...PROBLEM_STATUS });

@@ -1,9 +1,9 @@
-// Runs every code block of docs/guide/sdk.md.
+// Runs every code block of the guides to the SDK.
 import test from 'ava';
-import { runSnippets, type Snippet, snippetsOf } from '../../guide/snippets.js';
+import { runSnippets, type Snippet, sdkGuides, snippetsOf } from '../../guide/snippets.js';
 import { fakeServer } from './fake_server.js';
 
-const PAGE = 'docs/guide/sdk.md';
+const PAGES = sdkGuides();
 const SEND_ONE = `await emails.send({ to: 'reader@example.com' });`;
 
 /** Defines what a block takes from earlier blocks and from the reader's application, and ends its workers. */
@@ -28,15 +28,17 @@ function complete({ language, code }: Snippet, webhook_url: string): string {
     await client.close();`;
 }
 
-test('every code block of the guide runs', async (t) => {
+test('every code block of the guides runs', async (t) => {
   const webhook = await fakeServer(t, () => ({ body: {} }));
-  const results = await runSnippets(PAGE, { prepare: (snippet) => complete(snippet, webhook.url) });
+  const results = await runSnippets(PAGES, { prepare: (snippet) => complete(snippet, webhook.url) });
   const outputOf = (title: string) => results.find(({ heading }) => heading === title)?.stdout ?? '';
-  t.is(results.length, snippetsOf(PAGE).length);
-  t.is(results.map(({ stderr }) => stderr).join(''), '');
+  t.is(results.length, PAGES.flatMap(snippetsOf).length);
+  // The command line notes an empty listing on standard error.
+  const quiet = results.filter(({ code }) => !code.includes('phxqueue peek'));
+  t.is(quiet.map(({ stderr }) => stderr).join(''), '');
   t.regex(outputOf('The Node.js SDK'), /to ada@example.com/);
-  t.regex(outputOf('Working'), /to eve@example.com/);
+  t.regex(outputOf('Run workers'), /to eve@example.com/);
   t.regex(outputOf('Receiving without a worker'), /to reader@example.com/);
-  t.regex(outputOf('Administration'), /^audit [\da-f-]{36}$/m);
+  t.regex(outputOf('Groups'), /^audit [\da-f-]{36}$/m);
   t.deepEqual(webhook.seen.at(-1)?.body, { to: 'reader@example.com' });
 });
