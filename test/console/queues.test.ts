@@ -258,6 +258,63 @@ browserTest('every view shows markup as text, and passes axe-core in light, in d
   }
 });
 
+browserTest('every view escapes control characters and direction marks, but searches keep them', async (t) => {
+  const text = 'pay\u202e\u009b\u2066\u200f\u001bme';
+  const shown = 'pay\\u202e\\u009b\\u2066\\u200f\\u001bme';
+  const message = { body: JSON.stringify({ [text]: text }), key: text, dedup_id: text, headers: { [text]: text } };
+  await fill('reversed', [message], { tags: { [text]: text } });
+  const [{ id }] = await handle('reversed', 'nack', { dead: true, reason: `${text}\nsecond line` });
+  const tab = await Tab.open(t, url, 'nowhere');
+  const search = `messages?key=${encodeURIComponent(text)}`;
+  for (const path of ['settings', 'dead-letters', search, `messages/${id}`]) {
+    await tab.visit('nowhere');
+    await tab.sees('Page not found');
+    await tab.visit(`queues/reversed/${path}`);
+    await tab.sees(shown);
+    t.notRegex(await tab.page.locator('body').innerHTML(), /(?!\n)[\p{Cc}\p{Bidi_Control}]/u, path);
+  }
+  t.is(await tab.page.locator('.reason').textContent(), `${shown}\nsecond line`);
+  await tab.follow(shown);
+  await tab.sees(/^1 message on this page/);
+});
+
+browserTest('a dead letter that is redriven or dropped is no longer selected', async (t) => {
+  await fill('again', numbered(3));
+  await handle('again', 'nack', { dead: true });
+  const tab = await Tab.open(t, url, 'queues/again/dead-letters');
+  const row = tab.row('Dead letters', 'order-0.');
+  let failures = 0;
+  // The list loads only after the message has failed again, so the row never disappears.
+  await tab.page.route('**/dead-letters/redrive', async (route) => {
+    const response = await route.fetch();
+    await handle('again', 'nack', { dead: true, reason: `failure ${failures++}` });
+    await route.fulfill({ response });
+  });
+  for (const [at, press] of [() => tab.press('Redrive 1 selected'), () => tab.press('Redrive', row)].entries()) {
+    await row.getByRole('checkbox').check();
+    await press();
+    await tab.sees(`failure ${at}`);
+    t.false(await row.getByRole('checkbox').isChecked());
+  }
+
+  // Another operator redrives it.
+  await row.getByRole('checkbox').check();
+  const { messages } = await api('GET', 'queues/again/dead-letters');
+  const { id } = messages.find(({ key }: { key: string }) => key === 'order-0.');
+  await api('POST', 'queues/again/dead-letters/redrive', { ids: [id] });
+  await tab.press('Refresh');
+  await row.waitFor({ state: 'detached' });
+  await handle('again', 'nack', { dead: true });
+  await tab.press('Refresh');
+  t.false(await row.getByRole('checkbox').isChecked());
+
+  await row.getByRole('checkbox').check();
+  await tab.press('Drop 1 selected');
+  await tab.submit('Drop', { 'to confirm': 'again' });
+  await tab.sees('Redrive all');
+  t.is(await tab.page.getByRole('checkbox', { checked: true }).count(), 0);
+});
+
 browserTest('the browser refuses an inline script', async (t) => {
   const { page } = await Tab.open(t, url);
   const inject = `document.head.append(Object.assign(document.createElement('script'), { text: 'window.ran = true' }))`;

@@ -8,6 +8,7 @@ import type { Identity } from './api_types.js';
 import { closeDialog, DialogHost } from './components/dialog.js';
 import { Empty, Loaded, Toast } from './components/feedback.js';
 import { PageTitle, Tabs } from './components/layout.js';
+import { escapeAllText } from './escaping.js';
 import { useGet } from './resource.js';
 import { linkTo, place } from './router.js';
 import { may, session, signIn, signOut } from './session.js';
@@ -94,4 +95,5 @@ function View({ segments }: { readonly segments: readonly string[] }): JSX.Eleme
   );
 }
 
+escapeAllText();
 render(<App />, document.body);

@@ -1,6 +1,6 @@
 /** Lists the dead letters of a queue, and redrives or drops them. */
 import type { JSX } from 'preact';
-import { useState } from 'preact/hooks';
+import { useLayoutEffect, useState } from 'preact/hooks';
 import { queuePath, request, withQuery } from '../api.js';
 import type { ListedMessage, Queue } from '../api_types.js';
 import { sumCounts } from '../components/counts.js';
@@ -39,6 +39,10 @@ export function DeadLetters({ queue: { name: queue, groups, dead_letter_queue } 
     const others = selected.map(keyOf).filter((key) => !keys.includes(key));
     setTicked(event.currentTarget.checked ? [...others, ...keys] : others);
   };
+  // A message that fails again returns under the same key, and must not join the selection unnoticed.
+  const untick = (letters: readonly Letter[]): void =>
+    setTicked((keys) => keys.filter((key) => !letters.some((letter) => keyOf(letter) === key)));
+  useLayoutEffect(() => setTicked((keys) => rows.map(keyOf).filter((key) => keys.includes(key))), [page.data]);
   const is_admin = may('admin', queue);
   const columns: (Column<ListedMessage> | false)[] = [
     is_admin && {
@@ -70,7 +74,7 @@ export function DeadLetters({ queue: { name: queue, groups, dead_letter_queue } 
     is_admin && {
       label: 'Actions',
       kind: 'actions',
-      cell: (row) => <DeadLetterActions queue={queue} letters={[row]} />,
+      cell: (row) => <DeadLetterActions queue={queue} letters={[row]} onDone={untick} />,
     },
   ];
   const actions = (
@@ -92,7 +96,7 @@ export function DeadLetters({ queue: { name: queue, groups, dead_letter_queue } 
       <button type="button" onClick={reloadAll}>
         Refresh
       </button>
-      {selected.length > 0 && <DeadLetterActions queue={queue} letters={selected} is_selection />}
+      {selected.length > 0 && <DeadLetterActions queue={queue} letters={selected} onDone={untick} is_selection />}
       {selected.length === 0 && is_admin && rows.length > 0 && <AllActions queue={queue} group={group} />}
     </>
   );
@@ -134,21 +138,24 @@ export function DeadLetterActions(props: {
   queue: string;
   letters: readonly Letter[];
   is_selection?: boolean;
+  /** Is told of the letters once they have been redriven or dropped. */
+  onDone?: (letters: readonly Letter[]) => void;
 }): JSX.Element {
-  const { queue, letters, is_selection = false } = props;
+  const { queue, letters, is_selection = false, onDone } = props;
   const selections = [...new Set(letters.map(({ group }) => group))].map((group) => ({
     group,
     ids: letters.filter((letter) => letter.group === group).map(({ id }) => id),
   }));
   const suffix = is_selection ? ` ${letters.length} selected` : '';
-  const drop = <Drop queue={queue} what={plural(letters.length, 'dead letter')} selections={selections} />;
+  const run = async (action: 'redrive' | 'drop'): Promise<string> => {
+    const result = await apply(queue, action, selections);
+    onDone?.(letters);
+    return result;
+  };
+  const drop = <Drop queue={queue} what={plural(letters.length, 'dead letter')} submit={() => run('drop')} />;
   return (
     <div class="actions">
-      <button
-        type="button"
-        class={is_selection ? 'primary' : 'small'}
-        onClick={act(() => apply(queue, 'redrive', selections))}
-      >
+      <button type="button" class={is_selection ? 'primary' : 'small'} onClick={act(() => run('redrive'))}>
         Redrive{suffix}
       </button>
       <DialogButton class={is_selection ? undefined : 'small'} dialog={drop}>
@@ -169,14 +176,16 @@ function AllActions({ queue, group }: { queue: string; group: string | undefined
   return (
     <>
       <DialogButton dialog={redrive}>Redrive all</DialogButton>
-      <DialogButton dialog={<Drop queue={queue} what={what} selections={selections} />}>Drop all</DialogButton>
+      <DialogButton dialog={<Drop queue={queue} what={what} submit={() => apply(queue, 'drop', selections)} />}>
+        Drop all
+      </DialogButton>
     </>
   );
 }
 
-function Drop({ queue, what, selections }: { queue: string; what: string; selections: Selection[] }): JSX.Element {
+function Drop({ queue, what, submit }: { queue: string; what: string; submit: () => Promise<string> }): JSX.Element {
   return (
-    <FormDialog title={`Drop ${what}`} verb="Drop" confirm_name={queue} submit={() => apply(queue, 'drop', selections)}>
+    <FormDialog title={`Drop ${what}`} verb="Drop" confirm_name={queue} submit={submit}>
       <p>A dropped dead letter is deleted, and cannot be redriven.</p>
     </FormDialog>
   );
