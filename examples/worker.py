@@ -5,10 +5,12 @@
 Start it several times to share the work. It reads PHXQUEUE_URL and PHXQUEUE_API_KEY, and stops on Ctrl-C.
 """
 
+import contextlib
 import http.client
 import json
 import os
 import sys
+import threading
 import time
 import urllib.error
 import urllib.request
@@ -39,6 +41,27 @@ def call(path: str, body: dict) -> dict:
         time.sleep(1)
 
 
+@contextlib.contextmanager
+def extending(receipts: list, lease_ms: int):
+    """Extends a lease from another thread while the block runs, so that slow work keeps its message."""
+    done = threading.Event()
+
+    def extend() -> None:
+        # Two thirds of the lease are left for a failover.
+        while not done.wait(lease_ms / 3000):
+            [result] = call("/extend", {"receipts": receipts, "lease_ms": lease_ms})["results"]
+            if "error" in result and not result["error"]["retryable"]:
+                if not done.is_set():
+                    print(f"another worker may get this message: {result['error']['detail']}", file=sys.stderr)
+                return
+
+    threading.Thread(target=extend, daemon=True).start()
+    try:
+        yield
+    finally:
+        done.set()
+
+
 def ship(order: dict) -> None:
     """Does the work. It must be idempotent, because a message can arrive more than once."""
     print(f"shipped order {order['id']} to {order['customer']}", flush=True)
@@ -48,10 +71,12 @@ def main() -> None:
     while True:
         # With the same request_id, a repeated request returns the same lease and costs the message no attempt.
         receive = {"group": "shipping", "wait_ms": WAIT_MS, "request_id": str(uuid.uuid4())}
-        for message in call("/receive", receive)["messages"]:
+        reply = call("/receive", receive)
+        for message in reply["messages"]:
             receipts = [message["receipt"]]
             try:
-                ship(json.loads(message["body"]))
+                with extending(receipts, reply["lease_ms"]):
+                    ship(json.loads(message["body"]))
             except Exception as error:
                 call("/nack", {"receipts": receipts, "reason": repr(error)[:200]})
             else:
