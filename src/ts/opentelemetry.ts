@@ -11,6 +11,7 @@ import {
   type TracerProvider,
   trace,
 } from '@opentelemetry/api';
+import { describeError } from './common/describe.js';
 import { PhxQueueError } from './sdk/errors.js';
 import { type HandleEvent, queue_events, type SendEvent } from './sdk/events.js';
 
@@ -22,7 +23,8 @@ export interface InstrumentOptions {
 
 /**
  * Makes a span for each message that this process sends, and one for each handler call. The global propagator carries
- * the context in the message's headers, so a handler's span is a child of its send. Returns a function that stops this.
+ * the context in the message's headers, so a handler's span is a child of its send and has a link to it. Returns a
+ * function that stops this.
  */
 export function instrument({ tracerProvider = trace.getTracerProvider() }: InstrumentOptions = {}): () => void {
   const tracer = tracerProvider.getTracer('phxqueue');
@@ -35,10 +37,10 @@ export function instrument({ tracerProvider = trace.getTracerProvider() }: Instr
   };
 }
 
-function traceSend(tracer: Tracer, { queue, headers, outcome }: SendEvent): void {
+function traceSend(tracer: Tracer, { queue, url, headers, outcome }: SendEvent): void {
   // Headers that the caller has passed on name the parent only if no span is active.
   const parent = trace.getActiveSpan() ? context.active() : propagation.extract(context.active(), headers);
-  const options = { kind: SpanKind.PRODUCER, attributes: attributesOf('send', queue) };
+  const options = { kind: SpanKind.PRODUCER, attributes: attributesOf('send', queue, url) };
   const span = tracer.startSpan(`send ${queue}`, options, parent);
   propagation.inject(trace.setSpan(parent, span), headers);
   outcome.then(
@@ -48,16 +50,18 @@ function traceSend(tracer: Tracer, { queue, headers, outcome }: SendEvent): void
 }
 
 function traceHandler(tracer: Tracer, event: HandleEvent): void {
-  const { queue, group, message, run } = event;
+  const { queue, group, url, message, run } = event;
   const parent = propagation.extract(ROOT_CONTEXT, message.headers);
   const attributes = {
     'messaging.consumer.group.name': group,
     'messaging.message.id': message.id,
     'messaging.phxqueue.attempt': message.attempt,
-    ...attributesOf('process', queue),
+    ...attributesOf('process', queue, url),
   };
+  const send = trace.getSpanContext(parent);
+  const options = { kind: SpanKind.CONSUMER, attributes, links: send === undefined ? [] : [{ context: send }] };
   event.run = () =>
-    tracer.startActiveSpan(`process ${queue}`, { kind: SpanKind.CONSUMER, attributes }, parent, async (span) => {
+    tracer.startActiveSpan(`process ${queue}`, options, parent, async (span) => {
       try {
         return await run();
       } catch (error) {
@@ -70,19 +74,26 @@ function traceHandler(tracer: Tracer, event: HandleEvent): void {
 }
 
 /** The attributes of OpenTelemetry's conventions for messaging. */
-function attributesOf(operation: 'send' | 'process', queue: string): Attributes {
+function attributesOf(operation: 'send' | 'process', queue: string, url: string | undefined): Attributes {
   return {
     'messaging.system': 'phxqueue',
     'messaging.operation.name': operation,
     'messaging.operation.type': operation,
     'messaging.destination.name': queue,
+    ...(url !== undefined && serverOf(new URL(url))),
+  };
+}
+
+function serverOf({ hostname, port, protocol }: URL): Attributes {
+  return {
+    'server.address': hostname.replace(/^\[|\]$/g, ''),
+    'server.port': Number(port) || (protocol === 'https:' ? 443 : 80),
   };
 }
 
 function markFailed(span: Span, error: unknown): Span {
-  if (!(error instanceof Error))
-    return span.setAttribute('error.type', '_OTHER').setStatus({ code: SpanStatusCode.ERROR });
+  span.setStatus({ code: SpanStatusCode.ERROR, message: describeError(error) });
+  if (!(error instanceof Error)) return span.setAttribute('error.type', '_OTHER');
   span.recordException(error);
-  span.setAttribute('error.type', error instanceof PhxQueueError ? error.code : error.name);
-  return span.setStatus({ code: SpanStatusCode.ERROR, message: error.message });
+  return span.setAttribute('error.type', error instanceof PhxQueueError ? error.code : error.name);
 }

@@ -6,6 +6,8 @@ import type { Message } from './working/message.js';
 /** The start of a send, published in the caller's asynchronous context. */
 export interface SendEvent {
   readonly queue: string;
+  /** The URL of the server that the client uses at this moment. A failover may still change it. */
+  readonly url?: string | undefined;
   readonly key: string | undefined;
   /** The headers to send. A subscriber may add some. */
   readonly headers: Record<string, string>;
@@ -17,6 +19,8 @@ export interface SendEvent {
 export interface HandleEvent {
   readonly queue: string;
   readonly group: string;
+  /** The URL of the server that the client uses at this moment. A failover may still change it. */
+  readonly url?: string | undefined;
   readonly message: Message;
   /** Calls the handler. A subscriber may wrap this function, for example to set an asynchronous context. */
   run: () => unknown;

@@ -149,7 +149,8 @@ export class Queue<Input = unknown, Body = Input> {
   }
 
   #destination(): SendDestination<Input> {
-    return { queue: this.name, sender: this.#session.link(this.name).sender, encode: this.#encode };
+    const { sender } = this.#session.link(this.name);
+    return { queue: this.name, url: this.#session.url, sender, encode: this.#encode };
   }
 
   async *#list(route: string, filter: Record<string, string | undefined>): AsyncGenerator<ListedMessage<Body>, void> {

@@ -35,7 +35,7 @@ test.serial('a trace continues from the sender through each attempt into the han
   queue.work(async ({ attempt, headers }) => {
     traceparent = headers['traceparent'] ?? '';
     await queue.info();
-    if (attempt === 1) throw new RangeError('once');
+    if (attempt === 1) throw new RangeError('once', { cause: 'the root' });
     tracer.startSpan('query').end();
   });
   await until('both attempts have ended', () => spansNamed(`process ${queue.name}`).length === 2);
@@ -48,6 +48,14 @@ test.serial('a trace continues from the sender through each attempt into the han
   t.is(traceparent, `00-${request?.spanContext().traceId}-${send?.spanContext().spanId}-01`);
   t.like(send?.attributes, { 'messaging.message.id': id, 'messaging.destination.name': queue.name });
   t.like(failed, { status: { code: SpanStatusCode.ERROR }, attributes: { 'error.type': 'RangeError' } });
+  t.is(failed?.status.message, 'RangeError: once; caused by the root');
+  for (const span of [send, failed, handled]) {
+    t.like(span?.attributes, { 'server.address': '127.0.0.1', 'server.port': Number(new URL(url).port) });
+    t.deepEqual(
+      span?.links.map((link) => link.context.spanId),
+      span === send ? [] : [send?.spanContext().spanId],
+    );
+  }
 });
 
 test.serial('a failed send marks its span, and no span is made after the stop', async (t) => {
