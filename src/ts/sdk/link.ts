@@ -1,5 +1,7 @@
 /** The traffic of one client with one queue. All `Queue` objects with the same name share it. */
+
 import { randomUUID } from 'node:crypto';
+import { now } from './clock.js';
 import { abortError, asPhxQueueError, PhxQueueError } from './errors.js';
 import { QueueSender } from './sending/sender.js';
 import type { Transport } from './transport/transport.js';
@@ -49,8 +51,9 @@ export class QueueLink {
   async receive(request: ReceiveRequest, signal: AbortSignal): Promise<Lease[]> {
     const body = { request_id: randomUUID(), ...request };
     const first = { repeated: false, ...body };
-    const options = { body: first, onRepeat: () => body, repeatable: true, waitMs: request.wait_ms, signal };
-    const asked_ms = performance.now();
+    const onRepeat = (wait_ms: number): ReceiveRequest => ({ ...body, wait_ms });
+    const options = { body: first, onRepeat, repeatable: true, waitMs: request.wait_ms, signal };
+    const asked_ms = now();
     try {
       return this.#toLeases(await this.#transport.request('POST', this.#receive_path, options), asked_ms);
     } catch (error) {
@@ -81,7 +84,7 @@ export class QueueLink {
     if (!Array.isArray(messages) || !messages.every((json) => json?.receipt && lease_ms > 0)) {
       throw new PhxQueueError('bad_reply', 'the reply to a receive lacks its messages or their leases');
     }
-    const now_ms = performance.now();
+    const now_ms = now();
     return messages.map((json) => new Lease(this.#settlers, json, lease_ms, now_ms, asked_ms));
   }
 }

@@ -214,6 +214,37 @@ test.serial('closing the worker of a waiting isolated message releases it, and t
   finish.open();
 });
 
+test.serial("a worker's close ends after its timeoutMs although the server confirms nothing", async (t) => {
+  const acked = gate<undefined>();
+  const server = await start(t, () => acked.opened);
+  server.offer('q', { id: 'a' });
+  const worker = server.client.queue('q').work(() => undefined);
+  await server.sees('ack a');
+  await t.notThrowsAsync(worker.close({ timeoutMs: 0 }));
+  acked.open(undefined);
+});
+
+test.serial('a second isolated message is given back, and not received again, while the first one runs', async (t) => {
+  const server = await start(t);
+  const [running, finish] = [gate(), gate()];
+  const polls = (): number => server.seen.filter(({ path }) => path.endsWith('/second/receive')).length;
+  server.offer('first', { id: 'a', isolate: true });
+  server.client.queue('first').work(() => Promise.all([running.open(), finish.opened]));
+  // This timeout ends the pause after 1 s, and the first message keeps the second waiting for 4 s more.
+  server.client.queue('second').work(() => undefined, { timeoutMs: 15_000 });
+  await running.opened;
+  server.offer('second', { id: 'b', isolate: true });
+  await server.sees('release b');
+  const before = polls();
+  server.offer('third', { id: 'c' });
+  server.client.queue('third').work(() => undefined);
+  await server.sees('ack c');
+  t.is(polls(), before);
+  finish.open();
+  server.offer('second', { id: 'b', isolate: true });
+  await server.sees('ack b');
+});
+
 test.serial('a long-lived client keeps no message, listener or closed worker', async (t) => {
   const server = await start(t, (action, id) => (action === 'ack' && id === 'lost' ? 'lease_lost' : undefined));
   const { signal } = new AbortController();

@@ -2,8 +2,11 @@
 import { setImmediate as turn } from 'node:timers/promises';
 import test from 'ava';
 import type { Message, NackOptions } from '../../../src/ts/index.js';
-import { until } from '../../support/waiting.js';
-import { gate } from './fixture.js';
+import { Transport } from '../../../src/ts/sdk/transport/transport.js';
+import { Settler } from '../../../src/ts/sdk/working/settler.js';
+import { TEST_TIMEOUT_MS, until } from '../../support/waiting.js';
+import { fakeServer } from './fake_server.js';
+import { gate, range } from './fixture.js';
 import { scripted } from './scripted_worker.js';
 
 const ACTIONS = ['ack', 'nack', 'release'] as const;
@@ -136,4 +139,50 @@ test('a timeout and a close repeat the failed settlement of the handler that the
     t.deepEqual(server.actions, ['nack a']);
     t.like(server.seen.find(({ path }) => path.endsWith('/nack'))?.body, { dead: true });
   }
+});
+
+test('a request repeats only its receipts that may succeed later, and remembers an unknown outcome', async (t) => {
+  const unknown = { error: { code: 'unavailable', retryable: true, outcome_unknown: true } };
+  const replies = [[{ ok: true }, unknown, { error: { code: 'lease_lost' } }], [{ error: { code: 'lease_lost' } }]];
+  const server = await fakeServer(t, () => ({ body: { results: replies.shift() } }));
+  const transport = new Transport(server.url, { timeoutMs: TEST_TIMEOUT_MS, failoverMs: TEST_TIMEOUT_MS });
+  t.teardown(() => transport.close());
+  const settler = new Settler(transport, '/ack');
+  const outcomes: unknown[] = [];
+  for (const receipt of 'abc') {
+    settler
+      .add(receipt, undefined, () => undefined)
+      .then(
+        () => outcomes.push(receipt),
+        ({ outcomeUnknown }) => outcomes.push([receipt, outcomeUnknown]),
+      );
+  }
+  await settler.drain();
+  t.deepEqual(outcomes, ['a', ['c', false], ['b', true]]);
+  t.deepEqual(
+    server.seen.map(({ body }) => body.receipts),
+    [['a', 'b', 'c'], ['b']],
+  );
+});
+
+test('a settler has at most four requests in progress, and a large batch lets others go between its parts', async (t) => {
+  const requests: { receipts: string[]; finish: () => void }[] = [];
+  const request = (_method: string, _path: string, { body: { receipts } }: { body: { receipts: string[] } }) =>
+    new Promise((resolve) => {
+      requests.push({ receipts, finish: () => resolve({ results: receipts.map(() => ({ ok: true })) }) });
+    });
+  const settler = new Settler({ request, timeout_ms: TEST_TIMEOUT_MS } as never, '/nack');
+  for (const _ of range(5_000)) void settler.add('many', undefined, t.fail as never);
+  void settler.add('one', { dead: true }, t.fail as never);
+  await turn();
+  t.deepEqual(
+    requests.map(({ receipts }) => receipts.length),
+    [1_000, 1, 1_000, 1_000],
+  );
+  for (const at of range(6)) {
+    await until('the request starts', () => requests.length > at, 1);
+    requests[at]?.finish();
+  }
+  await settler.drain();
+  t.is(requests.length, 6);
 });

@@ -276,6 +276,20 @@ test('received and listed messages show their binary headers', async (t) => {
   }
 });
 
+test('a number that is given as text is refused as a string', async (t) => {
+  const { queue } = await newQueue(t);
+  await queue.send(1);
+  const [message] = await queue.receive();
+  const calls = [
+    ...['concurrency', 'leaseMs', 'perKey'].map((name) => async () => queue.work(String, { [name]: '10' })),
+    ...['max', 'waitMs', 'leaseMs', 'perKey'].map((name) => () => queue.receive({ [name]: '10' })),
+    async () => message?.extend('10' as never),
+    async () => message?.nack({ delayMs: '10' as never }),
+    () => queue.send(1, { delayMs: '10' as never }),
+  ];
+  for (const call of calls) await t.throwsAsync(call, { message: /not the string "10"/ });
+});
+
 test('work refuses invalid options at once', async (t) => {
   const queue = (await open(t, url)).queue('any');
   for (const options of [{ concurrency: 0 }, { concurrency: Number.NaN }, { leaseMs: 0.5 }, { perKey: 1_001 }]) {

@@ -1,7 +1,9 @@
 /** Takes one leased message through a worker's handler: decode, wait for the moment to start, call, settle. */
+
 import { AsyncResource } from 'node:async_hooks';
 import { describeError } from '../../common/describe.js';
 import type { DecodedBody } from '../body.js';
+import { now } from '../clock.js';
 import { NonRetryableError } from '../errors.js';
 import { queue_events } from '../events.js';
 import type { Session } from '../session.js';
@@ -67,7 +69,7 @@ export class HandlerRunner<Body> {
     let may_renew = true;
     while (true) {
       if (!isWanted()) return undefined;
-      const now_ms = performance.now();
+      const now_ms = now();
       if (now_ms >= (may_renew ? lease.until_ms : lease.certain_until_ms)) lease.abort(expiryError());
       if (lease.abort_reason !== undefined) return void this.report(lease.abort_reason, delivery);
       if (may_renew && !lease.isFresh(now_ms)) may_renew = await renew(held);
@@ -117,7 +119,8 @@ export class HandlerRunner<Body> {
     const handler = this.#handler;
     if (!queue_events.handle.active) return handler(message);
     const { group = 'default' } = this.#options;
-    const event = { queue: this.#source.queue, group, message, run: () => handler(message) };
+    const { queue, session } = this.#source;
+    const event = { queue, group, url: session.url, message, run: () => handler(message) };
     queue_events.handle.publish(event);
     return event.run();
   }

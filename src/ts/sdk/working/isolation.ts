@@ -1,4 +1,4 @@
-import { startTimer } from '../../common/timers.js';
+import { startTimer, stopTimer } from '../clock.js';
 import { ConditionVariable } from '../waiting.js';
 
 /** The longest time for which the workers stop receiving at a stretch. */
@@ -82,7 +82,7 @@ export class Isolation {
       this.changes.notify();
     }, wait_ms);
     await this.changes.until(() => is_over || isMet());
-    clearTimeout(timer);
+    stopTimer(timer);
     return isMet();
   }
 }

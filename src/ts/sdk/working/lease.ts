@@ -1,10 +1,11 @@
+import { now } from '../clock.js';
 import { PhxQueueError } from '../errors.js';
 import type { ReceivedJson } from '../wire.js';
 import type { Settler } from './settler.js';
 
 /** A handler starts only with this share of its lease left. */
 const FRESH_SHARE = 1 / 2;
-/** The share that must be left for certain. The default lease has a third left after the longest poll of a worker. */
+/** The share that must be left for certain. It is smaller, so that the default lease outlasts a long poll. */
 const CERTAIN_SHARE = 1 / 4;
 
 /** An action that ends a lease. */
@@ -13,7 +14,7 @@ export type Settlement = 'ack' | 'nack' | 'release';
 /** The settlers of one queue. */
 export type Settlers = Readonly<Record<Settlement | 'extend', Settler>>;
 
-/** The client's view of one delivery. All times are by `performance.now()`. */
+/** The client's view of one delivery. All times are by `now()`. */
 export class Lease {
   readonly json: ReceivedJson;
   /** The duration with which the server granted the lease. */
@@ -85,7 +86,7 @@ export class Lease {
     return this.#settled;
   }
 
-  /** Remembers a settlement that the application has asked for in vain, so that `finish` repeats it. */
+  /** Remembers a settlement that has failed or was refused, so that `finish` repeats it. */
   noteFailure(action: Settlement, fields: object | undefined): void {
     this.#failed = { action, fields };
   }
@@ -106,7 +107,7 @@ export class Lease {
   /** Extends the lease by its first duration, unless more time than that is left. */
   renew(): Promise<void> {
     return this.#afterExtensions(async () => {
-      if (this.until_ms < performance.now() + this.lease_ms) await this.#setDeadline(this.lease_ms);
+      if (this.until_ms < now() + this.lease_ms) await this.#setDeadline(this.lease_ms);
     });
   }
 
@@ -116,7 +117,7 @@ export class Lease {
   }
 
   async #setDeadline(lease_ms: number): Promise<void> {
-    const until_ms = performance.now() + lease_ms;
+    const until_ms = now() + lease_ms;
     await this.#settlers.extend.add(this.json.receipt, { lease_ms }, (error) => this.#noteLoss(error));
     this.until_ms = until_ms;
     this.certain_until_ms = until_ms;

@@ -1,5 +1,5 @@
 /** Extends the leases of one worker and times its handlers, with a single timer. */
-import { startTimer } from '../../common/timers.js';
+import { now, startTimer, stopTimer } from '../clock.js';
 import { PhxQueueError } from '../errors.js';
 import { expiryError, type Lease } from './lease.js';
 
@@ -11,7 +11,7 @@ const EARLY_SHARE = 5 / 6;
 /** A lease that a worker holds. */
 export interface Held {
   readonly lease: Lease;
-  /** When the handler's time is over, by `performance.now()`. */
+  /** When the handler's time is over, by `now()`. */
   timeout_at_ms: number;
   /** No extension starts before this time. It is Infinity while one is in progress. */
   extend_after_ms: number;
@@ -46,7 +46,7 @@ export class LeaseKeeper {
 
   /** Starts the handler's time. */
   start(held: Held): void {
-    held.timeout_at_ms = performance.now() + this.#timeout_ms;
+    held.timeout_at_ms = now() + this.#timeout_ms;
     this.#watch(held);
   }
 
@@ -57,7 +57,7 @@ export class LeaseKeeper {
 
   /** Stops the timer. */
   close(): void {
-    clearTimeout(this.#timer);
+    stopTimer(this.#timer);
   }
 
   /** Makes the timer fire no later than at the next event of this lease. */
@@ -65,13 +65,13 @@ export class LeaseKeeper {
     const extend_at_ms = Math.max(extend_after_ms, lease.until_ms - lease.lease_ms * DUE_SHARE);
     const at_ms = isLive(lease) ? Math.min(timeout_at_ms, extend_at_ms, lease.until_ms) : timeout_at_ms;
     if (at_ms >= this.#timer_at_ms) return;
-    clearTimeout(this.#timer);
+    stopTimer(this.#timer);
     this.#timer_at_ms = at_ms;
-    this.#timer = startTimer(() => this.#tick(), Math.ceil(at_ms - performance.now()));
+    this.#timer = startTimer(() => this.#tick(), Math.ceil(at_ms - now()));
   }
 
   #tick(): void {
-    const now_ms = performance.now();
+    const now_ms = now();
     this.#timer_at_ms = Number.POSITIVE_INFINITY;
     for (const held of this.#held) {
       const { lease } = held;
@@ -95,7 +95,7 @@ export class LeaseKeeper {
     held.extend_after_ms = Number.POSITIVE_INFINITY;
     // A failure shows when the lease is lost. Until then the keeper tries again.
     await held.lease.renew().catch(() => undefined);
-    held.extend_after_ms = performance.now() + held.lease.lease_ms * (1 - EARLY_SHARE);
+    held.extend_after_ms = now() + held.lease.lease_ms * (1 - EARLY_SHARE);
     if (this.#held.has(held)) this.#watch(held);
   }
 }

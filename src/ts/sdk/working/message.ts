@@ -41,7 +41,7 @@ export class StoredMessage<Body = unknown> {
   readonly key: string | undefined;
   /** The headers whose values are valid UTF-8. `binaryHeaders` has the others. */
   readonly headers: Readonly<Record<string, string>>;
-  readonly #json: MessageJson & { readonly headers_base64?: Readonly<Record<string, string>> };
+  readonly #json: MessageJson;
 
   /** @internal */
   constructor(json: MessageJson, decoded: DecodedBody<Body>) {

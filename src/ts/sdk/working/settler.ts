@@ -1,9 +1,11 @@
 /** Collects the concurrent acks, nacks, extensions or releases of one queue into requests. */
-import { Backoff, pause } from '../../common/backoff.js';
+
+import { Backoff } from '../../common/backoff.js';
+import { now } from '../clock.js';
 import { asPhxQueueError, fromProblem, isTransient, type PhxQueueError, withOutcome } from '../errors.js';
 import { BATCH_MESSAGES_MAX } from '../limits.js';
 import { RETRY_BACKOFF, type Transport } from '../transport/transport.js';
-import { ConditionVariable, oncePerTurn } from '../waiting.js';
+import { ConditionVariable, oncePerTurn, pause } from '../waiting.js';
 import { resultsOf } from '../wire.js';
 
 /** The most requests in progress. Receipts that arrive meanwhile form the next request. */
@@ -47,7 +49,7 @@ export class Settler {
   add(receipt: string, fields: object | undefined, onFailure: (error: PhxQueueError) => void): Promise<void> {
     const key = fields === undefined ? '' : JSON.stringify(fields);
     const batch = this.#waiting.get(key) ?? { fields, pending: [], until_ms: 0 };
-    batch.until_ms = performance.now() + this.#transport.timeout_ms;
+    batch.until_ms = now() + this.#transport.timeout_ms;
     this.#waiting.set(key, batch);
     this.#schedule();
     return new Promise((resolve, reject) =>
@@ -78,10 +80,10 @@ export class Settler {
     try {
       while (open.length > 0) {
         const body = { receipts: open.map(({ receipt }) => receipt), ...fields };
-        const options = { body, repeatable: true, timeoutMs: until_ms - performance.now() };
+        const options = { body, repeatable: true, timeoutMs: until_ms - now() };
         const results = resultsOf(await this.#transport.request('POST', this.#path, options), open.length, 'ok');
         const pause_ms = backoff.next();
-        const has_time = performance.now() + pause_ms < until_ms;
+        const has_time = now() + pause_ms < until_ms;
         open = open.filter((pending, at) => {
           const problem = results[at]?.error;
           if (problem === undefined) return pending.resolve();

@@ -9,7 +9,7 @@ const endSlice = oncePerTurn(() => {
   started_ms = undefined;
 });
 
-/** Returns whether another handler may start in this turn of the event loop. `now_ms` is by `performance.now()`. */
+/** Returns whether another handler may start in this turn of the event loop. `now_ms` is by `now()`. */
 export function hasTimeInTurn(now_ms: number): boolean {
   started_ms ??= now_ms;
   endSlice();

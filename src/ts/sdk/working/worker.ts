@@ -1,12 +1,13 @@
 /** The loop behind `Queue.work`: receive, call the handler, settle. */
-import { Backoff, type BackoffLimits, pause } from '../../common/backoff.js';
+
+import { Backoff, type BackoffLimits } from '../../common/backoff.js';
 import { timeoutOption } from '../../common/option_check.js';
-import { startTimer } from '../../common/timers.js';
+import { now, startTimeLimit, startTimer, stopTimer } from '../clock.js';
 import { closedError } from '../errors.js';
-import { BATCH_MESSAGES_MAX } from '../limits.js';
+import { BATCH_MESSAGES_MAX, CLOSE_GRACE_MS } from '../limits.js';
 import { releaseAll } from '../link.js';
 import { newWorkerName } from '../session.js';
-import { endOfTurn, onAbort } from '../waiting.js';
+import { endOfTurn, onAbort, pause } from '../waiting.js';
 import { type Delivery, HandlerRunner, type WorkSource } from './handler_runner.js';
 import type { Isolated } from './isolation.js';
 import type { Lease } from './lease.js';
@@ -14,7 +15,7 @@ import { type Held, LeaseKeeper } from './lease_keeper.js';
 import type { CloseOptions, MessageHandler, Worker, WorkOptions } from './worker_options.js';
 
 /** The duration of a long poll. It is below the idle timeouts of common proxies. */
-const POLL_MS = 20_000;
+const POLL_MS = 10_000;
 /** The least time between empty receives, in case a server or proxy ends long polls at once. */
 const EMPTY_POLL_MS_MIN = 50;
 const HANDLER_TIMEOUT_MS = 15 * 60_000;
@@ -71,11 +72,17 @@ export class QueueWorker<Body> implements Worker, Isolated {
     this.#closing.abort();
     this.stopReceiving();
     this.#source.session.isolation.changes.notify();
-    const timer = startTimer(() => {
-      for (const { interrupt } of this.#keeper.held) interrupt?.(closedError());
-    }, timeoutMs);
-    await this.#done;
-    clearTimeout(timer);
+    let timer: NodeJS.Timeout | undefined;
+    let cancelGrace: (() => void) | undefined;
+    const given_up = new Promise<void>((resolve) => {
+      timer = startTimer(() => {
+        for (const { interrupt } of this.#keeper.held) interrupt?.(closedError());
+        cancelGrace = startTimeLimit(resolve, CLOSE_GRACE_MS);
+      }, timeoutMs);
+    });
+    await Promise.race([this.#done, given_up]);
+    stopTimer(timer);
+    cancelGrace?.();
   }
 
   async #run(): Promise<void> {
@@ -114,9 +121,9 @@ export class QueueWorker<Body> implements Worker, Isolated {
     const request = { group, max: this.#free_slots, wait_ms: POLL_MS, lease_ms, per_key, worker: this.#name };
     this.#is_receiving = true;
     try {
-      const earliest_next_ms = performance.now() + EMPTY_POLL_MS_MIN;
+      const earliest_next_ms = now() + EMPTY_POLL_MS_MIN;
       const leases = await session.link(queue).receive(request, signal);
-      if (leases.length === 0) await pause(Math.max(0, earliest_next_ms - performance.now()), signal);
+      if (leases.length === 0) await pause(Math.max(0, earliest_next_ms - now()), signal);
       if (signal.aborted) await releaseAll(leases);
       else if (leases[0]?.json.isolate) await this.#isolate(leases);
       else for (const run of this.#holdByKey(leases)) void this.#handleInOrder(run);

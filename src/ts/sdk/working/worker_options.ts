@@ -46,7 +46,8 @@ export interface WorkOptions<Body = unknown> extends LeaseOptions {
 /** Options of `Client.close` and `Worker.close`. */
 export interface CloseOptions {
   /**
-   * How long to wait for running handlers. After that their signals fire and their messages are released.
+   * How long to wait for running handlers. After that their signals fire and their messages are released. The
+   * call then waits at most 3 s more for a server that does not answer.
    * @default no limit besides each worker's `timeoutMs`
    */
   readonly timeoutMs?: number | undefined;
