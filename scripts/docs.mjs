@@ -6,10 +6,12 @@ import { fileURLToPath } from 'node:url';
 process.chdir(fileURLToPath(new URL('..', import.meta.url)));
 const is_check = process.argv.includes('--check');
 
-// Each module in scripts/docs exports the `path` of one page and a `render` function that returns its text.
+// Each module in scripts/docs exports a `render` function that returns the texts of its pages by their paths.
+const pages = {};
 for (const name of readdirSync('scripts/docs').filter((file) => file.endsWith('.mjs'))) {
-  const { path, render } = await import(`./docs/${name}`);
-  const text = await render();
+  Object.assign(pages, await (await import(`./docs/${name}`)).render());
+}
+for (const [path, text] of Object.entries(pages)) {
   if (existsSync(path) && readFileSync(path, 'utf8') === text) {
     console.log(`${path} is up to date`);
   } else if (is_check) {

@@ -2,15 +2,13 @@
 import { readFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 
-export const path = 'docs/reference/api.md';
-
-const ENTRIES = {
+const GENERATED = 'Generated from the TSDoc comments by `npm run docs`. [Errors](errors.md) explains the error codes.';
+const SDK_ENTRIES = {
   'phxqueue/client': 'dist/src/ts/client.d.ts',
   'phxqueue/testing': 'dist/src/ts/testing.d.ts',
   'phxqueue/opentelemetry': 'dist/src/ts/opentelemetry.d.ts',
-  phxqueue: 'dist/src/ts/index.d.ts',
-  'phxqueue/metrics': 'dist/src/ts/metrics.d.ts',
 };
+const FROM_FILES_ENTRIES = { phxqueue: 'dist/src/ts/index.d.ts', 'phxqueue/metrics': 'dist/src/ts/metrics.d.ts' };
 // The compiler starts each declaration in the first column and indents its members, so patterns suffice.
 const NAME_LIST = /^(?:import|export) (?:type )?\{([^}]*)\} from '(.*)\.js';/gm;
 const DOC_COMMENT = /\/\*\*(?:(?!\*\/)[\s\S])*\*\/\n/.source;
@@ -54,17 +52,23 @@ function renderDeclaration([, comment = '', code]) {
 }
 
 export function render() {
-  const parts = [
-    '# API reference',
-    'Generated from the TSDoc comments by `npm run docs`. Error codes are explained in [Errors](errors.md).',
-  ];
-  for (const [entry, entry_file] of Object.entries(ENTRIES)) {
+  const others = 'The module `phxqueue` exports all of `phxqueue/client`, and [further clients](../from-files/api.md).';
+  return {
+    'docs/reference/api.md': renderPage(['# API reference', GENERATED, others], SDK_ENTRIES),
+    'docs/from-files/api.md': renderPage(
+      ['# API reference of the deployment from files', GENERATED],
+      FROM_FILES_ENTRIES,
+    ),
+  };
+}
+
+function renderPage(introduction, entries) {
+  const parts = [...introduction];
+  for (const [entry, entry_file] of Object.entries(entries)) {
     const exported = exportedNames(entry_file).sort((a, b) => a.name.localeCompare(b.name, 'en'));
     parts.push(`## Module \`${entry}\``, exported.map(({ name }) => `[${name}](#${name.toLowerCase()})`).join(',\n'));
     if (entry === 'phxqueue') {
-      parts.push(
-        'This module also exports all of `phxqueue/client`. The rest is for the [deployment from files](../from-files/README.md).',
-      );
+      parts.push('This module also exports all of [`phxqueue/client`](../reference/api.md).');
       parts.push('The producer, lock and dead-letter clients share these options:');
       parts.push(...declarationsOf('dist/src/ts/config/client_config.d.ts', 'ClientOptions').map(renderDeclaration));
     }

@@ -10,8 +10,6 @@ import { SILENT_REPORTER } from '../../dist/src/ts/config/report.js';
 import * as json from '../../dist/src/ts/config/schema.js';
 import * as server from '../../dist/src/ts/config/server/server_conf.js';
 
-export const path = 'docs/from-files/configuration.md';
-
 const SCHEMAS = {
   global: json.GLOBAL_CONFIG,
   topicconfig: json.TOPIC_CONFIG,
@@ -113,5 +111,9 @@ export function render() {
       `describe these keys in scripts/docs/configuration.template: ${[...undescribed.keys()].join(', ')}`,
     );
   }
-  return page.replace('@ignored\n', () => table(['Key', 'Type', 'Default', 'File', 'Note'], ignored));
+  return {
+    'docs/from-files/configuration.md': page.replace('@ignored\n', () =>
+      table(['Key', 'Type', 'Default', 'File', 'Note'], ignored),
+    ),
+  };
 }

@@ -16,7 +16,7 @@ test('every script starts with /bin/sh or a plain `env node`, because BusyBox ha
 });
 
 test('the command-line reference has a section for every program', (t) => {
-  const page = readFileSync('docs/reference/cli.md', 'utf8');
+  const page = ['reference', 'from-files'].map((part) => readFileSync(`docs/${part}/cli.md`, 'utf8')).join('');
   for (const name of readdirSync('bin').filter((file) => !file.includes('.')))
     t.true(page.includes(`\n## ${name}\n`), name);
 });

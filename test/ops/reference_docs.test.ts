@@ -1,4 +1,4 @@
-/** The generated pages in docs/reference/ match the code. */
+/** The generated pages in docs/ match the code. */
 import { spawnSync } from 'node:child_process';
 import { readdirSync, readFileSync } from 'node:fs';
 import test from 'ava';
@@ -9,7 +9,7 @@ const BOUNDED_LABELS =
   'certificate replica kind consumer_group group method queue reason result site source store'.split(' ');
 
 const CONFIGURATION = readFileSync('docs/from-files/configuration.md', 'utf8');
-const METRICS = readFileSync('docs/reference/metrics.md', 'utf8');
+const METRICS = ['reference', 'from-files'].map((part) => readFileSync(`docs/${part}/metrics.md`, 'utf8')).join('');
 
 /** Returns the rows of one section of the metrics page. */
 function documentedMetrics(title: string): { name: string; labels: string[]; help: string }[] {

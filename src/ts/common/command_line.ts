@@ -1,6 +1,6 @@
 /**
  * Command-line parsing for all programs in bin/. Each program describes itself in a `Command` table. The table drives
- * the parser, `--help` and docs/reference/cli.md, so the three cannot disagree.
+ * the parser, `--help` and docs/from-files/cli.md, so the three cannot disagree.
  */
 import { parseArgs } from 'node:util';
 import { PhxError } from '../errors.js';

@@ -180,7 +180,7 @@ test("each subcommand has help, and appears in the program's help and in the ref
   const cluster = await StoreCluster.prepare(t, { replicas: 1 });
   const { status, lines } = await run(cluster, '--help');
   t.is(status, 0);
-  const page = readFileSync('docs/reference/cli.md', 'utf8');
+  const page = readFileSync('docs/from-files/cli.md', 'utf8');
   t.regex(lines.join('\n'), /^ {2}hand-over +Alias of `transfer-leadership`/m);
   for (const name of ['status', 'masters', 'queues', 'peek', 'transfer-leadership', 'echo']) {
     t.regex(lines.join('\n'), new RegExp(`^ {2}${name} `, 'm'));
