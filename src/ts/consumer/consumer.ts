@@ -5,22 +5,17 @@
  */
 
 import { once } from 'node:events';
-import { existsSync } from 'node:fs';
-import { resolve } from 'node:path';
-import { pathToFileURL } from 'node:url';
 import { type Logger, lineLogger } from '../common/logger.js';
 import { formatAddress } from '../common/net/address.js';
 import { Credentials } from '../common/net/credentials.js';
-import type { TlsFiles } from '../common/net/tls_settings.js';
-import { NameCheck, type NamesOf } from '../common/option_check.js';
+import { NameCheck } from '../common/option_check.js';
 import { type ConsumerConfig, type GlobalConfig, loadGlobalConfig, type TopicFiles } from '../config/global_config.js';
 import { findConsumer, ownConsumer } from '../config/server/own_address.js';
 import { type ConfigState, ConfigWatch } from '../config/watch.js';
 import { PhxError } from '../errors.js';
-import type { Compressor } from '../protocol/compression.js';
 import { RpcClient } from '../rpc/client/client.js';
 import { MasterClient } from '../rpc/client/master_client.js';
-import { type AssignedQueue, type Log, type QueueProgress, queueKey } from './assigned_queue.js';
+import { type AssignedQueue, type QueueProgress, queueKey } from './assigned_queue.js';
 import {
   assignQueues,
   busyPercent,
@@ -32,162 +27,20 @@ import {
 import { DynamicWeights } from './assignment/dynamic_weights.js';
 import { MachineLoad } from './assignment/machine_load.js';
 import { Takeover } from './assignment/takeover.js';
-import type { OnError } from './dispatch/delivery.js';
 import { consumer_events } from './events.js';
 import { describeUnserved, QueueWatch } from './fetch/queue_watch.js';
 import type { BatchHandlers, Handlers } from './handler.js';
+import { type ConsumerOptions, checkOptions, moduleUrls, OPTION_NAMES, TIME_LIMIT_MS_MAX } from './options.js';
 import { ConsumerRuntime, type ServingSettings } from './runtime.js';
 import { type ConsumerStats, StatsCollector } from './stats.js';
 import { WorkerPool } from './workers/worker_pool.js';
 
-/** Options of a `Consumer`. Pass either functions (`handlers`, `batch_handlers`) or `handler_modules`. */
-export interface ConsumerOptions {
-  /** Path of the global configuration file. Paths in that file are relative to the working directory. */
-  readonly global_config_path: string;
-  /**
-   * Name of the topic. Required if the configuration has several.
-   * @default the only topic
-   */
-  readonly topic?: string;
-  /**
-   * An IP address or a host name. With `port`, it selects this consumer's entry in the topic's consumer file. Nothing
-   * listens on this address, and a name is never resolved.
-   */
-  readonly ip: string;
-  /** The port of this consumer's entry in the topic's consumer file. */
-  readonly port: number;
-  /**
-   * Handler functions by `handle_id`. They run in this process.
-   * @default none
-   */
-  readonly handlers?: Handlers;
-  /**
-   * Batch handler functions by `handle_id`. Each call gets the matching items of one fetch. They run in this process
-   * and can be combined with `handlers`.
-   * @default none
-   */
-  readonly batch_handlers?: BatchHandlers;
-  /**
-   * Paths or file URLs of handler modules by `handle_id`. A module exports a handler as its default export, or a batch
-   * handler as `batch`. The modules run in `nproc` worker processes.
-   * @default none
-   */
-  readonly handler_modules?: Readonly<Record<number, string | URL>>;
-  /**
-   * Compressors to decompress items with, in addition to gzip and zstd. Not allowed with `handler_modules`.
-   * @default []
-   */
-  readonly compressors?: readonly Compressor[];
-  /**
-   * Number of worker processes that run `handler_modules`.
-   * @default 1
-   */
-  readonly nproc?: number;
-  /**
-   * Maximum number of handlers that run concurrently for one queue.
-   * @default 100
-   */
-  readonly handlers_concurrent_max?: number;
-  /**
-   * Milliseconds after which a handler's `signal` fires. 0 or Infinity means no deadline.
-   * @default the topic's `consumer_handler_deadline_ms`
-   */
-  readonly handler_deadline_ms?: number;
-  /**
-   * Milliseconds that a handler may keep running after its deadline. After that its item counts as failed, and its
-   * worker process is replaced. 0 means no grace, and Infinity means no limit.
-   * @default the topic's `consumer_handler_grace_ms`
-   */
-  readonly handler_grace_ms?: number;
-  /**
-   * Milliseconds that a worker process may be unresponsive, in addition to the handler deadline and grace. After that a
-   * handler is assumed to block the event loop, and the worker is killed and replaced. The minimum is 1500; 0 or
-   * Infinity means no limit.
-   * @default 5000
-   */
-  readonly silence_ms?: number;
-  /**
-   * Whether later items with the key of a failed item continue (`'retry'`) or wait for it (`'hold'`).
-   * @default 'retry'
-   */
-  readonly on_error?: OnError;
-  /**
-   * Maximum number of items per queue that are fetched but not acknowledged.
-   * @default 1000
-   */
-  readonly in_flight_items_max?: number;
-  /**
-   * Maximum total size of the fetched, unacknowledged items of one queue. The last fetch may exceed it.
-   * @default 8388608 (8 MiB)
-   */
-  readonly in_flight_bytes_max?: number;
-  /**
-   * Fallback file for dead letters, used when the store is out of capacity for them or does not support them.
-   * @default 'data/consumer.<port>/dead_letters.jsonl'
-   */
-  readonly dead_letter_path?: string;
-  /**
-   * Milliseconds that `stop` waits for running handlers. 0 means no wait, and Infinity means no limit.
-   * @default 10000
-   */
-  readonly grace_ms?: number;
-  /**
-   * Whether to reload changed configuration files, which takes a few seconds. If the new files are invalid, the
-   * consumer logs an error and keeps the loaded configuration.
-   * @default true
-   */
-  readonly watch_config?: boolean;
-  /**
-   * The certificate files for servers that use TLS. Changed files apply within a second.
-   * @default plain text
-   */
-  readonly tls?: TlsFiles | undefined;
-  /**
-   * Receives the consumer's log as lines of text.
-   * @default warnings and errors go to standard error
-   */
-  readonly log?: Log;
-  /**
-   * A structured logger, such as pino's, that receives each message with its fields. It takes precedence over `log`.
-   * @default none
-   */
-  readonly logger?: Logger;
-}
-
-const OPTION_NAMES: NamesOf<ConsumerOptions> = {
-  global_config_path: true,
-  topic: true,
-  ip: true,
-  port: true,
-  handlers: true,
-  batch_handlers: true,
-  handler_modules: true,
-  compressors: true,
-  nproc: true,
-  handlers_concurrent_max: true,
-  handler_deadline_ms: true,
-  handler_grace_ms: true,
-  silence_ms: true,
-  on_error: true,
-  in_flight_items_max: true,
-  in_flight_bytes_max: true,
-  dead_letter_path: true,
-  grace_ms: true,
-  watch_config: true,
-  tls: true,
-  log: true,
-  logger: true,
-};
+export type { ConsumerOptions };
 
 const GRACE_MS = 10_000;
 const HANDLERS_CONCURRENT_MAX = 100;
 /** How often the queues are checked for stalls. */
 const QUEUE_WATCH_MS = 250;
-/**
- * Longest finite time limit: one week. The handler deadline, the handler grace and `silence_ms` are added up, and the
- * sum must stay below the 24 days that a Node.js timer supports.
- */
-const RECEIVE_WAIT_MS_MAX = 7 * 24 * 3_600 * 1_000;
 const IN_FLIGHT_ITEMS_MAX = 1_000;
 const IN_FLIGHT_BYTES_MAX = 8 * 1024 * 1024;
 /**
@@ -199,8 +52,6 @@ const SILENCE_MS = 5_000;
  * After this long without a ready worker, the consumer stops polling the scheduler, which then reassigns its queues.
  */
 const IDLE_MS_MAX = 10_000;
-/** The minimum of `silence_ms`. It must exceed the one second between two messages of a healthy worker. */
-const SILENCE_MIN_MS = 1_500;
 
 type Runner =
   | { readonly kind: 'in_process'; readonly runtime: ConsumerRuntime }
@@ -453,8 +304,7 @@ export class Consumer {
   #serving(): ServingSettings {
     const options = this.#options;
     const { topic } = this.#files.topic;
-    const deadline_ms =
-      options.handler_deadline_ms ?? Math.min(topic.consumer_handler_deadline_ms, RECEIVE_WAIT_MS_MAX);
+    const deadline_ms = options.handler_deadline_ms ?? Math.min(topic.consumer_handler_deadline_ms, TIME_LIMIT_MS_MAX);
     return {
       dead_letter_path: options.dead_letter_path ?? `data/consumer.${options.port}/dead_letters.jsonl`,
       handlers_concurrent_max: options.handlers_concurrent_max ?? HANDLERS_CONCURRENT_MAX,
@@ -462,7 +312,7 @@ export class Consumer {
       tls: options.tls,
       handler_limits: {
         deadline_ms: deadline_ms === Number.POSITIVE_INFINITY ? 0 : deadline_ms,
-        grace_ms: finite(options.handler_grace_ms ?? Math.min(topic.consumer_handler_grace_ms, RECEIVE_WAIT_MS_MAX)),
+        grace_ms: finite(options.handler_grace_ms ?? Math.min(topic.consumer_handler_grace_ms, TIME_LIMIT_MS_MAX)),
       },
       window_limits: {
         items_max: options.in_flight_items_max ?? IN_FLIGHT_ITEMS_MAX,
@@ -566,44 +416,6 @@ export class Consumer {
 /** Replaces Infinity, which JSON cannot carry to a worker, with a number that `startTimer` also treats as endless. */
 function finite(wait_ms: number): number {
   return Math.min(wait_ms, Number.MAX_SAFE_INTEGER);
-}
-
-function checkOptions(options: ConsumerOptions, logger: Logger): void {
-  const { handlers, batch_handlers, handler_modules } = options;
-  if ((handlers === undefined && batch_handlers === undefined) === (handler_modules === undefined)) {
-    throw new PhxError('CONFIG', 'a consumer needs either handlers or handler_modules, but not both');
-  }
-  if (options.compressors !== undefined && handler_modules !== undefined) {
-    throw new PhxError('CONFIG', 'compressors cannot be used with handler_modules; decompress in the module instead');
-  }
-  for (const url of Object.values(moduleUrls(handler_modules ?? {}))) {
-    if (existsSync(new URL(url))) continue;
-    throw new PhxError('CONFIG', `handler module ${url}: no such file; build it, or correct the path`);
-  }
-  const counts = ['nproc', 'handlers_concurrent_max', 'in_flight_items_max', 'in_flight_bytes_max'] as const;
-  for (const name of counts) requireInteger(name, options[name], 1);
-  for (const name of ['silence_ms', 'handler_deadline_ms', 'handler_grace_ms', 'grace_ms'] as const) {
-    if (options[name] === 0 || options[name] === Number.POSITIVE_INFINITY) continue;
-    requireInteger(name, options[name], name === 'silence_ms' ? SILENCE_MIN_MS : 0, RECEIVE_WAIT_MS_MAX);
-  }
-  const { on_error = 'retry' } = options;
-  if (on_error !== 'retry' && on_error !== 'hold') {
-    logger.warn({ on_error }, 'on_error must be "retry" or "hold"; using "retry"');
-  }
-}
-
-function requireInteger(name: string, value: number | undefined, min: number, max = Number.MAX_SAFE_INTEGER): void {
-  if (value === undefined || (Number.isSafeInteger(value) && value >= min && value <= max)) return;
-  const range = max === Number.MAX_SAFE_INTEGER ? `of at least ${min}` : `from ${min} to ${max}`;
-  throw new PhxError('CONFIG', `${name} must be an integer ${range}, not ${value}`);
-}
-
-function moduleUrls(modules: Readonly<Record<number, string | URL>>): Record<string, string> {
-  const urls = Object.entries(modules).map(([handle_id, module]): [string, string] => {
-    if (module instanceof URL) return [handle_id, module.href];
-    return [handle_id, module.startsWith('file:') ? module : pathToFileURL(resolve(module)).href];
-  });
-  return Object.fromEntries(urls);
 }
 
 function logToStderr(level: string, line: string): void {

@@ -7,37 +7,14 @@
  * settings depend on how that release read them.
  */
 import { resolve } from 'node:path';
-import { isSocketPath } from '../../common/net/address.js';
 import {
-  API_TLS_MODES,
   type ApiTlsSettings,
-  TLS_MODES,
   type TlsChoices,
-  type TlsFiles,
   type TlsSettings,
   tlsSettingsOf,
 } from '../../common/net/tls_settings.js';
 import { PhxError } from '../../errors.js';
-import {
-  address,
-  choice,
-  duration,
-  type Field,
-  flag,
-  host,
-  int32,
-  list,
-  message,
-  name,
-  namedNumber,
-  optional,
-  port,
-  rawText,
-  required,
-  type ShapeValue,
-  size,
-  text,
-} from '../fields.js';
+import type { Field, ShapeValue } from '../fields.js';
 import { type GlobalConfig, readGlobalConfig } from '../global_config.js';
 import { type ConfigLocation, type LoadOptions, type Reporter, reporterOf, SILENT_REPORTER } from '../report.js';
 import { IniFile, plainLine } from '../syntax/ini.js';
@@ -47,144 +24,29 @@ import { firstById } from '../topic.js';
 import { chooseDataFolder, type FolderOwner, folderIdentity } from './existing_data.js';
 import { folderOwner } from './own_address.js';
 import { chooseGlobalFile, chooseLogFolder, type PathSetting } from './paths.js';
+import {
+  type COMMON_KEYS,
+  type COMMON_SECTIONS,
+  CONSUMER_CONF,
+  LOCK_CONF,
+  LOOPBACK,
+  type REPLICA_KEYS,
+  SCHEDULER_CONF,
+  STORE_CONF,
+} from './server_schemas.js';
+import type {
+  AdminSettings,
+  ConsumerConf,
+  LockConf,
+  ReplicaConf,
+  SchedulerConf,
+  ServerSettings,
+  StoreConf,
+} from './server_types.js';
 
-/** The address and limits of a server's RPC listener. */
-export interface ServerSettings {
-  /** The address that identifies this server in the topic files. */
-  readonly bind_ip: string;
-  readonly port: number;
-  /**
-   * The address to listen on, for clients and for the other replicas. Defaults to `bind_ip`. A replica without peers
-   * may give the absolute path of a Unix socket, and then opens no TCP port.
-   */
-  readonly listen_ip: string;
-  readonly package_name: string;
-  readonly connections_max: number;
-  /** Maximum number of requests in flight. */
-  readonly requests_max: number;
-  /** How long a connection may stay idle or a request may take to arrive. */
-  readonly socket_timeout_ms: number;
-  /** Mutual TLS on the server's ports and on its connections to other servers. By default they use plain text. */
-  readonly tls?: TlsSettings | undefined;
-  /** A second, unencrypted RPC port for C++ clients, which refuses the operator methods. By default there is none. */
-  readonly plain?: { readonly host: string; readonly port: number };
-}
+export * from './server_types.js';
+export { CONSUMER_CONF, LOCK_CONF, SCHEDULER_CONF, STORE_CONF };
 
-/** The location, level, format and rotation of a server's log. */
-export interface LogSettings {
-  readonly dir: string;
-  /** 0 info, 1 warning, 2 error, 3 fatal. */
-  readonly level: number;
-  /** Whether to write JSON lines instead of text. */
-  readonly json: boolean;
-  readonly file_bytes_max: number;
-  readonly files_max: number;
-}
-
-/** The address of the admin port. Port 0 picks a free one. */
-export interface AdminSettings {
-  readonly ip: string;
-  readonly port: number;
-  /**
-   * Set if release 0.1.0 skipped the `[Admin]` section, so that the address was never tried. The server then starts
-   * even if it cannot listen on this address.
-   */
-  readonly optional?: boolean;
-}
-
-/**
- * Selects the write-ahead log's implementation: the Rust addon (`native`), TypeScript (`portable`), or the addon if
- * present (`auto`).
- */
-export type EngineChoice = 'auto' | 'native' | 'portable';
-
-/** The server file of a store or lock server. */
-export interface ReplicaConf extends SchedulerConf {
-  readonly data_dir: string;
-  readonly paxos_port: number;
-  /** The number of Paxos groups. It must match the data folder and all other replicas, and can never change. */
-  readonly groups: number;
-  /**
-   * The number of Paxos groups that release 0.1.0 read from this file. Set only if it differs from `groups` and the
-   * data folder is empty. The replica then asks its peers which number applies.
-   */
-  readonly previous_groups?: number;
-  readonly engine: EngineChoice;
-  /**
-   * Whether the replica moves a damaged write-ahead log out of use (quarantine) and rejoins its cluster, instead of
-   * refusing to start.
-   */
-  readonly set_aside_damage: boolean;
-  /** Disables syncing, and with it durability. For experiments only. */
-  readonly unsafe_no_sync: boolean;
-}
-
-/** Whether one listener of a replica accepts both RPC and Paxos connections. */
-export function sharesPort({ server, paxos_port }: ReplicaConf): boolean {
-  return paxos_port === server.port || isSocketPath(server.listen_ip);
-}
-
-/** The address of a store's HTTP API. Port 0 picks a free one. */
-export interface ApiSettings {
-  readonly host: string;
-  readonly port: number;
-  /** Allows plain HTTP beyond loopback. */
-  readonly insecure: boolean;
-  /** Missing if the API is plain HTTP. */
-  readonly tls?: ApiTlsSettings;
-  readonly require_keys: boolean;
-  readonly behind_tls_proxy: boolean;
-}
-
-/** A store's file. */
-export interface StoreConf extends ReplicaConf {
-  /** Missing if the store serves no HTTP API. */
-  readonly api?: ApiSettings;
-}
-
-/** A lock server's file. */
-export type LockConf = ReplicaConf;
-
-/** The server file of a scheduler. Stores and lock servers have these settings too. */
-export interface SchedulerConf {
-  readonly file: string;
-  readonly server: ServerSettings;
-  readonly log: LogSettings;
-  readonly admin: AdminSettings | null;
-  readonly topic: string;
-  readonly global_config_path: string;
-}
-
-/** A consumer server's file. */
-export interface ConsumerConf {
-  readonly file: string;
-  /** Identifies the consumer, together with `port`. Nothing listens on this address. */
-  readonly ip: string;
-  readonly port: number;
-  readonly topic: string;
-  /** Worker processes: `nproc` of the file, limited by `workers_max`. */
-  readonly nproc: number;
-  /** `nproc` as written in the file. A C++ consumer serves at most this many queues. */
-  readonly cpp_nproc: number;
-  readonly lock_path_base: string;
-  readonly shm_key_base: number;
-  readonly global_config_path: string;
-  /** Paths of the handler modules by handle_id. If it is empty, the sample handlers run. */
-  readonly handler_modules: Readonly<Record<number, string>>;
-  /** How many handlers of one queue run at the same time. */
-  readonly handlers_concurrent_max: number;
-  /**
-   * Whether later items with the same ordering key continue when an item fails (`retry`) or wait for that item
-   * (`hold`).
-   */
-  readonly on_error: 'retry' | 'hold';
-  /** Missing if the consumer connects in plain text. */
-  readonly tls?: TlsFiles;
-  readonly log: LogSettings;
-  readonly admin: AdminSettings | null;
-}
-
-const LOOPBACK = '127.0.0.1';
 /** The keys of a server file that stand for the TLS flags. */
 const TLS_KEYS = {
   tls_cert: 'TLS.CertFile',
@@ -195,132 +57,6 @@ const TLS_KEYS = {
   api_tls_key: 'Api.KeyFile',
   api_tls_mode: 'Api.TLSMode',
 };
-const LOG_LEVEL = namedNumber(0, [['info', 'debug', 'trace'], ['warning', 'warn'], ['error'], ['fatal']]);
-const LOG_BYTES_MAX = size('bytes', 64 * 1024 * 1024, { min: 4096 });
-const LOG_FILES_MAX = int32(10, { min: 1, max: 10_000 });
-
-// Three defaults differ from the C++ original (LogDir ~/log, LogLevel 3, SocketTimeoutMS 30000). Here the log goes to
-// ./log at level info, so that a new user sees what the server does. The idle timeout is longer because a C++ producer
-// sends an Add twice if the server closes a connection just as the producer uses it.
-const COMMON_SECTIONS = {
-  Server: message({
-    BindIP: required(address(), 'add the address under which the other files list this server'),
-    Port: required(port(), 'add the port under which the other files list this server'),
-    ListenIP: host(),
-    PackageName: text(),
-    MaxThreads: int32(20),
-    IOThreadCount: int32(3),
-    WorkerUThreadCount: int32(0),
-    WorkerUThreadStackSize: size('bytes', 65_536),
-    MaxConnections: int32(800_000, { min: 1 }),
-    MaxQueueLength: int32(20_480, { min: 1 }),
-    FastRejectThresholdMS: duration('ms', 20),
-    FastRejectAdjustRate: int32(5),
-  }),
-  ServerTimeout: message({ SocketTimeoutMS: duration('ms', 120_000, { min: 1 }) }),
-  Log: message({
-    LogDir: rawText('log'),
-    LogLevel: LOG_LEVEL,
-    Json: flag(0),
-    MaxFileBytes: LOG_BYTES_MAX,
-    MaxFiles: LOG_FILES_MAX,
-  }),
-  TLS: optional(
-    message({
-      CertFile: name('add the path of this server’s certificate', rawText()),
-      KeyFile: name('add the path of the certificate’s private key', rawText()),
-      CAFile: name('add the path of the trusted certificate authorities', rawText()),
-      Mode: choice(TLS_MODES, 'require'),
-      PlainIP: host(),
-      PlainPort: optional(port()),
-    }),
-  ),
-  Admin: optional(
-    message({ IP: address(LOOPBACK), Port: required(port({ min: 0 }), 'add it, 0 takes any free port') }),
-  ),
-};
-
-const COMMON_KEYS = {
-  Topic: name('name a topic of the global configuration file'),
-  PhxQueueGlobalConfigPath: name('add the path of the global configuration file', rawText()),
-};
-const REPLICA_KEYS = {
-  ...COMMON_KEYS,
-  DataDirPath: name('add the folder for this server’s data', rawText()),
-  PaxosPort: required(port(), 'add the port for the other replicas'),
-  Engine: choice(['auto', 'native', 'portable'], 'auto'),
-  SetAsideDamage: flag(1),
-  UnsafeNoSync: flag(0),
-};
-const GROUPS = int32(100, { min: 1, max: 10_000 });
-
-/** Schema of a store's server file. */
-export const STORE_CONF = message({
-  ...COMMON_SECTIONS,
-  Store: message({ ...REPLICA_KEYS, NPaxosIOThread: int32(3), NGroup: GROUPS }),
-  Api: optional(
-    message({
-      IP: host(),
-      Port: required(port({ min: 0 }), 'add it, 0 takes any free port'),
-      RequireKeys: flag(0),
-      BehindTlsProxy: flag(0),
-      Insecure: flag(0),
-      CertFile: rawText(),
-      KeyFile: rawText(),
-      TLSMode: optional(choice(API_TLS_MODES, 'require')),
-    }),
-  ),
-});
-/** Schema of a lock server's file. */
-export const LOCK_CONF = message({
-  ...COMMON_SECTIONS,
-  Lock: message({ ...REPLICA_KEYS, NrPaxosIOThread: int32(3), NrGroup: GROUPS }),
-});
-/** Schema of a scheduler's server file. */
-export const SCHEDULER_CONF = message({ ...COMMON_SECTIONS, Scheduler: message(COMMON_KEYS) });
-
-/** Schema of a consumer's server file. */
-export const CONSUMER_CONF = message({
-  consumer: message({
-    ip: required(address(), 'add the address under which the consumers’ file lists this one'),
-    port: required(port(), 'add the port under which the consumers’ file lists this one'),
-    topic: name('name a topic of the global configuration file'),
-    // The C++ default is 0, with which a consumer consumes nothing.
-    nproc: optional(int32(1, { min: 1, max: 1000 })),
-    // Caps `nproc`. A C++ consumer needs a large `nproc`, one process per queue, and ignores this key. This project's
-    // consumer needs few workers, so the cap lets the two programs share one file.
-    workers_max: int32(1000, { min: 1, max: 1000 }),
-    proc_pid_path: text(),
-    lock_path_base: text(),
-    phxqueue_global_config_path: name('add the path of the global configuration file', rawText()),
-    shm_key_base: int32(14_335),
-    handlers: list(
-      message({
-        handle_id: required(int32(0, { min: -0x8000_0000 })),
-        module: name('add the path of the module that exports the handler'),
-      }),
-    ),
-    handlers_concurrent_max: int32(100, { min: 1 }),
-    on_error: choice(['retry', 'hold'], 'retry'),
-  }),
-  log: message({
-    path: rawText('log'),
-    level: LOG_LEVEL,
-    json: flag(0),
-    max_file_bytes: LOG_BYTES_MAX,
-    max_files: LOG_FILES_MAX,
-  }),
-  tls: optional(
-    message({
-      cert_file: name('add the path of this consumer’s certificate', rawText()),
-      key_file: name('add the path of the certificate’s private key', rawText()),
-      ca_file: name('add the path of the trusted certificate authorities', rawText()),
-    }),
-  ),
-  admin: optional(
-    message({ ip: address(LOOPBACK), port: required(port({ min: 0 }), 'add it, 0 takes any free port') }),
-  ),
-});
 
 /** Reads a store's file. */
 export function loadStoreConf(path: string, options: LoadOptions = {}): StoreConf {

@@ -1,0 +1,139 @@
+/** The settings that the loaders in server_conf.ts return. */
+import { isSocketPath } from '../../common/net/address.js';
+import type { ApiTlsSettings, TlsFiles, TlsSettings } from '../../common/net/tls_settings.js';
+
+/** The address and limits of a server's RPC listener. */
+export interface ServerSettings {
+  /** The address that identifies this server in the topic files. */
+  readonly bind_ip: string;
+  readonly port: number;
+  /**
+   * The address to listen on, for clients and for the other replicas. Defaults to `bind_ip`. A replica without peers
+   * may give the absolute path of a Unix socket, and then opens no TCP port.
+   */
+  readonly listen_ip: string;
+  readonly package_name: string;
+  readonly connections_max: number;
+  /** Maximum number of requests in flight. */
+  readonly requests_max: number;
+  /** How long a connection may stay idle or a request may take to arrive. */
+  readonly socket_timeout_ms: number;
+  /** Mutual TLS on the server's ports and on its connections to other servers. By default they use plain text. */
+  readonly tls?: TlsSettings | undefined;
+  /** A second, unencrypted RPC port for C++ clients, which refuses the operator methods. By default there is none. */
+  readonly plain?: { readonly host: string; readonly port: number };
+}
+
+/** The location, level, format and rotation of a server's log. */
+export interface LogSettings {
+  readonly dir: string;
+  /** 0 info, 1 warning, 2 error, 3 fatal. */
+  readonly level: number;
+  /** Whether to write JSON lines instead of text. */
+  readonly json: boolean;
+  readonly file_bytes_max: number;
+  readonly files_max: number;
+}
+
+/** The address of the admin port. Port 0 picks a free one. */
+export interface AdminSettings {
+  readonly ip: string;
+  readonly port: number;
+  /**
+   * Set if release 0.1.0 skipped the `[Admin]` section, so that the address was never tried. The server then starts
+   * even if it cannot listen on this address.
+   */
+  readonly optional?: boolean;
+}
+
+/**
+ * Selects the write-ahead log's implementation: the Rust addon (`native`), TypeScript (`portable`), or the addon if
+ * present (`auto`).
+ */
+export type EngineChoice = 'auto' | 'native' | 'portable';
+
+/** The server file of a store or lock server. */
+export interface ReplicaConf extends SchedulerConf {
+  readonly data_dir: string;
+  readonly paxos_port: number;
+  /** The number of Paxos groups. It must match the data folder and all other replicas, and can never change. */
+  readonly groups: number;
+  /**
+   * The number of Paxos groups that release 0.1.0 read from this file. Set only if it differs from `groups` and the
+   * data folder is empty. The replica then asks its peers which number applies.
+   */
+  readonly previous_groups?: number;
+  readonly engine: EngineChoice;
+  /**
+   * Whether the replica moves a damaged write-ahead log out of use (quarantine) and rejoins its cluster, instead of
+   * refusing to start.
+   */
+  readonly set_aside_damage: boolean;
+  /** Disables syncing, and with it durability. For experiments only. */
+  readonly unsafe_no_sync: boolean;
+}
+
+/** Whether one listener of a replica accepts both RPC and Paxos connections. */
+export function sharesPort({ server, paxos_port }: ReplicaConf): boolean {
+  return paxos_port === server.port || isSocketPath(server.listen_ip);
+}
+
+/** The address of a store's HTTP API. Port 0 picks a free one. */
+export interface ApiSettings {
+  readonly host: string;
+  readonly port: number;
+  /** Allows plain HTTP beyond loopback. */
+  readonly insecure: boolean;
+  /** Missing if the API is plain HTTP. */
+  readonly tls?: ApiTlsSettings;
+  readonly require_keys: boolean;
+  readonly behind_tls_proxy: boolean;
+}
+
+/** A store's file. */
+export interface StoreConf extends ReplicaConf {
+  /** Missing if the store serves no HTTP API. */
+  readonly api?: ApiSettings;
+}
+
+/** A lock server's file. */
+export type LockConf = ReplicaConf;
+
+/** The server file of a scheduler. Stores and lock servers have these settings too. */
+export interface SchedulerConf {
+  readonly file: string;
+  readonly server: ServerSettings;
+  readonly log: LogSettings;
+  readonly admin: AdminSettings | null;
+  readonly topic: string;
+  readonly global_config_path: string;
+}
+
+/** A consumer server's file. */
+export interface ConsumerConf {
+  readonly file: string;
+  /** Identifies the consumer, together with `port`. Nothing listens on this address. */
+  readonly ip: string;
+  readonly port: number;
+  readonly topic: string;
+  /** Worker processes: `nproc` of the file, limited by `workers_max`. */
+  readonly nproc: number;
+  /** `nproc` as written in the file. A C++ consumer serves at most this many queues. */
+  readonly cpp_nproc: number;
+  readonly lock_path_base: string;
+  readonly shm_key_base: number;
+  readonly global_config_path: string;
+  /** Paths of the handler modules by handle_id. If it is empty, the sample handlers run. */
+  readonly handler_modules: Readonly<Record<number, string>>;
+  /** How many handlers of one queue run at the same time. */
+  readonly handlers_concurrent_max: number;
+  /**
+   * Whether later items with the same ordering key continue when an item fails (`retry`) or wait for that item
+   * (`hold`).
+   */
+  readonly on_error: 'retry' | 'hold';
+  /** Missing if the consumer connects in plain text. */
+  readonly tls?: TlsFiles;
+  readonly log: LogSettings;
+  readonly admin: AdminSettings | null;
+}
