@@ -5,7 +5,7 @@ export { EventChannel } from './common/event_channel.js';
 export type { TlsFiles } from './common/net/tls_settings.js';
 export type { ConfigState } from './config/watch.js';
 export { config_events } from './config/watch.js';
-export type { AssignedQueue, Log, LogLevel, QueueProgress } from './consumer/assigned_queue.js';
+export type { AssignedQueue, Log, LogLevel, QueueProgress, QueueStatus } from './consumer/assigned_queue.js';
 export { Consumer, type ConsumerOptions } from './consumer/consumer.js';
 export type { OnError } from './consumer/dispatch/delivery.js';
 export { type ConsumerEvents, consumer_events, type EventItem } from './consumer/events.js';

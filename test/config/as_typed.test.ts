@@ -260,7 +260,7 @@ test('reports a repeated JSON key and uses the last value', (t) => {
   const keys = (lines: readonly string[]) =>
     lines.filter((line) => /given twice/.test(line)).map((line) => line.split(': ')[1]);
   t.deepEqual(keys(options.warnings), ['queue_infos[0].queue_info_id', 'queue_infos[1].ranges']);
-  t.deepEqual(keys(checkConfig(GLOBAL, options.base).errors), keys(options.warnings));
+  t.deepEqual(keys(checkConfig(GLOBAL, options.base).warnings), keys(options.warnings));
 });
 
 test('a JSON string in Windows-1252 gets a message that names the encoding', (t) => {

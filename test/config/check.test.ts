@@ -247,7 +247,7 @@ test('the program checks a client file, and a topic file by itself', (t) => {
   t.true(run('-f', 'etc/lock_client.conf', '-d').out.includes('servers[2].port = 7300'));
   t.regex(run('-f', editedSample(t, 'etc/lock_client.conf', '7300', 'x')).err.join(), /Server2\.Port: "x" is not/);
   const twice = run('-f', editedSample(t, 'etc/topicconfig.conf', '"pubs"', '"pubs": [], "pubs"'));
-  t.is(twice.status, 1);
+  t.is(twice.status, 0);
   t.regex(twice.err.join(), /pubs: is given twice/);
 });
 
@@ -262,7 +262,7 @@ test('reports a store or lock server that two topics share, but allows a shared 
   const paths = { consumer_config_path: 'consumer.conf', scheduler_config_path: 'scheduler.conf' };
   const first = { topic_id: 7, topic_name: 'a', topic_config_path: 'topic.conf', ...paths };
   const second = { topic_id: 8, topic_name: 'b', topic_config_path: 'topic_b.conf', ...paths };
-  const errorsWith = (store_config_path: string, lock_config_path: string): readonly string[] => {
+  const warningsWith = (store_config_path: string, lock_config_path: string): readonly string[] => {
     const topic_infos = [
       { store_config_path: 'store.conf', lock_config_path: 'lock.conf', ...first },
       { store_config_path, lock_config_path, ...second },
@@ -274,11 +274,13 @@ test('reports a store or lock server that two topics share, but allows a shared 
       'lock.conf': { locks: [{ lock_id: 1, addrs: [addr(7100)] }] },
       'scheduler.conf': { scheduler: { addrs: [{ ip: '127.0.0.1', port: 6100 }] } },
     });
-    return check(t, files).errors;
+    const { errors, warnings } = check(t, files);
+    t.deepEqual(errors, []);
+    return warnings;
   };
-  t.deepEqual(errorsWith('store_b.conf', ''), []);
-  t.regex(errorsWith('store.conf', '').join(), /topic "b" lists 127\.0\.0\.1:5100, which is a store of topic "a"/);
-  t.regex(errorsWith('store_b.conf', 'lock.conf').join(), /127\.0\.0\.1:7100, which is a lock server of topic "a"/);
+  t.deepEqual(warningsWith('store_b.conf', ''), []);
+  t.regex(warningsWith('store.conf', '').join(), /topic "b" lists 127\.0\.0\.1:5100, which is a store of topic "a"/);
+  t.regex(warningsWith('store_b.conf', 'lock.conf').join(), /127\.0\.0\.1:7100, which is a lock server of topic "a"/);
 });
 
 test('warns when two consumers of equal weight get very different numbers of queues', (t) => {

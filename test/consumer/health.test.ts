@@ -2,7 +2,7 @@
 import { readFileSync } from 'node:fs';
 import test from 'ava';
 import { lineLogger } from '../../src/ts/common/logger.js';
-import type { QueueProgress } from '../../src/ts/consumer/assigned_queue.js';
+import type { QueueStatus } from '../../src/ts/consumer/assigned_queue.js';
 import { QueueWatch, REPEAT_MS, WARN_AFTER_MS } from '../../src/ts/consumer/fetch/queue_watch.js';
 import { QueueSession, UNSERVED_MS } from '../../src/ts/consumer/fetch/session.js';
 import { RetCode } from '../../src/ts/protocol/ret_code.js';
@@ -44,7 +44,7 @@ test('warns only about a lasting fault, and repeats the warning once a minute', 
   const warned_at: number[] = [];
   let now_ms = 0;
   const watch = new QueueWatch(lineLogger(() => warned_at.push(now_ms)));
-  const queue: QueueProgress = {
+  const queue: QueueStatus = {
     consumer_group_id: 1,
     store_id: 1,
     queue_id: 0,

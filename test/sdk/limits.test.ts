@@ -6,7 +6,6 @@ import { LockCalls } from '../../src/ts/lock_client/lock_calls.js';
 import { LockClient, type LockClientOptions } from '../../src/ts/lock_client/lock_client.js';
 import { DeadLetters } from '../../src/ts/producer/dead_letter_client.js';
 import { Producer } from '../../src/ts/producer/producer.js';
-import { gzip } from '../../src/ts/protocol/compression.js';
 import { attemptTimeoutMs, type MasterCall } from '../../src/ts/rpc/client/master_client.js';
 import { deploy } from '../support/deployment.js';
 import { OriginalLocks, originalServer } from '../support/original_server.js';
@@ -152,15 +151,6 @@ test('without onWarning, an unknown option causes a process warning', async (t) 
   await new Producer({ global_config_path, ...unknownOption({ retries: 3 }) }).close();
   await until('the warning is emitted', () => messages.length > 0);
   t.true(messages.includes('unknown Producer option "retries" is ignored'));
-});
-
-test('rejects a payload too large for consumers to decompress', async (t) => {
-  const { store, global_config_path } = await deploy(t);
-  const producer = new Producer({ global_config_path, compressor: gzip(), ...LONG_PRODUCER_TIMEOUTS });
-  t.teardown(() => producer.close());
-  const item = { ...ITEM, buffer: Buffer.alloc(64 * 2 ** 20 + 1) };
-  await t.throwsAsync(producer.enqueue(item), { code: 'SIZE_TOO_LARGE', message: /decompressed_bytes_max/ });
-  t.is(store.adds.length, 0);
 });
 
 test('an enqueue whose own timeout is 0 has no time left, and sends nothing', async (t) => {

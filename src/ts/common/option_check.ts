@@ -17,6 +17,11 @@ export function emitWarning(line: string): void {
   process.emitWarning(line, 'PhxQueueWarning');
 }
 
+/** Returns a client's option `onWarning`, or `emitWarning` if it is not a function. JavaScript callers also pass null. */
+export function warnOf({ onWarning }: { readonly onWarning?: Warn | undefined }): Warn {
+  return typeof onWarning === 'function' ? onWarning : emitWarning;
+}
+
 /**
  * Warns once of each unknown property name, and suggests the nearest known one.
  *

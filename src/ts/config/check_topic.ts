@@ -256,7 +256,7 @@ function checkEndpoints(files: TopicFiles, report: Reporter): void {
   }
 }
 
-/** Reports servers that two topics list. A store or lock server serves one topic; a scheduler serves any number. */
+/** Warns of servers that two topics list. A store or lock server serves one topic; a scheduler serves any number. */
 export function checkSharedEndpoints(topics: readonly TopicFiles[], report: Reporter): void {
   const taken = new Map<string, { readonly service: Listener['service']; readonly topic: string }>();
   for (const files of topics) {
@@ -274,7 +274,7 @@ export function checkSharedEndpoints(topics: readonly TopicFiles[], report: Repo
         `topic "${topic}" lists ${endpoint}, which is a ${other.service} of topic "${other.topic}", ` +
         'but a store or lock server serves only one topic';
       const unless = service === 'lock server' ? ', or remove its lock_config_path if it needs no locks' : '';
-      report.strictError(location, problem, `give topic "${topic}" its own ${service}s${unless}`);
+      report.warning(location, problem, `give topic "${topic}" its own ${service}s${unless}`);
     }
   }
 }

@@ -3,7 +3,7 @@
 import { type Logger, lineLogger } from '../common/logger.js';
 import { Credentials } from '../common/net/credentials.js';
 import type { TlsFiles } from '../common/net/tls_settings.js';
-import { emitWarning, type NamesOf, timeoutOption } from '../common/option_check.js';
+import { type NamesOf, timeoutOption, warnOf } from '../common/option_check.js';
 import { PhxError } from '../errors.js';
 import { CONNECT_TIMEOUT_MS } from '../protocol/limits.js';
 import { type GlobalConfig, loadGlobalConfig, type TopicFiles } from './global_config.js';
@@ -46,8 +46,8 @@ export const CLIENT_OPTIONS: NamesOf<ClientOptions> = {
 };
 
 /** Loads the configuration files. Throws PhxError CONFIG. */
-export function loadConfig({ global_config_path, onWarning = emitWarning }: ClientOptions): GlobalConfig {
-  return loadGlobalConfig(global_config_path, { onWarning });
+export function loadConfig(options: ClientOptions): GlobalConfig {
+  return loadGlobalConfig(options.global_config_path, { onWarning: warnOf(options) });
 }
 
 /**
@@ -83,11 +83,11 @@ export function requireTopic(
  */
 export function watchConfig(
   config: GlobalConfig,
-  { watch_config, onWarning = emitWarning }: ClientOptions,
+  options: ClientOptions,
   accept: (config: GlobalConfig) => void,
 ): ConfigWatch | undefined {
-  if (watch_config === false) return undefined;
-  return new ConfigWatch({ config, accept, logger: warningLogger(onWarning) });
+  if (options.watch_config === false) return undefined;
+  return new ConfigWatch({ config, accept, logger: warningLogger(warnOf(options)) });
 }
 
 /** Returns the options of a client's `RpcClient`. Throws PhxError CONFIG if the TLS files are invalid. */
@@ -95,8 +95,9 @@ export function connectionOptions(options: ClientOptions): {
   connect_timeout_ms: number | undefined;
   tls: TlsFiles | undefined;
 } {
-  const { tls, onWarning = emitWarning } = options;
-  if (tls !== undefined) Credentials.mutual(tls, warningLogger(onWarning));
+  // JavaScript callers also pass null or false for plain text.
+  const tls = options.tls || undefined;
+  if (tls !== undefined) Credentials.mutual(tls, warningLogger(warnOf(options)));
   return { connect_timeout_ms: connectTimeoutOf(options), tls };
 }
 
@@ -105,7 +106,8 @@ function warningLogger(onWarning: (line: string) => void): Logger {
 }
 
 /** Reads the option `connect_timeout_ms`. Undefined selects the adaptive timeout. */
-function connectTimeoutOf({ connect_timeout_ms, onWarning }: ClientOptions): number | undefined {
+function connectTimeoutOf(options: ClientOptions): number | undefined {
+  const { connect_timeout_ms } = options;
   if (connect_timeout_ms === undefined) return undefined;
-  return timeoutOption('connect_timeout_ms', connect_timeout_ms, CONNECT_TIMEOUT_MS, onWarning);
+  return timeoutOption('connect_timeout_ms', connect_timeout_ms, CONNECT_TIMEOUT_MS, warnOf(options));
 }

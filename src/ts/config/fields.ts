@@ -163,7 +163,7 @@ export function text(fallback = ''): Field<string> {
     absent: raw.absent,
     read: (value, at) => {
       const found = raw.read(value, at);
-      if (isGarbled(found)) at.report.strictError(at, `${show(found)} ${NOT_UTF8}`, 'save the file as UTF-8');
+      if (isGarbled(found)) at.report.warning(at, `${show(found)} ${NOT_UTF8}`, 'save the file as UTF-8');
       return found;
     },
   };

@@ -209,12 +209,23 @@ const QUEUE_INFO = message({
   count: int32(1, { min: -1 }),
 });
 
+const PUB_NAME_TEXT = text();
+/** Release 0.1.0 ran with any value here, because it did not know the key. */
+const PUB_NAME: Field<string> = {
+  ...PUB_NAME_TEXT,
+  read: (value, at) => {
+    if (typeof value === 'string') return PUB_NAME_TEXT.read(value, at);
+    at.report.strictError(at, 'is not a string, and is ignored', 'put it in quotes');
+    return '';
+  },
+};
+
 const PUB = message({
   pub_id: ID,
   queue_info_ids: list(int32()),
   consumer_group_ids: list(GROUP_ID),
   // Extension: the name under which the pub appears among the named queues. Empty means `pub-N`.
-  name: text(),
+  name: PUB_NAME,
 });
 
 const CONSUMER_GROUP = message({

@@ -16,7 +16,7 @@ export interface FencedQueue extends AssignedQueue {
 }
 
 /** The state of a queue in the consumer that serves it. A cursor is null until the store has reported one. */
-export interface QueueProgress extends AssignedQueue {
+export interface QueueStatus extends AssignedQueue {
   /** The acknowledged cursor that the store last reported. */
   readonly acknowledged: number | null;
   /** The cursor up to which items have been fetched. */
@@ -33,9 +33,15 @@ export interface QueueProgress extends AssignedQueue {
   readonly blocked_by: number | null;
 }
 
+/** The fields of `QueueStatus` that release 0.1.0 lacked. */
+type LaterField = 'standby' | 'error' | 'blocked_by';
+
+/** A `QueueStatus` in which `standby`, `error` and `blocked_by` are optional. `Consumer.progress` always has them. */
+export interface QueueProgress extends Omit<QueueStatus, LaterField>, Partial<Pick<QueueStatus, LaterField>> {}
+
 /** The life cycle of a queue in this process, with or without a lock. */
 export interface ServedQueue {
-  readonly progress: QueueProgress;
+  readonly progress: QueueStatus;
   start(): void;
   /** Stops fetching, gives running handlers up to `grace_ms` to finish, and acknowledges the finished items. */
   stop(grace_ms: number): Promise<void>;

@@ -5,7 +5,7 @@
  */
 
 import { once } from 'node:events';
-import { type Logger, lineLogger } from '../common/logger.js';
+import type { Logger } from '../common/logger.js';
 import { formatAddress } from '../common/net/address.js';
 import { Credentials } from '../common/net/credentials.js';
 import { NameCheck } from '../common/option_check.js';
@@ -15,7 +15,7 @@ import { type ConfigState, ConfigWatch } from '../config/watch.js';
 import { PhxError } from '../errors.js';
 import { RpcClient } from '../rpc/client/client.js';
 import { MasterClient } from '../rpc/client/master_client.js';
-import { type AssignedQueue, type QueueProgress, queueKey } from './assigned_queue.js';
+import { type AssignedQueue, type QueueStatus, queueKey } from './assigned_queue.js';
 import {
   assignQueues,
   busyPercent,
@@ -30,7 +30,14 @@ import { Takeover } from './assignment/takeover.js';
 import { consumer_events } from './events.js';
 import { describeUnserved, QueueWatch } from './fetch/queue_watch.js';
 import type { BatchHandlers, Handlers } from './handler.js';
-import { type ConsumerOptions, checkOptions, moduleUrls, OPTION_NAMES, TIME_LIMIT_MS_MAX } from './options.js';
+import {
+  type ConsumerOptions,
+  checkOptions,
+  loggerOf,
+  moduleUrls,
+  OPTION_NAMES,
+  TIME_LIMIT_MS_MAX,
+} from './options.js';
 import { ConsumerRuntime, type ServingSettings } from './runtime.js';
 import { type ConsumerStats, StatsCollector } from './stats.js';
 import { WorkerPool } from './workers/worker_pool.js';
@@ -102,11 +109,12 @@ export class Consumer {
   /** Loads the configuration and computes the assigned queues. Throws PhxError CONFIG. */
   constructor(options: ConsumerOptions) {
     this.#options = options;
-    this.#logger = options.logger ?? lineLogger(options.log ?? logToStderr);
+    this.#logger = loggerOf(options);
     const onWarning = (line: string): void => this.#logger.warn(line);
     new NameCheck('Consumer option', OPTION_NAMES, onWarning).check(options);
-    if (options.tls !== undefined) Credentials.mutual(options.tls, this.#logger);
-    this.#client = new RpcClient({ tls: options.tls });
+    // JavaScript callers also pass null or false for plain text.
+    if (options.tls) Credentials.mutual(options.tls, this.#logger);
+    this.#client = new RpcClient({ tls: options.tls || undefined });
     const config = loadGlobalConfig(options.global_config_path, { onWarning });
     this.#config = config;
     const only = config.topics.length === 1 ? config.topics[0]?.info.topic_name : undefined;
@@ -168,7 +176,7 @@ export class Consumer {
   }
 
   /** The state of each served queue. With worker processes it is up to a second old. */
-  get progress(): readonly QueueProgress[] {
+  get progress(): readonly QueueStatus[] {
     if (this.#runner === undefined) return [];
     return this.#runner.kind === 'workers' ? this.#runner.pool.progress : this.#runner.runtime.progress;
   }
@@ -309,7 +317,7 @@ export class Consumer {
       dead_letter_path: options.dead_letter_path ?? `data/consumer.${options.port}/dead_letters.jsonl`,
       handlers_concurrent_max: options.handlers_concurrent_max ?? HANDLERS_CONCURRENT_MAX,
       on_error: options.on_error === 'hold' ? 'hold' : 'retry',
-      tls: options.tls,
+      tls: options.tls || undefined,
       handler_limits: {
         deadline_ms: deadline_ms === Number.POSITIVE_INFINITY ? 0 : deadline_ms,
         grace_ms: finite(options.handler_grace_ms ?? Math.min(topic.consumer_handler_grace_ms, TIME_LIMIT_MS_MAX)),
@@ -416,8 +424,4 @@ export class Consumer {
 /** Replaces Infinity, which JSON cannot carry to a worker, with a number that `startTimer` also treats as endless. */
 function finite(wait_ms: number): number {
   return Math.min(wait_ms, Number.MAX_SAFE_INTEGER);
-}
-
-function logToStderr(level: string, line: string): void {
-  if (level === 'warn' || level === 'error') process.stderr.write(`phxqueue consumer: ${line}\n`);
 }

@@ -2,7 +2,7 @@
 import { existsSync } from 'node:fs';
 import { resolve } from 'node:path';
 import { pathToFileURL } from 'node:url';
-import type { Logger } from '../common/logger.js';
+import { type Logger, lineLogger } from '../common/logger.js';
 import type { TlsFiles } from '../common/net/tls_settings.js';
 import type { NamesOf } from '../common/option_check.js';
 import { PhxError } from '../errors.js';
@@ -159,6 +159,19 @@ export const TIME_LIMIT_MS_MAX = 7 * 24 * 3_600 * 1_000;
 /** The minimum of `silence_ms`. It must exceed the one second between two messages of a healthy worker. */
 const SILENCE_MIN_MS = 1_500;
 
+/** Returns the consumer's logger. A `logger` option of another shape is ignored with a warning. */
+export function loggerOf({ logger, log }: ConsumerOptions): Logger {
+  const fallback = lineLogger(log ?? logToStderr);
+  if (!logger) return fallback;
+  if (![logger.info, logger.warn, logger.error].every((method) => typeof method === 'function')) {
+    fallback.warn('the Consumer option "logger" is ignored, because it lacks the method info, warn or error');
+    return fallback;
+  }
+  if (typeof logger.debug === 'function') return logger;
+  const { info, warn, error } = logger;
+  return { debug: () => undefined, info: info.bind(logger), warn: warn.bind(logger), error: error.bind(logger) };
+}
+
 /** Throws PhxError CONFIG if the handlers or a limit are invalid. */
 export function checkOptions(options: ConsumerOptions, logger: Logger): void {
   const { handlers, batch_handlers, handler_modules } = options;
@@ -197,4 +210,8 @@ export function moduleUrls(modules: Readonly<Record<number, string | URL>>): Rec
     return [handle_id, module.startsWith('file:') ? module : pathToFileURL(resolve(module)).href];
   });
   return Object.fromEntries(urls);
+}
+
+function logToStderr(level: string, line: string): void {
+  if (level === 'warn' || level === 'error') process.stderr.write(`phxqueue consumer: ${line}\n`);
 }

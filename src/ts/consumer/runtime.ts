@@ -15,7 +15,7 @@ import { RetCode } from '../protocol/ret_code.js';
 import { RpcClient } from '../rpc/client/client.js';
 import { MasterClient } from '../rpc/client/master_client.js';
 import { type GetOutcome, type OneGet, StoreClient } from '../store_client/store_client.js';
-import { type AssignedQueue, type QueueProgress, queueKey, type ServedQueue } from './assigned_queue.js';
+import { type AssignedQueue, type QueueStatus, queueKey, type ServedQueue } from './assigned_queue.js';
 import { needsLocks } from './assignment/assignment.js';
 import { Delivery, type OnError, type OnHung } from './dispatch/delivery.js';
 import type { Isolation } from './dispatch/isolation.js';
@@ -165,7 +165,7 @@ export class ConsumerRuntime {
   }
 
   /** The state of each served queue. */
-  get progress(): QueueProgress[] {
+  get progress(): QueueStatus[] {
     return [...this.#served.values()].map(({ queue }) => queue.progress);
   }
 

@@ -6,7 +6,7 @@ import { randomUUID } from 'node:crypto';
 import { setMaxListeners } from 'node:events';
 import { hostname } from 'node:os';
 import { Backoff, pause } from '../common/backoff.js';
-import { NameCheck, type NamesOf, timeoutOption } from '../common/option_check.js';
+import { NameCheck, type NamesOf, timeoutOption, warnOf } from '../common/option_check.js';
 import { startTimer, TIMER_MS_MAX } from '../common/timers.js';
 import {
   CLIENT_OPTIONS,
@@ -179,7 +179,7 @@ export class LockClient {
 
   /** Loads the configuration. Connections are opened on first use. Throws PhxError CONFIG. */
   static async open(options: LockClientOptions): Promise<LockClient> {
-    new NameCheck('LockClient option', OPTIONS, options.onWarning).check(options);
+    new NameCheck('LockClient option', OPTIONS, warnOf(options)).check(options);
     const config = loadConfig(options);
     let files = requireTopic(config, options.topic, undefined, 'lock client');
     const route = lockRoute(files, options.lock_id);
@@ -192,7 +192,7 @@ export class LockClient {
       calls.use(lockRoute(changed_files, route.lock_id));
       files = changed_files;
     });
-    return new LockClient(calls, options, () => {
+    return new LockClient(calls, { ...options, onWarning: warnOf(options) }, () => {
       watch?.close();
       return client.close();
     });

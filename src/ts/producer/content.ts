@@ -1,4 +1,5 @@
 /** Encodes an item's payload: objects go through the codec, and the bytes are compressed if that shrinks them. */
+import { emitWarning, type Warn } from '../common/option_check.js';
 import { errorMessage } from '../errors.js';
 import { type Compressor, identity } from '../protocol/compression.js';
 import { type Codec, json } from '../protocol/content_codec.js';
@@ -48,14 +49,17 @@ export class ContentEncoder {
   readonly #codec: Codec<unknown>;
   readonly #compressor: Compressor;
   readonly #compress_bytes_min: number;
+  readonly #warn: Warn;
+  #has_warned_of_size = false;
 
-  constructor({ codec, compressor, compress_bytes_min }: ContentOptions = {}) {
+  constructor({ codec, compressor, compress_bytes_min }: ContentOptions = {}, warn: Warn = emitWarning) {
+    this.#warn = warn;
     this.#codec = codec ?? json();
     this.#compressor = compressor ?? identity;
     this.#compress_bytes_min = compress_bytes_min ?? COMPRESS_BYTES_MIN;
   }
 
-  /** Throws EnqueueError ARG, or SIZE_TOO_LARGE if the payload is too large for consumers to decompress. */
+  /** Throws EnqueueError ARG. */
   encode(content: BufferContent | ObjectContent): EncodedContent {
     const { buffer_type = 0 } = content;
     const plain = this.#plain(content);
@@ -66,9 +70,11 @@ export class ContentEncoder {
     if (buffer_type !== 0 || this.#compressor.buffer_type === 0 || plain.length < this.#compress_bytes_min)
       return as_is;
     const { decompressed_bytes_max = Number.POSITIVE_INFINITY } = this.#compressor;
-    if (plain.length > decompressed_bytes_max) {
-      const message = `a payload of ${plain.length} bytes exceeds decompressed_bytes_max, ${decompressed_bytes_max} bytes`;
-      throw new EnqueueError(RetCode.SIZE_TOO_LARGE, message);
+    // Only the consumer's limit decides, and it may be higher than the producer's.
+    if (plain.length > decompressed_bytes_max && !this.#has_warned_of_size) {
+      this.#has_warned_of_size = true;
+      const problem = `a payload of ${plain.length} bytes exceeds decompressed_bytes_max, ${decompressed_bytes_max} bytes`;
+      this.#warn(`${problem}; only a consumer with a higher limit can decompress it`);
     }
     const buffer = wrapErrors('compress', () => this.#compressor.compress(plain));
     return buffer.length < plain.length ? { plain, buffer, buffer_type: this.#compressor.buffer_type } : as_is;

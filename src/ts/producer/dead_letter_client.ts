@@ -1,7 +1,7 @@
 /** The admin client for dead letters. It lives with the producer because a redrive enqueues the item again. */
 import { Backoff } from '../common/backoff.js';
 import { formatAddress } from '../common/net/address.js';
-import { NameCheck, type NamesOf, timeoutOption } from '../common/option_check.js';
+import { NameCheck, type NamesOf, timeoutOption, warnOf } from '../common/option_check.js';
 import {
   CLIENT_OPTIONS,
   type ClientOptions,
@@ -134,7 +134,8 @@ export class DeadLetters {
 
   /** Loads the configuration. Throws PhxError CONFIG. */
   constructor(options: DeadLettersOptions) {
-    const { topic, failover_wait_ms = FAILOVER_WAIT_MS, onWarning } = options;
+    const { topic, failover_wait_ms = FAILOVER_WAIT_MS } = options;
+    const onWarning = warnOf(options);
     new NameCheck('DeadLetters option', OPTIONS, onWarning).check(options);
     this.#filter_fields = new NameCheck('dead letter filter', FILTER_FIELDS, onWarning);
     this.#failover_wait_ms = failover_wait_ms;

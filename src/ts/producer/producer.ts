@@ -2,7 +2,7 @@
  * The producer. This file is the public API and admission control; routing/ chooses a store and a queue for each item,
  * and send/ batches, sends and retries.
  */
-import { NameCheck, type NamesOf, timeoutOption } from '../common/option_check.js';
+import { NameCheck, type NamesOf, timeoutOption, warnOf } from '../common/option_check.js';
 import { limitMs, TIMER_MS_MAX } from '../common/timers.js';
 import {
   CLIENT_OPTIONS,
@@ -191,8 +191,9 @@ export class Producer {
   /** Loads the configuration. Connections are opened on first use. Throws PhxError CONFIG. */
   constructor(options: ProducerOptions) {
     this.#options = options;
-    this.#encoder = new ContentEncoder(options);
-    const { onWarning, socket_timeout_ms, connections_max } = options;
+    const onWarning = warnOf(options);
+    this.#encoder = new ContentEncoder(options, onWarning);
+    const { socket_timeout_ms, connections_max } = options;
     new NameCheck('Producer option', PRODUCER_OPTIONS, onWarning).check(options);
     this.#item_fields = new NameCheck('item field', ITEM_FIELDS, onWarning);
     this.#enqueue_options = new NameCheck('enqueue option', ENQUEUE_OPTIONS, onWarning);

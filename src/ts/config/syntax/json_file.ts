@@ -40,7 +40,7 @@ export function parseJson(text: string, file: string, report: Reporter): unknown
     report.cppProblem?.({ file, key: '' }, 'has keys or values that only JSON5 allows', 'write plain JSON');
   }
   for (const key of duplicateKeys(code)) {
-    report.strictError({ file, key }, 'is given twice, and only the last one counts', 'merge the two or remove one');
+    report.warning({ file, key }, 'is given twice, and only the last one counts', 'merge the two or remove one');
   }
   return value;
 }

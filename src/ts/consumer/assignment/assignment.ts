@@ -8,7 +8,7 @@ import type { ConsumerConfig, TopicFiles } from '../../config/global_config.js';
 import type { TopicConfig } from '../../config/topic.js';
 import { servesPub } from '../../config/topic.js';
 import { ConsumerRing } from '../../protocol/ring.js';
-import { type AssignedQueue, type QueueProgress, queueKey } from '../assigned_queue.js';
+import { type AssignedQueue, type QueueStatus, queueKey } from '../assigned_queue.js';
 
 /** Returns a consumer's current weight, given its address and its configured weight. */
 export type WeightOf = (addr: ConsumerConfig['addr'], configured: number) => number;
@@ -68,7 +68,7 @@ export function respreadQueues(
 /**
  * Returns the percentage of workers that have items in flight. Without workers, this process counts as the only worker.
  */
-export function busyPercent(progress: readonly QueueProgress[], shares: readonly (readonly AssignedQueue[])[]): number {
+export function busyPercent(progress: readonly QueueStatus[], shares: readonly (readonly AssignedQueue[])[]): number {
   const busy = new Set(progress.filter(({ in_flight }) => in_flight > 0).map(queueKey));
   if (shares.length === 0) return busy.size > 0 ? 100 : 0;
   const busy_shares = shares.filter((share) => share.some((queue) => busy.has(queueKey(queue))));

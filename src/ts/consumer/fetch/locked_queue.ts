@@ -3,7 +3,7 @@ import type { Logger } from '../../common/logger.js';
 import type { HeldLock } from '../../lock_client/held_lock.js';
 import type { AcquireOptions } from '../../lock_client/lock_client.js';
 import { LockError } from '../../lock_client/lock_error.js';
-import { type AssignedQueue, type QueueProgress, queueKey, type ServedQueue } from '../assigned_queue.js';
+import { type AssignedQueue, type QueueStatus, queueKey, type ServedQueue } from '../assigned_queue.js';
 import { consumer_events } from '../events.js';
 
 /** Wait after a failed attempt to acquire the lock. */
@@ -57,7 +57,7 @@ export class LockedQueue implements ServedQueue {
     this.#options = options;
   }
 
-  get progress(): QueueProgress {
+  get progress(): QueueStatus {
     if (this.#loop !== null) return this.#loop.progress;
     const failure = this.#failure;
     const is_failing = failure !== null && performance.now() - failure.at_ms < FAILURE_SHOWN_MS;

@@ -31,7 +31,7 @@ import { WIRE_CURSOR_NONE } from '../../protocol/limits.js';
 import { type GetRequest, type GetResponse, type Init, SessionState } from '../../protocol/messages.js';
 import { RetCode } from '../../protocol/ret_code.js';
 import type { GetOutcome } from '../../store_client/store_client.js';
-import { type AssignedQueue, type QueueProgress, queueKey, type ServedQueue } from '../assigned_queue.js';
+import { type AssignedQueue, type QueueStatus, queueKey, type ServedQueue } from '../assigned_queue.js';
 import { atimeMs, type DeliveredItem } from '../dispatch/consumed_item.js';
 import type { Delivery } from '../dispatch/delivery.js';
 import { consumer_events } from '../events.js';
@@ -140,7 +140,7 @@ export class PullLoop implements ServedQueue {
     options.session.onAnnounce = this.#wake;
   }
 
-  get progress(): QueueProgress {
+  get progress(): QueueStatus {
     const cursor = (wire: bigint): number | null => (wire === WIRE_CURSOR_NONE ? null : Number(wire));
     const { session, delivery } = this.#options;
     const stuck = this.#stuck_cursor_id;

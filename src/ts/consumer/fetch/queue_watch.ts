@@ -3,7 +3,7 @@
  * does not flood the log.
  */
 import type { LogFields, Logger } from '../../common/logger.js';
-import { type QueueProgress, queueKey } from '../assigned_queue.js';
+import { type QueueStatus, queueKey } from '../assigned_queue.js';
 
 /** A stall is logged once it has lasted this long, so that a failover or a restart causes no warning. */
 export const WARN_AFTER_MS = 2_000;
@@ -20,14 +20,14 @@ export const STALLS = ['unserved', 'standby', 'blocked'] as const;
 export type Stall = (typeof STALLS)[number];
 
 /** Returns the queues that are stalled for the given reason. */
-export function stalledQueues(progress: readonly QueueProgress[], stall: Stall): QueueProgress[] {
+export function stalledQueues(progress: readonly QueueStatus[], stall: Stall): QueueStatus[] {
   if (stall === 'unserved') return progress.filter(({ error }) => error !== null);
   if (stall === 'standby') return progress.filter(({ error, standby }) => standby && error === null);
   return progress.filter(({ blocked_by }) => blocked_by !== null);
 }
 
 /** Describes the queues whose store or lock servers fail, or returns null if there are none. */
-export function describeUnserved(progress: readonly QueueProgress[]): string | null {
+export function describeUnserved(progress: readonly QueueStatus[]): string | null {
   const queues = stalledQueues(progress, 'unserved');
   const [first] = queues;
   if (first === undefined) return null;
@@ -47,7 +47,7 @@ const RECOVERED: Readonly<Record<Stall, string>> = {
 };
 
 /** Returns the log fields that describe one stalled queue. */
-function exampleFields(queue: QueueProgress, stall: Stall): LogFields {
+function exampleFields(queue: QueueStatus, stall: Stall): LogFields {
   const details = stall === 'blocked' ? { blocked_by: queue.blocked_by, in_flight: queue.in_flight } : {};
   return { first_queue: queueKey(queue), error: queue.error ?? undefined, ...details };
 }
@@ -64,7 +64,7 @@ export class QueueWatch {
   }
 
   /** Compares `progress` with earlier calls. `now_ms` comes from a monotonic clock. */
-  check(progress: readonly QueueProgress[], now_ms: number): void {
+  check(progress: readonly QueueStatus[], now_ms: number): void {
     for (const stall of STALLS) {
       const stalled = stalledQueues(progress, stall);
       const [first] = stalled;

@@ -1,6 +1,6 @@
 /** The IPC messages between a consumer and its worker processes. */
 import type { LogFields, LogLevel } from '../../common/logger.js';
-import type { AssignedQueue, QueueProgress } from '../assigned_queue.js';
+import type { AssignedQueue, QueueStatus } from '../assigned_queue.js';
 import type { ServingSettings } from '../runtime.js';
 import type { ConsumerStats } from '../stats.js';
 
@@ -52,7 +52,7 @@ export type FromWorker =
   | { readonly kind: 'crashes'; readonly queue_key: string; readonly crashes: readonly SavedCrash[] }
   | { readonly kind: 'log'; readonly level: LogLevel; readonly message: string; readonly fields?: LogFields }
   | { readonly kind: 'stats'; readonly report: ConsumerStats }
-  | { readonly kind: 'progress'; readonly queues: readonly QueueProgress[] }
+  | { readonly kind: 'progress'; readonly queues: readonly QueueStatus[] }
   | { readonly kind: 'failed'; readonly reason: string };
 
 type Fields = Readonly<Record<string, unknown>>;
@@ -74,7 +74,7 @@ function isAssignedQueue(value: unknown): value is AssignedQueue {
   return value['taken_over_by'] === undefined || typeof value['taken_over_by'] === 'string';
 }
 
-function isQueueProgress(value: unknown): value is QueueProgress {
+function isQueueStatus(value: unknown): value is QueueStatus {
   if (!isRecord(value) || !haveNumbers(value, ['consumer_group_id', 'store_id', 'queue_id', 'in_flight'])) return false;
   const isCursor = (name: string): boolean => value[name] === null || typeof value[name] === 'number';
   return isCursor('acknowledged') && isCursor('fetched');
@@ -117,7 +117,7 @@ export function isFromWorker(value: unknown): value is FromWorker {
     case 'failed':
       return typeof value['reason'] === 'string';
     case 'progress':
-      return isListOf(value['queues'], isQueueProgress);
+      return isListOf(value['queues'], isQueueStatus);
     case 'stats':
       return isStats(value['report']);
     default:

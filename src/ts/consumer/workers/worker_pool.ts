@@ -7,7 +7,7 @@ import { type ChildProcess, fork } from 'node:child_process';
 import { Backoff, type BackoffLimits } from '../../common/backoff.js';
 import type { LogFields, Logger } from '../../common/logger.js';
 import { startTimer } from '../../common/timers.js';
-import type { AssignedQueue, QueueProgress } from '../assigned_queue.js';
+import type { AssignedQueue, QueueStatus } from '../assigned_queue.js';
 import { consumer_events } from '../events.js';
 import { STOP_MARGIN_MS } from '../runtime.js';
 import type { ConsumerStats } from '../stats.js';
@@ -61,7 +61,7 @@ class Worker {
   #child: ChildProcess | undefined;
   #restart_timer: NodeJS.Timeout | undefined;
   #ready = false;
-  #progress: readonly QueueProgress[] = [];
+  #progress: readonly QueueStatus[] = [];
   #stopping = false;
   #exited: Promise<void> = Promise.resolve();
   #last_message_ms = 0;
@@ -89,7 +89,7 @@ class Worker {
   }
 
   /** The last reported state of the worker's queues. Empty while no process serves them. */
-  get progress(): readonly QueueProgress[] {
+  get progress(): readonly QueueStatus[] {
     return this.#progress;
   }
 
@@ -274,7 +274,7 @@ export class WorkerPool {
   }
 
   /** The last reported state of all queues, up to a second old. */
-  get progress(): QueueProgress[] {
+  get progress(): QueueStatus[] {
     return this.#workers.flatMap((worker) => worker.progress);
   }
 
