@@ -116,7 +116,7 @@ async function run(values: Values): Promise<number> {
       redirectOf: (reply) => decode('AcquireLockResponse', reply).redirect_addr ?? null,
     });
     const response = decode(method === 'PHXEcho' ? 'StringValue' : `${method}Response`, body);
-    console.log(`${method} return ${result}\n${JSON.stringify(response, printableValue, 2)}`);
+    CONSOLE_OUTPUT.print(`${method} return ${result}\n${JSON.stringify(response, printableValue, 2)}`);
     if (result === RetCode.OK) return 0;
     console.error(retCodeName(result));
     return 1;

@@ -1,6 +1,7 @@
 /** Options and output helpers that several tools share. */
 import { type CommandOutput, type Option, type Options, type Parsed, UsageError } from '../common/command_line.js';
 import type { TlsFiles } from '../common/net/tls_settings.js';
+import { cleanPath } from '../common/typed_values.js';
 
 /** The `-f` option of every tool that reads the global configuration. */
 export const CONFIG_OPTION = {
@@ -27,12 +28,16 @@ export type TlsValues = Parsed<typeof TLS_OPTIONS>['values'];
 
 /** Returns the files that the options or the environment name, or undefined for plain text. Throws UsageError. */
 export function tlsFilesOf(values: TlsValues): TlsFiles | undefined {
-  const cert_file = values['tls-cert'] ?? process.env['PHXQUEUE_TLS_CERT'];
-  const key_file = values['tls-key'] ?? process.env['PHXQUEUE_TLS_KEY'];
-  const ca_file = values['tls-ca'] ?? process.env['PHXQUEUE_TLS_CA'];
+  const cert_file = values['tls-cert'] ?? pathVariable('PHXQUEUE_TLS_CERT');
+  const key_file = values['tls-key'] ?? pathVariable('PHXQUEUE_TLS_KEY');
+  const ca_file = values['tls-ca'] ?? pathVariable('PHXQUEUE_TLS_CA');
   if (cert_file && key_file && ca_file) return { cert_file, key_file, ca_file };
   if (cert_file || key_file || ca_file) throw new UsageError('TLS needs all of --tls-cert, --tls-key and --tls-ca');
   return undefined;
+}
+
+function pathVariable(name: string): string {
+  return cleanPath(process.env[name] ?? '');
 }
 
 /** Returns options for a configuration loader that print its warnings to standard error. */

@@ -4,6 +4,7 @@
  */
 import { parseArgs } from 'node:util';
 import { PhxError } from '../errors.js';
+import { printableLines } from './printable.js';
 
 /** The user passed invalid arguments. The message says how to correct them. */
 export class UsageError extends Error {}
@@ -80,8 +81,8 @@ export interface CommandOutput {
 
 /** Writes to standard output and standard error. */
 export const CONSOLE_OUTPUT: CommandOutput = {
-  print: (line) => console.log(line),
-  printError: (line) => console.error(line),
+  print: (line) => console.log(printableLines(line)),
+  printError: (line) => console.error(printableLines(line)),
 };
 
 const HELP_OPTION: Option = { type: 'boolean', short: 'h', description: 'Print this help.' };

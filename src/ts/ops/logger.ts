@@ -8,6 +8,7 @@ import { join } from 'node:path';
 import pino from 'pino';
 import pretty from 'pino-pretty';
 import { formatLine, withPlainValues } from '../common/logger.js';
+import { printableLines } from '../common/printable.js';
 import { errorMessage, PhxError } from '../errors.js';
 import { LogFile } from './log_file.js';
 
@@ -67,10 +68,11 @@ export async function openLogger(options: LogOptions): Promise<OpenLog> {
     customPrettifiers: { level: (level) => LABELS[String(level)] ?? String(level) },
   });
   const readable = { write: (line: string) => file.write(prettify(line)) };
+  const escaped = { write: (line: string) => file.write(printableLines(line)) };
   const level = LEVELS[options.level] ?? 'info';
   const logger = pino(
     { level, base: { pid: process.pid }, formatters: { log: withPlainValues } },
-    options.json ? file : readable,
+    options.json ? escaped : readable,
   );
   return { logger, path, close: () => file.close() };
 }

@@ -5,7 +5,7 @@ import { DUPLICATE_SIGNAL_MS } from '../ops/server_commands.js';
 import { consoleLogger } from './console_logger.js';
 
 /** How long a graceful stop may take. */
-const STOP_MS_MAX = 25_000;
+export const STOP_MS_MAX = 25_000;
 
 /** The logging options of a server command. */
 export interface LogOptions {
@@ -74,6 +74,12 @@ function stopOnSignals(starting: Promise<ForegroundServer>, logger: Logger): voi
     }
   };
   for (const signal of ['SIGTERM', 'SIGINT']) process.on(signal, stop);
+  // A terminal sends SIGHUP when it closes. Elsewhere, the signal comes from a tool that expects a reload.
+  const has_terminal = process.stdout.isTTY;
+  process.on('SIGHUP', (signal) => {
+    if (has_terminal) stop(signal);
+    else logger.info('SIGHUP is ignored; changed certificates apply without a signal, and SIGTERM stops the server');
+  });
 }
 
 function whereKeysAre(url: string): string {

@@ -3,7 +3,13 @@ import { resolve } from 'node:path';
 import type { Registry } from 'prom-client';
 import { type Logger, SILENT_LOGGER } from '../common/logger.js';
 import { parseAddress } from '../common/net/address.js';
-import { refusesPlainText, type ServerTls, type TlsChoices, tlsSettingsOf } from '../common/net/tls_settings.js';
+import {
+  refusesPlainText,
+  type ServerTls,
+  servingHosts,
+  type TlsChoices,
+  tlsSettingsOf,
+} from '../common/net/tls_settings.js';
 import type { EngineChoice } from '../config/server/server_conf.js';
 import { PhxError } from '../errors.js';
 import type { KeyOptions } from '../gateway/auth/first_key.js';
@@ -32,6 +38,11 @@ export interface NodeOptions extends ApiProtection, TlsChoices {
   readonly peers?: readonly string[] | undefined;
   /** Nodes of the existing cluster that this node joins. */
   readonly join?: readonly string[] | undefined;
+  /**
+   * How long an idle connection to the HTTP API stays open.
+   * @default 75000
+   */
+  readonly keep_alive_ms?: number | undefined;
   /** @default 'auto' */
   readonly engine?: EngineChoice | undefined;
   /** @default no logging */
@@ -50,6 +61,8 @@ export interface ListenAddress {
 export interface NodeSettings extends Pick<NodeOptions, 'registry'>, ServerTls {
   readonly data: string;
   readonly listen: ListenAddress;
+  /** The limits of the gateway that differ from its defaults. */
+  readonly limits: { readonly keep_alive_ms?: number };
   readonly self: string | null;
   readonly peer_listen: ListenAddress | null;
   readonly peers: readonly string[];
@@ -64,7 +77,7 @@ export interface NodeSettings extends Pick<NodeOptions, 'registry'>, ServerTls {
 
 /** Checks the options and fills in the defaults. Throws PhxError CONFIG. */
 export function settingsOf(options: NodeOptions): NodeSettings {
-  const { data, engine = 'auto', insecure = false, logger = SILENT_LOGGER, registry } = options;
+  const { data, engine = 'auto', insecure = false, logger = SILENT_LOGGER, registry, keep_alive_ms } = options;
   if (data === '') refuse('--data must name a folder');
   const listen = listenAddress('--listen', options.listen);
   const self = options.self === undefined ? null : nodeAddress('--self', options.self);
@@ -84,9 +97,11 @@ export function settingsOf(options: NodeOptions): NodeSettings {
   const { tls, api_tls } = tlsSettingsOf(options, self !== null);
   const api_port = { host: listen.host, has_tls: refusesPlainText(api_tls), data: resolve(data) };
   const keys = protectApi({ ...options, ...api_port }, '--tls-cert, --behind-tls-proxy or --insecure');
+  const hosts = self === null ? [listen.host] : [listenAddress('--self', self).host, listen.host];
   const settings = {
     data: resolve(data),
     listen,
+    limits: keep_alive_ms === undefined ? {} : { keep_alive_ms },
     self,
     peer_listen,
     peers,
@@ -94,8 +109,8 @@ export function settingsOf(options: NodeOptions): NodeSettings {
     engine,
     insecure,
     keys,
-    tls,
-    api_tls,
+    tls: servingHosts(tls, hosts),
+    api_tls: servingHosts(api_tls, hosts),
     tls_choices: options,
     logger,
     registry,

@@ -1,6 +1,7 @@
 /** The entry point of store_main, which runs one store replica as a server process. */
 
 import { refusesPlainText } from '../common/net/tls_settings.js';
+import { readVariable } from '../common/typed_values.js';
 import { type ApiSettings, loadStoreConf, type StoreConf } from '../config/server/server_conf.js';
 import { protectApi } from '../gateway/auth/protect_api.js';
 import { checkKeysProtect } from '../gateway/process/exposure.js';
@@ -40,7 +41,7 @@ async function start(conf: StoreConf, { logger, registry, switches, fail }: Serv
 async function startWithApi(conf: StoreConf, api: ApiSettings, context: ServerContext): Promise<RunningServer> {
   const { logger, registry, fail } = context;
   const remedy = `CertFile, BehindTlsProxy = 1 or Insecure = 1 in the [Api] section of ${conf.file}`;
-  const admin_key = process.env['PHXQUEUE_ADMIN_KEY'];
+  const admin_key = readVariable('PHXQUEUE_ADMIN_KEY');
   const keys = protectApi({ admin_key, data: conf.data_dir, has_tls: refusesPlainText(api.tls), ...api }, remedy);
   const { tls } = conf.server;
   const store_remedy = `a [TLS] section with Mode = require, or Insecure = 1 in the [Api] section of ${conf.file}`;

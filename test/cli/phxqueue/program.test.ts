@@ -92,6 +92,8 @@ for (const [args, message] of [
   ['queue update q', /give a setting/],
   ['dead-letters drop q', /either the ids/],
   ['store', /--conf/],
+  ['backup create -', /cannot go to standard output/],
+  ['serve --keep-alive 0', /from 1s to 1d/],
   ['--json queue list', /--json must follow the command/],
   ['cluster members ad d:7401', /unknown command "ad".*add, replace, remove/],
 ] as const) {
@@ -147,8 +149,64 @@ test('lines are the same wherever the chunks end, and a long line fails after th
       }
     };
     await t.throwsAsync(read, { message: /^line 5 is larger/ });
-    t.deepEqual(seen, ['1:ab', '3:€\r', '4:1234']);
+    t.deepEqual(seen, ['1:ab', '3:€', '4:1234']);
   }
+});
+
+test('lines are the same in every encoding and with every line end, wherever the chunks end', async (t) => {
+  const read = async (...chunks: Buffer[]): Promise<string[]> => {
+    const seen: string[] = [];
+    for await (const lines of readLines(Readable.from(chunks), { line_bytes_max: 6, lines_max: 9 })) {
+      seen.push(...lines.map(({ number, bytes }) => `${number}:${bytes}`));
+    }
+    return seen;
+  };
+  const utf16 = (text: string): Buffer => Buffer.from(text, 'utf16le');
+  const text = 'ab\r\n\r\n123456\r\n😀\r\n';
+  const inputs = [
+    ...[text, `\ufeff${text}`, text.replace('123', '\ufeff123'), text.trimEnd()].map((each) => Buffer.from(each)),
+    ...[text, `\ufeff${text}`].flatMap((each) => [utf16(each), utf16(each).swap16()]),
+  ];
+  for (const input of inputs) {
+    for (let cut = 0; cut <= input.length; cut += 1) {
+      t.deepEqual(await read(input.subarray(0, cut), input.subarray(cut)), ['1:ab', '3:123456', '4:😀']);
+    }
+  }
+  t.deepEqual(await read(Buffer.from('a\rb\r')), ['1:a', '2:b']);
+  t.deepEqual(await read(Buffer.from('a\rb\nc\rd')), ['1:a\rb', '2:c\rd']);
+  t.deepEqual(await read(), []);
+  await t.throwsAsync(read(Buffer.from('fffe000061000000', 'hex')), { message: /UTF-32/ });
+  await t.throwsAsync(read(Buffer.from('fffe610000d8', 'hex')), { message: /not valid UTF-16/ });
+});
+
+test('"-" as the body reads standard input, and a byte order mark is sent with a warning', async (t) => {
+  const { url, requests } = await scriptedServer(t, [{ results: [{ id: 'a' }] }]);
+  const sent = await new Run(PHXQUEUE, ['send', 'q', '-', '--url', url], { input: '\ufeff{}\r\n' }).succeeded();
+  t.like(requests[0], { body: { messages: [{ body: '\ufeff{}\r\n' }] } });
+  t.regex(sent.stderr, /^warning: the body begins with a byte order mark/);
+});
+
+test('a key flag beats both key variables, and values and key files are read as people save them', async (t) => {
+  const file = join(scratchFolder(t), 'key');
+  writeFileSync(file, '\ufeff"file"\r\n', 'utf16le');
+  const cases: [args: string[], env: NodeJS.ProcessEnv, key: string | undefined, stderr?: RegExp][] = [
+    [['--api-key', 'flag'], { PHXQUEUE_API_KEY_FILE: file }, 'flag'],
+    [['--api-key', ''], { PHXQUEUE_API_KEY_FILE: file }, undefined],
+    [['--api-key-file', file], { PHXQUEUE_API_KEY: 'variable' }, 'file'],
+    [[], { PHXQUEUE_API_KEY: "'variable'\r", PHXQUEUE_API_KEY_FILE: '', PHXQUEUE_CA_FILE: '\r' }, 'variable'],
+    [[], { PHXQUEUE_API_KEY: 'variable', PHXQUEUE_API_KEY_FILE: `"${file}" ` }, 'file', /PHXQUEUE_API_KEY is ignored/],
+  ];
+  for (const [args, env, key, stderr = /^$/] of cases) {
+    const { url, requests } = await scriptedServer(t, [{ results: [{ id: 'a' }] }]);
+    const options = { env: { PHXQUEUE_URL: `"${url}"\r`, ...env } };
+    t.regex((await new Run(PHXQUEUE, ['send', 'q', 'x', ...args], options).succeeded()).stderr, stderr);
+    t.is(requests[0]?.authorization, key && `Bearer ${key}`);
+  }
+});
+
+test('text from a server cannot command the terminal or reorder a line', async (t) => {
+  const { url } = await scriptedServer(t, [{ results: [{ id: 'a\u009b\u202e\u200f' }] }]);
+  t.is((await run('send', 'q', 'x', '--url', url)).stdout, 'a\\u009b\\u202e\\u200f\n');
 });
 
 test('durations and sizes take units, and refuse everything else', (t) => {

@@ -84,7 +84,7 @@ async function run({ values }: Parsed<typeof COMMAND.options>): Promise<number> 
     console.log(`ret ${ret} ${retCodeName(ret)} items ${items.length} ${cursors}`);
     for (const { cursor_id, pub_id, count, buffer, meta } of items) {
       const keys = `handle_id ${meta?.handle_id ?? 0} uin ${meta?.uin ?? 0n} pub_id ${pub_id} count ${count}`;
-      console.log(`  cursor_id ${cursor_id} ${keys} ${JSON.stringify(Buffer.from(buffer).toString())}`);
+      CONSOLE_OUTPUT.print(`  cursor_id ${cursor_id} ${keys} ${JSON.stringify(Buffer.from(buffer).toString())}`);
     }
     // The next Get acknowledges everything up to `prev_cursor_id`.
     if (!random) prev_cursor_id = next_cursor_id;

@@ -2,6 +2,9 @@
 import { readFileSync } from 'node:fs';
 import { UsageError } from '../../common/command_line.js';
 import { fileProblem } from '../../common/disk.js';
+import { pemOf } from '../../common/net/pem.js';
+import { decodeText } from '../../common/text_encoding.js';
+import { cleanValue } from '../../common/typed_values.js';
 import { errorMessage } from '../../errors.js';
 import type { Client, ConnectOptions } from '../../sdk/client.js';
 import { PhxQueueError } from '../../sdk/errors.js';
@@ -83,17 +86,21 @@ async function openTransport(options: ClientOptions): Promise<Transport> {
 export function connectOptions({ url, apiKey, apiKeyFile, caFile }: ClientOptions): ConnectOptions {
   // The title replaces the arguments that `ps` shows.
   if (apiKey && process.argv.some((argument) => argument.includes(apiKey))) process.title = 'phxqueue';
-  const key = apiKeyFile === undefined ? apiKey : readOptionFile('--api-key-file', apiKeyFile);
-  const tls = caFile === undefined ? undefined : { ca: readOptionFile('--ca-file', caFile) };
+  const key = apiKeyFile === undefined ? apiKey : readOptionFile('--api-key-file', apiKeyFile, keyOf);
+  const tls = caFile === undefined ? undefined : { ca: readOptionFile('--ca-file', caFile, pemOf) };
   // Giving up early on a slow server helps only if there is another one.
   const failoverMs = url.includes(',') ? undefined : REQUEST_MS_MAX;
   return { apiKey: key, tls, timeoutMs: REQUEST_MS_MAX, failoverMs };
 }
 
-function readOptionFile(flag: string, path: string): string {
+function keyOf(bytes: Buffer): string {
+  return cleanValue(decodeText(bytes));
+}
+
+function readOptionFile(flag: string, path: string, decode: (bytes: Buffer) => string): string {
   let text: string;
   try {
-    text = readFileSync(path, 'utf8').trim();
+    text = decode(readFileSync(path)).trim();
   } catch (error) {
     throw new UsageError(`cannot read ${flag} ${path}: ${fileProblem(error)}`);
   }

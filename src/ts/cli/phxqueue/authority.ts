@@ -4,7 +4,8 @@ import 'reflect-metadata';
 import { createPrivateKey, KeyObject, randomBytes, webcrypto } from 'node:crypto';
 import { isIP } from 'node:net';
 import * as x509 from '@peculiar/x509';
-import { parseCertificates, type Role, unitOf } from '../../common/net/credentials.js';
+import { type Role, unitOf } from '../../common/net/credentials.js';
+import { parseCertificates } from '../../common/net/pem.js';
 import { errorMessage, PhxError } from '../../errors.js';
 
 const ALGORITHM = { name: 'ECDSA', namedCurve: 'P-256', hash: 'SHA-256' };
@@ -61,11 +62,18 @@ export async function issueCertificate(authority: KeyPair, { name, role, hosts, 
       new x509.BasicConstraintsExtension(false, undefined, true),
       new x509.KeyUsagesExtension(x509.KeyUsageFlags.digitalSignature, true),
       new x509.ExtendedKeyUsageExtension(role === 'client' ? [clientAuth] : [serverAuth, clientAuth]),
-      await x509.AuthorityKeyIdentifierExtension.create(issuer.publicKey),
+      await authorityKeyId(issuer),
       ...(names.length === 0 ? [] : [new x509.SubjectAlternativeNameExtension(names)]),
     ],
   });
   return toPem(certificate, keys.privateKey);
+}
+
+/** Verifiers compare this id with the authority's own, which tools compute in different ways (RFC 5280, 4.2.1.2). */
+async function authorityKeyId(issuer: x509.X509Certificate): Promise<x509.Extension> {
+  const own = issuer.getExtension(x509.SubjectKeyIdentifierExtension);
+  if (own !== null) return new x509.AuthorityKeyIdentifierExtension(own.keyId);
+  return x509.AuthorityKeyIdentifierExtension.create(issuer.publicKey);
 }
 
 async function openAuthority({ cert, key }: KeyPair) {

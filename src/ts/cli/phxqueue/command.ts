@@ -1,6 +1,8 @@
 /** Defines commands, so that each has a summary and examples, and every client command has the same options. */
 import { type Command, Option } from 'commander';
 import { assert } from '../../errors.js';
+import { printWarning } from './output.js';
+import { addAlternatives } from './variables.js';
 
 /** The address on which `phxqueue serve` listens by default. */
 export const DEFAULT_URL = 'http://127.0.0.1:7400';
@@ -50,7 +52,17 @@ export function addClientCommand(parent: Command, name: string, help: CommandHel
     new Option('--json', 'Print JSON for scripts.'),
   ];
   for (const option of options) command.addOption(option.helpGroup(CLIENT_HEADING));
-  return command;
+  return addAlternatives(command, ['apiKey'], ['apiKeyFile']).hook('preAction', warnOfTwoKeys);
+}
+
+function warnOfTwoKeys(command: Command): void {
+  const { apiKey, apiKeyFile } = command.opts<ClientOptions>();
+  if (!apiKey || apiKeyFile === undefined) return;
+  const [used, ignored] =
+    command.getOptionValueSource('apiKey') === 'env'
+      ? ['PHXQUEUE_API_KEY_FILE', 'PHXQUEUE_API_KEY']
+      : ['--api-key-file', '--api-key'];
+  printWarning(`${ignored} is ignored, because ${used} is also set`);
 }
 
 /** Returns a subcommand that an earlier file has added. */

@@ -1,9 +1,12 @@
 /** Reads message bodies from a stream, as bytes and in bounded memory. */
+import { ENCODING_HEAD_BYTES, encodingOf } from '../../common/text_encoding.js';
 import { formatBytes } from '../table.js';
 
 const NEWLINE = 0x0a;
+const CARRIAGE_RETURN = 0x0d;
+const BYTE_ORDER_MARK = Buffer.from('\ufeff');
 
-/** A line without its newline. The first line has the number 1. */
+/** A line without its line end and byte order mark. The first line has the number 1. */
 export interface Line {
   readonly number: number;
   readonly bytes: Buffer;
@@ -21,9 +24,15 @@ export async function readAll(input: AsyncIterable<Buffer>, bytes_max: number): 
   return Buffer.concat(chunks);
 }
 
+/** Whether the bytes begin with the byte order mark of UTF-8, UTF-16 or UTF-32. */
+export function hasByteOrderMark(bytes: Buffer): boolean {
+  return /^(?:efbbbf|fffe|feff|0000feff)/.test(bytes.toString('hex', 0, ENCODING_HEAD_BYTES));
+}
+
 /**
- * Yields the non-empty lines in batches, as soon as they arrive. A line above the limit ends the iteration with an
- * error, after all lines before it.
+ * Yields the non-empty lines in batches, as soon as they arrive. A line ends with LF or CRLF, or with CR in an input
+ * that has no LF. UTF-16 is converted to UTF-8. A line above the limit ends the iteration with an error, after all lines
+ * before it.
  */
 export async function* readLines(
   input: AsyncIterable<Buffer>,
@@ -31,18 +40,72 @@ export async function* readLines(
 ): AsyncGenerator<Line[]> {
   let rest: Buffer = Buffer.alloc(0);
   let number = 1;
-  for await (const chunk of input) {
-    rest = Buffer.concat([rest, chunk]);
+  function* takeLines(line_end: number): Generator<Line[]> {
     const lines: Line[] = [];
-    for (let end = rest.indexOf(NEWLINE); end >= 0 && end <= line_bytes_max; end = rest.indexOf(NEWLINE)) {
-      if (end > 0) lines.push({ number, bytes: rest.subarray(0, end) });
+    let end = rest.indexOf(line_end);
+    for (; end >= 0; end = rest.indexOf(line_end)) {
+      const bytes = contentOf(rest.subarray(0, end));
+      if (bytes.length > line_bytes_max) break;
+      if (bytes.length > 0) lines.push({ number, bytes });
       rest = rest.subarray(end + 1);
       number += 1;
     }
     while (lines.length > 0) yield lines.splice(0, lines_max);
-    if (rest.length > line_bytes_max) throw new Error(tooLarge(`line ${number}`, line_bytes_max));
+    if (end >= 0 || contentOf(rest).length > line_bytes_max)
+      throw new Error(tooLarge(`line ${number}`, line_bytes_max));
   }
-  if (rest.length > 0) yield [{ number, bytes: rest }];
+  for await (const chunk of asUtf8(input)) {
+    rest = Buffer.concat([rest, chunk]);
+    yield* takeLines(NEWLINE);
+  }
+  const last_end = number === 1 ? CARRIAGE_RETURN : NEWLINE;
+  rest = Buffer.concat([rest, Buffer.of(last_end)]);
+  yield* takeLines(last_end);
+}
+
+/** Any line may have a byte order mark, because the input may be several files in a row. */
+function contentOf(line: Buffer): Buffer {
+  const start = BYTE_ORDER_MARK.equals(line.subarray(0, BYTE_ORDER_MARK.length)) ? BYTE_ORDER_MARK.length : 0;
+  return line.subarray(start, line.at(-1) === CARRIAGE_RETURN ? -1 : line.length);
+}
+
+/** Converts UTF-16 to UTF-8, and passes other bytes on unchanged. */
+async function* asUtf8(input: AsyncIterable<Buffer>): AsyncGenerator<Buffer> {
+  let head: Buffer = Buffer.alloc(0);
+  let convert: Convert | undefined;
+  for await (const chunk of input) {
+    if (convert !== undefined) {
+      yield convert(chunk);
+      continue;
+    }
+    head = Buffer.concat([head, chunk]);
+    // A short first line must not wait for the next one.
+    if (head.length < ENCODING_HEAD_BYTES && !head.includes(NEWLINE)) continue;
+    convert = converterOf(head);
+    yield convert(head);
+  }
+  if (convert === undefined) {
+    convert = converterOf(head);
+    yield convert(head);
+  }
+  yield convert();
+}
+
+/** Converts the next chunk. A call without one ends the input. */
+type Convert = (chunk?: Buffer) => Buffer;
+
+function converterOf(head: Buffer): Convert {
+  const encoding = encodingOf(head);
+  if (encoding === 'utf-32') throw new Error('the input is in UTF-32: save it as UTF-8');
+  if (encoding === 'utf-8') return (chunk) => chunk ?? Buffer.alloc(0);
+  const decoder = new TextDecoder(encoding, { fatal: true });
+  return (chunk) => {
+    try {
+      return Buffer.from(decoder.decode(chunk, { stream: chunk !== undefined }));
+    } catch (cause) {
+      throw new Error('the input begins as UTF-16, but is not valid UTF-16: save it as UTF-8', { cause });
+    }
+  };
 }
 
 function tooLarge(what: string, bytes_max: number): string {

@@ -1,5 +1,6 @@
 /** The options with which a server command turns API keys on. */
 import { Option } from 'commander';
+import { readVariable } from '../../common/typed_values.js';
 import type { ApiProtection } from '../../gateway/auth/protect_api.js';
 
 /** The values of the flags that `keyOptions` returns. */
@@ -22,5 +23,5 @@ export function keyOptions(): Option[] {
 
 /** Converts the flags. The first admin key has no flag, because `ps` would show it. */
 export function protectionOf({ requireKeys, behindTlsProxy }: KeyFlags): ApiProtection {
-  return { require_keys: requireKeys, behind_tls_proxy: behindTlsProxy, admin_key: process.env['PHXQUEUE_ADMIN_KEY'] };
+  return { require_keys: requireKeys, behind_tls_proxy: behindTlsProxy, admin_key: readVariable('PHXQUEUE_ADMIN_KEY') };
 }

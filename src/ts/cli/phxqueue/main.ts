@@ -4,6 +4,7 @@ import { UsageError } from '../../common/command_line.js';
 import { AssertionError, errorMessage, errorStack } from '../../errors.js';
 import { printable, printError } from './output.js';
 import { createProgram } from './program.js';
+import { cleanVariables } from './variables.js';
 
 const EXIT_FAILED = 1;
 const EXIT_USAGE = 2;
@@ -20,6 +21,7 @@ export async function main(argv: readonly string[]): Promise<void> {
     const program = createProgram();
     if (argv[0] === 'help') printNestedHelp(program, argv.slice(1));
     refuseEarlyOption(program, argv);
+    cleanVariables(program);
     await program.parseAsync(argv, { from: 'user' });
   } catch (error) {
     process.exitCode = report(error);

@@ -1,9 +1,9 @@
 /** Prints results to standard output, and notes and progress to standard error. */
+import { printable, printableLines } from '../../common/printable.js';
 import { formatTable } from '../table.js';
 
-/** Control characters, and those that reorder or break the text around them. */
-const UNPRINTABLE = /[\p{Cc}\u2028-\u202e\u2066-\u2069]/gu;
-const SHORT_ESCAPES: Readonly<Record<string, string>> = { '\n': '\\n', '\r': '\\r', '\t': '\\t' };
+export { printable };
+
 const PROGRESS_TERMINAL_MS = 100;
 const PROGRESS_LOG_MS = 5_000;
 const CLEAR_LINE = '\r\u001b[K';
@@ -11,22 +11,19 @@ const CLEAR_LINE = '\r\u001b[K';
 /** A value in a table. Null and undefined print as "-". */
 export type Cell = string | number | null | undefined;
 
-/** Escapes control characters, so that text from a message or a server cannot send commands to the terminal. */
-export function printable(text: string): string {
-  return text.replace(
-    UNPRINTABLE,
-    (character) => SHORT_ESCAPES[character] ?? `\\u${character.charCodeAt(0).toString(16).padStart(4, '0')}`,
-  );
-}
-
-/** Prints a line to standard output. */
+/** Prints text to standard output, with control characters other than line ends and tabs escaped. */
 export function print(line = ''): void {
-  process.stdout.write(`${line}\n`);
+  process.stdout.write(`${printableLines(line)}\n`);
 }
 
-/** Prints a line to standard error. */
+/** Like `print`, but to standard error. */
 export function printError(line: string): void {
-  process.stderr.write(`${line}\n`);
+  process.stderr.write(`${printableLines(line)}\n`);
+}
+
+/** Prints a warning as one line to standard error. */
+export function printWarning(text: string): void {
+  printError(`warning: ${printable(text)}`);
 }
 
 /** Resolves once the operating system has accepted the data for standard output, and rejects if it has not. */

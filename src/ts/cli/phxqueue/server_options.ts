@@ -1,7 +1,8 @@
 /** The options that the commands which run a server have in common. */
-import { type Command, Option } from 'commander';
+import { type Command, InvalidArgumentError, Option } from 'commander';
 import { UsageError } from '../../common/command_line.js';
 import type { LogOptions } from '../../serve/foreground.js';
+import { parseDurationOption } from './values.js';
 
 /** The values of the flags that `addServerOptions` adds. */
 export interface LogFlags {
@@ -9,7 +10,24 @@ export interface LogFlags {
   readonly logFormat: LogOptions['log_format'];
 }
 
-const SWITCH_VALUES: Readonly<Record<string, boolean>> = { 1: true, true: true, 0: false, false: false, '': false };
+const SWITCH_VALUES: Readonly<Record<string, boolean>> = {
+  ...{ 1: true, true: true, yes: true, on: true },
+  ...{ 0: false, false: false, no: false, off: false },
+};
+
+const KEEP_ALIVE_MS_MIN = 1_000;
+const KEEP_ALIVE_MS_MAX = 86_400_000;
+
+/** Returns the option `--keep-alive`, whose value is in milliseconds. */
+export function keepAliveOption(): Option {
+  const description =
+    "How long an idle connection to the HTTP API stays open. It must exceed a load balancer's own limit. (default: 75s)";
+  return new Option('--keep-alive <duration>', description).argParser((text) => {
+    const keep_alive_ms = parseDurationOption(text);
+    if (keep_alive_ms >= KEEP_ALIVE_MS_MIN && keep_alive_ms <= KEEP_ALIVE_MS_MAX) return keep_alive_ms;
+    throw new InvalidArgumentError('Write a duration from 1s to 1d.');
+  });
+}
 
 /** Adds `options` and the logging flags to a command. Each of them can also be set by a `PHXQUEUE_*` variable. */
 export function addServerOptions(command: Command, options: readonly Option[]): Command {

@@ -1,4 +1,5 @@
 import { parseChoice, parseInteger, UsageError } from '../../common/command_line.js';
+import { printable } from '../../common/printable.js';
 import { DeadLetters, type OpenedLetter, type StoredLetter } from '../../producer/dead_letter_client.js';
 import { defineSubcommand, EXIT_FAILED, EXIT_OK } from './command.js';
 
@@ -113,7 +114,7 @@ function formatWithPayload(dead_letter: OpenedLetter, json: boolean): string {
 function summaryLine(dead_letter: StoredLetter): string {
   const { letter_id, time, queue_id, cursor, consumer_group_id, pub_id, attempts, reason } = dead_letter;
   const origin = `queue ${queue_id} cursor ${cursor} group ${consumer_group_id} pub ${pub_id}`;
-  return `${letter_id} ${time.toISOString()} ${origin} attempts ${attempts}: ${reason}`;
+  return `${letter_id} ${time.toISOString()} ${origin} attempts ${attempts}: ${printable(reason)}`;
 }
 
 /** Returns the fields that `--json` prints. 64-bit numbers are strings, because JSON parsers would round them. */

@@ -1,4 +1,5 @@
 import type { Writable } from 'node:stream';
+import { printableLines } from '../../common/printable.js';
 
 const CHUNK_CHARS = 64 * 1024;
 
@@ -22,9 +23,9 @@ export class BufferedOutput {
     return this.#closed;
   }
 
-  /** Buffers text, and waits for the stream once a chunk is full. Rejects if the stream fails. */
+  /** Buffers text with its control characters escaped, and waits for the stream once a chunk is full. Rejects if the stream fails. */
   async write(text: string): Promise<void> {
-    this.#pending += text;
+    this.#pending += printableLines(text);
     if (this.#pending.length >= CHUNK_CHARS) await this.flush();
   }
 

@@ -1,5 +1,5 @@
 /** Loads certificate files, checks them, and follows their changes. */
-import { createPrivateKey, X509Certificate } from 'node:crypto';
+import { createPrivateKey, type X509Certificate } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import type { Socket } from 'node:net';
 import { createSecureContext, type PeerCertificate, type SecureContext } from 'node:tls';
@@ -7,11 +7,12 @@ import { errorMessage, PhxError } from '../../errors.js';
 import { fileProblem } from '../disk.js';
 import { type Logger, SILENT_LOGGER } from '../logger.js';
 import { ThrottledLogger } from '../throttled_logger.js';
+import { parseCertificates, pemOf } from './pem.js';
+import { authorityProblem, droppedHosts } from './renewal.js';
 import type { ApiTlsSettings, TlsFiles } from './tls_settings.js';
 
 /** The files are read again at most this often. */
 const RELOAD_MS = 1_000;
-const PEM_CERTIFICATE = /-----BEGIN CERTIFICATE-----[\s\S]*?(?:-----END CERTIFICATE-----|$)/g;
 const KEY_USAGE_OIDS = { serverAuth: '1.3.6.1.5.5.7.3.1', clientAuth: '1.3.6.1.5.5.7.3.2' };
 
 /** What the holder of a certificate may do, from most to least. */
@@ -43,7 +44,7 @@ export interface LoadedCredentials {
   readonly context: SecureContext;
   readonly role: Role;
   /** The local certificate and its intermediates. */
-  readonly chain: readonly X509Certificate[];
+  readonly chain: readonly [X509Certificate, ...X509Certificate[]];
   readonly authorities: readonly X509Certificate[];
 }
 
@@ -132,9 +133,15 @@ export class Credentials {
   }
 
   #replace(fresh: LoadedCredentials): void {
-    const { role, authorities } = this.#loaded;
-    const { cert_file: file, ca_file } = this.#files;
+    const { role, chain, authorities } = this.#loaded;
+    const { cert_file: file, ca_file, hosts } = this.#files;
     if (ca_file !== undefined && fresh.role !== role) refuse(`${file} now has the role ${fresh.role}, not ${role}`);
+    const unusable = ca_file === undefined ? null : authorityProblem(fresh.chain, fresh.authorities);
+    if (unusable !== null) refuse(`${file} cannot be used with ${ca_file}: ${unusable}`);
+    const dropped = hosts && droppedHosts(chain[0], fresh.chain[0], hosts);
+    if (dropped?.problem) refuse(`${file} ${dropped.problem}`);
+    if (dropped?.hosts.length)
+      this.#logger.warn({ file, hosts: dropped.hosts }, 'the new certificate omits some hosts');
     this.#loaded = fresh;
     const expires = new Date(expiryMs(fresh.chain)).toISOString();
     this.#logger.info({ file, expires, authorities: fresh.authorities.length }, 'reloaded the certificates');
@@ -155,7 +162,7 @@ function read({ cert_file, key_file, ca_file }: ApiTlsSettings): Pem {
 
 function readText(path: string): string {
   try {
-    return readFileSync(path, 'utf8');
+    return pemOf(readFileSync(path));
   } catch (error) {
     // The error repeats the path, which would be a private key if a caller has passed its text by mistake.
     if (path.includes('-----BEGIN')) return refuse('a TLS setting holds PEM text, but must be the path of a PEM file');
@@ -192,18 +199,6 @@ function checkUsages(path: string, { keyUsage }: X509Certificate, role: Role): v
     // A certificate without the extension allows every usage.
     if (keyUsage?.includes(KEY_USAGE_OIDS[usage]) === false) refuse(`${path} lacks the extended key usage ${usage}`);
   }
-}
-
-/** Parses the certificates of a PEM file. Throws PhxError CONFIG unless there is one, and all are complete. */
-export function parseCertificates(path: string, text: string): [X509Certificate, ...X509Certificate[]] {
-  const [first, ...others] = (text.match(PEM_CERTIFICATE) ?? []).map((block) => {
-    try {
-      return new X509Certificate(block);
-    } catch (error) {
-      return refuse(`${path} holds a damaged certificate: ${errorMessage(error)}`);
-    }
-  });
-  return first === undefined ? refuse(`${path} holds no PEM certificate`) : [first, ...others];
 }
 
 function refuse(message: string): never {

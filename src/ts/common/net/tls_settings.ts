@@ -26,6 +26,8 @@ export interface TlsFiles {
 export interface TlsSettings extends TlsFiles {
   /** @default 'require' */
   readonly mode?: TlsMode;
+  /** The hosts under which the server knows that it is reached. If this is set, a reload checks the certificate's hosts. */
+  readonly hosts?: readonly string[];
 }
 
 /** TLS on the API port, whose clients present no certificate. */
@@ -64,6 +66,14 @@ const FLAGS: Readonly<Record<keyof TlsChoices, string>> = {
   api_tls_key: '--api-tls-key',
   api_tls_mode: '--api-tls-mode',
 };
+
+/** Returns the settings of a port, with the hosts that a reloaded certificate must keep. */
+export function servingHosts<T extends ApiTlsSettings>(
+  settings: T | undefined,
+  hosts: readonly string[],
+): T | undefined {
+  return settings && { ...settings, hosts };
+}
 
 /** Whether a port with these settings accepts only TLS. */
 export function refusesPlainText(settings: ApiTlsSettings | undefined): boolean {

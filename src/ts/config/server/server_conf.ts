@@ -9,6 +9,7 @@
 import { resolve } from 'node:path';
 import {
   type ApiTlsSettings,
+  servingHosts,
   type TlsChoices,
   type TlsSettings,
   tlsSettingsOf,
@@ -68,7 +69,7 @@ export function loadStoreConf(path: string, options: LoadOptions = {}): StoreCon
   const keys = { require_keys: Api.RequireKeys === 1, behind_tls_proxy: Api.BehindTlsProxy === 1 };
   const api = { host: Api.IP || LOOPBACK, port: Api.Port, insecure: Api.Insecure === 1, ...keys };
   const own = { api_tls_cert: Api.CertFile, api_tls_key: Api.KeyFile, api_tls_mode: Api.TLSMode ?? undefined };
-  const tls = file.apiTls(own, conf.server.tls);
+  const tls = servingHosts(file.apiTls(own, conf.server.tls), [conf.server.bind_ip, api.host]);
   return { ...conf, api: tls === undefined ? api : { tls, ...api } };
 }
 
@@ -203,10 +204,16 @@ class ServerFile<T extends CommonSections> {
     }
   }
 
-  #tls(listen_ip: string): Pick<ServerSettings, 'tls' | 'plain'> {
+  #tls(bind_ip: string, listen_ip: string): Pick<ServerSettings, 'tls' | 'plain'> {
     const { TLS } = this.values;
     if (TLS === null) return {};
-    const tls = { cert_file: TLS.CertFile, key_file: TLS.KeyFile, ca_file: TLS.CAFile, mode: TLS.Mode };
+    const tls = {
+      cert_file: TLS.CertFile,
+      key_file: TLS.KeyFile,
+      ca_file: TLS.CAFile,
+      mode: TLS.Mode,
+      hosts: [bind_ip],
+    };
     return TLS.PlainPort === null ? { tls } : { tls, plain: { host: TLS.PlainIP || listen_ip, port: TLS.PlainPort } };
   }
 
@@ -230,7 +237,7 @@ class ServerFile<T extends CommonSections> {
         connections_max: Server.MaxConnections,
         requests_max: Server.MaxQueueLength,
         socket_timeout_ms: ServerTimeout.SocketTimeoutMS,
-        ...this.#tls(listen_ip),
+        ...this.#tls(Server.BindIP, listen_ip),
       },
       log: {
         dir: chooseLogFolder(this.#pathSetting('Log.LogDir', Log.LogDir)),

@@ -1,6 +1,7 @@
 /** Reads the text of a configuration file, in the encodings that editors save. */
 import { readFileSync, statSync } from 'node:fs';
 import { resolve } from 'node:path';
+import { decodeText, encodingOf } from '../../common/text_encoding.js';
 import type { ConfigLocation, Reporter } from '../report.js';
 
 /** The maximum size of a configuration file. */
@@ -55,20 +56,14 @@ function reportMissing(file: string, path: string, report: Reporter, named_at: C
 }
 
 function decode(bytes: Buffer, location: ConfigLocation, report: Reporter): string | null {
-  const head = bytes.toString('hex', 0, 4);
-  if (/^(?:fffe0000|0000feff)$/.test(head)) {
+  const encoding = encodingOf(bytes);
+  if (encoding === 'utf-32') {
     report.error(location, 'is in UTF-32', 'save it as UTF-8');
     return null;
   }
-  // Without a byte order mark, UTF-16 is recognised by the zero bytes in its first two characters, which are ASCII.
-  const is_little_endian = /^(?:fffe|(?:(?!00)..00){2})/.test(head);
-  if (!is_little_endian && !/^(?:feff|(?:00(?!00)..){2})/.test(head)) {
-    if (head.startsWith('efbbbf'))
-      report.cppProblem?.(location, 'starts with a byte order mark', 'save it without one');
-    return bytes.toString('utf8');
-  }
-  report.cppProblem?.(location, 'is in UTF-16', 'save it as UTF-8');
-  // A stray last byte, such as a newline that a shell appended, is not part of a character.
-  const units = bytes.subarray(0, bytes.length - (bytes.length % 2));
-  return (is_little_endian ? units : units.swap16()).toString('utf16le');
+  const text = decodeText(bytes);
+  if (encoding !== 'utf-8') report.cppProblem?.(location, 'is in UTF-16', 'save it as UTF-8');
+  else if (text.startsWith('\ufeff'))
+    report.cppProblem?.(location, 'starts with a byte order mark', 'save it without one');
+  return text;
 }

@@ -1,3 +1,4 @@
+import { printable } from '../../common/printable.js';
 import type { ConsumedItem, HandlerContext, HandlerResult } from '../handler.js';
 
 /** Sample handler that prints every item to standard output and to the log. */
@@ -7,7 +8,8 @@ export default async function echo(item: ConsumedItem, context: HandlerContext):
   const line =
     `consume echo "${text}" succeeded! consumer_group_id ${consumer_group_id} store_id ${store_id} ` +
     `queue_id ${queue_id} item_uin ${item.uin}`;
-  await print(`${line}\n`);
+  // Scripts that read a pipe or a file expect the payload unchanged.
+  await print(`${process.stdout.isTTY ? printable(line) : line}\n`);
   context.log(line);
   return 'OK';
 }

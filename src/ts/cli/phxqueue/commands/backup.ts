@@ -4,6 +4,7 @@ import type { Progress, VerifiedBackup } from '../../../backup/reader.js';
 import type { ReplicaSet } from '../../../backup/source.js';
 import { pause } from '../../../common/backoff.js';
 import { UsageError } from '../../../common/command_line.js';
+import { splitList } from '../../../common/typed_values.js';
 import { errorMessage, PhxError } from '../../../errors.js';
 import type { Target } from '../../../restore/target.js';
 import { tlsFilesOf } from '../../options.js';
@@ -12,6 +13,7 @@ import { addClientCommand, addCommand, type ClientOptions } from '../command.js'
 import { print, printable, printError, printFields, printResult, withProgress } from '../output.js';
 import type { TlsFlags } from '../tls_flags.js';
 import { parseBytes } from '../values.js';
+import { parseDataFolder } from '../variables.js';
 
 /** A backup starts again if the replica that it reads from, or the node that it streams through, fails. */
 const RESTARTS_MAX = 2;
@@ -78,7 +80,7 @@ export function register(program: Command): void {
     ],
   })
     .argument('<file>', 'The backup.')
-    .option('--data <dir>', 'The data folder for "phxqueue serve".')
+    .option('--data <dir>', 'The data folder for "phxqueue serve".', parseDataFolder)
     .option('--peers <list>', 'The --self addresses of all nodes of the new cluster, separated by commas.')
     .option('--self <host:port>', 'The address of the node that gets this folder.')
     .addOption(
@@ -93,6 +95,8 @@ export function register(program: Command): void {
 }
 
 async function create(file: string, given: Omit<CreateFlags, 'rate'>): Promise<void> {
+  if (file === '-')
+    throw new UsageError('a backup cannot go to standard output: name a file, or write ./- for one named "-"');
   const { RATE_DEFAULT_BYTES_PER_S, RATE_MIN_BYTES_PER_S } = await import('../../../protocol/backup.js');
   const flags = { rate: RATE_DEFAULT_BYTES_PER_S, ...given };
   const { saveBackup } = await import('../../../backup/file.js');
@@ -121,7 +125,8 @@ async function create(file: string, given: Omit<CreateFlags, 'rate'>): Promise<v
 /** Each attempt begins with the next of the URLs. */
 async function* fromApi(flags: CreateFlags, attempt: number, signal: AbortSignal): AsyncGenerator<Uint8Array> {
   const { download } = await import('../download.js');
-  const listed = flags.url.split(',').map((url) => url.trim());
+  const listed = splitList(flags.url);
+  if (listed.length === 0) throw new UsageError('--url must name a server');
   const first = attempt % listed.length;
   const urls = [...listed.slice(first), ...listed.slice(0, first)];
   yield* download(flags, { urls, path: '/v1/backup', body: { bytes_per_s: flags.rate }, signal });
@@ -195,7 +200,7 @@ async function targetOf({ data, peers, self, conf, clusterId }: RestoreFlags): P
   if (conf !== undefined) return fileTarget(conf, cluster_id);
   if (data === undefined) throw new UsageError('name the new data folder with --data, or a server with --conf');
   try {
-    return serveTarget({ data, cluster_id, peers: peers?.split(',') ?? [], self: self ?? null });
+    return serveTarget({ data, cluster_id, peers: splitList(peers ?? ''), self: self ?? null });
   } catch (error) {
     throw error instanceof PhxError ? new UsageError(error.message) : error;
   }

@@ -6,8 +6,10 @@ import { type Command, InvalidArgumentError, Option } from 'commander';
 import { UsageError } from '../../../common/command_line.js';
 import { fileProblem } from '../../../common/disk.js';
 import { canonicalHost, isHost, parseAddress } from '../../../common/net/address.js';
-import { parseCertificates, ROLES, type Role } from '../../../common/net/credentials.js';
+import { ROLES, type Role } from '../../../common/net/credentials.js';
+import { hostsOf, parseCertificates, pemOf } from '../../../common/net/pem.js';
 import { writePrivateFile } from '../../../common/private_file.js';
+import { splitList } from '../../../common/typed_values.js';
 import { PhxError } from '../../../errors.js';
 import type { KeyPair } from '../authority.js';
 import { addCommand } from '../command.js';
@@ -110,15 +112,14 @@ async function issueFiles(name: string, { dir, days, role, force, hosts: given }
 async function defaultHosts(dir: string, name: string): Promise<string[]> {
   const { cert_file } = pathsOf(dir, name);
   if (!existsSync(cert_file)) return [name];
-  const [{ subjectAltName = '' }] = parseCertificates(cert_file, await readFile(cert_file, 'utf8'));
-  const hosts = [...subjectAltName.matchAll(/(?:DNS|IP Address):([^,]+)/g)];
-  return hosts.length === 0 ? [name] : hosts.map(([, host = '']) => canonicalHost(host) ?? host);
+  const hosts = hostsOf(parseCertificates(cert_file, pemOf(await readFile(cert_file)))[0]);
+  return hosts.length === 0 ? [name] : hosts;
 }
 
 async function readAuthority(dir: string): Promise<KeyPair> {
   const { cert_file, key_file } = pathsOf(dir, 'ca');
   try {
-    return { cert: await readFile(cert_file, 'utf8'), key: await readFile(key_file, 'utf8') };
+    return { cert: pemOf(await readFile(cert_file)), key: pemOf(await readFile(key_file)) };
   } catch (error) {
     const remedy = 'run "phxqueue certs init", or name its folder with --dir';
     throw new PhxError('CONFIG', `cannot read the certificate authority in ${dir}: ${fileProblem(error)}; ${remedy}`);
@@ -149,11 +150,12 @@ function checkNew(dir: string, name: string, remedy: string): void {
 
 /** Parses a list of hosts. It drops their ports, so that the value of `--peers` can be pasted. */
 function parseHosts(list: string): string[] {
-  const hosts = list.split(',').map((text) => {
+  const hosts = splitList(list).map((text) => {
     const host = canonicalHost(text) ?? parseAddress(text)?.host;
     if (host === undefined) throw new InvalidArgumentError(`"${text}" is not a host name or an IP address.`);
     return host;
   });
+  if (hosts.length === 0) throw new InvalidArgumentError('Name at least one host.');
   return [...new Set(hosts)];
 }
 

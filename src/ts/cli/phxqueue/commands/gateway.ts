@@ -2,17 +2,20 @@
 import { type Command, Option } from 'commander';
 import { UsageError } from '../../../common/command_line.js';
 import { parseAddress } from '../../../common/net/address.js';
-import { refusesPlainText, tlsSettingsOf } from '../../../common/net/tls_settings.js';
+import { refusesPlainText, servingHosts, tlsSettingsOf } from '../../../common/net/tls_settings.js';
+import { splitList } from '../../../common/typed_values.js';
 import { PhxError } from '../../../errors.js';
 import type { GatewaySettings } from '../../../gateway/process/hosted_gateway.js';
 import type { StoreSource } from '../../../gateway/process/standalone.js';
 import { addCommand, DEFAULT_URL } from '../command.js';
 import { type KeyFlags, keyOptions, protectionOf } from '../key_options.js';
-import { addServerOptions, type LogFlags } from '../server_options.js';
+import { addServerOptions, keepAliveOption, type LogFlags } from '../server_options.js';
 import { type TlsFlags, tlsChoices, tlsOptions } from '../tls_flags.js';
+import { addAlternatives } from '../variables.js';
 
 interface Flags extends LogFlags, KeyFlags, TlsFlags {
   readonly listen: string;
+  readonly keepAlive?: number;
   readonly peers?: string;
   readonly config?: string;
   readonly topic?: string;
@@ -32,6 +35,7 @@ export function register(program: Command): void {
   });
   const options = [
     new Option('--listen <host:port>', 'The address of the HTTP API.').default(new URL(DEFAULT_URL).host),
+    keepAliveOption(),
     new Option('--peers <list>', 'The --self addresses of one or more nodes, separated by commas.'),
     new Option('--config <file>', 'The global configuration file of a deployment from files.'),
     new Option('--topic <name>', 'The topic to serve, if that file has several.'),
@@ -39,7 +43,7 @@ export function register(program: Command): void {
     new Option('--insecure', 'Allow plain HTTP beyond loopback, and API keys in front of stores without TLS.'),
     ...tlsOptions(),
   ];
-  addServerOptions(command, options).action(run);
+  addAlternatives(addServerOptions(command, options), ['peers'], ['config', 'topic']).action(run);
 }
 
 async function run(flags: Flags): Promise<void> {
@@ -54,15 +58,16 @@ async function run(flags: Flags): Promise<void> {
   );
 }
 
-/** An empty variable, as deployment templates produce, counts as unset. */
-function sourceOf({ peers, config, topic }: Flags): StoreSource {
-  if (config && !peers) return { global_config_path: config, topic: topic || undefined };
-  if (!peers || config) throw new UsageError('use either --peers or --config to say where the stores are');
+/** An empty value, as deployment templates produce, counts as unset. */
+function sourceOf({ config, topic, ...flags }: Flags): StoreSource {
+  const peers = splitList(flags.peers ?? '');
+  if (config && peers.length === 0) return { global_config_path: config, topic: topic || undefined };
+  if (peers.length === 0 || config) throw new UsageError('use either --peers or --config to say where the stores are');
   if (topic) throw new UsageError('--topic applies only to --config');
-  return { peers: peers.split(',').map((peer) => addressOf('--peers', peer.trim(), 1)) };
+  return { peers: peers.map((peer) => addressOf('--peers', peer, 1)) };
 }
 
-async function settingsOf({ listen, insecure, ...flags }: Flags): Promise<GatewaySettings> {
+async function settingsOf({ listen, insecure, keepAlive, ...flags }: Flags): Promise<GatewaySettings> {
   const { protectApi } = await import('../../../gateway/auth/protect_api.js');
   const { checkKeysProtect } = await import('../../../gateway/process/exposure.js');
   const { host, port } = addressOf('--listen', listen, 0);
@@ -72,7 +77,8 @@ async function settingsOf({ listen, insecure, ...flags }: Flags): Promise<Gatewa
     const keys = protectApi(api_port, '--api-tls-cert, --behind-tls-proxy or --insecure');
     const remedy = "a gateway's --tls-cert with --tls-mode require, or --insecure";
     checkKeysProtect(keys, { insecure: insecure === true, tls }, remedy);
-    return { host, port, keys, tls: api_tls, peer_tls: tls };
+    const limits = keepAlive === undefined ? {} : { keep_alive_ms: keepAlive };
+    return { host, port, keys, limits, tls: servingHosts(api_tls, [host]), peer_tls: tls };
   } catch (error) {
     throw error instanceof PhxError ? new UsageError(error.message) : error;
   }

@@ -5,6 +5,7 @@ import { withApi } from '../api.js';
 import { addClientCommand, addCommand, type ClientOptions } from '../command.js';
 import { print, printError, printResult, printTable } from '../output.js';
 import { collect, parseDurationOption } from '../values.js';
+import { parseDataFolder } from '../variables.js';
 
 const RIGHT_HELP = {
   send: 'Allow sending to these queues.',
@@ -59,7 +60,12 @@ export function register(program: Command): void {
       revoke the lost one afterwards.`,
     examples: ['phxqueue key recover --data /var/lib/phxqueue'],
   })
-    .addOption(new Option('--data <dir>', "The node's data folder.").env('PHXQUEUE_DATA').default('./phxqueue-data'))
+    .addOption(
+      new Option('--data <dir>', "The node's data folder.")
+        .env('PHXQUEUE_DATA')
+        .argParser(parseDataFolder)
+        .default('./phxqueue-data'),
+    )
     .option('--json', 'Print JSON for scripts.')
     .action(async (options: { data: string; json?: boolean }) => {
       const { requestAdminKey } = await import('../../../store/keys/key_recovery.js');

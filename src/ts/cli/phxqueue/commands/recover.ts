@@ -5,6 +5,7 @@ import type { RecoveryReport } from '../../../restore/recover.js';
 import type { Target } from '../../../restore/target.js';
 import { addCommand } from '../command.js';
 import { print, printable, printFields, printResult, printTable, withProgress } from '../output.js';
+import { parseDataFolder } from '../variables.js';
 
 interface Flags {
   readonly data?: string;
@@ -29,7 +30,7 @@ export function register(program: Command): void {
     ],
   })
     .argument('<folder...>', 'The old data folders.')
-    .option('--data <dir>', 'The new data folder for "phxqueue serve". It must be empty or missing.')
+    .option('--data <dir>', 'The new data folder for "phxqueue serve". It must be empty or missing.', parseDataFolder)
     .addOption(
       new Option('-c, --conf <file>', 'Write the data folder of this store or lock server instead.').conflicts('data'),
     )

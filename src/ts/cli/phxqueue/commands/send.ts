@@ -1,5 +1,6 @@
 /** `phxqueue send`: sends an argument, standard input, or each line of standard input. */
 
+import { isUtf8 } from 'node:buffer';
 import { type Command, Option } from 'commander';
 import { BATCH_MESSAGES_MAX, BODY_BYTES_MAX } from '../../../common/api_limits.js';
 import { Backoff, pause } from '../../../common/backoff.js';
@@ -8,9 +9,9 @@ import { fromProblem, isTransient, type Problem } from '../../../sdk/errors.js';
 import { formatCount } from '../../table.js';
 import { type Api, queuePath, withApi } from '../api.js';
 import { addClientCommand, type ClientOptions } from '../command.js';
-import { readAll, readLines } from '../input.js';
+import { hasByteOrderMark, type Line, readAll, readLines } from '../input.js';
 import { bodyField } from '../messages.js';
-import { jsonLine, print, printError, printResult, withProgress } from '../output.js';
+import { jsonLine, print, printError, printResult, printWarning, withProgress } from '../output.js';
 import { collectPairs, parseDurationOption, parseTime } from '../values.js';
 
 /** Headers repeat in every message of a request. This leaves room for its bodies within the API's 8 MiB. */
@@ -50,14 +51,20 @@ export function register(program: Command): void {
     ],
   })
     .argument('<queue>', 'The queue.')
-    .argument('[body]', 'The body. Without it, standard input is sent byte for byte.')
+    .argument('[body]', 'The body. Without it, or with "-", standard input is sent byte for byte.')
     .option('--key <key>', 'Messages with the same key are handled in order.')
     .option('--header <name=value>', 'Attach a header. May be repeated.', collectPairs)
     .option('--delay <duration>', 'Deliver the message after this time.', parseDurationOption)
     .addOption(new Option('--at <time>', 'Deliver it at this RFC 3339 time.').argParser(parseTime).conflicts('delay'))
     .option('--dedup-id <id>', 'The queue ignores later sends with this id during its deduplication window.')
-    .addOption(new Option('--lines', 'Send each line of standard input that is not empty.').conflicts('dedupId'))
-    .action(async (queue: string, body: string | undefined, options: SendOptions) => {
+    .addOption(
+      new Option(
+        '--lines',
+        'Send each line of standard input that is not empty, without its line end. UTF-16 becomes UTF-8.',
+      ).conflicts('dedupId'),
+    )
+    .action(async (queue: string, given: string | undefined, options: SendOptions) => {
+      const body = given === '-' ? undefined : given;
       if (options.lines && body !== undefined) throw new UsageError('--lines reads standard input, so give no body');
       if (body === undefined && process.stdin.isTTY) printError('Reading standard input; end it with Ctrl-D.');
       await withApi(options, (api) => {
@@ -69,6 +76,9 @@ export function register(program: Command): void {
 
 async function sendOne(send: Send, text: string | undefined, options: SendOptions): Promise<void> {
   const body = text === undefined ? await readAll(process.stdin, BODY_BYTES_MAX) : Buffer.from(text);
+  if (text === undefined && hasByteOrderMark(body)) {
+    printWarning('the body begins with a byte order mark, which JSON parsers refuse; save text as UTF-8 without one');
+  }
   const [result = {}] = await send([body]);
   if (result.error !== undefined) throw fromProblem(result.error);
   printResult(options, result, () => {
@@ -83,9 +93,11 @@ async function sendLines(send: Send, options: SendOptions): Promise<void> {
   const lines_max = Math.max(1, Math.min(BATCH_MESSAGES_MAX, Math.floor(BATCH_HEADER_BYTES_MAX / header_bytes)));
   let sent = 0;
   let last_sent_line = 0;
+  let first_binary: Line | undefined;
   try {
     await withProgress(async (report) => {
       for await (const lines of readLines(process.stdin, { line_bytes_max: BODY_BYTES_MAX, lines_max })) {
+        first_binary ??= lines.find(({ bytes }) => !isUtf8(bytes));
         const results = await send(lines.map(({ bytes }) => bytes));
         for (const [index, { number }] of lines.entries()) {
           const result = results[index];
@@ -108,6 +120,8 @@ async function sendLines(send: Send, options: SendOptions): Promise<void> {
     if (sent > 0) printError(`Sent ${formatCount(sent, 'message')}, up to line ${last_sent_line}.`);
     throw error;
   }
+  if (first_binary !== undefined)
+    printWarning(`line ${first_binary.number} is not UTF-8; such lines were sent as bytes`);
   if (!options.json) print(`Sent ${formatCount(sent, 'message')}.`);
 }
 

@@ -3,18 +3,21 @@
 import { resolve } from 'node:path';
 import { type Command, Option } from 'commander';
 import { UsageError } from '../../../common/command_line.js';
+import { splitList } from '../../../common/typed_values.js';
 import { PhxError } from '../../../errors.js';
 import type { NodeOptions } from '../../../serve/options.js';
 import { addCommand, DEFAULT_URL } from '../command.js';
 import { type KeyFlags, keyOptions, protectionOf } from '../key_options.js';
-import { addServerOptions, type LogFlags } from '../server_options.js';
+import { addServerOptions, keepAliveOption, type LogFlags } from '../server_options.js';
 import { type TlsFlags, tlsChoices, tlsOptions } from '../tls_flags.js';
+import { addAlternatives, parseDataFolder } from '../variables.js';
 
 interface Flags extends LogFlags, KeyFlags, TlsFlags, Pick<NodeOptions, 'data' | 'listen' | 'engine' | 'insecure'> {
   readonly self?: string;
   readonly peerListen?: string;
   readonly peers?: string;
   readonly join?: string;
+  readonly keepAlive?: number;
 }
 
 /** Adds the command. */
@@ -24,7 +27,8 @@ export function register(program: Command): void {
     details: `Without flags, the node runs alone. With --peers, the same command on several machines makes a cluster.
       With --join, the node joins a cluster that "phxqueue cluster members" has added it to.
 
-      The node logs to standard output, and stops gracefully on SIGTERM and SIGINT.`,
+      The node logs to standard output, and stops gracefully on SIGTERM and SIGINT. It ignores SIGHUP, unless it
+      logs to a terminal.`,
     examples: [
       'phxqueue serve',
       'phxqueue serve --data /var/lib/phxqueue --peers a:7401,b:7401,c:7401 --self a:7401 --tls-ca ca.crt --tls-cert a.crt --tls-key a.key',
@@ -32,10 +36,11 @@ export function register(program: Command): void {
     ],
   });
   const options = [
-    new Option('--data <dir>', 'The data folder. At the first start, it must be missing or empty.').default(
-      './phxqueue-data',
-    ),
+    new Option('--data <dir>', 'The data folder. At the first start, it must be missing or empty.')
+      .argParser(parseDataFolder)
+      .default('./phxqueue-data'),
     new Option('--listen <host:port>', 'The address of the HTTP API.').default(new URL(DEFAULT_URL).host),
+    keepAliveOption(),
     new Option('--self <host:port>', 'The address at which the other nodes reach this one.'),
     new Option('--peers <list>', 'The --self addresses of all nodes of a new cluster, separated by commas.'),
     new Option('--join <list>', 'The --self addresses of one or more nodes of an existing cluster.'),
@@ -47,16 +52,17 @@ export function register(program: Command): void {
       .default('auto'),
     ...tlsOptions(),
   ];
-  addServerOptions(command, options).action(run);
+  addAlternatives(addServerOptions(command, options), ['peers'], ['join']).action(run);
 }
 
 async function run({ self, peerListen, peers, join, logLevel, logFormat, ...rest }: Flags): Promise<void> {
-  // An empty variable, as deployment templates produce, counts as unset.
+  // An empty value, as deployment templates produce, counts as unset.
   const options: NodeOptions = {
     self: self || undefined,
     peer_listen: peerListen || undefined,
-    peers: peers ? peers.split(',') : undefined,
-    join: join ? join.split(',') : undefined,
+    peers: peers ? splitList(peers) : undefined,
+    join: join ? splitList(join) : undefined,
+    keep_alive_ms: rest.keepAlive,
     ...protectionOf(rest),
     ...tlsChoices(rest),
     ...rest,
