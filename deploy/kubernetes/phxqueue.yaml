@@ -39,8 +39,11 @@ metadata:
 spec:
   serviceName: phxqueue-peers
   replicas: 3
-  # A new cluster needs all its nodes at once. Updates still replace one pod at a time.
+  # No node becomes ready alone, so the pods must start together.
   podManagementPolicy: Parallel
+  # With Parallel, a RollingUpdate may delete a pod while another one is unready, and so lose the majority. After a
+  # change, run rollout.sh, which obeys the disruption budget.
+  updateStrategy: { type: OnDelete }
   minReadySeconds: 10
   selector:
     matchLabels: { app.kubernetes.io/name: phxqueue }
@@ -51,7 +54,8 @@ spec:
       automountServiceAccountToken: false
       # The variables of the Service would begin with PHXQUEUE_, as the server's own settings do.
       enableServiceLinks: false
-      terminationGracePeriodSeconds: 30
+      # The preStop hook takes 10 s, and a graceful stop at most 25 s.
+      terminationGracePeriodSeconds: 40
       securityContext:
         runAsNonRoot: true
         runAsUser: 1000
@@ -91,6 +95,10 @@ spec:
           ports:
             - { name: api, containerPort: 7400 }
             - { name: peer, containerPort: 7401 }
+          # The Service routes requests to a terminating pod for a few more seconds.
+          lifecycle:
+            preStop:
+              exec: { command: [sleep, "10"] }
           # Reading a large log can block the store for a while, which the liveness probe tolerates for two minutes.
           livenessProbe:
             httpGet: { path: /healthz, port: api, scheme: HTTPS }

@@ -100,3 +100,62 @@ tests:
           - { labels: '{alertname="PhxQueueMessagesWaiting"}', value: 1 }
           - { labels: '{alertname="PhxQueueDeadLetters"}', value: 1 }
           - { labels: '{alertname="PhxQueueMessagesExpired"}', value: 1 }
+
+  - name: a node that catches up raises no alert for old dead letters or expired messages
+    interval: 1m
+    input_series:
+      - series: 'phxqueue_group_dead_lettered_total{job="phxqueue", instance="db1", queue="a", group="default"}'
+        values: 160x30
+      - series: 'phxqueue_group_dead_lettered_total{job="phxqueue", instance="db2", queue="a", group="default"}'
+        values: 160x10 40 120 160x17
+      - series: 'phxqueue_group_expired_total{job="phxqueue", instance="db1", queue="a", group="default"}'
+        values: 160x30
+      - series: 'phxqueue_group_expired_total{job="phxqueue", instance="db2", queue="a", group="default"}'
+        values: 160x10 40 120 160x17
+      - series: 'phxqueue_queue_expired_without_group_total{job="phxqueue", instance="db1", queue="a"}'
+        values: 160x30
+      - series: 'phxqueue_queue_expired_without_group_total{job="phxqueue", instance="db2", queue="a"}'
+        values: 160x10 40 120 160x17
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples: []
+
+  - name: one new event raises its alert while a node is down, and the alert ends
+    interval: 1m
+    input_series:
+      - series: 'phxqueue_group_dead_lettered_total{job="phxqueue", instance="db1", queue="a", group="default"}'
+        values: 160x10 161x30
+      - series: 'phxqueue_group_dead_lettered_total{job="phxqueue", instance="db2", queue="a", group="default"}'
+        values: 160x5 stale
+      - series: 'phxqueue_queue_expired_without_group_total{job="phxqueue", instance="db1", queue="a"}'
+        values: 160x10 161x30
+      - series: 'phxqueue_queue_expired_without_group_total{job="phxqueue", instance="db2", queue="a"}'
+        values: 160x5 stale
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 13m
+        exp_samples:
+          - { labels: '{alertname="PhxQueueDeadLetters"}', value: 1 }
+          - { labels: '{alertname="PhxQueueMessagesExpired"}', value: 1 }
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 30m
+        exp_samples: []
+
+  - name: one of three nodes that is down is no lost majority, and a restart raises no alert
+    interval: 1m
+    input_series:
+      - { series: 'up{job="phxqueue", instance="db1"}', values: 1x30 }
+      - { series: 'up{job="phxqueue", instance="db2"}', values: 1x30 }
+      - { series: 'up{job="phxqueue", instance="db3"}', values: 1x4 0 1x4 0x19 }
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 5m
+        exp_samples: []
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 6m
+        exp_samples: []
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples:
+          - { labels: '{alertname="PhxQueueNodeDown"}', value: 1 }

@@ -119,16 +119,17 @@ groups:
         annotations:
           summary: "Messages of {{ $labels.queue }} have waited 10 minutes for the group {{ $labels.group }}."
           runbook: docs/guide/stuck-messages.md
+      # The maximum comes before `increase`, which would count old events again on a node that catches up.
       - alert: PhxQueueDeadLetters
-        expr: max by (job, queue, group) (increase(phxqueue_group_dead_lettered_total[15m])) > 0
+        expr: increase((max by (job, queue, group) (phxqueue_group_dead_lettered_total))[15m:1m]) > 0
         labels: { severity: warning }
         annotations:
           summary: "Messages of {{ $labels.queue }} have failed all attempts in the group {{ $labels.group }}."
           runbook: docs/guide/retries.md#redrive-dead-letters
       - alert: PhxQueueMessagesExpired
         expr: |
-          max by (job, queue) (increase(phxqueue_group_expired_total[15m])) > 0
-          or max by (job, queue) (increase(phxqueue_queue_expired_without_group_total[15m])) > 0
+          max by (job, queue) (increase((max by (job, queue, group) (phxqueue_group_expired_total))[15m:1m])) > 0
+          or increase((max by (job, queue) (phxqueue_queue_expired_without_group_total))[15m:1m]) > 0
         labels: { severity: warning }
         annotations:
           summary: "Unconsumed messages of {{ $labels.queue }} have expired."

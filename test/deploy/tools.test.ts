@@ -1,9 +1,10 @@
 /** Checks the files in deploy/ with the tools that would read them. None of these checks needs a daemon. */
 import { readFileSync, writeFileSync } from 'node:fs';
-import { join } from 'node:path';
+import { join, resolve } from 'node:path';
 import test from 'ava';
 import { parse, parseAllDocuments, stringify } from 'yaml';
-import { PHXQUEUE, scratchFolder } from '../cli/phxqueue/fixture.js';
+import { STOP_MS_MAX } from '../../src/ts/serve/foreground.js';
+import { PHXQUEUE, Run, scratchFolder } from '../cli/phxqueue/fixture.js';
 import { dashboardQueries, shell, testWith } from './fixture.js';
 
 testWith('docker compose version', 'Compose accepts its file, but only with an admin key', async (t) => {
@@ -31,6 +32,42 @@ test('every Kubernetes selector selects the pods, and a new cluster can form', (
   t.like(peers, { metadata: { name: spec.serviceName }, spec: { publishNotReadyAddresses: true } });
   t.is(spec.podManagementPolicy, 'Parallel');
   t.true(budget.spec.maxUnavailable < spec.replicas / 2);
+});
+
+test('Kubernetes replaces no pod by itself, and a stopping pod outlasts its endpoint', (t) => {
+  const { spec } = parseAllDocuments(readFileSync('deploy/kubernetes/phxqueue.yaml', 'utf8')).at(-1)?.toJS() ?? {};
+  t.deepEqual(spec.updateStrategy, { type: 'OnDelete' });
+  const { containers, terminationGracePeriodSeconds } = spec.template.spec;
+  const [program, seconds] = containers[0].lifecycle.preStop.exec.command;
+  t.is(program, 'sleep');
+  t.true(terminationGracePeriodSeconds > Number(seconds) + STOP_MS_MAX / 1_000);
+});
+
+/** Stands in for kubectl. The file `outdated` lists pods. While the file `unready` names one, only that one may go. */
+const FAKE_KUBECTL = `#!/bin/sh
+case "$*" in
+  *'get statefulset'*) echo "payments,2,2,new,3,$((3 - $(wc -l < outdated))),$((3 - $(wc -l < unready)))" ;;
+  *'get pods'*) cat outdated ;;
+  '-n payments create --raw /api/v1/namespaces/payments/pods/'*'/eviction -f -')
+    pod=$(grep -o 'phxqueue-[0-9]')
+    if grep -qv "$pod" unready; then echo 'Error from server (TooManyRequests)' >&2; exit 1; fi
+    grep -v "$pod" outdated > rest; mv rest outdated; cp unready_after unready ;;
+  *) exit 9 ;;
+esac`;
+
+test('rollout.sh replaces an unready pod first, and stops while a new pod stays unready', async (t) => {
+  const cwd = scratchFolder(t);
+  writeFileSync(join(cwd, 'kubectl'), FAKE_KUBECTL, { mode: 0o755 });
+  const rollOut = async (unready_after: string) => {
+    const files = { outdated: 'phxqueue-0\nphxqueue-1\nphxqueue-2\n', unready: 'phxqueue-1\n', unready_after };
+    for (const [name, text] of Object.entries(files)) writeFileSync(join(cwd, name), text);
+    const env = { PATH: `${cwd}:${process.env['PATH']}`, ROLLOUT_ROUNDS: '5', ROLLOUT_PAUSE_S: '0' };
+    const args = [resolve('deploy/kubernetes/rollout.sh'), '-n', 'payments'];
+    const { status, stdout } = await new Run('sh', args, { cwd, env }).ended();
+    return { status, replaced: stdout.match(/(?<=Replacing phxqueue-)\d/g)?.join() };
+  };
+  t.deepEqual(await rollOut(''), { status: 0, replaced: '1,0,2' });
+  t.deepEqual(await rollOut('phxqueue-1\n'), { status: 1, replaced: '1' });
 });
 
 testWith(
