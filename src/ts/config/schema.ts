@@ -210,11 +210,11 @@ const QUEUE_INFO = message({
 });
 
 const PUB_NAME_TEXT = text();
-/** Release 0.1.0 ran with any value here, because it did not know the key. */
+/** Release 0.1.0 did not know this key, so a file from that time may hold a number or a boolean in it. */
 const PUB_NAME: Field<string> = {
   ...PUB_NAME_TEXT,
   read: (value, at) => {
-    if (typeof value === 'string') return PUB_NAME_TEXT.read(value, at);
+    if (typeof value !== 'number' && typeof value !== 'boolean') return PUB_NAME_TEXT.read(value, at);
     at.report.strictError(at, 'is not a string, and is ignored', 'put it in quotes');
     return '';
   },

@@ -64,7 +64,12 @@ async function* downloadFrom(
     refusal = await refusalOf(url, response);
   } catch (cause) {
     if (!is_connected && !signal.aborted) return String(systemCode(cause) ?? errorMessage(cause));
-    throw new PhxError('RPC_IO', `the connection to ${url} failed: ${errorMessage(cause)}`, { retryable: true, cause });
+    const { diagnose, isTlsFailure } = await import('../../sdk/transport/connector.js');
+    const remedy = isTlsFailure(cause) ? `; ${diagnose(cause).remedy}` : '';
+    throw new PhxError('RPC_IO', `the connection to ${url} failed: ${errorMessage(cause)}${remedy}`, {
+      retryable: true,
+      cause,
+    });
   } finally {
     request.destroy();
   }
