@@ -1,13 +1,16 @@
 /** `Client.createQueue`, which any number of processes may call at the same time. */
+import { Backoff } from '../common/backoff.js';
 import { describeValue } from '../common/describe.js';
 import { argumentError, PhxQueueError } from './errors.js';
 import type { Session } from './session.js';
 import type { NewQueueSettings } from './settings.js';
+import { RETRY_BACKOFF } from './transport/transport.js';
+import { pause } from './waiting.js';
 import { pathOf, toSnakeCase } from './wire.js';
 
 const IF_EXISTS: readonly unknown[] = ['fail', 'keep', 'update'];
-/** How often a call starts over because the queue was deleted between two of its requests. */
-const RESTARTS_MAX = 3;
+/** How often a call starts over, which takes about 30 s in all. */
+const RESTARTS_MAX = 28;
 
 /** Options of `Client.createQueue`. */
 export interface CreateQueueOptions extends NewQueueSettings {
@@ -25,19 +28,23 @@ export async function createQueue(session: Session, name: string, options: Creat
   if (!IF_EXISTS.includes(ifExists)) {
     throw argumentError(`ifExists must be 'fail', 'keep' or 'update', not ${describeValue(ifExists)}`);
   }
+  const backoff = new Backoff(RETRY_BACKOFF);
   for (let restarts = 0; ; restarts += 1) {
     try {
       // The server creates or compares in one step, so no other process can come between the two.
       return void (await session.request('PUT', pathOf(name), { body: toSnakeCase(settings) }));
     } catch (error) {
       if (ifExists === 'fail' || !hasCode(error, 'queue_exists')) throw error;
-      if (ifExists === 'keep') return;
     }
     try {
-      return await update(session, name, settings);
+      return void (await (ifExists === 'keep'
+        ? session.request('GET', pathOf(name))
+        : update(session, name, settings)));
     } catch (error) {
       if (restarts === RESTARTS_MAX || !hasCode(error, 'queue_not_found')) throw error;
     }
+    // Another process is still creating the queue, or has deleted it meanwhile.
+    await pause(backoff.next());
   }
 }
 

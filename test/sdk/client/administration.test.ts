@@ -1,5 +1,7 @@
 import test from 'ava';
+import type { Client } from '../../../src/ts/index.js';
 import { until } from '../../support/waiting.js';
+import { fakeServer, problem, proxy } from './fake_server.js';
 import { all, newName, open, range, readyBodies, SETTINGS, sharedServer } from './fixture.js';
 
 const url = await sharedServer();
@@ -61,4 +63,62 @@ test('a message in a dead-letter queue names its origin', async (t) => {
   await (await queue.receive())[0]?.nack({ dead: true, reason: 'broken' });
   await until('the message has moved', async () => (await readyBodies(failed)).length === 1);
   t.like((await failed.receive())[0]?.origin, { queue: queue.name, id, reason: 'broken', attempts: 1 });
+});
+
+test('ifExists decides what happens to a queue that an operator has changed', async (t) => {
+  const client = await open(t, url);
+  const queue = await client.createQueue(newName(), { maxAttempts: 3, ifExists: 'update' });
+  await queue.update({ maxAttempts: 9, ratePerS: 5 });
+  await queue.group().create({ leaseMs: 1_234 });
+  const create = (options: object) =>
+    client.createQueue(queue.name, { maxAttempts: 3, groups: ['default', 'audit'], ...options });
+  await t.throwsAsync(create({ ifExists: 'fail' }), { code: 'queue_exists' });
+  await create({ ifExists: 'keep', partitions: 2 });
+  await t.throwsAsync(create({ ifExists: 'keep', leaseMs: -1 }), { code: 'invalid_argument' });
+  await t.throwsAsync(create({ ifExists: 'update', partitions: 2 }), { message: /partitions/ });
+  await t.throwsAsync(create({ ifExists: 'replace' }), { code: 'invalid_argument', message: /ifExists.*"replace"/ });
+  t.like(await queue.info(), { maxAttempts: 9, groups: { length: 1 } });
+  await create({ ifExists: 'update' });
+  t.like(await queue.info(), { maxAttempts: 3, ratePerS: 5, groups: { length: 2 } });
+  t.like(await queue.group().info(), { leaseMs: 1_234 });
+});
+
+for (const ifExists of ['keep', 'update'] as const) {
+  test(`clients with different settings and ifExists ${ifExists} can all start at once`, async (t) => {
+    const [name, clients] = [newName(), await Promise.all(range(12).map(() => open(t, url)))];
+    const start = async (client: Client, n: number) => {
+      const groups = ['default', `group-${n % 3}`];
+      const queue = await client.createQueue(name, { maxAttempts: n, leaseMs: 1_000 + n, groups, ifExists });
+      await queue.send(n);
+    };
+    await Promise.all(clients.map(start));
+    const info = await clients[0]?.queue(name).info();
+    t.like(info, { sent: 12, leaseMs: 1_000 + Number(info?.maxAttempts) });
+    t.is(info?.groups.length, ifExists === 'keep' ? 2 : 4);
+  });
+}
+
+test('ifExists update creates a queue that is deleted before its update', async (t) => {
+  const direct = await (await open(t, url)).createQueue(newName());
+  const racing = await proxy(t, url, async ({ method }, forward) => {
+    if (method === 'PATCH') await direct.delete();
+    return forward();
+  });
+  await (await open(t, racing.url)).createQueue(direct.name, { maxAttempts: 2, ifExists: 'update' });
+  t.like(await direct.info(), { maxAttempts: 2 });
+});
+
+test("a proxy's login page is no success", async (t) => {
+  const login = await proxy(t, url, ({ method }, forward) => (method === 'GET' ? forward() : { body: '<html>' }));
+  await t.throwsAsync((await open(t, login.url)).createQueue(newName()), { code: 'bad_reply' });
+});
+
+test('ifExists keep waits for a queue that another process is still creating', async (t) => {
+  let reads = 0;
+  const { url: fake } = await fakeServer(t, ({ method, path }) => {
+    if (method === 'PUT') return problem(409, 'queue_exists');
+    return path.endsWith('/new') && ++reads < 3 ? problem(404, 'queue_not_found') : { body: { queues: [] } };
+  });
+  await (await open(t, fake)).createQueue('new', { ifExists: 'keep' });
+  t.is(reads, 3);
 });

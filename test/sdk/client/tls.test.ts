@@ -1,26 +1,51 @@
 import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
-import { createServer } from 'node:https';
+import { createServer, type ServerOptions } from 'node:https';
 import type { AddressInfo } from 'node:net';
-import test from 'ava';
+import test, { type ExecutionContext } from 'ava';
+import type { TlsFiles } from '../../../src/ts/common/net/tls_settings.js';
 import { scratchFolder } from '../../cli/phxqueue/fixture.js';
 import { makeCertificates } from '../../support/certificates.js';
 import { fakeServer } from './fake_server.js';
 import { open } from './fixture.js';
 
-test('the client trusts the authority in its tls option, and checks the name in the certificate', async (t) => {
-  const { ca_file, gateway } = await makeCertificates(scratchFolder(t));
-  const identity = { cert: readFileSync(gateway.cert_file), key: readFileSync(gateway.key_file) };
+/** Starts a server that has no queues, and returns its URL. */
+async function serve(t: ExecutionContext, { cert_file, key_file }: TlsFiles, options?: ServerOptions): Promise<string> {
+  const identity = { cert: readFileSync(cert_file), key: readFileSync(key_file), ...options };
   const server = createServer(identity, (_, response) => {
-    response.writeHead(200, { 'content-type': 'application/json' }).end('{"queues":[],"next":null}');
+    response
+      .writeHead(200, { 'content-type': 'application/json', connection: 'close' })
+      .end('{"queues":[],"next":null}');
   });
   await once(server.listen(0, '127.0.0.1'), 'listening');
   t.teardown(() => server.close().closeAllConnections());
-  const url = `https://127.0.0.1:${(server.address() as AddressInfo).port}`;
+  return `https://127.0.0.1:${(server.address() as AddressInfo).port}`;
+}
+
+test('the client trusts the authority in its tls option, and checks the name in the certificate', async (t) => {
+  const { ca_file, gateway } = await makeCertificates(scratchFolder(t));
+  const url = await serve(t, gateway);
   const ca = readFileSync(ca_file);
   t.deepEqual(await (await open(t, url, { tls: { ca } })).listQueues(), []);
-  await t.throwsAsync(open(t, url), { code: 'unreachable', message: /certificate/ });
-  await t.throwsAsync(open(t, url, { tls: { ca, servername: 'other.test' } }), { message: /other\.test/ });
+  await t.throwsAsync(open(t, url), {
+    code: 'unreachable',
+    message: /^no TLS connection.*certificate\).*tls\.ca.*--ca-file$/,
+  });
+  await t.throwsAsync(open(t, url, { tls: { ca, servername: 'other.test' } }), {
+    message: /other\.test.*tls\.servername$/,
+  });
+});
+
+test('an expired certificate and a missing client certificate each have their own remedy', async (t) => {
+  const { ca_file, gateway, client, issue } = await makeCertificates(scratchFolder(t));
+  const ca = readFileSync(ca_file);
+  const expired = await serve(t, await issue('old', 'gateway', { days: -1 }));
+  await t.throwsAsync(open(t, expired, { tls: { ca } }), { message: /has expired.*renew/ });
+  const strict = await serve(t, gateway, { ca, requestCert: true });
+  await t.throwsAsync(open(t, strict, { tls: { ca } }), { message: /client certificate in tls\.cert/ });
+  const tls = { ca, cert: readFileSync(client.cert_file), key: readFileSync(client.key_file) };
+  t.deepEqual(await (await open(t, strict, { tls })).listQueues(), []);
+  await t.throwsAsync(open(t, strict, { tls: { ...tls, key: 'no key' } }), { message: /check the TLS settings/ });
 });
 
 test('an https URL of a plain server gives a hint', async (t) => {

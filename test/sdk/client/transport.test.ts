@@ -1,9 +1,12 @@
+import { setTimeout as delay } from 'node:timers/promises';
 import test, { type ExecutionContext } from 'ava';
 import { lineLogger } from '../../../src/ts/common/logger.js';
 import { PhxQueueError } from '../../../src/ts/sdk/errors.js';
+import { diagnose } from '../../../src/ts/sdk/transport/connector.js';
 import { Transport, type TransportOptions } from '../../../src/ts/sdk/transport/transport.js';
 import { TEST_TIMEOUT_MS } from '../../support/waiting.js';
 import { type Answer, fakeServer, problem, refusingUrl } from './fake_server.js';
+import { gate } from './fixture.js';
 
 const OK = { body: { ok: true } };
 
@@ -132,4 +135,72 @@ test("the attempts of a change share an id, and carry the server's time once a r
   t.true(Number(first?.['sent']) < server_ms && Number(second?.['sent']) >= server_ms && Number(third?.['age']) > 0);
   t.not(other?.['id'], first?.['id']);
   t.deepEqual(read, {});
+});
+
+test("never takes a proxy's JSON for the server's word that a request changed nothing", async (t) => {
+  const body = { code: '102504', detail: 'upstream timeout' };
+  const headers = { 'content-type': 'application/problem+json' };
+  for (const [status, outcomeUnknown] of [
+    [504, true],
+    [500, true],
+    [408, true],
+    [403, false],
+  ] as const) {
+    const { url } = await scripted(t, { status, body, headers });
+    const error = await t.throwsAsync(open(t, url).request('POST', '/'), { message: /upstream timeout/ });
+    t.like(error, { code: 'bad_reply', status, outcomeUnknown });
+  }
+});
+
+test('names the target of a redirect', async (t) => {
+  const { url } = await scripted(t, { status: 301, body: '', headers: { location: 'https://mq.test/' } });
+  await t.throwsAsync(open(t, url).request('GET', '/'), { message: /redirect to https:\/\/mq\.test/ });
+});
+
+test("reports a server's answer if the deadline cuts the next attempt short", async (t) => {
+  const { url } = await scripted(t, problem(503, 'unavailable', { retryable: true }), 'hang');
+  await t.throwsAsync(open(t, url, { timeoutMs: 2_500 }).request('GET', '/'), { code: 'unavailable' });
+});
+
+test('stays with a server that asks it to slow down', async (t) => {
+  const [busy, other] = [await scripted(t, problem(429, 'overloaded', { retryable: true })), await scripted(t)];
+  await open(t, [busy.url, other.url]).request('GET', '/');
+  t.deepEqual([busy.seen.length, other.seen.length], [2, 0]);
+});
+
+test('a late failure of an old server does not move the client away from the next', async (t) => {
+  const late = gate<Answer>();
+  const old = await fakeServer(t, ({ path }) => (path === '/late' ? late.opened : 'reset'));
+  const [broken, healthy] = [await fakeServer(t, () => 'reset'), await scripted(t)];
+  const transport = open(t, [old.url, broken.url, healthy.url]);
+  const slow = transport.request('GET', '/late');
+  await transport.request('GET', '/');
+  late.open('reset');
+  await slow;
+  t.is(broken.seen.length, 1);
+});
+
+test('never sends a request that was aborted while its connection opened', async (t) => {
+  const { url, seen } = await scripted(t);
+  const [transport, controller] = [open(t, url), new AbortController()];
+  const aborted = transport.request('PUT', '/aborted', { signal: controller.signal });
+  controller.abort();
+  t.like(await t.throwsAsync(aborted), { code: 'aborted', outcomeUnknown: false });
+  for (const _ of [1, 2]) await transport.request('GET', '/');
+  t.false(seen.some(({ method }) => method === 'PUT'));
+});
+
+test('gives a slow server more time in each round', async (t) => {
+  const { url } = await fakeServer(t, () => delay(300, OK));
+  t.deepEqual(await open(t, url, { failoverMs: 50 }).request('GET', '/'), OK.body);
+});
+
+test('a request whose time has passed during a freeze is still tried once', async (t) => {
+  const { url } = await fakeServer(t, () => delay(50, OK));
+  t.deepEqual(await open(t, url).request('POST', '/', { timeoutMs: -60_000 }), OK.body);
+});
+
+test('explains failures of DNS and of the network', (t) => {
+  const remedies = { ENOTFOUND: /DNS/, EAI_AGAIN: /DNS/, EHOSTUNREACH: /firewall/, EMFILE: /open files/ };
+  for (const [code, remedy] of Object.entries(remedies)) t.regex(diagnose({ code }).remedy, remedy);
 });

@@ -22,6 +22,7 @@ export interface Diagnosis {
 
 const TLS_CODES = /^ERR_(SSL|OSSL|TLS)_|CERT|^(EPROTO|UNABLE_TO_VERIFY_LEAF_SIGNATURE|INVALID_CA|INVALID_PURPOSE)$/;
 const START = 'check the URL, or start one with "phxqueue serve"';
+const CLOSED = "check the URL and the server's log; over TLS, it may require a client certificate in tls.cert";
 const NETWORK = 'check the URL, the network and its firewalls';
 const DNS = 'check the host name in the URL, and the DNS settings of this machine';
 const TRUST = 'pass the certificate of its authority with the option tls.ca, or on the command line with --ca-file';
@@ -33,12 +34,12 @@ const DIAGNOSES: readonly (readonly [code: RegExp, remedy: string, problem?: str
   [/^EAI_/, DNS, 'the DNS lookup failed'],
   [/^E(HOST|NET)UNREACH$/, NETWORK, 'no route to the host'],
   [/^ETIMEDOUT$/, NETWORK, 'the connection timed out'],
-  [/^UND_ERR_SOCKET$/, START, 'the server closed the connection'],
+  [/^UND_ERR_SOCKET$/, CLOSED, 'the server closed the connection'],
   [/^E[MN]FILE$/, 'raise the limit of open files of this process', 'too many open files'],
   [/SELF_SIGNED|^UNABLE_TO_(GET_ISSUER|VERIFY_LEAF)|^CERT_(UNTRUSTED|SIGNATURE_FAILURE)$/, TRUST],
   [/^ERR_TLS_CERT_ALTNAME/, 'use a host name that the certificate lists, or set the option tls.servername'],
   [/^CERT_(HAS_EXPIRED|NOT_YET_VALID)$/, "check this machine's clock, or renew the certificate"],
-  [/ALERT_(CERTIFICATE_|BAD_CERTIFICATE|UNKNOWN_CA)/, 'pass a certificate that it trusts with tls.cert and tls.key'],
+  [/ALERT_(CERTIFICATE_|BAD_CERTIFICATE|UNKNOWN_CA)/, 'pass a client certificate in tls.cert and tls.key'],
   [
     /^(EPROTO|ERR_SSL_(WRONG_VERSION_NUMBER|PACKET_LENGTH_TOO_LONG))$/,
     'check the scheme and the port of the URL',

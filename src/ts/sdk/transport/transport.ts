@@ -119,9 +119,11 @@ export class Transport {
         is_unknown ||= error.outcomeUnknown;
         if (this.#closed.signal.aborted) throw closedError(is_unknown);
         if (!isTransient(error)) throw withOutcome(error, is_unknown);
-        // The deadline may leave the last attempt too little time to find the cause that an earlier one found.
-        const is_cut_short = error.code === 'timeout' && timeout_ms < STALL_MS_MIN && failures.has(endpoint);
-        if (!is_cut_short) failures.set(endpoint, error);
+        // An attempt that the deadline has cut short explains less than the failure before it.
+        const before = failures.get(endpoint);
+        const is_cut_short = error.code === 'timeout' && timeout_ms < waitMs + patience_ms;
+        const keeps_before = before !== undefined && is_cut_short && !(isSilence(before) && error.outcomeUnknown);
+        if (!keeps_before) failures.set(endpoint, error);
         // Status 429 asks the client to slow down, which another server would not change.
         const is_throttled = error.status === 429;
         if (!is_throttled) this.#leave(endpoint);
