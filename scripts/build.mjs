@@ -45,7 +45,8 @@ export async function build({ tests = true, installs = false } = {}) {
   const project = tests ? 'tsconfig.json' : 'tsconfig.package.json';
   const { status } = spawnSync(process.execPath, [compiler, '-p', project], { cwd: root, stdio: 'inherit' });
   const { buildConsole } = await import('./build_console.mjs');
-  const is_compiled = status === 0 && (await buildConsole({ checks_types: tests }));
+  const { buildCommonJs } = await import('./build_commonjs.mjs');
+  const [is_compiled] = status === 0 ? await Promise.all([buildConsole({ checks_types: tests }), buildCommonJs()]) : [];
   await native_built;
   if (!is_compiled) {
     console.error('the TypeScript does not compile; see above');

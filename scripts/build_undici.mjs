@@ -1,11 +1,18 @@
-// Builds the form of undici's pool that bundlers get for the import `#undici`. Node.js itself loads the package.
-// undici is CommonJS, and its `require` calls fail in an ES module bundle unless the application defines `require`.
+// Builds the form of undici's pool that the SDK imports as `#undici`. The package itself does not do, for two reasons.
+// Its `require` calls fail in an application's ES module bundle. And it uses the global timers, so every request hangs
+// while an application's tests use fake ones.
 import { readFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { fileURLToPath } from 'node:url';
 import { build } from 'esbuild';
 
 const { resolve } = createRequire(import.meta.url);
+
+/** These names hide the global ones from undici's code. */
+const PRELUDE = `import * as node_timers from 'node:timers';
+const require = (name) => process.getBuiltinModule(name);
+const { setTimeout, clearTimeout, setImmediate, clearImmediate } = node_timers;
+const queueMicrotask = (callback) => void Promise.resolve().then(callback);`;
 
 /** Writes dist/src/undici.js. */
 export async function buildUndici() {
@@ -20,7 +27,7 @@ export async function buildUndici() {
     // Without white space the file has no comments, which would name paths of the machine that built it.
     minifyWhitespace: true,
     minifyIdentifiers: true,
-    banner: { js: `/*! undici\n${license}*/\nconst require = (name) => process.getBuiltinModule(name);` },
+    banner: { js: `/*! undici\n${license}*/\n${PRELUDE}` },
     logLevel: 'error',
   });
 }

@@ -4,6 +4,10 @@ import { fileURLToPath } from 'node:url';
 import { PhxError } from './errors.js';
 import type { StartReport } from './serve/temporary.js';
 
+/** An option that loads Yarn's Plug'n'Play runtime. Its path is quoted if it has a space. */
+const YARN_OPTION =
+  /(?<=^|\s)(?:-r|--require|--(?:experimental-)?loader)[ =]+(?:"[^"]*\.pnp\.[\w.]+"|[^\s"]*\.pnp\.[\w.]+)/g;
+
 /** Options of {@link startServer}. */
 export interface TestServerOptions {
   /**
@@ -29,8 +33,9 @@ export interface TestServer {
  * @throws PhxError CONFIG if the server cannot start
  */
 export async function startServer({ port = 0 }: TestServerOptions = {}): Promise<TestServer> {
-  // The caller's loaders, debugger and coverage are not meant for the server.
-  const env = { ...process.env, NODE_OPTIONS: '', NODE_V8_COVERAGE: '' };
+  // The caller's loaders, debugger and coverage are not meant for the server, but it needs Yarn's to find its files.
+  const yarn_options = process.env['NODE_OPTIONS']?.match(YARN_OPTION) ?? [];
+  const env = { ...process.env, NODE_OPTIONS: yarn_options.join(' '), NODE_V8_COVERAGE: '' };
   const program = fileURLToPath(new URL('./serve/temporary.js', import.meta.url));
   const child = fork(program, [String(port)], { env, execArgv: [], stdio: ['ignore', 'ignore', 'inherit', 'ipc'] });
   const ended = new Promise<StartReport>((resolve) => {

@@ -1,12 +1,13 @@
 // Loads the package by name in each way that applications do. Every case runs in a process of its own.
 import { execFile } from 'node:child_process';
-import { mkdtempSync, rmSync } from 'node:fs';
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import test from 'ava';
 import { build } from 'esbuild';
 import { TEST_TIMEOUT_MS } from '../../support/waiting.js';
+import { proxy } from './fake_server.js';
 import { newName, sharedServer } from './fixture.js';
 
 const url = await sharedServer();
@@ -52,6 +53,43 @@ for (const entry of ['phxqueue', 'phxqueue/client']) {
     });
   }
 }
+
+test.serial('a loader that knows only CommonJS gets every entry point, and they share their classes', async (t) => {
+  const source = `const { connect, PhxQueueError } = require('phxqueue');
+    require('phxqueue/metrics');
+    require('phxqueue/opentelemetry').instrument();
+    console.log(PhxQueueError === require('phxqueue/client').PhxQueueError, require('phxqueue').queue_events.send.active);
+    require('phxqueue/testing').startServer().then(({ stop }) => stop()).then(() => { ${program()} });`;
+  t.is(await node('--no-experimental-require-module', '--eval', source), 'true true\nhello');
+});
+
+test.serial('require and import give the same module where Node.js can require one', async (t) => {
+  const source = `import('phxqueue/client').then(({ connect }) => console.log(connect === require('phxqueue').connect))`;
+  t.is(await node('--eval', source), 'true');
+});
+
+test.serial('sends, retries and workers run while the global timers and clocks are fake', async (t) => {
+  let posts = 0;
+  const flaky = await proxy(t, url, ({ method }, forward) =>
+    method === 'POST' && posts++ % 2 === 0 ? 'reset' : forward(),
+  );
+  const source = `const { connect } = require('phxqueue/client');
+    const fake = () => { throw new Error('the SDK has used a fake timer or clock'); };
+    for (const name of ['setTimeout', 'setInterval', 'setImmediate', 'queueMicrotask']) globalThis[name] = fake;
+    globalThis.performance = { now: fake };
+    ${program('client.close({ timeoutMs: 60_000 })').replace(`'${url}', {`, `'${flaky.url}', { logger: { warn() {}, info() {} },`)}`;
+  t.is(await node('--eval', source), 'hello');
+});
+
+test.serial("startServer passes on the options that load Yarn's runtime, and no others", async (t) => {
+  const [log, yarn, other] = [join(folder, 'loaded'), join(folder, 'my app.pnp.cjs'), join(folder, 'other.cjs')];
+  const record = `if (process.send) require('node:fs').appendFileSync('${log}', __filename);`;
+  for (const file of [yarn, other]) writeFileSync(file, record);
+  const source = `process.env.NODE_OPTIONS = '--require ${other} --require "${yarn}"';
+    require('phxqueue/testing').startServer().then(({ stop }) => stop());`;
+  await node('--eval', source);
+  t.is(readFileSync(log, 'utf8'), yarn);
+});
 
 test.serial('import loads no server code and no addon, and using the SDK changes nothing global', async (t) => {
   const source = `
