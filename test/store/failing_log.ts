@@ -25,6 +25,10 @@ export class FailingLog implements LogEngine {
     return this.is_full || this.#log.low_on_space;
   }
 
+  get tail_bytes(): number {
+    return this.#log.tail_bytes;
+  }
+
   append(records: readonly LogRecord[], done: (error: Error | null) => void): void {
     if (!this.broken) this.#log.append(records, done);
     else setImmediate(() => done(new PhxError('LOG_POISONED', 'the disk is gone')));
@@ -52,6 +56,10 @@ export class FailingLog implements LogEngine {
 
   readRange(group: number, from: number, through: number, bytes_max: number): Promise<LogEntry[]> {
     return this.#log.readRange(group, from, through, bytes_max);
+  }
+
+  readPart(group: number, instance: number, offset: number, bytes: number): Promise<Uint8Array | null> {
+    return this.#log.readPart(group, instance, offset, bytes);
   }
 
   truncate(group: number, before: number): void {

@@ -267,6 +267,11 @@ impl Log {
     }
 
     /// Counters.
+    /// How many more bytes of records fit into the newest segment.
+    pub fn tail_bytes(&self) -> u64 {
+        self.shared.state().queue.tail_bytes()
+    }
+
     pub fn stats(&self) -> Stats {
         let state = self.shared.state();
         let segments = &state.contents.segments;

@@ -15,7 +15,7 @@ use std::sync::Arc;
 
 /// As in `native_binding.ts`.
 #[napi]
-pub const BINDING_VERSION: u32 = 8;
+pub const BINDING_VERSION: u32 = 9;
 
 #[napi(object)]
 pub struct NativeOptions {
@@ -173,20 +173,29 @@ impl NativeLog {
         from: i64,
         through: i64,
         bytes_max: f64,
-        mut places: Float64ArraySlice,
+        places: Float64ArraySlice,
     ) -> Result<Unknown<'env>> {
         let plan = self.log.plan_read(group, from as u64, through as u64, bytes_max as u64).map_err(js_error)?;
-        // SAFETY: the array is the caller's scratch, and nobody else touches it while this call runs.
-        let places = unsafe { places.as_mut() };
-        if plan.bytes() > CACHED_READ_BYTES_MAX || places.len() < 1 + PLACE_FIELDS * plan.entries() {
-            return read_later(env, plan);
-        }
-        let (mut bytes, value) = new_buffer(env, plan.bytes())?;
-        let Some(found) = plan.read_cached(bytes.as_mut()) else { return read_later(env, plan) };
-        let found = found.map_err(js_error)?;
-        places[0] = found.len() as f64;
-        places[1..].iter_mut().zip(flatten(&found)).for_each(|(place, value)| *place = value);
-        Ok(value)
+        read_planned(env, plan, places)
+    }
+
+    #[napi(ts_return_type = "Buffer | Promise<NativeEntries>")]
+    pub fn read_part<'env>(
+        &self,
+        env: &'env Env,
+        group: u32,
+        instance: i64,
+        offset: u32,
+        bytes: u32,
+        places: Float64ArraySlice,
+    ) -> Result<Unknown<'env>> {
+        let plan = self.log.plan_read(group, instance as u64, instance as u64, 0).map_err(js_error)?;
+        read_planned(env, plan.into_part(offset, bytes), places)
+    }
+
+    #[napi]
+    pub fn tail_bytes(&self) -> i64 {
+        self.log.tail_bytes() as i64
     }
 
     #[napi]
@@ -218,6 +227,21 @@ impl NativeLog {
 const CACHED_READ_BYTES_MAX: usize = 1024 * 1024;
 /// Instance, start and length of a body.
 const PLACE_FIELDS: usize = 3;
+
+/// The bytes at once if they are few and in memory, and otherwise a promise.
+fn read_planned<'env>(env: &'env Env, plan: ReadPlan, mut places: Float64ArraySlice) -> Result<Unknown<'env>> {
+    // SAFETY: the array is the caller's scratch, and nobody else touches it while this call runs.
+    let places = unsafe { places.as_mut() };
+    if plan.bytes() > CACHED_READ_BYTES_MAX || places.len() < 1 + PLACE_FIELDS * plan.entries() {
+        return read_later(env, plan);
+    }
+    let (mut bytes, value) = new_buffer(env, plan.bytes())?;
+    let Some(found) = plan.read_cached(bytes.as_mut()) else { return read_later(env, plan) };
+    let found = found.map_err(js_error)?;
+    places[0] = found.len() as f64;
+    places[1..].iter_mut().zip(flatten(&found)).for_each(|(place, value)| *place = value);
+    Ok(value)
+}
 
 /// A promise of what another thread reads.
 fn read_later(env: &Env, plan: ReadPlan) -> Result<Unknown<'_>> {

@@ -144,6 +144,11 @@ impl AppendQueue {
         !self.sealed && self.offset + bytes + u64::from(RECORD_HEADER_BYTES) <= self.segment_bytes
     }
 
+    /// How many more bytes of records fit into the present segment.
+    pub fn tail_bytes(&self) -> u64 {
+        if self.sealed { 0 } else { self.segment_bytes.saturating_sub(self.offset + u64::from(RECORD_HEADER_BYTES)) }
+    }
+
     /// Moves those of the keys that a record has which waits here from `keys` to `found`.
     pub fn move_keys(&self, keys: &mut HashSet<Key>, found: &mut HashSet<Key>) {
         for batch in &self.batches {

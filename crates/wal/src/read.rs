@@ -33,6 +33,8 @@ pub struct ReadPlan {
     located: Vec<Located>,
     runs: Vec<Run>,
     bytes: usize,
+    /// Whether the plan reads a part of one body, which the record's checksum cannot verify.
+    is_part: bool,
 }
 
 /// Entries that are fetched by one read.
@@ -52,7 +54,7 @@ impl ReadPlan {
         located: Vec<Located>,
         file_of: impl Fn(u32) -> Arc<SegmentFile>,
     ) -> Self {
-        let mut plan = ReadPlan { identity, group, located, runs: Vec::new(), bytes: 0 };
+        let mut plan = ReadPlan { identity, group, located, runs: Vec::new(), bytes: 0, is_part: false };
         let mut at = 0;
         while let Some(first) = plan.located.get(at) {
             let count = run_length(&plan.located[at..]);
@@ -63,6 +65,22 @@ impl ReadPlan {
             at += count;
         }
         plan
+    }
+
+    /// Narrows the plan to `bytes` bytes from `offset` of its first body. It finds no entry if they lie outside that body.
+    pub fn into_part(mut self, offset: u32, bytes: u32) -> Self {
+        let end = u64::from(offset) + u64::from(bytes);
+        let is_inside = self.located.first().is_some_and(|first| end <= u64::from(first.place.body_bytes));
+        self.located.truncate(usize::from(is_inside));
+        self.runs.truncate(usize::from(is_inside));
+        self.bytes = if is_inside { bytes as usize } else { 0 };
+        self.is_part = true;
+        if let Some(run) = self.runs.first_mut() {
+            run.entries = 0..1;
+            run.start += u64::from(RECORD_HEADER_BYTES) + u64::from(offset);
+            run.bytes = self.bytes;
+        }
+        self
     }
 
     /// How many bytes it reads.
@@ -106,6 +124,9 @@ impl ReadPlan {
     }
 
     fn check_all(&self, bytes: &[u8]) -> Result<Vec<BodyPlace>> {
+        if self.is_part {
+            return Ok(self.located.iter().map(|located| (located.instance, 0, self.bytes)).collect());
+        }
         let mut places = Vec::with_capacity(self.located.len());
         let mut base = 0;
         for run in &self.runs {

@@ -3,8 +3,10 @@ import { getHeapStatistics } from 'node:v8';
 import { PROCESS_ENVIRONMENT } from '../common/environment.js';
 import type { Logger } from '../common/logger.js';
 import type { ServerSettings } from '../config/server/server_conf.js';
+import { assert } from '../errors.js';
 import { PeriodicGc } from '../ops/periodic_gc.js';
 import { repeat } from '../ops/repeat.js';
+import { readValuePart } from '../paxos/storage/records.js';
 import type { Running, Serving } from '../replica/replica_server.js';
 import { RpcClient } from '../rpc/client/client.js';
 import { loadNative } from '../wal/native_binding.js';
@@ -17,7 +19,6 @@ import type { StoreMetrics } from './metrics.js';
 import { observeNamedQueues } from './named/metrics.js';
 import { NamedQueues } from './named/named_queues.js';
 import { checkAddPortably, nativeAddChecker } from './numbered/add/add_check.js';
-import { RetryReserve } from './numbered/add/retry_reserve.js';
 import { Releaser } from './numbered/delayed/releaser.js';
 import { backlogs } from './numbered/get/backlogs.js';
 import { CursorSync, PROCESS_TIMERS } from './numbered/get/cursor_sync.js';
@@ -29,6 +30,7 @@ import type { RetentionContext } from './numbered/retention/retention.js';
 import { type RetentionWatch, retentionLimits } from './numbered/retention/retention_watch.js';
 import { StrandedItems } from './numbered/retention/stranded_items.js';
 import type { Replication } from './service.js';
+import { DiskBudget } from './shared/disk_budget.js';
 import { ProposeGate } from './shared/propose_gate.js';
 import type { StoreStateMachine } from './state/state_machine.js';
 import { storeStatus } from './status.js';
@@ -39,6 +41,8 @@ const MEMBERS_WATCH_MS = 1_000;
 const BACKLOG_MS = 1_000;
 const SPACE_WATCH_MS = 1_000;
 const RETENTION_WATCH_MS = 1_000;
+/** Checkpoints are considered early once the state of named queues has grown by this much. */
+const STATE_GROWTH_BYTES_MAX = 4 * 1024 * 1024;
 /** Minimum time between two leadership transfers of one Paxos group because of a corrupt log. */
 const TRANSFER_INTERVAL_MS = 300_000;
 
@@ -75,6 +79,9 @@ export class StoreServing implements Serving {
   readonly #timers: readonly { stop(): void }[];
   /** The time of the last leadership transfer because of a corrupt log, by Paxos group. */
   readonly #transferred_ms = new Map<number, number>();
+  /** The size of the state of named queues when checkpoints were last considered. */
+  #considered_state_bytes = 0;
+  #is_checkpoint_requested = false;
 
   constructor(running: Running<StoreStateMachine>, options: ServingOptions) {
     const { node, log, machine, fail } = running;
@@ -93,15 +100,11 @@ export class StoreServing implements Serving {
       isFor: (queue_id, group, pub_ids) => configuration.view.isFor(queue_id, group, pub_ids),
       onFatal: fail,
     });
-    const reserve = new RetryReserve({
-      log,
-      groups: node.groups,
-      // `router.hasSpace` depends on which other replicas are reachable, and only a master knows that. On any other
-      // replica, free space on its own disk is enough.
-      hasSpace: (group) =>
-        node.router.hasSpace(group) || (!log.low_on_space && node.mastership(group).role !== 'master'),
-    });
-    const hasSpace = (group: number): boolean => reserve.hasSpace(group);
+    // `router.hasSpace` depends on which other replicas are reachable, and only a master knows that. On any other
+    // replica, free space on its own disk is enough.
+    const hasSpace = (group: number): boolean =>
+      node.router.hasSpace(group) || (!log.low_on_space && node.mastership(group).role !== 'master');
+    const budget = this.#createDiskBudget(hasSpace);
     this.#releaser = new Releaser({ log: node, machine, logger, hasSpace, now_ms: Date.now, view, onFatal: fail });
     this.#absent_groups = new AbsentGroups({ log: node, logger, now_ms });
     this.#stranded = new StrandedItems({
@@ -122,7 +125,7 @@ export class StoreServing implements Serving {
       every(MEMBERS_WATCH_MS, () => members.watch(logger)),
       every(BACKLOG_MS, () => this.#publishBacklogs()),
       every(RETENTION_WATCH_MS, () => this.#watchRetention()),
-      every(SPACE_WATCH_MS, () => reserve.watch()),
+      every(SPACE_WATCH_MS, () => this.#watchSpace(budget)),
       repeat(
         () => Math.max(1, configuration.topic.store_make_cp_interval_s) * 1_000,
         () => this.#trim(),
@@ -143,7 +146,7 @@ export class StoreServing implements Serving {
       replayer: this.#replayer,
       checkAdd: (log.engine === 'native' ? nativeAddChecker() : null) ?? checkAddPortably,
       hasSpace,
-      admitRetry: (group, bytes) => reserve.admit(group, bytes),
+      admitRetry: (group, bytes) => budget.admitsWork(group, bytes),
       transferLeadership: (group) => this.#transferLeadership(group),
       gate: new ProposeGate({
         groups: node.groups,
@@ -164,7 +167,9 @@ export class StoreServing implements Serving {
       // Long polls may take half of the server's requests, so watches get a quarter and leave the rest to other calls.
       wait_limits: waitLimits(options.server.requests_max / 2, options.server.socket_timeout_ms),
       hasSpace,
-      admitReserve: admitRetry,
+      admitWork: admitRetry,
+      admitReserve: (group, bytes) => budget.admitsCarry(group, bytes),
+      readPart: (group, instance, offset, bytes) => readValuePart(log, group, instance, offset, bytes),
       compact: (group) => node.compact(group),
       transferLeadership,
       onFatal: fail,
@@ -220,6 +225,38 @@ export class StoreServing implements Serving {
     if (graceful) await this.#cursor_sync.close();
     else this.#cursor_sync.abandon();
     await rpc_closed;
+  }
+
+  #createDiskBudget(hasSpace: (group: number) => boolean): DiskBudget {
+    const { node, log, machine } = this.#running;
+    assert(log.reserve !== undefined, 'the log of a replica has a reserve');
+    return new DiskBudget({
+      log,
+      reserve: log.reserve,
+      groups: node.groups,
+      sizesOf: (group) => {
+        const { timeline, features } = machine.group(group);
+        const state_bytes = features.partitions.state_bytes + features.delayed.bytes + features.dead_letters.bytes;
+        return { state_bytes, timeline, firstNeeded: () => machine.firstNeeded(group) };
+      },
+      hasSpace,
+      compact: (group) => {
+        node.compact(group);
+        this.#is_checkpoint_requested = true;
+      },
+    });
+  }
+
+  /** Checkpoints do not wait for their interval if the disk needs them, or if a backlog grows quickly. */
+  #watchSpace(budget: DiskBudget): void {
+    const { node, machine } = this.#running;
+    budget.watch();
+    const state_bytes = machine.sum(({ partitions }) => partitions.state_bytes);
+    const growth_bytes = state_bytes - this.#considered_state_bytes;
+    const is_due = this.#is_checkpoint_requested || growth_bytes >= STATE_GROWTH_BYTES_MAX;
+    if (is_due || growth_bytes < 0) this.#considered_state_bytes = state_bytes;
+    this.#is_checkpoint_requested = false;
+    if (is_due) void node.checkpoint();
   }
 
   #createCursorSync(): CursorSync {

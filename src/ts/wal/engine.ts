@@ -106,6 +106,24 @@ export interface LogOptions {
   readonly retired_max?: number;
 }
 
+/** Disk space that a log holds back, so that it can still shrink when the disk is full. */
+export interface LogReserve {
+  /** How many more bytes the log can write, including the reserve. */
+  readonly room_bytes: number;
+  /** Sets the room that the log should hold beyond its newest segment. With less, it reports `low_on_space`. */
+  keep(bytes: number): void;
+  /** Sets space aside for a checkpoint. Returns null if the checkpoint would take the space of essential writes. */
+  claim(bytes: number): SpaceClaim | null;
+}
+
+/** The space for one checkpoint. */
+export interface SpaceClaim {
+  /** Resolves when the next `bytes` may be appended. Rejects with LOG_FULL if the space has vanished. */
+  use(bytes: number): Promise<void>;
+  /** Ends the claim, whether or not the checkpoint was written. */
+  release(): void;
+}
+
 /**
  * An open log. All errors are PhxError with a LOG_* code. A failed write or sync poisons the log: that append and every
  * later one fail with LOG_POISONED and nothing is retried. Durable records stay readable.
@@ -118,6 +136,10 @@ export interface LogEngine {
    * newest segment is left for essential writes. It resets automatically when space is available.
    */
   readonly low_on_space: boolean;
+  /** How many more bytes of records fit into the newest segment. Appends of the current turn may not count yet. */
+  readonly tail_bytes: number;
+  /** The disk space that the log holds back for a full disk. Only the log of a replica has one. */
+  readonly reserve?: LogReserve;
 
   /** Groups that have at least one record. */
   groups(): number[];
@@ -150,6 +172,12 @@ export interface LogEngine {
    * one. A loop that awaits read after read does not block the event loop, even if all the data is cached.
    */
   readRange(group: number, from: number, through: number, bytes_max: number): Promise<LogEntry[]>;
+
+  /**
+   * Returns `bytes` bytes from `offset` of an entry's body, or null if there is no such entry or the body is shorter.
+   * The log's checksum covers only whole bodies, so the caller must verify the bytes.
+   */
+  readPart(group: number, instance: number, offset: number, bytes: number): Promise<Uint8Array | null>;
 
   /**
    * Marks the entries of `group` below `before` as dead. Segments without live records are removed and sparse ones are

@@ -120,6 +120,10 @@ class NativeEngine implements LogEngine {
     return this.pending.low_on_space;
   }
 
+  get tail_bytes(): number {
+    return this.log.tailBytes();
+  }
+
   groups(): number[] {
     return this.log.groups();
   }
@@ -158,10 +162,21 @@ class NativeEngine implements LogEngine {
     return entry?.body ?? null;
   }
 
-  async readRange(group: number, from: number, through: number, bytes_max: number): Promise<LogEntry[]> {
+  readRange(group: number, from: number, through: number, bytes_max: number): Promise<LogEntry[]> {
+    return this.readEntries((scratch) => this.log.readRange(group, from, through, bytes_max, scratch));
+  }
+
+  async readPart(group: number, instance: number, offset: number, bytes: number): Promise<Uint8Array | null> {
+    const [entry] = await this.readEntries((scratch) => this.log.readPart(group, instance, offset, bytes, scratch));
+    return entry?.body ?? null;
+  }
+
+  private async readEntries(
+    start: (scratch: Float64Array) => Uint8Array | Promise<NativeEntries>,
+  ): Promise<LogEntry[]> {
     this.checkOpen();
     const scratch = this.read_budget.waiting < WAITING_BYTES_MAX ? this.places : EMPTY_SCRATCH;
-    const read = translateErrors(() => this.log.readRange(group, from, through, bytes_max, scratch));
+    const read = translateErrors(() => start(scratch));
     if (read instanceof Uint8Array) {
       const entries = entriesIn(read, scratch, 1, scratch[0] ?? 0);
       await this.read_budget.spend(Math.max(read.length, READ_BYTES_MIN));

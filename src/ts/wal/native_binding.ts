@@ -81,6 +81,15 @@ export interface NativeLog {
     bytesMax: number,
     places: Float64Array,
   ): Uint8Array | Promise<NativeEntries>;
+  /** Like `readRange`, for a part of one entry's body. */
+  readPart(
+    group: number,
+    instance: number,
+    offset: number,
+    bytes: number,
+    places: Float64Array,
+  ): Uint8Array | Promise<NativeEntries>;
+  tailBytes(): number;
   truncate(group: number, before: number): void;
   /** Requests a notification when the log is idle. It arrives through `NativeCommitted`, in order with the commits. */
   settle(): void;
@@ -124,7 +133,7 @@ export interface NativeBinding {
 }
 
 /** Increment it here and in crates/wal/src/node.rs whenever the interface changes. */
-const BINDING_VERSION = 8;
+const BINDING_VERSION = 9;
 
 type Loaded = { readonly binding: NativeBinding } | { readonly reason: string };
 

@@ -166,6 +166,10 @@ class PortableLog implements LogEngine, MaintainedLog {
     return this.maintenance.low_on_space;
   }
 
+  get tail_bytes(): number {
+    return this.queue.tail_bytes;
+  }
+
   groups(): number[] {
     return this.contents.groups();
   }
@@ -202,6 +206,11 @@ class PortableLog implements LogEngine, MaintainedLog {
   async readRange(group: number, from: number, through: number, bytes_max: number): Promise<LogEntry[]> {
     this.checkOpen();
     return this.reader.readRange(group, from, through, bytes_max);
+  }
+
+  async readPart(group: number, instance: number, offset: number, bytes: number): Promise<Uint8Array | null> {
+    this.checkOpen();
+    return this.reader.readPart(group, instance, offset, bytes);
   }
 
   truncate(group: number, before: number): void {

@@ -5,7 +5,12 @@
  */
 import test, { type ExecutionContext } from 'ava';
 import { PhxError } from '../../../src/ts/errors.js';
-import { Checkpointer, type CheckpointOptions } from '../../../src/ts/paxos/checkpoint/checkpointer.js';
+import {
+  Checkpointer,
+  type CheckpointOptions,
+  REPLAY_BYTES_MIN,
+  SMALL_STATE_BYTES,
+} from '../../../src/ts/paxos/checkpoint/checkpointer.js';
 import { CheckpointStore } from '../../../src/ts/paxos/checkpoint/store.js';
 import type { StateMachine } from '../../../src/ts/paxos/replicated_log.js';
 import type { LogEngine } from '../../../src/ts/wal/engine.js';
@@ -31,6 +36,7 @@ class Rig {
   readonly store: CheckpointStore;
   readonly checkpointer: Checkpointer;
   low_on_space = false;
+  state_bytes = 0;
   /** The error that appends throw, if any. */
   refusal: PhxError | null = null;
   readonly suspended = new Set<number>();
@@ -48,7 +54,10 @@ class Rig {
     this.store = new CheckpointStore(this.log);
     const machine: StateMachine = {
       apply: () => [],
-      snapshot: (group) => [Buffer.from(`state of ${group} at ${this.at(group).applied_through}`)],
+      snapshot: (group) => [
+        Buffer.from(`state of ${group} at ${this.at(group).applied_through}`),
+        Buffer.alloc(this.state_bytes),
+      ],
       retention: () => [],
       firstNeeded: (group) => this.at(group).first_needed,
       restore: () => undefined,
@@ -68,7 +77,7 @@ class Rig {
   }
 
   static async start(t: ExecutionContext, options: Partial<CheckpointOptions> = {}): Promise<Rig> {
-    return new Rig(await open(t, 'portable', folderInMemory(t)), options);
+    return new Rig(await open(t, 'portable', folderInMemory(t), { segment_bytes: 4 * SMALL_STATE_BYTES }), options);
   }
 
   at(group: number): FakeGroup {
@@ -164,6 +173,30 @@ test('when disk space is low, checkpoints at once and retains nothing for laggin
   t.is(await rig.checkpointer.run(), 0, 'a full disk only postpones the checkpoint');
   rig.refusal = null;
   t.is(await rig.checkpointer.run(), 1);
+});
+
+test('when disk space is low, a large checkpoint waits for compact', async (t) => {
+  const rig = await Rig.start(t);
+  Object.assign(rig, { low_on_space: true, state_bytes: SMALL_STATE_BYTES });
+  await rig.apply(0, 3);
+  rig.at(0).first_needed = 2;
+  t.is(await rig.checkpointer.run(), 0);
+  rig.checkpointer.compact(0);
+  t.is(await rig.checkpointer.run(), 1);
+});
+
+test('a growing backlog gets checkpoints that free nothing, and they do not delay one that frees it', async (t) => {
+  const rig = await Rig.start(t);
+  await rig.apply(0, 3, REPLAY_BYTES_MIN / 4);
+  t.is(await rig.checkpointer.run(), 0);
+  await rig.apply(0, 4, REPLAY_BYTES_MIN / 4);
+  t.is(await rig.checkpointer.run(), 1);
+  t.like(rig.store.record(0), { instance: 4, first_needed: 1 });
+  await rig.apply(0, 5);
+  t.is(await rig.checkpointer.run(), 0);
+  rig.at(0).first_needed = 6;
+  t.is(await rig.checkpointer.run(), 1);
+  t.is(rig.log.bounds(0), null);
 });
 
 test('compact makes one checkpoint of an idle group that retains nothing for lagging replicas', async (t) => {

@@ -17,6 +17,7 @@ import { recordOf, restoreGroup } from '../../../src/ts/paxos/storage/records.js
 import { type LogEngine, RecordKind } from '../../../src/ts/wal/engine.js';
 import type { LogFiles } from '../../../src/ts/wal/files.js';
 import { openPortable } from '../../../src/ts/wal/portable.js';
+import { CallbackWork } from '../../support/callback_work.js';
 import { countSurvivors } from '../../support/collector.js';
 import { append, entry, filesOf, folderInMemory, identity, open, putFiles, state } from '../../wal/fixture.js';
 import { VolatileFiles } from '../../wal/volatile_files.js';
@@ -152,7 +153,7 @@ test('rejects an oversized payload and keeps the previous checkpoint', async (t)
   t.is((await store.read(GROUP))?.record.instance, 5);
 });
 
-test('a rejected chunk leaves the previous checkpoint current, and chunk numbers are not reused', async (t) => {
+test('a rejected chunk leaves the previous checkpoint current, and the next one leaves no unfinished chunk', async (t) => {
   const log = await open(t, 'portable', folderInMemory(t), { segment_bytes: SEGMENT_BYTES });
   let appends_allowed = Number.POSITIVE_INFINITY;
   const refusing: LogEngine = Object.create(log, {
@@ -171,8 +172,37 @@ test('a rejected chunk leaves the previous checkpoint current, and chunk numbers
   t.is((await store.read(GROUP))?.record.instance, 5);
   appends_allowed = Number.POSITIVE_INFINITY;
   const { first_chunk } = await store.write(GROUP, checkpoint(10));
-  t.true(first_chunk > 3);
+  t.is(first_chunk, 4);
   t.deepEqual(await instancesOf(log, SHADOW), [first_chunk]);
+  t.is((await new CheckpointStore(log).read(GROUP))?.record.instance, 10);
+  for (let attempts = 0; attempts < 3; attempts += 1) {
+    appends_allowed = 2;
+    const restarted = new CheckpointStore(refusing);
+    await t.throwsAsync(restarted.write(GROUP, checkpoint(15, 2 * CHUNK_BYTES)), { code: 'LOG_FULL' });
+  }
+  t.deepEqual(await instancesOf(log, SHADOW), [4, 5, 6], 'repeated attempts take no further space');
+});
+
+test('appends nothing of a checkpoint for which the reserve has no space', async (t) => {
+  const log = await open(t, 'portable', folderInMemory(t), { segment_bytes: SEGMENT_BYTES });
+  const store = new CheckpointStore(Object.create(log, { reserve: { value: { claim: () => null } } }));
+  await t.throwsAsync(store.write(GROUP, checkpoint(5, 2 * CHUNK_BYTES)), { code: 'LOG_FULL' });
+  t.deepEqual(await instancesOf(log, SHADOW), []);
+});
+
+test('no event loop callback reads more than a few chunks of a large state', async (t) => {
+  const log = await open(t, 'portable', folderInMemory(t), { segment_bytes: 4 * CHUNK_BYTES });
+  const work = new CallbackWork();
+  const part = Buffer.alloc(16 * CHUNK_BYTES);
+  const slice = part.subarray.bind(part);
+  // Both the checksums and the chunks take their bytes with `subarray`.
+  part.subarray = (start, end) => {
+    const bytes = slice(start, end);
+    work.add(bytes.length);
+    return bytes;
+  };
+  await new CheckpointStore(log).write(GROUP, checkpoint(5, 1, { state: [part] }));
+  t.true(work.max_per_callback > 0 && work.max_per_callback <= 2 * CHUNK_BYTES, `${work.max_per_callback} bytes`);
 });
 
 test('a damaged chunk or record of the newest checkpoint is LOG_CORRUPT, never an older checkpoint', async (t) => {

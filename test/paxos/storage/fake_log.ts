@@ -20,6 +20,7 @@ export function fakeLog(recovery: Partial<RecoveryReport> = {}): FakeLog {
   const log: LogEngine = {
     engine: 'portable',
     low_on_space: false,
+    tail_bytes: 0,
     recovery: {
       segments: 0,
       records: 0,
@@ -41,6 +42,7 @@ export function fakeLog(recovery: Partial<RecoveryReport> = {}): FakeLog {
     state: () => null,
     read: () => Promise.resolve(null),
     readRange: () => Promise.resolve([]),
+    readPart: () => Promise.resolve(null),
     truncate: () => undefined,
     stats: () => ({
       segments: 0,

@@ -1,5 +1,5 @@
 import test from 'ava';
-import { VALUE_OVERHEAD_BYTES, ValueCache } from '../../../src/ts/paxos/storage/value_cache.js';
+import { LARGE_BYTES_MAX, VALUE_OVERHEAD_BYTES, ValueCache } from '../../../src/ts/paxos/storage/value_cache.js';
 
 const VALUE_BYTES = 100;
 /** The size that the cache charges for one test value. */
@@ -20,11 +20,16 @@ test('evicts the oldest values when the cache is full', (t) => {
   t.is(cache.get(0, 5), null, 'groups do not mix');
 });
 
-test('a value larger than the whole cache is not kept', (t) => {
-  const cache = new ValueCache(VALUE_BYTES);
+test('values larger than the whole cache evict only each other', (t) => {
+  const cache = new ValueCache(CHARGED_BYTES);
   cache.put(0, 1, value());
-  t.is(cache.bytes, 0);
-  t.is(cache.get(0, 1), null);
+  const kept = () => [1, 2, 3, 4, 5].filter((instance) => cache.get(0, instance) !== null);
+  for (const instance of [2, 3, 4, 4]) cache.put(0, instance, new Uint8Array(LARGE_BYTES_MAX / 2));
+  t.deepEqual(kept(), [1, 3, 4]);
+  t.is(cache.get(1, 4), null);
+  t.true(cache.putIfLarge(0, 5, new Uint8Array(LARGE_BYTES_MAX + 1)));
+  t.false(cache.putIfLarge(0, 2, value()));
+  t.deepEqual(kept(), [1, 5]);
 });
 
 test('charges the per-value overhead for tiny values', (t) => {

@@ -7,8 +7,9 @@ import type { LogEngine } from '../../wal/engine.js';
 import type { Configuration } from '../core/members.js';
 import { paxos_events } from '../events.js';
 import type { StateMachine } from '../replicated_log.js';
+import { payloadBytes } from './format.js';
 import { encodeConfigurations } from './members_format.js';
-import type { CheckpointStore, LogHold } from './store.js';
+import { type CheckpointStore, type LogHold, sizeOf } from './store.js';
 
 /** The checkpoint policy. Every limit applies per group. */
 export interface CheckpointOptions {
@@ -68,6 +69,21 @@ interface Sample {
 
 /** A checkpoint must make at least this fraction of the group's retained entries obsolete. */
 const GAIN_MIN = 1 / 8;
+/**
+ * A checkpoint that frees nothing still shortens the next start. One is written once the replay would cost as much as
+ * this many bytes of values, and as much as this share of the last checkpoint's size. The share keeps the bytes of all
+ * checkpoints in proportion to the traffic.
+ */
+export const REPLAY_BYTES_MIN = 32 * 1024 * 1024;
+const REPLAY_SHARE_MIN = 1 / 4;
+/** Replaying an instance costs about as much as this many more bytes of values. */
+const REPLAY_INSTANCE_BYTES = 512;
+/** On a full disk, a checkpoint up to this size is written if it frees any entry. Larger ones wait for `compact`. */
+export const SMALL_STATE_BYTES = 64 * 1024;
+
+/** Why a checkpoint is due: it was asked for, it frees enough, it frees something on a full disk, or it saves replay. */
+type Reason = 'request' | 'gain' | 'full_disk' | 'replay';
+
 /** Samples are `held_bytes_max / SAMPLES_PER_HELD_BYTES` apart, but at least `SAMPLE_STEP_BYTES_MIN`. */
 const SAMPLES_PER_HELD_BYTES = 8;
 const SAMPLE_STEP_BYTES_MIN = 1024 * 1024;
@@ -136,11 +152,12 @@ export class Checkpointer {
   async #runAll(): Promise<number> {
     let written = 0;
     for (let group = 0; group < this.#deps.groups && !this.#closed; group += 1) {
-      if (!this.#isDue(group)) continue;
+      const reason = this.#reasonFor(group);
+      if (reason === null) continue;
       // The request is taken before the write, because one that arrives meanwhile needs a later checkpoint.
       const is_compacting = this.#compacting.delete(group);
       try {
-        await this.#write(group, is_compacting);
+        if (!(await this.#write(group, reason, is_compacting))) continue;
         this.#forced.delete(group);
         written += 1;
       } catch (error) {
@@ -151,10 +168,10 @@ export class Checkpointer {
     return written;
   }
 
-  #isDue(group: number): boolean {
+  #reasonFor(group: number): Reason | null {
     const { options, store, stateMachine, log } = this.#deps;
-    if (this.#deps.isSuspended(group)) return false;
-    if (this.#forced.has(group) || this.#compacting.has(group)) return true;
+    if (this.#deps.isSuspended(group)) return null;
+    if (this.#forced.has(group) || this.#compacting.has(group)) return 'request';
     const { applied_through } = this.#deps.group(group);
     const last = store.record(group);
     const first_needed = Math.min(stateMachine.firstNeeded(group), applied_through + 1);
@@ -163,17 +180,21 @@ export class Checkpointer {
     const retained = last?.first_retained ?? 1;
     const obsolete = first_needed - (last?.first_needed ?? 1);
     const released = this.#firstRetained(group, first_needed) - retained;
-    const instances = applied_through - (last?.instance ?? 0);
-    const has_grown = instances >= options.instances_min || this.#progressOf(group).bytes >= options.bytes_min;
+    const progress = this.#progressOf(group);
+    const instances = applied_through - (progress.counted_from ?? last?.instance ?? 0);
+    if (instances === 0) return null;
+    const has_grown = instances >= options.instances_min || progress.bytes >= options.bytes_min;
     const gained = Math.max(obsolete, released);
-    if (gained <= 0 || instances === 0) return false;
     // A checkpoint that frees almost nothing would reset the growth counters, and so delay a later checkpoint that
     // frees more.
-    const frees_enough = gained >= (applied_through + 1 - retained) * GAIN_MIN;
-    return log.low_on_space || (has_grown && frees_enough);
+    if (gained > 0 && has_grown && gained >= (applied_through + 1 - retained) * GAIN_MIN) return 'gain';
+    if (log.low_on_space) return gained > 0 ? 'full_disk' : null;
+    const replay_bytes_min = Math.max(REPLAY_BYTES_MIN, last === null ? 0 : payloadBytes(last) * REPLAY_SHARE_MIN);
+    return progress.replay_bytes >= replay_bytes_min ? 'replay' : null;
   }
 
-  async #write(group: number, is_compacting: boolean): Promise<void> {
+  /** Resolves to false if the state turns out to be too large for the reason. */
+  async #write(group: number, reason: Reason, is_compacting: boolean): Promise<boolean> {
     const { store, stateMachine } = this.#deps;
     // Capture these synchronously, so that the snapshot, the retention state and the instance match.
     const { applied_through: instance, chain, configurations } = this.#deps.group(group);
@@ -181,13 +202,20 @@ export class Checkpointer {
     const first_retained = is_compacting ? first_needed : this.#firstRetained(group, first_needed);
     const snapshot = stateMachine.snapshot(group);
     const retention = stateMachine.retention(group);
-    this.#progressOf(group).bytes = 0;
+    const progress = this.#progressOf(group);
+    const { bytes, replay_bytes } = progress;
+    const counted_from = progress.counted_from ?? store.record(group)?.instance ?? 0;
     const state = await snapshot;
+    if (reason === 'full_disk' && sizeOf(state) > SMALL_STATE_BYTES) return false;
     // `own_through` is the last instance that this replica applied itself, which here is all that the checkpoint
     // covers.
     const position = { instance, chain, first_needed, first_retained, own_through: instance };
     await store.write(group, { configurations: encodeConfigurations(configurations), state, retention, ...position });
+    progress.replay_bytes -= replay_bytes;
+    progress.counted_from = reason === 'replay' ? counted_from : null;
+    if (reason !== 'replay') progress.bytes -= bytes;
     paxos_events.checkpoint.publish({ group, instance });
+    return true;
   }
 
   /** The lowest instance to retain. When disk space is low, nothing is retained for lagging replicas. */
@@ -212,8 +240,12 @@ export class Checkpointer {
 
 /** Counts the bytes applied to a group, and samples the running total to map byte counts to instances. */
 class GroupProgress {
-  /** Bytes applied since the last checkpoint. */
+  /** Bytes applied since the last checkpoint that was not written merely to save replay. */
   bytes = 0;
+  /** The instance of that checkpoint, or null if it is the current one. */
+  counted_from: number | null = null;
+  /** The cost of replaying the instances after the current checkpoint. */
+  replay_bytes = 0;
   readonly #step_bytes: number;
   readonly #samples: Sample[] = [];
   #total_bytes = 0;
@@ -228,6 +260,7 @@ class GroupProgress {
       this.#samples.push({ instance, bytes: this.#total_bytes });
     }
     this.bytes += value_bytes;
+    this.replay_bytes += value_bytes + REPLAY_INSTANCE_BYTES;
     this.#total_bytes += value_bytes;
   }
 

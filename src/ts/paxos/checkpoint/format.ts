@@ -56,7 +56,7 @@ export interface CheckpointRecord extends CheckpointHead {
    * (storage/records.ts).
    */
   readonly own_through: number;
-  /** Inclusive range of chunk numbers. Chunk numbers increase over the life of the log and are never reused. */
+  /** Inclusive range of chunk numbers. A later checkpoint has higher numbers. */
   readonly first_chunk: number;
   readonly last_chunk: number;
 }

@@ -1,5 +1,5 @@
 import { assert, PhxError } from '../../errors.js';
-import { type LogEngine, type LogRecord, RecordKind } from '../../wal/engine.js';
+import { type LogEngine, type LogRecord, RecordKind, type SpaceClaim } from '../../wal/engine.js';
 import {
   CHECKPOINT_BYTES_MAX,
   CHUNK_BYTES,
@@ -16,6 +16,8 @@ import {
 
 /** Maximum size of one read of chunks. */
 const READ_BYTES = 4 * 1024 * 1024;
+/** Overwritten chunks free their space only segment by segment, so this many of them count as not freed. */
+const UNFREED_CHUNKS = 64;
 
 /** A checkpoint to write. Its bytes must not change until the write completes. */
 export interface NewCheckpoint {
@@ -150,16 +152,24 @@ export class CheckpointStore {
         `a checkpoint of ${bytes} bytes exceeds the limit of ${CHECKPOINT_BYTES_MAX}`,
       );
     }
-    const first_chunk = this.#lastChunk(group) + 1;
-    const last_chunk = await this.#writeChunks(group, first_chunk, parts);
+    // The chunks of an unfinished checkpoint would occupy the disk until a later checkpoint is complete, so this one
+    // overwrites them. Any that it does not overwrite lie before it, and are truncated with the current checkpoint.
+    const unfinished = this.#lastChunk(group) - (current?.last_chunk ?? 0);
+    const overwritten = Math.min(unfinished, Math.ceil(bytes / CHUNK_BYTES));
+    const first_chunk = this.#lastChunk(group) + 1 - overwritten;
+    const claim = this.#log.reserve?.claim(bytes - Math.max(0, overwritten - UNFREED_CHUNKS) * CHUNK_BYTES);
+    if (claim === null) {
+      throw new PhxError('LOG_FULL', `the disk has no space for a checkpoint of ${bytes} bytes`, { retryable: true });
+    }
+    const checksums = { state_checksum: await checksumOf(state), checksum: await checksumOf(parts) };
+    const last_chunk = await this.#writeChunks(group, first_chunk, parts, claim).finally(() => claim?.release());
     const record = {
       first_chunk,
       last_chunk,
       configurations_bytes: sizeOf(configurations),
       state_bytes: sizeOf(state),
       retention_bytes: sizeOf(retention),
-      state_checksum: await checksumOf(state),
-      checksum: await checksumOf(parts),
+      ...checksums,
       ...position,
     };
     const body = [encodeRecord(record)];
@@ -229,10 +239,11 @@ export class CheckpointStore {
   }
 
   /** Returns the number of the last chunk. */
-  async #writeChunks(group: number, first: number, parts: readonly Uint8Array[]): Promise<number> {
+  async #writeChunks(group: number, first: number, parts: readonly Uint8Array[], claim?: SpaceClaim): Promise<number> {
     let number = first;
     for (const body of chunksOf(parts)) {
-      this.#last_chunks.set(group, number);
+      if (claim !== undefined) await claim.use(sizeOf(body));
+      this.#last_chunks.set(group, Math.max(number, this.#last_chunks.get(group) ?? 0));
       // Append one chunk at a time, so that the protocol's writes can interleave.
       await appendDurably(this.#log, [{ kind: RecordKind.entry, group: shadowGroupOf(group), instance: number, body }]);
       number += 1;
@@ -250,7 +261,8 @@ export function appendDurably(log: LogEngine, records: readonly LogRecord[]): Pr
   });
 }
 
-function sizeOf(parts: readonly Uint8Array[]): number {
+/** The total size of some byte arrays. */
+export function sizeOf(parts: readonly Uint8Array[]): number {
   return parts.reduce((sum, part) => sum + part.length, 0);
 }
 

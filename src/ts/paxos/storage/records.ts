@@ -296,6 +296,17 @@ export function requireEntry(group: number, instance: number, body: Uint8Array |
   return entryOf(instance, body);
 }
 
+/** Reads a part of an entry's value without verifying it. Resolves to null if the log does not have those bytes. */
+export function readValuePart(
+  log: LogEngine,
+  group: number,
+  instance: number,
+  offset: number,
+  bytes: number,
+): Promise<Uint8Array | null> {
+  return log.readPart(group, instance, ENTRY_HEAD_BYTES + offset, bytes);
+}
+
 /** Whether an error reports damaged or missing log data. */
 export function isCorruption(error: unknown): boolean {
   return error instanceof PhxError && error.code === 'LOG_CORRUPT';

@@ -7,6 +7,9 @@ export const VALUE_OVERHEAD_BYTES = 400;
  */
 const COPY_BYTES_MAX = 32 * 1024;
 
+/** The total size of the values that are kept although each exceeds the cache. The newest is kept whatever its size. */
+export const LARGE_BYTES_MAX = 16 * 1024 * 1024;
+
 interface CachedValue {
   readonly group: number;
   readonly instance: number;
@@ -16,11 +19,15 @@ interface CachedValue {
   value: Uint8Array | null;
 }
 
-/** A FIFO cache of the applied values of all groups, so that consumers near the tail cause no disk reads. */
+/**
+ * A FIFO cache of the applied values of all groups, so that consumers near the tail cause no disk reads. A value that
+ * exceeds the whole cache would evict every other value and then itself, so such values are kept apart.
+ */
 export class ValueCache {
   readonly #bytes_max: number;
   readonly #groups = new Map<number, Map<number, CachedValue>>();
   #order: CachedValue[] = [];
+  #large: (CachedValue & { value: Uint8Array })[] = [];
   #head = 0;
   #bytes = 0;
 
@@ -34,6 +41,7 @@ export class ValueCache {
 
   /** Adds a value. The limit counts the value's whole underlying buffer, not only its own bytes. */
   put(group: number, instance: number, view: Uint8Array): void {
+    if (this.putIfLarge(group, instance, view)) return;
     let values = this.#groups.get(group);
     if (values === undefined) {
       values = new Map();
@@ -56,8 +64,26 @@ export class ValueCache {
     while (this.#bytes > this.#bytes_max) this.#evict();
   }
 
+  /**
+   * Adds a value if it exceeds the whole cache, and returns whether it does. Consumers take many requests to read such
+   * a value, so it is worth keeping even if it came from the disk.
+   */
+  putIfLarge(group: number, instance: number, value: Uint8Array): boolean {
+    if (value.length + VALUE_OVERHEAD_BYTES <= this.#bytes_max) return false;
+    const added = { group, instance, bytes: value.buffer.byteLength, value };
+    const older = this.#large.filter((each) => each.group !== group || each.instance !== instance);
+    let bytes = added.bytes;
+    this.#large = [added];
+    for (const each of older) {
+      bytes += each.bytes;
+      if (bytes <= LARGE_BYTES_MAX) this.#large.push(each);
+    }
+    return true;
+  }
+
   get(group: number, instance: number): Uint8Array | null {
-    return this.#groups.get(group)?.get(instance)?.value ?? null;
+    const cached = this.#groups.get(group)?.get(instance);
+    return (cached ?? this.#large.find((each) => each.group === group && each.instance === instance))?.value ?? null;
   }
 
   #evict(): void {

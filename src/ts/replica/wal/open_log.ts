@@ -1,18 +1,25 @@
 import { join } from 'node:path';
+import { diskSpace } from '../../common/disk.js';
 import type { Logger } from '../../common/logger.js';
 import type { ReplicaConf } from '../../config/server/server_conf.js';
 import { type Identity, logIdentity } from '../../paxos/bootstrap/identity.js';
 import { startupCorrectionPolicy } from '../../paxos/repair/entry_repair.js';
 import type { LogEngine } from '../../wal/engine.js';
+import { SEGMENT_BYTES_DEFAULT } from '../../wal/format/format.js';
 import { openLog } from '../../wal/open.js';
 import { LogRepair } from '../../wal/repair/log_repair.js';
+import { DiskReserve } from './disk_reserve.js';
 import { LOG_FOLDER } from './log_directory.js';
+import { RESERVE_FILE, ReserveFile } from './reserve_file.js';
+import { withReserve } from './reserving_log.js';
 
 /**
  * The number of freed segment files that the write-ahead log keeps for reuse (1 GiB). A checkpoint frees many segments
  * at once, and the log fills about as many before the next checkpoint.
  */
 const RETIRED_SEGMENTS_MAX = 32;
+/** On a small disk, those files take at most this share, so that a drained disk does not look full. */
+const RETIRED_SHARE_MAX = 1 / 16;
 
 /** The process-level options for opening a log. */
 export interface OpenLogOptions {
@@ -31,7 +38,7 @@ export function replicaLogRepair({ data_dir }: ReplicaConf, identity: Identity, 
  * `folder`, it corrects flipped bits while the log is opened. Throws LOG_*.
  */
 export async function openReplicaLog(
-  { engine, unsafe_no_sync }: ReplicaConf,
+  { data_dir, engine, unsafe_no_sync }: ReplicaConf,
   identity: Identity,
   folder: string,
   options: OpenLogOptions,
@@ -42,13 +49,14 @@ export async function openReplicaLog(
     logger.warn('UnsafeNoSync is set: nothing is synced, so a power failure loses acknowledged writes');
   }
   const open = options.openLog ?? openLog;
+  const disk_segments = (diskSpace(data_dir)?.total_bytes || Number.POSITIVE_INFINITY) / SEGMENT_BYTES_DEFAULT;
   const openEngine = (): Promise<LogEngine> =>
     open({
       engine,
       folder,
       identity: logIdentity(identity),
       sync: !unsafe_no_sync,
-      retired_max: RETIRED_SEGMENTS_MAX,
+      retired_max: Math.min(RETIRED_SEGMENTS_MAX, Math.ceil(disk_segments * RETIRED_SHARE_MAX)),
     });
   const log = await (repair?.folder === folder
     ? repair.open(openEngine, startupCorrectionPolicy(identity.groups))
@@ -66,5 +74,11 @@ export async function openReplicaLog(
   for (const { segment, offset, group, instance } of corrupt) {
     logger.error({ segment, offset, group, instance }, 'damaged record in the log');
   }
-  return log;
+  const file = new ReserveFile(join(data_dir, RESERVE_FILE));
+  const freeBytes = (): number => {
+    const space = diskSpace(data_dir);
+    // Some network file systems report no sizes. The reserve file then finds the limit by trying.
+    return space === null || space.total_bytes === 0 ? Number.MAX_SAFE_INTEGER : space.free_bytes;
+  };
+  return withReserve(log, new DiskReserve({ engine: log, file, freeBytes, now_ms: () => performance.now(), logger }));
 }

@@ -1,9 +1,11 @@
 import type { Environment } from '../../common/environment.js';
 import type { Logger } from '../../common/logger.js';
 import { PhxError } from '../../errors.js';
+import { sizeOf } from '../../paxos/checkpoint/store.js';
 import type { ReplicatedLog } from '../../paxos/replicated_log.js';
 import type { Init, PartitionCommand, QueueTarget } from '../../protocol/messages.js';
 import { checkArgument, QueueError } from '../../protocol/queues/errors.js';
+import { SettleAction } from '../../protocol/queues/methods.js';
 import { RetCode } from '../../protocol/ret_code.js';
 import { GroupClock } from '../../replica/group_clock.js';
 import { checkMaster, proposalRefusal, type Refusal, refusal } from '../../replica/leadership/mastership.js';
@@ -40,7 +42,22 @@ export interface NamedQueuesOptions {
   readonly garbage_bytes_min?: number;
   /** Whether the disks of a Paxos group have space for new messages. */
   readonly hasSpace: (paxos_group: number) => boolean;
-  /** Whether a write of this size fits, if necessary in the reserve of a full disk. */
+  /**
+   * Whether a write of this size fits although it may never free space, as a lease or a nack.
+   * @default always true
+   */
+  readonly admitWork?: (paxos_group: number, bytes: number) => boolean;
+  /**
+   * Reads a part of a Paxos value without verifying it, or resolves to null.
+   * @default whole values are read
+   */
+  readonly readPart?: (
+    paxos_group: number,
+    instance: number,
+    offset: number,
+    bytes: number,
+  ) => Promise<Uint8Array | null>;
+  /** Whether carrying this many bytes forward fits, if necessary in the reserve of a full disk. */
   readonly admitReserve: (paxos_group: number, bytes: number) => boolean;
   /** Makes the next checkpoint of a Paxos group free all of the log that is not needed. */
   readonly compact: (paxos_group: number) => void;
@@ -160,10 +177,24 @@ export class QueueContext {
     this.#acks[paxos_group]?.flush();
     if (operation === 'send') this.#acks[paxos_group]?.noteSend();
     const stamp = { stamped_by: this.#process_id, ...this.now(paxos_group) };
-    const command = encodePartitionCommand(stamp, { queue_uid, queue_id, group_id, [operation]: fields });
+    const content: Init<PartitionCommand> = { queue_uid, queue_id, group_id, [operation]: fields };
+    const command = encodePartitionCommand(stamp, content);
+    if (!this.options.hasSpace(paxos_group)) this.#checkRoom(paxos_group, content, sizeOf(command));
     const result = await this.propose(paxos_group, command);
     if (result instanceof QueueError) throw result;
     return result as PartitionResults[Operation];
+  }
+
+  /** Throws QueueError if a full disk cannot spare the space for a command. */
+  #checkRoom(paxos_group: number, command: Init<PartitionCommand>, bytes: number): void {
+    const { admitWork, admitReserve } = this.options;
+    if (freesSpace(command) || admitWork === undefined || admitWork(paxos_group, bytes)) return;
+    // Handlers that are running may keep their leases a while longer than new ones are granted.
+    const action = command.settle?.settlement?.action;
+    const is_finishing = action === SettleAction.EXTEND || action === SettleAction.RELEASE;
+    if ((is_finishing || command.carry !== undefined) && admitReserve(paxos_group, bytes)) return;
+    const problem = 'the disks of the store are full, and the remaining space is kept for purging and deleting';
+    throw new QueueError('store_full', `${problem}: free some space, or purge a queue`);
   }
 
   /** Like `apply`, for an ack that no message waits for. It may be proposed a few milliseconds later. */
@@ -191,6 +222,13 @@ export class QueueContext {
       );
     }
   }
+}
+
+/** Whether a command can remove messages. An install can delete a group, and a tick with a size limit trims history. */
+function freesSpace({ install, close, purge, cancel, settle, dead_letters, tick }: Init<PartitionCommand>): boolean {
+  if (settle !== undefined) return settle.settlement?.action === SettleAction.ACK;
+  if (dead_letters !== undefined) return dead_letters.redrive !== true;
+  return (install ?? close ?? purge ?? cancel ?? tick?.history_bytes_max) !== undefined;
 }
 
 /** The target of a command for a partition. */

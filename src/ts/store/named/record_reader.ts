@@ -6,16 +6,20 @@ import type { RecordLocation } from './leases/message_ref.js';
 
 /** Maximum number of disk reads that one request has in flight. */
 const READS_MAX = 8;
-/** Workers that drain a backlog read the same Paxos value many times, so this many bytes of values stay in memory. */
-const CACHE_BYTES_MAX = 4 * 1024 * 1024;
-const CACHE_VALUES_MAX = 256;
+/** Records of one Paxos value share a read if at most this many bytes lie between them. */
+const GAP_BYTES_MAX = 4 * 1024;
 
-/** Reads the records of messages from the log. */
+/** A range of a Paxos value, with the wanted records in it and their indexes in the request. */
+interface Span {
+  readonly instance: number;
+  readonly start: number;
+  end: number;
+  readonly records: [index: number, location: RecordLocation][];
+}
+
+/** Reads the records of messages from the log. It reads only the records, however large their Paxos values are. */
 export class RecordReader {
   readonly #context: QueueContext;
-  /** The values last read from disk, oldest first, by "Paxos group:instance". */
-  readonly #cache = new Map<string, Uint8Array>();
-  #cached_bytes = 0;
 
   constructor(context: QueueContext) {
     this.#context = context;
@@ -27,39 +31,39 @@ export class RecordReader {
    */
   async read(queue_id: number, locations: readonly RecordLocation[]): Promise<Uint8Array[]> {
     const paxos_group = this.#context.paxosGroupOf({ queue_id });
-    const by_instance = new Map<number, [index: number, location: RecordLocation][]>();
-    for (const entry of locations.entries()) {
-      const entries = by_instance.get(entry[1].instance);
-      if (entries === undefined) by_instance.set(entry[1].instance, [entry]);
-      else entries.push(entry);
-    }
     const records = new Array<Uint8Array>(locations.length);
-    const pending = by_instance.entries();
+    const spans = spansOf(locations);
+    const pending = spans.values();
     const work = async (): Promise<void> => {
-      for (const [instance, entries] of pending) {
-        const value = await this.#value(paxos_group, instance);
-        const view = viewOf(value);
-        for (const [index, location] of entries) {
-          const { offset, length, checksum } = location;
-          const found = offset + length > value.length ? 0 : itemChecksum(view, offset, offset + length);
-          if (found !== checksum) throw this.#mismatch(queue_id, location, found);
-          // A view would keep a much larger value in memory until the reply is sent.
-          const record = value.subarray(offset, offset + length);
-          records[index] = by_instance.size > READS_MAX ? Buffer.from(record) : record;
-        }
+      for (const span of pending) {
+        const part = await this.#part(paxos_group, span);
+        if (part !== null && extract(span, part, records) === null) continue;
+        // The entry may not be on the local disk yet. If it is damaged, reading all of it starts the repair.
+        const value = await this.#value(paxos_group, span.instance);
+        const bytes = value.subarray(span.start, span.end);
+        // A view would keep a much larger value in memory until the reply is sent.
+        const mismatch = extract(span, spans.length > READS_MAX ? Buffer.from(bytes) : bytes, records);
+        if (mismatch !== null) throw this.#mismatch(queue_id, ...mismatch);
       }
     };
-    await Promise.all(Array.from({ length: Math.min(READS_MAX, by_instance.size) }, work));
+    await Promise.all(Array.from({ length: Math.min(READS_MAX, spans.length) }, work));
     return records;
+  }
+
+  async #part(paxos_group: number, { instance, start, end }: Span): Promise<Uint8Array | null> {
+    try {
+      return (await this.#context.options.readPart?.(paxos_group, instance, start, end - start)) ?? null;
+    } catch (error) {
+      if (error instanceof PhxError) return null;
+      throw error;
+    }
   }
 
   async #value(paxos_group: number, instance: number): Promise<Uint8Array> {
     const { log, machine, logger, transferLeadership } = this.#context.options;
-    const key = `${paxos_group}:${instance}`;
-    const found = this.#cache.get(key) ?? log.value(paxos_group, instance);
-    if (found instanceof Uint8Array) return found;
+    const found = log.value(paxos_group, instance);
     try {
-      return this.#remember(key, await found);
+      return await found;
     } catch (error) {
       if (!(error instanceof PhxError)) throw error;
       // The log may have been truncated since the message was carried forward or settled, which is no damage.
@@ -71,22 +75,37 @@ export class RecordReader {
     }
   }
 
-  #remember(key: string, value: Uint8Array): Uint8Array {
-    if (this.#cache.has(key)) return value;
-    this.#cache.set(key, value);
-    this.#cached_bytes += value.length;
-    for (const [oldest, { length }] of this.#cache) {
-      if (this.#cached_bytes <= CACHE_BYTES_MAX && this.#cache.size <= CACHE_VALUES_MAX) break;
-      this.#cache.delete(oldest);
-      this.#cached_bytes -= length;
-    }
-    return value;
-  }
-
   #mismatch(queue_id: number, { instance, checksum }: RecordLocation, found: number): QueueError {
     const digests = { expected: { items: 1, a: checksum, b: 0 }, found: { items: 1, a: found, b: 0 } };
     const range = { from_cursor: instance - 1, through_cursor: instance };
     this.#context.options.findings.add({ kind: 'index', queue_id, consumer_group: null, ...range, ...digests });
     return new QueueError('unavailable', 'a message in the log differs from the one that was sent');
   }
+}
+
+function spansOf(locations: readonly RecordLocation[]): Span[] {
+  const sorted = [...locations.entries()].sort(([, a], [, b]) => a.instance - b.instance || a.offset - b.offset);
+  const spans: Span[] = [];
+  for (const record of sorted) {
+    const { instance, offset, length } = record[1];
+    const span = spans.at(-1);
+    if (span?.instance === instance && offset - span.end <= GAP_BYTES_MAX) {
+      span.end = Math.max(span.end, offset + length);
+      span.records.push(record);
+    } else spans.push({ instance, start: offset, end: offset + length, records: [record] });
+  }
+  return spans;
+}
+
+/** Puts the records of a span into `records`. Returns the first record whose checksum differs, or null. */
+function extract(span: Span, bytes: Uint8Array, records: Uint8Array[]): [RecordLocation, found: number] | null {
+  const view = viewOf(bytes);
+  for (const [index, location] of span.records) {
+    const start = location.offset - span.start;
+    const end = start + location.length;
+    const found = end > bytes.length ? 0 : itemChecksum(view, start, end);
+    if (found !== location.checksum) return [location, found];
+    records[index] = bytes.subarray(start, end);
+  }
+  return null;
 }

@@ -121,6 +121,11 @@ export class AppendQueue {
     return !this.sealed && this.offset + bytes + RECORD_HEADER_BYTES <= this.segment_bytes;
   }
 
+  /** How many more bytes of records fit into the current segment. */
+  get tail_bytes(): number {
+    return this.sealed ? 0 : Math.max(0, this.segment_bytes - this.offset - RECORD_HEADER_BYTES);
+  }
+
   /** Adds the keys of all queued records to `keys`. */
   addKeysTo(keys: RecordKeys): void {
     for (const batch of this.batches) keys.addBatch(batch);

@@ -40,6 +40,16 @@ export class EntryReader {
     return this.readLocated(group, this.contents.entries.range(group, from, through, bytes_max));
   }
 
+  /** Implements `LogEngine.readPart`. */
+  async readPart(group: number, instance: number, offset: number, bytes: number): Promise<Uint8Array | null> {
+    const location = this.contents.entries.get(group, instance);
+    if (location === null || offset + bytes > location.body_bytes) return null;
+    const part = Buffer.allocUnsafeSlow(bytes);
+    const start = location.offset + RECORD_HEADER_BYTES + offset;
+    await this.withPinned([location], () => readInto(part, this.contents.segment(location.segment), start, group));
+    return part;
+  }
+
   /** Resolves when no read is in flight. The caller must not start new reads. */
   async whenIdle(): Promise<void> {
     if (this.reads === 0) return;
@@ -48,8 +58,15 @@ export class EntryReader {
     });
   }
 
-  private async readLocated(group: number, located: readonly LocatedEntry[]): Promise<LogEntry[]> {
-    // Pin all segments first, so that a truncation during the reads cannot remove one of the files.
+  private readLocated(group: number, located: readonly LocatedEntry[]): Promise<LogEntry[]> {
+    return this.withPinned(located, (segments) => this.readRuns(group, segments, runsOf(located)));
+  }
+
+  /** Pins the segments of some entries while `read` runs, so that a truncation cannot remove one of the files. */
+  private async withPinned<Result>(
+    located: readonly Location[],
+    read: (segments: ReadonlyMap<number, Segment>) => Promise<Result>,
+  ): Promise<Result> {
     const segments = new Map<number, Segment>();
     for (const { segment } of located) {
       if (!segments.has(segment)) segments.set(segment, this.contents.segment(segment));
@@ -57,7 +74,7 @@ export class EntryReader {
     for (const segment of segments.values()) segment.readers++;
     this.reads++;
     try {
-      return await this.readRuns(group, segments, runsOf(located));
+      return await read(segments);
     } finally {
       for (const segment of segments.values()) {
         segment.readers--;
@@ -100,11 +117,7 @@ export class EntryReader {
   ): Promise<LogEntry[]> {
     const segment = segments.get(run.segment);
     assert(segment !== undefined, 'the segments of all entries were looked up');
-    const filled = await segment.file.read(bytes, run.start).catch((cause: unknown) => {
-      const what = `cannot read segment ${run.segment} of the log (group ${group})`;
-      throw new PhxError(isLackOfDescriptors(cause) ? 'LOG_IO' : 'LOG_CORRUPT', what, { cause });
-    });
-    bytes.fill(0, filled);
+    await readInto(bytes, segment, run.start, group);
     return run.entries.map((entry) => {
       const body = this.checkedBody(bytes, entry.offset - run.start, entry, group, entry.instance);
       return { instance: entry.instance, body };
@@ -127,6 +140,15 @@ export class EntryReader {
     const where = `segment ${location.segment}, offset ${location.offset}`;
     throw new PhxError('LOG_CORRUPT', `entry ${instance} of group ${group} is damaged (${where})`);
   }
+}
+
+/** Fills `bytes` from an offset of a segment, and with zeros beyond the end of the file. */
+async function readInto(bytes: Buffer, { id, file }: Segment, start: number, group: number): Promise<void> {
+  const filled = await file.read(bytes, start).catch((cause: unknown) => {
+    const what = `cannot read segment ${id} of the log (group ${group})`;
+    throw new PhxError(isLackOfDescriptors(cause) ? 'LOG_IO' : 'LOG_CORRUPT', what, { cause });
+  });
+  bytes.fill(0, filled);
 }
 
 /** Entries that are fetched by one read of `segment` from `start` to `end`. */

@@ -14,6 +14,8 @@ const CARRY_RECORDS_MAX = 1_000;
 const CARRY_BYTES_MAX = MIB / 2;
 /** The rate at which a store carries records forward, shared equally by the Paxos groups that do so. */
 const CARRY_BYTES_PER_MS = (16 * MIB) / 1_000;
+/** The most that a CARRY command writes for a record besides the record itself. */
+const CARRY_OVERHEAD_BYTES = 32;
 /** The default of the option `garbage_bytes_min`. */
 const GARBAGE_BYTES_MIN = 8 * MIB;
 
@@ -90,15 +92,18 @@ export class Compactor {
    * of its records plus some slack, so that carrying forward writes less than the traffic that causes it.
    */
   #carryBefore(paxos_group: number, timeline: Timeline, first_record: number): number {
-    const { view, log, hasSpace } = this.#context.options;
+    const { view, log, hasSpace, admitWork } = this.#context.options;
     const stored = new MessageSum();
     for (const partition of this.#context.state(paxos_group).values()) {
       for (const { refs } of partition.tables()) stored.merge(refs.sum);
     }
     const has_space = hasSpace(paxos_group);
     const slack_bytes = Math.max(this.#garbage_bytes_min, has_space ? view().history_bytes_max / log.groups : 0);
-    if (timeline.bytesFrom(first_record) <= 2 * logBytes(stored) + slack_bytes) return 0;
-    const before = timeline.firstOfNewest(logBytes(stored) + slack_bytes / 2);
+    // Once a full disk refuses leases, only the space of earlier leases and nacks can let the workers continue.
+    const is_stalled = !has_space && admitWork?.(paxos_group, CARRY_BYTES_MAX) === false;
+    const live_bytes = is_stalled ? stored.bytes + stored.count * CARRY_OVERHEAD_BYTES : logBytes(stored);
+    if (timeline.bytesFrom(first_record) <= (is_stalled ? 1 : 2) * live_bytes + slack_bytes) return 0;
+    const before = timeline.firstOfNewest(live_bytes + slack_bytes / 2);
     // The reserve of a full disk may not hold all of those records, so they are moved in steps that each free some log.
     return has_space ? before : Math.min(before, timeline.instanceAfter(first_record, this.#garbage_bytes_min));
   }

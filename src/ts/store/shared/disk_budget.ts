@@ -1,0 +1,159 @@
+/**
+ * Divides the room on a full disk among the kinds of writes (docs/internals/checkpoints.md). Each kind stops at its own
+ * floor, which leaves space for the writes that free the disk. From the highest floor to the lowest:
+ *
+ * 1. New messages stop when the log has only its reserve left.
+ * 2. Writes that may never free anything, such as leases, nacks and retries, stop at the work floor.
+ * 3. Carrying records forward stops where the next checkpoint would no longer fit.
+ * 4. Checkpoints leave a margin (replica/wal/disk_reserve.ts), which acks, purges and deletions may use up.
+ */
+import { decodeRecord, payloadBytes, SLOT_CHECKPOINT } from '../../paxos/checkpoint/format.js';
+import type { LogEngine, LogReserve } from '../../wal/engine.js';
+import { SEGMENT_BYTES_DEFAULT as SEGMENT_BYTES } from '../../wal/format/format.js';
+import type { Timeline } from './timeline.js';
+
+const MIB = 1024 * 1024;
+/** The room that only acks, purges, deletions and checkpoints may use. */
+const ESSENTIAL_BYTES = 8 * MIB;
+/** The least room for carrying records forward between two checkpoints. */
+const CARRY_BYTES_MIN = 8 * MIB;
+/** The least room for work when a disk becomes full. */
+const WORK_BYTES_MIN = 12 * MIB;
+/** A checkpoint on a full disk must free at least this much. */
+const GAIN_BYTES_MIN = MIB;
+
+/** What the budget needs to know about a Paxos group. */
+export interface GroupSizes {
+  /** An upper estimate of the size of the group's next checkpoint. */
+  readonly state_bytes: number;
+  readonly timeline: Timeline;
+  /** The oldest instance that the group needs. It is read only while a disk is full. */
+  readonly firstNeeded: () => number;
+}
+
+/** Dependencies of a {@link DiskBudget}. */
+export interface DiskBudgetOptions {
+  readonly log: Pick<LogEngine, 'low_on_space' | 'tail_bytes' | 'stats' | 'state'>;
+  readonly reserve: Pick<LogReserve, 'room_bytes' | 'keep'>;
+  readonly groups: number;
+  readonly sizesOf: (group: number) => GroupSizes;
+  /** Whether the disks have space for new messages in a Paxos group. */
+  readonly hasSpace: (group: number) => boolean;
+  /** Writes a checkpoint of a Paxos group soon. */
+  readonly compact: (group: number) => void;
+}
+
+/** A period in which some Paxos group has no space for new messages. */
+interface Shortage {
+  /** The size of the local log when the period began. */
+  readonly log_bytes: number;
+  /** The most room during the period. */
+  peak_bytes: number;
+}
+
+/** The sizes of a Paxos group when the budget last asked for its checkpoint. */
+interface Compaction {
+  readonly obsolete_bytes: number;
+  readonly state_bytes: number;
+}
+
+/** Sizes the log's reserve from the replicated state, and decides which writes a full disk still accepts. */
+export class DiskBudget {
+  readonly #options: DiskBudgetOptions;
+  /** A checkpoint from a peer replaces the timeline of a Paxos group, and with it these sizes. */
+  readonly #compactions = new WeakMap<Timeline, Compaction>();
+  #shortage: Shortage | null = null;
+  /** The room that the next checkpoints need, the room for carrying records forward, and the whole reserve. */
+  #checkpoint_bytes = 0;
+  #carry_bytes = 0;
+  #reserve_bytes = 0;
+
+  constructor(options: DiskBudgetOptions) {
+    this.#options = options;
+    this.#resize(this.#groupSizes());
+  }
+
+  /** Resizes the reserve, and asks for the checkpoints that relieve a full disk. Call it every second. */
+  watch(): void {
+    const groups = this.#groupSizes();
+    this.#resize(groups);
+    if (groups.every((_, group) => this.#options.hasSpace(group))) {
+      this.#shortage = null;
+      return;
+    }
+    const is_urgent = this.#workRoom() < MIB;
+    for (const [group, sizes] of groups.entries()) this.#compactIfUseful(group, sizes, is_urgent);
+  }
+
+  /** Whether a write of this size may be proposed although it may never free any space. */
+  admitsWork(group: number, bytes: number): boolean {
+    return this.#options.hasSpace(group) || this.#workRoom() >= bytes;
+  }
+
+  /** Whether a write of this size may be proposed that lets the next checkpoint free space. */
+  admitsCarry(group: number, bytes: number): boolean {
+    return this.#options.hasSpace(group) || this.#workRoom(this.#carry_bytes) >= bytes;
+  }
+
+  #groupSizes(): GroupSizes[] {
+    const { groups, sizesOf } = this.#options;
+    return Array.from({ length: groups }, (_, group) => sizesOf(group));
+  }
+
+  #resize(groups: readonly GroupSizes[]): void {
+    let [total_bytes, largest_bytes, growth_bytes] = [0, 0, 0];
+    for (const [group, { state_bytes }] of groups.entries()) {
+      total_bytes += state_bytes;
+      largest_bytes = Math.max(largest_bytes, state_bytes);
+      growth_bytes += Math.max(0, state_bytes - this.#lastCheckpointBytes(group));
+    }
+    // Checkpoints are written one at a time, and each frees its predecessor, except for segments that the predecessor
+    // shares with other records. A checkpoint that is larger than its predecessor keeps the difference for good.
+    this.#checkpoint_bytes = largest_bytes + growth_bytes + Math.min(largest_bytes, SEGMENT_BYTES);
+    this.#carry_bytes = Math.max(CARRY_BYTES_MIN, largest_bytes / 2);
+    // A message that is leased and acknowledged in a batch writes less to the log than it takes in the state.
+    const work_bytes = WORK_BYTES_MIN + total_bytes;
+    this.#reserve_bytes = ESSENTIAL_BYTES + this.#checkpoint_bytes + this.#carry_bytes + work_bytes;
+    this.#options.reserve.keep(this.#reserve_bytes);
+  }
+
+  /** The room above the work floor, after lowering that floor by `extra_bytes`. */
+  #workRoom(extra_bytes = 0): number {
+    const { log, reserve } = this.#options;
+    this.#shortage ??= { log_bytes: this.#logBytes(), peak_bytes: 0 };
+    const shortage = this.#shortage;
+    let { room_bytes } = reserve;
+    if (!log.low_on_space) {
+      // The full disks are those of other replicas. They had their reserve left, and have since written the same log.
+      const growth_bytes = this.#logBytes() - shortage.log_bytes;
+      room_bytes = Math.min(room_bytes, Math.max(this.#reserve_bytes, SEGMENT_BYTES) - growth_bytes);
+    }
+    shortage.peak_bytes = Math.max(shortage.peak_bytes, room_bytes);
+    // A disk that never had space for the whole reserve still allows some work.
+    const wanted_bytes = ESSENTIAL_BYTES + this.#checkpoint_bytes + this.#carry_bytes;
+    const floor_bytes = Math.min(wanted_bytes, shortage.peak_bytes - WORK_BYTES_MIN);
+    return room_bytes - Math.max(ESSENTIAL_BYTES, floor_bytes - extra_bytes);
+  }
+
+  /** A large checkpoint is written rarely, because each leaves unused space in the segments at its ends. */
+  #compactIfUseful(group: number, { state_bytes, timeline, firstNeeded }: GroupSizes, is_urgent: boolean): void {
+    const obsolete_bytes = timeline.bytes - timeline.bytesFrom(firstNeeded());
+    const last = this.#compactions.get(timeline);
+    const replaced_bytes = Math.min(this.#lastCheckpointBytes(group), last?.state_bytes ?? Number.POSITIVE_INFINITY);
+    const gain_bytes = obsolete_bytes - (last?.obsolete_bytes ?? 0) + Math.max(0, replaced_bytes - state_bytes);
+    const share_bytes = Math.max(state_bytes / (is_urgent ? 4 : 1), Math.min(8 * state_bytes, CARRY_BYTES_MIN / 2));
+    if (gain_bytes < Math.max(GAIN_BYTES_MIN, share_bytes)) return;
+    this.#compactions.set(timeline, { obsolete_bytes, state_bytes });
+    this.#options.compact(group);
+  }
+
+  #lastCheckpointBytes(group: number): number {
+    const record = this.#options.log.state(group, SLOT_CHECKPOINT);
+    return record === null ? 0 : payloadBytes(decodeRecord(record));
+  }
+
+  #logBytes(): number {
+    const { log } = this.#options;
+    return log.stats().segments * SEGMENT_BYTES - log.tail_bytes;
+  }
+}

@@ -1,0 +1,129 @@
+/** A real node whose disk is full must get out of that state without more space and without a restart. */
+import { spawnSync } from 'node:child_process';
+import { appendFileSync } from 'node:fs';
+import { setTimeout as delay } from 'node:timers/promises';
+import test, { type ExecutionContext } from 'ava';
+import { freePorts } from '../../harness/free_ports.js';
+import { isDiskFull } from '../../src/ts/common/disk.js';
+import { SILENT_LOGGER } from '../../src/ts/common/logger.js';
+import { connect } from '../../src/ts/sdk/client.js';
+import { PHXQUEUE, Run, scratchFolder } from '../cli/phxqueue/fixture.js';
+import { send } from '../gateway/auth/fixture.js';
+import { fullTest } from '../support/tiers.js';
+import { TEST_TIMEOUT_MS, until } from '../support/waiting.js';
+
+const MIB = 1024 * 1024;
+const BATCH = 1_000;
+const FILLER = Buffer.alloc(MIB);
+const CAN_MOUNT = spawnSync('unshare', ['-rm', 'mount', '-t', 'tmpfs', 'none', '/tmp']).status === 0;
+const SMALL = { messages: 40_000, disk_mib: 256, failing_ms: 1_000 };
+const LARGE = { messages: 2_000_000, disk_mib: 1_536, failing_ms: 60_000 };
+
+/** Starts a node with a backlog of small messages in `orders`. Another program then takes every free byte of its disk. */
+async function startFull(t: ExecutionContext, { messages, disk_mib }: typeof SMALL) {
+  t.timeout(20 * TEST_TIMEOUT_MS);
+  const [port] = await freePorts(1);
+  const [url, disk] = [`http://127.0.0.1:${port}`, scratchFolder(t)];
+  // The small file system exists only in the node's own mount namespace.
+  const script = `mount -t tmpfs -o size=${disk_mib}m none "$1" && exec "$0" serve --data "$1/data" --listen "$2"`;
+  const node = new Run('unshare', ['-rm', 'sh', '-c', script, PHXQUEUE, disk, `127.0.0.1:${port}`]);
+  t.teardown(async () => {
+    node.child.kill('SIGKILL');
+    await node.ended();
+  });
+  await node.prints('"msg":"ready"');
+  const call = (line: string, json?: unknown) => send(url, line, {}, json);
+  const sendTo = async (queue: string, count: number, body: string): Promise<string> =>
+    (await call(`POST /v1/queues/${queue}/messages`, { messages: Array(count).fill({ body }) })).text;
+  await call('PUT /v1/queues/orders', { max_attempts: 0, backoff_min_ms: 1, backoff_max_ms: 1, lease_ms: 10_000 });
+  await call('PUT /v1/queues/kept');
+  await sendTo('kept', 1, 'kept');
+  const client = await connect(url, { timeoutMs: TEST_TIMEOUT_MS, logger: SILENT_LOGGER });
+  t.teardown(() => client.close({ timeoutMs: 0 }));
+  const queue = client.queue('orders');
+  for (let sent = 0; sent < messages; sent += BATCH) await queue.sendBatch(Array(BATCH).fill({ body: 'x'.repeat(98) }));
+  // The node sizes its reserve once a second.
+  await delay(3_000);
+  const fill = (): void => {
+    try {
+      for (let mib = 0; mib < disk_mib; mib += 1) appendFileSync(`/proc/${node.child.pid}/root${disk}/filler`, FILLER);
+    } catch (error) {
+      if (!isDiskFull(error)) throw error;
+    }
+  };
+  fill();
+  await call('PUT /v1/queues/large');
+  await until('sends are refused', async () => (await sendTo('large', 1, 'x'.repeat(1e6))).includes('store_full'), 0);
+  t.regex((await call('GET /v1/cluster')).body.health.reason, /disks are full/);
+  const open = async (): Promise<number> => {
+    const [{ ready, in_flight, delayed }] = (await call('GET /v1/queues/orders')).body.groups;
+    return ready + in_flight + delayed;
+  };
+  return {
+    call,
+    open,
+    /** Runs workers that reject every message with a long reason. */
+    async fail(duration_ms: number): Promise<void> {
+      const reject = (): never => {
+        throw new Error('the payment provider is down. '.repeat(40));
+      };
+      const worker = queue.work(reject, { concurrency: 500, onError() {} });
+      await delay(duration_ms);
+      await worker.close({ timeoutMs: 0 });
+    },
+    /** Runs healthy workers until they have handled every message. */
+    async drain(): Promise<void> {
+      const handled = new Set<string>();
+      for (let count = 0; count < 4; count += 1) {
+        queue.work(({ id }) => void handled.add(id), { concurrency: 500, onError() {} });
+      }
+      for (let before = 0; before < messages; before = handled.size) {
+        await until(`more than ${before} messages are handled`, () => handled.size > before, 200);
+      }
+      await until('every message is acknowledged', async () => (await open()) === 0, 200);
+    },
+    async assertRecovered(): Promise<void> {
+      await call('DELETE /v1/queues/large');
+      const isHealthy = async (): Promise<boolean> => (await call('GET /v1/cluster')).body.health.status === 'healthy';
+      await until('the node is healthy', isHealthy, 200);
+      t.is((await call('GET /readyz')).status, 200);
+      t.notRegex(await sendTo('orders', 1, 'again'), /store_full/);
+      t.like((await call('POST /v1/queues/kept/receive', {})).body.messages, [{ body: 'kept' }]);
+    },
+  };
+}
+
+for (const size of [SMALL, LARGE]) {
+  const declare = CAN_MOUNT ? (size === LARGE ? fullTest : test.serial) : test.serial.skip;
+  const backlog = `a full disk with ${size.messages.toLocaleString('en')} small messages`;
+
+  declare(`healthy workers drain ${backlog}`, async (t) => {
+    const node = await startFull(t, size);
+    await node.drain();
+    await node.assertRecovered();
+  });
+
+  declare(`${backlog} can be purged after workers have failed`, async (t) => {
+    const node = await startFull(t, size);
+    await node.fail(size.failing_ms);
+    t.is((await node.call('POST /v1/queues/orders/groups/default/purge', {})).status, 200);
+    t.is(await node.open(), 0);
+    await node.assertRecovered();
+  });
+}
+
+(CAN_MOUNT ? fullTest : test.serial.skip)(
+  'healthy workers drain a full disk on which failing workers were stopped',
+  async (t) => {
+    const node = await startFull(t, { ...LARGE, messages: 300_000, disk_mib: 512 });
+    const receive = async () => (await node.call('POST /v1/queues/orders/receive', { max: 1 })).text;
+    let is_refused = false;
+    for (let round = 0; round < 300 && !is_refused; round += 1) {
+      await node.fail(2_000);
+      is_refused = (await receive()).includes('store_full');
+    }
+    t.true(is_refused);
+    await node.drain();
+    await node.assertRecovered();
+  },
+);
