@@ -11,7 +11,7 @@ const FILE_BYTES_MAX = 4_096;
  * Returns the text of a file, or null if it does not exist. Rejects unless the file belongs to this user alone, because
  * another user who can write to its folder could have planted it.
  */
-export async function readPrivateFile(path: string): Promise<string | null> {
+export async function readPrivateFile(path: string, bytes_max: number = FILE_BYTES_MAX): Promise<string | null> {
   const flags = constants.O_RDONLY | constants.O_NOFOLLOW | constants.O_NONBLOCK;
   const file = await open(path, flags).catch((error: unknown) =>
     systemCode(error) === 'ENOENT' ? null : Promise.reject(error),
@@ -20,7 +20,7 @@ export async function readPrivateFile(path: string): Promise<string | null> {
   try {
     const found = await file.stat();
     const is_private = found.uid === process.getuid?.() && (found.mode & 0o007) === 0 && found.nlink === 1;
-    if (found.isFile() && is_private && found.size <= FILE_BYTES_MAX) return await file.readFile('utf8');
+    if (found.isFile() && is_private && found.size <= bytes_max) return await file.readFile('utf8');
     throw new PhxError('CONFIG', `${path} is not a small file that is private to this user: delete it`);
   } finally {
     await file.close();

@@ -74,15 +74,16 @@ test.serial("a key's request rate limits only that key", async (t) => {
   t.is((await api.admin('GET /v1/queues/a')).sent, 2);
 });
 
-test.serial('a gateway with stale keys answers 503 until it has refreshed them', async (t) => {
+test.serial('a gateway with stale keys answers 503, except for the status, until it has refreshed them', async (t) => {
   const api = await addKeyedGateway(t, await startStore(t));
   const { reply } = await startPoll(api, ADMIN, 'a');
   await api.store.haltAll();
   api.clock.ahead_ms = KEYS_STALE_MS;
-  const paths = ['/v1/whoami', '/v1/queues', '/v1/cluster', '/v1/stats', '/metrics', '/readyz'];
+  const paths = ['/v1/whoami', '/v1/queues', '/v1/stats', '/metrics', '/readyz'];
   const replies = await Promise.all([reply, ...paths.map((path) => api.call(ADMIN, `GET ${path}`))]);
   t.deepEqual(new Set(replies.map(({ status }) => status)), new Set([503]));
   t.is((await api.call(null, 'GET /healthz')).status, 200);
+  t.like(await api.call(ADMIN, 'GET /v1/cluster'), { status: 200, body: { health: { status: 'unavailable' } } });
   await until('the log line', () => api.lines.some((line) => line.includes('cannot refresh the API keys')));
 
   await api.store.startAll();

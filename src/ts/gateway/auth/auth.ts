@@ -3,6 +3,7 @@
  * request, checks its rights, and interrupts the request if its key stops being valid.
  */
 import { timingSafeEqual } from 'node:crypto';
+import { setTimeout as delay } from 'node:timers/promises';
 import type { FastifyReply, FastifyRequest } from 'fastify';
 import type { Logger } from '../../common/logger.js';
 import { TokenBucket } from '../../common/token_bucket.js';
@@ -17,10 +18,15 @@ import type { Exchange } from '../api/traffic.js';
 import { AuditLog } from './audit.js';
 import { callerOf, KeyCaller } from './caller.js';
 import type { ClusterKeys } from './cluster_keys.js';
+import { LastKeys } from './last_keys.js';
 import { foreignPageProblem } from './origin.js';
 
 const BEARER = /^Bearer +(\S+)$/i;
 const UNKNOWN_KEY = 'this cluster does not know the API key';
+/** The routes that describe only the nodes. A key that was revoked behind a partition learns nothing about queues. */
+const STATUS_ROUTES: ReadonlySet<string> = new Set(['getCluster', 'listMembers']);
+/** How long a gateway that has just started waits for the current keys before it relies on the remembered ones. */
+const FIRST_KEYS_MS = 1_000;
 
 /** The key that a request claims to have. */
 export interface Credential {
@@ -42,6 +48,7 @@ export interface Action {
 /** Checks the requests of one gateway. */
 export class Auth {
   readonly keys: ClusterKeys;
+  readonly last_keys: LastKeys;
   readonly #audit: AuditLog;
   /** By key id. */
   readonly #buckets = new Map<string, TokenBucket>();
@@ -50,7 +57,9 @@ export class Auth {
   constructor(keys: ClusterKeys, logger: Logger) {
     this.keys = keys;
     this.#audit = new AuditLog(logger, (text) => keys.cache.get(keyIdOf(digestOf(text))) !== undefined);
+    this.last_keys = new LastKeys(keys.cache, logger);
     keys.cache.onWatched = () => {
+      void this.last_keys.update();
       for (const [exchange, caller] of this.#running) if (this.#refusalOf(caller) !== null) exchange.interrupt();
       for (const id of this.#buckets.keys()) if (keys.cache.get(id)?.revoked_at_ms !== 0) this.#buckets.delete(id);
     };
@@ -142,7 +151,14 @@ export class Auth {
     readCredential: (request: FastifyRequest) => Credential,
   ): Promise<void> {
     const { keys } = this;
-    if (!keys.cache.is_fresh && !this.#toleratesStaleKeys(caller)) await keys.cache.refresh();
+    if (!keys.cache.is_fresh) {
+      if (!this.#toleratesStaleKeys(caller) && !this.#wasMonitor(caller)) await keys.cache.refresh();
+      else if (!keys.cache.was_confirmed) {
+        await Promise.race([keys.cache.refresh().catch(() => undefined), delay(FIRST_KEYS_MS)]);
+      }
+      caller.was_monitor = !keys.cache.is_fresh && this.#wasMonitor(caller);
+      if (caller.was_monitor) return;
+    }
     if (!keys.are_required) {
       const problem = foreignPageProblem(caller.request.headers);
       if (problem !== null) throw new ApiError('forbidden', problem);
@@ -163,11 +179,17 @@ export class Auth {
 
   /** Operators need the status and the metrics most when the catalog has no master. */
   #toleratesStaleKeys({ is_monitoring }: KeyCaller): boolean {
-    return is_monitoring && this.keys.were_off;
+    return is_monitoring && (this.keys.were_off || (this.last_keys.were_off && !this.keys.are_required));
+  }
+
+  #wasMonitor({ action, request }: KeyCaller): boolean {
+    const secret = BEARER.exec(request.headers.authorization ?? '')?.[1];
+    if (!STATUS_ROUTES.has(action) || secret === undefined) return false;
+    return this.last_keys.mayMonitor(keyIdOf(digestOf(secret)), this.keys.connection.environment.wall_ms());
   }
 
   #refusalOf(caller: KeyCaller): Error | null {
-    return this.#toleratesStaleKeys(caller) ? null : this.keys.refusalOf(caller.key);
+    return caller.was_monitor || this.#toleratesStaleKeys(caller) ? null : this.keys.refusalOf(caller.key);
   }
 
   /** Returns the error. */

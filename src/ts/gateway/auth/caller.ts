@@ -18,6 +18,8 @@ export class KeyCaller implements Caller {
   is_unrestricted = false;
   /** Whether the request only reads the cluster's status, counts or metrics. */
   is_monitoring = false;
+  /** Set if the caller's key could not be checked, but was allowed to monitor when it last could. */
+  was_monitor = false;
   /** The key that the request creates or revokes, or the node that it adds, for its audit line. */
   subject: string | undefined;
 
@@ -28,6 +30,7 @@ export class KeyCaller implements Caller {
   }
 
   get grants(): readonly Grant[] {
+    if (this.was_monitor) return [{ right: 'monitor', queues: '*' }];
     return this.is_unrestricted ? ADMIN_GRANTS : (this.key?.grants ?? []);
   }
 

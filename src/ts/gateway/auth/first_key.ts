@@ -1,5 +1,5 @@
 import { existsSync } from 'node:fs';
-import { rm } from 'node:fs/promises';
+import { readFile, rm } from 'node:fs/promises';
 import type { Environment } from '../../common/environment.js';
 import type { Logger } from '../../common/logger.js';
 import { readPrivateFile, writePrivateFile } from '../../common/private_file.js';
@@ -25,6 +25,11 @@ export interface KeyOptions {
    * one has turned keys on.
    */
   readonly admin_key_file?: string | undefined;
+  /**
+   * The file that lets the gateway report the cluster's status after a restart without a majority.
+   * @default none
+   */
+  readonly last_keys_file?: string | undefined;
   /** @default the real clocks and timers */
   readonly environment?: Environment;
 }
@@ -63,7 +68,7 @@ async function offerRandomKey(context: FirstKeyContext, file: string): Promise<v
   const pending = `${file}.pending`;
   let secret = await readPrivateFile(pending);
   if (secret === null) {
-    if (context.cache.is_enabled) return;
+    if (context.cache.is_enabled) return checkKeyFile(context, file);
     if (existsSync(file)) throw new PhxError('CONFIG', `${file} may hold the key of another cluster: move it away`);
     secret = newSecret();
     await writePrivateFile(pending, secret);
@@ -73,6 +78,13 @@ async function offerRandomKey(context: FirstKeyContext, file: string): Promise<v
     context.logger.info({ file }, 'wrote the admin key');
   } else context.logger.info('another node has written the admin key');
   await rm(pending, { force: true });
+}
+
+/** The file may be absent, because only one node writes it. */
+async function checkKeyFile({ cache, logger }: FirstKeyContext, file: string): Promise<void> {
+  const secret = await readFile(file, 'utf8').catch(() => null);
+  if (secret === null || cache.get(keyIdOf(digestOf(secret.trim()))) !== undefined) return;
+  logger.warn({ file }, 'the file holds no key of this cluster; if it is damaged, run "phxqueue key recover"');
 }
 
 /** Resolves to whether the secret is that of the cluster's first key. */

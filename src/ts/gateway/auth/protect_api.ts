@@ -54,5 +54,6 @@ export function protectApi(port: ApiPort, remedy: string): KeyOptions {
     required: Boolean(!isLoopback(host) || require_keys || behind_tls_proxy || admin_key),
     admin_key,
     admin_key_file: data === undefined ? undefined : join(data, ADMIN_KEY_FILE),
+    last_keys_file: data === undefined ? undefined : join(data, 'status-keys.json'),
   };
 }

@@ -5,13 +5,14 @@ import { errorStack } from '../../errors.js';
 import type { Condition } from '../../ops/admin.js';
 import { tlsMetrics } from '../../ops/tls_metrics.js';
 import { RpcClient } from '../../rpc/client/client.js';
+import type { LastKeys } from '../auth/last_keys.js';
 import { SAMPLE_MS } from '../cluster/history.js';
 import { clusterRoutes } from '../cluster/routes.js';
 import { Sampler } from '../cluster/sampler.js';
 import { sharedCall } from '../cluster/shared_call.js';
 import { statsRoutes } from '../cluster/stats_routes.js';
 import { readCluster } from '../cluster/status.js';
-import { type Gateway, type GatewayOptions, startGateway } from '../gateway.js';
+import { type Gateway, type GatewayOptions, type GatewayPlugin, startGateway } from '../gateway.js';
 import { consoleFiles } from './console_files.js';
 import { type ProbeSources, probeRoutes } from './probe_routes.js';
 import { requestMetrics } from './request_metrics.js';
@@ -46,10 +47,17 @@ export async function startHostedGateway(settings: GatewaySettings, host: Gatewa
     const { status, reason } = (await readStatus()).health;
     return { ok: status !== 'unavailable', reason };
   };
+  let last_keys: LastKeys | undefined;
+  const loadLastKeys: GatewayPlugin = async (_app, _context, auth) => {
+    last_keys = auth.last_keys;
+    if (settings.keys?.last_keys_file !== undefined) await last_keys.open(settings.keys.last_keys_file);
+  };
   const isReady = async (): Promise<Condition> => {
     const condition = await (host.ready ?? isAvailable)();
-    if (!condition.ok || (await gateway.keys.isReady())) return condition;
-    return { ok: false, reason: 'the API keys are not available' };
+    if (!condition.ok) return condition;
+    if (!(await gateway.keys.isReady())) return { ok: false, reason: 'the API keys are not available' };
+    await last_keys?.update();
+    return condition;
   };
   const probes: ProbeSources = {
     health: host.health ?? (async () => ({ ok: true, reason: '' })),
@@ -62,7 +70,7 @@ export async function startHostedGateway(settings: GatewaySettings, host: Gatewa
     pubs,
     logger,
     routes: [...clusterRoutes(stores, readStatus), ...statsRoutes(sampler), ...probeRoutes(probes)],
-    plugins: [requestMetrics(registry), consoleFiles()],
+    plugins: [loadLastKeys, requestMetrics(registry), consoleFiles()],
   });
   const timer = setInterval(() => {
     sampler.sample().catch((error: unknown) => logger.error({ error: errorStack(error) }, 'cannot sample the queues'));
@@ -73,6 +81,7 @@ export async function startHostedGateway(settings: GatewaySettings, host: Gatewa
     async close() {
       clearInterval(timer);
       await gateway.close();
+      await last_keys?.update();
       await client.close();
     },
   };

@@ -8,6 +8,8 @@ import { addClientCommand, type ClientOptions, findCommand } from '../command.js
 import { type Cell, print, printable, printError, printResult, printTable } from '../output.js';
 import { integerParser } from '../values.js';
 
+/** Long enough to pass two frozen nodes. A node that refuses the request keeps doing so until a majority is back. */
+const STATUS_MS_MAX = 15_000;
 const LEVEL_MAX = 1_000;
 const VERDICTS = {
   clean: 'Clean: no node found a difference.',
@@ -43,7 +45,9 @@ export function register(program: Command): void {
 }
 
 async function status(options: ClientOptions): Promise<void> {
-  const reply = await withApi(options, (api) => api.request<ClusterJson>('GET', '/v1/cluster'));
+  const reply = await withApi(options, (api) =>
+    api.request<ClusterJson>('GET', '/v1/cluster', { timeoutMs: STATUS_MS_MAX }),
+  );
   const { health, nodes, stores } = reply;
   printResult(options, reply, () => {
     print(`${health.status}: ${printable(health.reason)}`);
