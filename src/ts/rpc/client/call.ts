@@ -5,6 +5,7 @@ import { type ErrorCode, PhxError } from '../../errors.js';
 import { TransportResult } from '../../protocol/ret_code.js';
 import { ByteCollector } from '../byte_collector.js';
 import { REFUSAL_HEADER, RESULT_HEADER } from '../envelope.js';
+import type { Liveness } from './liveness.js';
 
 /** A server's reply: the return code and the encoded response. */
 export interface RpcReply {
@@ -19,6 +20,9 @@ export interface RpcCallSettings {
   /** Names the call in error messages. */
   readonly name: string;
   readonly timeout_ms: number;
+  /** The interval at which the call checks that its server answers anything at all, or Infinity. */
+  readonly check_ms: number;
+  readonly liveness: Liveness;
   readonly reply_bytes_max: number;
   readonly signal: AbortSignal | undefined;
   readonly resolve: (reply: RpcReply) => void;
@@ -34,6 +38,7 @@ export interface RpcCallSettings {
 export class RpcCall implements Dispatcher.DispatchHandler {
   readonly #settings: RpcCallSettings;
   readonly #timer: NodeJS.Timeout | undefined;
+  #check_timer: NodeJS.Timeout | undefined;
   readonly #onAbort = (): void => this.#fail('ABORTED', 'was aborted');
   #controller: Dispatcher.DispatchController | null = null;
   #settled = false;
@@ -45,6 +50,7 @@ export class RpcCall implements Dispatcher.DispatchHandler {
   constructor(settings: RpcCallSettings) {
     this.#settings = settings;
     this.#timer = startTimer(() => this.#onTimeout(), settings.timeout_ms);
+    if (settings.check_ms < settings.timeout_ms) this.#checkLater();
     settings.signal?.addEventListener('abort', this.#onAbort);
   }
 
@@ -55,6 +61,7 @@ export class RpcCall implements Dispatcher.DispatchHandler {
   }
 
   onResponseStart(controller: Dispatcher.DispatchController, status: number, headers: IncomingHttpHeaders): void {
+    this.#settings.liveness.replies += 1;
     if (status < 200 || this.#settled) return;
     if (status === 403 && headers[REFUSAL_HEADER] !== undefined) {
       this.#fail('RPC_CONNECT', `was refused: ${headers[REFUSAL_HEADER]}`);
@@ -91,6 +98,18 @@ export class RpcCall implements Dispatcher.DispatchHandler {
     this.#settings.onReleased();
   }
 
+  #checkLater(): void {
+    const { check_ms, liveness } = this.#settings;
+    const { replies } = liveness;
+    const check = async (): Promise<void> => {
+      const is_silent = await liveness.isSilentSince(replies);
+      if (this.#settled) return;
+      if (!is_silent) this.#checkLater();
+      else this.#fail(this.#controller === null ? 'RPC_CONNECT' : 'RPC_TIMEOUT', 'was given up: the server is silent');
+    };
+    this.#check_timer = setTimeout(check, check_ms);
+  }
+
   #onTimeout(): void {
     const { timeout_ms } = this.#settings;
     if (this.#controller === null) this.#fail('RPC_CONNECT', `could not be sent within ${timeout_ms} ms`);
@@ -118,6 +137,7 @@ export class RpcCall implements Dispatcher.DispatchHandler {
     if (this.#settled) return false;
     this.#settled = true;
     clearTimeout(this.#timer);
+    clearTimeout(this.#check_timer);
     this.#settings.signal?.removeEventListener('abort', this.#onAbort);
     return true;
   }

@@ -11,6 +11,7 @@ import { PhxError } from '../../errors.js';
 import { type RpcService, rpcPath } from '../envelope.js';
 import { RpcCall, type RpcReply } from './call.js';
 import { Connector } from './connector.js';
+import { Liveness } from './liveness.js';
 
 /** The address at which a server accepts calls. */
 export interface RpcAddress {
@@ -48,6 +49,12 @@ export interface RpcClientOptions {
    * @default plain text
    */
   readonly tls?: TlsSettings | undefined;
+  /**
+   * Returns how often a waiting call of a method checks that its server answers anything at all, or Infinity. A call to
+   * a silent server fails like one that has timed out, and further ones are not sent until it answers again.
+   * @default no checks
+   */
+  readonly checkMs?: (method: string) => number;
 }
 
 /** The options of one call. `timeout_ms` overrides the client's `socket_timeout_ms`. */
@@ -73,6 +80,7 @@ const KEEP_ALIVE_MS_MAX = 600_000;
 interface Peer {
   readonly pool: Pool;
   readonly connector: Connector;
+  readonly liveness: Liveness;
   calls: number;
 }
 
@@ -82,6 +90,8 @@ export class RpcClient {
   /** Ordered from least to most recently used. */
   readonly #peers = new Map<string, Peer>();
   readonly #closing: Promise<void>[] = [];
+  /** Sends the echoes of `Liveness`, which must not queue behind the calls that they check. */
+  #echo_client: RpcClient | null = null;
   #closed = false;
 
   /** Throws PhxError CONFIG if the TLS files are invalid. */
@@ -108,16 +118,22 @@ export class RpcClient {
     if (this.#closed) return Promise.reject(new PhxError('CLOSED', 'the RPC client is closed'));
     if (options.signal?.aborted === true)
       return Promise.reject(new PhxError('ABORTED', `the call to ${where} was aborted`));
-    const peer = this.#peerOf(where, address);
+    const peer = this.#peerOf(where, address, service);
     if (peer.calls >= (this.#options.calls_max ?? CALLS_MAX)) {
       const reason = `too many calls to ${where}: ${peer.calls} are in flight or waiting`;
       return Promise.reject(new PhxError('RPC_CONNECT', reason, { retryable: true }));
+    }
+    const check_ms = this.#options.checkMs?.(method) ?? Number.POSITIVE_INFINITY;
+    if (Number.isFinite(check_ms) && peer.liveness.isKnownSilent()) {
+      return Promise.reject(new PhxError('RPC_CONNECT', `${where} answers nothing`, { retryable: true }));
     }
     peer.calls += 1;
     return new Promise((resolve, reject) => {
       const call = new RpcCall({
         name: `${service}.${method} call to ${where}`,
         timeout_ms: options.timeout_ms ?? this.#options.socket_timeout_ms ?? SOCKET_TIMEOUT_MS,
+        check_ms,
+        liveness: peer.liveness,
         reply_bytes_max: this.#options.reply_bytes_max ?? REPLY_BYTES_MAX,
         signal: options.signal,
         resolve,
@@ -140,11 +156,12 @@ export class RpcClient {
       connector.close();
     }
     this.#peers.clear();
+    if (this.#echo_client !== null) this.#closing.push(this.#echo_client.close());
     await Promise.all(this.#closing);
   }
 
-  #peerOf(key: string, address: RpcAddress): Peer {
-    const peer = this.#peers.get(key) ?? this.#newPeer(address);
+  #peerOf(key: string, address: RpcAddress, service: RpcService): Peer {
+    const peer = this.#peers.get(key) ?? this.#newPeer(address, service);
     this.#peers.delete(key);
     this.#peers.set(key, peer);
     const [oldest] = this.#peers;
@@ -156,7 +173,7 @@ export class RpcClient {
     return peer;
   }
 
-  #newPeer({ ip, port }: RpcAddress): Peer {
+  #newPeer({ ip, port }: RpcAddress, service: RpcService): Peer {
     const connector = new Connector(ip, port, this.#options.connect_timeout_ms, this.#options.tls);
     // The origin supplies only the Host header, which has no room for a path or for the zone of an IPv6 address.
     const host = isSocketPath(ip) ? 'localhost' : formatAddress(ip.replace(/%.*/, ''), port);
@@ -168,6 +185,10 @@ export class RpcClient {
       connect: connector.connect,
       allowH2: false,
     });
-    return { pool, connector, calls: 0 };
+    const liveness = new Liveness((timeout_ms) => {
+      this.#echo_client ??= new RpcClient({ tls: this.#options.tls, connect_timeout_ms: timeout_ms });
+      return this.#echo_client.call({ ip, port }, service, 'PHXEcho', new Uint8Array(), { timeout_ms });
+    });
+    return { pool, connector, liveness, calls: 0 };
   }
 }

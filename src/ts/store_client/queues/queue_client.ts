@@ -6,6 +6,7 @@
 import { type Environment, PROCESS_ENVIRONMENT } from '../../common/environment.js';
 import type { TlsSettings } from '../../common/net/tls_settings.js';
 import type { QueueEntry } from '../../protocol/messages.js';
+import { READ_METHODS } from '../../protocol/queues/methods.js';
 import { RpcClient } from '../../rpc/client/client.js';
 import { AdminClient } from './admin_client.js';
 import { CatalogClient } from './catalog_client.js';
@@ -16,6 +17,16 @@ import { Settler } from './settler.js';
 
 /** Each watch occupies a connection, so watches get their own, larger pool. */
 const WATCH_CONNECTIONS_MAX = 16_384;
+
+/**
+ * How often a waiting call checks that its replica is not frozen or cut off, by method. Other changes wait for their
+ * time limit instead, because giving up leaves their outcome unknown.
+ */
+const CHECK_MS: ReadonlyMap<string, number> = new Map([
+  ...[...READ_METHODS, 'Send', 'Lease', 'Settle'].map((method): [string, number] => [method, 500]),
+  // An idle gateway has many watches, and the other replicas hold the same ones.
+  ['Watch', 3_000],
+]);
 
 /** Options of {@link QueueClient}. */
 export interface QueueClientOptions {
@@ -46,9 +57,13 @@ export class QueueClient {
   readonly #own_clients: RpcClient[] = [];
 
   constructor({ topology, rpc, tls, environment = PROCESS_ENVIRONMENT }: QueueClientOptions) {
+    const checkMs = (method: string): number => {
+      const has_alternative = topology().stores.some(({ addrs }) => addrs.length > 1);
+      return (has_alternative ? CHECK_MS.get(method) : undefined) ?? Number.POSITIVE_INFINITY;
+    };
     const connect = (connections_max?: number): Pick<RpcClient, 'call'> => {
       if (rpc !== undefined) return rpc;
-      const client = new RpcClient({ connections_max, tls });
+      const client = new RpcClient({ connections_max, tls, checkMs });
       this.#own_clients.push(client);
       return client;
     };
