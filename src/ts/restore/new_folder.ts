@@ -15,7 +15,7 @@ import { appendDurably, CheckpointStore } from '../paxos/checkpoint/store.js';
 import { originOf } from '../paxos/core/value.js';
 import { MARK_LEARNED, recordOf } from '../paxos/storage/records.js';
 import { LOG_FOLDER } from '../replica/wal/log_directory.js';
-import { DataFolder, folderContents } from '../serve/data_folder.js';
+import { DataFolder, folderContents, RECORD_FILES } from '../serve/data_folder.js';
 import { refuse } from '../serve/options.js';
 import type { LogEngine, LogRecord } from '../wal/engine.js';
 import { openLog } from '../wal/open.js';
@@ -28,7 +28,7 @@ export type { GroupImage, Summary };
 const APPEND_BYTES_MAX = 4 * 1024 * 1024;
 const APPEND_RECORDS_MAX = 16_384;
 /** The files and folders that an interrupted run may have left. */
-const WRITTEN_NAMES = [LOG_FOLDER, 'identity.json', 'identity.json.new', 'cluster.json', 'cluster.json.new'];
+const WRITTEN_NAMES = [LOG_FOLDER, ...['identity.json', ...RECORD_FILES].flatMap((name) => [name, `${name}.new`])];
 
 /** Resolves to what {@link writeNewFolder} would write, and writes nothing. */
 export async function inspectImages(target: Target, images: AsyncIterable<GroupImage>): Promise<Summary> {

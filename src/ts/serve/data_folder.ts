@@ -1,17 +1,22 @@
 /** The files that a node keeps beside its store's log. */
-import { chmod, mkdir, mkdtemp, open, readdir, readFile, rename, rm } from 'node:fs/promises';
+import { chmod, mkdir, mkdtemp, readdir, readFile, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { fileProblem, syncFolder, systemCode } from '../common/disk.js';
+import { decodeChecked, encodeChecked } from '../common/checked_json.js';
+import { fileProblem, systemCode } from '../common/disk.js';
+import { type Logger, SILENT_LOGGER } from '../common/logger.js';
 import { SOCKET_PATH_BYTES_MAX } from '../common/net/address.js';
-import { PhxError } from '../errors.js';
-import { checkComplete } from '../paxos/bootstrap/identity.js';
-import { decodeJson, isMemberList, type MemberList } from '../protocol/member_list.js';
+import { writePrivateFile } from '../common/private_file.js';
+import { errorMessage, PhxError } from '../errors.js';
+import { checkComplete, readIdentity } from '../paxos/bootstrap/identity.js';
+import { isMemberList, type MemberList } from '../protocol/member_list.js';
 import type { FolderLock } from '../wal/files.js';
 import { isLockName, lockFolder } from '../wal/folder_lock.js';
 import { refuse } from './options.js';
 
 const FILE = 'cluster.json';
+/** The two files that hold a node's record, in the order in which they are written. */
+export const RECORD_FILES: readonly string[] = [FILE, `${FILE}.copy`];
 const FORMAT = 1;
 const SOCKET = 'rpc.sock';
 const OWNER_ONLY = 0o700;
@@ -23,6 +28,17 @@ export interface NodeRecord {
   readonly id: number;
   /** The newest list that the node knows. */
   readonly list: MemberList;
+}
+
+/** Neither of the files holds a sound record. */
+export class DamagedRecordError extends PhxError {
+  /** What is left of their text. */
+  readonly remains: string;
+
+  constructor(path: string, remains: string) {
+    super('CONFIG', `${path} is damaged or missing, and has no sound copy`);
+    this.remains = remains;
+  }
 }
 
 /**
@@ -71,36 +87,35 @@ export class DataFolder {
     }
   }
 
-  /** Returns null if the node belongs to no cluster yet. Throws PhxError CONFIG if the folder cannot be used. */
-  async read(): Promise<NodeRecord | null> {
+  /**
+   * Returns the record from the first sound one of its two files, and rewrites them if they differ. Returns null if the
+   * node belongs to no cluster yet. Throws DamagedRecordError, or PhxError CONFIG if the folder cannot be used.
+   */
+  async read(logger: Logger = SILENT_LOGGER): Promise<NodeRecord | null> {
     checkComplete(this.path);
-    const path = join(this.path, FILE);
-    try {
-      const { format, id, list } = decodeJson<Record<string, unknown>>(await readFile(path));
-      if (format === FORMAT && typeof id === 'number' && isMemberList(list)) return { id, list };
-    } catch (error) {
-      if (systemCode(error) !== 'ENOENT') refuse(`${path} cannot be read: ${fileProblem(error)}`);
-      await this.#checkUnused();
-      return null;
+    const texts = await Promise.all(RECORD_FILES.map((name) => this.#readText(name)));
+    const records = await Promise.all(texts.map((text) => (text === null ? null : this.#decode(text))));
+    const record = records.find((each) => each !== null);
+    if (record === undefined) {
+      if (texts.every((text) => text === null) && (await this.#isUnused())) return null;
+      throw new DamagedRecordError(join(this.path, FILE), texts.join());
     }
-    return refuse(`${path} is damaged, or a newer release wrote it`);
+    // Release 0.2.0 wrote no copy.
+    const damaged = RECORD_FILES.filter((name, at) => records[at] === null && (texts[at] !== null || name === FILE));
+    if (damaged.length > 0) logger.warn({ files: damaged }, 'repairing a damaged file from its copy; check the disk');
+    if (texts.some((text) => text !== encodeRecord(record))) {
+      // A node with a full disk must still start.
+      await this.write(record).catch((error: unknown) => logger.warn(errorMessage(error)));
+    }
+    return record;
   }
 
   /** Replaces the record durably. Calls must not overlap. */
   async write(record: NodeRecord): Promise<void> {
-    const path = join(this.path, FILE);
-    try {
-      const file = await open(`${path}.new`, 'w');
-      try {
-        await file.writeFile(`${JSON.stringify({ format: FORMAT, ...record }, null, 2)}\n`);
-        await file.sync();
-      } finally {
-        await file.close();
-      }
-      await rename(`${path}.new`, path);
-      await syncFolder(this.path);
-    } catch (cause) {
-      throw new PhxError('LOG_IO', `${path} cannot be written: ${fileProblem(cause)}`, { cause });
+    for (const path of RECORD_FILES.map((name) => join(this.path, name))) {
+      await writePrivateFile(path, encodeRecord(record)).catch((cause: unknown) => {
+        throw new PhxError('LOG_IO', `${path} cannot be written: ${fileProblem(cause)}`, { cause });
+      });
     }
   }
 
@@ -119,13 +134,54 @@ export class DataFolder {
     await this.#lock.release();
   }
 
-  /** The record is the first file that a node writes, so a folder without it must be empty. */
-  async #checkUnused(): Promise<void> {
+  /** Resolves to null if the file is missing, and to an empty text if the disk cannot read it. */
+  #readText(name: string): Promise<string | null> {
+    const path = join(this.path, name);
+    return readFile(path, 'utf8').catch((error: unknown) => {
+      if (systemCode(error) === 'ENOENT') return null;
+      return systemCode(error) === 'EIO' ? '' : refuse(`${path} cannot be read: ${fileProblem(error)}`);
+    });
+  }
+
+  /** Resolves to null if the text is damaged. */
+  async #decode(text: string): Promise<NodeRecord | null> {
+    const decoded = decodeChecked(text);
+    const { format, id, list } = decoded?.fields ?? {};
+    if (decoded?.is_verified && format !== FORMAT) refuse(`a newer release wrote ${join(this.path, FILE)}`);
+    if (format !== FORMAT || typeof id !== 'number' || !isMemberList(list)) return null;
+    if (decoded?.is_verified) return { id, list };
+    // Release 0.2.0 wrote no checksum. The log confirms the cluster and the replica, and the peers confirm the rest.
+    const own = list.members.find((member) => member.id === id);
+    if (own === undefined) return id >= 1 && id <= list.last_id && list.version > 0 ? { id, list } : null;
+    const [{ isLogOf }, { identityOf }] = await Promise.all([
+      import('../replica/log_owner.js'),
+      import('./store_config.js'),
+    ]);
+    return (await isLogOf(this.path, identityOf(list, own))) === false ? null : { id, list };
+  }
+
+  /**
+   * The record is the first file that a node writes, so a folder without it must be empty. Resolves to false if the
+   * folder is that of a node which has lost its record.
+   */
+  async #isUnused(): Promise<boolean> {
     const names = (await folderContents(this.path)).filter((name) => name !== `${FILE}.new`);
     if (names.includes('identity.json')) {
+      if ((await readServeIdentity(this.path)) !== null) return false;
       refuse(`${this.path} has a store's data but no ${FILE}; start that store with \`phxqueue store -c FILE\``);
     }
-    if (names.length === 0) return;
+    if (names.length === 0) return true;
     refuse(`${this.path} is neither empty nor a data folder: it has ${names[0]}; choose another folder with --data`);
   }
+}
+
+/** Reads the cluster's id and the replica number from a node's identity file. Resolves to null if it has none. */
+export async function readServeIdentity(data: string): Promise<{ cluster: string; replica: number } | null> {
+  const identity = await readIdentity(join(data, 'identity.json')).catch(() => null);
+  const [, cluster] = /^serve\/([^/]+)$/.exec(identity?.cluster ?? '') ?? [];
+  return identity === null || cluster === undefined ? null : { cluster, replica: identity.replica };
+}
+
+function encodeRecord({ id, list }: NodeRecord): string {
+  return encodeChecked({ format: FORMAT, id, list });
 }

@@ -18,6 +18,7 @@ import { askMembers, newestList } from '../store_client/operator/member_list.js'
 import { initialList } from './changes.js';
 import type { NodeRecord } from './data_folder.js';
 import { type NodeSettings, peerListener, refuse } from './options.js';
+import { agreedList } from './record_repair.js';
 
 /** How long a node waits for a peer's member list. */
 export const ASK_TIMEOUT_MS = 1_000;
@@ -135,7 +136,7 @@ export async function confirmCluster({ settings, rpc }: DiscoveryOptions, record
   const others = [...known, ...peers, ...join].filter((address) => address !== self);
   const replies = await askMembers(rpc, others, ASK_TIMEOUT_MS);
   const lists = [...replies.values()].map(({ list }) => list).filter((list) => list?.cluster === record.list.cluster);
-  const list = newestList([record.list, ...lists]) ?? record.list;
+  const list = newestList([agreedList(record.list, lists, settings.logger), ...lists]) ?? record.list;
   const has_never_had_peers = list.version === 0 && list.members.length === 1;
   const is_foreign = lists.length === 0 && join.some((address) => replies.get(address)?.list != null);
   if (join.length > 0 && (has_never_had_peers || is_foreign)) {

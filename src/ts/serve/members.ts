@@ -3,6 +3,7 @@
  * docs/internals/bootstrap.md has the steps and their reasons.
  */
 import { setTimeout as delay } from 'node:timers/promises';
+import { isDeepStrictEqual } from 'node:util';
 import type { Logger } from '../common/logger.js';
 import { PhxError } from '../errors.js';
 import { replicaNumberOf } from '../paxos/core/member_ids.js';
@@ -30,6 +31,7 @@ import { askMembers } from '../store_client/operator/member_list.js';
 import { applyChange, changingMember, withMember } from './changes.js';
 import type { DataFolder } from './data_folder.js';
 import { ASK_TIMEOUT_MS } from './discovery.js';
+import { agreedList } from './record_repair.js';
 
 /** The pause between two rounds, while the members are stable and while they change. */
 const ROUND_MS = { stable: 500, changing: 100 };
@@ -70,6 +72,10 @@ export class Members {
   #written: Promise<void> = Promise.resolve();
   #acted_on = 0;
   #foreign_cluster = '';
+  /** The nodes whose lists differed in the last round. */
+  #differing = '';
+  /** The peers according to those lists. */
+  #disputed: readonly string[] = [];
 
   constructor(options: MembersOptions) {
     this.#options = options;
@@ -114,12 +120,12 @@ export class Members {
     return { list: this.#list, peers: [], reason, acted_on: this.#acted_on, replicas };
   }
 
-  /** Takes over a list if it is a newer one of this cluster. */
-  #adopt(list: unknown): Promise<void> {
+  /** Takes over a list if it is a newer one of this cluster, or if it corrects the current list, `damaged`. */
+  #adopt(list: unknown, damaged?: MemberList): Promise<void> {
     const { self, folder, onList, onFatal } = this.#options;
     const write = async (): Promise<void> => {
       if (this.#closing.signal.aborted || !isMemberList(list)) return;
-      if (list.cluster !== this.#list.cluster || list.version <= this.#list.version) return;
+      if (list.cluster !== this.#list.cluster || (list.version <= this.#list.version && damaged !== this.#list)) return;
       await folder.write({ id: self.id, list });
       this.#list = list;
       onList(list);
@@ -135,14 +141,37 @@ export class Members {
   async #refresh({ machine }: Running<StoreStateMachine>, timeout_ms: number) {
     const { self, rpc } = this.#options;
     const others = this.#list.members.filter(({ id }) => id !== self.id).map(({ address }) => address);
-    const replies = await askMembers(rpc, others, timeout_ms, this.#list);
+    // Damage can replace a peer's address, and that peer's list is then needed to outvote this one.
+    const replies = await askMembers(rpc, [...others, ...this.#disputed], timeout_ms, this.#list);
     for (const [address, { list }] of replies) {
       if (list?.cluster === this.#list.cluster) await this.#adopt(list);
       else replies.delete(address);
     }
+    await this.#compare(replies);
     const { revision, content } = machine.features(MEMBER_LIST_GROUP).member_list;
     if (revision > 0) await this.#adopt(decodeJson(content));
     return { revision, replies: replies.set(self.address, this.#report()) };
+  }
+
+  /** Repairs this node's list if the others outvote it, and reports a difference that no majority settles. */
+  async #compare(replies: Replies): Promise<void> {
+    const { self, logger } = this.#options;
+    const own = this.#list;
+    const lists = Array.from(replies.values(), ({ list }) => list);
+    const agreed = agreedList(own, lists, logger);
+    this.#disputed = [];
+    if (agreed !== own) return this.#adopt(agreed, own);
+    const differing = [...replies].filter(
+      ([, { list }]) => list?.version === own.version && !isDeepStrictEqual(list, own),
+    );
+    const listed = differing.flatMap(([, { list }]) => list?.members ?? []);
+    this.#disputed = listed.filter(({ id, address }) => id !== self.id && address !== '').map(({ address }) => address);
+    const nodes = differing.map(([address]) => address).sort();
+    if (nodes.length > 0 && String(nodes) !== this.#differing) {
+      const remedy = 'delete the wrong cluster.json and its copy, and restart that node with --self and --peers';
+      logger.error({ nodes }, `the member list of these nodes differs from this node's; if that lasts, ${remedy}`);
+    }
+    this.#differing = String(nodes);
   }
 
   async #change(change: MemberChange): Promise<ChangeReply> {

@@ -16,6 +16,7 @@ import { DataFolder, type NodeRecord } from './data_folder.js';
 import { confirmCluster, findCluster, ownAddress } from './discovery.js';
 import type { NodeStore } from './node_store.js';
 import { checkPorts, type NodeOptions, type NodeSettings, settingsOf } from './options.js';
+import { readOrFetchRecord } from './record_repair.js';
 
 const READY_POLL_MS = 20;
 /** How long a removed node keeps running, so that a client that removes it through its own API sees the result. */
@@ -68,7 +69,7 @@ export class ServeNode {
   async start(): Promise<void> {
     const settings = this.#settings;
     try {
-      const record = await this.#folder.read();
+      const record = await readOrFetchRecord(this.#folder, settings, this.#rpc);
       const self = ownAddress(settings, record);
       checkPorts(settings, self);
       const own = self === null ? { ip: await this.#folder.socketPath(), port: 0 } : rpcAddressOf(self);

@@ -12,7 +12,7 @@ import { nativeAvailable } from '../wal/open.js';
 import type { DataFolder, NodeRecord } from './data_folder.js';
 import { Members } from './members.js';
 import type { NodeSettings } from './options.js';
-import { GROUPS, ListedConfig, storeConf } from './store_config.js';
+import { identityOf, ListedConfig, storeConf } from './store_config.js';
 
 /** The store's warnings that describe normal steps of a change of members. */
 const EXPECTED_WARNINGS = ['the store membership differs from the configuration', 'joining an existing cluster'];
@@ -65,7 +65,7 @@ export async function startNodeStore(options: NodeStoreOptions): Promise<NodeSto
   };
   const members = new Members({ self, list, folder, rpc, logger, onList, onFatal });
   const embedding: Embedding = {
-    identity: { cluster: `serve/${list.cluster}`, replica: self.replica, groups: GROUPS },
+    identity: identityOf(list, self),
     store_id: SERVE_IDS.store_id,
     openSource: (onChange) => {
       reconfigure = onChange;

@@ -4,8 +4,9 @@ import { type StoreConfig, TOPIC_CONFIG } from '../config/schema.js';
 import type { StoreConf } from '../config/server/server_conf.js';
 import { TopicConfig, type TopicFiles } from '../config/topic.js';
 import type { ConfigState } from '../config/watch.js';
+import type { Identity } from '../paxos/bootstrap/identity.js';
 import type { Replica } from '../paxos/replicated_log.js';
-import { type MemberList, SERVE_IDS } from '../protocol/member_list.js';
+import { type ListedMember, type MemberList, SERVE_IDS } from '../protocol/member_list.js';
 import type { RpcAddress } from '../rpc/client/client.js';
 import { RPC_LIMITS_DEFAULT } from '../rpc/limits.js';
 import type { ConfigSource } from '../store/config/configuration.js';
@@ -15,6 +16,11 @@ import type { NodeSettings } from './options.js';
 /** The number of Paxos groups. It is part of a data folder's identity, and so can never change. */
 export const GROUPS = 16;
 const TOPIC_NAME = 'phxqueue';
+
+/** Returns the identity of a member's data folder. */
+export function identityOf({ cluster }: MemberList, { replica }: ListedMember): Identity {
+  return { cluster: `serve/${cluster}`, replica, groups: GROUPS };
+}
 
 /** Returns the server settings of a store with the address `own`. */
 export function storeConf(settings: NodeSettings, list: MemberList, own: RpcAddress): StoreConf {

@@ -35,11 +35,13 @@ for (const change of [{ cluster: 'test/store/2' }, { replica: 2 }, { groups: 4 }
   });
 }
 
-test('refuses a damaged identity file', async (t) => {
+test('refuses a damaged identity file, unless the log confirms the identity', async (t) => {
   for (const text of ['', '{', '[]', 'null', '{"cluster":1,"replica":1,"groups":1}']) {
     const path = folder(t);
     writeFileSync(join(path, 'identity.json'), text);
-    await t.throwsAsync(claimFolder(path, identity), { code: 'CONFIG' });
+    await t.throwsAsync(claimFolder(path, identity), { code: 'CONFIG', message: /start with an empty one/ });
+    t.true(await claimFolder(path, identity, async () => true));
+    t.false(await claimFolder(path, identity));
   }
 });
 

@@ -21,6 +21,9 @@ export interface Identity {
 
 const FILE = 'identity.json';
 const FORMAT = 1;
+const IF_DAMAGED =
+  'a server rewrites this file when it starts with the configuration that wrote the log in this folder. If that ' +
+  'fails and the other replicas are ready, move the folder away and start with an empty one';
 /** The file that marks a data folder while a restore or a recovery writes it. */
 export const INCOMPLETE_MARKER = 'restore.incomplete';
 
@@ -30,10 +33,29 @@ export function checkComplete(folder: string): void {
   throw new PhxError('CONFIG', `${folder} holds an unfinished restore or recovery: run that command again`);
 }
 
-/** Creates the folder and its identity file, or checks an existing file. Throws CONFIG on a mismatch. */
-export async function claimFolder(folder: string, identity: Identity): Promise<void> {
+/**
+ * Creates the folder and its identity file, or checks an existing file. Throws CONFIG on a mismatch. If `ownsLog`
+ * confirms that the folder's log belongs to `identity`, a file that disagrees is damaged and is written again. Resolves
+ * to whether that happened.
+ */
+export async function claimFolder(
+  folder: string,
+  identity: Identity,
+  ownsLog: () => Promise<boolean> = async () => false,
+): Promise<boolean> {
   await mkdir(folder, { recursive: true });
   checkComplete(folder);
+  try {
+    await checkOrCreate(folder, identity);
+    return false;
+  } catch (error) {
+    if (!(error instanceof PhxError) || !(await ownsLog())) throw error;
+    await writeIdentity(folder, identity);
+    return true;
+  }
+}
+
+async function checkOrCreate(folder: string, identity: Identity): Promise<void> {
   const path = join(folder, FILE);
   const found = await readIdentity(path);
   if (found === null) {
@@ -81,13 +103,13 @@ function decodeIdentity(path: string, text: string): Identity {
   try {
     json = JSON.parse(text);
   } catch (error) {
-    throw new PhxError('CONFIG', `${path}: not valid JSON; restore it from a backup of this folder`, { cause: error });
+    throw new PhxError('CONFIG', `${path}: not valid JSON; ${IF_DAMAGED}`, { cause: error });
   }
   const [cluster, replica, groups] = [json?.['cluster'], json?.['replica'], json?.['groups']];
   if (typeof cluster === 'string' && typeof replica === 'number' && typeof groups === 'number') {
     return { cluster, replica, groups };
   }
-  throw new PhxError('CONFIG', `${path}: not an identity file; restore it from a backup of this folder`);
+  throw new PhxError('CONFIG', `${path}: not an identity file; ${IF_DAMAGED}`);
 }
 
 /** Writes the identity file durably. */
