@@ -84,6 +84,7 @@ export class LockServer {
         identity,
         replicas,
         rpc_addresses: files.locks.find((lock) => lock.lock_id === lock_id)?.addrs ?? [],
+        addressOf: (replica) => configuration.addressOf(replica),
         core: coreOptions(topic, identity.groups),
         checkpoints: checkpointOptions(topic, identity.groups),
         mastership: () => configuration.mastership,

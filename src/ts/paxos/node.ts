@@ -10,6 +10,7 @@ import { type Capture, DEFAULT_CHECKPOINT_OPTIONS } from './checkpoint/checkpoin
 import { initialConfigurationOf } from './checkpoint/members_format.js';
 import { catchUpReason, checkReplicaCount, NO_ID, replicaNumberOf } from './core/member_ids.js';
 import type { Effect, Input, MembersChange } from './core/types.js';
+import { CatchUp } from './driver/catch_up.js';
 import { ClockWatch } from './driver/clock_watch.js';
 import { type GroupStatus, groupStatus, roundTrips } from './driver/group_status.js';
 import { LeaderTransfers } from './driver/leader_transfers.js';
@@ -64,6 +65,7 @@ export class PaxosNode implements ReplicatedLog {
   readonly #fetches: FetchService;
   readonly leader_transfers: LeaderTransfers;
   readonly #leaderless: LeaderlessWatch;
+  readonly #catch_up = new CatchUp();
   readonly #clocks: ClockWatch;
   readonly #writer: LogWriter;
   readonly #state_transfer: StateTransfer;
@@ -235,6 +237,17 @@ export class PaxosNode implements ReplicatedLog {
     if (core.isMaster(this.#runtime.monotonic_ms())) return { role: 'master' };
     const master = core.leader === null ? this.self : replicaNumberOf(core.leader);
     return master === this.self ? { role: 'unknown' } : { role: 'follower', master };
+  }
+
+  /** Whether some group is between two masters because of a leadership transfer within the last `within_ms`. */
+  awaitsSuccessor(within_ms: number): boolean {
+    const now_ms = this.#runtime.monotonic_ms();
+    return !this.#closed && this.#local_groups.groups.some((core) => core.awaitsSuccessor(now_ms, within_ms));
+  }
+
+  /** Whether this replica has, at some time since its start, caught up with the masters of all groups. */
+  hasCaughtUp(): boolean {
+    return this.#catch_up.check(this.#local_groups.groups, (group) => this.mastership(group).role !== 'unknown');
   }
 
   propose(group: number, command: readonly Uint8Array[], level = 0): Promise<Applied> {
@@ -627,6 +640,8 @@ export class PaxosNode implements ReplicatedLog {
 
   #watch(): void {
     this.#runOrFail(() => this.membership.watch());
+    // Without this call, the target of a busy follower would be set only when somebody first asks.
+    this.hasCaughtUp();
     const { may_vote, not_ready_reason, initial_level } = this.#bootstrap;
     if (initial_level > 0) this.upgrade.initialize(initial_level).catch((error: unknown) => this.#fail(error));
     const leaderless = this.#leaderless.poll(this.#runtime.monotonic_ms(), (group) => {

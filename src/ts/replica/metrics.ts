@@ -58,6 +58,7 @@ export class ReplicaMetrics {
   readonly #unsubscribes: (() => void)[] = [];
   /** By method. */
   readonly #method_stats = new Map<string, MethodStats>();
+  #node: PaxosNode | null = null;
 
   /** `service` ("store" or "lock") becomes part of the metric names. */
   constructor(registry: Registry, service: string) {
@@ -90,7 +91,8 @@ export class ReplicaMetrics {
         name: transfers,
         help:
           'Attempts to transfer the leadership of a Paxos group to another replica, by result and reason: home ' +
-          '(the other replica is preferred as leader), rate (this replica leads too many groups) or disk_full',
+          '(the other replica is preferred as leader), rate (this replica leads too many groups), disk_full or ' +
+          'link (the other replica reaches a peer that this one cannot reach)',
       },
       { name: `phxqueue_${service}_hand_overs_total`, help: `Deprecated: use ${transfers}` },
     ].map(({ name, help }) => new Counter({ name, help, labelNames: ['reason', 'result'], registers }));
@@ -160,6 +162,7 @@ export class ReplicaMetrics {
 
   /** Registers the gauges. Call it once the replica has started all its components. */
   observe(parts: ReplicaParts): void {
+    this.#node = parts.node;
     this.#observeGroups(parts);
     this.#observeLog(parts);
     this.#observePeers(parts.node);
@@ -171,6 +174,16 @@ export class ReplicaMetrics {
   counter(name: string, help: string, labelNames: readonly string[], read: ReadValues): void {
     const registers = [this.registry];
     collectOnScrape((collect) => new Counter({ name, help, labelNames, registers, collect }), labelNames, read);
+  }
+
+  /**
+   * Registers a counter of the replicated state. It has no samples until the replica has caught up: Prometheus would
+   * take a lower value for a reset, and the way back up for new events.
+   */
+  replicatedCounter(name: string, help: string, labelNames: readonly string[], read: ReadValues): void {
+    this.counter(name, help, labelNames, (set) => {
+      if (this.#node?.hasCaughtUp() !== false) read(set);
+    });
   }
 
   /** Registers a gauge that is read at scrape time. */

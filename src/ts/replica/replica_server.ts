@@ -20,8 +20,10 @@ import type { LeaderTransfers } from '../paxos/driver/leader_transfers.js';
 import { FEATURE_LEVEL_MAX } from '../paxos/features/levels.js';
 import { PaxosNode } from '../paxos/node.js';
 import type { Replica, StateMachine } from '../paxos/replicated_log.js';
-import type { RpcAddress } from '../rpc/client/client.js';
+import { RetCode } from '../protocol/ret_code.js';
+import { type RpcAddress, RpcClient } from '../rpc/client/client.js';
 import type { RpcService } from '../rpc/envelope.js';
+import { ORIGINAL_METHODS } from '../rpc/server/access.js';
 import { type RpcMethod, RpcServer } from '../rpc/server/server.js';
 import type { LogEngine } from '../wal/engine.js';
 import type { openLog } from '../wal/open.js';
@@ -29,10 +31,13 @@ import type { LogRepair } from '../wal/repair/log_repair.js';
 import { BackupSessions } from './backup_method.js';
 import { LeaderBalancer } from './leadership/balancer.js';
 import { DistanceWatch } from './leadership/distance_watch.js';
+import { HeldRequests } from './leadership/held_requests.js';
+import { LinkWatch } from './leadership/link_watch.js';
 import { groupList, MasterWatch } from './leadership/master_watch.js';
 import { mastersView, NoMasterLog } from './leadership/no_master.js';
 import type { MastershipRules } from './leadership/preferred_leader.js';
 import { type ShutdownOptions, shutDownGracefully, transferAllGroups } from './leadership/shutdown.js';
+import { isLogOf } from './log_owner.js';
 import type { ReplicaMetrics } from './metrics.js';
 import { runningReplicas } from './running_peers.js';
 import { replicaStatus } from './status.js';
@@ -43,6 +48,8 @@ import { observeRepair } from './wal/repair_metrics.js';
 
 /** How often the replica checks masters, leader balance, round-trip times and disk space. */
 const POLL_MS = 1_000;
+/** How often a leader looks for voters that have stopped responding. */
+const LINK_POLL_MS = 250;
 /** How long in-flight requests may run during shutdown. Proposals have their own, usually shorter, timeout. */
 const CLOSE_GRACE_MS = 3_000;
 
@@ -72,6 +79,8 @@ export interface ServiceParts<Machine extends StateMachine> {
   readonly replicas: readonly Replica[];
   /** The RPC addresses of `replicas`. */
   readonly rpc_addresses: readonly RpcAddress[];
+  /** Returns the RPC address of a replica in the current configuration, or null. */
+  readonly addressOf: (replica: Replica) => RpcAddress | null;
   readonly core: CoreOptions;
   readonly checkpoints: CheckpointOptions;
   /** Returns the leader balancing rules of the current configuration. */
@@ -136,6 +145,7 @@ export class ReplicaServer<Machine extends StateMachine> {
   #running: Running<Machine> | null = null;
   #serving: Serving | null = null;
   #balancer: LeaderBalancer | null = null;
+  #links: LinkWatch | null = null;
   #low_on_space = false;
   #failed: string | null = null;
   #closing: Promise<void> | null = null;
@@ -244,7 +254,9 @@ export class ReplicaServer<Machine extends StateMachine> {
     tlsMetrics(metrics.registry, 'server', conf.server);
     const section = `${service.charAt(0).toUpperCase()}${service.slice(1)}`;
     await makeDataFolder(conf, section, this.#options.logger);
-    await claimFolder(conf.data_dir, identity);
+    if (await claimFolder(conf.data_dir, identity, async () => (await isLogOf(conf.data_dir, identity)) === true)) {
+      this.#options.logger.warn({ data_dir: conf.data_dir }, 'rewrote the damaged identity.json; check the disk');
+    }
     this.#stops.push(() => this.#logs.close());
     // Replaying the log can take minutes, so the admin pages start first and answer health checks meanwhile.
     await this.#listenAdmin();
@@ -261,6 +273,9 @@ export class ReplicaServer<Machine extends StateMachine> {
   async #listen(): Promise<RpcServer> {
     const { service, cluster, conf, methods, body_bytes_max, body_bytes_max_by_method } = this.#parts;
     const { server } = conf;
+    const held = new HeldRequests((within_ms) => this.#running?.node.awaitsSuccessor(within_ms) ?? false);
+    // The other methods have no C++ clients, and this project's clients retry through a transfer by themselves.
+    const original = Object.entries(methods).filter(([name]) => ORIGINAL_METHODS[service].includes(name));
     const rpc = await RpcServer.listen({
       host: server.listen_ip,
       port: this.#options.listen_port ?? server.port,
@@ -271,7 +286,9 @@ export class ReplicaServer<Machine extends StateMachine> {
       methods: {
         Upgrade: (body) => answerUpgrade(body, cluster, this.#running?.node ?? null),
         Backup: (body) => this.#backups.answer(body, this.#running),
+        Reach: async () => (await this.#links?.answer()) ?? { result: RetCode.NO_MASTER, body: [] },
         ...methods,
+        ...Object.fromEntries(original.map(([name, method]) => [name, held.wrap(method)])),
       },
       body_bytes_max_by_method,
       limits: {
@@ -361,12 +378,36 @@ export class ReplicaServer<Machine extends StateMachine> {
     };
   }
 
-  #createBalancer({ node, leader_transfers }: Running<Machine>): LeaderBalancer {
+  #watchLinks({ node, leader_transfers }: Running<Machine>): LinkWatch {
+    const { service, conf, addressOf, metrics } = this.#parts;
+    const rpc = new RpcClient({ tls: conf.server.tls });
+    const links = new LinkWatch({
+      log: node,
+      leader_transfers,
+      async call(peer, method, timeout_ms) {
+        const address = addressOf(peer);
+        if (address === null) throw new PhxError('CONFIG', `replica ${peer.id} has no RPC address`);
+        return rpc.call(address, service, method, new Uint8Array(), { timeout_ms });
+      },
+      now_ms: () => performance.now(),
+      logger: this.#options.logger,
+      onTransfer: (done) => metrics.countTransfer('link', done),
+    });
+    const timer = setInterval(() => links.poll().catch((error: unknown) => this.fail(error)), LINK_POLL_MS);
+    this.#stops.push(() => {
+      clearInterval(timer);
+      return rpc.close();
+    });
+    return links;
+  }
+
+  #createBalancer({ node, leader_transfers }: Running<Machine>, links: LinkWatch): LeaderBalancer {
     const { mastership, metrics } = this.#parts;
     return new LeaderBalancer({
       log: node,
       leader_transfers,
       rules: mastership,
+      reachesLess: (replica) => links.reachesLess(replica),
       logger: this.#options.logger,
       now_ms: () => performance.now(),
       onTransfer: (reason, done) => metrics.countTransfer(reason, done),
@@ -387,7 +428,8 @@ export class ReplicaServer<Machine extends StateMachine> {
     this.#running = running;
     const serving = serve(running);
     this.#serving = serving;
-    const balancer = this.#createBalancer(running);
+    this.#links = this.#watchLinks(running);
+    const balancer = this.#createBalancer(running, this.#links);
     this.#balancer = balancer;
     const timer = setInterval(() => {
       watch.check();
@@ -441,6 +483,7 @@ export class ReplicaServer<Machine extends StateMachine> {
     return {
       beforeTransfer: async () => {
         await this.#balancer?.close();
+        await this.#links?.close();
         await this.#serving?.beforeTransfer();
       },
       leader_transfers: this.#running?.node.leader_transfers ?? null,

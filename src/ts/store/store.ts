@@ -111,6 +111,7 @@ export class Store {
           identity,
           replicas,
           rpc_addresses: files.stores.find((store) => store.store_id === store_id)?.addrs ?? [],
+          addressOf: (replica) => configuration.view.addressOf(replica),
           core: coreOptions(configuration.topic, identity.groups),
           checkpoints: configuration.liveCheckpointOptions(),
           mastership: () => configuration.mastership,

@@ -294,3 +294,23 @@ test('a leader keeps leading when a value chosen before its election replaces on
   probe.sync();
   t.deepEqual(probe.applied, [{ instance: 1, texts: ['b'] }]);
 });
+
+test('the only voter stays master through stalls that outlast its lease', (t) => {
+  const probe = new Probe({}, emptyOf(1));
+  probe.pass(1_000);
+  while (!probe.master) {
+    probe.sync();
+    probe.pass(20);
+  }
+  for (const id of [1, 2, 3]) {
+    probe.now_ms += 10_000;
+    t.true(probe.master, 'a request may arrive before the first tick');
+    probe.step({ type: 'stall', duration_ms: 10_000 });
+    probe.step({ type: 'tick' });
+    probe.step({ type: 'clock_jump' });
+    t.true(probe.master);
+    probe.propose(id, 'a');
+    probe.sync();
+  }
+  t.deepEqual(probe.answered, [1, 2, 3]);
+});

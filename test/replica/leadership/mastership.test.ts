@@ -49,6 +49,8 @@ class World {
   readonly ineligible = new Set<number>();
   /** The replicas whose disks are full. */
   readonly full = new Set<number>();
+  /** The replicas that cannot reach one of the others. */
+  readonly cut_off = new Set<number>();
   readonly transfers: string[] = [];
   /** If true, a transferred group returns to replica 1 immediately. */
   bounces = false;
@@ -72,6 +74,7 @@ class World {
           return master === 1 ? { role: 'master' } : { role: 'follower', master };
         },
       },
+      reachesLess: async (replica) => this.cut_off.has(replica),
       leader_transfers: {
         successors: () => [2, 3].map((replica) => ({ replica, is_eligible: !this.ineligible.has(replica) })),
         transfer: (group, replica) => {
@@ -234,4 +237,17 @@ test('a group that keeps coming back to a replica with a full disk is transferre
   world.bounces = true;
   await world.pass(3 * INTERVAL_MS);
   t.deepEqual(world.transfers, ['0>3', '0>3', '0>3']);
+});
+
+test('gives no group to a replica behind a cut link until the link is back, unless the disk is full', async (t) => {
+  const world = new World([1, 1, 1, 1, 1, 1]);
+  world.cut_off.add(2).add(3);
+  await world.pass(10 * INTERVAL_MS);
+  t.deepEqual(world.transfers, []);
+  world.cut_off.delete(3);
+  await world.pass(INTERVAL_MS);
+  t.deepEqual(world.leaders, [1, 1, 3, 1, 1, 3]);
+  world.full.add(1).add(3);
+  await world.pass(POLL_MS);
+  t.deepEqual(world.leaders, [2, 2, 3, 2, 2, 3]);
 });

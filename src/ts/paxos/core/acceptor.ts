@@ -225,6 +225,7 @@ export function onVoting(state: PaxosState, allowed: boolean): void {
 export function endGrant(state: PaxosState, ballot: Ballot): void {
   if (state.grant.ballot !== ballot) return;
   state.grant.until_ms = Number.NEGATIVE_INFINITY;
+  state.released_at_ms = state.now_ms;
   // Give the leader's successor time to win before starting an election here.
   state.election_at_ms = state.now_ms + state.extended(state.config.options.election_timeout_ms) + state.jitter();
 }

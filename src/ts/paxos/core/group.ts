@@ -25,7 +25,7 @@ import { onDiverged } from './divergence.js';
 import { onOwnPromise, onPreVoteReply, onPromise, onReject, tickElection } from './election.js';
 import { expireProposals, flushProposals, onAccepted, onPropose, tickLeader } from './leader.js';
 import { fetchGap, onFetch, onLearn, onLearnedDurable } from './learner.js';
-import { invalidateLease, isResponsive, leaseUntil, onHeartbeatReply } from './lease.js';
+import { invalidateLease, isResponsive, isSoleVoter, leaseUntil, onHeartbeatReply } from './lease.js';
 import type { Configuration } from './members.js';
 import { checkLeaderMembership, isChangeComplete, isRemoved, onChangeMembers, onRemoved } from './members_change.js';
 import { quietUntil } from './quiescence.js';
@@ -105,18 +105,24 @@ export class Group {
   }
 
   /**
-   * Whether this replica may serve as master at `now_ms`: it holds the lease, and has applied every value that may have
-   * been chosen before its election.
+   * Whether this replica may serve as master at `now_ms`: it holds the lease or is the only voter, and has applied
+   * every value that may have been chosen before its election.
    */
   isMaster(now_ms: number): boolean {
     const state = this.#state;
-    const until_ms = leaseUntil(state);
-    return (
-      until_ms !== null &&
-      now_ms < until_ms &&
-      state.role.type === 'leader' &&
-      this.applied_through >= state.role.barrier
-    );
+    if (state.role.type !== 'leader') return false;
+    const has_lease = now_ms < (leaseUntil(state) ?? now_ms);
+    return (has_lease || isSoleVoter(state)) && this.applied_through >= state.role.barrier;
+  }
+
+  /**
+   * Whether a leader gave up its lease within the last `within_ms`, and this replica neither serves as its successor
+   * nor has granted a lease to one.
+   */
+  awaitsSuccessor(now_ms: number, within_ms: number): boolean {
+    const { released_at_ms, grant, config } = this.#state;
+    if (now_ms - released_at_ms >= within_ms) return false;
+    return grant.to === config.self ? !this.isMaster(now_ms) : now_ms > grant.until_ms;
   }
 
   /** Whether the members that satisfy `has` are a majority in every configuration above the commit index. */
@@ -176,6 +182,11 @@ export class Group {
 
   get chosen_through(): number {
     return this.#state.chosen_through;
+  }
+
+  /** The commit index that a leader last announced. It exceeds `chosen_through` while this replica catches up. */
+  get announced_through(): number {
+    return this.#state.commit_index.through;
   }
 
   get applied_through(): number {

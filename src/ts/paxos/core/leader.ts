@@ -3,7 +3,7 @@ import { assert } from '../../errors.js';
 import { accept } from './acceptor.js';
 import type { Ballot } from './ballot.js';
 import { advanceChosen, fetchGap } from './learner.js';
-import { giveUpLease, heartbeat, isResponsive, leaseUntil } from './lease.js';
+import { giveUpLease, heartbeat, isResponsive, isSoleVoter, leaseUntil } from './lease.js';
 import { RequestedLengths } from './lease_length.js';
 import { MEMBERS_DELAY } from './members.js';
 import { appliedAt, type Leader, type PaxosState, type Role, stepDown } from './state.js';
@@ -75,7 +75,8 @@ export function tickLeader(state: PaxosState): void {
   const { options } = state.config;
   if (role.type !== 'leader') return;
   const lease_until_ms = leaseUntil(state) ?? Number.NEGATIVE_INFINITY;
-  if (now_ms - Math.max(lease_until_ms, role.since_ms, role.resumed_at_ms) > state.extended(options.lease_ms)) {
+  const overdue_ms = now_ms - Math.max(lease_until_ms, role.since_ms, role.resumed_at_ms);
+  if (overdue_ms > state.extended(options.lease_ms) && !isSoleVoter(state)) {
     // No majority renews the lease. Step down, so that clients get an error instead of waiting for a timeout.
     stepDown(state);
     return;

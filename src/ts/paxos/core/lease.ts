@@ -104,6 +104,14 @@ export function leaseUntil(state: PaxosState): number | null {
   return state.members.reachedByAll(state.chosen_through, (id) => role.granted.get(id)?.until_ms);
 }
 
+/**
+ * Whether this replica is a majority by itself. No other leader can be elected without its promise, so its lease need
+ * not be current.
+ */
+export function isSoleVoter(state: PaxosState): boolean {
+  return state.isQuorumOfAll((id) => id === state.config.self);
+}
+
 /** Whether `peer` granted one of this leader's recent heartbeats. */
 export function isResponsive(state: PaxosState, leader: Leader, peer: number): boolean {
   return grantedWithin(state, leader, peer, HEARTBEATS_MISSED);

@@ -274,6 +274,8 @@ export class PaxosState {
    * leader's newest heartbeat. After a restart the holder is unknown, so `to` is 0 and no member gets a vote.
    */
   grant: { to: number; ballot: Ballot; until_ms: number };
+  /** When a leader last ended this replica's grant early, in order to hand its leadership over. */
+  released_at_ms = Number.NEGATIVE_INFINITY;
   /**
    * The longest lease that may be granted now. The log stores at least this length, and a restarted replica waits that
    * long before it votes.

@@ -16,9 +16,10 @@ const INTERVALS_MAX = 64;
 
 /**
  * The reason for a leadership transfer, used as a metric label. `home`: the target is a more preferred leader. `rate`:
- * this replica leads more than `MastershipRules.groups_max` groups. `disk_full`: this replica's disk is full.
+ * this replica leads more than `MastershipRules.groups_max` groups. `disk_full`: this replica's disk is full. `link`: the
+ * target reaches a peer that this replica cannot reach.
  */
-export type TransferReason = 'home' | 'rate' | 'disk_full';
+export type TransferReason = 'home' | 'rate' | 'disk_full' | 'link';
 
 /** Options of `LeaderBalancer`. */
 export interface LeaderBalancerOptions {
@@ -27,6 +28,8 @@ export interface LeaderBalancerOptions {
   };
   readonly leader_transfers: Pick<LeaderTransfers, 'successors' | 'transfer'>;
   readonly rules: () => MastershipRules;
+  /** Whether a replica misses a peer that this one reaches. It then receives groups only from a full disk. */
+  readonly reachesLess: (replica: number) => Promise<boolean>;
   /** Monotonic clock. */
   readonly now_ms: () => number;
   readonly logger: Logger;
@@ -48,7 +51,7 @@ interface Cooldown {
 
 /**
  * Transfers the Paxos groups that this replica leads to their preferred leaders, which restores the spread of groups
- * after a failure. Clients see only a redirect. A replica gives groups away but never takes one.
+ * after a failure. A replica gives groups away but never takes one.
  *
  * A target must have been eligible (responsive and nearly caught up) for a whole balancing interval. A replica with a
  * full disk transfers all its groups and receives none. Call `poll` about once a second.
@@ -64,6 +67,8 @@ export class LeaderBalancer {
   readonly #full_at_ms = new Map<number, number>();
   /** By group: the last transfer attempt that was caused by a full local disk. */
   readonly #evacuated_at_ms = new Map<number, number>();
+  /** By replica number: the answers of `reachesLess` in the current round. */
+  readonly #reaches_less = new Map<number, boolean>();
   #round_at_ms: number;
   #round: Promise<void> | null = null;
   #closed = false;
@@ -130,6 +135,7 @@ export class LeaderBalancer {
   async #rebalance(led: readonly number[]): Promise<void> {
     const counts = this.#countLed();
     const done = new Map<number, number[]>();
+    this.#reaches_less.clear();
     for (const group of led) await this.#transfer(this.#toPreferred(group, counts), counts, done);
     // Transfer the groups beyond `groups_max`, highest group number first. Groups whose preferred leader is this
     // replica go last.
@@ -177,7 +183,7 @@ export class LeaderBalancer {
   }
 
   async #transfer(move: Move | null, counts: Map<number, number>, done: Map<number, number[]>): Promise<void> {
-    if (move === null || this.#closed) return;
+    if (move === null || this.#closed || (await this.#isBehindCutLink(move)) || this.#closed) return;
     const { group, replica, reason } = move;
     const { log, leader_transfers, now_ms, onTransfer } = this.#options;
     if (reason === 'disk_full') this.#evacuated_at_ms.set(group, now_ms());
@@ -188,6 +194,13 @@ export class LeaderBalancer {
     counts.set(log.self, (counts.get(log.self) ?? 0) - 1);
     counts.set(replica, (counts.get(replica) ?? 0) + 1);
     done.set(replica, [...(done.get(replica) ?? []), group]);
+  }
+
+  async #isBehindCutLink({ replica, reason }: Move): Promise<boolean> {
+    if (reason === 'disk_full') return false;
+    const reaches_less = this.#reaches_less.get(replica) ?? (await this.#options.reachesLess(replica));
+    this.#reaches_less.set(replica, reaches_less);
+    return reaches_less;
   }
 
   /** Picks a replica that ranks better than this one as the group's leader. */

@@ -7,6 +7,15 @@ import type { NamedQueues } from './named_queues.js';
 type Kind = 'gauge' | 'counter';
 type QueueField = Exclude<keyof PartitionCounts, 'groups'>;
 
+/** One partition's share of a series. */
+interface Sample {
+  /** The values of the labels. Names cannot contain a space, so a space separates them. */
+  readonly series: string;
+  /** Tells a queue or a group from an earlier one of the same name. */
+  readonly owner: string;
+  value: number;
+}
+
 const QUEUE_METRICS: readonly (readonly [Kind, string, QueueField, string])[] = [
   ['counter', 'sent_total', 'sent', 'Messages stored in a named queue, without duplicates'],
   ['gauge', 'unconsumed_bytes', 'bytes', 'Size of the messages that count against the max_bytes of a named queue'],
@@ -47,27 +56,38 @@ export function observeNamedQueues(metrics: ReplicaMetrics, { context, watches }
     });
     return snapshot;
   };
-  for (const [kind, name, field, help] of QUEUE_METRICS) {
-    metrics[kind](`phxqueue_queue_${name}`, help, ['queue'], (set) => {
-      const sums = new Map<string, number>();
-      for (const [{ queue }, stats] of allStats()) sums.set(queue.name, (sums.get(queue.name) ?? 0) + stats[field]);
-      for (const [queue, sum] of sums) set(sum, queue);
+  const register = (kind: Kind, name: string, help: string, labels: string[], read: () => Iterable<Sample>): void => {
+    let previous = new Map<string, Sample>();
+    metrics[kind === 'counter' ? 'replicatedCounter' : 'gauge'](name, help, labels, (set) => {
+      const totals = combine(read(), name.endsWith('_seconds') ? Math.max : (a, b) => a + b);
+      for (const [series, total] of totals) {
+        // A queue or a group is deleted one partition at a time, and the sum over the rest would look like a reset.
+        const before = previous.get(series);
+        if (kind === 'counter' && before?.owner === total.owner) total.value = Math.max(total.value, before.value);
+        set(total.value, ...series.split(' '));
+      }
+      previous = totals;
     });
+  };
+  for (const [kind, name, field, help] of QUEUE_METRICS) {
+    register(kind, `phxqueue_queue_${name}`, help, ['queue'], () =>
+      allStats().map(([{ queue }, stats]) => ({
+        series: queue.name,
+        owner: `${queue.queue_uid}`,
+        value: stats[field],
+      })),
+    );
   }
   for (const [kind, name, field, help] of GROUP_METRICS) {
-    const combine = (before: number, value: number): number =>
-      field === 'oldest_ready_age_ms' ? Math.max(before, value / 1_000) : before + value;
-    metrics[kind](`phxqueue_group_${name}`, help, ['queue', 'group'], (set) => {
-      // Names cannot contain a space, so it separates the two labels.
-      const values = new Map<string, number>();
-      for (const [{ queue, groups }, stats] of allStats()) {
-        for (const each of stats.groups) {
-          const labels = `${queue.name} ${groups.get(each.group_id)?.entry.name}`;
-          values.set(labels, combine(values.get(labels) ?? 0, each[field]));
-        }
-      }
-      for (const [labels, value] of values) set(value, ...labels.split(' '));
-    });
+    register(kind, `phxqueue_group_${name}`, help, ['queue', 'group'], () =>
+      allStats().flatMap(([{ queue, groups }, stats]) =>
+        stats.groups.map((each) => ({
+          series: `${queue.name} ${groups.get(each.group_id)?.entry.name}`,
+          owner: `${queue.queue_uid} ${each.group_id}`,
+          value: field === 'oldest_ready_age_ms' ? each[field] / 1_000 : each[field],
+        })),
+      ),
+    );
   }
   const state_help = 'Estimated size of the state of named queues in a Paxos group; sends are refused at 448 MiB';
   metrics.gauge('phxqueue_store_queue_state_bytes', state_help, ['group'], (set) => {
@@ -75,4 +95,15 @@ export function observeNamedQueues(metrics: ReplicaMetrics, { context, watches }
   });
   const watch_help = 'Watch and Lease requests that wait for messages of named queues';
   metrics.gauge('phxqueue_store_watches', watch_help, [], (set) => set(watches.count));
+}
+
+/** Merges the samples of each series into one. */
+function combine(samples: Iterable<Sample>, merge: (a: number, b: number) => number): Map<string, Sample> {
+  const totals = new Map<string, Sample>();
+  for (const sample of samples) {
+    const total = totals.get(sample.series);
+    if (total === undefined) totals.set(sample.series, sample);
+    else total.value = merge(total.value, sample.value);
+  }
+  return totals;
 }
