@@ -74,7 +74,13 @@ export class ServeNode {
       checkPorts(settings, self);
       const own = self === null ? { ip: await this.#folder.socketPath(), port: 0 } : rpcAddressOf(self);
       this.#addresses = [own];
-      const api_settings = { keys: settings.keys, tls: settings.api_tls, peer_tls: settings.tls, ...settings.listen };
+      const api_settings = {
+        keys: settings.keys,
+        tls: settings.api_tls,
+        peer_tls: settings.tls,
+        limits: settings.limits,
+        ...settings.listen,
+      };
       this.#gateway = startGatewayThread(api_settings, {
         logger: settings.logger,
         registry: this.#registry,
