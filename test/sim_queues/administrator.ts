@@ -57,14 +57,23 @@ function create(client: Client, queue: QueueSpec): Promise<boolean> {
   return change(client, queue, null, 'a queue is created', creating);
 }
 
+/** A second update soon after the first one undoes it, which a late copy of the first must not reverse. */
 const update: Action = async (client, queue) => {
+  await updateOnce(client, queue);
+  if (client.world.random.chance(0.5)) await updateOnce(client, queue);
+};
+
+/** Each update sets a tag that no other has, by which replica_check.ts recognises it. */
+async function updateOnce(client: Client, queue: QueueSpec): Promise<void> {
   const { random } = client.world;
+  queue.updates += 1;
+  const tags = [{ name: 'update', value: String(queue.updates) }];
   const forwarding =
     queue.name === 'forwarding' ? { dead_letter_queue: random.pick(['', 'graveyard', 'graveyard']) } : {};
-  const settings = { ...forwarding, ...queue.drawGroupSettings(random) };
+  const settings = { tags, ...forwarding, ...queue.drawGroupSettings(random) };
   const updating = client.queues.catalog.updateQueue(queue.name, settings, client.options());
   await change(client, queue, null, 'a queue is updated', updating);
-};
+}
 
 const pause: Action = async (client, queue, group) => {
   const { catalog } = client.queues;
@@ -157,7 +166,7 @@ async function intervene(
   scope: Omit<Intervention, 'began_ms' | 'ended_ms'>,
   run: () => Promise<unknown>,
 ): Promise<void> {
-  const { history, world, doubts } = client;
+  const { history, world } = client;
   const { kind, queue, group, ids } = scope;
   const intervention = { began_ms: history.now_ms, ended_ms: NEVER, ...scope };
   history.interventions.push(intervention);
@@ -165,7 +174,8 @@ async function intervene(
   const expected = kind === 'redrive' && queue.name === 'forwarding' ? 'queue_in_use' : 'message_not_found';
   const result = await client.attempt(queue, group, run(), expected);
   if (result === null) return;
-  if (client.doubts === doubts) intervention.ended_ms = history.now_ms;
+  // No copy of a confirmed change may take effect later, so all rules apply again from here on.
+  intervention.ended_ms = history.now_ms;
   client.trace(`has finished the ${kind}: ${result}`);
   const label = kind === 'delete' ? `delete ${group === null ? 'queue' : 'group'}` : kind;
   if (result !== 0) world.sometimes(`an administrator succeeds: ${label}`);

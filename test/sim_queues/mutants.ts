@@ -3,6 +3,18 @@ import type { Mutant } from '../support/mutants.js';
 
 export const MUTANTS: readonly Mutant[] = [
   {
+    name: 'the catalog keeps no record of its changes',
+    violation: /change applied twice:/,
+    seeds: { sim_queues: 1 },
+    changes: [{ file: 'store/named/catalog/feature.js', from: 'changes.add(change);', to: '' }],
+  },
+  {
+    name: 'a partition keeps no record of a purge, replay, redrive or drop',
+    violation: /lost message:|acknowledged message returned:|two leases of a/,
+    seeds: { sim_queues: 1 },
+    changes: [{ file: 'store/named/changes/records.js', from: 'this.add(done);', to: '' }],
+  },
+  {
     name: 'an expired lease counts as acknowledged',
     violation: /lost message:/,
     seeds: { sim_queues: 1 },

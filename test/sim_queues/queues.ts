@@ -29,6 +29,8 @@ export class QueueSpec {
   readonly keys: readonly string[];
   /** Whether an administrator has begun to create `EXTRA_GROUP`. */
   has_extra_group = false;
+  /** The number of updates that administrators have begun. */
+  updates = 0;
   lease_ms_min = Number.POSITIVE_INFINITY;
   /** The lowest and the highest `max_attempts`, where unlimited is Infinity. */
   attempts_min = Number.POSITIVE_INFINITY;

@@ -38,6 +38,7 @@ const RARE_PATHS: readonly string[] = [
   'ack: lost',
   'all machines lose power after an acknowledgement',
   'all machines lose power at once',
+  'an administrative request arrives twice',
   'an administrator succeeds: cancel',
   'an administrator succeeds: delete group',
   'an administrator succeeds: delete queue',

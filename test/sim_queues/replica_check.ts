@@ -19,6 +19,9 @@ export class ReplicaCheck {
   /** The hash of the first snapshot that was taken, by "Paxos group:instance". */
   readonly #hashes = new Map<string, string>();
 
+  /** The tag of the latest update of each queue, by queue name and version of the entry. */
+  readonly #updates = new Map<string, Map<number, string>>();
+
   constructor(world: World) {
     this.#world = world;
   }
@@ -26,6 +29,7 @@ export class ReplicaCheck {
   /** Checks an instance. A replica that replays its log after a restart is compared with its own past too. */
   applied(replica: Replica, group: number, instance: number, commands: readonly Command[]): void {
     if (instance % COMPARE_EVERY === 0) this.#world.guard(() => this.#compare(replica, group));
+    if (group === CATALOG_GROUP) this.#noteUpdates(replica);
     if (!replica.leads(group)) return;
     for (const { bytes } of commands) {
       if (bytes[0] !== PARTITION_FORMAT.kind) continue;
@@ -43,6 +47,7 @@ export class ReplicaCheck {
 
   /** Makes the final checks, once all replicas have applied the same instances. Throws a Violation. */
   finish(): void {
+    this.#checkUpdates();
     const groups = [...this.#world.checkers.keys()];
     for (const replica of this.#replicas()) {
       for (const group of groups) this.#compare(replica, group);
@@ -58,6 +63,22 @@ export class ReplicaCheck {
       if (partitions.length > 0 && groups.some((group) => (replica.node?.status(group).first_retained ?? 0) > 100)) {
         this.#world.sometimes('a log with named queues is truncated');
       }
+    }
+  }
+
+  #noteUpdates({ store }: Replica): void {
+    for (const { name, version, settings } of store.features(CATALOG_GROUP).catalog.entries()) {
+      const versions = this.#updates.get(name) ?? new Map<number, string>();
+      this.#updates.set(name, versions.set(version, settings?.tags[0]?.value ?? ''));
+    }
+  }
+
+  /** The tag of an update never returns once another update or a new queue has replaced it. */
+  #checkUpdates(): void {
+    for (const [name, versions] of this.#updates) {
+      const tags = [...versions].sort(([one], [other]) => one - other).map(([, tag]) => tag);
+      const again = tags.find((tag, at) => tag !== '' && tag !== tags[at - 1] && tags.indexOf(tag) < at);
+      if (again !== undefined) this.#fail(`change applied twice: update ${again} of queue ${name}`);
     }
   }
 

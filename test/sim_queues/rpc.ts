@@ -1,5 +1,6 @@
 /** The simulated RPC network. Requests and replies get lost or delayed, and requests may arrive twice. */
 import { PhxError } from '../../src/ts/errors.js';
+import { CHANGE_METHODS } from '../../src/ts/protocol/queues/methods.js';
 import { RetCode } from '../../src/ts/protocol/ret_code.js';
 import type { RpcReply } from '../../src/ts/rpc/client/call.js';
 import type { RpcClient } from '../../src/ts/rpc/client/client.js';
@@ -16,6 +17,9 @@ const TIMEOUT_MS = 5_000;
 const RESET_CHANCE = 0.85;
 /** Replicas call each other rarely, so their requests are duplicated this many times as often. */
 const REPLICA_DUPLICATE_FACTOR = 6;
+/** Administrative changes are rare too, and a late copy of one does the most harm. */
+const CHANGE_DUPLICATE_CHANCE = 0.3;
+const CHANGE_DELAYS_MEAN_MS = [30, 200, 1_000];
 /** The successful replies to these methods promise durability. */
 const DURABLE_METHODS = new Set(['Send', 'Lease', 'Settle']);
 
@@ -139,11 +143,13 @@ export class SimRpc {
     const { from, to, method, body } = call;
     this.#transmit(call, from.replica_id, to, () => this.#arrive(call));
     const chance = this.#faults.duplicate * (from.replica_id === null ? 1 : REPLICA_DUPLICATE_FACTOR);
-    if (method === 'Watch' || !world.strikes(chance)) return;
+    const is_change = (CHANGE_METHODS as ReadonlySet<string>).has(method);
+    if (method === 'Watch' || !world.strikes(is_change ? CHANGE_DUPLICATE_CHANCE : chance)) return;
     from.onDoubt?.();
-    world.sometimes('a request arrives twice');
+    world.sometimes(is_change ? 'an administrative request arrives twice' : 'a request arrives twice');
+    const delay_mean_ms = is_change ? world.random.pick(CHANGE_DELAYS_MEAN_MS) : this.#faults.delay_mean_ms;
     const copy = new Call(from, to, method, body, () => undefined);
-    world.timeline.after(world.random.wait(this.#faults.delay_mean_ms), () => {
+    world.timeline.after(world.random.wait(delay_mean_ms), () => {
       if (!world.healing) this.#arrive(copy);
     });
   }

@@ -4,6 +4,7 @@
  */
 import { formatAddress, parseAddress } from '../common/net/address.js';
 import { PhxError } from '../errors.js';
+import type { ChangeStamp } from './messages.js';
 
 /** The topic and the store of every cluster that `phxqueue serve` runs. */
 export const SERVE_IDS = { topic_id: 1, store_id: 1 } as const;
@@ -34,6 +35,10 @@ export interface MemberList {
   /** The highest member id so far. */
   readonly last_id: number;
   readonly members: readonly ListedMember[];
+  /** From feature level 3, the ids of the operators' latest changes, oldest first. */
+  readonly changes?: readonly { readonly id: string; readonly time_ms: number }[];
+  /** The time of the last change that was dropped from `changes`. */
+  readonly forgotten_ms?: number;
 }
 
 /** The request of `MemberList`. A node sends its own list, so that a peer that missed a change learns of it. */
@@ -56,14 +61,17 @@ export interface MemberListReply {
 }
 
 /** The request of `ChangeMembers`. Repeating a change has no further effect. */
-export type MemberChange =
+export type MemberChange = { readonly stamp?: ChangeStamp } & (
   | { readonly action: 'add' | 'remove'; readonly address: string }
-  | { readonly action: 'replace'; readonly address: string; readonly by: string };
+  | { readonly action: 'replace'; readonly address: string; readonly by: string }
+);
 
 /** The reason why a change was not made. Only `unavailable` is worth a retry, with the next node. */
 export interface ChangeRefusal {
   readonly code: 'invalid_argument' | 'not_found' | 'conflict' | 'unavailable';
   readonly detail: string;
+  /** The node's clock, if it refused the times of the request's stamp. */
+  readonly now_ms?: number;
 }
 
 /** The reply of `ChangeMembers`. */

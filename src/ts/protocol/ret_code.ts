@@ -84,6 +84,8 @@ export const RetCode = {
   PAXOS_VALUE_PARSE: -10903,
   /** A method of named queues failed for the reason in its reply. The C++ original lacks this code. */
   QUEUE: -20001,
+  /** The store has evicted the sequence numbers of resent items, and appended none. The C++ original lacks this code. */
+  SEQUENCE_FORGOTTEN: -20002,
 } as const;
 
 /** One of the codes in `RetCode`. */

@@ -212,12 +212,17 @@ const BULK_OPERATIONS: Record<string, (client: QueueClient, name: string) => Pro
   DropMessages: ({ admin }, name) => admin.drop(name, 'default', { all: true }),
 };
 
-// A delayed first request could otherwise affect messages that were sent after the operation had succeeded.
 for (const [method, run] of Object.entries(BULK_OPERATIONS)) {
-  test(`${method} reports an unknown outcome when its reply is lost, and is not repeated`, async (t) => {
+  test(`${method} is repeated when its reply is lost, and returns the count of its first attempt`, async (t) => {
     const { name } = await queueOfDeadLetters(1, 1);
-    const error = await t.throwsAsync(run(connectThrough(t, store.cluster, loseFirstReply(method)), name));
-    t.like(error, { reason: 'unavailable', outcome_unknown: true });
+    await sendAll(store.client, name, message('ready'));
+    const { name: twin } = await queueOfDeadLetters(1, 1);
+    await sendAll(store.client, twin, message('ready'));
+    const count = await run(store.client, twin);
+    t.true(count > 0);
+    t.is(await run(connectThrough(t, store.cluster, loseFirstReply(method)), name), count);
+    const { ready, dead } = (await store.countsOf(twin)) ?? {};
+    t.like(await store.countsOf(name), { ready, dead });
   });
 }
 

@@ -228,7 +228,7 @@ test('a queue can be deleted while its creation waits for a store that is down',
   ];
   await writeFile(join(cluster.folder, 'store.conf'), JSON.stringify({ stores }));
   await cluster.until('the store has reloaded', async () => (await catalog.getQueue('pub-1')).partitions.length === 20);
-  const [once, recorded] = [{ timeout_ms: 0 }, { message: /the change is recorded/ }];
+  const [once, recorded] = [{ timeout_ms: 3_000 }, { message: /the change is recorded/ }];
   await t.throwsAsync(catalog.createQueue('stuck', { partitions: 2 }, once), recorded);
   await assertRefused(t, catalog.getQueue('stuck'), 'queue_not_found');
   await t.throwsAsync(catalog.deleteQueue('stuck', once), recorded);

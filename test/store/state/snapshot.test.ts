@@ -9,6 +9,7 @@ import fc from 'fast-check';
 import type { Command } from '../../../src/ts/paxos/replicated_log.js';
 import { encode } from '../../../src/ts/protocol/messages.js';
 import { Catalog } from '../../../src/ts/store/named/catalog/state.js';
+import { ChangeRecords } from '../../../src/ts/store/named/changes/records.js';
 import { GroupPartitions } from '../../../src/ts/store/named/leases/state.js';
 import { encodeBury, encodeDrop } from '../../../src/ts/store/numbered/dead_letters/command.js';
 import { GroupDeadLetters } from '../../../src/ts/store/numbered/dead_letters/state.js';
@@ -389,6 +390,8 @@ test('an empty Paxos group needs no log and has an empty checkpoint', (t) => {
       audits: new GroupAudits({ last_audit: 0, queues: new Map() }),
       replays: new GroupReplays(),
       sequences: new GroupSequences(),
+      changes: new ChangeRecords(),
+      counter_floor: { floor: 0 },
       dead_letters: new GroupDeadLetters(),
       delayed: new GroupDelayed(),
       fences: new GroupFences(),

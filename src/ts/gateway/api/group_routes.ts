@@ -1,6 +1,7 @@
 /** The routes that manage the groups of a queue. */
 import type { QueueEntry } from '../../protocol/messages.js';
 import type { QueueClient } from '../../store_client/queues/queue_client.js';
+import { beginChange } from './change.js';
 import { Count, instant, Name, parseInstant } from './fields.js';
 import { ApiError } from './problem.js';
 import { GROUP_FIELDS, GROUP_SETTINGS, Group, groupJson, readCounts, settingsFromJson } from './queue_json.js';
@@ -29,10 +30,16 @@ const putGroup = route({
     }),
   ),
   replies: { 200: Group, 201: Group },
-  async handle({ client, params, body, reply }) {
+  async handle(call) {
+    const { client, params, body, reply } = call;
     const { start = 'earliest', ...overrides } = body;
     const settings = { start, ...settingsFromJson(overrides) };
-    const { queue, created } = await client.catalog.putGroup(params.queue, params.group, settings);
+    const { queue, created } = await client.catalog.putGroup(
+      params.queue,
+      params.group,
+      settings,
+      await beginChange(call),
+    );
     reply.code(created ? 201 : 200);
     return describe(client, queue, params.group);
   },
@@ -57,7 +64,8 @@ const deleteGroup = route({
   access: ADMIN,
   params: GroupParams,
   replies: { 204: null },
-  handle: ({ client, params }) => client.catalog.deleteGroup(params.queue, params.group),
+  handle: async (call) =>
+    call.client.catalog.deleteGroup(call.params.queue, call.params.group, await beginChange(call)),
 });
 
 function pauseRoute(action: 'pause' | 'resume', summary: string): Route {
@@ -69,8 +77,10 @@ function pauseRoute(action: 'pause' | 'resume', summary: string): Route {
     access: ADMIN,
     params: GroupParams,
     replies: { 200: Group },
-    async handle({ client, params: { queue, group } }) {
-      return describe(client, await client.catalog.setPaused(queue, group, action === 'pause'), group);
+    async handle(call) {
+      const { queue, group } = call.params;
+      const entry = await call.client.catalog.setPaused(queue, group, action === 'pause', await beginChange(call));
+      return describe(call.client, entry, group);
     },
   });
 }
@@ -83,10 +93,13 @@ const purgeGroup = route({
   access: ADMIN,
   params: GroupParams,
   replies: { 200: CountedGroup },
-  async handle({ client, params: { queue, group } }) {
+  async handle(call) {
+    const { client } = call;
+    const { queue, group } = call.params;
+    const options = await beginChange(call);
     // The entry is read first, because a failure after the purge would hide that the purge took place.
     const entry = await client.catalog.getQueue(queue);
-    return { count: await client.admin.purge(queue, group), ...(await describe(client, entry, group)) };
+    return { count: await client.admin.purge(queue, group, options), ...(await describe(client, entry, group)) };
   },
 });
 
@@ -99,10 +112,14 @@ const replayGroup = route({
   params: GroupParams,
   body: Type.Object({ since: instant('Messages that became ready at or after this time are replayed.') }),
   replies: { 200: CountedGroup },
-  async handle({ client, params: { queue, group }, body }) {
+  async handle(call) {
+    const { client, body } = call;
+    const { queue, group } = call.params;
+    const options = await beginChange(call);
     const since_ms = parseInstant(body.since, 'since');
     const entry = await client.catalog.getQueue(queue);
-    return { count: await client.admin.replay(queue, group, since_ms), ...(await describe(client, entry, group)) };
+    const count = await client.admin.replay(queue, group, since_ms, options);
+    return { count, ...(await describe(client, entry, group)) };
   },
 });
 

@@ -4,6 +4,7 @@ import { BATCH_BYTES_MAX, BATCH_MESSAGES_MAX } from '../../protocol/queues/limit
 import { LISTED_STATES } from '../../protocol/queues/methods.js';
 import type { DeadLetterSelection, MessagePage, MessageStatus } from '../../store_client/queues/admin_client.js';
 import type { QueueClient } from '../../store_client/queues/queue_client.js';
+import { beginChange } from './change.js';
 import { Count, Name, Next, PAGE_QUERY, QueueParams, shortText } from './fields.js';
 import { decompressFitting, MESSAGE_FIELDS, messageJson } from './message_json.js';
 import { invalidField } from './problem.js';
@@ -70,7 +71,7 @@ const cancelMessage = route({
   access: ADMIN,
   params: MessageParams,
   replies: { 204: null },
-  handle: ({ client, params }) => client.admin.cancelMessage(params.queue, params.id),
+  handle: async (call) => call.client.admin.cancelMessage(call.params.queue, call.params.id, await beginChange(call)),
 });
 
 const listDeadLetters = route({
@@ -105,14 +106,18 @@ function removalRoute(action: 'redrive' | 'drop', summary: string): Route {
       { description: 'Without `group`, the request applies to every group.' },
     ),
     replies: { 200: Type.Object({ count: Count }) },
-    async handle({ client, params: { queue }, body: { ids, all = false, group } }) {
+    async handle(call) {
+      const { client } = call;
+      const { queue } = call.params;
+      const { ids, all = false, group } = call.body;
       if (all === (ids !== undefined))
         throw invalidField('ids', all ? 'must not be set with all' : 'or all is required');
       const selection: DeadLetterSelection = ids === undefined ? { all: true } : { ids };
+      const options = await beginChange(call);
       let count = 0;
       try {
         for (const each of group === undefined ? await leaseGroups(client, queue) : [group]) {
-          count += await client.admin[action](queue, each, selection);
+          count += await client.admin[action](queue, each, selection, options);
         }
       } catch (error) {
         throw count > 0 && error instanceof QueueError ? new QueueError(error.reason, error.message, true) : error;

@@ -6,6 +6,7 @@ import { BATCH_MESSAGES_MAX, GROUPS_MAX } from '../../protocol/queues/limits.js'
 import { settingsOf } from '../../protocol/queues/settings.js';
 import type { NewQueueSettings } from '../../store_client/queues/catalog_client.js';
 import type { QueueClient } from '../../store_client/queues/queue_client.js';
+import { beginChange } from './change.js';
 import { requireRight } from './dispatch.js';
 import { Name, Next, PAGE_QUERY, QueueParams } from './fields.js';
 import { ApiError } from './problem.js';
@@ -66,7 +67,8 @@ const createQueue = route({
     const settings = { ...settingsFromJson(json), ...(groups !== undefined && { groups }) };
     if (!caller.may('admin', params.queue)) return describe(client, await confirmQueue(call, params.queue, settings));
     if (json.dead_letter_queue) requireRight(caller, 'send', json.dead_letter_queue);
-    const { queue, created } = await client.catalog.createQueue(params.queue, settings);
+    const options = await beginChange(call);
+    const { queue, created } = await client.catalog.createQueue(params.queue, settings, options);
     reply.code(created ? 201 : 200);
     return describe(client, queue);
   },
@@ -92,9 +94,11 @@ const updateQueue = route({
   params: QueueParams,
   body: Type.Object(Type.AllOptional(QUEUE_SETTINGS)),
   replies: { 200: Queue },
-  async handle({ client, caller, params, body }) {
+  async handle(call) {
+    const { client, caller, params, body } = call;
     if (body.dead_letter_queue) requireRight(caller, 'send', body.dead_letter_queue);
-    return describe(client, await client.catalog.updateQueue(params.queue, settingsFromJson(body)));
+    const settings = settingsFromJson(body);
+    return describe(client, await client.catalog.updateQueue(params.queue, settings, await beginChange(call)));
   },
 });
 
@@ -106,7 +110,7 @@ const deleteQueue = route({
   access: { right: 'admin', on_queue: true },
   params: QueueParams,
   replies: { 204: null },
-  handle: ({ client, params }) => client.catalog.deleteQueue(params.queue),
+  handle: async (call) => call.client.catalog.deleteQueue(call.params.queue, await beginChange(call)),
 });
 
 /** The routes of this file. */

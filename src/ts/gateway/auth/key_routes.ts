@@ -12,6 +12,7 @@ import {
   SECRET_RULE,
   stateOfKey,
 } from '../../protocol/queues/keys.js';
+import { beginChange } from '../api/change.js';
 import { formatInstant, instant, parseInstant } from '../api/fields.js';
 import { ApiError, invalidField } from '../api/problem.js';
 import { type Route, route } from '../api/route.js';
@@ -122,8 +123,11 @@ export function keyRoutes({ cache, connection }: ClusterKeys): Route[] {
           digest: digestOf(secret),
         };
         caller.subject = keyIdOf(wanted.digest);
-        const { key, created } = await connection.callCatalog('CreateKey', { key: wanted });
-        if (key === undefined) throw new QueueError('unavailable', 'the reply of the catalog has no key', true);
+        const { key, created } = await connection.callCatalog('CreateKey', { key: wanted }, await beginChange(call));
+        if (key === undefined) {
+          const problem = 'an earlier attempt created the key with another secret, which cannot be shown again';
+          throw new QueueError('key_exists', `${problem}: revoke that key, and create a new one`, true);
+        }
         // An attempt of this very request may have created the key and lost its reply.
         const is_new = created || call.body.secret === undefined;
         call.reply.code(is_new ? 201 : 200).header('cache-control', 'no-store');
@@ -147,7 +151,8 @@ export function keyRoutes({ cache, connection }: ClusterKeys): Route[] {
         const key = cache.get(call.params.key) ?? cache.entries().findLast(({ name }) => name === call.params.key);
         if (key === undefined) throw new ApiError('key_not_found', 'no key has this id or name');
         caller.subject = key.id;
-        await connection.callCatalog('RevokeKey', { id: key.id, revoked_by, force: call.query.force });
+        const revocation = { id: key.id, revoked_by, force: call.query.force };
+        await connection.callCatalog('RevokeKey', revocation, await beginChange(call));
         // The key is revoked in any case. If this refresh fails, the watch tells this gateway.
         await cache.refresh().catch(() => undefined);
       },

@@ -53,9 +53,27 @@ export const READ_METHODS: ReadonlySet<QueueMethod> = new Set([
   'TakeRate',
 ]);
 
+/** The administrative changes, whose requests have a `ChangeStamp`. */
+export const CHANGE_METHODS: ReadonlySet<QueueMethod> = new Set([
+  'CreateQueue',
+  'UpdateQueue',
+  'DeleteQueue',
+  'PutGroup',
+  'PauseGroup',
+  'DeleteGroup',
+  'CreateKey',
+  'RevokeKey',
+  'ReplayGroup',
+  'PurgeGroup',
+  'RedriveMessages',
+  'DropMessages',
+  'CancelMessage',
+]);
+
 /**
- * The methods that act on whatever messages a group has at the time. A client must not repeat one after a request that
- * may have been executed: the earlier request could arrive last, and affect messages sent after the call had succeeded.
+ * The methods that act on whatever messages a group has at the time. After a request that may have been executed, a
+ * client repeats one only if the store records changes. Otherwise the earlier request could arrive last, and affect
+ * messages sent after the call had succeeded.
  */
 export const UNREPEATABLE_METHODS: ReadonlySet<QueueMethod> = new Set([
   'ReplayGroup',

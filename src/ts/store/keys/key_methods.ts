@@ -16,16 +16,19 @@ export type KeyMethod = 'CreateKey' | 'RevokeKey' | 'WatchKeys';
 /** Serves the methods of API keys on the catalog's master. */
 export class KeyMethods {
   readonly handlers: Pick<Handlers, KeyMethod> = {
-    CreateKey: async (_target, { key, is_first }) => {
+    CreateKey: async (_target, { key, is_first, change }) => {
       checkArgument(key !== undefined, 'the request needs a key');
       const create = is_first ? createFirstKey : createKey;
-      const created = await this.#master.changeKey((keys, now_ms) => create(keys, key, now_ms));
+      const step = { stamp: change, name: `CreateKey ${key.name}` };
+      const created = await this.#master.changeKey((keys, now_ms) => create(keys, key, now_ms), step);
       if (created) this.#wakeAll();
       const { keys } = this.#context.options.machine.features(CATALOG_GROUP).catalog;
       return { key: keys.get(keyIdOf(key.digest)), created };
     },
     RevokeKey: async (_target, request) => {
-      const is_revoked = await this.#master.changeKey((keys, now_ms) => revokeKey(keys, request, now_ms));
+      // The step does not name the key: a late copy of a revocation by name may have found a newer key of that name.
+      const step = { stamp: request.change, name: 'RevokeKey' };
+      const is_revoked = await this.#master.changeKey((keys, now_ms) => revokeKey(keys, request, now_ms), step);
       if (is_revoked) this.#wakeAll();
       return { count: Number(is_revoked) };
     },

@@ -1,4 +1,5 @@
 import { decode, encode, type Init, type QueueTarget } from '../../protocol/messages.js';
+import { LateAttemptError } from '../../protocol/queues/change_stamp.js';
 import { QueueError } from '../../protocol/queues/errors.js';
 import { QUEUE_METHODS, type QueueMethod, type RequestOf, type ResponseOf } from '../../protocol/queues/methods.js';
 import { RetCode, TransportResult } from '../../protocol/ret_code.js';
@@ -76,5 +77,6 @@ function failureReply(error: unknown): RpcAnswer {
   }
   if (!(error instanceof QueueError)) throw error;
   const { reason, message: detail, outcome_unknown, field } = error;
-  return { result: RetCode.QUEUE, body: [encode('QueueFailure', { reason, detail, outcome_unknown, field })] };
+  const now_ms = error instanceof LateAttemptError ? error.now_ms : undefined;
+  return { result: RetCode.QUEUE, body: [encode('QueueFailure', { reason, detail, outcome_unknown, now_ms, field })] };
 }

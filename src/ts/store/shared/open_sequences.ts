@@ -42,14 +42,10 @@ export class OpenSequences {
   add(run: Run): void {
     this.#size += run.items;
     const at = run.first > this.last ? this.#runs.length : this.#runsBelow(run.first);
-    const before = this.#runs[at - 1];
-    if (
-      before !== undefined &&
-      before.first + before.items === run.first &&
-      cursorIn(before, run.first) === run.cursor
-    ) {
-      this.#runs[at - 1] = { ...before, items: before.items + run.items };
-    } else this.#runs.splice(at, 0, run);
+    this.#runs.splice(at, 0, run);
+    // The number of runs counts against a replicated limit, so it must not depend on the order of the additions.
+    this.#join(at + 1);
+    this.#join(at);
   }
 
   /** Removes the sequence numbers below `below`, and returns how many were removed. */
@@ -74,6 +70,14 @@ export class OpenSequences {
       above -= items;
     }
     return this.last + 1;
+  }
+
+  /** Joins the run at an index to the one before it, if it continues that one. */
+  #join(at: number): void {
+    const [before, run] = [this.#runs[at - 1], this.#runs[at]];
+    if (before === undefined || run === undefined) return;
+    if (before.first + before.items !== run.first || cursorIn(before, run.first) !== run.cursor) return;
+    this.#runs.splice(at - 1, 2, { ...before, items: before.items + run.items });
   }
 
   /** Number of runs that start below `sequence`. */

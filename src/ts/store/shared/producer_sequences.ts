@@ -7,26 +7,37 @@
  * appended. The state therefore covers only items in flight, and `SequenceLimits` bounds it further. Time comes from
  * the commands' timestamps, so that all replicas agree.
  *
+ * Below feature level 3, the least recently seen producers are evicted, and their resent items are appended again. The
+ * first command that names an owner switches to shares (sequence_shares.ts): a producer is then evicted only to make
+ * room, and `isForgotten` tells when an item may be a duplicate of an evicted one.
+ *
  * The snapshot section "sequences" lists the least recently seen producer first:
  *
  *   producers u32 | time_ms u64 | producers x (producer u64, queue i32, seen_ms u64, settled_below u64, open u32,
  *   open x (sequence u64, cursor u64))
+ *
+ * With shares, it is:
+ *
+ *   0xffffffff u32 | time_ms u64 | forgotten_ms u64 | shares u32 | shares x (owner u32, forgotten_ms u64) |
+ *   producers u32 | producers x (producer u64, queue i32, seen_ms u64, settled_below u64, owner u32,
+ *   forgotten_below u64, forgotten_ms u64, runs u32, runs x (first u64, items u32, cursor u64))
  */
 import { WINDOW_MESSAGES_MAX } from '../../common/api_limits.js';
 import type { AddSequences, SequenceRun } from '../../protocol/add_sequences.js';
 import { CURSOR_NONE } from '../numbered/queue/cursors.js';
 import { cursorIn, OpenSequences } from './open_sequences.js';
 import { SectionReader, SectionWriter } from './sections.js';
+import { type ProducerState, SequenceShares } from './sequence_shares.js';
 
 /** Bounds on the deduplication state of one Paxos group. */
 export interface SequenceLimits {
-  /** Maximum number of (producer, queue) pairs. Beyond it, the least recently seen pair is evicted. */
+  /** Maximum number of (producer, queue) pairs. */
   readonly producers_max: number;
   /** Maximum open sequence numbers of one producer in one queue. Beyond it, the lowest are treated as settled. */
   readonly open_max: number;
-  /** Maximum open sequence numbers in total. Beyond it, the least recently seen producers are evicted. */
+  /** Maximum open sequence numbers in total. With shares, a run of consecutive numbers counts as one. */
   readonly open_total_max: number;
-  /** A producer that has been idle for longer than this is evicted. */
+  /** A producer that has been idle for longer than this is evicted. With shares, it is only evicted first. */
   readonly idle_ms_max: number;
 }
 
@@ -44,15 +55,9 @@ export const SEQUENCE_LIMITS: SequenceLimits = {
 const HEADER_BYTES = 12;
 const PRODUCER_BYTES = 32;
 const OPEN_BYTES = 16;
-
-/** The state of one producer in one queue. */
-interface ProducerState {
-  readonly producer: string;
-  readonly queue_id: number;
-  seen_ms: number;
-  settled_below: number;
-  readonly open: OpenSequences;
-}
+/** Takes the place of the number of producers in a section with shares. */
+const SHARES_MARK = 0xffff_ffff;
+const SHARES_BYTES = { header: 28, share: 12, producer: 52, run: 20 } as const;
 
 /** The outcome for consecutive items of a command. */
 export interface Taken {
@@ -70,6 +75,7 @@ export class GroupSequences {
   readonly #producers = new Map<string, ProducerState>();
   #open_total = 0;
   #time_ms = 0;
+  #shares: SequenceShares | null = null;
 
   constructor(limits = SEQUENCE_LIMITS) {
     this.#limits = limits;
@@ -87,15 +93,18 @@ export class GroupSequences {
 
   /**
    * Deduplicates the items of a command and returns their outcomes in order. For each run of new items it calls
-   * `append`, which must append `items` items starting at `position` and return the cursor of the first.
+   * `append`, which must append `items` items starting at `position` and return the cursor of the first. From feature
+   * level 3, the caller passes the queue as `owner`, after it has checked `isForgotten`.
    */
   take(
     queue_id: number,
     { producer, settled_below, runs }: AddSequences,
     timestamp_ms: number,
     append: (position: number, items: number) => number,
+    owner?: number,
   ): Taken[] {
-    const state = this.#touch(queue_id, producer, timestamp_ms);
+    if (owner !== undefined) this.#shares ??= this.#firstShares();
+    const state = this.#touch(queue_id, producer, timestamp_ms, owner);
     const taken: Taken[] = [];
     let position = 0;
     for (const run of runs) {
@@ -113,8 +122,31 @@ export class GroupSequences {
       }
     }
     this.#settle(state, settled_below);
-    this.#evict(state);
+    const { open_max } = this.#limits;
+    if (state.open.size > open_max) this.#settle(state, state.open.lowestOf(open_max));
+    if (this.#shares === null) this.#evict(state);
+    else this.#evictByShare(this.#shares, state);
     return taken;
+  }
+
+  /**
+   * Whether it is unknown if one of these items has been stored, because its number may have been evicted. `began_ms`
+   * is the time of the first attempt, if the producer says that this is a repetition.
+   */
+  isForgotten(
+    queue_id: number,
+    { producer, runs }: Pick<AddSequences, 'producer' | 'runs'>,
+    owner: number,
+    began_ms = Number.POSITIVE_INFINITY,
+  ): boolean {
+    if (this.#shares === null) return false;
+    const state = this.#producers.get(keyOf(queue_id, producer));
+    const forgotten_ms = state?.forgotten_ms ?? this.#shares.forgottenMs(owner);
+    const below =
+      forgotten_ms > 0 && began_ms <= forgotten_ms ? Number.POSITIVE_INFINITY : (state?.forgotten_below ?? 0);
+    const isUnknown = ({ first }: SequenceRun): boolean =>
+      first < below && (state === undefined || knownCursor(state, first) === undefined);
+    return runs.some((run) => run.first !== 0 && run.first < below && singles(run).some(isUnknown));
   }
 
   /**
@@ -127,6 +159,7 @@ export class GroupSequences {
   }
 
   encode(): Uint8Array {
+    if (this.#shares !== null) return this.#encodeShares(this.#shares);
     if (this.#time_ms === 0) return new Uint8Array(0);
     const writer = new SectionWriter(
       HEADER_BYTES + this.#producers.size * PRODUCER_BYTES + this.#open_total * OPEN_BYTES,
@@ -150,6 +183,7 @@ export class GroupSequences {
     const reader = new SectionReader(section, 'snapshot');
     const producers = reader.u32();
     group.#time_ms = reader.u64();
+    if (producers === SHARES_MARK) return group.#decodeShares(reader);
     for (let i = 0; i < producers; i += 1) {
       const producer = Buffer.from(reader.bytes(8)).toString('hex');
       const [queue_id, seen_ms, settled_below] = [reader.i32(), reader.u64(), reader.u64()];
@@ -157,19 +191,82 @@ export class GroupSequences {
       for (let left = reader.u32(); left > 0; left -= 1) {
         open.add({ first: reader.u64(), items: 1, cursor: reader.u64() });
       }
-      group.#producers.set(keyOf(queue_id, producer), { producer, queue_id, seen_ms, settled_below, open });
+      group.#producers.set(keyOf(queue_id, producer), {
+        ...newState(producer, queue_id),
+        seen_ms,
+        settled_below,
+        open,
+      });
       group.#open_total += open.size;
     }
     reader.end();
     return group;
   }
 
-  #touch(queue_id: number, producer: string, timestamp_ms: number): ProducerState {
+  #encodeShares(shares: SequenceShares): Uint8Array {
+    const { forgotten, all } = shares;
+    const { header, share, producer: producer_bytes, run } = SHARES_BYTES;
+    const writer = new SectionWriter(
+      header + forgotten.length * share + this.producers * producer_bytes + all.runs * run,
+    );
+    writer.counted().u64(this.#time_ms).u64(all.forgotten_ms).u32(forgotten.length);
+    for (const [owner, forgotten_ms] of forgotten) writer.u32(owner).u64(forgotten_ms);
+    writer.u32(this.producers);
+    for (const state of this.#producers.values()) {
+      writer.raw(Buffer.from(state.producer, 'hex')).i32(state.queue_id).u64(state.seen_ms).u64(state.settled_below);
+      writer.u32(state.owner).u64(state.forgotten_below).u64(state.forgotten_ms).u32(state.open.runs.length);
+      for (const { first, items, cursor } of state.open.runs) writer.u64(first).u32(items).u64(cursor);
+    }
+    return writer.finish(SHARES_MARK);
+  }
+
+  #decodeShares(reader: SectionReader): this {
+    const shares = new SequenceShares();
+    this.#shares = shares;
+    const forgotten_ms = reader.u64();
+    for (let left = reader.u32(); left > 0; left -= 1) shares.noteForgotten(reader.u32(), reader.u64());
+    shares.all.forgotten_ms = forgotten_ms;
+    for (let left = reader.u32(); left > 0; left -= 1) {
+      const state: ProducerState = {
+        producer: Buffer.from(reader.bytes(8)).toString('hex'),
+        queue_id: reader.i32(),
+        seen_ms: reader.u64(),
+        settled_below: reader.u64(),
+        open: new OpenSequences(),
+        owner: reader.u32(),
+        forgotten_below: reader.u64(),
+        forgotten_ms: reader.u64(),
+      };
+      for (let runs = reader.u32(); runs > 0; runs -= 1) {
+        state.open.add({ first: reader.u64(), items: reader.u32(), cursor: reader.u64() });
+      }
+      this.#producers.set(keyOf(state.queue_id, state.producer), state);
+      this.#open_total += state.open.size;
+      shares.add(state);
+    }
+    reader.end();
+    return this;
+  }
+
+  #firstShares(): SequenceShares {
+    const shares = new SequenceShares();
+    for (const state of this.#producers.values()) shares.add(state);
+    return shares;
+  }
+
+  #touch(queue_id: number, producer: string, timestamp_ms: number, owner: number | undefined): ProducerState {
     this.#time_ms = Math.max(this.#time_ms, timestamp_ms);
     const key = keyOf(queue_id, producer);
     let state = this.#producers.get(key);
-    if (state === undefined) state = { producer, queue_id, seen_ms: 0, settled_below: 0, open: new OpenSequences() };
-    else this.#producers.delete(key);
+    if (state === undefined) state = newState(producer, queue_id, this.#shares?.forgottenMs(owner ?? queue_id >>> 0));
+    else {
+      this.#producers.delete(key);
+      this.#shares?.remove(state);
+    }
+    if (owner !== undefined && owner !== state.owner) {
+      this.#shares?.prune(state.owner);
+      state.owner = owner;
+    }
     state.seen_ms = this.#time_ms;
     this.#producers.set(key, state);
     return state;
@@ -183,8 +280,7 @@ export class GroupSequences {
 
   /** Enforces the limits. Never evicts `current`, the producer of the command that is being applied. */
   #evict(current: ProducerState): void {
-    const { producers_max, open_max, open_total_max, idle_ms_max } = this.#limits;
-    if (current.open.size > open_max) this.#settle(current, current.open.lowestOf(open_max));
+    const { producers_max, open_total_max, idle_ms_max } = this.#limits;
     for (const [key, state] of this.#producers) {
       const is_idle = state.seen_ms < this.#time_ms - idle_ms_max;
       const is_over_limit = this.#producers.size > producers_max || this.#open_total > open_total_max;
@@ -193,6 +289,41 @@ export class GroupSequences {
       this.#open_total -= state.open.size;
     }
   }
+
+  /** Counts `current` again, and enforces the limits. A producer that loses its open numbers keeps their upper bound. */
+  #evictByShare(shares: SequenceShares, current: ProducerState): void {
+    const { producers_max, open_total_max, idle_ms_max } = this.#limits;
+    const idle_ms = this.#time_ms - idle_ms_max;
+    shares.add(current);
+    while (this.producers > producers_max) {
+      const state = shares.victim('producers', idle_ms) ?? current;
+      shares.remove(state);
+      shares.noteForgotten(state.owner, Math.max(1, state.seen_ms));
+      shares.prune(state.owner);
+      this.#producers.delete(keyOf(state.queue_id, state.producer));
+      this.#open_total -= state.open.size;
+    }
+    while (shares.all.runs > open_total_max) {
+      const state = shares.victim('holders', idle_ms) ?? current;
+      shares.release(state);
+      state.forgotten_below = Math.max(state.forgotten_below, state.open.last + 1);
+      this.#open_total -= state.open.settle(state.forgotten_below);
+    }
+  }
+}
+
+function newState(producer: string, queue_id: number, forgotten_ms = 0): ProducerState {
+  const open = new OpenSequences();
+  return {
+    producer,
+    queue_id,
+    seen_ms: 0,
+    settled_below: 0,
+    open,
+    owner: queue_id >>> 0,
+    forgotten_below: 0,
+    forgotten_ms,
+  };
 }
 
 /** The cursor of a duplicate, `CURSOR_NONE` for a settled item, or undefined for a new item. */

@@ -6,12 +6,14 @@
  *                   | version 2 | the same, but items are deduplicated by their sequence numbers (dedup/state.ts)
  *                   | version 3 | timestamp_ms u64 | count u32 | count x number u64 | an Add request that holds the
  *                                 delayed items with these numbers, which have become due (delayed/state.ts)
+ *                   | version 4 | as version 2, with a share of the deduplication state for each queue (feature level 3)
  *   CURSORS  kind 2 | version 1 | count u32 | count x (queue_id i32, consumer_group u8, prev u64)
  *                   | version 2 | count u32 | count x (the same, and a 92-byte mark: reconciliation/mark_bytes.ts)
  *
  * A replica stops at an unknown kind or version, because skipping a command would make it diverge from the others.
  */
 import { assert } from '../../errors.js';
+import { JOBS_LEVEL } from '../../paxos/features/levels.js';
 import { CATALOG_KIND } from '../named/catalog/feature.js';
 import { PARTITION_KIND } from '../named/leases/command.js';
 import { BURY_KIND, DROP_KIND } from '../numbered/dead_letters/command.js';
@@ -45,6 +47,7 @@ export const CommandKind = {
 const COMMAND_VERSION = 1;
 const SEQUENCED_ADD_VERSION = 2;
 const RELEASE_ADD_VERSION = 3;
+const SHARED_ADD_VERSION = 4;
 const MARKED_CURSORS_VERSION = 2;
 const ADD_HEADER_BYTES = 10;
 const RELEASE_HEADER_BYTES = 14;
@@ -66,6 +69,8 @@ export interface AddCommand {
   readonly body_offset: number;
   /** Whether duplicate items are skipped, based on their sequence numbers. */
   readonly sequenced: boolean;
+  /** Set if the producer counts against its queue's share, and is refused if its numbers were evicted. */
+  readonly has_share?: true;
   /**
    * If the items are delayed items that became due, the number of each. An item that was already released is skipped.
    */
@@ -99,7 +104,7 @@ export const FEATURE_HANDLERS: ReadonlyMap<number, CommandHandler<FeatureCommand
 
 const ADD_FORMAT: CommandFormat<AddCommand> = {
   kind: CommandKind.add,
-  versions: [COMMAND_VERSION, SEQUENCED_ADD_VERSION, RELEASE_ADD_VERSION],
+  versions: [COMMAND_VERSION, SEQUENCED_ADD_VERSION, RELEASE_ADD_VERSION, SHARED_ADD_VERSION],
   validate: addError,
   decode: decodeAdd,
 };
@@ -111,11 +116,15 @@ const CURSORS_FORMAT: CommandFormat<CursorsCommand> = {
   decode: decodeCursors,
 };
 
-/** Encodes an ADD without copying the body. If `sequenced` is set, the body must contain valid sequence numbers. */
-export function encodeAdd(timestamp_ms: number, body: Uint8Array, sequenced = false): Uint8Array[] {
+/**
+ * Encodes an ADD without copying the body. If `sequenced` is set, the body must contain valid sequence numbers. `level`
+ * is the feature level of the Paxos group.
+ */
+export function encodeAdd(timestamp_ms: number, body: Uint8Array, sequenced = false, level = 0): Uint8Array[] {
+  const sequenced_version = level >= JOBS_LEVEL ? SHARED_ADD_VERSION : SEQUENCED_ADD_VERSION;
   const header = Buffer.allocUnsafe(ADD_HEADER_BYTES);
   header.writeUInt8(CommandKind.add, 0);
-  header.writeUInt8(sequenced ? SEQUENCED_ADD_VERSION : COMMAND_VERSION, 1);
+  header.writeUInt8(sequenced ? sequenced_version : COMMAND_VERSION, 1);
   // Written as two halves to avoid allocating a bigint for every Add.
   header.writeUInt32LE(timestamp_ms % 2 ** 32, 2);
   header.writeUInt32LE(Math.floor(timestamp_ms / 2 ** 32), 6);
@@ -207,7 +216,7 @@ function decodeAdd(view: Buffer): AddCommand {
   const released = version === RELEASE_ADD_VERSION ? releasedNumbers(view) : null;
   const body_offset =
     released === null ? ADD_HEADER_BYTES : RELEASE_HEADER_BYTES + released.length * RELEASE_NUMBER_BYTES;
-  return {
+  const command = {
     kind: CommandKind.add,
     timestamp_ms: view.readUInt32LE(2) + view.readUInt32LE(6) * 2 ** 32,
     body: view.subarray(body_offset),
@@ -215,6 +224,7 @@ function decodeAdd(view: Buffer): AddCommand {
     sequenced: version === SEQUENCED_ADD_VERSION,
     released,
   };
+  return version === SHARED_ADD_VERSION ? { ...command, sequenced: true, has_share: true } : command;
 }
 
 function releasedNumbers(view: Buffer): number[] {

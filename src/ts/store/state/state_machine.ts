@@ -9,7 +9,7 @@
 import { assert } from '../../errors.js';
 import type { Command, StateMachine } from '../../paxos/replicated_log.js';
 import { type ItemRanges, scanAddRequest } from '../../protocol/add_request.js';
-import { scanAddSequences } from '../../protocol/add_sequences.js';
+import { type AddSequences, scanAddSequences } from '../../protocol/add_sequences.js';
 import type { PartitionListener } from '../named/leases/feature.js';
 import { CURSOR_NONE, type QueueCursors } from '../numbered/queue/cursors.js';
 import type { QueueIndex } from '../numbered/queue/queue_index.js';
@@ -35,6 +35,8 @@ export interface AddResult {
    * cursor is no longer stored.
    */
   readonly cursors: readonly number[] | null;
+  /** Set if nothing was appended, because the store cannot tell whether the items are duplicates. */
+  readonly is_forgotten?: true;
 }
 
 /** The state of one queue. */
@@ -203,8 +205,15 @@ export class StoreStateMachine implements StateMachine {
       group.last_cursor = cursor;
     };
     let cursors: readonly number[] | null = null;
-    if (command.sequenced) cursors = addSequenced(group, queue, instance, body_offset, command, ranges, append);
-    else if (command.released !== null) addReleased(group, instance, body_offset, command.released, ranges, append);
+    if (command.sequenced) {
+      const sequences = scanAddSequences(command.body);
+      assert(sequences !== null, 'a sequenced ADD has sequence numbers');
+      if (command.has_share && group.features.sequences.isForgotten(queue.queue_id, sequences, queue.queue_id)) {
+        for (let at = 0; at < ranges.length; at += 1) group.skipped.add(instance, body_offset + ranges.startOf(at));
+        return { first_cursor: CURSOR_NONE, items: 0, item_bytes: 0, cursors: null, is_forgotten: true };
+      }
+      cursors = addSequenced(group, queue, instance, body_offset, { sequences, ...command }, ranges, append);
+    } else if (command.released !== null) addReleased(group, instance, body_offset, command.released, ranges, append);
     else for (let position = 0; position < ranges.length; position += 1) append(position);
     const items = group.last_cursor - before;
     if (items > 0) group.features.audits.changed(queue);
@@ -242,16 +251,15 @@ function addSequenced(
   { queue_id }: QueueState,
   instance: number,
   body_offset: number,
-  { body, timestamp_ms }: AddCommand,
+  { sequences, timestamp_ms, has_share }: AddCommand & { readonly sequences: AddSequences },
   items: ItemRanges,
   append: (position: number) => void,
 ): readonly number[] | null {
-  const sequences = scanAddSequences(body);
-  assert(sequences !== null, 'a sequenced ADD has sequence numbers');
-  const taken = group.features.sequences.take(queue_id, sequences, timestamp_ms, (position, count) => {
+  const appendRun = (position: number, count: number): number => {
     for (let i = 0; i < count; i += 1) append(position + i);
     return group.last_cursor + 1 - count;
-  });
+  };
+  const taken = group.features.sequences.take(queue_id, sequences, timestamp_ms, appendRun, has_share && queue_id);
   if (taken.every(({ is_new }) => is_new)) return null;
   const cursors: number[] = [];
   for (const { items: count, cursor, is_new } of taken) {

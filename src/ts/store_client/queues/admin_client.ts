@@ -17,8 +17,8 @@ export type { GroupCounts, QueueStats } from './queue_stats.js';
 export type DeadLetterSelection = { readonly ids: readonly string[] } | { readonly all: true };
 
 /**
- * The operations on the messages of named queues that operators need. Each partition is changed on its own. A replay,
- * purge, redrive or drop whose reply is lost is not repeated, but fails with `outcome_unknown`.
+ * The operations on the messages of named queues that operators need. Each partition is changed on its own. Below feature
+ * level 3, a replay, purge, redrive or drop whose reply is lost is not repeated, but fails with `outcome_unknown`.
  */
 export class AdminClient {
   readonly #connection: QueueConnection;
@@ -125,18 +125,19 @@ export class AdminClient {
     return this.#count(name, group, options, async (partition) => {
       const addresses = texts.flatMap((text) => parseMessageId(partition.queue, text) ?? []);
       const ids = addresses.filter(({ index }) => index === partition.index).map(({ id }) => id);
-      let [total, before] = [0, 0];
+      let [total, before, step] = [0, 0, 0];
       if (!all && ids.length === 0) return 0;
       try {
         do {
           const { count, next } = await this.#connection.callPartition(
             method,
             partition,
-            { ids, all, before },
+            { ids, all, before, step },
             options,
           );
           total += count;
           before = next;
+          step += 1;
         } while (before !== 0);
       } catch (error) {
         throw total > 0 ? partlyDone(error) : error;

@@ -87,7 +87,13 @@ export class CatalogClient {
   async deleteQueue(name: string, options?: CallOptions): Promise<void> {
     checkName('queue', name);
     // With the id, a repeated request cannot delete a later queue of the same name.
-    const { queue } = await this.#connection.callCatalog('GetQueue', { name, include_creating: true }, options);
+    const { queue } = await this.#connection
+      .callCatalog('GetQueue', { name, include_creating: true }, options)
+      .catch((error: unknown) => {
+        // The catalog must see the repetition, so that a late copy of the first attempt has no effect.
+        if (options?.change?.is_repeated && hasReason(error, 'queue_not_found')) return { queue: undefined };
+        throw error;
+      });
     const queue_uid = queue?.queue_uid ?? 0;
     await this.#connection.callCatalog('DeleteQueue', { name }, options, { queue_uid }).catch(ignoreMissing);
     this.#cache.delete(name);

@@ -2,9 +2,11 @@ import { Backoff } from '../../common/backoff.js';
 import { type Environment, sleep } from '../../common/environment.js';
 import { PhxError } from '../../errors.js';
 import { type Addr, decode, encode, type QueueEntry, type QueueTarget } from '../../protocol/messages.js';
+import { LateAttemptError } from '../../protocol/queues/change_stamp.js';
 import { checkArgument, hasReason, isKnownReason, QueueError } from '../../protocol/queues/errors.js';
 import {
   type ArgumentsOf,
+  CHANGE_METHODS,
   QUEUE_METHODS,
   type QueueMethod,
   READ_METHODS,
@@ -15,6 +17,7 @@ import { RetCode, retCodeName, TransportResult } from '../../protocol/ret_code.j
 import type { RpcReply } from '../../rpc/client/call.js';
 import type { RpcClient } from '../../rpc/client/client.js';
 import { isWrongReplica, MasterClient } from '../../rpc/client/master_client.js';
+import { type Change, stampOf } from './change.js';
 
 /** A store of the topic. */
 export interface StoreEntry {
@@ -38,6 +41,11 @@ export interface CallOptions {
    */
   readonly timeout_ms?: number | undefined;
   readonly signal?: AbortSignal | undefined;
+  /**
+   * The administrative change that the operation belongs to. The operation ends when its caller stops waiting.
+   * @default a new change for each call
+   */
+  readonly change?: Change | undefined;
 }
 
 /** Options of one call to a partition. */
@@ -165,6 +173,18 @@ export class QueueConnection {
     }
   }
 
+  /** Whether a store applies every change at most once, which it does from feature level 3. */
+  async recordsChanges(store_id: number, options: CallOptions): Promise<boolean> {
+    const target = this.#catalogTarget(store_id);
+    return (await this.#call('ListQueues', target, { limit: 0 }, options, ATTEMPT_MS)).records_changes;
+  }
+
+  #newChange(): Change {
+    const { environment } = this;
+    const id = `${environment.random()}-${environment.random()}`;
+    return { id, began_ms: environment.monotonic_ms(), until_ms: Infinity, is_repeated: false };
+  }
+
   #catalogTarget(store_id: number): QueueTarget {
     return { topic_id: this.topology().topic_id, store_id, queue_id: 0, queue_uid: 0, cluster_id: 0, group_id: 0 };
   }
@@ -173,17 +193,23 @@ export class QueueConnection {
     method: Method,
     target: QueueTarget,
     fields: ArgumentsOf<Method>,
-    { timeout_ms = TIMEOUT_MS, signal, needs_outcome = false, patience_ms = timeout_ms }: PartitionCallOptions,
+    options: PartitionCallOptions,
     first_attempt_ms: number,
   ): Promise<ResponseOf<Method>> {
+    const { timeout_ms = TIMEOUT_MS, signal, needs_outcome = false, patience_ms = timeout_ms } = options;
     checkArgument(timeout_ms >= 0, 'timeout_ms must be a number of at least 0');
     const [request_name, response_name] = QUEUE_METHODS[method];
-    const body = encode(request_name, { target, ...(fields as object) });
-    const until_ms = this.environment.monotonic_ms() + timeout_ms;
+    const change = CHANGE_METHODS.has(method) ? (options.change ?? this.#newChange()) : undefined;
+    const request: { target: QueueTarget; age_ms?: number } = { target, ...(fields as object) };
+    const first_ms = this.environment.monotonic_ms();
+    const first_body = change === undefined ? encode(request_name, request) : undefined;
+    const until_ms = Math.min(this.environment.monotonic_ms() + timeout_ms, options.change?.until_ms ?? Infinity);
     const patient_until_ms = this.environment.monotonic_ms() + patience_ms;
     let backoff: Backoff | undefined;
     let attempt_ms = first_attempt_ms;
     let outcome_unknown = false;
+    let offset_ms = 0;
+    let is_repeatable = !UNREPEATABLE_METHODS.has(method);
     for (;;) {
       if (this.#is_closed) throw new PhxError('CLOSED', 'the queue client is closed');
       if (signal?.aborted === true && !(needs_outcome && outcome_unknown)) {
@@ -191,18 +217,35 @@ export class QueueConnection {
       }
       const began_ms = this.environment.monotonic_ms();
       const limit_ms = Math.min(attempt_ms, Math.max(1, Math.ceil(until_ms - began_ms)));
+      if (change !== undefined && began_ms > change.until_ms) {
+        throw new QueueError('unavailable', 'the time limit of the request has passed', outcome_unknown);
+      }
+      const stamp = change && stampOf(change, this.environment, { timeout_ms: limit_ms, offset_ms, outcome_unknown });
+      let body = first_body ?? encode(request_name, { change: stamp, ...request });
+      if (method === 'Send' && outcome_unknown) {
+        // The age is as of this attempt's end, because the store subtracts it from the time of arrival.
+        body = encode('SendRequest', {
+          ...request,
+          age_ms: (request.age_ms ?? 0) + Math.ceil(began_ms - first_ms) + limit_ms,
+        });
+      }
       const outcome = await this.#attempt(method, target, body, limit_ms, needs_outcome ? undefined : signal);
       if (!(outcome instanceof QueueError)) return decode(response_name, outcome) as ResponseOf<Method>;
       outcome_unknown ||= outcome.outcome_unknown && !READ_METHODS.has(method);
+      if (outcome instanceof LateAttemptError) offset_ms = outcome.now_ms - this.environment.wall_ms();
       const now_ms = this.environment.monotonic_ms();
       // A timer may fire one millisecond early.
       if (now_ms - began_ms >= attempt_ms - 1) attempt_ms = 2 * first_attempt_ms;
       backoff ??= new Backoff(RETRY_BACKOFF, () => this.#random());
       const wait_ms = backoff.next();
       const is_transient = outcome.reason === 'unavailable' || outcome.reason === 'overloaded';
-      const is_safe = !(outcome_unknown && UNREPEATABLE_METHODS.has(method));
+      if (is_transient && outcome_unknown && !is_repeatable) {
+        const search = { timeout_ms: Math.max(0, until_ms - now_ms), signal };
+        is_repeatable = await this.recordsChanges(target.store_id, search).catch(() => false);
+      }
+      const is_safe = is_repeatable || !outcome_unknown;
       const give_up_ms = outcome_unknown ? until_ms : Math.min(until_ms, patient_until_ms);
-      if (!is_transient || !is_safe || now_ms + wait_ms >= give_up_ms) {
+      if (!is_transient || !is_safe || this.environment.monotonic_ms() + wait_ms >= give_up_ms) {
         throw new QueueError(outcome.reason, outcome.message, outcome_unknown, outcome.field);
       }
       await sleep(this.environment, wait_ms);
@@ -246,7 +289,8 @@ export class QueueConnection {
 
 function failureOf({ result, body }: RpcReply, store_id: number): QueueError {
   if (result === RetCode.QUEUE) {
-    const { reason, detail, outcome_unknown, field } = decode('QueueFailure', body);
+    const { reason, detail, outcome_unknown, field, now_ms } = decode('QueueFailure', body);
+    if (now_ms !== 0) return new LateAttemptError(now_ms);
     return new QueueError(
       isKnownReason(reason) ? reason : 'invalid_argument',
       detail,

@@ -5,7 +5,7 @@ import { bodiesOf, message, receiveAll, sendAll } from '../fixture.js';
 import { startVirtual, type VirtualStore } from './virtual_store.js';
 
 /** Makes the client give up after its first attempt. */
-const ONCE = { timeout_ms: 1 };
+const ONCE = { timeout_ms: 1_000 };
 
 const catalogOf = ({ machine }: VirtualStore) => machine.features(0).catalog;
 

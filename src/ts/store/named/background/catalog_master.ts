@@ -1,5 +1,6 @@
 import { PhxError } from '../../../errors.js';
-import type { CatalogCommand, Init, KeyEntry, QueueEntry } from '../../../protocol/messages.js';
+import type { CatalogCommand, ChangeRecord, Init, KeyEntry, QueueEntry } from '../../../protocol/messages.js';
+import { checkAwaited } from '../../../protocol/queues/change_stamp.js';
 import { QueueError } from '../../../protocol/queues/errors.js';
 import { EntryState } from '../../../protocol/queues/methods.js';
 import type { QueueConnection } from '../../../store_client/queues/connection.js';
@@ -8,6 +9,8 @@ import { Directory } from '../catalog/directory.js';
 import { CATALOG_GROUP, encodeCatalogCommand } from '../catalog/feature.js';
 import type { KeyTable } from '../catalog/key_table.js';
 import { type Catalog, installedEntry } from '../catalog/state.js';
+import { admit, type ChangeStep, refused } from '../changes/admission.js';
+import { countOf } from '../changes/records.js';
 import type { QueueContext } from '../context.js';
 import { BackgroundTasks } from './background.js';
 
@@ -18,11 +21,22 @@ const INSTALLS_MAX = 64;
 /** Maximum number of changes that wait for their turn. */
 const WAITING_CHANGES_MAX = 2_000;
 
+/** The step of a change that the master makes by itself. */
+const UNSTAMPED: ChangeStep = { stamp: undefined, name: '' };
+
 /** The outcome of a change. */
 export interface Change {
-  /** The entry that was stored under the name before the change. */
-  readonly before: QueueEntry | undefined;
-  readonly after: QueueEntry;
+  /** Undefined if the change was made before, and the queue no longer exists. */
+  readonly after: QueueEntry | undefined;
+  /** Whether the change created the entry or a group. */
+  readonly created: boolean;
+}
+
+/** Refuses an update of an outdated version. It gets no record, because the caller continues the same change. */
+export class VersionError extends QueueError {
+  constructor(name: string) {
+    super('queue_exists', `queue "${name}" has changed meanwhile: read it again`);
+  }
 }
 
 /**
@@ -51,37 +65,46 @@ export class CatalogMaster {
     return new Directory(this.#catalog, this.#context.options.view().pubs);
   }
 
-  /** Makes a change, and resolves once all partitions have it. `decide` is one of the functions of changes.ts. */
-  async change(name: string, decide: (directory: Directory) => QueueEntry): Promise<Change> {
+  /**
+   * Makes a change, and resolves once all partitions have it. `decide` is one of the functions of changes.ts. If `step`
+   * was made before, the result has the current entry.
+   */
+  async change(name: string, decide: (directory: Directory) => QueueEntry, step = UNSTAMPED): Promise<Change> {
     this.#checkLoad();
     const stored = this.directory().stored(name);
     // The name is free for a new queue only after the old one is gone.
     if (stored?.state === EntryState.DELETING) await this.#finish(stored);
-    const change = await this.#serially(() => this.#record(name, decide));
-    if (change.after.state === EntryState.READY) return change;
-    await this.#finish(change.after).catch((error: unknown) => {
+    const { after, created } = await this.#serially(() => this.#record(name, decide, step));
+    if (after === undefined || after.state === EntryState.READY) return { after, created };
+    await this.#finish(after).catch((error: unknown) => {
       if (!(error instanceof PhxError)) throw error;
       const reason = error instanceof QueueError && !error.retryable ? error.reason : 'unavailable';
       const problem = 'the change is recorded, but has not reached every partition yet';
       throw new QueueError(reason, `${problem}: ${error.message}`, true);
     });
-    return { before: change.before, after: { ...change.after, state: EntryState.READY } };
+    return { after: { ...after, state: EntryState.READY }, created };
   }
 
   /**
-   * Stores the key that `decide` returns, and resolves to whether it did. `decide` is one of the functions of
-   * key_changes.ts.
+   * Stores the key that `decide` returns, and resolves to whether this or an earlier attempt did. `decide` is one of
+   * the functions of key_changes.ts.
    */
-  changeKey(decide: (keys: KeyTable, now_ms: number) => KeyEntry | null): Promise<boolean> {
+  changeKey(decide: (keys: KeyTable, now_ms: number) => KeyEntry | null, step: ChangeStep): Promise<boolean> {
     this.#checkLoad();
     return this.#serially(async () => {
       const { environment } = this.#context.options;
       const { catalog } = this.directory();
       const based_on = catalog.version;
-      const key = decide(catalog.keys, Math.floor(environment.wall_ms()));
-      if (key === null) return false;
-      const cluster_id = catalog.cluster_id || (await this.#newClusterId());
-      await this.#write({ based_on, key_change: { key, cluster_id, revision: environment.random() + 1 } });
+      const { earlier, record } = admit(this.#context, CATALOG_GROUP, step);
+      if (earlier !== undefined) return countOf(earlier) > 0;
+      const key = await this.#decide(step, record, () => decide(catalog.keys, Math.floor(environment.wall_ms())));
+      if (key === null) {
+        await this.#writeRecord(step, record, based_on);
+        return false;
+      }
+      const cluster_id = catalog.cluster_id || (await this.#newClusterId(step));
+      const key_change = { key, cluster_id, revision: environment.random() + 1 };
+      await this.#write({ based_on, key_change, change: record && { ...record, count: 1 } });
       return true;
     });
   }
@@ -112,29 +135,57 @@ export class CatalogMaster {
     throw new QueueError('overloaded', 'too many changes of queues are waiting');
   }
 
-  async #record(name: string, decide: (directory: Directory) => QueueEntry): Promise<Change> {
+  async #record(name: string, decide: (directory: Directory) => QueueEntry, step: ChangeStep): Promise<Change> {
     const { environment } = this.#context.options;
     const directory = this.directory();
     const { version, last_queue_uid } = directory.catalog;
     const before = directory.stored(name);
+    const { earlier, record } = admit(this.#context, CATALOG_GROUP, step);
+    if (earlier !== undefined) return { created: countOf(earlier) > 0, after: before ?? directory.find(name) };
     if (before?.state === EntryState.DELETING) throw new QueueError('unavailable', `queue "${name}" is being deleted`);
-    const decided = decide(directory);
-    if (decided === before || decided.state === EntryState.READY) return { before, after: decided };
-    const cluster_id = directory.catalog.cluster_id || (await this.#newClusterId());
+    const decided = await this.#decide(step, record, () => decide(directory));
+    if (decided === before || decided.state === EntryState.READY) {
+      await this.#writeRecord(step, record, version);
+      return { after: decided, created: false };
+    }
+    const cluster_id = directory.catalog.cluster_id || (await this.#newClusterId(step));
     const now_ms = Math.floor(environment.wall_ms());
     const after = { ...decided, cluster_id, version: version + 1, updated_at_ms: now_ms };
     if (after.queue_uid === 0) {
       Object.assign(after, { queue_uid: last_queue_uid + 1, nonce: environment.random(), created_at_ms: now_ms });
     }
-    await this.#write({ based_on: version, queue: after, remove: false });
-    return { before, after };
+    const created = before === undefined || after.last_group_id > before.last_group_id;
+    const change = record && { ...record, count: Number(created) };
+    await this.#write({ based_on: version, queue: after, remove: false, change });
+    return { after, created };
+  }
+
+  /** Runs a decision, and records a refusal before it passes it on. */
+  async #decide<Result>(step: ChangeStep, record: ChangeRecord | undefined, decide: () => Result): Promise<Result> {
+    try {
+      return decide();
+    } catch (error) {
+      if (error instanceof QueueError && !(error instanceof VersionError)) {
+        await this.#writeRecord(step, record && refused(record, error), this.#catalog.version);
+      }
+      throw error;
+    }
+  }
+
+  /** Records a step that changes nothing now, so that a late copy of it changes nothing either. */
+  async #writeRecord({ stamp }: ChangeStep, change: ChangeRecord | undefined, based_on: number): Promise<void> {
+    // Applications confirm their queues at every start, which must not use up the reserve of a full disk.
+    if (change === undefined || (stamp?.age_ms === 0 && !this.#context.options.hasSpace(CATALOG_GROUP))) return;
+    await this.#write({ based_on, change });
   }
 
   /** Returns the id for a new catalog, after checking that this is the store that should create it. */
-  async #newClusterId(): Promise<number> {
+  async #newClusterId({ stamp }: ChangeStep): Promise<number> {
     const { view, environment } = this.#context.options;
     const { store_id } = await this.#connection.findCatalog(INSTALL_OPTIONS);
     if (store_id !== view().store_id) throw new QueueError('no_catalog', `the catalog belongs in store ${store_id}`);
+    // The search may have outlasted the sender's patience.
+    if (stamp !== undefined) checkAwaited(stamp, environment.wall_ms());
     return environment.random() + 1;
   }
 

@@ -7,6 +7,7 @@
  */
 import { type CatalogCommand, decode, encode, type Init } from '../../../protocol/messages.js';
 import type { Feature } from '../../state/feature.js';
+import type { GroupState } from '../../state/group_state.js';
 import { NAMED_QUEUES_LEVEL } from '../leases/command.js';
 import { Catalog } from './state.js';
 
@@ -30,7 +31,7 @@ export const CATALOG_FEATURE: Feature<Catalog, EncodedCatalogCommand> = {
       versions: [VERSION],
       validate: (bytes) => (bytes.length > 2 ? null : 'the CATALOG command has no body'),
       decode: (bytes) => ({ kind: CATALOG_KIND, body: bytes.subarray(2) }),
-      apply: ({ body }, { features }) => features.catalog.apply(decode('CatalogCommand', body)),
+      apply: ({ body }, { features }) => applyCommand(decode('CatalogCommand', body), features),
     },
   ],
   sections: {
@@ -39,6 +40,15 @@ export const CATALOG_FEATURE: Feature<Catalog, EncodedCatalogCommand> = {
   },
   decode: (sections) => Catalog.decode(sections.get('catalog'), sections.get('keys')),
 };
+
+function applyCommand(command: CatalogCommand, { catalog, changes }: GroupState['features']): boolean {
+  const { change, based_on } = command;
+  if (change === undefined) return catalog.apply(command);
+  if (based_on !== catalog.version || changes.find(change.key) !== undefined) return false;
+  catalog.apply(command);
+  changes.add(change);
+  return true;
+}
 
 /** Encodes a catalog command. */
 export function encodeCatalogCommand(command: Init<CatalogCommand>): Uint8Array[] {

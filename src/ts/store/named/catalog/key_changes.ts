@@ -43,7 +43,7 @@ export function createKey(keys: KeyTable, key: KeyEntry, now_ms: number): KeyEnt
 }
 
 /** Revokes a key, and forgets its digest. */
-export function revokeKey(keys: KeyTable, request: RevokeKeyRequest, now_ms: number): KeyEntry | null {
+export function revokeKey(keys: KeyTable, request: Omit<RevokeKeyRequest, 'change'>, now_ms: number): KeyEntry | null {
   const key = keys.get(request.id);
   if (key === undefined) throw new QueueError('key_not_found', 'there is no such key');
   // This precedes the check of the caller, so that a key that has revoked itself can repeat the request.

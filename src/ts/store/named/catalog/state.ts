@@ -46,7 +46,7 @@ export class Catalog {
   }
 
   /** Returns whether the command took effect. */
-  apply({ based_on, queue, remove, key_change }: CatalogCommand): boolean {
+  apply({ based_on, queue, remove, key_change }: Omit<CatalogCommand, 'change'>): boolean {
     if (based_on !== this.version) return false;
     if (key_change?.key !== undefined) {
       this.version += 1;

@@ -3,6 +3,7 @@ import type { SequenceRun } from '../../../protocol/add_sequences.js';
 import type { SendCommand, SendResponse, SentMessage } from '../../../protocol/messages.js';
 import { QueueError } from '../../../protocol/queues/errors.js';
 import type { GroupSequences } from '../../shared/producer_sequences.js';
+import { checkRemembered } from '../changes/repeated_send.js';
 import type { CommandContext } from './command.js';
 import { digestText } from './digests.js';
 import { DEDUP_IDS_MAX, SEND_STATE_BYTES_MAX, STATE_BYTES_MAX } from './limits.js';
@@ -67,7 +68,13 @@ function recordSequences(
   const { messages, source, copied_through } = send;
   if (send.producer_id !== 0n) {
     const sequences = { producer: producerOf(send), settled_below: send.settled_below, runs: runsOf(messages, ids) };
-    state.sequences.take(partition.queue_id, sequences, wall_ms, (index) => ids[index] ?? 0);
+    state.sequences.take(
+      partition.queue_id,
+      sequences,
+      wall_ms,
+      (index) => ids[index] ?? 0,
+      send.attempt && partition.queue.queue_uid,
+    );
   }
   if (source !== '') {
     partition.sources.set(source, Math.max(partition.sources.get(source) ?? 0, messages.at(-1)?.sequence ?? 0));
@@ -126,6 +133,7 @@ export function checkSend(
     return undefined;
   });
   if (new_bytes === 0) return originals;
+  if (producer !== null) checkRemembered(state.sequences, partition, producer, send, wall_ms);
   const share = settings.max_bytes / settings.partitions;
   // A dead letter that could never fit would block all later ones, so it needs only a partition that is not full.
   const is_oversized_dead_letter = send.source !== '' && send.messages.length === 1 && new_bytes > share;

@@ -102,7 +102,9 @@ function applyStamped(
     else if (install !== undefined) state.install(queue_id, install, machine.queue(queue_id)?.index.lastCursor ?? 0);
     else {
       const partition = state.get(queue_uid, queue_id);
-      return state.change(partition, () => applyToPartition(state, partition, command, now));
+      const run = (): Result => state.change(partition, () => applyToPartition(state, partition, command, now));
+      const change = (command.replay ?? command.purge ?? command.dead_letters)?.change;
+      return change === undefined ? run() : paxos_group.features.changes.applyOnce(change, () => Number(run()));
     }
     return null;
   } catch (error) {

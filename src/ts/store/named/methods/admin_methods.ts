@@ -1,14 +1,18 @@
 /** The RPC methods of partitions that operators and other stores call, as opposed to senders and workers. */
 import type {
+  ChangeStamp,
   DeadMessagesRequest,
   DeadMessagesResponse,
   PartitionConfig,
   QueueTarget,
 } from '../../../protocol/messages.js';
+import { checkAwaited } from '../../../protocol/queues/change_stamp.js';
 import { checkArgument, checkInteger, QueueError } from '../../../protocol/queues/errors.js';
 import { checkBatch, FIRST_PARTITION_NUMBER, GROUPS_MAX, PUB_PARTITIONS_MAX } from '../../../protocol/queues/limits.js';
 import { checkName, checkOverrides, checkSettings, fromPatch } from '../../../protocol/queues/settings.js';
 import type { KeyMethod } from '../../keys/key_methods.js';
+import { type Admission, admit, refused } from '../changes/admission.js';
+import { countOf } from '../changes/records.js';
 import type { QueueContext } from '../context.js';
 import { STEP_MESSAGES_MAX } from '../leases/limits.js';
 import type { RecordReader } from '../record_reader.js';
@@ -37,20 +41,25 @@ export function adminMethods(context: QueueContext, reader: RecordReader): Pick<
       await context.apply(target, 'close', true);
       return {};
     },
-    async ReplayGroup(target, { since_ms }) {
+    async ReplayGroup(target, { since_ms, change }) {
       checkInteger('since_ms', since_ms, 0);
-      context.partition(target).group(target.group_id);
-      return { count: await context.apply(target, 'replay', { since_ms }) };
+      const { earlier, record } = admitForGroup(context, target, change, 'replay');
+      return {
+        count: earlier ? countOf(earlier) : await context.apply(target, 'replay', { since_ms, change: record }),
+      };
     },
-    async PurgeGroup(target, { forget_dedup_ids }) {
-      context.partition(target).group(target.group_id);
-      return { count: await context.apply(target, 'purge', { forget_dedup_ids }) };
+    async PurgeGroup(target, { forget_dedup_ids, change }) {
+      const { earlier, record } = admitForGroup(context, target, change, 'purge');
+      if (earlier !== undefined) return { count: countOf(earlier) };
+      return { count: await context.apply(target, 'purge', { forget_dedup_ids, change: record }) };
     },
     RedriveMessages: (target, request) => removeDeadLetters(context, target, request, true),
     DropMessages: (target, request) => removeDeadLetters(context, target, request, false),
-    async CancelMessage(target, { id }) {
+    async CancelMessage(target, { id, change }) {
       checkInteger('id', id, 1);
       const partition = context.partition(target);
+      // A message never returns and its id is never reused, so a repetition is harmless and needs no record.
+      if (change !== undefined) checkAwaited(change, context.options.environment.wall_ms());
       const count = await context.apply(target, 'cancel', id);
       if (count === 0) throw messageNotFound(partition);
       return { count };
@@ -88,17 +97,47 @@ async function removeDeadLetters(
   checkArgument(!all || ids.length === 0, 'set either ids or all, not both');
   for (const id of ids) checkInteger('each id', id, 1);
   checkInteger('before', request.before, 0);
+  const step = `${redrive ? 'redrive' : 'drop'} ${request.step}`;
+  const { earlier, record } = admitForGroup(context, target, request.change, step);
+  if (earlier !== undefined) return progressOf(countOf(earlier), earlier.before);
   const partition = context.partition(target);
-  if (partition.group(target.group_id).dead.count === 0) return { count: 0, next: 0 };
+  const is_empty = partition.group(target.group_id).dead.count === 0;
+  if (is_empty && record === undefined) return { count: 0, next: 0 };
   const { dead_letter_queue } = partition.settings;
   // The dead letter may already have a copy there, and a redrive would leave the message in both queues.
-  if (redrive && dead_letter_queue !== '') {
+  if (redrive && dead_letter_queue !== '' && !is_empty) {
     const detail = `the dead letters are moving to queue "${dead_letter_queue}": receive them there`;
-    throw new QueueError('queue_in_use', detail);
+    const error = new QueueError('queue_in_use', detail);
+    if (record === undefined) throw error;
+    const recording = context.apply(target, 'dead_letters', { change: refused(record, error) });
+    // Only a repetition can have an abandoned copy, so a first attempt learns the reason even if the log is busy.
+    return {
+      count: await (request.change?.age_ms === 0 ? recording.catch(() => Promise.reject(error)) : recording),
+      next: 0,
+    };
   }
-  const before = all ? request.before || partition.end_position : 0;
-  const count = await context.apply(target, 'dead_letters', { redrive, ids, before });
+  const before = all && !is_empty ? request.before || partition.end_position : 0;
+  const command = { redrive, ids: is_empty ? [] : ids, before, change: record && { ...record, before } };
+  return progressOf(await context.apply(target, 'dead_letters', command), before);
+}
+
+function progressOf(count: number, before: number): DeadMessagesResponse {
   return { count, next: count === STEP_MESSAGES_MAX ? before : 0 };
+}
+
+/** The step has the group's name and not its id, so that a late copy spares a newer group of that name. */
+function admitForGroup(
+  context: QueueContext,
+  target: QueueTarget,
+  stamp: ChangeStamp | undefined,
+  operation: string,
+): Admission {
+  const partition = context.partition(target);
+  partition.group(target.group_id);
+  const { queue, index } = partition;
+  const group = queue.groups.find(({ group_id }) => group_id === target.group_id);
+  const name = `${operation} ${queue.name} ${index} ${group?.name}`;
+  return admit(context, context.paxosGroupOf(target), { stamp, name });
 }
 
 /** The replicas apply a configuration without checking it, so an invalid one must never reach the log. */

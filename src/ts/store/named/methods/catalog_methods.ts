@@ -3,11 +3,18 @@ import type { GroupEntry, GroupRequest, QueueEntry, QueueResponse, QueueTarget }
 import { checkArgument, checkInteger, QueueError } from '../../../protocol/queues/errors.js';
 import { BATCH_MESSAGES_MAX } from '../../../protocol/queues/limits.js';
 import { fromPatch } from '../../../protocol/queues/settings.js';
-import { type CatalogMaster, type Change, queueNotFound, requireQueue } from '../background/catalog_master.js';
+import {
+  type CatalogMaster,
+  type Change,
+  queueNotFound,
+  requireQueue,
+  VersionError,
+} from '../background/catalog_master.js';
 import * as changes from '../catalog/changes.js';
 import { Directory } from '../catalog/directory.js';
 import { CATALOG_GROUP } from '../catalog/feature.js';
 import type { QueueContext } from '../context.js';
+import { hasJobsLevel } from '../jobs_level.js';
 import type { Handlers } from '../service.js';
 
 /** The methods that the catalog's master serves. */
@@ -24,24 +31,37 @@ export type CatalogMethod =
 /** Builds the handlers of the catalog's methods. */
 export function catalogMethods(context: QueueContext, master: CatalogMaster): Pick<Handlers, CatalogMethod> {
   const { machine, view } = context.options;
-  const reply = ({ after }: Change, created = false): QueueResponse => {
+  const reply = ({ after, created }: Change): QueueResponse => {
+    if (after === undefined) {
+      throw new QueueError(
+        'queue_not_found',
+        'an earlier attempt made this change, but the queue has been deleted since',
+        true,
+      );
+    }
     // The change is complete, so the reply does not depend on this replica still being the master.
     const directory = new Directory(machine.features(CATALOG_GROUP).catalog, view().pubs);
     return { queue: directory.describe(after), created };
   };
   const changeGroup = (
+    method: CatalogMethod,
     { queue_uid }: QueueTarget,
-    { queue, group }: GroupRequest,
+    { queue, group, change }: GroupRequest,
     decide: (directory: Directory, entry: QueueEntry, group: GroupEntry) => QueueEntry,
   ): Promise<Change> => {
     checkArgument(group !== undefined, 'the request needs a group');
-    return master.change(queue, (directory) => decide(directory, requireQueue(directory, queue, queue_uid), group));
+    const step = { stamp: change, name: `${method} ${queue} ${group.name}` };
+    return master.change(
+      queue,
+      (directory) => decide(directory, requireQueue(directory, queue, queue_uid), group),
+      step,
+    );
   };
   return {
-    async CreateQueue(_target, { name, settings, groups, has_groups }) {
+    async CreateQueue(_target, { name, settings, groups, has_groups, change }) {
       const queue = { name, settings: fromPatch(settings), groups: has_groups ? groups : null };
-      const change = await master.change(name, (directory) => changes.createQueue(directory, view().stores, queue));
-      return reply(change, change.before === undefined && change.after.pub_id === 0);
+      const decide = (directory: Directory): QueueEntry => changes.createQueue(directory, view().stores, queue);
+      return reply(await master.change(name, decide, { stamp: change, name: `CreateQueue ${name}` }));
     },
     GetQueue(_target, { name, include_creating }) {
       const directory = master.directory();
@@ -49,20 +69,18 @@ export function catalogMethods(context: QueueContext, master: CatalogMaster): Pi
       if (queue === undefined) throw queueNotFound(name);
       return { queue };
     },
-    async UpdateQueue({ queue_uid }, { name, settings, if_version }) {
+    async UpdateQueue({ queue_uid }, { name, settings, if_version, change }) {
       const decide = (directory: Directory): QueueEntry => {
         const entry = requireQueue(directory, name, queue_uid);
-        if (if_version !== 0 && entry.version !== if_version) {
-          throw new QueueError('queue_exists', `queue "${name}" has changed meanwhile: read it again`);
-        }
+        if (if_version !== 0 && entry.version !== if_version) throw new VersionError(name);
         return changes.updateQueue(directory, entry, fromPatch(settings));
       };
-      return reply(await master.change(name, decide));
+      return reply(await master.change(name, decide, { stamp: change, name: `UpdateQueue ${name}` }));
     },
-    async DeleteQueue({ queue_uid }, { name }) {
-      await master.change(name, (directory) =>
-        changes.deleteQueue(directory, requireQueue(directory, name, queue_uid)),
-      );
+    async DeleteQueue({ queue_uid }, { name, change }) {
+      const decide = (directory: Directory): QueueEntry =>
+        changes.deleteQueue(directory, requireQueue(directory, name, queue_uid));
+      await master.change(name, decide, { stamp: change, name: `DeleteQueue ${name}` });
       return {};
     },
     ListQueues(_target, { after, limit }) {
@@ -71,21 +89,22 @@ export function catalogMethods(context: QueueContext, master: CatalogMaster): Pi
       const names = limit === 0 ? [] : directory.names().filter((name) => name > after);
       const queues = names.slice(0, limit).flatMap((name) => directory.show(name) ?? []);
       const next = names.length > limit ? names[limit - 1] : '';
-      return { queues, next, has_catalog: directory.catalog.cluster_id !== 0 };
+      const groups = Array.from({ length: context.options.log.groups }, (_, paxos_group) => paxos_group);
+      const records_changes = groups.every((paxos_group) => hasJobsLevel(context, paxos_group));
+      return { queues, next, has_catalog: directory.catalog.cluster_id !== 0, records_changes };
     },
     async PutGroup(target, request) {
-      const change = await changeGroup(target, request, changes.putGroup);
-      return reply(change, change.after.last_group_id > (change.before?.last_group_id ?? 0));
+      return reply(await changeGroup('PutGroup', target, request, changes.putGroup));
     },
     async PauseGroup(target, request) {
       const decide = (_directory: Directory, entry: QueueEntry, { name, paused }: GroupEntry): QueueEntry =>
         changes.pauseGroup(entry, changes.findGroup(entry, name, target.group_id), paused);
-      return reply(await changeGroup(target, request, decide));
+      return reply(await changeGroup('PauseGroup', target, request, decide));
     },
     async DeleteGroup(target, request) {
       const decide = (_directory: Directory, entry: QueueEntry, { name }: GroupEntry): QueueEntry =>
         changes.deleteGroup(entry, changes.findGroup(entry, name, target.group_id));
-      return reply(await changeGroup(target, request, decide));
+      return reply(await changeGroup('DeleteGroup', target, request, decide));
     },
   };
 }

@@ -15,6 +15,7 @@ import { checkBatch, checkKey, checkMessage } from '../../../protocol/queues/lim
 import { RetCode } from '../../../protocol/ret_code.js';
 import { refusal } from '../../../replica/leadership/mastership.js';
 import { type QueueContext, RefusalError, targetOf } from '../context.js';
+import { hasJobsLevel } from '../jobs_level.js';
 import { checkSend } from '../leases/append.js';
 import { digestOf, keyHash } from '../leases/digests.js';
 import type { Partition } from '../leases/partition.js';
@@ -44,7 +45,9 @@ export async function send(
     const { body, key, headers, origin, buffer_type } = message;
     return prepare(partition, { body, key, headers, origin, buffer_type, sent_at_ms: wall_ms }, sequence);
   });
-  const command = { messages: prepared, producer_id, settled_below, source, copied_through: 0 };
+  const has_shares = producer_id !== 0n && hasJobsLevel(context, context.paxosGroupOf(target));
+  const attempt = has_shares ? { age_ms: request.age_ms } : undefined;
+  const command = { messages: prepared, producer_id, settled_below, source, copied_through: 0, attempt };
   try {
     const onProposed = (): void => {
       if (prepared.some(({ due_ms }) => due_ms === 0)) watches.sendProposed(partition);

@@ -4,6 +4,8 @@
  *   kind 7 | version 1 | time_ms u64 | queue_id i32 | producer 8 bytes | settled_below u64 | count u32 |
  *   count x (due_ms u64, sequence u64, item length u32, the item as a QItem)
  *
+ * Version 2 (feature level 3) has the same layout, and deduplicates like version 4 of ADD.
+ *
  * The producer id and sequence numbers come from the request (dedup/state.ts), and are zero if it has none. When the
  * items are due, the master proposes an ADD command of version 3 that contains them again, and that appends them to
  * their queue.
@@ -13,6 +15,7 @@ import type { CommandFormat } from '../../state/feature.js';
 
 export const DELAY_KIND = 7;
 const VERSION = 1;
+const SHARED_VERSION = 2;
 const HEADER_BYTES = 34;
 const ITEM_HEADER_BYTES = 20;
 const NO_PRODUCER = '0'.repeat(16);
@@ -38,12 +41,14 @@ export interface DelayCommand {
   /** The producer will not send a lower sequence number to this queue again. */
   readonly settled_below: number;
   readonly items: readonly ItemToDelay[];
+  /** Set if the producer counts against its queue's share, and is refused if its numbers were evicted. */
+  readonly has_share?: boolean;
 }
 
 /** How to read a DELAY command. */
 export const DELAY_FORMAT: CommandFormat<DelayCommand> = {
   kind: DELAY_KIND,
-  versions: [VERSION],
+  versions: [VERSION, SHARED_VERSION],
   validate: delayError,
   decode: decodeDelay,
 };
@@ -53,7 +58,7 @@ export function encodeDelay(command: Omit<DelayCommand, 'kind'>): Uint8Array[] {
   const { time_ms, queue_id, producer, settled_below, items } = command;
   const head = Buffer.alloc(HEADER_BYTES);
   head.writeUInt8(DELAY_KIND, 0);
-  head.writeUInt8(VERSION, 1);
+  head.writeUInt8(command.has_share ? SHARED_VERSION : VERSION, 1);
   head.writeBigUInt64LE(BigInt(time_ms), 2);
   head.writeInt32LE(queue_id, 10);
   head.write(producer ?? NO_PRODUCER, 14, 'hex');
@@ -89,6 +94,7 @@ function decodeDelay(view: Buffer): DelayCommand {
     producer: producer === NO_PRODUCER ? null : producer,
     settled_below: Number(view.readBigUInt64LE(22)),
     items,
+    ...(view.readUInt8(1) === SHARED_VERSION && { has_share: true }),
   };
 }
 

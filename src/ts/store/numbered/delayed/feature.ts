@@ -19,6 +19,8 @@ export interface DelayResult {
   readonly kept_bytes: number;
   /** `kept_items` plus the items that were recognized as duplicates of earlier delayed items. */
   readonly known_items: number;
+  /** Set if nothing was kept, because the store cannot tell whether the items are duplicates. */
+  readonly is_forgotten?: true;
 }
 
 /** Registers DELAY and the snapshot section "delayed". */
@@ -50,7 +52,11 @@ function applyDelay(command: DelayCommand, group: GroupState, machine: StoreStat
   if (producer === null) for (const item of items) keep(item);
   else {
     const runs = items.map(({ sequence }) => ({ first: sequence, items: 1 }));
-    const taken = sequences.take(queue_id, { producer, settled_below, runs }, time_ms, (at) => keep(items[at]));
+    const owner = command.has_share ? queue_id : undefined;
+    if (owner !== undefined && sequences.isForgotten(queue_id, { producer, runs }, owner)) {
+      return { kept_items: 0, kept_bytes: 0, known_items: 0, is_forgotten: true };
+    }
+    const taken = sequences.take(queue_id, { producer, settled_below, runs }, time_ms, (at) => keep(items[at]), owner);
     known_items = taken.filter(({ cursor }) => cursor === CURSOR_DELAYED).length;
   }
   if (kept_items > 0) machine.onDelayed(group.id);

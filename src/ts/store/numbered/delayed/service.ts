@@ -1,5 +1,6 @@
 import { DELAY_MS_MAX } from '../../../common/api_limits.js';
 import { assert, PhxError } from '../../../errors.js';
+import { JOBS_LEVEL } from '../../../paxos/features/levels.js';
 import type { ReplicatedLog } from '../../../paxos/replicated_log.js';
 import { ItemScan } from '../../../protocol/add_request.js';
 import { type AddRequest, decode, encode, type DelayedItem as SentItem } from '../../../protocol/messages.js';
@@ -64,12 +65,21 @@ export async function delayItems(
     return refusal(RetCode.PROPOSE_FAST_REJECT);
   }
   const producer = isSequenced(request) ? producer_id.toString(16).padStart(16, '0') : null;
-  const command = encodeDelay({ time_ms, queue_id, producer, settled_below: toSafeNumber(settled_below), items });
+  const has_share = producer !== null && log.featureLevel(group) >= JOBS_LEVEL;
+  const command = encodeDelay({
+    time_ms,
+    queue_id,
+    producer,
+    settled_below: toSafeNumber(settled_below),
+    items,
+    has_share,
+  });
   machine.proposed_delay_bytes += memory_bytes;
   const in_flight = gate.begin(group);
   try {
     const { result } = await log.propose(group, command, DELAY_FEATURE.level);
     assert(isDelayResult(result), 'applying a DELAY returns a DelayResult');
+    if (result.is_forgotten) return refusal(RetCode.SEQUENCE_FORGOTTEN);
     return { code: RetCode.OK, ...result, sequenced: producer !== null };
   } catch (error) {
     if (!(error instanceof PhxError)) throw error;

@@ -1,0 +1,69 @@
+/** Reads from an HTTP request what makes its change take effect at most once, and only while its caller waits. */
+import { randomUUID } from 'node:crypto';
+import { setImmediate as nextTurn } from 'node:timers/promises';
+import type { FastifyReply, FastifyRequest } from 'fastify';
+import type { ChangeStamp } from '../../protocol/messages.js';
+import { beganMs, checkAwaited } from '../../protocol/queues/change_stamp.js';
+import { QueueError } from '../../protocol/queues/errors.js';
+import { ASSUMED_AGE_MS, type Change } from '../../store_client/queues/change.js';
+import { ApiError } from './problem.js';
+
+const STAMP = /^id=([\w-]{16,64}), *sent=(-?\d{1,15}), *timeout=(\d{1,15}), *age=(\d{1,12})$/;
+const STAMP_RULE =
+  'PhxQueue-Change must have the form "id=ID, sent=MS, timeout=MS, age=MS", with an id of 16 to 64 letters, digits and dashes';
+
+/** The options of all calls to stores that one change makes. */
+export interface ChangeOptions {
+  readonly change: Change;
+  /** Fires when the caller closes its connection. */
+  readonly signal: AbortSignal;
+}
+
+/** Starts the change that a request of the API or of an AWS SDK asks for. Rejects if its caller no longer waits. */
+export async function beginChange({
+  request,
+  reply,
+}: {
+  readonly request: FastifyRequest;
+  readonly reply: FastifyReply;
+}): Promise<ChangeOptions> {
+  // A process that was paused reads a request one turn of the event loop before it reads the end of the connection.
+  await nextTurn();
+  await nextTurn();
+  const { socket, headers } = request;
+  if (socket.destroyed || socket.readableEnded)
+    throw new QueueError('unavailable', 'the caller has closed its connection');
+  const gone = new AbortController();
+  reply.raw.once('close', () => gone.abort());
+  const text = headers['phxqueue-change'];
+  if (text === undefined) return { change: unstampedChange(request), signal: gone.signal };
+  const stamp = parseStamp(String(text));
+  const [now_ms, monotonic_ms] = [Date.now(), performance.now()];
+  reply.header('phxqueue-time', now_ms);
+  checkAwaited(stamp, now_ms);
+  const change = {
+    id: stamp.id,
+    began_ms: monotonic_ms - (now_ms - beganMs(stamp, now_ms)),
+    until_ms: monotonic_ms + Math.min(stamp.timeout_ms, stamp.sent_ms + stamp.timeout_ms - now_ms),
+    is_repeated: stamp.age_ms > 0,
+  };
+  return { change, signal: gone.signal };
+}
+
+function parseStamp(text: string): ChangeStamp {
+  const [, id, sent, timeout, age] = STAMP.exec(text) ?? [];
+  if (id === undefined) throw new ApiError('invalid_request', STAMP_RULE);
+  return { id, sent_ms: Number(sent), timeout_ms: Number(timeout), age_ms: Number(age) };
+}
+
+/** The AWS SDKs give all attempts of a call one id, and number them. Any other request is a change of its own. */
+function unstampedChange({ headers }: FastifyRequest): Change {
+  const id = headers['amz-sdk-invocation-id'];
+  const is_repeated = Number(/\battempt=(\d+)/.exec(String(headers['amz-sdk-request']))?.[1]) > 1;
+  return {
+    id: typeof id === 'string' && id !== '' ? id : randomUUID(),
+    began_ms: performance.now() - (is_repeated ? ASSUMED_AGE_MS : 0),
+    until_ms: Number.POSITIVE_INFINITY,
+    is_repeated,
+  };
+}

@@ -1,0 +1,112 @@
+/** Divides the limits of the deduplication state among queues, so that a busy queue evicts its own producers. */
+import type { OpenSequences } from './open_sequences.js';
+
+/** The state of one producer in one queue or partition. */
+export interface ProducerState {
+  readonly producer: string;
+  readonly queue_id: number;
+  seen_ms: number;
+  settled_below: number;
+  readonly open: OpenSequences;
+  /** The queue whose share this counts against. All partitions of a named queue have one share. */
+  owner: number;
+  /** The numbers from `settled_below` up to this one were evicted, so each may or may not have been stored. */
+  forgotten_below: number;
+  /** An earlier state of this producer, last seen at or before this time, may have been evicted. */
+  readonly forgotten_ms: number;
+}
+
+/** The producers of one queue, or of all queues. Both sets are in the order in which the producers were last seen. */
+class Share {
+  readonly producers = new Set<ProducerState>();
+  /** The producers that have open sequence numbers. */
+  readonly holders = new Set<ProducerState>();
+  runs = 0;
+  /** The latest time at which an evicted producer was seen, or 0. */
+  forgotten_ms = 0;
+
+  add(state: ProducerState): void {
+    this.producers.add(state);
+    if (state.open.size > 0) this.holders.add(state);
+    this.runs += state.open.runs.length;
+  }
+
+  release(state: ProducerState): void {
+    if (this.holders.delete(state)) this.runs -= state.open.runs.length;
+  }
+}
+
+/** Counts what each queue holds, and chooses what to evict: idle producers first, then those of the largest share. */
+export class SequenceShares {
+  /** Its `forgotten_ms` covers the queues that have no share any more. */
+  readonly all = new Share();
+  readonly #by_owner = new Map<number, Share>();
+
+  /** The `forgotten_ms` of each share, by ascending owner. */
+  get forgotten(): [owner: number, forgotten_ms: number][] {
+    const pairs = Array.from(this.#by_owner, ([owner, share]): [number, number] => [owner, share.forgotten_ms]);
+    return pairs.sort(([one], [other]) => one - other);
+  }
+
+  /** The latest time at which a producer that a queue has lost can have been seen. */
+  forgottenMs(owner: number): number {
+    return (this.#by_owner.get(owner) ?? this.all).forgotten_ms;
+  }
+
+  /** Notes that a queue has lost a producer that was seen at this time. */
+  noteForgotten(owner: number, seen_ms: number): void {
+    const share = this.#shareOf(owner);
+    share.forgotten_ms = Math.max(share.forgotten_ms, seen_ms);
+  }
+
+  /** Adds a producer as the most recent one. Its open numbers must not change until `release` or `remove`. */
+  add(state: ProducerState): void {
+    this.all.add(state);
+    this.#shareOf(state.owner).add(state);
+  }
+
+  /** Stops counting the open numbers of a producer. */
+  release(state: ProducerState): void {
+    this.all.release(state);
+    this.#by_owner.get(state.owner)?.release(state);
+  }
+
+  /** Removes a producer. Call `prune` afterwards, unless it is added again with the same owner. */
+  remove(state: ProducerState): void {
+    this.release(state);
+    this.all.producers.delete(state);
+    this.#by_owner.get(state.owner)?.producers.delete(state);
+  }
+
+  /** Deletes a share that has no producers. */
+  prune(owner: number): void {
+    const share = this.#by_owner.get(owner);
+    if (share === undefined || share.producers.size > 0) return;
+    this.all.forgotten_ms = Math.max(this.all.forgotten_ms, share.forgotten_ms);
+    this.#by_owner.delete(owner);
+  }
+
+  /** The member of a set that is evicted next. A producer is idle if it was last seen before `idle_ms`. */
+  victim(set: 'producers' | 'holders', idle_ms: number): ProducerState | undefined {
+    const [oldest] = this.all[set];
+    if (oldest === undefined || oldest.seen_ms < idle_ms) return oldest;
+    let largest = { owner: 0, size: 0, share: this.all };
+    for (const [owner, share] of this.#by_owner) {
+      const size = set === 'holders' ? share.runs : share.producers.size;
+      // The order of the map differs between replicas, so the owner decides a tie.
+      if (size > largest.size || (size === largest.size && owner < largest.owner)) largest = { owner, size, share };
+    }
+    const [first] = largest.share[set];
+    return first;
+  }
+
+  #shareOf(owner: number): Share {
+    let share = this.#by_owner.get(owner);
+    if (share === undefined) {
+      share = new Share();
+      share.forgotten_ms = this.all.forgotten_ms;
+      this.#by_owner.set(owner, share);
+    }
+    return share;
+  }
+}
