@@ -1,3 +1,4 @@
+import { hash } from 'node:crypto';
 import { EntryState } from '../../protocol/queues/methods.js';
 import { CATALOG_GROUP } from '../named/catalog/feature.js';
 import { type Catalog, installedEntry } from '../named/catalog/state.js';
@@ -8,6 +9,8 @@ import type { GroupState } from '../state/group_state.js';
 
 /** The number of queue ids, and of each queue's group ids, that the old cluster may have issued unseen. */
 const ID_GAP = 2 ** 16;
+/** A restore continues these ids somewhere in the first 1/64 of the unused ones, which allows hundreds in a row. */
+const ID_SPREAD = 64;
 
 /**
  * Makes the Paxos groups of a store independent of their old cluster. That cluster may have continued beyond the given
@@ -40,19 +43,29 @@ export class StoreRenewal {
     this.#known_uid_max = catalog.last_queue_uid;
   }
 
+  /**
+   * Queue ids and group ids have 32 bits, which is too few to continue them from the time as other counters do. A hash
+   * of the time gives each restore of one backup its own range instead.
+   */
+  #skipIds(last: number): number {
+    const spread = Math.ceil((2 ** 32 - last) / ID_SPREAD);
+    return last + ID_GAP + (hash('sha256', String(this.#raise(0)), 'buffer').readUInt32LE() % spread);
+  }
+
   #renewCatalog(catalog: Catalog): void {
-    catalog.last_queue_uid += ID_GAP;
+    catalog.last_queue_uid = this.#skipIds(catalog.last_queue_uid);
     catalog.version = this.#raise(catalog.version);
     for (const entry of catalog.entries()) {
       const based_on = catalog.version;
-      const queue = { ...entry, version: based_on + 1, last_group_id: entry.last_group_id + ID_GAP };
+      const queue = { ...entry, version: based_on + 1, last_group_id: this.#skipIds(entry.last_group_id) };
       catalog.apply({ based_on, queue, remove: false, key_change: undefined });
     }
   }
 
   /** Renews a Paxos group of this store. The catalog's group must come before the others. */
   renew(group: GroupState): void {
-    const { catalog, partitions, member_list } = group.features;
+    const { catalog, partitions, member_list, counter_floor } = group.features;
+    counter_floor.floor = this.#raise(counter_floor.floor);
     this.adoptCatalog(group);
     if (this.#catalog === catalog) this.#renewCatalog(catalog);
     Object.assign(member_list, { revision: 0, content: new Uint8Array() });

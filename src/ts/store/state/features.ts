@@ -1,6 +1,7 @@
 /** The registry of features. Command dispatch, snapshots and `GroupState` are all derived from this one table. */
 import { CATALOG_FEATURE } from '../named/catalog/feature.js';
 import { CHANGES_FEATURE } from '../named/changes/records.js';
+import { COUNTER_FLOOR_FEATURE } from '../named/counter_floor.js';
 import { PARTITIONS_FEATURE } from '../named/leases/feature.js';
 import { DEAD_LETTERS_FEATURE } from '../numbered/dead_letters/feature.js';
 import { DEDUP_FEATURE } from '../numbered/dedup/feature.js';
@@ -25,6 +26,7 @@ export const FEATURES = {
   member_list: MEMBER_LIST_FEATURE,
   cursor_gaps: CURSOR_GAPS_FEATURE,
   changes: CHANGES_FEATURE,
+  counter_floor: COUNTER_FLOOR_FEATURE,
 };
 
 type Features = typeof FEATURES;

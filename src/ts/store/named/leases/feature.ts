@@ -16,6 +16,7 @@ import { itemChecksum, viewOf } from '../../shared/item_checksum.js';
 import type { Feature } from '../../state/feature.js';
 import type { GroupState } from '../../state/group_state.js';
 import type { StoreStateMachine } from '../../state/state_machine.js';
+import { startAtFloor } from '../counter_floor.js';
 import { appendMessages } from './append.js';
 import { type CommandContext, NAMED_QUEUES_LEVEL, PARTITION_FORMAT, type StampedCommand } from './command.js';
 import { grantLeases, type LeaseGrant } from './grant.js';
@@ -106,6 +107,7 @@ function applyStamped(
       const change = (command.replay ?? command.purge ?? command.dead_letters)?.change;
       return change === undefined ? run() : paxos_group.features.changes.applyOnce(change, () => Number(run()));
     }
+    startAtFloor(state.find(queue_uid, queue_id), paxos_group.features.counter_floor);
     return null;
   } catch (error) {
     if (error instanceof QueueError) return error;
