@@ -2,6 +2,7 @@
 import { randomBytes } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import { fileProblem } from '../common/disk.js';
+import { decodeText } from '../common/text_encoding.js';
 import { type EngineChoice, loadLockConf, loadStoreConf } from '../config/server/server_conf.js';
 import { PhxError } from '../errors.js';
 import { findIdentity } from '../lock/identity.js';
@@ -106,7 +107,7 @@ export function fileTarget(conf_file: string, cluster_id: string): Target {
 
 function readConf(path: string): string {
   try {
-    return readFileSync(path, 'utf8');
+    return decodeText(readFileSync(path));
   } catch (cause) {
     throw new PhxError('CONFIG', `${path} cannot be read: ${fileProblem(cause)}`, { cause });
   }
