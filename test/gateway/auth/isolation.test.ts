@@ -47,8 +47,8 @@ test.serial('a key cannot reach another queue through its own', async (t) => {
     t.is(await code(`${method} /v1/queues/mine/messages/${theirs.ready_id}`), 'message_not_found');
   }
   for (const action of ['redrive', 'drop']) {
-    const { body } = await api.call(secret, `POST /v1/queues/mine/dead-letters/${action}`, { ids: [theirs.dead_id] });
-    t.falsy(body.count);
+    const reply = await api.call(secret, `POST /v1/queues/mine/dead-letters/${action}`, { ids: [theirs.dead_id] });
+    t.like(reply, { status: 200, body: { count: 0 } });
   }
   for (const name of [
     'mine%2F..%2Ftheirs',

@@ -1,0 +1,92 @@
+/** The key cache against a catalog whose replies the test orders. */
+import { setImmediate as nextTurn } from 'node:timers/promises';
+import test, { type ExecutionContext } from 'ava';
+import { PROCESS_ENVIRONMENT } from '../../../src/ts/common/environment.js';
+import { SILENT_LOGGER } from '../../../src/ts/common/logger.js';
+import { KEYS_STALE_MS, KeyCache } from '../../../src/ts/gateway/auth/key_cache.js';
+import type { QueueConnection } from '../../../src/ts/store_client/queues/connection.js';
+
+interface PendingCall {
+  readonly resolve: (reply: object) => void;
+  readonly reject: (error: Error) => void;
+}
+
+/** Returns a cache whose watch has sent call 0. */
+function setUp(t: ExecutionContext) {
+  const calls: PendingCall[] = [];
+  const clock = { now_ms: 0 };
+  const connection = {
+    environment: { ...PROCESS_ENVIRONMENT, monotonic_ms: () => clock.now_ms },
+    callCatalog: () => new Promise((resolve, reject) => calls.push({ resolve, reject })),
+  };
+  const cache = new KeyCache(connection as unknown as QueueConnection, SILENT_LOGGER);
+  t.teardown(() => cache.close());
+
+  /** Answers a call with one key, which is revoked from version 2 on. A master omits the keys that the caller has. */
+  async function answer(index: number, version: number, is_known = false): Promise<void> {
+    await nextTurn();
+    const keys = is_known ? [] : [{ id: 'k', revoked_at_ms: version >= 2 ? 1 : 0 }];
+    (calls[index] as PendingCall).resolve({ revision: version, version, keys });
+    await nextTurn();
+  }
+  return { cache, calls, clock, answer };
+}
+
+test('a reply that another has overtaken does not bring a revoked key back', async (t) => {
+  const { cache, answer } = setUp(t);
+  void cache.refresh();
+  await answer(1, 2);
+  await answer(0, 1);
+  t.is(cache.get('k')?.revoked_at_ms, 1);
+});
+
+test('the later of two overlapping replies counts if it is newer', async (t) => {
+  const { cache, answer } = setUp(t);
+  void cache.refresh();
+  await answer(1, 1);
+  await answer(0, 2);
+  t.is(cache.get('k')?.revoked_at_ms, 1);
+});
+
+test('a lower version counts if no reply came between, because the cluster may have been restored', async (t) => {
+  const { cache, answer } = setUp(t);
+  await answer(0, 2);
+  await answer(1, 1);
+  t.is(cache.get('k')?.revoked_at_ms, 0);
+  await answer(2, 1, true);
+  t.is(cache.entries().length, 1);
+});
+
+test('the keys are as fresh as the latest answered request, however late a reply arrives', async (t) => {
+  const { cache, clock, answer } = setUp(t);
+  clock.now_ms = KEYS_STALE_MS;
+  await answer(0, 1);
+  t.false(cache.is_fresh);
+  clock.now_ms = 2 * KEYS_STALE_MS;
+  void cache.refresh();
+  await answer(2, 1);
+  await answer(1, 1);
+  t.true(cache.is_fresh);
+});
+
+test('a refresh never shares a request that was sent before it, and later refreshes share the next', async (t) => {
+  const { cache, calls, answer } = setUp(t);
+  void cache.refresh();
+  await nextTurn();
+  const seen = [1, 2, 3].map(() => cache.refresh().then(() => cache.get('k')?.revoked_at_ms));
+  await answer(1, 1);
+  t.is(calls.length, 3);
+  await answer(2, 2);
+  t.deepEqual(await Promise.all(seen), [1, 1, 1]);
+});
+
+test('a failed refresh does not fail the one that waits behind it', async (t) => {
+  const { cache, calls, answer } = setUp(t);
+  const first = cache.refresh();
+  await nextTurn();
+  const second = cache.refresh();
+  calls[1]?.reject(new Error('no master'));
+  await t.throwsAsync(first, { message: /cannot check API keys/ });
+  await answer(2, 1);
+  await t.notThrowsAsync(second);
+});
