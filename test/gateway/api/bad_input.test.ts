@@ -97,6 +97,14 @@ test.serial('an invalid field gets a problem document that names it, and changes
   t.is(await state(), before);
 });
 
+test('a value of the wrong type gets a problem that names both types', async (t) => {
+  const detailOf = async (max_attempts: unknown) =>
+    (await api.call('PUT', '/v1/queues/new', { max_attempts })).body.detail;
+  t.is(await detailOf('10'), 'max_attempts must be an integer, not a string');
+  t.is(await detailOf(1.5), 'max_attempts must be an integer, not 1.5');
+  t.is(await detailOf([]), 'max_attempts must be an integer, not an array');
+});
+
 test('every route refuses an unknown field or query parameter, and suggests the nearest known name', async (t) => {
   for (const { method, url, name, body, query, has_raw_body } of ROUTES) {
     const path = url.replace(/:\w+/g, 'absent');

@@ -92,10 +92,10 @@ function suggestion(unknown: string, known: readonly string[]): string {
   return nearest === undefined ? `use ${known.join(', ')}` : `did you mean ${nearest}?`;
 }
 
-function ruleOf({ keyword, params, message = 'is invalid', parentSchema }: Violation): string {
+function ruleOf({ keyword, params, message = 'is invalid', parentSchema, data }: Violation): string {
   switch (keyword) {
     case 'type':
-      return `must be ${/^[aeiou]/.test(String(params['type'])) ? 'an' : 'a'} ${String(params['type']).replace(',', ' or ')}`;
+      return `must be ${withArticle(String(params['type']).replace(',', ' or '))}, not ${describeValue(data)}`;
     case 'enum':
       return `must be one of ${String(params['allowedValues']).replaceAll(',', ', ')}`;
     case 'pattern':
@@ -108,4 +108,14 @@ function ruleOf({ keyword, params, message = 'is invalid', parentSchema }: Viola
     default:
       return message.replace('NOT', 'not');
   }
+}
+
+/** Names the type of a value. A text is never repeated, because it may be a message's body. */
+function describeValue(value: unknown): string {
+  if (value === null || typeof value === 'number') return String(value);
+  return withArticle(Array.isArray(value) ? 'array' : typeof value);
+}
+
+function withArticle(noun: string): string {
+  return `${/^[aeiou]/.test(noun) ? 'an' : 'a'} ${noun}`;
 }
