@@ -44,5 +44,8 @@ export const RPC_LIMITS_DEFAULT: RpcLimits = {
   discard_ms: 2_000,
 };
 
+/** The large replies that a server builds and writes at once, in all and for one owner. */
+export const LARGE_REPLY_LIMITS = { bytes_max: 32 * MEBIBYTE, owner_bytes_max: 16 * MEBIBYTE };
+
 /** The maximum size of a request's head: its request line and headers. */
 export const HEADER_BYTES_MAX = 8 * 1024;

@@ -102,6 +102,42 @@ test('an overloaded gateway answers 429 with Retry-After, and recovers', async (
   t.like((await own.call('GET', queue.path)).body, { sent: 1 });
 });
 
+test("uploads that fill a queue's share hold up neither its workers nor another queue", async (t) => {
+  const { own, context, connect, idle, queue } = await setUp(t, { in_flight_bytes_max: 2 * MIB });
+  const large = 'x'.repeat(600_000);
+  const upload = await connect(postText(`${queue.path}/send`, large, large.length + 1));
+  await until('the upload is counted', () => context.traffic.bytes > large.length);
+  const statusOf = async (path: string, json: unknown) => (await own.call('POST', path, json)).status;
+  t.is(await statusOf(`${queue.path}/send`, 'x'.repeat(50_000)), 429);
+  t.is(await statusOf(`${queue.path}/send`, 'small'), 200);
+  t.is(await statusOf(`${queue.path}/ack`, { receipts: Array(1_000).fill('r'.repeat(30)) }), 200);
+  t.is(await statusOf(`/v1/queues/${await api.newQueue()}/send`, 'x'.repeat(50_000)), 200);
+  upload.close();
+  await idle();
+  t.is(await statusOf(`${queue.path}/send`, large), 200);
+});
+
+test.serial('a receive that finds no room for its reply gets 429, and costs no attempt', async (t) => {
+  const { own, context, connect, idle, queue } = await setUp(t, { in_flight_bytes_max: 40 * MIB });
+  await queue.send(...Array(4).fill('\u0001'.repeat(MIB)), 'last');
+  const receive = context.client.receive.bind(context.client);
+  let unread: RawConnection | undefined;
+  // A listing that nobody reads uses up the queue's share while the lease request is in flight.
+  context.client.receive = async (name, options) => {
+    unread = await connect(`GET ${queue.path}/messages HTTP/1.1\r\nHost: localhost\r\n\r\n`);
+    unread.socket.pause();
+    await until('the listing is counted', () => context.traffic.bytes > 20 * MIB);
+    return receive(name, options);
+  };
+  t.like((await own.call('POST', `${queue.path}/receive`, {})).body, { code: 'overloaded', outcome_unknown: false });
+  t.is((await own.call('GET', `${queue.path}/messages`)).status, 429);
+  t.is((await own.call('GET', queue.path)).status, 200);
+  unread?.close();
+  await idle();
+  t.like((await queue.get()).groups[0], { received: 1, in_flight: 0 });
+  t.like(await queue.receive({ max: 1 }), [{ attempt: 1 }]);
+});
+
 test('a full queue answers 429 with Retry-After, or an error for each message of a batch', async (t) => {
   const queue = await openQueue(api, { max_bytes: 1_000 });
   const body = 'x'.repeat(600);

@@ -1,7 +1,8 @@
 import { Socket } from 'node:net';
 import { setTimeout as delay } from 'node:timers/promises';
 import test from 'ava';
-import { RPC_LIMITS_DEFAULT } from '../../../src/ts/rpc/limits.js';
+import { FairBudget } from '../../../src/ts/common/fair_budget.js';
+import { LARGE_REPLY_LIMITS, RPC_LIMITS_DEFAULT } from '../../../src/ts/rpc/limits.js';
 import { ByteBudget } from '../../../src/ts/rpc/server/byte_budget.js';
 import { Connection } from '../../../src/ts/rpc/server/connection.js';
 import { OVERLOAD, TOO_SLOW } from '../../../src/ts/rpc/server/refusals.js';
@@ -14,7 +15,7 @@ test('the first byte must arrive within the request timeout, and restarts that t
   const arrived: ArrivedRequest[] = [];
   const budget = new ByteBudget(1_000_000);
   const connected = (): RequestReader => {
-    const connection = new Connection(new Socket(), false, budget);
+    const connection = new Connection(new Socket(), false, budget, new FairBudget(LARGE_REPLY_LIMITS));
     const limits = { ...RPC_LIMITS_DEFAULT, request_timeout_ms: LIMIT_MS };
     const onRequest = (request: ArrivedRequest): void => void arrived.push(request);
     const spares = new SpareBuffers();

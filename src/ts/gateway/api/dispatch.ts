@@ -1,10 +1,10 @@
 /** Serves the route table: admits a request, checks its caller and its fields, runs its handler and replies. */
 import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
 import { sendError } from './error_replies.js';
-import { parseJsonBody } from './json_body.js';
+import type { Exchange } from './exchange.js';
+import { measureJsonBody, parseJsonBody } from './json_body.js';
 import { ApiError } from './problem.js';
 import type { Authenticate, Caller, GatewayContext, Right, Route } from './route.js';
-import type { Exchange } from './traffic.js';
 import { NO_FIELDS, parseQuery, validate } from './validation.js';
 
 /** The default of `Route.body_bytes_max`. */
@@ -36,10 +36,15 @@ export function addRoutes(scope: FastifyInstance, context: GatewayContext, authe
     if ((headers['content-encoding'] ?? 'identity') !== 'identity') {
       throw new ApiError('unsupported_media_type', 'the body must not be compressed: remove Content-Encoding');
     }
+    exchange.queue = Reflect.get(params as object, 'queue') ?? '';
+    exchange.may_send = access !== 'public' && access.right === 'send';
     const bytes = await exchange.readBody(route.body_bytes_max ?? REQUEST_BYTES_MAX);
+    const size = route.has_raw_body === true ? bytes.length : measureJsonBody(bytes, headers);
+    if (exchange.may_send) await exchange.waitToSend(size);
+    else if (size > bytes.length) exchange.countBody(size - bytes.length);
     // Node.js drops a connection whose body is longer than its Content-Length. The first part must not be used.
     if (request.socket.destroyed) throw new ApiError('invalid_request', 'the connection has ended');
-    const body = route.has_raw_body === true ? {} : parseJsonBody(bytes, headers);
+    const body = route.has_raw_body === true ? {} : parseJsonBody(bytes);
     if (route.body !== undefined || bytes.length > 0) validate(request, route.body ?? NO_FIELDS, body, 'field');
     // biome-ignore format: one line for each source
     return route.handle({
@@ -84,7 +89,7 @@ function sendResult(reply: FastifyReply, exchange: Exchange, result: unknown): v
   } else {
     // Node.js would join a string with the head of the reply, and then encode it into a buffer of three times its size.
     const bytes = Buffer.from(JSON.stringify(result));
-    exchange.count(bytes.length);
+    exchange.countReply(bytes.length);
     reply.header('content-type', 'application/json; charset=utf-8').send(bytes);
   }
 }

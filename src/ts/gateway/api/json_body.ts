@@ -8,6 +8,8 @@ import { ApiError, invalidField } from './problem.js';
 const JSON_DEPTH_MAX = 16;
 /** Maximum number of array elements and object members in a body. */
 const JSON_VALUES_MAX = 100_000;
+/** A value, such as a header, becomes several objects. They take as much memory as this many bytes of a text. */
+const VALUE_BYTES = 64;
 
 /** Besides JSON, these are the types that `curl -d` and `fetch` send unless they are told otherwise. */
 const JSON_TYPES = /^(?:application\/(?:(?:[\w.-]+\+)?json|x-www-form-urlencoded)|text\/plain)\s*(?:;|$)/i;
@@ -17,17 +19,22 @@ const UNPAIRED_SURROGATE = /\p{Surrogate}/u;
 const BYTE_ORDER_MARK = '\ufeff';
 const [QUOTE, BACKSLASH, COMMA, OPEN_ARRAY, CLOSE_ARRAY, OPEN_OBJECT, CLOSE_OBJECT] = Buffer.from('"\\,[]{}');
 
-/** Returns the value of a body, or an empty object if there is no body. Throws ApiError. */
-export function parseJsonBody(bytes: Buffer, headers: IncomingHttpHeaders): unknown {
-  if (bytes.length === 0) return {};
+/** Checks that a body is safe to parse. Returns its size, with an allowance for each value. Throws ApiError. */
+export function measureJsonBody(bytes: Buffer, headers: IncomingHttpHeaders): number {
+  if (bytes.length === 0) return 0;
   const type = headers['content-type'];
   if (type !== undefined && !JSON_TYPES.test(type)) {
     throw new ApiError('unsupported_media_type', 'the body must be JSON: set Content-Type to application/json');
   }
   if (!isUtf8(bytes)) throw new ApiError('invalid_json', 'the body is not valid UTF-8: send bytes in body_base64');
+  return bytes.length + VALUE_BYTES * countValues(bytes);
+}
+
+/** Returns the value of a body that has passed `measureJsonBody`, or `{}` if the body is empty. Throws ApiError. */
+export function parseJsonBody(bytes: Buffer): unknown {
+  if (bytes.length === 0) return {};
   const decoded = bytes.toString();
   const text = decoded.startsWith(BYTE_ORDER_MARK) ? decoded.slice(1) : decoded;
-  checkComplexity(text);
   let value: unknown;
   try {
     value = JSON.parse(text);
@@ -39,11 +46,11 @@ export function parseJsonBody(bytes: Buffer, headers: IncomingHttpHeaders): unkn
 }
 
 /** `JSON.parse` would need seconds and gigabytes for a large body of nothing but brackets. */
-function checkComplexity(text: string): void {
+function countValues(bytes: Buffer): number {
   let [depth, values] = [0, 0];
-  for (let at = 0; at < text.length; at += 1) {
-    const code = text.charCodeAt(at);
-    if (code === QUOTE) at = endOfString(text, at);
+  for (let at = 0; at < bytes.length; at += 1) {
+    const code = bytes[at];
+    if (code === QUOTE) at = endOfString(bytes, at);
     else if (code === OPEN_ARRAY || code === OPEN_OBJECT) depth += 1;
     else if (code === CLOSE_ARRAY || code === CLOSE_OBJECT) depth -= 1;
     else if (code === COMMA) values += 1;
@@ -54,16 +61,14 @@ function checkComplexity(text: string): void {
       throw new ApiError('request_too_large', `the body may have at most ${JSON_VALUES_MAX} values: split the request`);
     }
   }
+  return values;
 }
 
 /** The position of the quote that ends the string which begins at `start`. */
-function endOfString(text: string, start: number): number {
-  for (let end = text.indexOf('"', start + 1); end !== -1; end = text.indexOf('"', end + 1)) {
-    let backslashes = 0;
-    while (text.charCodeAt(end - 1 - backslashes) === BACKSLASH) backslashes += 1;
-    if (backslashes % 2 === 0) return end;
-  }
-  return text.length;
+function endOfString(bytes: Buffer, start: number): number {
+  let at = start + 1;
+  while (at < bytes.length && bytes[at] !== QUOTE) at += bytes[at] === BACKSLASH ? 2 : 1;
+  return at;
 }
 
 function checkUnicode(value: unknown, path: string): void {

@@ -1,11 +1,12 @@
 /** The routes with which workers receive and settle messages. */
-import { PhxError } from '../../errors.js';
+
 import { BATCH_MESSAGES_MAX, RECEIVE_WAIT_MS_MAX } from '../../protocol/queues/limits.js';
 import type { ReceivedMessage } from '../../store_client/queues/receiver.js';
 import type { SettleResults } from '../../store_client/queues/settler.js';
 import { duration, leaseMs, Name, QueueParams, shortText } from './fields.js';
-import { decompressFitting, MESSAGE_FIELDS, messageJson } from './message_json.js';
+import { MESSAGE_FIELDS, messageJson } from './message_json.js';
 import { Problem, problemOf } from './problem.js';
+import { receiveMessages } from './receive.js';
 import { type Route, route } from './route.js';
 import { type Static, Type } from './schema.js';
 
@@ -44,7 +45,7 @@ const receive = route({
       request_id: shortText('Repeating a request with this id returns the same leases.'),
       repeated: Type.Boolean({
         default: true,
-        description: 'False promises that `request_id` is new, which is faster.',
+        description: 'Set this to false on the first attempt, so that the server skips the search for earlier leases.',
       }),
     }),
   ),
@@ -58,16 +59,7 @@ const receive = route({
     const { worker: name, ...fields } = body;
     const worker = { name: name ?? request.socket.remoteAddress ?? 'local', is_shared: name === undefined };
     const options = { signal: exchange.signal, worker, ...fields };
-    const leased = await client.receive(queue, options).catch(noneIfAborted);
-    const release = (messages: readonly ReceivedMessage[], unless_repeated = false): Promise<unknown> =>
-      client.leases.release(
-        queue,
-        messages.map(({ receipt }) => receipt),
-        { unless_repeated },
-      );
-    const messages = decompressFitting(leased);
-    if (messages.length > 0) exchange.ifUndelivered(() => release(messages, Boolean(body.request_id)));
-    if (messages.length < leased.length) await release(leased.slice(messages.length));
+    const messages = await receiveMessages(client, exchange, queue, options);
     return { messages: messages.map(receivedJson), lease_ms: messages[0]?.lease_ms };
   },
 });
@@ -128,12 +120,6 @@ const release = route({
 
 /** The routes of this file. */
 export const LEASE_ROUTES: readonly Route[] = [receive, ack, nack, extend, release];
-
-/** A receive is aborted if its client hangs up or the gateway closes. It then holds no lease. */
-function noneIfAborted(error: unknown): ReceivedMessage[] {
-  if (error instanceof PhxError && error.code === 'ABORTED') return [];
-  throw error;
-}
 
 function receivedJson(message: ReceivedMessage): Static<typeof Received> {
   // `Object.assign` is much slower than these assignments.

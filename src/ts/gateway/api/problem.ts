@@ -15,6 +15,7 @@ const QUEUE_STATUS: Readonly<Record<QueueErrorReason, number>> = {
   defined_in_files: 409,
   lease_lost: 409,
   sequence_settled: 409,
+  not_repeatable: 409,
   too_many_queues: 409,
   too_many_partitions: 409,
   too_many_groups: 409,
@@ -47,7 +48,6 @@ export const PROBLEM_STATUS = {
   method_not_allowed: 405,
   request_timeout: 408,
   conflict: 409,
-  not_repeatable: 409,
   unsupported_media_type: 415,
   headers_too_large: 431,
   rate_limited: 429,
@@ -96,6 +96,11 @@ export class ApiError extends Error {
 /** Makes the error for a field with an invalid value. `rule` continues a sentence that begins with the field. */
 export function invalidField(field: string, rule: string): ApiError {
   return new ApiError('invalid_argument', `${field} ${rule}`, field);
+}
+
+/** Makes the error for a request for which the gateway has no memory now. */
+export function overloaded(): ApiError {
+  return new ApiError('overloaded', 'the server has too many requests in flight: try again later');
 }
 
 /** Describes a caught value. An unexpected one gives the code `internal`, and its text is not disclosed. */

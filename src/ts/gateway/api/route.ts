@@ -7,9 +7,10 @@ import type { Logger } from '../../common/logger.js';
 import type { TlsSettings } from '../../common/net/tls_settings.js';
 import type { Topology } from '../../store_client/queues/connection.js';
 import type { QueueClient } from '../../store_client/queues/queue_client.js';
+import type { Exchange } from './exchange.js';
 import type { PubSender } from './pub_sender.js';
 import type { Static, TObject, TSchema } from './schema.js';
-import type { Exchange, Traffic } from './traffic.js';
+import type { Traffic } from './traffic.js';
 
 /** What a caller may do. `any` stands for at least one of the others. */
 export type Right = 'send' | 'receive' | 'monitor' | 'admin' | 'any';

@@ -1,14 +1,27 @@
 /** Tracks the requests in flight, to bound their memory, to notice clients that hang up, and to close gracefully. */
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import type { Socket } from 'node:net';
-import { ApiError } from './problem.js';
+import { FairBudget } from '../../common/fair_budget.js';
+import { Exchange } from './exchange.js';
+import { overloaded } from './problem.js';
 
-/** The memory that a request needs besides its body and its reply. This bounds the number of requests. */
-const REQUEST_OVERHEAD_BYTES = 8 * 1024;
-const NO_BYTES = Buffer.alloc(0);
+/**
+ * The sends that a gateway works on at once, by the size of their bodies. On its way to the log, a send takes about ten
+ * times its size in copies.
+ */
+const LARGE_SEND_LIMITS = { bytes_max: 24 * 1024 * 1024, owner_bytes_max: 12 * 1024 * 1024 };
+const SMALL_SEND_LIMITS = { bytes_max: 8 * 1024 * 1024, owner_bytes_max: 4 * 1024 * 1024 };
 
 /** The requests in flight on one gateway. */
 export class Traffic {
+  /** For `Exchange`: the bodies of requests, by queue. */
+  readonly bodies: FairBudget<string>;
+  /** For `Exchange`: the large replies that their clients have not read yet, by queue. */
+  readonly replies: FairBudget<string>;
+  /** For `Exchange`: the large sends in progress, by queue. */
+  readonly large_sends = new FairBudget<string>(LARGE_SEND_LIMITS);
+  /** For `Exchange`: the other sends, which never wait for large ones. */
+  readonly small_sends = new FairBudget<string>(SMALL_SEND_LIMITS);
   readonly #bytes_max: number;
   readonly #exchanges = new Set<Exchange>();
   /** The pipelined requests of each connection. Node.js does not close their responses when the connection breaks. */
@@ -19,6 +32,10 @@ export class Traffic {
 
   constructor(bytes_max: number) {
     this.#bytes_max = bytes_max;
+    // Senders cannot starve workers, one queue cannot starve another, and small requests keep a quarter.
+    const large = { bytes_max: (bytes_max * 3) / 8, owner_bytes_max: bytes_max / 4 };
+    this.bodies = new FairBudget(large);
+    this.replies = new FairBudget(large);
   }
 
   get is_closing(): boolean {
@@ -30,6 +47,10 @@ export class Traffic {
     return this.#bytes;
   }
 
+  get is_overloaded(): boolean {
+    return this.#bytes > this.#bytes_max;
+  }
+
   /** Starts to track a request. The caller must call `end` on the result once it has handled the request. */
   begin(request: IncomingMessage, response: ServerResponse): Exchange {
     const exchange = new Exchange(this, request, response);
@@ -39,8 +60,7 @@ export class Traffic {
 
   /** Throws ApiError if the gateway should take on no more work. */
   checkCapacity(): void {
-    if (this.#bytes <= this.#bytes_max) return;
-    throw new ApiError('overloaded', 'the server has too many requests in flight: try again later');
+    if (this.is_overloaded) throw overloaded();
   }
 
   /** Ends the long polls, and resolves once no request is in flight. */
@@ -79,121 +99,4 @@ export class Traffic {
     waiting.add(onClose);
     response.on('close', () => waiting.delete(onClose));
   }
-}
-
-/** One request and its reply. It is in flight until the handler has ended and the reply is written or lost. */
-export class Exchange {
-  readonly #traffic: Traffic;
-  readonly #request: IncomingMessage;
-  readonly #response: ServerResponse;
-  readonly #socket: Socket;
-  #bytes = 0;
-  /** The number of things that keep the exchange in flight: the handler, the response and a running `undo`. */
-  #holds = 2;
-  #is_closed = false;
-  #is_delivered = false;
-  #is_interrupted = false;
-  #interruption: AbortController | undefined;
-  #undo: (() => Promise<unknown>) | undefined;
-
-  constructor(traffic: Traffic, request: IncomingMessage, response: ServerResponse) {
-    this.#traffic = traffic;
-    this.#request = request;
-    this.#response = response;
-    this.#socket = request.socket;
-    this.count(REQUEST_OVERHEAD_BYTES);
-    if (this.#socket.destroyed) this.#close();
-    else traffic.watch(this.#socket, response, () => this.#close());
-  }
-
-  /** Fires when the client hangs up or the gateway closes. */
-  get signal(): AbortSignal {
-    this.#interruption ??= new AbortController();
-    if (this.#is_closed || this.#is_interrupted || this.#traffic.is_closing) this.#interruption.abort();
-    return this.#interruption.signal;
-  }
-
-  /** Fires the signal, also for a handler that asks for it later. */
-  interrupt(): void {
-    this.#is_interrupted = true;
-    this.#interruption?.abort();
-  }
-
-  /** Counts bytes as in flight until the exchange ends. */
-  count(bytes: number): void {
-    this.#bytes += bytes;
-    this.#traffic.add(bytes);
-  }
-
-  /** Reads the request's body. Rejects with ApiError, after which Node.js discards the rest of the body. */
-  readBody(bytes_max: number): Promise<Buffer> {
-    const request = this.#request;
-    const { 'content-length': declared = '0', 'transfer-encoding': chunked } = request.headers;
-    if (declared === '0' && chunked === undefined) return Promise.resolve(NO_BYTES);
-    return new Promise((resolve, reject) => {
-      const chunks: Buffer[] = [];
-      let length = 0;
-      const onData = (chunk: Buffer): void => {
-        try {
-          length += chunk.length;
-          checkLength(length, bytes_max);
-          this.count(chunk.length);
-          this.#traffic.checkCapacity();
-          chunks.push(chunk);
-        } catch (error) {
-          request.off('data', onData);
-          chunks.length = 0;
-          reject(error);
-        }
-      };
-      const onClose = (): void => {
-        if (!request.readableEnded) reject(new ApiError('invalid_request', 'the body of the request is incomplete'));
-      };
-      checkLength(Number(declared), bytes_max);
-      if (request.destroyed) onClose();
-      request.on('data', onData);
-      request.on('end', () => resolve((chunks.length === 1 ? chunks[0] : undefined) ?? Buffer.concat(chunks)));
-      request.on('close', onClose);
-    });
-  }
-
-  /** Calls `undo` if the connection breaks before the whole reply has been passed to the operating system. */
-  ifUndelivered(undo: () => Promise<unknown>): void {
-    this.#undo = undo;
-    // Node.js also emits this event after a failed write.
-    this.#response.prependListener('finish', () => {
-      this.#is_delivered = !this.#socket.destroyed && this.#socket.errored === null;
-    });
-    if (this.#is_closed) this.#runUndo();
-  }
-
-  /** Reports that the handler has ended. */
-  end(): void {
-    this.#release();
-  }
-
-  #close(): void {
-    if (this.#is_closed) return;
-    this.#is_closed = true;
-    if (!this.#response.writableEnded) this.interrupt();
-    if (!this.#is_delivered) this.#runUndo();
-    this.#release();
-  }
-
-  #runUndo(): void {
-    if (this.#undo === undefined) return;
-    this.#holds += 1;
-    const release = (): void => this.#release();
-    this.#undo().then(release, release);
-  }
-
-  #release(): void {
-    this.#holds -= 1;
-    if (this.#holds === 0) this.#traffic.remove(this, this.#bytes);
-  }
-}
-
-function checkLength(bytes: number, bytes_max: number): void {
-  if (bytes <= bytes_max) return;
-  throw new ApiError('request_too_large', `the body of this request may have at most ${bytes_max} bytes`);
 }

@@ -1,8 +1,8 @@
 /** Defines an entry of the table of SQS actions. */
 import type { FastifyRequest } from 'fastify';
+import type { Exchange } from '../api/exchange.js';
 import type { GatewayContext, Right } from '../api/route.js';
 import { type Static, type TObject, type TSchema, Type } from '../api/schema.js';
-import type { Exchange } from '../api/traffic.js';
 import type { KeyCaller } from '../auth/caller.js';
 import { required } from './errors.js';
 import type { MoveRunner } from './move_runner.js';

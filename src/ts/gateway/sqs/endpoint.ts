@@ -5,10 +5,10 @@
 import { randomUUID } from 'node:crypto';
 import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
 import { errorStack } from '../../errors.js';
-import { parseJsonBody } from '../api/json_body.js';
+import type { Exchange } from '../api/exchange.js';
+import { measureJsonBody, parseJsonBody } from '../api/json_body.js';
 import { ApiError } from '../api/problem.js';
 import type { GatewayContext } from '../api/route.js';
-import type { Exchange } from '../api/traffic.js';
 import { validate } from '../api/validation.js';
 import type { Auth, Credential } from '../auth/auth.js';
 import type { Action } from './action.js';
@@ -47,11 +47,15 @@ export async function sqsEndpoint(app: FastifyInstance, context: GatewayContext,
     if (traffic.is_closing) throw new ApiError('unavailable', 'the server is shutting down: use another node');
     traffic.checkCapacity();
     const [operation, action] = actionOf(request);
+    exchange.may_send = true;
     let body: Promise<Buffer> | undefined;
     const readBody = (): Promise<Buffer> => (body ??= exchange.readBody(REQUEST_BYTES_MAX));
     const caller = await auth.identify(reply, `sqs:${operation}`, () => credentialOf(request, readBody));
-    const input = parseInput(request, action, await readBody());
+    const bytes = await readBody();
+    const size = measureJsonBody(bytes, {});
+    const input = parseInput(request, action, bytes);
     const queue = action.queueOf(input);
+    exchange.moveTo(queue ?? '', size);
     // A caller who may create a queue gets an audit line. Any other can only confirm that the queue exists.
     const right = operation === 'CreateQueue' && caller.may('admin', queue) ? 'admin' : action.right;
     const checkKey = (): void => auth.keys.check(caller.key);
@@ -66,22 +70,30 @@ export async function sqsEndpoint(app: FastifyInstance, context: GatewayContext,
       exchange,
       request,
     };
-    return auth.perform(caller, { right, queue, exchange, context }, () => action.run(call, input));
+    return auth.perform(caller, { right, queue, exchange, context }, async () => {
+      if (right === 'send') await exchange.waitToSend(size);
+      return action.run(call, input);
+    });
   }
 
   async function serve(request: FastifyRequest, reply: FastifyReply): Promise<void> {
     const exchange = traffic.begin(request.raw, reply.raw);
     try {
-      const result = await run(exchange, request, reply).then(JSON.stringify, (error: unknown) => {
-        const failure = failureOf(error);
-        if (failure.name === 'InternalFailure')
-          logger.error({ error: errorStack(error) }, 'cannot handle an SQS request');
-        return errorText(reply, failure);
-      });
-      exchange.count(result.length);
+      const bytes = await run(exchange, request, reply)
+        .then((result) => {
+          const json = Buffer.from(JSON.stringify(result));
+          exchange.countReply(json.length);
+          return json;
+        })
+        .catch((error: unknown) => {
+          const failure = failureOf(error);
+          if (failure.name === 'InternalFailure')
+            logger.error({ error: errorStack(error) }, 'cannot handle an SQS request');
+          return Buffer.from(errorText(reply, failure));
+        });
       if (traffic.is_closing) reply.header('connection', 'close');
       if (!reply.hasHeader('content-type')) reply.header('content-type', JSON_TYPE);
-      reply.header('x-amzn-requestid', randomUUID()).send(Buffer.from(result));
+      reply.header('x-amzn-requestid', randomUUID()).send(bytes);
     } finally {
       exchange.end();
     }
@@ -124,7 +136,7 @@ function credentialOf(request: FastifyRequest, readBody: () => Promise<Buffer>):
 function parseInput(request: FastifyRequest, action: Action, bytes: Buffer): unknown {
   let input: unknown;
   try {
-    input = parseJsonBody(bytes, {});
+    input = parseJsonBody(bytes);
   } catch (error) {
     if (!(error instanceof ApiError && error.field?.endsWith('MessageBody'))) throw error;
     throw new SqsError('InvalidMessageContents', error.message);

@@ -1,9 +1,8 @@
 /** The action that receives messages. */
 import { isUtf8 } from 'node:buffer';
-import { PhxError } from '../../errors.js';
 import type { MessageHeader } from '../../protocol/messages.js';
 import type { ReceivedMessage, ReceiveOptions } from '../../store_client/queues/receiver.js';
-import { decompressFitting } from '../api/message_json.js';
+import { receiveMessages } from '../api/receive.js';
 import { Type } from '../api/schema.js';
 import { type Action, queueAction, type SqsCall, type Structure } from './action.js';
 import { ENTRIES_MAX } from './batch.js';
@@ -34,25 +33,12 @@ type Receive = Structure<typeof RECEIVE>;
 /** ReceiveMessage. Messages that do not reach the client are released, and so lose no attempt. */
 export const ReceiveMessage: Action = queueAction('receive', RECEIVE, async (call, input) => {
   const { context, exchange, name } = call;
-  const { client } = context;
   const options = await optionsOf(call, input);
-  const leased = await client.receive(name, options).catch((error: unknown) => {
-    if (error instanceof PhxError && error.code === 'ABORTED') return [];
-    throw error;
-  });
-  if (leased.length === 0) {
+  const messages = await receiveMessages(context.client, exchange, name, options);
+  if (messages.length === 0) {
     call.checkKey();
     return {};
   }
-  const release = (messages: readonly ReceivedMessage[], unless_repeated = false): Promise<unknown> =>
-    client.leases.release(
-      name,
-      messages.map(({ receipt }) => receipt),
-      { unless_repeated },
-    );
-  const messages = decompressFitting(leased);
-  exchange.ifUndelivered(() => release(messages, options.request_id !== undefined));
-  if (messages.length < leased.length) await release(leased.slice(messages.length));
   // A repeated attempt must get the same handles, so they cannot hold the present time.
   const now_ms = options.request_id === undefined ? Date.now() : 0;
   return { Messages: messages.map((message) => messageJson(call, input, message, now_ms)) };

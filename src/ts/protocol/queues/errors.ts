@@ -12,6 +12,7 @@ const RETRYABLE = {
   invalid_receipt: false,
   lease_lost: false,
   sequence_settled: false,
+  not_repeatable: false,
   message_too_large: false,
   request_too_large: false,
   too_many_queues: false,

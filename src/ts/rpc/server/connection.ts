@@ -1,5 +1,6 @@
 import type { Socket } from 'node:net';
 import { TLSSocket } from 'node:tls';
+import type { FairBudget } from '../../common/fair_budget.js';
 import type { ByteBudget } from './byte_budget.js';
 
 /** Tells a method who its client is, and whether it has disconnected. */
@@ -14,6 +15,11 @@ export interface RpcCaller {
   readonly gone: boolean;
   /** Calls `callback` once the caller is gone. Returns a function that cancels this. */
   onGone(callback: () => void): () => void;
+  /**
+   * Waits until the server has memory for a large reply, which the method has yet to build. `owner` identifies whose
+   * share the reply uses. Resolves to false if the wait was too long. A caller without a connection lacks this method.
+   */
+  reserveReply?(owner: number, bytes: number): Promise<boolean>;
 }
 
 /** An HTTP reply that is ready to be written. */
@@ -33,6 +39,12 @@ export interface ReplySlot {
 
 /** The server stops reading from a connection that has this many unsent replies. */
 const PENDING_REPLIES_MAX = 1_000;
+/** A reply of up to this size needs no reservation. */
+const SMALL_REPLY_BYTES_MAX = 32 * 1024;
+/** The longest wait for a reservation. It is shorter than the time after which a client tries another replica. */
+const RESERVATION_WAIT_MS_MAX = 2_000;
+/** A reservation ends after this time even if its reply is unread, so that a frozen client cannot block the others. */
+const RESERVATION_MS_MAX = 1_000;
 
 /** The sending side of a client's connection. It writes replies in request order, and batches those that are ready. */
 export class Connection implements RpcCaller {
@@ -40,6 +52,9 @@ export class Connection implements RpcCaller {
   readonly is_over_limit: boolean;
   readonly #socket: Socket;
   readonly #budget: ByteBudget;
+  readonly #large_replies: FairBudget<number>;
+  /** The function that ends each reservation of this connection. */
+  readonly #reservations = new Set<() => void>();
   #slots: ReplySlot[] = [];
   /** The size of the reply bodies that have not been written to the socket yet. */
   #held_bytes = 0;
@@ -51,10 +66,11 @@ export class Connection implements RpcCaller {
   #ended = false;
   readonly #on_gone = new Set<() => void>();
 
-  constructor(socket: Socket, is_over_limit: boolean, budget: ByteBudget) {
+  constructor(socket: Socket, is_over_limit: boolean, budget: ByteBudget, large_replies: FairBudget<number>) {
     this.is_over_limit = is_over_limit;
     this.#socket = socket;
     this.#budget = budget;
+    this.#large_replies = large_replies;
     socket.once('close', () => {
       this.#release(this.#held_bytes);
       this.#notifyGone();
@@ -71,6 +87,20 @@ export class Connection implements RpcCaller {
     if (this.gone) queueMicrotask(callback);
     this.#on_gone.add(callback);
     return () => this.#on_gone.delete(callback);
+  }
+
+  async reserveReply(owner: number, bytes: number): Promise<boolean> {
+    if (bytes <= SMALL_REPLY_BYTES_MAX) return true;
+    if (!(await this.#large_replies.take(owner, bytes, RESERVATION_WAIT_MS_MAX))) return false;
+    const end = (): void => {
+      clearTimeout(timer);
+      this.#reservations.delete(end);
+      this.#large_replies.release(owner, bytes);
+    };
+    const timer = setTimeout(end, RESERVATION_MS_MAX).unref();
+    this.#reservations.add(end);
+    if (this.destroyed) end();
+    return !this.destroyed;
   }
 
   get gone(): boolean {
@@ -179,5 +209,7 @@ export class Connection implements RpcCaller {
     const released = Math.min(bytes, this.#held_bytes);
     this.#held_bytes -= released;
     this.#budget.release(released);
+    if (this.#reservations.size === 0 || this.#held_bytes > 0) return;
+    for (const end of this.#reservations) end();
   }
 }

@@ -11,6 +11,7 @@
  */
 
 import { setTimeout as delay, setImmediate as nextTurn } from 'node:timers/promises';
+import { FairBudget } from '../../common/fair_budget.js';
 import type { LogFields, Logger } from '../../common/logger.js';
 import { type Accepted, Listener } from '../../common/net/listener.js';
 import type { TlsSettings } from '../../common/net/tls_settings.js';
@@ -21,7 +22,7 @@ import { decode, encode } from '../../protocol/messages.js';
 import { RetCode, TransportResult } from '../../protocol/ret_code.js';
 import { type RpcService, rpcPath } from '../envelope.js';
 import { rpc_events } from '../events.js';
-import { RPC_LIMITS_DEFAULT, type RpcLimits } from '../limits.js';
+import { LARGE_REPLY_LIMITS, RPC_LIMITS_DEFAULT, type RpcLimits } from '../limits.js';
 import { SpareBuffers } from '../spare_buffers.js';
 import { CLIENT_METHODS, ORIGINAL_METHODS, warnOfPlainText } from './access.js';
 import { audited } from './audit.js';
@@ -122,6 +123,7 @@ export class RpcServer {
   readonly #onBug: (error: unknown) => void;
   readonly #reply_heads: ReplyHeads;
   readonly #budget: ByteBudget;
+  readonly #large_replies = new FairBudget<number>(LARGE_REPLY_LIMITS);
   readonly #spares = new SpareBuffers();
   readonly #connections = new Map<Connection, RequestReader>();
   readonly #turns: TurnLimit<ArrivedRequest>;
@@ -283,7 +285,12 @@ export class RpcServer {
   }
 
   #onConnection({ socket, first_bytes }: Accepted, is_privileged: boolean): Connection {
-    const connection = new Connection(socket, this.#connections.size >= this.#limits.connections_max, this.#budget);
+    const connection = new Connection(
+      socket,
+      this.#connections.size >= this.#limits.connections_max,
+      this.#budget,
+      this.#large_replies,
+    );
     const reader = new RequestReader({
       connection,
       limits: this.#limits,

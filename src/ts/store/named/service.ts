@@ -1,3 +1,5 @@
+import { BATCH_BYTES_MAX, BODY_BYTES_MAX } from '../../common/api_limits.js';
+import { FairBudget } from '../../common/fair_budget.js';
 import { decode, encode, type Init, type QueueTarget } from '../../protocol/messages.js';
 import { LateAttemptError } from '../../protocol/queues/change_stamp.js';
 import { QueueError } from '../../protocol/queues/errors.js';
@@ -6,11 +8,20 @@ import { RetCode, TransportResult } from '../../protocol/ret_code.js';
 import type { RpcCaller } from '../../rpc/server/connection.js';
 import type { RpcAnswer, RpcMethod } from '../../rpc/server/server.js';
 import { RefusalError } from './context.js';
+import { reserveReply } from './methods/reply_room.js';
 import { checkRequestSize } from './methods/request_size.js';
 import type { NamedQueues } from './named_queues.js';
 
 /** The largest body of a Send request. It has space for the largest item of a pub, as a forwarded dead letter. */
 export const SEND_BODY_BYTES_MAX = 18 * 1024 * 1024;
+/** The large Send requests that a store works on at once, in all and for one queue. Every gateway may send to it. */
+const SEND_LIMITS = { bytes_max: 32 * 1024 * 1024, owner_bytes_max: 16 * 1024 * 1024 };
+const SMALL_SEND_BYTES_MAX = 64 * 1024;
+/** The most bytes of messages in the reply of each method that reads messages without leasing them. */
+const REPLY_BYTES_MAX: Partial<Record<QueueMethod, number>> = {
+  ListMessages: BATCH_BYTES_MAX,
+  FindMessage: BODY_BYTES_MAX,
+};
 
 /** The handler of each method. It gets the checked target of the request, and throws QueueError or RefusalError. */
 export type Handlers = {
@@ -31,6 +42,7 @@ type OnAnswered = (method: string, result: number, elapsed_ms: number) => void;
 export class QueueService {
   readonly methods: Readonly<Record<string, RpcMethod>>;
   readonly #onAnswered: OnAnswered;
+  readonly #sends = new FairBudget<number>(SEND_LIMITS);
   #queues: NamedQueues | null = null;
 
   constructor(onAnswered: OnAnswered = () => undefined) {
@@ -61,12 +73,25 @@ export class QueueService {
 
   async #handle<Method extends QueueMethod>(method: Method, body: Uint8Array, caller: RpcCaller): Promise<RpcAnswer> {
     const [request_name, response_name] = QUEUE_METHODS[method];
-    checkRequestSize(method, body);
+    const size = checkRequestSize(method, body);
     const request = decode(request_name, body) as RequestOf<Method>;
     if (this.#queues === null) return { result: RetCode.NO_MASTER, body: [] };
     const { context, handlers } = this.#queues;
-    const response = await handlers[method](context.checkTarget(request.target), request, caller);
-    return { result: RetCode.OK, body: [encode(response_name, response as object)] };
+    const target = context.checkTarget(request.target);
+    const reply_bytes = REPLY_BYTES_MAX[method];
+    if (reply_bytes !== undefined) await reserveReply(caller, target, reply_bytes);
+    const is_large_send = method === 'Send' && size > SMALL_SEND_BYTES_MAX;
+    if (is_large_send) {
+      if (!this.#sends.hasRoom(target.queue_uid))
+        throw new QueueError('overloaded', 'the store has too many large sends in flight: try again later');
+      this.#sends.hold(target.queue_uid, size);
+    }
+    try {
+      const response = await handlers[method](target, request, caller);
+      return { result: RetCode.OK, body: [encode(response_name, response as object)] };
+    } finally {
+      if (is_large_send) this.#sends.release(target.queue_uid, size);
+    }
   }
 }
 

@@ -9,13 +9,18 @@ import { WireReader, WireType } from '../../../protocol/wire_reader.js';
 
 /** Maximum size of a request, not counting the messages of a Send. */
 const REQUEST_BYTES_MAX = 128 * 1024;
+/** A decoded header takes as much memory as this many bytes of a body, with all of their copies. */
+const DECODED_HEADER_BYTES = 64;
 /** The tags of `SendRequest.messages` and `QueueMessage.headers`. */
 const MESSAGE_TAG = 2 * 8 + WireType.BYTES;
 const HEADER_TAG = 3 * 8 + WireType.BYTES;
 
-/** Throws QueueError `request_too_large`, or PhxError PROTOBUF_PARSE for a large request that is malformed. */
-export function checkRequestSize(method: QueueMethod, body: Uint8Array): void {
-  if (body.length <= REQUEST_BYTES_MAX) return;
+/**
+ * Returns the size of a request, with an allowance for the headers of a large one. Throws QueueError
+ * `request_too_large`, or PhxError PROTOBUF_PARSE for a large request that is malformed.
+ */
+export function checkRequestSize(method: QueueMethod, body: Uint8Array): number {
+  if (body.length <= REQUEST_BYTES_MAX) return body.length;
   if (method !== 'Send') throw tooLarge();
   const reader = new WireReader(body);
   let [messages, headers, other_bytes] = [0, 0, 0];
@@ -33,6 +38,7 @@ export function checkRequestSize(method: QueueMethod, body: Uint8Array): void {
       if (other_bytes > REQUEST_BYTES_MAX) throw tooLarge();
     }
   }
+  return body.length + DECODED_HEADER_BYTES * headers;
 }
 
 function countHeaders(message: WireReader): number {

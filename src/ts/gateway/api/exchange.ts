@@ -1,0 +1,217 @@
+import type { IncomingMessage, ServerResponse } from 'node:http';
+import type { Socket } from 'node:net';
+import type { FairBudget } from '../../common/fair_budget.js';
+import { ApiError, overloaded } from './problem.js';
+import type { Traffic } from './traffic.js';
+
+/** The memory that a request needs besides its body and its reply. This bounds the number of requests. */
+const REQUEST_OVERHEAD_BYTES = 8 * 1024;
+/** A larger body or reply is refused while its queue has used up its share. */
+const SMALL_BYTES_MAX = 16 * 1024;
+/** How long a send waits for earlier sends to finish before it is refused. */
+const SEND_WAIT_MS_MAX = 10_000;
+const NO_BYTES = Buffer.alloc(0);
+
+/** One request and its reply. It is in flight until the handler has ended and the reply is written or lost. */
+export class Exchange {
+  /** The queue against whose share the exchange counts, or '' for none. Set it before the body is read. */
+  queue = '';
+  /** Whether the body may hold messages. Other bodies need no share, so senders cannot hold up acknowledgements. */
+  may_send = false;
+  readonly #traffic: Traffic;
+  readonly #request: IncomingMessage;
+  readonly #response: ServerResponse;
+  readonly #socket: Socket;
+  #bytes = 0;
+  /** The bytes that the exchange holds in the budgets of `Traffic`. */
+  #body_bytes = 0;
+  #reply_bytes = 0;
+  #send_bytes = 0;
+  /** The number of things that keep the exchange in flight: the handler, the response and a running `undo`. */
+  #holds = 2;
+  #is_closed = false;
+  #is_delivered = false;
+  #is_interrupted = false;
+  #interruption: AbortController | undefined;
+  #undo: (() => Promise<unknown>) | undefined;
+
+  constructor(traffic: Traffic, request: IncomingMessage, response: ServerResponse) {
+    this.#traffic = traffic;
+    this.#request = request;
+    this.#response = response;
+    this.#socket = request.socket;
+    this.count(REQUEST_OVERHEAD_BYTES);
+    if (this.#socket.destroyed) this.#close();
+    else traffic.watch(this.#socket, response, () => this.#close());
+  }
+
+  /** Fires when the client hangs up or the gateway closes. */
+  get signal(): AbortSignal {
+    this.#interruption ??= new AbortController();
+    if (this.#is_closed || this.#is_interrupted || this.#traffic.is_closing) this.#interruption.abort();
+    return this.#interruption.signal;
+  }
+
+  /** Fires the signal, also for a handler that asks for it later. */
+  interrupt(): void {
+    this.#is_interrupted = true;
+    this.#interruption?.abort();
+  }
+
+  /** Counts more memory for the request's body. Throws ApiError if there is no room for it. */
+  countBody(bytes: number): void {
+    this.#growBody(bytes);
+    if (this.#traffic.is_overloaded) this.#refuseBody();
+  }
+
+  /**
+   * Moves the exchange to the share of a queue that only its body names, and counts the parsed body too. Throws
+   * ApiError if that share has no room.
+   */
+  moveTo(queue: string, parsed_bytes: number): void {
+    const bytes = this.#body_bytes;
+    this.#setBodyBytes(0);
+    this.queue = queue;
+    this.#growBody(bytes + parsed_bytes);
+  }
+
+  /** Waits until the gateway may work on a send of this size, which counts until `end`. Rejects with ApiError. */
+  async waitToSend(bytes: number): Promise<void> {
+    if (!(await this.#sendsOf(bytes).take(this.queue, bytes, SEND_WAIT_MS_MAX))) this.#refuseBody();
+    this.#send_bytes = bytes;
+  }
+
+  /** Throws ApiError if unread replies have used up the share of the queue. It then runs the `undo`, if any. */
+  checkReplyShare(): void {
+    if (!this.#traffic.replies.isWithinShare(this.queue)) this.#refuseReply();
+  }
+
+  /**
+   * Counts a reply until its client has read it. If there is no room for a large reply, and the request has changed
+   * nothing or has an `undo`, this runs the `undo` and throws ApiError.
+   */
+  countReply(bytes: number): void {
+    const { replies } = this.#traffic;
+    if (bytes > SMALL_BYTES_MAX) {
+      const is_refusable = this.#request.method === 'GET' || this.#undo !== undefined;
+      if (is_refusable && !replies.hasRoom(this.queue)) this.#refuseReply();
+      replies.hold(this.queue, bytes);
+      this.#reply_bytes += bytes;
+    }
+    this.count(bytes);
+  }
+
+  /** Reads the request's body. Rejects with ApiError, after which Node.js discards the rest of the body. */
+  readBody(bytes_max: number): Promise<Buffer> {
+    const request = this.#request;
+    const { 'content-length': declared = '0', 'transfer-encoding': chunked } = request.headers;
+    if (declared === '0' && chunked === undefined) return Promise.resolve(NO_BYTES);
+    return new Promise((resolve, reject) => {
+      const chunks: Buffer[] = [];
+      let length = 0;
+      const onData = (chunk: Buffer): void => {
+        try {
+          length += chunk.length;
+          checkLength(length, bytes_max);
+          this.countBody(chunk.length);
+          chunks.push(chunk);
+        } catch (error) {
+          request.off('data', onData);
+          chunks.length = 0;
+          reject(error);
+        }
+      };
+      const onClose = (): void => {
+        if (!request.readableEnded) reject(new ApiError('invalid_request', 'the body of the request is incomplete'));
+      };
+      checkLength(Number(declared), bytes_max);
+      if (request.destroyed) onClose();
+      request.on('data', onData);
+      request.on('end', () => {
+        resolve((chunks.length === 1 ? chunks[0] : undefined) ?? Buffer.concat(chunks));
+        chunks.length = 0;
+      });
+      request.on('close', onClose);
+    });
+  }
+
+  /** Calls `undo` if the connection breaks before the whole reply has been passed to the operating system. */
+  ifUndelivered(undo: () => Promise<unknown>): void {
+    this.#undo = undo;
+    // Node.js also emits this event after a failed write.
+    this.#response.prependListener('finish', () => {
+      this.#is_delivered = !this.#socket.destroyed && this.#socket.errored === null;
+    });
+    if (this.#is_closed) this.#runUndo();
+  }
+
+  /** Reports that the handler has ended. */
+  end(): void {
+    if (this.#send_bytes > 0) this.#sendsOf(this.#send_bytes).release(this.queue, this.#send_bytes);
+    this.#release();
+  }
+
+  /** Counts bytes as in flight until the exchange ends. */
+  count(bytes: number): void {
+    this.#bytes += bytes;
+    this.#traffic.add(bytes);
+  }
+
+  #growBody(bytes: number): void {
+    const total = this.#body_bytes + bytes;
+    const needs_share = this.may_send && total > SMALL_BYTES_MAX;
+    if (needs_share && !this.#traffic.bodies.hasRoom(this.queue, this.#body_bytes)) this.#refuseBody();
+    this.#setBodyBytes(total);
+  }
+
+  #setBodyBytes(bytes: number): void {
+    const change = bytes - this.#body_bytes;
+    this.#body_bytes = bytes;
+    this.count(change);
+    this.#traffic.bodies.hold(this.queue, change);
+  }
+
+  /** The bytes stop counting at once. Otherwise, all bodies that arrive together with this one could be refused. */
+  #refuseBody(): never {
+    this.#setBodyBytes(0);
+    throw overloaded();
+  }
+
+  #sendsOf(bytes: number): FairBudget<string> {
+    return bytes > SMALL_BYTES_MAX ? this.#traffic.large_sends : this.#traffic.small_sends;
+  }
+
+  #refuseReply(): never {
+    this.#runUndo();
+    throw overloaded();
+  }
+
+  #close(): void {
+    if (this.#is_closed) return;
+    this.#is_closed = true;
+    if (!this.#response.writableEnded) this.interrupt();
+    if (!this.#is_delivered) this.#runUndo();
+    this.#release();
+  }
+
+  #runUndo(): void {
+    if (this.#undo === undefined) return;
+    this.#holds += 1;
+    const release = (): void => this.#release();
+    this.#undo().then(release, release);
+    this.#undo = undefined;
+  }
+
+  #release(): void {
+    this.#holds -= 1;
+    if (this.#holds > 0) return;
+    this.#setBodyBytes(0);
+    if (this.#reply_bytes > 0) this.#traffic.replies.release(this.queue, this.#reply_bytes);
+    this.#traffic.remove(this, this.#bytes);
+  }
+}
+
+function checkLength(bytes: number, bytes_max: number): void {
+  if (bytes <= bytes_max) return;
+  throw new ApiError('request_too_large', `the body of this request may have at most ${bytes_max} bytes`);
+}

@@ -1,0 +1,181 @@
+/** Valid requests that are large or many, against real nodes with a memory cap. The cap needs `prlimit`, from Linux. */
+import { execFileSync, spawnSync } from 'node:child_process';
+import { once } from 'node:events';
+import { readFileSync } from 'node:fs';
+import { request as httpRequest, type IncomingMessage } from 'node:http';
+import test, { type ExecutionContext } from 'ava';
+import type { ServeProcess } from '../../harness/serve_cluster.js';
+import { fullTest } from '../support/tiers.js';
+import { until } from '../support/waiting.js';
+import { type Received, request, startCluster } from './fixture.js';
+
+const MIB = 1024 * 1024;
+const CAP_BYTES = 1024 * MIB;
+const HAS_PRLIMIT = spawnSync('prlimit', ['--version']).status === 0;
+const quick = HAS_PRLIMIT ? test.serial : test.serial.skip;
+const slow = HAS_PRLIMIT ? fullTest : test.serial.skip;
+
+/** A request that a test repeats. */
+interface Call {
+  readonly method?: string;
+  readonly path: string;
+  readonly body?: Buffer;
+  readonly headers?: Readonly<Record<string, string>>;
+}
+
+const json = (value: unknown): Buffer => Buffer.from(JSON.stringify(value));
+const batch = (count: number, message: object, queue = 'large'): Call => ({
+  path: `/v1/queues/${queue}/messages`,
+  body: json({ messages: Array(count).fill(message) }),
+});
+const sqs = (action: string, input: object): Call => ({
+  path: '/',
+  headers: { 'x-amz-target': `AmazonSQS.${action}`, 'content-type': 'application/x-amz-json-1.0' },
+  body: json({ QueueUrl: 'http://localhost/000000000000/large', ...input }),
+});
+const largestBatch = (queue?: string): Call => batch(8, { body: 'x'.repeat(MIB) }, queue);
+/** JSON needs six bytes for each of these characters. */
+const escapedBatch = (): Call => batch(5, { body: '\u0001'.repeat(MIB) });
+const headerBatch = (): Call =>
+  batch(19, { body: '', headers: Object.fromEntries(Array.from({ length: 5_000 }, (_, at) => [at.toString(36), ''])) });
+const RECEIVE: Call = { path: '/v1/queues/large/receive', body: json({ max: 1_000, lease_ms: 600_000 }) };
+const LIST: Call = { method: 'GET', path: '/v1/queues/large/messages?limit=1000' };
+
+/** Starts capped nodes with the queues `large` and `other`. */
+async function startNodes(t: ExecutionContext, count = 1): Promise<ServeProcess[]> {
+  const { nodes } = await startCluster(t, { nodes: count });
+  for (const { pid } of nodes) execFileSync('prlimit', [`--pid=${pid}`, '--core=0', `--data=${CAP_BYTES}`]);
+  for (const name of ['large', 'other']) await request(nodes, 'PUT', `/v1/queues/${name}`, { lease_ms: 600_000 });
+  return nodes;
+}
+
+/** Resolves once the head of the reply has arrived. The body stays unread. */
+async function begin({ url }: ServeProcess, { method = 'POST', path, body, headers }: Call): Promise<IncomingMessage> {
+  const outgoing = httpRequest(url + path, { method, headers: { connection: 'keep-alive', ...headers }, agent: false });
+  // A refusal can arrive, and the client close the connection, while the body is still being written.
+  outgoing.on('socket', (socket) => socket.on('error', () => undefined));
+  const [reply] = await once(outgoing.end(body), 'response');
+  outgoing.on('error', () => undefined);
+  return reply;
+}
+
+/** The status of a reply, with the throttling error of SQS as 429. */
+function statusOf({ statusCode = 0, headers }: IncomingMessage): number {
+  return headers['x-amzn-query-error'] === 'RequestThrottled;Sender' ? 429 : statusCode;
+}
+
+async function call(node: ServeProcess, each: Call): Promise<number> {
+  const reply = await begin(node, each);
+  await once(reply.resume(), 'end');
+  return statusOf(reply);
+}
+
+/** Sends, receives and acknowledges one message of the queue `other`. The test fails if the node refuses a step. */
+async function useOtherQueue(t: ExecutionContext, { url }: ServeProcess, body = 'm'): Promise<void> {
+  const post = async (route: string, fields: object): Promise<{ messages: Received[] }> => {
+    const reply = await fetch(`${url}/v1/queues/other/${route}`, { method: 'POST', body: JSON.stringify(fields) });
+    t.is(reply.status, 200, `${route}: ${reply.statusText}`);
+    return (await reply.json()) as { messages: Received[] };
+  };
+  await post('messages', { messages: [{ body }] });
+  const { messages } = await post('receive', { wait_ms: 60_000 });
+  t.is(messages.length, 1);
+  await post('ack', { receipts: messages.map(({ receipt }) => receipt) });
+}
+
+/** Spreads clients over the nodes and the calls, and checks that each call gets 200 or 429. Resolves to the 200s. */
+async function flood(t: ExecutionContext, nodes: ServeProcess[], calls: Call[], clients: number, rounds = 2) {
+  const statuses: number[] = [];
+  const run = async (_: unknown, at: number): Promise<void> => {
+    const [node, each] = [nodes[at % nodes.length] as ServeProcess, calls[at % calls.length] as Call];
+    for (let left = rounds; left > 0; left -= 1) statuses.push(await call(node, each));
+  };
+  const others = nodes.map((node) =>
+    until('the flood begins', () => statuses.length > 0).then(() => useOtherQueue(t, node)),
+  );
+  await Promise.all([...Array.from({ length: clients }, run), ...others]);
+  t.deepEqual(
+    statuses.filter((status) => status !== 200 && status !== 429),
+    [],
+  );
+  const confirmed = statuses.filter((status) => status === 200).length;
+  t.true(confirmed > 0);
+  for (const node of nodes) await useOtherQueue(t, node);
+  const peaks = nodes.map(({ pid }) => /VmHWM:\s+(\d+)/.exec(readFileSync(`/proc/${pid}/status`, 'utf8'))?.[1]);
+  t.log(`${confirmed} of ${statuses.length} confirmed; peak ${peaks.map((kib) => Math.round(Number(kib) / 1024))} MiB`);
+  return confirmed;
+}
+
+/** Makes a call until it has been confirmed `count` times. */
+async function fill([node]: ServeProcess[], each: Call, count: number): Promise<void> {
+  for (let left = count; left > 0; left -= 1) {
+    await until('the send is confirmed', async () => (await call(node as ServeProcess, each)) === 200);
+  }
+}
+
+async function countsOf(nodes: ServeProcess[]) {
+  return request<{ sent: number; groups: [{ in_flight: number }] }>(nodes, 'GET', '/v1/queues/large');
+}
+
+quick('40 senders of the largest batches get confirmations or 429, and a refused batch is not stored', async (t) => {
+  const nodes = await startNodes(t);
+  const confirmed = await flood(t, nodes, [largestBatch()], 40);
+  t.is((await countsOf(nodes)).sent, 8 * confirmed);
+});
+
+slow('a node survives senders that repeat the largest batches to many queues', async (t) => {
+  const nodes = await startNodes(t);
+  const names = Array.from({ length: 10 }, (_, at) => `large-${at}`);
+  for (const name of names) await request(nodes, 'PUT', `/v1/queues/${name}`, {});
+  await flood(t, nodes, names.map(largestBatch), 40, 5);
+});
+
+const SENDS: Readonly<Record<string, () => [call: Call, clients: number]>> = {
+  'batches of escaped characters': () => [escapedBatch(), 40],
+  'batches of tiny headers': () => [headerBatch(), 40],
+  'batches of tiny messages': () => [batch(1_000, { body: '' }), 400],
+  'raw bodies': () => [{ path: '/v1/queues/large/send', body: Buffer.alloc(MIB) }, 400],
+  'SQS messages': () => [sqs('SendMessage', { MessageBody: '"'.repeat(MIB) }), 400],
+};
+for (const [name, make] of Object.entries(SENDS)) {
+  slow(`a node survives many senders of ${name}`, async (t) => {
+    const [each, clients] = make();
+    await flood(t, await startNodes(t), [each], clients);
+  });
+}
+
+slow('a node survives many large receives and listings', async (t) => {
+  const nodes = await startNodes(t);
+  await fill(nodes, largestBatch(), 50);
+  await flood(t, nodes, [LIST, RECEIVE, sqs('ReceiveMessage', { MaxNumberOfMessages: 10 })], 150, 1);
+});
+
+slow('a node survives receives and listings of messages with tiny headers', async (t) => {
+  const nodes = await startNodes(t);
+  await fill(nodes, headerBatch(), 20);
+  await flood(t, nodes, [LIST, RECEIVE], 8, 1);
+});
+
+slow(
+  'clients that read no replies hold only the share of their queue, and refused receives cost no attempt',
+  async (t) => {
+    const nodes = await startNodes(t);
+    const [node] = nodes as [ServeProcess];
+    await fill(nodes, escapedBatch(), 16);
+    const replies = await Promise.all(
+      Array.from({ length: 40 }, (_, at) => begin(node, at % 4 === 0 ? LIST : RECEIVE)),
+    );
+    t.deepEqual([...new Set(replies.map(statusOf))].sort(), [200, 429]);
+    await useOtherQueue(t, node);
+    for (const reply of replies) reply.destroy();
+    await until('the leases are released', async () => (await countsOf(nodes)).groups[0].in_flight === 0);
+    await useOtherQueue(t, node, 'x'.repeat(MIB));
+    t.like(await request(nodes, 'POST', RECEIVE.path, {}), { messages: [{ attempt: 1 }] });
+  },
+);
+
+slow('three nodes survive the largest sends, receives and listings through all of them', async (t) => {
+  const nodes = await startNodes(t, 3);
+  await flood(t, nodes, [largestBatch()], 120, 3);
+  await flood(t, nodes, [LIST, RECEIVE], 120, 1);
+});
