@@ -140,17 +140,14 @@ test('a receive waits as long as the queue says unless it has its own time', asy
   t.deepEqual(bodiesOf(await waiting), ['a']);
 });
 
-test('on a standard queue, an expired handle deletes its message until the next delivery', async (t) => {
+test('on a standard queue, an expired handle deletes its message', async (t) => {
   const { send, next, change, remove, counts, untilVisible } = await newQueue(sqs);
   await send('a');
-  const old = await next({ VisibilityTimeout: 0 });
   const latest = await next();
-  await remove(old);
-  t.deepEqual(await counts(), [0, 1, 0]);
-  await refuses(t, 'MessageNotInflight', change(old, 10));
   await change(latest, 1);
   await untilVisible(1);
   await refuses(t, 'MessageNotInflight', change(latest, 10));
+  t.is(await codeOf(change(latest, 0)), 'ok');
   await remove(latest);
   await remove(latest);
   t.deepEqual(await counts(), [0, 0, 0]);

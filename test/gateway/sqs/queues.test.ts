@@ -78,7 +78,7 @@ test('refuses invalid names and attributes, and creates nothing', async (t) => {
   for (const QueueName of ['a b', 'a.b', 'é', 'x'.repeat(81), 'bad.fifo', '.fifo', 'pub-77']) {
     await refuses(t, 'InvalidParameterValue', sqs.createQueue({ QueueName }), QueueName);
   }
-  await refuses(t, 'MissingParameter', sqs.createQueue({ QueueName: '' }));
+  await refuses(t, 'InvalidParameterValue', sqs.createQueue({ QueueName: '' }));
   const fifo_target = await newQueue(sqs, FIFO);
   const cases: [string, Record<string, string>][] = [
     ['InvalidAttributeValue', { VisibilityTimeout: '43201' }],

@@ -38,7 +38,7 @@ export async function runBatch<Entry extends { readonly Id?: string }>(
       Failed.push({ Id: ids[at], SenderFault: !isTransient(outcome), Code: code, Message: message });
     } else Successful.push({ Id: ids[at], ...outcome });
   }
-  return { Successful, Failed };
+  return { Successful, Failed: Failed.length === 0 ? undefined : Failed };
 }
 
 /** Returns the reply of an action on one message, or throws its error. */

@@ -14,7 +14,7 @@ export const FORBIDDEN_CHARACTER = /[^\t\n\r\x20-\ud7ff\ue000-\ufffd\u{10000}-\u
 
 const ATTRIBUTES_MAX = 10;
 const NAME_LENGTH_MAX = 256;
-const NAME = /^(?!aws\.|amazon\.)[\w-]+(?:\.[\w-]+)*$/i;
+const NAME = /^(?!aws\.|amazon\.)[\p{L}\p{M}\p{N}_-]+(?:\.[\p{L}\p{M}\p{N}_-]+)*$/iu;
 const DATA_TYPE = /^(?:String|Number|Binary)(?:\..+)?$/;
 const NUMBER = /^[+-]?(?:\d+(?:\.\d*)?|\.\d+)(?:e[+-]?\d+)?$/i;
 

@@ -85,7 +85,7 @@ const CancelMessageMoveTask = action(
   { TaskHandle: Type.String() },
   ({ TaskHandle }) => {
     const [name = '', id] = required('TaskHandle', TaskHandle).split(':', 2);
-    if (id === undefined || !isValidName(name)) throw noTask();
+    checkParameter(id !== undefined && isValidName(name), 'this is not a TaskHandle');
     return name;
   },
   async (call, { TaskHandle }) => {

@@ -38,7 +38,7 @@ const CreateQueue = action(
   'any',
   { QueueName: Type.String(), Attributes: Texts, tags: Texts },
   ({ QueueName }) => {
-    const name = required('QueueName', QueueName);
+    const name = QueueName ?? required<string>('QueueName', QueueName);
     checkParameter(
       QUEUE_NAME.test(name),
       'QueueName must have 1 to 80 letters, digits, "-" and "_", and .fifo if FIFO',

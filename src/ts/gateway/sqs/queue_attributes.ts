@@ -82,7 +82,8 @@ export function parseAttributes(queue: string, given: Readonly<Record<string, st
       const choice = choices.find((each) => each.toLowerCase() === text.toLowerCase());
       checkValue(name, choice !== undefined, `must be ${choices.join(' or ')}`);
       attributes[name] = choice;
-    } else if (name === 'FifoQueue') {
+    } else if (name === 'FifoQueue' && (isFifo(queue) || text.toLowerCase() === 'false')) {
+      // AWS refuses even "false" for a standard queue, but release 0.2.0 accepted it.
       checkValue(name, text.toLowerCase() === String(isFifo(queue)), 'must be true exactly if the name ends in .fifo');
     } else if (name === 'RedrivePolicy') Object.assign(settings, parseRedrivePolicy(text));
     else if (name === 'RedriveAllowPolicy') attributes[name] = text && JSON.stringify(parseAllowPolicy(text));

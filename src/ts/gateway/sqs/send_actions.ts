@@ -2,7 +2,7 @@
 import { createHash } from 'node:crypto';
 import type { MessageHeader } from '../../protocol/messages.js';
 import { parseMessageId } from '../../protocol/queues/ids.js';
-import { BODY_BYTES_MAX } from '../../protocol/queues/limits.js';
+import { BODY_BYTES_MAX, HEADER_OVERHEAD_BYTES, HEADERS_BYTES_MAX } from '../../protocol/queues/limits.js';
 import { Type } from '../api/schema.js';
 import { type ApiMessage, sendMessages, toApiMessage } from '../api/send.js';
 import { type Action, queueAction, type SqsCall, type Structure, structure } from './action.js';
@@ -54,7 +54,7 @@ const SendMessageBatch = queueAction(
 /** The actions of this file, by name. */
 export const SEND_ACTIONS: Readonly<Record<string, Action>> = { SendMessage, SendMessageBatch };
 
-async function send({ context, queues, name }: SqsCall, entries: readonly NewMessage[]): Promise<Outcome[]> {
+async function send({ context, queues, name, request }: SqsCall, entries: readonly NewMessage[]): Promise<Outcome[]> {
   const queue = await queues.recent(name);
   const store = async (valid: Prepared[]): Promise<Map<Prepared, Outcome>> => {
     const messages = valid.map(({ message }) => message);
@@ -72,10 +72,10 @@ async function send({ context, queues, name }: SqsCall, entries: readonly NewMes
     }
     return outcomes;
   };
-  return runValid(entries, (entry) => prepare(queue, entry), store);
+  return runValid(entries, (entry) => prepare(queue, entry, request.headers['x-amzn-trace-id']), store);
 }
 
-function prepare(queue: SqsQueue, input: NewMessage): Prepared {
+function prepare(queue: SqsQueue, input: NewMessage, http_trace: unknown): Prepared {
   const { DelaySeconds: delay_s, MessageGroupId, MessageDeduplicationId } = input;
   const text = required('MessageBody', input.MessageBody);
   if (FORBIDDEN_CHARACTER.test(text)) {
@@ -95,12 +95,21 @@ function prepare(queue: SqsQueue, input: NewMessage): Prepared {
   const headers = [...attributes, ...system.map((each) => ({ ...each, name: SYSTEM_HEADERS.trace }))].map(toHeader);
   const fields = isFifo(queue.entry.name) ? fifoFields(queue, input, body) : standardFields(input, headers);
   const message = toApiMessage({ body, headers, handle_id: undefined, ...fields });
+  const traced = system.length === 0 && typeof http_trace === 'string' ? withTrace(message, http_trace) : message;
   const digests = {
     MD5OfMessageBody: md5OfBody(body),
     MD5OfMessageAttributes: md5OfAttributes(attributes),
     MD5OfMessageSystemAttributes: md5OfAttributes(system),
   };
-  return { message, digests };
+  return { message: traced, digests };
+}
+
+/** Adds the trace that X-Ray and OpenTelemetry send as an HTTP header, unless the message has no room for it. */
+function withTrace(message: ApiMessage, trace: string): ApiMessage {
+  const header = { name: SYSTEM_HEADERS.trace, value: Buffer.from(trace) };
+  const bytes = message.bytes + HEADER_OVERHEAD_BYTES + header.name.length + header.value.length;
+  if (trace === '' || bytes - message.body.length > HEADERS_BYTES_MAX) return message;
+  return { ...message, headers: [...message.headers, header], bytes };
 }
 
 function fifoFields({ attributes }: SqsQueue, input: NewMessage, body: Buffer): Partial<ApiMessage> {
@@ -111,7 +120,13 @@ function fifoFields({ attributes }: SqsQueue, input: NewMessage, body: Buffer): 
     'a message needs a MessageDeduplicationId unless the queue has ContentBasedDeduplication',
   );
   const id = input.MessageDeduplicationId ?? createHash('sha256').update(body).digest('hex');
-  return { key, dedup_id: attributes['DeduplicationScope'] === 'messageGroup' ? groupScope(key) + id : id };
+  const scope = attributes['DeduplicationScope'];
+  if (scope === undefined) return { key, dedup_id: id };
+  // The ids from before a change of the scope still count.
+  const in_group = groupScope(key) + id;
+  return scope === 'messageGroup'
+    ? { key, dedup_id: in_group, former_dedup_id: id }
+    : { key, dedup_id: id, former_dedup_id: in_group };
 }
 
 /** On a standard queue, a message group promises no order, so it goes into `headers` and not into the key. */

@@ -38,7 +38,7 @@ export const SETTLE_ACTIONS: Readonly<Record<string, Action>> = {
   ),
 };
 
-/** An expired handle is an error on a FIFO queue. On a standard queue it succeeds, even if it deletes nothing. */
+/** An expired handle is an error on a FIFO queue. On a standard queue, it also deletes a later delivery. */
 function deleteAll(call: SqsCall, entries: readonly Structure<typeof DELETE>[]): Promise<Outcome[]> {
   const { context, name } = call;
   const expired = (): Outcome =>
@@ -49,7 +49,7 @@ function deleteAll(call: SqsCall, entries: readonly Structure<typeof DELETE>[]):
     const late = isFifo(name) ? handles.filter((each) => Date.now() >= each.received_at_ms + each.lease_ms) : [];
     for (const handle of late) if ((await stateOf(call, handle)) === 'ready') outcomes.set(handle, expired());
     const live = handles.filter((handle) => !outcomes.has(handle));
-    const errors = await context.client.leases.ack(name, receiptsOf(live));
+    const errors = await context.client.leases.ack(name, receiptsOf(live), { any_lease: !isFifo(name) });
     for (const [at, handle] of live.entries()) {
       outcomes.set(handle, hasReason(errors[at], 'lease_lost') ? expired() : (errors[at] ?? DONE));
     }
@@ -60,6 +60,7 @@ function deleteAll(call: SqsCall, entries: readonly Structure<typeof DELETE>[]):
 function changeAll(call: SqsCall, entries: readonly Structure<typeof CHANGE>[]): Promise<Outcome[]> {
   const { context, name } = call;
   const { leases } = context.client;
+  const any_lease = !isFifo(name);
   return runValid(entries, changeOf, async (changes) => {
     await call.queues.recent(name);
     const outcomes = new Map<Change, Outcome>();
@@ -68,8 +69,8 @@ function changeAll(call: SqsCall, entries: readonly Structure<typeof CHANGE>[]):
     for (const timeout_s of timeouts) {
       const part = changes.filter(({ visibility_s }) => visibility_s === timeout_s).reverse();
       const errors = await (timeout_s === 0
-        ? leases.nack(name, receiptsOf(part), { delay_ms: 0, reason: 'the visibility timeout was set to 0' })
-        : leases.extend(name, receiptsOf(part), { lease_ms: timeout_s * 1_000 }));
+        ? leases.nack(name, receiptsOf(part), { delay_ms: 0, reason: 'the visibility timeout was set to 0', any_lease })
+        : leases.extend(name, receiptsOf(part), { lease_ms: timeout_s * 1_000, any_lease }));
       for (const [at, change] of part.entries()) {
         const is_lost = hasReason(errors[at], 'lease_lost');
         outcomes.set(change, is_lost ? await outcomeOfLost(call, change) : (errors[at] ?? DONE));
@@ -82,8 +83,8 @@ function changeAll(call: SqsCall, entries: readonly Structure<typeof CHANGE>[]):
 async function outcomeOfLost(call: SqsCall, change: Change): Promise<Outcome> {
   const state = await stateOf(call, change);
   if (state === 'settled') return new SqsError('InvalidParameterValueException', 'the message does not exist');
-  // The message has become visible together with an earlier one of its group.
-  if (state === 'ready' && change.visibility_s === 0 && isFifo(call.name)) return DONE;
+  // The message is visible already, because its timeout or that of an earlier message of its group has ended.
+  if (state === 'ready' && change.visibility_s === 0) return DONE;
   return new SqsError('MessageNotInflight', 'the delivery with this receipt handle has ended');
 }
 

@@ -62,7 +62,7 @@ export interface ReceiveOptions extends CallOptions {
 }
 
 /** The content of a stored message, and the id by which applications know it. */
-export interface Message extends Omit<QueueMessage, 'delay_ms' | 'deliver_at_ms'> {
+export interface Message extends Omit<QueueMessage, 'former_dedup_id' | 'delay_ms' | 'deliver_at_ms'> {
   /** A UUID that stays the same through delays, retries and redrives. */
   readonly id: string;
   /** Rises in the order in which the messages of a partition were stored. */

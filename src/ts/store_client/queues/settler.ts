@@ -7,8 +7,17 @@ import { SettleAction } from '../../protocol/queues/methods.js';
 import type { CatalogClient } from './catalog_client.js';
 import type { CallOptions, QueueConnection } from './connection.js';
 
+/** Options of an ack, a nack and an extension. */
+export interface SettleOptions extends CallOptions {
+  /**
+   * Lets the receipt of an earlier delivery act on the current one, if the message has no key.
+   * @default false
+   */
+  readonly any_lease?: boolean;
+}
+
 /** Options of a nack. */
-export interface NackOptions extends CallOptions {
+export interface NackOptions extends SettleOptions {
   /**
    * The wait before the retry.
    * @default the group's backoff
@@ -24,7 +33,7 @@ export interface NackOptions extends CallOptions {
 }
 
 /** Options of an extension. */
-export interface ExtendOptions extends CallOptions {
+export interface ExtendOptions extends SettleOptions {
   /**
    * The new duration of the leases, from now.
    * @default the group's setting
@@ -58,8 +67,8 @@ export class Settler {
   }
 
   /** Removes messages from their group. It succeeds after the deadline too, until the message is leased again. */
-  ack(queue: string, receipts: readonly string[], options?: CallOptions): Promise<SettleResults> {
-    return this.#settle(queue, receipts, { action: SettleAction.ACK }, options);
+  ack(queue: string, receipts: readonly string[], options?: SettleOptions): Promise<SettleResults> {
+    return this.#settle(queue, receipts, { action: SettleAction.ACK, any_lease: options?.any_lease }, options);
   }
 
   /** Reports that messages have failed. They are retried, or become dead letters after their last attempt. */
@@ -73,6 +82,7 @@ export class Settler {
       duration_ms: delay_ms,
       reason: bytes.subarray(0, bytes.write(reason)),
       dead,
+      any_lease: options.any_lease,
     };
     return this.#settle(queue, receipts, action, options);
   }
@@ -81,7 +91,12 @@ export class Settler {
   async extend(queue: string, receipts: readonly string[], options: ExtendOptions = {}): Promise<SettleResults> {
     const { lease_ms } = options;
     if (lease_ms !== undefined) checkInteger('lease_ms', lease_ms, 1, LEASE_MS_MAX);
-    return this.#settle(queue, receipts, { action: SettleAction.EXTEND, duration_ms: lease_ms }, options);
+    return this.#settle(
+      queue,
+      receipts,
+      { action: SettleAction.EXTEND, duration_ms: lease_ms, any_lease: options.any_lease },
+      options,
+    );
   }
 
   /** Gives messages back without counting an attempt. */

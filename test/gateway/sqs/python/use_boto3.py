@@ -57,8 +57,8 @@ first, second, third = receive(url)
 assert (first["Body"], first["MessageAttributes"]) == ("\u00e9\U0001f600", attributes)
 sqs.delete_message(QueueUrl=url, ReceiptHandle=first["ReceiptHandle"])
 entry = {"Id": "a", "ReceiptHandle": second["ReceiptHandle"]}
-assert not sqs.change_message_visibility_batch(QueueUrl=url, Entries=[{**entry, "VisibilityTimeout": 7200}])["Failed"]
-assert not sqs.delete_message_batch(QueueUrl=url, Entries=[entry])["Failed"]
+assert "Failed" not in sqs.change_message_visibility_batch(QueueUrl=url, Entries=[{**entry, "VisibilityTimeout": 7200}])
+assert "Failed" not in sqs.delete_message_batch(QueueUrl=url, Entries=[entry])
 sqs.change_message_visibility(QueueUrl=url, ReceiptHandle=third["ReceiptHandle"], VisibilityTimeout=0)
 
 dead_letters = boto3.resource("sqs").Queue(dead)

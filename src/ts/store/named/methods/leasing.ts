@@ -22,7 +22,9 @@ import type { QueueContext } from '../context.js';
 import { digestOf, digestText } from '../leases/digests.js';
 import type { LeaseGrant } from '../leases/grant.js';
 import type { RecordReader } from '../record_reader.js';
+import { currentLeases } from './current_leases.js';
 import type { RateLimits } from './rate_limits.js';
+import { reserveReply } from './reply_room.js';
 import type { Watches } from './watches.js';
 
 /** Distinguishes a dead letter that was rejected from one whose last lease expired, which has no stored reason. */
@@ -56,7 +58,9 @@ export class Leasing {
     const is_woken =
       this.#mustWait(target, request) && (await this.#watches.waitToLease(target, request.wait_ms, caller));
     const grants = await this.#grant(target, request, is_woken).finally(() => this.#watches.leaseFinished(target));
-    const records = await this.#reader.read(target.queue_id, grants).catch((error: unknown) => {
+    const bytes = grants.reduce((sum, { length }) => sum + length, 0);
+    const reading = reserveReply(caller, target, bytes).then(() => this.#reader.read(target.queue_id, grants));
+    const records = await reading.catch((error: unknown) => {
       // The leases exist, and repeating the request returns them.
       throw error instanceof QueueError ? new QueueError(error.reason, error.message, true) : error;
     });
@@ -69,11 +73,11 @@ export class Leasing {
 
   async settle(target: QueueTarget, settlement: Settlement | undefined): Promise<Init<SettleResponse>> {
     checkArgument(settlement !== undefined, 'the request needs a settlement');
-    const { action, ids, leases, duration_ms, dead, deadlines, unless_repeated } = settlement;
+    const { action, ids, duration_ms, dead, deadlines, unless_repeated } = settlement;
     checkInteger('action', action, SettleAction.ACK, SettleAction.RELEASE);
     checkBatch(ids.length);
-    checkArgument(leases.length === ids.length, 'the request needs one lease number for each id');
-    for (const number of [...ids, ...leases]) checkInteger('each id and lease number', number, 1);
+    checkArgument(settlement.leases.length === ids.length, 'the request needs one lease number for each id');
+    for (const number of [...ids, ...settlement.leases]) checkInteger('each id and lease number', number, 1);
     checkArgument([0, ids.length].includes(deadlines.length), 'the request needs no deadlines, or one for each id');
     for (const deadline of deadlines) checkInteger('each deadline', deadline, 0);
     const is_nack = action === SettleAction.NACK;
@@ -84,6 +88,7 @@ export class Leasing {
     checkInteger('the size of the reason', settlement.reason.length, 0, REASON_BYTES_MAX);
     const group = this.#context.partition(target).group(target.group_id);
     if (ids.length === 0) return { applied: [] };
+    const leases = currentLeases(group, settlement);
     const reason = settlement.reason.length > 0 ? settlement.reason : DEFAULT_REASON;
     const lease_ms = duration_ms === -1 ? undefined : duration_ms;
     const command = is_nack
@@ -105,7 +110,7 @@ export class Leasing {
     if (action === SettleAction.ACK && is_drained) return { applied: await this.#context.applyAck(target, command) };
     const applied = await this.#context.apply(target, 'settle', command);
     return action === SettleAction.EXTEND
-      ? { applied, deadlines: this.#laterDeadlines(target, settlement) }
+      ? { applied, deadlines: this.#laterDeadlines(target, { ...settlement, leases }) }
       : { applied };
   }
 
@@ -145,7 +150,12 @@ export class Leasing {
     if (group.unsettled.leasedBy(digestText(request_digest)).length > 0) return propose(0);
     const wanted = Math.min(max, this.#watches.available(target));
     const is_limited = group.settings.rate_per_s > 0;
-    if (!is_limited) return wanted === 0 && !is_woken ? [] : propose(max);
+    // The command ends the leases and backoffs that are due, so a receive need not wait for the next tick.
+    const is_due = (): boolean =>
+      max > 0 &&
+      !group.entry.paused &&
+      group.next_due_ms <= this.#context.now(this.#context.paxosGroupOf(target)).clock_ms;
+    if (!is_limited) return wanted === 0 && !is_woken && !is_due() ? [] : propose(max);
     // An earlier attempt may have taken the tokens. Its leases would expire unseen if this one returned nothing.
     const attempt = `${target.queue_id} ${request_id}`;
     const earlier = this.#rate_limited.get(attempt);

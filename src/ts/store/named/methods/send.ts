@@ -17,7 +17,7 @@ import { refusal } from '../../../replica/leadership/mastership.js';
 import { type QueueContext, RefusalError, targetOf } from '../context.js';
 import { hasJobsLevel } from '../jobs_level.js';
 import { checkSend } from '../leases/append.js';
-import { digestOf, keyHash } from '../leases/digests.js';
+import { digestOf, digestText, keyHash } from '../leases/digests.js';
 import type { Partition } from '../leases/partition.js';
 import type { Watches } from './watches.js';
 
@@ -108,7 +108,12 @@ function prepareNew(partition: Partition, message: QueueMessage, sequence: numbe
   prepared.due_ms = deliver_at_ms || (delay_ms === 0 ? 0 : wall_ms + delay_ms);
   // With several partitions, equal ids with different keys may be in different partitions, so they never match.
   const scope = settings.partitions === 1 ? '' : key;
-  if (dedup_id !== '') prepared.dedup_digest = digestOf(`${scope.length}:${scope}${dedup_id}`);
+  if (dedup_id === '') return prepared;
+  const digestInScope = (id: string): Uint8Array => digestOf(`${scope.length}:${scope}${id}`);
+  const former = message.former_dedup_id === '' ? undefined : digestInScope(message.former_dedup_id);
+  const is_former =
+    former && partition.dedup.find(digestText(former), wall_ms - settings.dedup_window_ms) !== undefined;
+  prepared.dedup_digest = is_former ? former : digestInScope(dedup_id);
   return prepared;
 }
 
