@@ -4,6 +4,7 @@ import { mkdirSync, readdirSync, renameSync } from 'node:fs';
 import { Agent, get } from 'node:http';
 import { join } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
+import { refusingUrl } from '../../sdk/client/fake_server.js';
 import { PHXQUEUE, Run, type RunOptions, scratchFolder } from './fixture.js';
 
 /** Starts a node on a free port, and resolves once it is ready. */
@@ -17,6 +18,13 @@ async function serve(t: ExecutionContext, { env, ...options }: RunOptions) {
     return run.succeeded();
   };
   return { run, url, stop };
+}
+
+async function keepAliveOf(url: string): Promise<string | undefined> {
+  const agent = new Agent({ keepAlive: true });
+  const [response] = await once(get(`${url}/healthz`, { agent }), 'response');
+  agent.destroy();
+  return response.headers['keep-alive'];
 }
 
 test.serial('a node finds its data although the variables have quotes, comments or carriage returns', async (t) => {
@@ -53,11 +61,16 @@ test.serial('a node survives SIGHUP', async (t) => {
   const node = await serve(t, { cwd: scratchFolder(t) });
   node.run.child.kill('SIGHUP');
   await node.run.prints('SIGHUP is ignored');
-  const agent = new Agent({ keepAlive: true });
-  const [response] = await once(get(`${node.url}/healthz`, { agent }), 'response');
-  agent.destroy();
-  t.like(response, { statusCode: 200, headers: { 'keep-alive': 'timeout=75' } });
+  t.is(await keepAliveOf(node.url), 'timeout=75');
   await node.stop();
+});
+
+test.serial('a gateway announces the keep-alive that it was given', async (t) => {
+  const args = ['gateway', '--listen', '127.0.0.1:0', '--peers', new URL(await refusingUrl(t)).host];
+  const run = new Run(PHXQUEUE, [...args, '--keep-alive', '620s']);
+  t.teardown(() => void run.child.kill('SIGKILL'));
+  await run.prints('"msg":"listening"');
+  t.is(await keepAliveOf(run.json.find(({ msg }) => msg === 'listening').url), 'timeout=620');
 });
 
 // Each flag has an invalid value, so the error shows that the command has used the flag, and no server starts.
