@@ -57,11 +57,11 @@ test.serial('a node finds its data although the variables have quotes, comments 
   t.regex((await third.stop()).stderr, /^warning: using the data folder "data\\r"/);
 });
 
-test.serial('a node survives SIGHUP', async (t) => {
-  const node = await serve(t, { cwd: scratchFolder(t) });
+test.serial('a node survives SIGHUP, and announces the keep-alive that it was given', async (t) => {
+  const node = await serve(t, { cwd: scratchFolder(t), env: { PHXQUEUE_KEEP_ALIVE: '620s' } });
   node.run.child.kill('SIGHUP');
   await node.run.prints('SIGHUP is ignored');
-  t.is(await keepAliveOf(node.url), 'timeout=75');
+  t.is(await keepAliveOf(node.url), 'timeout=620');
   await node.stop();
 });
 

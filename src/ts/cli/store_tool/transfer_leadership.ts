@@ -15,8 +15,9 @@ export const TRANSFER_LEADERSHIP_COMMAND = defineSubcommand(
     alias: 'hand-over',
     summary: 'Move the leadership of Paxos groups to another replica.',
     usage: ['(--group G | --from REPLICA) [--to REPLICA] [options]'],
-    description: `Asks the current master to transfer its leadership. This takes a few round trips, during which clients
-      are redirected; no request fails. REPLICA is a replica number: a position in the store's \`addrs\`, starting at 1.
+    description: `Asks the current master to transfer its leadership. This takes a few round trips, during which replicas
+      hold or redirect requests. A C++ client's request can still fail if the transfer takes longer than 2 s.
+      REPLICA is a replica number: a position in the store's \`addrs\`, starting at 1.
 
       After \`store_adjust_master_rate_time_interval_s\`, groups move back to their preferred leaders. You do not need
       this command before you stop a replica, because a graceful shutdown transfers leadership itself.`,
