@@ -295,7 +295,9 @@ export class PaxosNode implements ReplicatedLog {
       if (isCorruption(error)) this.background_repair?.onDamaged(group, instance);
       throw error;
     }
-    return requireEntry(group, instance, body).value;
+    const { value } = requireEntry(group, instance, body);
+    this.#values.putIfLarge(group, instance, value);
+    return value;
   }
 
   appliedThrough(group: number): number {
@@ -640,7 +642,7 @@ export class PaxosNode implements ReplicatedLog {
 
   #watch(): void {
     this.#runOrFail(() => this.membership.watch());
-    // Without this call, the target of a busy follower would be set only when somebody first asks.
+    // Without this call, the target of a busy follower would be set only at the first scrape.
     this.hasCaughtUp();
     const { may_vote, not_ready_reason, initial_level } = this.#bootstrap;
     if (initial_level > 0) this.upgrade.initialize(initial_level).catch((error: unknown) => this.#fail(error));

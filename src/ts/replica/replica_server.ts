@@ -50,6 +50,8 @@ import { observeRepair } from './wal/repair_metrics.js';
 const POLL_MS = 1_000;
 /** How often a leader looks for voters that have stopped responding. */
 const LINK_POLL_MS = 250;
+/** With less room in its log, a replica is not ready. */
+const READY_ROOM_BYTES_MIN = 1024 * 1024;
 /** How long in-flight requests may run during shutdown. Proposals have their own, usually shorter, timeout. */
 const CLOSE_GRACE_MS = 3_000;
 
@@ -205,6 +207,10 @@ export class ReplicaServer<Machine extends StateMachine> {
     if (this.#watch === null || this.#running === null) return { ok: false, reason: 'the log is being read' };
     const { not_ready_reason } = this.#running.node;
     if (not_ready_reason !== '') return { ok: false, reason: `${not_ready_reason}${this.#quarantineNote()}` };
+    // A replica that is merely low on space stays ready, because workers must reach it to drain its queues.
+    if ((this.#running.log.reserve?.room_bytes ?? Number.POSITIVE_INFINITY) < READY_ROOM_BYTES_MIN) {
+      return { ok: false, reason: 'the disk is full, and the log has used up its reserve' };
+    }
     const masterless = this.#watch.masterless();
     if (masterless.length === 0) return { ok: true, reason: '' };
     return { ok: false, reason: `${groupList(masterless)} without a master` };

@@ -64,12 +64,12 @@ test('makes no call while all voters respond', async (t) => {
 test('transfers nothing if no replica is a better leader', async (t) => {
   const down = network(3, { cut: ['12', '23'] });
   t.is((await down.settle()).transfers, 0);
-  t.false(await down.watches[0]?.reachesLess(3), 'balancing goes on while a replica is down');
+  t.false(await down.watches[0]?.reachesLess(3), 'balancing continues while a replica is down');
   t.is((await network(3, { cut: ['12'], full: 3 }).settle()).transfers, 0);
   t.is((await network(3, { cut: ['12'], old: 3 }).settle()).transfers, 0);
   t.is((await network(4, { cut: ['12', '34'] }).settle()).transfers, 0);
 });
 
-test('passes over a replica that is itself behind a cut link', async (t) => {
+test('skips a replica that is itself behind a cut link', async (t) => {
   t.like(await network(5, { cut: ['12', '34'] }).settle(), { leaders: [5, 5, 5, 5, 5], transfers: 4 });
 });

@@ -23,7 +23,7 @@ const STATUS_REUSE_MS = 500;
 /** The options of a gateway that can be sent to a thread. */
 export type GatewaySettings = Omit<GatewayOptions, 'topology' | 'logger' | 'routes' | 'plugins' | 'pubs'>;
 
-/** What the hosting process supplies. Without `ready`, the gateway is ready while the cluster is available. */
+/** What the hosting process supplies. Without `ready`, the gateway is ready while all masters are known. */
 export interface GatewayHost extends Partial<ProbeSources>, Pick<GatewayOptions, 'topology' | 'pubs'> {
   readonly logger: Logger;
 }
@@ -44,8 +44,10 @@ export async function startHostedGateway(settings: GatewaySettings, host: Gatewa
   const registry = new Registry();
   tlsMetrics(registry, 'gateway', { tls: settings.peer_tls, api_tls: settings.tls });
   const isAvailable = async (): Promise<Condition> => {
-    const { status, reason } = (await readStatus()).health;
-    return { ok: status !== 'unavailable', reason };
+    const { health, stores } = await readStatus();
+    // Full disks refuse only new messages, and workers need the gateway to drain them.
+    const has_masters = stores.every(({ masters }) => masters.length > 0 && !masters.includes(null));
+    return { ok: has_masters, reason: health.reason };
   };
   let last_keys: LastKeys | undefined;
   const loadLastKeys: GatewayPlugin = async (_app, _context, auth) => {

@@ -20,7 +20,7 @@ export class Liveness {
     this.#echo = echo;
   }
 
-  /** Whether the server was silent a moment ago, and still is. While it is, each call keeps an echo on its way. */
+  /** Whether the server was silent a moment ago, and still is. While it is, each call keeps an echo in flight. */
   isKnownSilent(): boolean {
     if (this.#silence.replies !== this.replies || performance.now() >= this.#silence.until_ms) return false;
     this.#probe ??= this.#sendEcho();

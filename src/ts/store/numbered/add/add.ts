@@ -25,7 +25,7 @@ export interface AddDependencies {
   readonly hasSpace: (group: number) => boolean;
   /**
    * Whether retries (failed items that a consumer enqueues again) of this size still fit while `hasSpace` is false; see
-   * retry_reserve.ts.
+   * store/shared/disk_budget.ts.
    */
   readonly admitRetry: (group: number, bytes: number) => boolean;
   readonly gate: ProposeGate;

@@ -22,7 +22,7 @@ const U32_MAX = 0xffff_ffff;
 interface Dependencies {
   readonly log: ReplicatedLog;
   readonly machine: StoreStateMachine;
-  /** Whether dead letters of this size fit on the disk; see add/retry_reserve.ts. */
+  /** Whether dead letters of this size fit on the disk; see store/shared/disk_budget.ts. */
   readonly admitRetry: (group: number, bytes: number) => boolean;
 }
 
