@@ -1,6 +1,7 @@
 /** Measures how the restart of a `phxqueue serve` node after `kill -9` depends on the backlog of a named queue. */
 import { ServeCluster, type ServeProcess } from '../../harness/serve_cluster.js';
 import { assert } from '../../src/ts/errors.js';
+import { nativeAvailable } from '../../src/ts/wal/open.js';
 import type { Options } from '../common/options.js';
 import { progress, whole } from '../common/output.js';
 import { NO_COST, NO_LATENCIES, type Row } from '../common/row.js';
@@ -27,7 +28,7 @@ export async function measureBacklog(options: Options): Promise<Row[]> {
     const [small_s = 0, large_s = 0] = times_s.map((each) => each.sort((a, b) => a - b)[RESTARTS >> 1]);
     const about = { subject: 'recovery', case: 'restart with a backlog', payload_bytes: PAYLOAD_BYTES, concurrency: 0 };
     const details = { messages, ready_s: large_s, ready_with_a_tenth_s: small_s, ratio: large_s / small_s };
-    const engine = nodes[1].output.some((line) => line.includes('"engine":"native"')) ? 'native' : 'portable';
+    const engine = nativeAvailable().available ? 'native' : 'portable';
     return [{ engine, ...about, ...NO_LATENCIES, ...NO_COST, items_per_s: messages / large_s, failed: 0, details }];
   } finally {
     await cluster.close();
@@ -51,7 +52,6 @@ async function restart(node: ServeProcess): Promise<number> {
   await call(node, 'POST', '/receive', '{}');
   const elapsed_s = (performance.now() - began_ms) / 1_000;
   await node.kill();
-  for (const line of node.output) if (/(opened|replayed) the log/.test(line)) progress(line);
   return elapsed_s;
 }
 
