@@ -10,8 +10,7 @@ export const MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a partition keeps no record of a purge, replay, redrive or drop',
-    violation: /lost message:|acknowledged message returned:|two leases of a/,
-    seeds: { sim_queues: 1 },
+    test_file: 'test/store/named/changes/records.test.js',
     changes: [{ file: 'store/named/changes/records.js', from: 'this.add(done);', to: '' }],
   },
   {
