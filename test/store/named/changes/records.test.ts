@@ -17,6 +17,7 @@ async function start(t: ExecutionContext, { skew_ms = 0, level = 3 } = {}) {
   const virtual = startVirtual(t);
   const { cluster, clock, store, run } = virtual;
   store.log.level = level;
+  cluster.history_bytes_max = 1_000_000;
   const held = new Map<string, (deliver: () => Promise<unknown>) => void>();
   const rpc: Pick<RpcClient, 'call'> = {
     call(...request) {
