@@ -6,9 +6,9 @@ import { TIMER_MS_MAX } from '../common/timers.js';
 // Some fake timers also replace the functions of the module.
 const { setTimeout, clearTimeout } = timers;
 
-/** A timer that fires later than this shows that the process has stood still. */
+/** A timer that fires later than this shows that the process has stalled. */
 export const STALL_MS_MIN = 100;
-/** How much longer a time limit lasts if it passed while the process stood still. */
+/** How much longer a time limit lasts if it passed while the process was stalled. */
 const STALL_GRACE_MS = 2_000;
 
 /** Milliseconds on a monotonic clock, like `performance.now()`. */

@@ -104,7 +104,7 @@ export class Transport {
       if (is_unknown) body = toJson(options.onRepeat?.(Math.max(0, Math.round(wait_until_ms - now())))) ?? body;
       const endpoint = this.#current;
       let left_ms = until_ms - now();
-      // The time has passed while the process stood still, so the request gets one more attempt.
+      // The time has passed while the process was stalled, so the request gets one more attempt.
       if (left_ms < -STALL_MS_MIN && !is_unknown) left_ms = Math.min(this.timeout_ms, this.#failover_ms);
       const timeout_ms = Math.max(1, Math.min(waitMs + patience_ms, left_ms, TIMER_MS_MAX));
       const age_ms = is_unknown ? Math.max(1, Math.ceil(now() - began_ms)) : 0;
