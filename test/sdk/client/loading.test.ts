@@ -91,6 +91,23 @@ test.serial("startServer passes on the options that load Yarn's runtime, and no 
   t.is(readFileSync(log, 'utf8'), yarn);
 });
 
+test.serial("startServer works with Yarn's file handles, which cannot sync", async (t) => {
+  const yarn = join(folder, '.pnp.cjs');
+  const runtime = `process.versions.pnp = '3';
+    const { promises } = require('node:fs');
+    const { open } = promises;
+    const broken = Promise.resolve().then(() => open(__filename)).then((handle) => {
+      const fail = () => { throw new Error('Method not implemented.'); };
+      Object.assign(Object.getPrototypeOf(handle), { sync: fail, datasync: fail });
+      return handle.close();
+    });
+    promises.open = (...args) => broken.then(() => open(...args));`;
+  writeFileSync(yarn, runtime);
+  const source = `process.env.NODE_OPTIONS = '--require ${yarn}';
+    require('phxqueue/testing').startServer().then(({ stop }) => stop()).then(() => console.log('stopped'));`;
+  t.is(await node('--eval', source), 'stopped');
+});
+
 test.serial('import loads no server code and no addon, and using the SDK changes nothing global', async (t) => {
   const source = `
     import { Session } from 'node:inspector';
