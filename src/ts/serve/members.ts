@@ -8,6 +8,7 @@ import type { Logger } from '../common/logger.js';
 import { PhxError } from '../errors.js';
 import { replicaNumberOf } from '../paxos/core/member_ids.js';
 import type { Configuration } from '../paxos/core/members.js';
+import { JOBS_LEVEL } from '../paxos/features/levels.js';
 import type { PaxosNode } from '../paxos/node.js';
 import {
   type ChangeRefusal,
@@ -32,6 +33,7 @@ import { applyChange, changingMember, withMember } from './changes.js';
 import type { DataFolder } from './data_folder.js';
 import { ASK_TIMEOUT_MS } from './discovery.js';
 import { agreedList } from './record_repair.js';
+import { applyOnce } from './repeated_change.js';
 
 /** The pause between two rounds, while the members are stable and while they change. */
 const ROUND_MS = { stable: 500, changing: 100 };
@@ -178,7 +180,10 @@ export class Members {
     const running = this.#running;
     if (running === null || !isListMaster(running.node)) return NOT_MASTER;
     const { revision, replies } = await this.#refresh(running, CHECK_TIMEOUT_MS);
-    const list = applyChange(this.#list, change, ({ address }) => replies.get(address)?.reason === '');
+    const may_record = running.node.featureLevel(MEMBER_LIST_GROUP) >= JOBS_LEVEL;
+    const list = applyOnce(this.#list, change, { now_ms: Date.now(), may_record }, () =>
+      applyChange(this.#list, change, ({ address }) => replies.get(address)?.reason === ''),
+    );
     if ('code' in list) return isListMaster(running.node) ? list : NOT_MASTER;
     return list === this.#list || (await this.#propose(running.node, revision, list)) ? { list } : NOT_MASTER;
   }
