@@ -72,7 +72,7 @@ spec:
       containers:
         - name: phxqueue
           # Replace this with the name under which you have pushed the image.
-          image: registry.example/phxqueue:0.2.0
+          image: registry.example/phxqueue:0.3.0
           env:
             - name: POD_NAME
               valueFrom:
