@@ -81,6 +81,16 @@ export class MessageSum {
 
   /** Adds a message, or removes it if `sign` is -1. */
   add({ id, length, checksum }: MessageRef, sign: 1 | -1 = 1): void {
+    this.#add(id, length, checksum, sign);
+  }
+
+  /** Adds the reference that is encoded at byte `at`. */
+  addEncoded(view: DataView, at: number): void {
+    const id = view.getFloat64(at + RefField.id, true);
+    this.#add(id, view.getUint32(at + RefField.length, true), view.getInt32(at + RefField.checksum, true), 1);
+  }
+
+  #add(id: number, length: number, checksum: number, sign: 1 | -1): void {
     const mixed = Math.imul(checksum ^ Math.imul(id | 0, 0x9e37_79b1), 0x85eb_ca6b);
     this.count += sign;
     this.bytes += sign * length;

@@ -1,7 +1,6 @@
 import { assert } from '../../../errors.js';
-import { viewOf } from '../../shared/item_checksum.js';
 import type { SectionReader, SectionWriter } from '../../shared/sections.js';
-import { type MessageRef, MessageSum, REF_BYTES, RefField, readRef } from './message_ref.js';
+import { type MessageRef, MessageSum, REF_BYTES, RefField } from './message_ref.js';
 import { CHUNK_REFS_MAX, RefChunk } from './ref_chunk.js';
 
 /** Identifies a collection of references within a partition, in CARRY commands. The last four belong to a group. */
@@ -172,8 +171,11 @@ export class MessageTable implements Relocatable {
 
   /** Fills an empty table. Throws LOG_CORRUPT. */
   decode(reader: SectionReader): void {
-    const view = viewOf(reader.bytes(reader.u32() * REF_BYTES));
-    for (let at = 0; at < view.byteLength; at += REF_BYTES) this.append(readRef(view, at));
+    for (let left = reader.u32(); left > 0; left -= CHUNK_REFS_MAX) {
+      const chunk = RefChunk.decode(reader.bytes(Math.min(left, CHUNK_REFS_MAX) * REF_BYTES));
+      this.#chunks.push(chunk);
+      this.sum.merge(chunk.sum);
+    }
   }
 
   #firstWith(field: number, value: number): MessageRef | undefined {

@@ -18,6 +18,17 @@ export class RefChunk {
   /** The cached result of `first_instance`. */
   #first_instance: number | null = null;
 
+  /** Builds a chunk from a copy of encoded references. It creates no object for them, which shortens a restart. */
+  static decode(refs: Uint8Array): RefChunk {
+    const chunk = new RefChunk();
+    chunk.#view = new DataView(new Uint8Array(refs).buffer);
+    for (let at = 0; at < refs.length; at += REF_BYTES) {
+      chunk.sum.addEncoded(chunk.#view, at);
+      chunk.#noteId(chunk.#view.getFloat64(at + RefField.id, true));
+    }
+    return chunk;
+  }
+
   get count(): number {
     return this.sum.count;
   }
@@ -46,8 +57,7 @@ export class RefChunk {
     if (this.#offsetOf(this.count) === this.#view.byteLength) this.#reallocate(2 * this.count);
     writeRef(this.#view, this.#offsetOf(this.count), ref);
     this.sum.add(ref);
-    this.id_min = Math.min(this.id_min, ref.id);
-    this.id_max = Math.max(this.id_max, ref.id);
+    this.#noteId(ref.id);
     this.#first_instance = null;
   }
 
@@ -77,6 +87,11 @@ export class RefChunk {
   share(): Uint8Array {
     this.#is_shared = true;
     return this.#bytes();
+  }
+
+  #noteId(id: number): void {
+    this.id_min = Math.min(this.id_min, id);
+    this.id_max = Math.max(this.id_max, id);
   }
 
   #bytes(): Uint8Array {
