@@ -4,6 +4,8 @@ import { warnOnce } from './errors.js';
 
 /** What JSON makes of the values that it cannot represent. A text without these needs no further check. */
 const TRACES_OF_LOSS = /\{\}|null/;
+/** A body may contain other such values, for example an Error beside its data, because release 0.2.0 accepted them. */
+const CONTAINERS = ['Promise', 'Set', 'Map', 'ArrayBuffer'];
 
 /** Returns the JSON text of a body. Throws a TypeError that names the part that JSON cannot represent. */
 export function toJsonBody(value: unknown): string {
@@ -25,7 +27,9 @@ function checkContent(given: unknown, path: string[]): void {
   const kind = keys.length === 0 ? Object.prototype.toString.call(value).slice('[object '.length, -1) : 'Object';
   if (kind !== 'Object' && kind !== 'Array') {
     const remedy = kind === 'Promise' ? 'await it' : 'convert it to an array, an object or a string, or use a codec';
-    throw new TypeError(`${nameOf(path)} has the type ${kind}, which JSON stores as {}: ${remedy}`);
+    const problem = `${nameOf(path)} has the type ${kind}, which JSON stores as {}: ${remedy}`;
+    if (path.length === 0 || CONTAINERS.includes(kind)) throw new TypeError(problem);
+    warnOnce('empty object in a body', problem);
   }
   for (const key of keys) {
     path.push(key);

@@ -10,7 +10,7 @@ async function encode(body: unknown, options: object = {}) {
   return new BodyFormat(options as BodyOptions<unknown>).encode(body);
 }
 
-test('refuses a value that JSON would store as an empty object, at any depth', async (t) => {
+test('refuses a value that JSON would store as an empty object, and a container at any depth', async (t) => {
   const values = {
     Promise: Promise.resolve(1),
     Set: new Set([1]),
@@ -24,6 +24,8 @@ test('refuses a value that JSON would store as an empty object, at any depth', a
   };
   for (const [kind, value] of Object.entries(values)) {
     await t.throwsAsync(encode(value), { code: 'invalid_body', message: new RegExp(`body has the type ${kind},`) });
+  }
+  for (const value of [values.Promise, values.Set, values.Map, values.ArrayBuffer]) {
     await t.throwsAsync(encode({ items: [{ value }] }), { message: /body\.items\.0\.value has the type/ });
   }
   await t.throwsAsync(encode({ toJSON: () => ({ ids: new Set([1]) }) }), { message: /body\.ids has the type Set/ });
@@ -69,6 +71,7 @@ test.serial('warns of a number that becomes null, and of a deliverAt in seconds'
     return (await warning)[0].message;
   };
   process.removeAllListeners('warning');
+  t.regex(await warningOf(() => encode({ id: 1, error: new Error('lost') })), /body\.error has the type Error/);
   t.regex(await warningOf(() => encode({ cents: Number.NaN })), /body\.cents is NaN/);
   t.is(await warningOf(() => toOutgoing({ bytes: 0 }, { deliverAt: Date.now() })), 'none');
   t.regex(await warningOf(() => toOutgoing({ bytes: 0 }, { deliverAt: Date.now() / 1000 })), /deliverAt.*not seconds/);
