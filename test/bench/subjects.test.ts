@@ -265,7 +265,7 @@ test('sums the self time of a profile by module, without idle time', (t) => {
   ];
   const profile = { nodes, samples: [1, 2, 3, 4, 5, 1], timeDeltas: [10, 20, 1_000, 5, 4, 1] };
   t.deepEqual(selfTimes(profile, moduleOf), [
-    { name: 'store/get/get', us: 31 },
+    { name: 'store/numbered/get/get', us: 31 },
     { name: '(native code)', us: 5 },
     { name: 'undici', us: 4 },
   ]);

@@ -4,8 +4,12 @@ import test from 'ava';
 import { proseOf } from './markdown.js';
 
 /** Code may have these words, because it quotes log lines and output. */
-const WORDS =
-  /\b(?:pubs?|items?|cursors?|uin|queue_infos?|(?:consumer|lease)\s+groups?|(?:named|numbered)\s+queues?|lock\s+servers?|schedulers?|replicas|(?:an?|the|each|its)\s+(?:stores?|replica|catalog))\b/gi;
+const TERMS = [
+  'pubs?|items?|cursors?|uin|queue_infos?|schedulers?|replicas',
+  '(?:consumer|lease)\\s+groups?|(?:named|numbered)\\s+queues?|lock\\s+servers?',
+  '(?:an?|the|each|its)\\s+(?:stores?|replica|catalog)',
+];
+const WORDS = new RegExp(`\\b(?:${TERMS.join('|')})\\b`, 'gi');
 const NAMES =
   /\b\w+_main\b|\b(?:Producer|LockClient)\b|\betc\/\w+\.conf|\[(?:Api|Admin|TLS)\](?!\()|`store_(?!full)\w+/g;
 
