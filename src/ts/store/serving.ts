@@ -168,6 +168,7 @@ export class StoreServing implements Serving {
       wait_limits: waitLimits(options.server.requests_max / 2, options.server.socket_timeout_ms),
       hasSpace,
       admitWork: admitRetry,
+      hasFullFollower: (group) => node.router.hasFullFollower(group),
       admitReserve: (group, bytes) => budget.admitsCarry(group, bytes),
       readPart: (group, instance, offset, bytes) => readValuePart(log, group, instance, offset, bytes),
       compact: (group) => node.compact(group),

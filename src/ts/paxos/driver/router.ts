@@ -43,8 +43,8 @@ export interface PeerRouterOptions {
  */
 export class PeerRouter {
   readonly #options: PeerRouterOptions;
-  /** Numbers of the replicas whose latest message reported a full disk. */
-  readonly #full_replicas = new Set<number>();
+  /** The replicas whose latest message reported a full disk: their member ids, by replica number. */
+  readonly #full_replicas = new Map<number, number>();
   /** Null until the node listens for peers. */
   connections: Connections | null = null;
 
@@ -76,6 +76,12 @@ export class PeerRouter {
     return full.size === 0 || core.isQuorum((id) => core.isResponsive(id) && !full.has(replicaNumberOf(id)));
   }
 
+  /** On a group's master: whether a follower that answers has a full disk. */
+  hasFullFollower(group: number): boolean {
+    const core = this.#options.groups[group];
+    return [...this.#full_replicas.values()].some((id) => core?.isResponsive(id) === true);
+  }
+
   /** Whether a replica's disk is full, according to its latest message or, for this replica, the local log. */
   isDiskFull(replica: number | 'self'): boolean {
     return replica === 'self' ? this.#options.isLowOnSpace() : this.#full_replicas.has(replica);
@@ -103,7 +109,7 @@ export class PeerRouter {
       received,
     );
     if (from === null) return;
-    if (received.lacks_space === true) this.#full_replicas.add(replica);
+    if (received.lacks_space === true) this.#full_replicas.set(replica, from);
     else this.#full_replicas.delete(replica);
     // A replica that the configuration does not list must not lead, because clients could not find it.
     if (message.type === 'pre_vote' && !isConfigured(replica)) return;

@@ -42,6 +42,8 @@ export interface NamedQueuesOptions {
   readonly garbage_bytes_min?: number;
   /** Whether the disks of a Paxos group have space for new messages. */
   readonly hasSpace: (paxos_group: number) => boolean;
+  /** Whether a follower of a Paxos group has a full disk, even if a majority has space. */
+  readonly hasFullFollower?: (paxos_group: number) => boolean;
   /**
    * Whether a write of this size fits although it may never free space, as a lease or a nack.
    * @default always true

@@ -165,17 +165,22 @@ test('busy queues share store_hold_bytes equally, and leave a quiet queue its hi
   t.is(await run(client.admin.replay('quiet', 'default', 0)), 8);
 });
 
-test('a full disk drops all history, but no unconsumed message', async (t) => {
-  const { cluster, clock, store, client, run } = startVirtual(t);
-  cluster.history_bytes_max = 3 * MIB;
-  await run(client.catalog.createQueue('jobs'));
-  await run(passThrough(client, 'jobs', 0.5));
-  await run(sendAll(client, 'jobs', message('unconsumed')));
-  store.reserve_bytes = 0;
-  await clock.advance(2_000);
-  t.is(await run(client.admin.replay('jobs', 'default', 0)), 0);
-  t.deepEqual(bodiesOf(await run(client.receive('jobs', { max: 10 }))), ['unconsumed']);
-});
+for (const [disk, state] of [
+  ['a full disk', { reserve_bytes: 0 }],
+  ['the full disk of one follower', { has_full_follower: true }],
+] as const) {
+  test(`${disk} drops all history, but no unconsumed message`, async (t) => {
+    const { cluster, clock, store, client, run } = startVirtual(t);
+    cluster.history_bytes_max = 3 * MIB;
+    await run(client.catalog.createQueue('jobs'));
+    await run(passThrough(client, 'jobs', 0.5));
+    await run(sendAll(client, 'jobs', message('unconsumed')));
+    Object.assign(store, state);
+    await clock.advance(2_000);
+    t.is(await run(client.admin.replay('jobs', 'default', 0)), 0);
+    t.deepEqual(bodiesOf(await run(client.receive('jobs', { max: 10 }))), ['unconsumed']);
+  });
+}
 
 test('fairShare caps only the sizes that exceed an equal share of what the smaller ones leave', (t) => {
   t.is(fairShare([], 0), Number.POSITIVE_INFINITY);

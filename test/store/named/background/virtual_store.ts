@@ -86,6 +86,7 @@ export class VirtualStore {
   is_reachable = true;
   /** Null while the disk has space, and otherwise what is left of its reserve. */
   reserve_bytes: number | null = null;
+  has_full_follower = false;
   compactions = 0;
   transfers = 0;
   readonly #cluster: VirtualCluster;
@@ -169,6 +170,7 @@ export class VirtualStore {
       wait_limits: { waits_max: 100, wait_max_ms: 60_000 },
       garbage_bytes_min: GARBAGE_BYTES_MIN,
       hasSpace: () => this.reserve_bytes === null,
+      hasFullFollower: () => this.has_full_follower,
       admitReserve: (_group, bytes) => {
         if (this.reserve_bytes === null) return true;
         if (this.reserve_bytes < bytes) return false;

@@ -51,13 +51,15 @@ export class Ticker {
   /** Starts the periodic check of some Paxos groups that this replica leads. */
   sweep(paxos_groups: readonly number[]): void {
     if (paxos_groups.length === 0) return;
-    const { view, log, hasSpace } = this.#context.options;
+    const { view, log, hasSpace, hasFullFollower } = this.#context.options;
     // Every replica holds all partitions of its store, so each master arrives at the same share.
     const states = Array.from({ length: log.groups }, (_, paxos_group) => this.#context.state(paxos_group));
     const sizes = states.flatMap((state) => Array.from(state.values(), historyBytes));
     const history_share = fairShare(sizes, view().history_bytes_max);
     for (const paxos_group of paxos_groups) {
-      this.#sweeps.set(paxos_group, hasSpace(paxos_group) ? history_share : 0);
+      // A follower cannot trim the history by itself, so it would stay full after the others have found space.
+      const is_full = !hasSpace(paxos_group) || hasFullFollower?.(paxos_group) === true;
+      this.#sweeps.set(paxos_group, is_full ? 0 : history_share);
       this.#start(paxos_group);
     }
   }
