@@ -1,5 +1,6 @@
 /** The routes that list and change the nodes of a cluster that `phxqueue serve` runs. */
 import { setTimeout as delay } from 'node:timers/promises';
+import { PROCESS_ENVIRONMENT } from '../../common/environment.js';
 import type { TlsSettings } from '../../common/net/tls_settings.js';
 import {
   type ChangeReply,
@@ -13,9 +14,11 @@ import { QueueError } from '../../protocol/queues/errors.js';
 import { RetCode } from '../../protocol/ret_code.js';
 import { type RpcAddress, RpcClient } from '../../rpc/client/client.js';
 import { callJson, newestList, rpcAddressOf } from '../../store_client/operator/member_list.js';
+import { stampOf } from '../../store_client/queues/change.js';
 import type { Topology } from '../../store_client/queues/connection.js';
+import { beginChange } from './change.js';
 import { ApiError } from './problem.js';
-import type { GatewayContext } from './route.js';
+import type { Call } from './route.js';
 import { type Route, route } from './route.js';
 import { type Static, Type } from './schema.js';
 
@@ -95,17 +98,28 @@ export const MEMBER_ROUTES: readonly Route[] = [
 ];
 
 /** Tries the nodes in turn, because only the master of the list accepts a change. */
-function change({ topology, peer_tls }: GatewayContext, request: MemberChange): Promise<Members> {
+async function change(call: Omit<Call, 'params' | 'body'>, wanted: MemberChange): Promise<Members> {
+  const { topology, peer_tls } = call;
+  const { change, signal } = await beginChange(call);
   return withRpc(peer_tls, async (rpc) => {
     // This fails at once if there is no cluster to change.
     await readList(rpc, topology());
-    const until_ms = performance.now() + RETRY_FOR_MS;
+    const until_ms = Math.min(change.until_ms, performance.now() + RETRY_FOR_MS);
+    const offsets = new Map<string, number>();
+    let outcome_unknown = false;
     let detail = 'no node answered';
     do {
       for (const address of nodesOf(topology())) {
-        const reply = await callJson<ChangeReply>(rpc, address, 'ChangeMembers', request, CHANGE_TIMEOUT_MS);
+        const timeout_ms = Math.min(CHANGE_TIMEOUT_MS, Math.floor(change.until_ms - performance.now()));
+        if (signal.aborted || timeout_ms <= 0) throw new QueueError('unavailable', detail, true);
+        const node = `${address.ip} ${address.port}`;
+        const attempt = { timeout_ms, offset_ms: offsets.get(node) ?? 0, outcome_unknown };
+        const request = { ...wanted, stamp: stampOf(change, PROCESS_ENVIRONMENT, attempt) };
+        const reply = await callJson<ChangeReply>(rpc, address, 'ChangeMembers', request, timeout_ms);
         if (reply !== null && 'list' in reply) return describe(rpc, reply.list, topology());
         if (reply !== null && reply.code !== 'unavailable') throw new ApiError(reply.code, reply.detail);
+        if (reply?.now_ms !== undefined) offsets.set(node, reply.now_ms - Date.now());
+        outcome_unknown = true;
         detail = reply?.detail ?? detail;
       }
       await delay(RETRY_MS);

@@ -192,7 +192,12 @@ function fromBase64(text: string, field: string): Buffer {
 }
 
 /** Every gateway must derive the same 64 bits from an id, so this hash never changes. */
-function toSequence({ id, first_sequence, settled_below = 0 }: Static<typeof Producer>): ProducerSequence {
+function toSequence({ id, first_sequence, settled_below = 0, repeated }: Static<typeof Producer>): ProducerSequence {
   if (settled_below > first_sequence) throw invalidField('producer.settled_below', 'must not exceed first_sequence');
-  return { id: createHash('sha256').update(id).digest().readBigUInt64BE() || 1n, first_sequence, settled_below };
+  return {
+    id: createHash('sha256').update(id).digest().readBigUInt64BE() || 1n,
+    first_sequence,
+    settled_below,
+    repeated,
+  };
 }

@@ -1,5 +1,6 @@
 /** Defines an entry of the table of SQS actions. */
-import type { FastifyRequest } from 'fastify';
+
+import type { FastifyReply, FastifyRequest } from 'fastify';
 import type { Exchange } from '../api/exchange.js';
 import type { GatewayContext, Right } from '../api/route.js';
 import { type Static, type TObject, type TSchema, Type } from '../api/schema.js';
@@ -22,6 +23,7 @@ export interface SqsCall {
   readonly checkKey: () => void;
   readonly exchange: Exchange;
   readonly request: FastifyRequest;
+  readonly reply: FastifyReply;
 }
 
 /** An operation of SQS. */

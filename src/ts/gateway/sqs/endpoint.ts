@@ -69,6 +69,7 @@ export async function sqsEndpoint(app: FastifyInstance, context: GatewayContext,
       checkKey,
       exchange,
       request,
+      reply,
     };
     return auth.perform(caller, { right, queue, exchange, context }, async () => {
       if (right === 'send') await exchange.waitToSend(size);

@@ -1,6 +1,7 @@
 /** The actions that start, list and cancel the tasks which move messages out of a dead-letter queue. */
-import { randomUUID } from 'node:crypto';
+import { hash } from 'node:crypto';
 import { DEFAULT_GROUP, isValidName } from '../../protocol/queues/settings.js';
+import { beginChange } from '../api/change.js';
 import { requireRight } from '../api/dispatch.js';
 import { Type } from '../api/schema.js';
 import { type Action, action, type SqsCall } from './action.js';
@@ -8,7 +9,7 @@ import { checkParameter, required, SqsError } from './errors.js';
 import { isActive, MOVE_RATE_PER_S_MAX, tasksOf } from './move_runner.js';
 import { arnOf, isFifo, nameOfArn } from './names.js';
 import { findQueue } from './queue_actions.js';
-import type { MoveTask, SqsQueue } from './queues.js';
+import type { MoveTask, QueueChange, SqsQueue } from './queues.js';
 
 /** The number of tasks that a queue remembers. */
 const TASKS_MAX = 10;
@@ -39,8 +40,10 @@ const StartMessageMoveTask = action(
     const { groups } = await context.client.admin.statsOf(entry);
     const to_move = groups.find((group) => group.name === DEFAULT_GROUP)?.ready ?? 0;
     const times = { started_at_ms: Date.now(), reported_at_ms: Date.now() };
+    const options = await beginChange(call);
     const task: MoveTask = {
-      id: randomUUID(),
+      // A repeated request gets the handle of the task that its first attempt started.
+      id: hash('sha256', options.change.id).slice(0, 32),
       status: 'RUNNING',
       destination,
       rate_per_s,
@@ -48,12 +51,14 @@ const StartMessageMoveTask = action(
       to_move,
       ...times,
     };
-    await queues.update(name, (queue) => {
+    const decide = (queue: SqsQueue): QueueChange => {
       const others = tasksOf(queue).filter(({ id }) => id !== task.id);
       checkParameter(!others.some(isActive), 'a task is already running for this queue: wait for it, or cancel it');
       return { moves: [task, ...others].slice(0, TASKS_MAX) };
-    });
-    call.moves.start({ source: name, task, caller: call.caller, checkKey: call.checkKey });
+    };
+    const { moves } = await queues.update(name, decide, options);
+    const is_own = moves.some(({ id, started_at_ms }) => id === task.id && started_at_ms === task.started_at_ms);
+    if (is_own) call.moves.start({ source: name, task, caller: call.caller, checkKey: call.checkKey });
     return { TaskHandle: handleOf(name, task) };
   },
 );
@@ -94,7 +99,7 @@ const CancelMessageMoveTask = action(
     if (task === undefined || !isActive(task)) throw noTask();
     const cancel = (each: MoveTask): MoveTask =>
       each.id === task.id && isActive(each) ? { ...each, status: 'CANCELLING' } : each;
-    await queues.update(name, (queue) => ({ moves: tasksOf(queue).map(cancel) }));
+    await queues.update(name, (queue) => ({ moves: tasksOf(queue).map(cancel) }), await beginChange(call));
     return { ApproximateNumberOfMessagesMoved: task.moved };
   },
 );

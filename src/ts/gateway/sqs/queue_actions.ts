@@ -2,6 +2,7 @@
 import type { QueueEntry, Tag } from '../../protocol/messages.js';
 import { hasReason } from '../../protocol/queues/errors.js';
 import { DEFAULT_GROUP } from '../../protocol/queues/settings.js';
+import { beginChange } from '../api/change.js';
 import { requireRight } from '../api/dispatch.js';
 import { Type } from '../api/schema.js';
 import { type Action, action, queueAction, type SqsCall, type Structure } from './action.js';
@@ -16,7 +17,7 @@ import {
   parseAttributes,
   SQS_SETTINGS,
 } from './queue_attributes.js';
-import type { SqsQueue } from './queues.js';
+import type { QueueChange, SqsQueue } from './queues.js';
 
 const QUEUE_NAME = /^(?=.{1,80}$)[\w-]+(?:\.fifo)?$/;
 const PAGE_SIZE_MAX = 1_000;
@@ -53,12 +54,14 @@ const CreateQueue = action(
     const tag_list = withTags([], tags);
     const existing = await findQueue(call, name);
     if (existing !== undefined) checkSame(call, existing, wanted);
-    else {
+    const options = await beginChange(call);
+    // The catalog must see a repetition, so that a late copy of the first attempt has no effect.
+    if (existing === undefined || (options.change.is_repeated && call.caller.may('admin', name))) {
       requireRight(call.caller, 'admin', name);
       checkCombination(wanted.attributes);
       await checkDeadLetterQueue(call, wanted);
       try {
-        await queues.create(name, { ...SQS_SETTINGS, ...wanted.settings, tags: tag_list }, wanted.attributes);
+        await queues.create(name, { ...SQS_SETTINGS, ...wanted.settings, tags: tag_list }, wanted.attributes, options);
       } catch (error) {
         if (!hasReason(error, 'queue_exists')) throw error;
         checkSame(call, await queues.current(name), wanted);
@@ -118,7 +121,7 @@ const GetQueueAttributes = queueAction(
 const SetQueueAttributes = queueAction('admin', { Attributes: Texts }, async (call, { Attributes }) => {
   const wanted = parseAttributes(call.name, required('Attributes', Attributes));
   await checkDeadLetterQueue(call, wanted);
-  await call.queues.update(call.name, (queue) => {
+  const decide = (queue: SqsQueue): QueueChange => {
     if (wanted.settings.retention_ms !== undefined && queue.settings.retention_ms === 0) {
       const problem = 'this queue never deletes unconsumed messages, and SQS cannot change that';
       throw new SqsError('InvalidAttributeValue', `${problem}: set retention_ms through the HTTP API`);
@@ -126,29 +129,37 @@ const SetQueueAttributes = queueAction('admin', { Attributes: Texts }, async (ca
     const attributes = { ...queue.attributes, ...wanted.attributes };
     checkCombination(attributes);
     return { settings: wanted.settings, attributes };
+  };
+  await call.queues.update(call.name, decide, await beginChange(call));
+  return {};
+});
+
+const DeleteQueue = queueAction('admin', {}, async (call) => {
+  await call.context.client.catalog.deleteQueue(call.name, await beginChange(call));
+  return {};
+});
+
+const PurgeQueue = queueAction('admin', {}, async (call) => {
+  await call.context.client.admin.purge(call.name, DEFAULT_GROUP, {
+    forget_dedup_ids: true,
+    ...(await beginChange(call)),
   });
   return {};
 });
 
-const DeleteQueue = queueAction('admin', {}, async ({ context, name }) => {
-  await context.client.catalog.deleteQueue(name);
-  return {};
-});
-
-const PurgeQueue = queueAction('admin', {}, async ({ context, name }) => {
-  await context.client.admin.purge(name, DEFAULT_GROUP, { forget_dedup_ids: true });
-  return {};
-});
-
-const TagQueue = queueAction('admin', { Tags: Texts }, async ({ queues, name }, { Tags }) => {
+const TagQueue = queueAction('admin', { Tags: Texts }, async (call, { Tags }) => {
   const added = required('Tags', Tags);
-  await queues.update(name, ({ settings }) => ({ settings: { tags: withTags(settings.tags, added) } }));
+  const decide = ({ settings }: SqsQueue): QueueChange => ({ settings: { tags: withTags(settings.tags, added) } });
+  await call.queues.update(call.name, decide, await beginChange(call));
   return {};
 });
 
-const UntagQueue = queueAction('admin', { TagKeys: Type.Array(Type.String()) }, async ({ queues, name }, input) => {
+const UntagQueue = queueAction('admin', { TagKeys: Type.Array(Type.String()) }, async (call, input) => {
   const keys = new Set(required('TagKeys', input.TagKeys));
-  await queues.update(name, ({ settings }) => ({ settings: { tags: settings.tags.filter((t) => !keys.has(t.name)) } }));
+  const decide = ({ settings }: SqsQueue): QueueChange => ({
+    settings: { tags: settings.tags.filter((t) => !keys.has(t.name)) },
+  });
+  await call.queues.update(call.name, decide, await beginChange(call));
   return {};
 });
 

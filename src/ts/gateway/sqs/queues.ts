@@ -83,8 +83,17 @@ export class Queues {
   }
 
   /** Creates a queue. Rejects with `queue_exists` if it exists with other settings. */
-  async create(name: string, settings: Partial<QueueSettings>, attributes: SqsState['attributes']): Promise<void> {
-    await this.#catalog.createQueue(name, { ...settings, tags: withState(settings.tags, { attributes, moves: [] }) });
+  async create(
+    name: string,
+    settings: Partial<QueueSettings>,
+    attributes: SqsState['attributes'],
+    options: CallOptions,
+  ): Promise<void> {
+    await this.#catalog.createQueue(
+      name,
+      { ...settings, tags: withState(settings.tags, { attributes, moves: [] }) },
+      options,
+    );
   }
 
   /** Changes a queue without losing a concurrent change. `decide` may run again, even after its change was made. */

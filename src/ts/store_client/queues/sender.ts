@@ -3,6 +3,7 @@ import { checkArgument, checkInteger, QueueError } from '../../protocol/queues/e
 import { messageIdFormatter } from '../../protocol/queues/ids.js';
 import { checkBatch, checkMessage } from '../../protocol/queues/limits.js';
 import type { CatalogClient } from './catalog_client.js';
+import { ASSUMED_AGE_MS } from './change.js';
 import type { CallOptions, QueueConnection } from './connection.js';
 import { partitionOf } from './partitioning.js';
 import { type Numbering, SendWindow } from './send_window.js';
@@ -18,6 +19,8 @@ export interface ProducerSequence {
   readonly first_sequence: number;
   /** The producer will not send a lower number to this queue again. */
   readonly settled_below: number;
+  /** Whether an earlier attempt may have been stored. The store then refuses the send unless it can tell. */
+  readonly repeated?: boolean | undefined;
 }
 
 /** Options of a send. */
@@ -112,11 +115,15 @@ export class PartitionSender {
     const { messages, positions } = part;
     const { producer } = options;
     const producer_id = producer?.id ?? this.#producer_id;
-    const call = (numbering: Numbering, call_options: CallOptions): Promise<SendResponse> =>
+    const call = (
+      numbering: Numbering & { age_ms?: number | undefined },
+      call_options: CallOptions,
+    ): Promise<SendResponse> =>
       this.#connection.callPartition('Send', { queue, index }, { messages, producer_id, ...numbering }, call_options);
     if (producer !== undefined) {
       const sequences = positions.map((position) => producer.first_sequence + position);
-      return call({ sequences, settled_below: producer.settled_below }, options);
+      const age_ms = producer.repeated ? ASSUMED_AGE_MS : undefined;
+      return call({ sequences, settled_below: producer.settled_below, age_ms }, options);
     }
     const key = `${queue.partitions[index]?.store_id}:${queue.partitions[index]?.queue_id}`;
     const window = this.#windows.get(key) ?? new SendWindow(this.#connection.environment, this.#unused_sequence);
