@@ -122,7 +122,7 @@ test.serial('a receive that finds no room for its reply gets 429, and costs no a
   await queue.send(...Array(4).fill('\u0001'.repeat(MIB)), 'last');
   const receive = context.client.receive.bind(context.client);
   let unread: RawConnection | undefined;
-  // A listing that nobody reads uses up the queue's share while the lease request is in flight.
+  // An unread listing uses up the queue's share while the lease request is in flight.
   context.client.receive = async (name, options) => {
     unread = await connect(`GET ${queue.path}/messages HTTP/1.1\r\nHost: localhost\r\n\r\n`);
     unread.socket.pause();

@@ -6,7 +6,7 @@ import { Exchange } from './exchange.js';
 import { overloaded } from './problem.js';
 
 /**
- * The sends that a gateway works on at once, by the size of their bodies. On its way to the log, a send takes about ten
+ * The sends that a gateway works on at once, by the size of their bodies. A send in flight takes several
  * times its size in copies.
  */
 const LARGE_SEND_LIMITS = { bytes_max: 24 * 1024 * 1024, owner_bytes_max: 12 * 1024 * 1024 };
