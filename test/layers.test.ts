@@ -66,14 +66,12 @@ const SUBFOLDERS: Readonly<Record<string, string>> = {
   'producer/send': 'routing',
   'sdk/sending': 'transport',
   'sdk/working': 'transport',
-  'store/admin': 'rpc',
+  'store/admin': 'shared',
   'store/backup': 'shared named state',
   'store/keys': 'named',
-  'store/named': 'shared rpc keys pub_bridge',
-  'store/numbered': 'shared rpc config state',
+  'store/named': 'shared keys pub_bridge',
+  'store/numbered': 'shared config state',
   'store/pub_bridge': 'named',
-  'store/rpc': 'shared numbered',
-  'store/shared': 'numbered',
   'store/state': 'shared named numbered',
   'wal/portable': 'format',
   'wal/repair': 'format',
@@ -127,6 +125,19 @@ test('sub-folders import only the sibling folders that are listed for them', (t)
     );
   });
   t.deepEqual(forbidden, []);
+});
+
+test('named and numbered queues import nothing of each other, and their shared code imports neither', (t) => {
+  // Types count here. `store/pub_bridge/` may import both, and so may the files that assemble a store and its state.
+  const forbidden = { named: ['numbered'], numbered: ['named'], shared: ['named', 'numbered', 'pub_bridge'] };
+  for (const [folder, targets] of Object.entries(forbidden)) {
+    const imports = LOCAL_IMPORTS.filter(({ from }) => from.startsWith(`store/${folder}/`));
+    t.true(imports.length > 5, `the imports of store/${folder}/ were found`);
+    t.deepEqual(
+      imports.filter(({ to }) => targets.some((target) => to.startsWith(`store/${target}/`))),
+      [],
+    );
+  }
 });
 
 test('no file imports its own code through a cycle', (t) => {

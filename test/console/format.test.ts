@@ -1,8 +1,8 @@
 import test from 'ava';
-import fc from 'fast-check';
 import { formatDuration } from '../../src/ts/common/duration.js';
 import { bytesOf, formatHex, formatJson } from '../../src/ts/console/body_format.js';
 import { formatAge, parseDurationField } from '../../src/ts/console/format.js';
+import fc from 'fast-check';
 
 const indent = (text: string): string | undefined =>
   formatJson(text)

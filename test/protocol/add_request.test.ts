@@ -3,7 +3,6 @@
  * generated protobuf decoder.
  */
 import test from 'ava';
-import fc from 'fast-check';
 import { PhxError } from '../../src/ts/errors.js';
 import {
   type AddRequestScan,
@@ -15,6 +14,7 @@ import {
 import { UINT64_MAX } from '../../src/ts/protocol/limits.js';
 import { decode, encode } from '../../src/ts/protocol/messages.js';
 import { capturedExchanges } from '../fixtures/wire.js';
+import fc from 'fast-check';
 import { damaged, item_bytes, request_bytes } from './arbitrary_adds.js';
 
 function attempt<T>(run: () => T): T | null {

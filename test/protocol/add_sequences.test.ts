@@ -4,9 +4,9 @@
  * which lets the store forget those numbers.
  */
 import test from 'ava';
-import fc from 'fast-check';
 import { scanAddSequences } from '../../src/ts/protocol/add_sequences.js';
 import { type AddRequest, encode, type Init } from '../../src/ts/protocol/messages.js';
+import fc from 'fast-check';
 
 const items = (count: number): Init<AddRequest>['items'] => Array.from({ length: count }, () => ({ pub_id: 1 }));
 

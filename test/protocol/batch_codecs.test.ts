@@ -1,9 +1,9 @@
 // Compares the generated codecs of batches with protobufjs, which reads the same .proto files by reflection.
 import test from 'ava';
-import fc from 'fast-check';
 import protobuf from 'protobufjs';
 import { BATCH_CODECS } from '../../src/ts/protocol/generated/batch_codecs.js';
 import { decode, encode, type MessageName } from '../../src/ts/protocol/messages.js';
+import fc from 'fast-check';
 
 const ROOT = new protobuf.Root().loadSync('proto/queue_commands.proto', { keepCase: true }).resolveAll();
 

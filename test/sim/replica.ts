@@ -379,11 +379,9 @@ export class Replica implements Endpoint, FilesHost, StateMachine {
   #runtime(): Runtime {
     const { random, network } = this.#world;
     return {
-      monotonic_ms: () => this.#machine.monotonic_ms(),
-      wall_ms: () => this.#machine.wall_ms(),
+      ...this.#environment(),
       every: (interval_ms, run) => this.#every(interval_ms, run),
       atEndOfTurn: (run) => this.timeline.after(0, () => this.deliver(run)),
-      after: (delay_ms, run) => this.#later(delay_ms, run),
       seed: () => random.integer(0, 2 ** 32 - 1),
       connect: async (options) => {
         if (!this.alive) await new Promise(() => undefined);

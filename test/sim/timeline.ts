@@ -34,18 +34,28 @@ export class Timeline {
   async run(until_ms: number, done: () => boolean = () => false): Promise<void> {
     // `promisesSettled` must be called from a microtask. This await ensures that for every caller.
     await macrotask();
-    while (!done()) {
-      const first = this.#heap[0];
-      if (first === undefined || first.at_ms > until_ms) {
-        this.now_ms = until_ms;
-        return;
-      }
-      this.#removeFirst();
-      this.now_ms = first.at_ms;
-      this.events += 1;
-      first.run();
+    while (!done() && this.#runNext(until_ms)) {
       await (this.events % EVENTS_PER_MACROTASK === 0 ? macrotask() : promisesSettled());
     }
+  }
+
+  /** Like `run`, for a simulation that uses no promises. */
+  runSync(until_ms: number, done: () => boolean = () => false): void {
+    while (!done()) if (!this.#runNext(until_ms)) return;
+  }
+
+  /** Runs the next event. If none is due by `until_ms`, moves the clock there and returns false. */
+  #runNext(until_ms: number): boolean {
+    const first = this.#heap[0];
+    if (first === undefined || first.at_ms > until_ms) {
+      this.now_ms = until_ms;
+      return false;
+    }
+    this.#removeFirst();
+    this.now_ms = first.at_ms;
+    this.events += 1;
+    first.run();
+    return true;
   }
 
   #removeFirst(): void {

@@ -5,7 +5,7 @@ import type { Restored } from '../../src/ts/paxos/core/state.js';
 import type { AcceptedEntry, LogWrite, Snapshot } from '../../src/ts/paxos/core/types.js';
 import { membershipOf } from '../../src/ts/paxos/core/value.js';
 import type { Random } from '../sim/random.js';
-import type { Timeline } from './timeline.js';
+import type { Timeline } from '../sim/timeline.js';
 
 interface Pending {
   readonly append: number;

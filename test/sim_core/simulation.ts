@@ -5,6 +5,7 @@ import { Group } from '../../src/ts/paxos/core/group.js';
 import { type Configuration, initialConfiguration } from '../../src/ts/paxos/core/members.js';
 import type { CoreOptions, Effect, Input, Message } from '../../src/ts/paxos/core/types.js';
 import { Random } from '../sim/random.js';
+import { Timeline } from '../sim/timeline.js';
 import { Checker, proposalOf, Violation } from './checker.js';
 import { ClusterView } from './cluster_view.js';
 import { SimDisk } from './disk.js';
@@ -13,7 +14,6 @@ import { leasePath, unbackedLease, uncoveredGrant } from './lease_checker.js';
 import { Operator } from './operator.js';
 import { Partitions } from './partitions.js';
 import { memberOf, Replica } from './replica.js';
-import { Timeline } from './timeline.js';
 
 const RESTART_BEFORE_VOTE = 0.1;
 const STALLS_PER_STARVATION = 6;
@@ -86,7 +86,7 @@ export class Simulation {
     for (const { id } of this.#initial_configuration.members) this.#addReplica(id);
     this.#scheduleClients();
     this.#scheduleFaults();
-    this.#timeline.run(this.#options.faults_ms);
+    this.#timeline.runSync(this.#options.faults_ms);
     this.#heal();
     this.#converge();
     return {
@@ -558,7 +558,7 @@ export class Simulation {
       this.#cluster.isConverged &&
       this.#checker.acknowledged > healed &&
       this.#cluster.members.some((replica) => replica.group?.isMaster(this.#clock(replica)) === true);
-    this.#timeline.run(until_ms, converged);
+    this.#timeline.runSync(until_ms, converged);
     if (!converged()) {
       throw new Violation(this.#timeline.now_ms, `no convergence within ${CONVERGE_MS} ms (${this.#cluster})`);
     }

@@ -5,7 +5,7 @@ import type { PaxosNode } from '../../src/ts/paxos/node.js';
 import type { QueueView } from '../../src/ts/store/config/queue_view.js';
 import { NamedQueues } from '../../src/ts/store/named/named_queues.js';
 import { QueueService } from '../../src/ts/store/named/service.js';
-import { describeFinding } from '../../src/ts/store/numbered/reconciliation/findings.js';
+import { describeFinding } from '../../src/ts/store/shared/findings.js';
 import { ProposeGate } from '../../src/ts/store/shared/propose_gate.js';
 import type { Random } from '../sim/random.js';
 import type { Replica } from '../sim/replica.js';

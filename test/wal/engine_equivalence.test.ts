@@ -7,11 +7,11 @@
 // because truncated entries may reappear when a log is reopened.
 import { join } from 'node:path';
 import test from 'ava';
-import fc from 'fast-check';
 import type { LogEngine, LogRecord } from '../../src/ts/wal/engine.js';
 import { segmentOfName, segmentSeed } from '../../src/ts/wal/format/format.js';
 import { MARKS_NAME, readMarks } from '../../src/ts/wal/format/marks.js';
 import { scanSegment } from '../../src/ts/wal/format/segment_scan.js';
+import fc from 'fast-check';
 import { IS_FULL } from '../support/tiers.js';
 import {
   append,

@@ -2,9 +2,9 @@ import { randomInt } from 'node:crypto';
 
 /** A component's access to clocks, timers and randomness. The simulator supplies a deterministic one. */
 export interface Environment {
-  /** A clock that never goes back. */
+  /** A clock that never goes back. It stops while the machine sleeps. */
   monotonic_ms(): number;
-  /** Milliseconds since 1970. The clock can be set. */
+  /** Milliseconds since 1970. The clock keeps running while the machine sleeps, and it can be set. */
   wall_ms(): number;
   /** Calls `run` once after the delay. Returns a function that cancels the timer. */
   after(delay_ms: number, run: () => void): () => void;

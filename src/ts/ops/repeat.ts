@@ -12,3 +12,9 @@ export function repeat(interval_ms: () => number, run: () => void): { stop(): vo
   }, CHECK_MS);
   return { stop: () => clearInterval(timer) };
 }
+
+/** Calls `run` at a fixed interval until it is stopped. */
+export function every(interval_ms: number, run: () => void): { stop(): void } {
+  const timer = setInterval(run, interval_ms);
+  return { stop: () => clearInterval(timer) };
+}

@@ -1,5 +1,5 @@
 import { EventChannel } from '../common/event_channel.js';
-import type { Finding } from './numbered/reconciliation/findings.js';
+import type { Finding } from './shared/findings.js';
 
 interface GroupQueue {
   readonly queue_id: number;

@@ -35,14 +35,14 @@ import type { LongPolls } from './numbered/get/long_polls.js';
 import { peekItems } from './numbered/get/peek.js';
 import { type ReplyBudget, singleBudget } from './numbered/get/reply_budget.js';
 import { getStale } from './numbered/get/stale_get.js';
-import { cursorFromWire } from './numbered/queue/cursors.js';
 import type { HandledCounts } from './numbered/reconciliation/consumer_ledger.js';
 import type { Reconciler } from './numbered/reconciliation/reconciler.js';
 import { reconciliationReport } from './numbered/reconciliation/report.js';
 import type { Replayer } from './numbered/replay/replayer.js';
 import { answerReplay } from './numbered/replay/service.js';
-import { checkStore, type Refusal, refusal } from './rpc/admission.js';
-import { addReply, getReply, refusalReply } from './rpc/reply.js';
+import { addReply, getReply, refusalReply } from './numbered/reply.js';
+import { checkStore, type Refusal, refusal } from './shared/admission.js';
+import { cursorFromWire } from './shared/cursor.js';
 import type { ProposeGate } from './shared/propose_gate.js';
 import type { QueueState, StoreStateMachine } from './state/state_machine.js';
 

@@ -2,8 +2,8 @@
 
 import type { StoreView } from './config/store_view.js';
 import type { CursorSync } from './numbered/get/cursor_sync.js';
-import { CURSOR_NONE } from './numbered/queue/cursors.js';
 import type { StrandedItems } from './numbered/retention/stranded_items.js';
+import { CURSOR_NONE } from './shared/cursor.js';
 import type { QueueState, StoreStateMachine } from './state/state_machine.js';
 
 type Stranded = Pick<StrandedItems, 'backlogs' | 'count'>;

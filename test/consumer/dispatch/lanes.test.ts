@@ -1,6 +1,5 @@
 /** A lane is a FIFO queue of tasks that must not overlap, such as the items of one key. */
 import test from 'ava';
-import fc from 'fast-check';
 import { SILENT_LOGGER } from '../../../src/ts/common/logger.js';
 import { loadGlobalConfig } from '../../../src/ts/config/global_config.js';
 import { Delivery } from '../../../src/ts/consumer/dispatch/delivery.js';
@@ -10,6 +9,7 @@ import { countSurvivors } from '../../support/collector.js';
 import { gate } from '../../support/consumers.js';
 import { deploy } from '../../support/deployment.js';
 import { queueItem } from '../../support/items.js';
+import fc from 'fast-check';
 
 /** Adds a task to the lanes, and resolves when it has finished. */
 function run(lanes: Lanes, lane_keys: readonly LaneKey[], work: () => Promise<void>): Promise<void> {

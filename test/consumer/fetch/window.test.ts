@@ -1,8 +1,8 @@
 /** The window holds the items of a queue that are fetched but not acknowledged, in cursor order. */
 import test from 'ava';
-import fc from 'fast-check';
 import { Window } from '../../../src/ts/consumer/fetch/window.js';
 import { queueItem } from '../../support/items.js';
+import fc from 'fast-check';
 
 const WIDE = { items_max: 1_000, bytes_max: 1_000_000 };
 const ALL = 1_000_000n;

@@ -3,7 +3,6 @@
  * chunks of a Paxos group are log entries of a separate log group, called its shadow group.
  */
 import test from 'ava';
-import fc from 'fast-check';
 import {
   CHUNK_BYTES,
   type CheckpointRecord,
@@ -15,6 +14,7 @@ import {
   sameCheckpoint,
   shadowGroupOf,
 } from '../../../src/ts/paxos/checkpoint/format.js';
+import fc from 'fast-check';
 
 const RECORD: CheckpointRecord = {
   instance: 2 ** 40 + 5,

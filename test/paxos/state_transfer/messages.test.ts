@@ -3,13 +3,13 @@
  * part.
  */
 import test from 'ava';
-import fc from 'fast-check';
 import { CHECKPOINT_BYTES_MAX } from '../../../src/ts/paxos/checkpoint/format.js';
 import {
   decodeSnapshotMessage,
   encodeSnapshotMessage,
   type SnapshotMessage,
 } from '../../../src/ts/paxos/state_transfer/messages.js';
+import fc from 'fast-check';
 
 const u53 = fc.maxSafeNat();
 const u32 = fc.nat(2 ** 32 - 1);

@@ -1,7 +1,6 @@
 /** Property tests of the binary encoding of the messages between replicas. */
 
 import test from 'ava';
-import fc from 'fast-check';
 import { PhxError } from '../../../src/ts/errors.js';
 import { ballotFrom } from '../../../src/ts/paxos/core/ballot.js';
 import {
@@ -10,6 +9,7 @@ import {
   type GroupMessage,
   type PeerMessage,
 } from '../../../src/ts/paxos/transport/codec.js';
+import fc from 'fast-check';
 
 const number = fc.nat({ max: Number.MAX_SAFE_INTEGER });
 const ballot = number.map(ballotFrom);

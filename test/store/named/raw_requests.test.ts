@@ -1,6 +1,5 @@
 /** Sends the store requests that QueueClient would never build. */
 import test from 'ava';
-import fc from 'fast-check';
 import { SCHEMAS } from '../../../src/ts/protocol/generated/schemas.js';
 import { decode, encode, type MessageName } from '../../../src/ts/protocol/messages.js';
 import { ADMIN_GRANTS, digestOf, keyIdOf } from '../../../src/ts/protocol/queues/keys.js';
@@ -11,6 +10,7 @@ import { RetCode, retCodeName, TransportResult } from '../../../src/ts/protocol/
 import type { RpcReply } from '../../../src/ts/rpc/client/call.js';
 import { RpcClient } from '../../../src/ts/rpc/client/client.js';
 import { SEND_BODY_BYTES_MAX } from '../../../src/ts/store/named/service.js';
+import fc from 'fast-check';
 import { IS_FULL } from '../../support/tiers.js';
 import { TEST_TIMEOUT_MS, until } from '../../support/waiting.js';
 import { addBody, TOPIC_ID, testItem } from '../requests.js';

@@ -3,8 +3,8 @@
  * consecutive numbers as one run. `settle` removes the numbers that the producer will never resend.
  */
 import test from 'ava';
-import fc from 'fast-check';
 import { OpenSequences } from '../../../src/ts/store/shared/open_sequences.js';
+import fc from 'fast-check';
 
 const HIGHEST = 60;
 

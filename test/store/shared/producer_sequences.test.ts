@@ -4,9 +4,9 @@
  * a higher `settled_below`. A late item with a settled number is not appended, and gets cursor 0.
  */
 import test from 'ava';
-import fc from 'fast-check';
 import type { SequenceRun } from '../../../src/ts/protocol/add_sequences.js';
 import { GroupSequences, SEQUENCE_LIMITS } from '../../../src/ts/store/shared/producer_sequences.js';
+import fc from 'fast-check';
 
 /** Groups sequence numbers into as few runs as possible, as a producer does. */
 function runsOf(sequences: readonly number[]): SequenceRun[] {

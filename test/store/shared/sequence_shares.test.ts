@@ -1,9 +1,9 @@
 /** Tests the deduplication state from feature level 3, at which each queue has a share of the limits. */
 import test from 'ava';
 import { encode } from '../../../src/ts/protocol/messages.js';
+import type { AddResult } from '../../../src/ts/store/numbered/add/apply_add.js';
 import { GroupSequences, SEQUENCE_LIMITS } from '../../../src/ts/store/shared/producer_sequences.js';
 import { encodeAdd } from '../../../src/ts/store/state/command.js';
-import type { AddResult } from '../../../src/ts/store/state/state_machine.js';
 import { Random } from '../../sim/random.js';
 import { queueItem } from '../../support/items.js';
 import { startVirtual } from '../named/background/virtual_store.js';

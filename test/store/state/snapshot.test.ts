@@ -5,7 +5,6 @@
  */
 import { readFileSync } from 'node:fs';
 import test from 'ava';
-import fc from 'fast-check';
 import type { Command } from '../../../src/ts/paxos/replicated_log.js';
 import { encode } from '../../../src/ts/protocol/messages.js';
 import { Catalog } from '../../../src/ts/store/named/catalog/state.js';
@@ -17,7 +16,6 @@ import { encodeDelay } from '../../../src/ts/store/numbered/delayed/command.js';
 import { GroupDelayed } from '../../../src/ts/store/numbered/delayed/state.js';
 import { encodeFence } from '../../../src/ts/store/numbered/fences/command.js';
 import { GroupFences } from '../../../src/ts/store/numbered/fences/state.js';
-import { CURSOR_NONE } from '../../../src/ts/store/numbered/queue/cursors.js';
 import type { QueueIndex } from '../../../src/ts/store/numbered/queue/queue_index.js';
 import { GroupAudits } from '../../../src/ts/store/numbered/reconciliation/audits.js';
 import { encodeAudit } from '../../../src/ts/store/numbered/reconciliation/command.js';
@@ -25,11 +23,13 @@ import { NO_MARK } from '../../../src/ts/store/numbered/reconciliation/consumer_
 import type { QueueLedger } from '../../../src/ts/store/numbered/reconciliation/queue_ledger.js';
 import { encodeReplay } from '../../../src/ts/store/numbered/replay/command.js';
 import { GroupReplays } from '../../../src/ts/store/numbered/replay/state.js';
+import { CURSOR_NONE } from '../../../src/ts/store/shared/cursor.js';
 import { GroupSequences } from '../../../src/ts/store/shared/producer_sequences.js';
 import { decodeSections, encodeSections } from '../../../src/ts/store/shared/sections.js';
 import { encodeAdd, encodeCursors, encodeRelease } from '../../../src/ts/store/state/command.js';
 import { decodeRetention, decodeSnapshot } from '../../../src/ts/store/state/snapshot.js';
 import { StoreStateMachine } from '../../../src/ts/store/state/state_machine.js';
+import fc from 'fast-check';
 import { IS_FULL } from '../../support/tiers.js';
 import { entriesAfter } from '../index_entries.js';
 import { addBody, STORE_ID, TOPIC_ID, testItem } from '../requests.js';
@@ -310,8 +310,7 @@ test('a state machine restored from a checkpoint equals one that applied every c
       t.is(snapshotOf(second.machine), snapshotOf(whole.machine));
       t.deepEqual(retentionOf(second.machine), retentionOf(whole.machine));
     }),
-    // With few runs, a random seed could miss one of the rare cases that are counted below.
-    IS_FULL ? { numRuns: 3_000 } : { numRuns: 400, seed: 1 },
+    { numRuns: IS_FULL ? 3_000 : 400 },
   );
   const cases_min = IS_FULL ? 10 : 2;
   t.true(with_delayed > cases_min, `${with_delayed} histories with delayed items`);

@@ -1,8 +1,8 @@
 import { crc32 as zlibCrc32 } from 'node:zlib';
 import test from 'ava';
-import fc from 'fast-check';
 import { crc32 } from '../../../src/ts/wal/format/checksum.js';
 import { nativeAvailable } from '../../../src/ts/wal/open.js';
+import fc from 'fast-check';
 
 test("crc32 matches zlib's, in one call or continued", (t) => {
   const { available, reason } = nativeAvailable();

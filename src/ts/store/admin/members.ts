@@ -7,7 +7,7 @@ import { decode, encode, type Init, type MembersResponse } from '../../protocol/
 import { RetCode } from '../../protocol/ret_code.js';
 import type { RpcAnswer } from '../../rpc/server/server.js';
 import type { StoreView } from '../config/store_view.js';
-import { checkStore } from '../rpc/admission.js';
+import { checkStore } from '../shared/admission.js';
 
 /** Indexed by the wire value of `MembersRequest.wanted`. Null requests no change. */
 const ROLES: readonly (TargetRole | null)[] = [null, 'voter', 'learner', 'none'];

@@ -6,7 +6,7 @@ import { decode, encode, type HandOverRequest } from '../../protocol/messages.js
 import { RetCode } from '../../protocol/ret_code.js';
 import type { RpcAnswer } from '../../rpc/server/server.js';
 import type { StoreView } from '../config/store_view.js';
-import { checkStore } from '../rpc/admission.js';
+import { checkStore } from '../shared/admission.js';
 
 /** Dependencies of {@link OperatorService}. */
 export interface OperatorServiceOptions {

@@ -11,7 +11,7 @@ import { GroupClock } from '../../replica/group_clock.js';
 import { checkMaster, proposalRefusal, type Refusal, refusal } from '../../replica/leadership/mastership.js';
 import type { RpcClient } from '../../rpc/client/client.js';
 import type { QueueView } from '../config/queue_view.js';
-import type { Findings } from '../numbered/reconciliation/findings.js';
+import type { Findings } from '../shared/findings.js';
 import { groupOfQueue } from '../shared/paxos_group.js';
 import type { ProposeGate } from '../shared/propose_gate.js';
 import type { StoreStateMachine } from '../state/state_machine.js';

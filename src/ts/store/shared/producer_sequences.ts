@@ -24,7 +24,7 @@
  */
 import { WINDOW_MESSAGES_MAX } from '../../common/api_limits.js';
 import type { AddSequences, SequenceRun } from '../../protocol/add_sequences.js';
-import { CURSOR_NONE } from '../numbered/queue/cursors.js';
+import { CURSOR_NONE } from './cursor.js';
 import { cursorIn, OpenSequences } from './open_sequences.js';
 import { SectionReader, SectionWriter } from './sections.js';
 import { type ProducerState, SequenceShares } from './sequence_shares.js';

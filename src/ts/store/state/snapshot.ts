@@ -14,9 +14,10 @@
  */
 
 import { SkippedItems } from '../numbered/dedup/duplicates.js';
-import { CONSUMER_GROUP_MAX, CURSOR_NONE, type QueueCursors } from '../numbered/queue/cursors.js';
+import { CONSUMER_GROUP_MAX, type QueueCursors } from '../numbered/queue/cursors.js';
 import type { IndexEntry } from '../numbered/queue/queue_index.js';
 import { decodeDigests, encodeDigests } from '../numbered/reconciliation/section.js';
+import { CURSOR_NONE } from '../shared/cursor.js';
 import type { Digest } from '../shared/digest.js';
 import {
   decodeSections,

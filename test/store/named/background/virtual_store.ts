@@ -10,7 +10,7 @@ import type { RpcClient } from '../../../../src/ts/rpc/client/client.js';
 import type { PubView } from '../../../../src/ts/store/config/queue_view.js';
 import { NamedQueues } from '../../../../src/ts/store/named/named_queues.js';
 import { QueueService } from '../../../../src/ts/store/named/service.js';
-import type { Finding } from '../../../../src/ts/store/numbered/reconciliation/findings.js';
+import type { Finding } from '../../../../src/ts/store/shared/findings.js';
 import { ProposeGate } from '../../../../src/ts/store/shared/propose_gate.js';
 import { CommandKind, decodeCommand, encodeAdd } from '../../../../src/ts/store/state/command.js';
 import { StoreStateMachine } from '../../../../src/ts/store/state/state_machine.js';

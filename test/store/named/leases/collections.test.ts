@@ -1,7 +1,6 @@
 /** Compares the collections of a partition with plain arrays under random operations. */
 import { deepStrictEqual as equal } from 'node:assert';
 import test from 'ava';
-import fc from 'fast-check';
 import { DedupWindow } from '../../../../src/ts/store/named/leases/dedup_window.js';
 import { DelayedMessages } from '../../../../src/ts/store/named/leases/delayed_messages.js';
 import { Delivery, DeliveryHeap } from '../../../../src/ts/store/named/leases/delivery.js';
@@ -10,6 +9,7 @@ import { type MessageRef, MessageSum } from '../../../../src/ts/store/named/leas
 import { MessageTable } from '../../../../src/ts/store/named/leases/message_table.js';
 import { CHUNK_REFS_MAX } from '../../../../src/ts/store/named/leases/ref_chunk.js';
 import { SectionReader, SectionWriter } from '../../../../src/ts/store/shared/sections.js';
+import fc from 'fast-check';
 import { IS_FULL } from '../../../support/tiers.js';
 
 const NEVER = Number.POSITIVE_INFINITY;

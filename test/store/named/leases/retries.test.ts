@@ -1,10 +1,10 @@
 /** Backoff, attempts and dead letters. */
 import test from 'ava';
-import fc from 'fast-check';
 import { DELAY_MS_MAX } from '../../../../src/ts/protocol/limits.js';
 import { DEFAULT_SETTINGS, toPatch } from '../../../../src/ts/protocol/queues/settings.js';
 import { RefChunk } from '../../../../src/ts/store/named/leases/ref_chunk.js';
 import { backoffMs } from '../../../../src/ts/store/named/leases/settle.js';
+import fc from 'fast-check';
 import { bodies, keyed, LEASE_MS, TestQueue } from './fixture.js';
 
 /** A queue with a dead letter for each text. */

@@ -1,6 +1,5 @@
 // Runs valid and damaged requests through the native and the TypeScript checker, which must agree.
 import test from 'ava';
-import fc from 'fast-check';
 import { PhxError } from '../../../../src/ts/errors.js';
 import {
   type AddCheck,
@@ -11,6 +10,7 @@ import {
 import { nativeAvailable } from '../../../../src/ts/wal/open.js';
 import { capturedExchanges } from '../../../fixtures/wire.js';
 import { damaged, request_bytes } from '../../../protocol/arbitrary_adds.js';
+import fc from 'fast-check';
 import { addBody, TOPIC_ID, testItem } from '../../requests.js';
 
 const NATIVE_CHECKER = nativeAddChecker();

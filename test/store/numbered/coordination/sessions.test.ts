@@ -13,7 +13,7 @@ import {
   SESSION_TIMEOUT_MS,
 } from '../../../../src/ts/store/numbered/coordination/sessions.js';
 import type { GetResult } from '../../../../src/ts/store/numbered/get/get.js';
-import { cursorToWire } from '../../../../src/ts/store/numbered/queue/cursors.js';
+import { cursorToWire } from '../../../../src/ts/store/shared/cursor.js';
 import { testItem } from '../../requests.js';
 import { GetFixture, TestCaller, texts } from '../get/get_fixture.js';
 

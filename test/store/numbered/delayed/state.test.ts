@@ -1,5 +1,4 @@
 import test from 'ava';
-import fc from 'fast-check';
 import { encode } from '../../../../src/ts/protocol/messages.js';
 import { DELAY_FORMAT, encodeDelay } from '../../../../src/ts/store/numbered/delayed/command.js';
 import { GroupDelayed } from '../../../../src/ts/store/numbered/delayed/state.js';
@@ -7,6 +6,7 @@ import { DueHeap } from '../../../../src/ts/store/shared/due_heap.js';
 import { CommandKind, decodeCommand, encodeRelease } from '../../../../src/ts/store/state/command.js';
 import { StoreStateMachine } from '../../../../src/ts/store/state/state_machine.js';
 import { countSurvivors } from '../../../support/collector.js';
+import fc from 'fast-check';
 import { addBody, testItem } from '../../requests.js';
 
 function qitem(text: string): Uint8Array {

@@ -5,7 +5,7 @@ import { decode, encode, type GetRequest, type Init } from '../../../../src/ts/p
 import { RetCode } from '../../../../src/ts/protocol/ret_code.js';
 import type { RpcAnswer } from '../../../../src/ts/rpc/server/server.js';
 import { type GetOne, getMany } from '../../../../src/ts/store/numbered/get/get_many.js';
-import { getReply } from '../../../../src/ts/store/rpc/reply.js';
+import { getReply } from '../../../../src/ts/store/numbered/reply.js';
 import { testItem } from '../../requests.js';
 import { GetFixture } from './get_fixture.js';
 

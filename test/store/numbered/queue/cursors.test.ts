@@ -4,7 +4,8 @@
  */
 import test from 'ava';
 import { WIRE_CURSOR_NONE } from '../../../../src/ts/protocol/limits.js';
-import { cursorFromWire, cursorToWire, QueueCursors } from '../../../../src/ts/store/numbered/queue/cursors.js';
+import { QueueCursors } from '../../../../src/ts/store/numbered/queue/cursors.js';
+import { cursorFromWire, cursorToWire } from '../../../../src/ts/store/shared/cursor.js';
 
 const none = { prev: 0, next: 0 };
 

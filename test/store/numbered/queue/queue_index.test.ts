@@ -1,6 +1,6 @@
 import test from 'ava';
-import fc from 'fast-check';
 import { QueueIndex } from '../../../../src/ts/store/numbered/queue/queue_index.js';
+import fc from 'fast-check';
 import { entriesAfter } from '../../index_entries.js';
 
 function filled(items: number): QueueIndex {

@@ -3,7 +3,7 @@ import { ADDS_MAX } from '../../../protocol/limits.js';
 import { decode, encode } from '../../../protocol/messages.js';
 import { RetCode } from '../../../protocol/ret_code.js';
 import type { RpcAnswer } from '../../../rpc/server/server.js';
-import { partReply } from '../../rpc/reply.js';
+import { partReply } from '../reply.js';
 
 /**
  * Calls `add` for every Add in the same event-loop turn, so that one Paxos instance can batch them. Rejects with

@@ -8,7 +8,7 @@ import type { ReplicatedLog } from '../../../paxos/replicated_log.js';
 import type { TakeTokensRequest } from '../../../protocol/messages.js';
 import { RetCode } from '../../../protocol/ret_code.js';
 import type { StoreView } from '../../config/store_view.js';
-import { checkDestination, checkMaster, type Refusal, refusal } from '../../rpc/admission.js';
+import { checkDestination, checkMaster, type Refusal, refusal } from '../../shared/admission.js';
 import { groupOfQueue } from '../../shared/paxos_group.js';
 
 /** Maximum number of buckets. Requests for further limits are refused. */

@@ -9,7 +9,8 @@
  */
 import { type Crash, type GetRequest, SessionState } from '../../../protocol/messages.js';
 import type { RpcCaller } from '../../../rpc/server/connection.js';
-import { CONSUMER_GROUP_MAX, cursorFromWire, type GroupCursor } from '../queue/cursors.js';
+import { cursorFromWire } from '../../shared/cursor.js';
+import { CONSUMER_GROUP_MAX, type GroupCursor } from '../queue/cursors.js';
 
 /** A process that sends no Get for this long loses its session. Consumers poll at least every 3 s. */
 export const SESSION_TIMEOUT_MS = 10_000;

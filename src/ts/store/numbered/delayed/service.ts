@@ -7,7 +7,7 @@ import { type AddRequest, decode, encode, type DelayedItem as SentItem } from '.
 import { RetCode } from '../../../protocol/ret_code.js';
 import { proposalRefusal } from '../../../replica/leadership/mastership.js';
 import { overlaps, type StoreView } from '../../config/store_view.js';
-import { checkDestination, checkMaster, type Refusal, refusal } from '../../rpc/admission.js';
+import { checkDestination, checkMaster, type Refusal, refusal } from '../../shared/admission.js';
 import { groupOfQueue } from '../../shared/paxos_group.js';
 import type { ProposeGate } from '../../shared/propose_gate.js';
 import type { StoreStateMachine } from '../../state/state_machine.js';

@@ -7,7 +7,7 @@ import { decode, encode } from '../../../protocol/messages.js';
 import { RetCode } from '../../../protocol/ret_code.js';
 import type { RpcCaller } from '../../../rpc/server/connection.js';
 import type { RpcAnswer } from '../../../rpc/server/server.js';
-import { partReply } from '../../rpc/reply.js';
+import { partReply } from '../reply.js';
 import type { GetCaller } from './get.js';
 import { type ReplyBudget, SharedBudget } from './reply_budget.js';
 

@@ -9,12 +9,12 @@
 import { WorkBudget } from '../../../common/work_budget.js';
 import { assert } from '../../../errors.js';
 import { type ItemFields, ItemScan } from '../../../protocol/add_request.js';
-import { frameItems } from '../../rpc/reply.js';
 import type { CursorPair } from '../queue/cursors.js';
 import type { QueueIndex } from '../queue/queue_index.js';
 import { ENTRIES_MAX, ReadWindow, type Values, valueAt } from '../queue/read_window.js';
 import { walkFrame } from '../reconciliation/frame_walk.js';
 import { WalkedItems } from '../reconciliation/walked_items.js';
+import { frameItems } from '../reply.js';
 import { AppendTimes } from './append_times.js';
 
 /** Maximum number of Paxos values in one window. A value also holds other queues' items, so it can be large. */

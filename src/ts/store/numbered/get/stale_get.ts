@@ -7,9 +7,10 @@ import type { ReplicatedLog } from '../../../paxos/replicated_log.js';
 import type { GetRequest } from '../../../protocol/messages.js';
 import { RetCode } from '../../../protocol/ret_code.js';
 import type { StoreView } from '../../config/store_view.js';
-import { checkDestination, type Refusal, refusal } from '../../rpc/admission.js';
+import { checkDestination, type Refusal, refusal } from '../../shared/admission.js';
+import { CURSOR_NONE, startFromWire } from '../../shared/cursor.js';
 import type { QueueState, StoreStateMachine } from '../../state/state_machine.js';
-import { CONSUMER_GROUP_MAX, CURSOR_NONE, startFromWire } from '../queue/cursors.js';
+import { CONSUMER_GROUP_MAX } from '../queue/cursors.js';
 import { emptyReadResult, type ReadResult, readQueue } from './read_queue.js';
 import { firstReadable } from './retained_range.js';
 

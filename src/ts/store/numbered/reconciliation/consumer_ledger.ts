@@ -8,8 +8,8 @@
  * cursor. A mark is the delivery digest at one acknowledged cursor, together with its epoch and counters.
  */
 
+import { CURSOR_NONE } from '../../shared/cursor.js';
 import { type Digest, EMPTY_DIGEST, RunningDigest, sameDigest } from '../../shared/digest.js';
-import { CURSOR_NONE } from '../queue/cursors.js';
 import { WalkedItems } from './walked_items.js';
 
 /** Maximum number of delivered but unacknowledged items that are tracked (1.7 MB). Beyond it, a new epoch starts. */

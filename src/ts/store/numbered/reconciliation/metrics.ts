@@ -1,6 +1,6 @@
 import { Counter, Gauge, type Registry } from 'prom-client';
+import type { FindingKind } from '../../shared/findings.js';
 import type { StoreStateMachine } from '../../state/state_machine.js';
-import type { FindingKind } from './findings.js';
 import type { Reconciler } from './reconciler.js';
 import { totalsOf } from './report.js';
 

@@ -3,13 +3,13 @@ import type { Logger } from '../../../common/logger.js';
 import { PhxError } from '../../../errors.js';
 import type { ReplicatedLog } from '../../../paxos/replicated_log.js';
 import { formatDigest } from '../../shared/digest.js';
+import { Findings } from '../../shared/findings.js';
 import type { QueueState, StoreStateMachine } from '../../state/state_machine.js';
 import type { ReadResult } from '../get/read_queue.js';
 import type { CursorPair } from '../queue/cursors.js';
 import { AUDIT_ENTRIES_MAX, encodeAudit } from './command.js';
 import type { ConsumerLedger, DeliveryMark, HandledCounts } from './consumer_ledger.js';
 import { AUDIT_FEATURE } from './feature.js';
-import { Findings } from './findings.js';
 
 /** Interval between rounds of checks. A divergence between replicas is detected after two rounds. */
 const RECONCILIATION_INTERVAL_MS = 1_000;

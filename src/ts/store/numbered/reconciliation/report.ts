@@ -6,9 +6,9 @@
 import type { ReplicatedLog } from '../../../paxos/replicated_log.js';
 import type { ReconciliationSummary } from '../../../protocol/operator.js';
 import { formatDigest } from '../../shared/digest.js';
+import { describeFinding, type FindingKind } from '../../shared/findings.js';
 import type { QueueState, StoreStateMachine } from '../../state/state_machine.js';
 import type { DeliveryCounts } from './consumer_ledger.js';
-import { describeFinding, type FindingKind } from './findings.js';
 import type { Reconciler } from './reconciler.js';
 
 /** A `Finding` with its digests replaced by a description. */

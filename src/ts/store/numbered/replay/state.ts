@@ -9,8 +9,8 @@
  *   records u32 | records x (queue i32, consumer group u32, items u64), in the same order
  */
 
+import { CURSOR_NONE } from '../../shared/cursor.js';
 import { SectionReader, SectionWriter } from '../../shared/sections.js';
-import { CURSOR_NONE } from '../queue/cursors.js';
 import type { ReplayEntry } from './command.js';
 
 const RECORD_BYTES = 24;

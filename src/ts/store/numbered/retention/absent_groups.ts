@@ -12,8 +12,8 @@
 import type { Logger } from '../../../common/logger.js';
 import { PhxError } from '../../../errors.js';
 import type { ReplicatedLog } from '../../../paxos/replicated_log.js';
+import { CURSOR_NONE } from '../../shared/cursor.js';
 import { EMPTY_DIGEST } from '../../shared/digest.js';
-import { CURSOR_NONE } from '../queue/cursors.js';
 import { encodeReplay, REPLAY_ENTRIES_MAX, type ReplayEntry } from '../replay/command.js';
 import { expirableThrough, isUnconsumed, type RetentionContext } from './retention.js';
 

@@ -22,10 +22,11 @@ import { PhxError } from '../../../errors.js';
 import type { ReplicatedLog } from '../../../paxos/replicated_log.js';
 import type { ItemScan } from '../../../protocol/add_request.js';
 import type { StoreView } from '../../config/store_view.js';
+import { CURSOR_NONE } from '../../shared/cursor.js';
 import type { QueueState, StoreStateMachine } from '../../state/state_machine.js';
 import { readQueue } from '../get/read_queue.js';
 import { firstReadable } from '../get/retained_range.js';
-import { CONSUMER_GROUP_MAX, CURSOR_NONE } from '../queue/cursors.js';
+import { CONSUMER_GROUP_MAX } from '../queue/cursors.js';
 
 /** How long the backlog of a consumer group that left a pub is kept: long enough to undo a mistake, but not forever. */
 export const UNSUBSCRIBED_HOLD_MS = 24 * 3_600_000;

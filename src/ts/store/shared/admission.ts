@@ -1,6 +1,4 @@
-/**
- * This folder holds the code that the RPC methods share. This file checks that a request is addressed to this store.
- */
+/** Checks that a request is addressed to this store. */
 import { RetCode } from '../../protocol/ret_code.js';
 import { type Refusal, refusal } from '../../replica/leadership/mastership.js';
 import type { StoreView } from '../config/store_view.js';

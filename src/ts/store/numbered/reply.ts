@@ -13,10 +13,11 @@ import { RetCode, TransportResult } from '../../protocol/ret_code.js';
 import { varintBytes, writeVarint } from '../../protocol/varint.js';
 import type { RpcAnswer } from '../../rpc/server/server.js';
 import type { StoreAddress } from '../config/store_view.js';
-import { copyBytes } from '../numbered/queue/copy_bytes.js';
-import { CURSOR_NONE, type CursorPair, cursorToWire } from '../numbered/queue/cursors.js';
-import { CurrentValue, type ReadWindow, type Values } from '../numbered/queue/read_window.js';
+import { CURSOR_NONE, cursorToWire } from '../shared/cursor.js';
 import { viewOf } from '../shared/item_checksum.js';
+import { copyBytes } from './queue/copy_bytes.js';
+import type { CursorPair } from './queue/cursors.js';
+import { CurrentValue, type ReadWindow, type Values } from './queue/read_window.js';
 
 const FIRST_CURSOR_TAG = 0x08;
 /** An empty redirect_addr, with its tag. */

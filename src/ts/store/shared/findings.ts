@@ -1,5 +1,5 @@
-import { store_events } from '../../events.js';
-import { type Digest, formatDigest } from '../../shared/digest.js';
+import { store_events } from '../events.js';
+import { type Digest, formatDigest } from './digest.js';
 
 /** Maximum number of stored findings. Further ones are only counted and reported. */
 const FINDINGS_MAX = 1_000;

@@ -1,8 +1,8 @@
 import test from 'ava';
 import { decode, encode, type Init, type QItem } from '../../../src/ts/protocol/messages.js';
-import { addReply, frameItems, getReply, refusalReply } from '../../../src/ts/store/rpc/reply.js';
-import { type StoredItem, windowOf } from '../numbered/queue/item_window.js';
+import { addReply, frameItems, getReply, refusalReply } from '../../../src/ts/store/numbered/reply.js';
 import { NO_CURSOR, testItem } from '../requests.js';
+import { type StoredItem, windowOf } from './queue/item_window.js';
 
 function getBody(items: readonly StoredItem[], prev: number, next: number): Uint8Array {
   const { window, values } = windowOf(items);
