@@ -7,6 +7,7 @@ const UNWRAPPED = /package(?:-lock)?\.json$|Cargo\.lock$|^test\/fixtures\/|\.md$
 /** The words are split so that this file does not match its own pattern. */
 const UNFINISHED = new RegExp(`\\b(?:${['TO' + 'DO', 'FIX' + 'ME', 'XX' + 'X'].join('|')})\\b`);
 const MACHINE_PATH = /\/(?:home|Users|root|work)\/[a-z]/;
+const UNSEEDED = /(?:from |import\()'fast-check'|\bMath\.random\(/;
 
 interface TrackedFile {
   readonly path: string;
@@ -42,6 +43,16 @@ checkoutTest('no file has an unfinished-work marker or a machine-specific path',
   );
   t.deepEqual(
     offences(files, (line) => MACHINE_PATH.test(line)),
+    [],
+  );
+});
+
+checkoutTest('tests generate their cases from the seed in test/support/seeded.ts', (t) => {
+  const exempt = /^test\/(?:fixtures\/|support\/seeded\.ts$|tidy\.test\.ts$)/;
+  const files = trackedFiles().filter(({ path }) => path.startsWith('test/') && !exempt.test(path));
+  t.true(files.length > 50);
+  t.deepEqual(
+    offences(files, (line) => UNSEEDED.test(line)),
     [],
   );
 });

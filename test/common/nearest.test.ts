@@ -1,6 +1,6 @@
 import test from 'ava';
 import { editDistance, nearestName } from '../../src/ts/common/nearest.js';
-import fc from 'fast-check';
+import { fc } from '../support/seeded.js';
 
 test('the distance counts characters inserted, removed and replaced', (t) => {
   t.is(editDistance('kitten', 'sitting'), 3);

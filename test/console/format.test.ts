@@ -2,7 +2,7 @@ import test from 'ava';
 import { formatDuration } from '../../src/ts/common/duration.js';
 import { bytesOf, formatHex, formatJson } from '../../src/ts/console/body_format.js';
 import { formatAge, parseDurationField } from '../../src/ts/console/format.js';
-import fc from 'fast-check';
+import { fc } from '../support/seeded.js';
 
 const indent = (text: string): string | undefined =>
   formatJson(text)

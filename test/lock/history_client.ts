@@ -3,6 +3,8 @@ import type { LockCalls, WriteResult } from '../../src/ts/lock_client/lock_calls
 import { LockError } from '../../src/ts/lock_client/lock_error.js';
 import { UINT64_MAX } from '../../src/ts/protocol/limits.js';
 import { RetCode } from '../../src/ts/protocol/ret_code.js';
+import { Random } from '../sim/random.js';
+import { SEED } from '../support/seeded.js';
 import type { HoldingPeriod } from './holders.js';
 import type { Answer, Event, Operation } from './linearizability.js';
 
@@ -23,6 +25,7 @@ export class HistoryClient {
   readonly #reads_only: boolean;
   readonly #histories = new Map<string, Event[]>();
   readonly #periods = new Map<string, HoldingPeriod[]>();
+  readonly #random: Random;
   #values = 0;
 
   /**
@@ -32,6 +35,7 @@ export class HistoryClient {
   constructor(calls: LockCalls, self: number, keys: number, reads_only: boolean) {
     this.#calls = calls;
     this.#self = self;
+    this.#random = new Random(SEED + self);
     this.#keys = keys;
     this.#reads_only = reads_only;
   }
@@ -48,16 +52,16 @@ export class HistoryClient {
   async run(signal: AbortSignal): Promise<void> {
     const known = new Map<string, bigint>();
     while (!signal.aborted) {
-      const key = Math.floor(Math.random() * this.#keys);
+      const key = Math.floor(this.#random.next() * this.#keys);
       if (this.#reads_only) await this.#get(`value ${key}`);
-      else if (Math.random() < 0.3) await this.#lock(`lock ${key}`);
+      else if (this.#random.next() < 0.3) await this.#lock(`lock ${key}`);
       else await this.#value(`value ${key}`, known);
       await delay(PAUSE_MS);
     }
   }
 
   async #value(key: string, known: Map<string, bigint>): Promise<void> {
-    const choice = Math.random();
+    const choice = this.#random.next();
     const expected = known.get(key) ?? 0n;
     let answer: Answer | null;
     if (choice < 0.5) answer = await this.#get(key);
@@ -79,8 +83,8 @@ export class HistoryClient {
     if (answer?.type !== 'written') return;
     const answered_ms = performance.now();
     const { version: token } = answer;
-    const releases = Math.random() < RELEASES;
-    if (releases) await delay(Math.random() * HOLD_MS_MAX);
+    const releases = this.#random.next() < RELEASES;
+    if (releases) await delay(this.#random.next() * HOLD_MS_MAX);
     const released_ms = releases ? performance.now() : Number.POSITIVE_INFINITY;
     const periods = this.#periods.get(key) ?? [];
     this.#periods.set(key, [...periods, { token, called_ms, answered_ms, lease_ms: LEASE_MS, released_ms }]);

@@ -14,7 +14,7 @@ import {
 import { UINT64_MAX } from '../../src/ts/protocol/limits.js';
 import { decode, encode } from '../../src/ts/protocol/messages.js';
 import { capturedExchanges } from '../fixtures/wire.js';
-import fc from 'fast-check';
+import { fc } from '../support/seeded.js';
 import { damaged, item_bytes, request_bytes } from './arbitrary_adds.js';
 
 function attempt<T>(run: () => T): T | null {

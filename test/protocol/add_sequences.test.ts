@@ -6,7 +6,7 @@
 import test from 'ava';
 import { scanAddSequences } from '../../src/ts/protocol/add_sequences.js';
 import { type AddRequest, encode, type Init } from '../../src/ts/protocol/messages.js';
-import fc from 'fast-check';
+import { fc } from '../support/seeded.js';
 
 const items = (count: number): Init<AddRequest>['items'] => Array.from({ length: count }, () => ({ pub_id: 1 }));
 

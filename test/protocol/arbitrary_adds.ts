@@ -2,7 +2,7 @@
 
 import { UINT64_MAX } from '../../src/ts/protocol/limits.js';
 import { encode, type Init, type QItem } from '../../src/ts/protocol/messages.js';
-import fc from 'fast-check';
+import { fc } from '../support/seeded.js';
 
 const u64 = fc.oneof(fc.bigInt({ min: 0n, max: UINT64_MAX }), fc.constantFrom(0n, 1n, 2n ** 32n, UINT64_MAX));
 const u32 = fc.nat(2 ** 32 - 1);

@@ -3,7 +3,7 @@ import test from 'ava';
 import protobuf from 'protobufjs';
 import { BATCH_CODECS } from '../../src/ts/protocol/generated/batch_codecs.js';
 import { decode, encode, type MessageName } from '../../src/ts/protocol/messages.js';
-import fc from 'fast-check';
+import { fc } from '../support/seeded.js';
 
 const ROOT = new protobuf.Root().loadSync('proto/queue_commands.proto', { keepCase: true }).resolveAll();
 

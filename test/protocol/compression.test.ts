@@ -1,6 +1,6 @@
 import test from 'ava';
 import { type Compressor, Decompression, gzip, hasZstd, identity, zstd } from '../../src/ts/protocol/compression.js';
-import fc from 'fast-check';
+import { fc } from '../support/seeded.js';
 
 const bytes = fc.uint8Array({ maxLength: 2_000 });
 

@@ -3,7 +3,7 @@ import { PhxError } from '../../src/ts/errors.js';
 import { encodeFetchedItem } from '../../src/ts/protocol/item_rewrite.js';
 import { UINT64_MAX } from '../../src/ts/protocol/limits.js';
 import { decode, encode, type QItem } from '../../src/ts/protocol/messages.js';
-import fc from 'fast-check';
+import { fc } from '../support/seeded.js';
 import { damaged, item_bytes } from './arbitrary_adds.js';
 
 /** Returns the item from `read`, encoded again as hexadecimal, or null if decoding failed. */

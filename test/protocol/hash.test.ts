@@ -10,7 +10,7 @@ import {
   murmurHash64A,
 } from '../../src/ts/protocol/hash.js';
 import { UINT64_MAX } from '../../src/ts/protocol/limits.js';
-import fc from 'fast-check';
+import { fc } from '../support/seeded.js';
 
 test('MurmurHash64A matches the C++ original', (t) => {
   t.is(hashInt32(1, 0n), 17666132492028397833n);

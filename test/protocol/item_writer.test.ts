@@ -2,7 +2,7 @@ import test from 'ava';
 import { writeItem } from '../../src/ts/protocol/item_writer.js';
 import { UINT64_MAX } from '../../src/ts/protocol/limits.js';
 import { encode } from '../../src/ts/protocol/messages.js';
-import fc from 'fast-check';
+import { fc } from '../support/seeded.js';
 import { IS_FULL } from '../support/tiers.js';
 
 const u64 = fc.bigInt({ min: 0n, max: UINT64_MAX });

@@ -2,7 +2,7 @@ import test from 'ava';
 import { UINT64_MAX } from '../../src/ts/protocol/limits.js';
 import { decode, encode, type MessageName } from '../../src/ts/protocol/messages.js';
 import { capturedExchanges, type Exchange } from '../fixtures/wire.js';
-import fc from 'fast-check';
+import { fc } from '../support/seeded.js';
 
 function exchange(uri_end: string, matches: (exchange: Exchange) => boolean = () => true): Exchange {
   const found = capturedExchanges().find((each) => each.uri.endsWith(uri_end) && matches(each));

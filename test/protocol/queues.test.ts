@@ -6,7 +6,7 @@ import { isKnownReason, QueueError } from '../../src/ts/protocol/queues/errors.j
 import { formatMessageId, formatReceipt, parseMessageId, parseReceipt } from '../../src/ts/protocol/queues/ids.js';
 import { checkSettings, fromPatch, toPatch } from '../../src/ts/protocol/queues/settings.js';
 import { blankEntry } from '../../src/ts/store/named/catalog/directory.js';
-import fc from 'fast-check';
+import { fc } from '../support/seeded.js';
 
 const partitions = Array(4_096).fill({ store_id: 1, queue_id: 0 });
 const QUEUE = { ...blankEntry('q'), queue_uid: 7, cluster_id: 2 ** 48 - 1, nonce: 0x0123_4567_89ab, partitions };

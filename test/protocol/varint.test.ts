@@ -1,7 +1,7 @@
 import test from 'ava';
 import { encode } from '../../src/ts/protocol/messages.js';
 import { varintBytes, writeVarint } from '../../src/ts/protocol/varint.js';
-import fc from 'fast-check';
+import { fc } from '../support/seeded.js';
 
 test('writes the same varints as protobufjs, from 0 to 2^53 - 1', (t) => {
   const boundaries = Array.from({ length: 53 }, (_, bit) => [2 ** bit - 1, 2 ** bit, 2 ** bit + 1]).flat();

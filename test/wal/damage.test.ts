@@ -4,7 +4,7 @@ import { readFileSync, truncateSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
 import type { LogEngine, LogRecord, RecoveryReport } from '../../src/ts/wal/engine.js';
-import fc from 'fast-check';
+import { fc } from '../support/seeded.js';
 import { IS_FULL } from '../support/tiers.js';
 import { crc32cBitwise } from './checksum.js';
 import {

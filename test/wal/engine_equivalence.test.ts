@@ -11,7 +11,7 @@ import type { LogEngine, LogRecord } from '../../src/ts/wal/engine.js';
 import { segmentOfName, segmentSeed } from '../../src/ts/wal/format/format.js';
 import { MARKS_NAME, readMarks } from '../../src/ts/wal/format/marks.js';
 import { scanSegment } from '../../src/ts/wal/format/segment_scan.js';
-import fc from 'fast-check';
+import { fc } from '../support/seeded.js';
 import { IS_FULL } from '../support/tiers.js';
 import {
   append,

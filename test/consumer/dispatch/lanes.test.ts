@@ -9,7 +9,7 @@ import { countSurvivors } from '../../support/collector.js';
 import { gate } from '../../support/consumers.js';
 import { deploy } from '../../support/deployment.js';
 import { queueItem } from '../../support/items.js';
-import fc from 'fast-check';
+import { fc } from '../../support/seeded.js';
 
 /** Adds a task to the lanes, and resolves when it has finished. */
 function run(lanes: Lanes, lane_keys: readonly LaneKey[], work: () => Promise<void>): Promise<void> {

@@ -2,7 +2,7 @@
 import test from 'ava';
 import { Window } from '../../../src/ts/consumer/fetch/window.js';
 import { queueItem } from '../../support/items.js';
-import fc from 'fast-check';
+import { fc } from '../../support/seeded.js';
 
 const WIDE = { items_max: 1_000, bytes_max: 1_000_000 };
 const ALL = 1_000_000n;

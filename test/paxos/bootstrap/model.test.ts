@@ -3,7 +3,7 @@
  * faults. An incarnation is one lifetime of a replica's data.
  */
 import test from 'ava';
-import fc from 'fast-check';
+import { fc } from '../../support/seeded.js';
 import { IS_FULL } from '../../support/tiers.js';
 import { type Fault, Model } from './model.js';
 

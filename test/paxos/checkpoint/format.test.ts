@@ -14,7 +14,7 @@ import {
   sameCheckpoint,
   shadowGroupOf,
 } from '../../../src/ts/paxos/checkpoint/format.js';
-import fc from 'fast-check';
+import { fc } from '../../support/seeded.js';
 
 const RECORD: CheckpointRecord = {
   instance: 2 ** 40 + 5,

@@ -7,7 +7,7 @@ import { NO_BALLOT } from '../../../src/ts/paxos/core/ballot.js';
 import { MEMBERS_DELAY, Members } from '../../../src/ts/paxos/core/members.js';
 import type { Member } from '../../../src/ts/paxos/core/members_codec.js';
 import { commandsOf, isAcceptable, membershipOf, membersValue } from '../../../src/ts/paxos/core/value.js';
-import fc from 'fast-check';
+import { fc } from '../../support/seeded.js';
 import { configurationOf, memberOf, valueAt } from './probe.js';
 
 const voters = (...ids: readonly number[]): Member[] => ids.map((id) => ({ ...memberOf(id), role: 'voter' }));

@@ -9,7 +9,7 @@ import {
   encodeSnapshotMessage,
   type SnapshotMessage,
 } from '../../../src/ts/paxos/state_transfer/messages.js';
-import fc from 'fast-check';
+import { fc } from '../../support/seeded.js';
 
 const u53 = fc.maxSafeNat();
 const u32 = fc.nat(2 ** 32 - 1);

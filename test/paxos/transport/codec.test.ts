@@ -9,7 +9,7 @@ import {
   type GroupMessage,
   type PeerMessage,
 } from '../../../src/ts/paxos/transport/codec.js';
-import fc from 'fast-check';
+import { fc } from '../../support/seeded.js';
 
 const number = fc.nat({ max: Number.MAX_SAFE_INTEGER });
 const ballot = number.map(ballotFrom);

@@ -1,6 +1,6 @@
 import test from 'ava';
 import { FRAME_BYTES_MAX, FrameReader, frameHead } from '../../../src/ts/paxos/transport/frames.js';
-import fc from 'fast-check';
+import { fc } from '../../support/seeded.js';
 
 function framed(...parts: Uint8Array[]): Buffer {
   return Buffer.concat([frameHead(parts), ...parts]);

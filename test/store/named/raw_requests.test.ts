@@ -10,7 +10,7 @@ import { RetCode, retCodeName, TransportResult } from '../../../src/ts/protocol/
 import type { RpcReply } from '../../../src/ts/rpc/client/call.js';
 import { RpcClient } from '../../../src/ts/rpc/client/client.js';
 import { SEND_BODY_BYTES_MAX } from '../../../src/ts/store/named/service.js';
-import fc from 'fast-check';
+import { fc } from '../../support/seeded.js';
 import { IS_FULL } from '../../support/tiers.js';
 import { TEST_TIMEOUT_MS, until } from '../../support/waiting.js';
 import { addBody, TOPIC_ID, testItem } from '../requests.js';

@@ -1,6 +1,6 @@
 import test from 'ava';
 import { extendDigest, RunningDigest } from '../../../src/ts/store/shared/digest.js';
-import fc from 'fast-check';
+import { fc } from '../../support/seeded.js';
 
 test('extendDigest matches RunningDigest.add, including for cursors above 32 bits', (t) => {
   const uint32 = fc.integer({ min: 0, max: 2 ** 32 - 1 });

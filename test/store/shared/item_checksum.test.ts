@@ -9,7 +9,7 @@ import { WalkedItems } from '../../../src/ts/store/numbered/reconciliation/walke
 import { frameItems } from '../../../src/ts/store/numbered/reply.js';
 import { RunningDigest } from '../../../src/ts/store/shared/digest.js';
 import { itemChecksum, viewOf } from '../../../src/ts/store/shared/item_checksum.js';
-import fc from 'fast-check';
+import { fc } from '../../support/seeded.js';
 import { windowOf } from '../numbered/queue/item_window.js';
 import { testItem } from '../requests.js';
 

@@ -4,7 +4,7 @@
  */
 import test from 'ava';
 import { OpenSequences } from '../../../src/ts/store/shared/open_sequences.js';
-import fc from 'fast-check';
+import { fc } from '../../support/seeded.js';
 
 const HIGHEST = 60;
 

@@ -6,7 +6,7 @@
 import test from 'ava';
 import type { SequenceRun } from '../../../src/ts/protocol/add_sequences.js';
 import { GroupSequences, SEQUENCE_LIMITS } from '../../../src/ts/store/shared/producer_sequences.js';
-import fc from 'fast-check';
+import { fc } from '../../support/seeded.js';
 
 /** Groups sequence numbers into as few runs as possible, as a producer does. */
 function runsOf(sequences: readonly number[]): SequenceRun[] {

@@ -29,7 +29,7 @@ import { decodeSections, encodeSections } from '../../../src/ts/store/shared/sec
 import { encodeAdd, encodeCursors, encodeRelease } from '../../../src/ts/store/state/command.js';
 import { decodeRetention, decodeSnapshot } from '../../../src/ts/store/state/snapshot.js';
 import { StoreStateMachine } from '../../../src/ts/store/state/state_machine.js';
-import fc from 'fast-check';
+import { fc } from '../../support/seeded.js';
 import { IS_FULL } from '../../support/tiers.js';
 import { entriesAfter } from '../index_entries.js';
 import { addBody, STORE_ID, TOPIC_ID, testItem } from '../requests.js';

@@ -2,7 +2,7 @@ import { crc32 as zlibCrc32 } from 'node:zlib';
 import test from 'ava';
 import { crc32 } from '../../../src/ts/wal/format/checksum.js';
 import { nativeAvailable } from '../../../src/ts/wal/open.js';
-import fc from 'fast-check';
+import { fc } from '../../support/seeded.js';
 
 test("crc32 matches zlib's, in one call or continued", (t) => {
   const { available, reason } = nativeAvailable();

@@ -1,6 +1,6 @@
 import test from 'ava';
 import { crc32c, crc32cOfView, crc32cU32 } from '../../../src/ts/wal/format/crc32c.js';
-import fc from 'fast-check';
+import { fc } from '../../support/seeded.js';
 import { crc32cBitwise } from '../checksum.js';
 
 test('matches the standard check value and the vectors of RFC 3720', (t) => {

@@ -4,7 +4,7 @@
  * cases.
  */
 import test from 'ava';
-import fc from 'fast-check';
+import { fc } from '../../../support/seeded.js';
 import { IS_FULL } from '../../../support/tiers.js';
 import { NodeHttp, type ParseResult, parseWithReader, refusedPart } from './http_parsers.js';
 

@@ -9,7 +9,7 @@ import { type MessageRef, MessageSum } from '../../../../src/ts/store/named/leas
 import { MessageTable } from '../../../../src/ts/store/named/leases/message_table.js';
 import { CHUNK_REFS_MAX } from '../../../../src/ts/store/named/leases/ref_chunk.js';
 import { SectionReader, SectionWriter } from '../../../../src/ts/store/shared/sections.js';
-import fc from 'fast-check';
+import { fc } from '../../../support/seeded.js';
 import { IS_FULL } from '../../../support/tiers.js';
 
 const NEVER = Number.POSITIVE_INFINITY;

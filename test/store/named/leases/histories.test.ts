@@ -9,7 +9,7 @@ import { STATE_WEIGHTS } from '../../../../src/ts/store/named/leases/limits.js';
 import { REF_BYTES } from '../../../../src/ts/store/named/leases/message_ref.js';
 import { TableId } from '../../../../src/ts/store/named/leases/message_table.js';
 import { hasExpiredData, timeToNextTimer } from '../../../../src/ts/store/named/leases/tick.js';
-import fc from 'fast-check';
+import { fc } from '../../../support/seeded.js';
 import { IS_FULL } from '../../../support/tiers.js';
 import { type Leased, refusalOf, TestQueue } from './fixture.js';
 

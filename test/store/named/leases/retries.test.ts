@@ -4,7 +4,7 @@ import { DELAY_MS_MAX } from '../../../../src/ts/protocol/limits.js';
 import { DEFAULT_SETTINGS, toPatch } from '../../../../src/ts/protocol/queues/settings.js';
 import { RefChunk } from '../../../../src/ts/store/named/leases/ref_chunk.js';
 import { backoffMs } from '../../../../src/ts/store/named/leases/settle.js';
-import fc from 'fast-check';
+import { fc } from '../../../support/seeded.js';
 import { bodies, keyed, LEASE_MS, TestQueue } from './fixture.js';
 
 /** A queue with a dead letter for each text. */

@@ -10,7 +10,7 @@ import {
 import { nativeAvailable } from '../../../../src/ts/wal/open.js';
 import { capturedExchanges } from '../../../fixtures/wire.js';
 import { damaged, request_bytes } from '../../../protocol/arbitrary_adds.js';
-import fc from 'fast-check';
+import { fc } from '../../../support/seeded.js';
 import { addBody, TOPIC_ID, testItem } from '../../requests.js';
 
 const NATIVE_CHECKER = nativeAddChecker();

@@ -6,7 +6,7 @@ import { DueHeap } from '../../../../src/ts/store/shared/due_heap.js';
 import { CommandKind, decodeCommand, encodeRelease } from '../../../../src/ts/store/state/command.js';
 import { StoreStateMachine } from '../../../../src/ts/store/state/state_machine.js';
 import { countSurvivors } from '../../../support/collector.js';
-import fc from 'fast-check';
+import { fc } from '../../../support/seeded.js';
 import { addBody, testItem } from '../../requests.js';
 
 function qitem(text: string): Uint8Array {

@@ -4,7 +4,7 @@ import { decode, encode } from '../../../../src/ts/protocol/messages.js';
 import { type ReadRequest, type ReadResult, readQueue } from '../../../../src/ts/store/numbered/get/read_queue.js';
 import { QueueIndex } from '../../../../src/ts/store/numbered/queue/queue_index.js';
 import { CallbackWork } from '../../../support/callback_work.js';
-import fc from 'fast-check';
+import { fc } from '../../../support/seeded.js';
 import { testItem } from '../../requests.js';
 
 /** Builds a queue whose n-th Paxos value holds `sizes[n]` items. Each item's text contains its cursor. */

@@ -1,6 +1,6 @@
 import test from 'ava';
 import { QueueIndex } from '../../../../src/ts/store/numbered/queue/queue_index.js';
-import fc from 'fast-check';
+import { fc } from '../../../support/seeded.js';
 import { entriesAfter } from '../../index_entries.js';
 
 function filled(items: number): QueueIndex {

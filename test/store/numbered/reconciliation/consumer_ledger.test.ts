@@ -11,7 +11,7 @@ import {
 } from '../../../../src/ts/store/numbered/reconciliation/consumer_ledger.js';
 import { WalkedItems } from '../../../../src/ts/store/numbered/reconciliation/walked_items.js';
 import { type Digest, RunningDigest } from '../../../../src/ts/store/shared/digest.js';
-import fc from 'fast-check';
+import { fc } from '../../../support/seeded.js';
 
 /** A fake queue whose items have the cursors 3, 6, 9 and so on. */
 class Queue implements AppendDigests {
