@@ -43,6 +43,8 @@ export class ServeProcess {
   readonly data: string;
   /** The lines of standard output and standard error since the last start. */
   output: string[] = [];
+  /** The `phxqueue` program of the next start. Set it to run another release. */
+  program: string = PHXQUEUE;
   readonly #options: ServeClusterOptions;
   readonly #events = new EventEmitter().setMaxListeners(0);
   #args: readonly string[] = [];
@@ -73,7 +75,7 @@ export class ServeProcess {
     assert(this.#child === null, 'a node must stop before it starts again');
     const { args: shared = [], env } = this.#options;
     const inherited = Object.entries(process.env).filter(([name]) => !name.startsWith('PHXQUEUE_'));
-    const child = spawn(PHXQUEUE, ['serve', '--data', this.data, '--listen', this.listen, ...shared, ...args], {
+    const child = spawn(this.program, ['serve', '--data', this.data, '--listen', this.listen, ...shared, ...args], {
       env: { ...Object.fromEntries(inherited), ...env },
       stdio: ['ignore', 'pipe', 'pipe'],
     });

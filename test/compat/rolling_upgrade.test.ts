@@ -55,7 +55,7 @@ let release = '';
 
 test.before(async (t) => {
   t.timeout(TEST_TIMEOUT_MS);
-  if (IS_FULL) release = await releaseBuild();
+  if (IS_FULL) release = await releaseBuild('0.1.0');
 });
 
 async function addFiller(replicas: readonly Server[]): Promise<void> {

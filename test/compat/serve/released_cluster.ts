@@ -1,0 +1,170 @@
+/** Starts and reads the clusters of the fixtures of release 0.2.0. The generator and the tests share this code. */
+import { execFile } from 'node:child_process';
+import { createHash } from 'node:crypto';
+import { join } from 'node:path';
+import { promisify } from 'node:util';
+import { ServeCluster, type ServeProcess } from '../../../harness/serve_cluster.js';
+import { type RequestOptions, Transport } from '../../../src/ts/sdk/transport/transport.js';
+import { TEST_TIMEOUT_MS } from '../../support/waiting.js';
+import { CURRENT } from '../deployment.js';
+import type { Surroundings } from './preload.js';
+
+const FOLDER = join(CURRENT, 'test', 'fixtures', 'release_0_2_0');
+/** The files that release 0.2.0 wrote. */
+export const FILES = {
+  folders: join(FOLDER, 'serve_folders.json.gz'),
+  backup: join(FOLDER, 'serve.backup'),
+  contents: join(FOLDER, 'contents.json'),
+} as const;
+
+/** The generator's clock starts at this time. */
+export const WRITTEN_AT_MS = Date.parse('2026-01-01T00:00:00Z');
+/** The clock of a process that opens the fixtures starts at this time, before any lease, delay or window has ended. */
+export const OPENED_AT_MS = WRITTEN_AT_MS + 3_600_000;
+/** The fixtures hold each kind of state twice: in a checkpoint, and in the log after that checkpoint. */
+export const PLACES = ['checkpoint', 'log'] as const;
+/** The secret of the first admin key. */
+export const ADMIN_SECRET = secretOf('admin');
+
+const PEER_PORTS = [17401, 17402, 17403];
+const STATES = ['ready', 'in_flight', 'delayed', 'dead'];
+/** Fields that depend on the moment of the request. */
+const MOMENTARY = new Set(['oldest_ready_age_ms', 'workers']);
+
+/** A message as the HTTP API shows it. Only a received message has a receipt. */
+export interface Message {
+  readonly id: string;
+  readonly body?: string;
+  readonly receipt: string;
+}
+
+/** A send that a test repeats, and the ids that it got the first time. */
+export interface RecordedSend {
+  readonly queue: string;
+  readonly request: Record<string, unknown>;
+  readonly ids: string[];
+}
+
+/** What release 0.2.0 answered when it wrote the fixtures. */
+export interface Contents {
+  /** The result of `Api.everything` for the data folders. */
+  readonly folders: unknown;
+  /** The same after that release had restored the backup, which ends the leases. */
+  readonly restored: unknown;
+  readonly sends: RecordedSend[];
+  /** The receipt of the message in flight, by queue. */
+  readonly receipts: Record<string, string>;
+}
+
+/** The secret of the fixtures' API key with this name. */
+export function secretOf(name: string): string {
+  return createHash('sha256').update(`fixture key ${name}`).digest('hex');
+}
+
+/** Calls the HTTP API of some nodes with an API key. */
+export class Api {
+  readonly #urls: string[];
+  readonly #secret: string;
+
+  constructor(urls: string[], secret: string = ADMIN_SECRET) {
+    this.#urls = urls;
+    this.#secret = secret;
+  }
+
+  /** Makes a request to a path below `/v1/`, and repeats it until a node answers. */
+  async call<Reply>(method: string, path: string, body?: RequestOptions['body']): Promise<Reply> {
+    const transport = new Transport(this.#urls, { apiKey: this.#secret, timeoutMs: TEST_TIMEOUT_MS });
+    try {
+      return await transport.request<Reply>(method, `/v1/${path}`, { body, repeatable: true });
+    } finally {
+      transport.close();
+    }
+  }
+
+  /** Leases the messages that a group can receive, and waits if there are none. */
+  async receive(queue: string, group: string): Promise<Message[]> {
+    const request = { group, max: 100, wait_ms: 30_000 };
+    return (await this.call<{ messages: Message[] }>('POST', `queues/${queue}/receive`, request)).messages;
+  }
+
+  /** Reads the API keys, the queues with their settings and counts, and each group's messages in each state. */
+  async everything(): Promise<unknown> {
+    const { keys } = await this.call<{ keys: unknown }>('GET', 'keys');
+    const { queues } = await this.call<{ queues: { name: string; groups: { name: string }[] }[] }>('GET', 'queues');
+    const messages: Record<string, Message[]> = {};
+    for (const { name, groups } of queues) {
+      for (const group of groups) {
+        for (const state of STATES) {
+          messages[`${name} ${group.name} ${state}`] = await this.#list(name, group.name, state);
+        }
+      }
+    }
+    const text = JSON.stringify({ keys, queues, messages }, (name, value) => (MOMENTARY.has(name) ? undefined : value));
+    return JSON.parse(text);
+  }
+
+  async #list(queue: string, group: string, state: string): Promise<Message[]> {
+    const messages: Message[] = [];
+    const query = new URLSearchParams({ group, state });
+    for (;;) {
+      const path = `queues/${queue}/messages?${query}`;
+      const page = await this.call<{ messages: Message[]; next: string | null }>('GET', path);
+      messages.push(...page.messages);
+      if (page.next === null) return messages;
+      query.set('after', page.next);
+    }
+  }
+}
+
+/** Nodes with the recorded addresses and a shifted clock. */
+export class FixtureCluster {
+  readonly cluster: ServeCluster;
+  readonly api: Api;
+  readonly #env: Record<string, string>;
+
+  private constructor(cluster: ServeCluster, env: Record<string, string>) {
+    this.cluster = cluster;
+    this.api = new Api(cluster.urls);
+    this.#env = env;
+  }
+
+  /** Prepares nodes that run `program`, without starting them. `modules` are further files of this folder to preload. */
+  static async create(program: string, nodes: number, now_ms: number, modules: string[] = []): Promise<FixtureCluster> {
+    const imports = ['preload.js', ...modules].map((name) => `--import=${new URL(name, import.meta.url)}`);
+    const env: Record<string, string> = { NODE_OPTIONS: imports.join(' ') };
+    const cluster = await ServeCluster.start({ nodes: 0, env });
+    const ports: Record<string, number> = {};
+    for (const recorded of PEER_PORTS.slice(0, nodes)) {
+      const node = await cluster.newNode();
+      node.program = program;
+      ports[recorded] = Number(node.address.split(':')[1]);
+    }
+    const surroundings: Surroundings = { clock_shift_ms: now_ms - Date.now(), ports };
+    env['FIXTURE_SURROUNDINGS'] = JSON.stringify(surroundings);
+    return new FixtureCluster(cluster, env);
+  }
+
+  /** Starts the nodes, and waits until they are ready. With `admin_secret`, a new cluster turns API keys on. */
+  async start(admin_secret?: string): Promise<void> {
+    const { nodes } = this.cluster;
+    const peers = PEER_PORTS.map((port) => `127.0.0.1:${port}`);
+    const peerFlags = ({ address }: ServeProcess, index: number): string[] =>
+      nodes.length === 1
+        ? []
+        : [`--peers=${peers}`, `--self=${peers[index]}`, `--peer-listen=${address}`, '--insecure'];
+    const key_flags = admin_secret === undefined ? [] : ['--require-keys'];
+    if (admin_secret !== undefined) this.#env['PHXQUEUE_ADMIN_KEY'] = admin_secret;
+    await Promise.all(nodes.map((node, index) => node.start([...peerFlags(node, index), ...key_flags]).ready()));
+  }
+
+  /** Runs a command of the nodes' program with the admin key. Rejects if it fails. */
+  async run(...args: string[]): Promise<void> {
+    const env = { ...process.env, ...this.#env, PHXQUEUE_URL: this.cluster.url, PHXQUEUE_API_KEY: ADMIN_SECRET };
+    await promisify(execFile)(this.cluster.node(0).program, args, { env });
+  }
+
+  /** Restores the fixtures' backup into the first node's folder. */
+  restore(): Promise<void> {
+    return this.run('backup', 'restore', FILES.backup, '--data', this.cluster.node(0).data);
+  }
+}
