@@ -1,4 +1,5 @@
-// Builds the native log engine (crates/wal) into native/, unless the addon there is up to date.
+// Builds the native log engine (crates/wal) into native/, unless the addon there is up to date. It uses cargo
+// alone, so that `npm start` need not install @napi-rs/cli. `npm pack` builds the addon with build_napi.mjs.
 import { spawnSync } from 'node:child_process';
 import { createHash } from 'node:crypto';
 import { copyFileSync, mkdirSync, readdirSync, readFileSync, renameSync, statSync, writeFileSync } from 'node:fs';
@@ -56,13 +57,12 @@ function compile(stamp, log) {
   const files = messages.findLast(({ target }) => target?.kind.includes('cdylib'))?.filenames ?? [];
   const library = files.find((file) => /\.(?:so|dylib|dll)$/.test(file));
   if (library === undefined) return 'cargo built no shared library';
-  install(library);
-  writeFileSync(join(native, STAMP), stamp);
+  installAddon(library, stamp);
   return null;
 }
 
 /** Hashes the sources, the compiler and the platform. */
-function sourceStamp() {
+export function sourceStamp() {
   const hash = createHash('sha256');
   hash.update(`${process.platform} ${process.arch} ${run('rustc', ['--version']).stdout ?? ''}`);
   for (const source of SOURCES) {
@@ -81,8 +81,11 @@ function builtStamp() {
   }
 }
 
-/** Replaces the addon by renaming, so that a running process keeps its mapping of the old one. */
-function install(library) {
+/**
+ * Copies a compiled library into native/, with the `sourceStamp` of its sources. It replaces the addon by renaming, so
+ * that a running process keeps its mapping of the old one.
+ */
+export function installAddon(library, stamp) {
   const name = `phxqueue-wal.${process.platform}-${process.arch}.node`;
   mkdirSync(native, { recursive: true });
   copyFileSync(library, join(native, `${name}.new`));
@@ -90,6 +93,7 @@ function install(library) {
   writeFileSync(join(native, 'index.js'), LOADER);
   // The package is ESM; the loader is CommonJS.
   writeFileSync(join(native, 'package.json'), '{ "type": "commonjs" }\n');
+  writeFileSync(join(native, STAMP), stamp);
 }
 
 function firstError(output) {

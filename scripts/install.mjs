@@ -26,12 +26,13 @@ const BUILD_PACKAGES = [
 
 /**
  * Checks the version of Node, then runs `npm ci` in `root` where needed. Exits with a message if either fails. With
- * `tests` false, the packages that only tests need may be missing afterwards.
+ * `tests` false, the packages that only tests need may be missing afterwards, except those named in `extra`.
  */
-export function install(root, { tests = true } = {}) {
+export function install(root, { tests = true, extra = [] } = {}) {
   checkNode();
   const manifest = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8'));
-  const tools = Object.entries(manifest.devDependencies).filter(([name]) => tests || BUILD_PACKAGES.includes(name));
+  const needed = [...BUILD_PACKAGES, ...extra];
+  const tools = Object.entries(manifest.devDependencies).filter(([name]) => tests || needed.includes(name));
   const modules = join(root, 'node_modules');
   // npm writes this file last, so it exists only after a complete installation.
   const installed = statSync(join(modules, '.package-lock.json'), { throwIfNoEntry: false });

@@ -1,102 +1,22 @@
 /**
- * Declares the interface of the Rust addon (crates/wal/src/node.rs) and loads it. The addon's errors carry their code
- * at the start of the message: `LOG_LOCKED: ...`.
+ * Loads the Rust addon (crates/wal/src/node.rs), whose interface generated/addon.ts declares. The addon's errors carry
+ * their code at the start of the message: `LOG_LOCKED: ...`.
  */
 
 import { createRequire } from 'node:module';
 import { errorMessage, PhxError } from '../errors.js';
-
-/** The addon's form of `LogOptions`. */
-interface NativeOptions {
-  readonly folder: string;
-  readonly identity: Uint8Array;
-  readonly segmentBytes: number;
-  readonly sync: boolean;
-  readonly retiredMax: number;
-}
-
-interface NativeCorruptRecord {
-  readonly segment: number;
-  readonly offset: number;
-  readonly group?: number;
-  readonly instance?: number;
-}
-
-/** The addon's form of `RecoveryReport`. */
-interface NativeRecovery {
-  readonly segments: number;
-  readonly records: number;
-  readonly bytes: number;
-  readonly tornBytes: number;
-  readonly corrupt: readonly NativeCorruptRecord[];
-  readonly damagedMarks: number;
-  readonly elapsedMs: number;
-}
-
-/** The part of `LogStats` that the addon counts. */
-interface NativeStats {
-  readonly segments: number;
-  readonly diskBytes: number;
-  readonly liveBytes: number;
-  readonly rewrittenBytes: number;
-  readonly writtenBytes: number;
-  readonly syncs: number;
-  readonly indexBytes: number;
-}
+import type * as Addon from './generated/addon.js';
 
 /** Entries packed into one buffer; `places` holds instance, start and length of each body. */
-export interface NativeEntries {
-  readonly bytes: Uint8Array;
-  readonly places: Float64Array;
-}
+export type NativeEntries = Addon.NativeEntries;
 
-/** An open log in the addon. Only the methods that return a promise wait for the disk. */
-export interface NativeLog {
-  recovery(): NativeRecovery;
-  /** The current value. Later changes are reported through the `NativeCommitted` callback. */
-  lowOnSpace(): boolean;
-  groups(): number[];
-  /** The first and last instance, or an empty array. */
-  bounds(group: number): number[];
-  has(group: number, instance: number): boolean;
-  state(group: number, slot: number): Uint8Array | null;
-  /**
-   * Copies one append into the write queue, or throws if it is refused. `AppendBuffer` builds the arguments; `keys`
-   * holds four numbers per record.
-   */
-  append(keys: Float64Array, records: number, small: Uint8Array, parts: readonly Uint8Array[]): void;
-  /** Like `append`, for several appends that the caller has already validated and accepted. */
-  appendAccepted(keys: Float64Array, records: number, small: Uint8Array, parts: readonly Uint8Array[]): void;
-  /** Keeps the process alive until `rest` is called. */
-  hold(): void;
-  rest(): void;
-  /**
-   * Returns the bytes synchronously if the range is short and cached. `places` then receives the number of entries,
-   * followed by the instance, start and length of each. Otherwise returns a promise.
-   */
-  readRange(
-    group: number,
-    from: number,
-    through: number,
-    bytesMax: number,
-    places: Float64Array,
-  ): Uint8Array | Promise<NativeEntries>;
-  /** Like `readRange`, for a part of one entry's body. */
-  readPart(
-    group: number,
-    instance: number,
-    offset: number,
-    bytes: number,
-    places: Float64Array,
-  ): Uint8Array | Promise<NativeEntries>;
-  tailBytes(): number;
-  truncate(group: number, before: number): void;
-  /** Requests a notification when the log is idle. It arrives through `NativeCommitted`, in order with the commits. */
-  settle(): void;
-  stats(): NativeStats;
-  /** Writes the pending appends and the marks file, and unlocks the folder. */
-  close(): Promise<void>;
-}
+/**
+ * An open log in the addon. Only the methods that return a promise wait for the disk.
+ *
+ * `readRange` and `readPart` return the bytes synchronously if they are few and cached. Their `places` argument then
+ * receives the number of entries, followed by the instance, start and length of each. Otherwise they return a promise.
+ */
+export type NativeLog = Addon.NativeLog;
 
 /**
  * Called by the addon after each commit, with the number of completed appends, the number of answered `settle` calls,
@@ -110,27 +30,7 @@ export type NativeCommitted = (
 ) => void;
 
 /** The exports of the addon. */
-export interface NativeBinding {
-  /** Must equal this file's BINDING_VERSION. The addon in native/ may have been built from other sources. */
-  readonly BINDING_VERSION: number;
-  openLog(options: NativeOptions, committed: NativeCommitted): Promise<NativeLog>;
-  /**
-   * Scans an Add request (crates/wal/src/node_add.rs). Returns the offset at which the envelope is malformed, or -1.
-   * `result` receives: topic, store, queue, number of items, their total bytes, number of items of another topic,
-   * offset of a malformed item or -1, and the two 32-bit halves of the bit mask of the consumer groups that every item
-   * is addressed to.
-   */
-  scanAddRequestBody(body: Uint8Array, ownTopicId: number, result: Int32Array): number;
-  /** zlib's CRC-32, continuing from the checksum `before`. */
-  crc32(bytes: Uint8Array, before: number): number;
-  /**
-   * Returns free heap pages to the OS. It runs on another thread for about 0.1 ms per MiB, and blocks allocations
-   * meanwhile.
-   */
-  giveMemoryBack(): Promise<void>;
-  /** Starts an incremental, concurrent garbage collection of the whole V8 heap. */
-  beginCollection(): void;
-}
+export type NativeBinding = typeof Addon;
 
 /** Increment it here and in crates/wal/src/node.rs whenever the interface changes. */
 const BINDING_VERSION = 9;
