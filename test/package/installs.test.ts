@@ -86,6 +86,6 @@ installTest('a fresh clone starts, builds only once, and packs a tarball that wo
 
 installTest('an install from a git URL builds a working server', async (t) => {
   const project = newProject(t, 'git');
-  await npm(project, 'install', '--no-audit', `git+file://${resolve('.')}`);
+  await npm(project, 'install', '--no-audit', '--allow-git=root', `git+file://${resolve('.')}`);
   t.is(portableLines(await npxServe(t, project)), PORTABLE_LINES);
 });
