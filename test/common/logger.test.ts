@@ -66,6 +66,6 @@ test('the log of serve escapes them too, and its JSON keeps the value', (t) => {
   t.is(JSON.parse(lines[1] ?? '').key, HOSTILE);
 });
 
-test('printableLines keeps line ends and tabs, but no lone carriage return', (t) => {
+test('printableLines keeps line ends and tabs, but no single carriage return', (t) => {
   t.is(printableLines(`a\r\n\tb\n\r${HOSTILE}`), `a\r\n\tb\n\\r${ESCAPED}`);
 });

@@ -1,6 +1,6 @@
 /**
  * The rules for a `ChangeStamp`, which each attempt of an administrative change carries. Its id lets a store recognise
- * a repetition, and its times let every receiver discard an attempt that nobody waits for any more.
+ * a repetition, and its times let every receiver discard an attempt that no caller waits for any more.
  */
 import type { ChangeStamp } from '../messages.js';
 import { QueueError } from './errors.js';

@@ -16,6 +16,12 @@ export interface SendState {
   readonly state_bytes: number;
 }
 
+/** The kind of a send: an application's messages, forwarded dead letters, or copies of a pub's items. */
+function kindOf({ source, copied_through }: SendCommand): 'client' | 'dead_letter' | 'pub_copy' {
+  if (copied_through !== 0) return 'pub_copy';
+  return source === '' ? 'client' : 'dead_letter';
+}
+
 /** Applies a send. Throws QueueError if it stores nothing. */
 export function appendMessages(
   state: SendState,
@@ -23,7 +29,7 @@ export function appendMessages(
   send: SendCommand,
   now: CommandContext,
 ): SendResponse {
-  const { messages, copied_through } = send;
+  const { messages } = send;
   const { wall_ms } = now;
   const { dedup, settings } = partition;
   dedup.expire(wall_ms - settings.dedup_window_ms, 2 * messages.length);
@@ -31,11 +37,11 @@ export function appendMessages(
   // Messages that are already due must not be overtaken by later ones with the same due time.
   partition.releaseDue(wall_ms);
   // A copy of a pub's item has the item's cursor as its id.
-  const idOf = ({ sequence }: SentMessage): number | undefined => (copied_through === 0 ? undefined : sequence);
+  const is_copy = kindOf(send) === 'pub_copy';
   const ids: number[] = [];
   for (const [index, message] of messages.entries()) {
     const original = originals[index];
-    if (original === undefined) ids.push(store(partition, message, idOf(message), now));
+    if (original === undefined) ids.push(store(partition, message, is_copy ? message.sequence : undefined, now));
     else ids.push(typeof original === 'number' ? original : (ids[original.index] ?? 0));
   }
   recordSequences(state, partition, send, ids, wall_ms);
@@ -76,7 +82,7 @@ function recordSequences(
       send.attempt && partition.queue.queue_uid,
     );
   }
-  if (source !== '') {
+  if (kindOf(send) === 'dead_letter') {
     partition.sources.set(source, Math.max(partition.sources.get(source) ?? 0, messages.at(-1)?.sequence ?? 0));
   }
   partition.copied_through = Math.max(partition.copied_through, copied_through);
@@ -109,10 +115,11 @@ export function checkSend(
   wall_ms: number,
 ): (Original | undefined)[] {
   const { dedup, settings, queue } = partition;
+  const kind = kindOf(send);
   const producer = send.producer_id === 0n ? null : producerOf(send);
   const cursorOf = producer === null ? null : state.sequences.lookup(partition.queue_id, producer);
   // Copied items and forwarded dead letters arrive in ascending order, so one number identifies all duplicates.
-  const stored_through = send.copied_through === 0 ? partition.sources.get(send.source) : partition.copied_through;
+  const stored_through = kind === 'pub_copy' ? partition.copied_through : partition.sources.get(send.source);
   const new_digests = new Map<string, Original>();
   let new_bytes = 0;
   const originals = send.messages.map(({ record, sequence, dedup_digest }, index) => {
@@ -136,7 +143,7 @@ export function checkSend(
   if (producer !== null) checkRemembered(state.sequences, partition, producer, send, wall_ms);
   const share = settings.max_bytes / settings.partitions;
   // A dead letter that could never fit would block all later ones, so it needs only a partition that is not full.
-  const is_oversized_dead_letter = send.source !== '' && send.messages.length === 1 && new_bytes > share;
+  const is_oversized_dead_letter = kind === 'dead_letter' && send.messages.length === 1 && new_bytes > share;
   if (settings.max_bytes > 0 && partition.unconsumed_bytes + (is_oversized_dead_letter ? 1 : new_bytes) > share) {
     const remedy = 'consume or purge messages, or raise max_bytes';
     throw new QueueError(
@@ -149,7 +156,7 @@ export function checkSend(
     throw new QueueError('dedup_table_full', `${problem}: wait, or shorten dedup_window_ms`);
   }
   // Forwarding a dead letter frees at least as much state as it adds, so it may continue when sends are refused.
-  if (state.state_bytes >= (send.source === '' ? SEND_STATE_BYTES_MAX : STATE_BYTES_MAX)) {
+  if (state.state_bytes >= (kind === 'dead_letter' ? STATE_BYTES_MAX : SEND_STATE_BYTES_MAX)) {
     const problem = `the Paxos group of queue "${queue.name}" holds the maximum number of messages`;
     throw new QueueError('store_full', `${problem}: consume messages, or drop dead letters`);
   }
