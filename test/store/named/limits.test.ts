@@ -1,4 +1,4 @@
-/** The tests are serial, because they check that a refused request proposes nothing. */
+/** The tests are serial, because they count the proposals of a refused request. */
 import test from 'ava';
 import { DELAY_MS_MAX } from '../../../src/ts/protocol/limits.js';
 import type { QueueErrorReason } from '../../../src/ts/protocol/queues/errors.js';
@@ -115,13 +115,36 @@ const REFUSALS: Partial<Record<QueueErrorReason, Cases>> = {
   },
 };
 
+/** The catalog's rules refuse these. The refusal is recorded, so that a late copy of the request cannot succeed. */
+const RECORDED = new Set([
+  'a missing dead_letter_queue',
+  'a pub as dead_letter_queue',
+  'a queue as its own dead_letter_queue',
+  'a cycle of dead letters',
+  'a queue with 33 groups',
+  'a 33rd group',
+  'an update of an unknown queue',
+  'a group of an unknown queue',
+  'a pause of an unknown group',
+  'a queue with other settings',
+  'a deletion of a dead_letter_queue',
+  'an update of a pub',
+  'a deletion of a pub',
+  'a lease group with the name of a cursor group',
+]);
+
 for (const [reason, cases] of Object.entries(REFUSALS)) {
   for (const [title, run] of Object.entries(cases)) {
-    test.serial(`refuses ${title} with ${reason}, and proposes nothing`, async (t) => {
-      const before = await store.proposals();
-      await assertRefused(t, run(store.client), reason as QueueErrorReason);
-      t.is(await store.proposals(), before);
-    });
+    const records = RECORDED.has(title) ? 1 : 0;
+    test.serial(
+      `refuses ${title} with ${reason}, and proposes ${records === 0 ? 'nothing' : 'only its record'}`,
+      async (t) => {
+        const [queues, before] = [await store.client.catalog.listQueues(), await store.proposals()];
+        await assertRefused(t, run(store.client), reason as QueueErrorReason);
+        t.is(await store.proposals(), before + records);
+        t.deepEqual(await store.client.catalog.listQueues(), queues);
+      },
+    );
   }
 }
 
