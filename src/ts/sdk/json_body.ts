@@ -4,7 +4,10 @@ import { warnOnce } from './errors.js';
 
 /** What JSON makes of the values that it cannot represent. A text without these needs no further check. */
 const TRACES_OF_LOSS = /\{\}|null/;
-/** A body may contain other such values, for example an Error beside its data, because release 0.2.0 accepted them. */
+/**
+ * The types that are refused anywhere in a body. Other nested values that JSON stores as `{}`, such as an Error, get
+ * a warning instead, because release 0.2.0 accepted them.
+ */
 const CONTAINERS = ['Promise', 'Set', 'Map', 'ArrayBuffer'];
 
 /** Returns the JSON text of a body. Throws a TypeError that names the part that JSON cannot represent. */
