@@ -66,6 +66,13 @@ function defaultOf({ type, repeated, resolvedType, options }) {
   return options?.default === undefined ? (zeros[type] ?? '0') : JSON.stringify(options.default);
 }
 
+/** Returns the source of the value that a field does not write, if it has one. proto/queues.proto states the rule. */
+export function omittedValueOf(field) {
+  const { id, type, repeated, resolvedType, fullName } = field;
+  const is_scalar = !repeated && !resolvedType && type !== 'bytes';
+  return is_scalar && id >= 30 && id <= 99 && fullName.startsWith('.phxqueue.queues.') ? defaultOf(field) : undefined;
+}
+
 function sizeSource({ name, fieldsArray: fields }) {
   const lines = eachValue(fields, (field, tag) => {
     const size =
@@ -97,11 +104,14 @@ function contentSize({ type, resolvedType }) {
 function eachValue(fields, statementOf) {
   const lines = fields
     .toSorted((one, other) => one.id - other.id)
-    .map(({ id, name, type, repeated, resolvedType, options }) => {
+    .map((each) => {
+      const { id, name, type, repeated, resolvedType, options } = each;
       const is_packed = repeated && options?.packed === true;
       const tag = id * 8 + (resolvedType || is_packed ? LENGTH_DELIMITED : protobuf.types.basic[type]);
       const statement = statementOf({ type, resolvedType, is_packed }, tag);
-      const [field, has_values] = [`message.${name}`, is_packed ? ` && message.${name}.length > 0` : ''];
+      const field = `message.${name}`;
+      const omitted = omittedValueOf(each);
+      const has_values = is_packed ? ` && ${field}.length > 0` : omitted ? ` && ${field} !== ${omitted}` : '';
       const body =
         repeated && !is_packed
           ? `for (const value of ${field}) { ${statement} }`

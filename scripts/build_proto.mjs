@@ -10,7 +10,7 @@ import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 import protobuf from 'protobufjs';
 import pbjs from 'protobufjs-cli/pbjs.js';
-import { codecsSource } from './build_codecs.mjs';
+import { codecsSource, omittedValueOf } from './build_codecs.mjs';
 
 const root = fileURLToPath(new URL('..', import.meta.url));
 const proto_folder = join(root, 'proto');
@@ -139,7 +139,10 @@ export type MessageName = keyof Messages;
 function schemasSource(messages) {
   const packages = new Set(messages.map(({ fullName }) => fullName.split('.')[1]));
   const entries = messages.map(({ name, fullName, fieldsArray }) => {
-    const fields = fieldsArray.map((field) => `['${field.name}', ${describeField(field).kind}]`);
+    const fields = fieldsArray.map(
+      (field) =>
+        `[${[`'${field.name}'`, describeField(field).kind, omittedValueOf(field)].filter(Boolean).join(', ')}]`,
+    );
     return `  ${name}: { codec: ${fullName.slice(1)}, fields: [${fields.join(', ')}] },\n`;
   });
   return `${HEADER}
@@ -152,7 +155,7 @@ type FieldKind = 'same' | 'u64' | 'i64' | { readonly one: MessageName } | { read
 
 interface MessageSchema {
   readonly codec: { encode(message: object): { finish(): Uint8Array }; decode(reader: protobuf.Reader): object };
-  readonly fields: readonly (readonly [name: string, kind: FieldKind])[];
+  readonly fields: readonly (readonly [name: string, kind: FieldKind, omitted?: unknown])[];
 }
 
 /** The protobufjs codec and the fields of each message. */

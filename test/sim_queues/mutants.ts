@@ -48,9 +48,11 @@ export const MUTANTS: readonly Mutant[] = [
     violation: /two leases of a key:/,
     seeds: { sim_queues: 2 },
     changes: [
-      { file: 'store/named/leases/grant.js', from: '?? command.per_key)', to: '?? 0)' },
-      // Without this, a single receive would exceed a `per_key` of 1, which breaks another rule.
-      { file: 'store/named/leases/grant.js', from: 'if (command.per_key > 1)', to: '' },
+      {
+        file: 'store/named/leases/lanes/lane_group.js',
+        from: 'if (!this.unsettled.setSuccessor(key_hash, next) && next !== 0)',
+        to: 'if (next !== 0)',
+      },
     ],
   },
   {
@@ -59,10 +61,11 @@ export const MUTANTS: readonly Mutant[] = [
     seeds: { sim_queues: 4 },
     changes: [
       {
-        file: 'store/named/leases/grant.js',
-        from: 'state === DeliveryState.WAITING &&',
-        to: `state === DeliveryState.WAITING && previous?.state === DeliveryState.BACKOFF ||
-          state === DeliveryState.WAITING &&`,
+        file: 'store/named/leases/lanes/lane_group.js',
+        from: "if (to === 'ready')",
+        to: `const successor = to === 'backoff' ? this.unsettled.successorOf(delivery.ref.key_hash) : 0;
+          if (successor !== 0) this.unblocked(successor);
+          if (to === 'ready')`,
       },
     ],
   },
@@ -73,8 +76,8 @@ export const MUTANTS: readonly Mutant[] = [
     changes: [
       {
         file: 'store/named/leases/settle.js',
-        from: 'return acknowledge(group, delivery);',
-        to: 'return delivery.state !== DeliveryState.IN_FLIGHT || acknowledge(group, delivery);',
+        from: 'return acknowledge(group, delivery,',
+        to: 'return delivery.state !== DeliveryState.IN_FLIGHT || acknowledge(group, delivery,',
       },
     ],
   },
@@ -121,8 +124,8 @@ export const MUTANTS: readonly Mutant[] = [
     changes: [
       {
         file: 'store/named/leases/unsettled.js',
-        from: 'delivery.first_received_ms = reader.u64();',
-        to: 'reader.u64();',
+        from: 'for (const row of this.#rows.decode(reader))',
+        to: 'for (const row of this.#rows.decode(reader)) if ((new Delivery(this.#rows, row).first_received_ms = 0) === 0)',
       },
     ],
   },

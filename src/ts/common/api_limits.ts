@@ -9,7 +9,11 @@ export const PARTITIONS_MAX = 64;
 export const GROUPS_MAX = 32;
 /** Maximum length of the name of a queue or a group. */
 export const NAME_LENGTH_MAX = 80;
-/** Maximum size of a key, a `dedup_id` or a request id. */
+/** The highest priority of a message. The lowest is 0. */
+export const PRIORITY_MAX = 9;
+/** The priority of a message that names none. */
+export const DEFAULT_PRIORITY = 4;
+/** Maximum size of a key, a tenant, a `dedup_id` or a request id. */
 export const KEY_BYTES_MAX = 256;
 /** Maximum size of the body of a message. */
 export const BODY_BYTES_MAX = MIB;

@@ -64,7 +64,10 @@ export function decode<Name extends MessageName>(name: Name, bytes: Uint8Array):
   }
 }
 
-/** Encodes exactly the fields that are not undefined, including zeros, in the order of their field numbers. */
+/**
+ * Encodes the fields that are not undefined, in the order of their field numbers. That includes zeros, except in the
+ * fields that proto/queues.proto exempts.
+ */
 export function encode<Name extends MessageName>(name: Name, message: Init<Messages[Name]>): Uint8Array {
   const codec = BATCH_CODEC_OF.get(name);
   if (codec === undefined) return SCHEMAS[name].codec.encode(toGenerated(name, message as object)).finish();
@@ -108,9 +111,9 @@ function fromGenerated(name: MessageName, message: object): Record<string, unkno
 function toGenerated(name: MessageName, message: object): object {
   const source = message as Record<string, unknown>;
   const target: Record<string, unknown> = {};
-  for (const [field, kind] of SCHEMAS[name].fields) {
+  for (const [field, kind, omitted] of SCHEMAS[name].fields) {
     const value = source[field];
-    if (value === undefined) continue;
+    if (value === undefined || value === omitted) continue;
     if (kind === 'same' || kind === 'i64') target[field] = value;
     else if (kind === 'u64') target[field] = toLong(value as bigint);
     else if ('one' in kind) target[field] = toGenerated(kind.one, value as object);

@@ -7,6 +7,7 @@ import {
   HEADER_OVERHEAD_BYTES,
   HEADERS_BYTES_MAX,
   KEY_BYTES_MAX,
+  PRIORITY_MAX,
 } from '../../common/api_limits.js';
 import type { Init, QueueMessage } from '../messages.js';
 import { checkArgument, checkInteger, QueueError } from './errors.js';
@@ -36,9 +37,20 @@ export function checkKey(name: string, text: string): void {
 
 /** Checks a message against the limits, and returns its size. Throws QueueError. */
 export function checkMessage(message: Init<QueueMessage>): number {
-  const { body, key = '', dedup_id = '', headers = [], delay_ms = -1, deliver_at_ms = 0 } = message;
+  const {
+    body,
+    key = '',
+    dedup_id = '',
+    headers = [],
+    delay_ms = -1,
+    deliver_at_ms = 0,
+    tenant = '',
+    priority,
+  } = message;
   checkKey('key', key);
   checkKey('dedup_id', dedup_id);
+  checkKey('tenant', tenant);
+  if (priority !== undefined) checkInteger('priority', priority, 0, PRIORITY_MAX);
   if (delay_ms !== -1) checkInteger('delay_ms', delay_ms, 0, DELAY_MS_MAX);
   checkInteger('deliver_at_ms', deliver_at_ms, 0);
   checkArgument(delay_ms === -1 || deliver_at_ms === 0, 'set either delay_ms or deliver_at_ms, not both');

@@ -97,6 +97,12 @@ export const EntryState = { READY: 0, CREATING: 1, UPDATING: 2, DELETING: 3 } as
 /** The values of `Settlement.action`. */
 export const SettleAction = { ACK: 1, NACK: 2, EXTEND: 3, RELEASE: 4 } as const;
 
+/**
+ * The values of `Settlement.notes`: there is no result, it is stored, it was too large, it could not be encoded, or the
+ * store had no space for the result or the error.
+ */
+export const ResultNote = { NONE: 0, STORED: 1, TOO_LARGE: 2, NOT_ENCODABLE: 3, NO_SPACE: 4 } as const;
+
 /** The states by which messages can be listed. */
 export const LISTED_STATES = ['ready', 'in_flight', 'delayed', 'dead'] as const;
 

@@ -22,6 +22,9 @@ export const DEFAULT_SETTINGS: Readonly<QueueSettings> = {
   retention_ms: 0,
   dead_letter_queue: '',
   tags: [],
+  tenant_concurrency: 0,
+  tenant_rate_per_s: 0,
+  keep_results: false,
 };
 
 /** The tag that holds a queue's SQS attributes. AWS reserves the prefix `aws:`, so no SQS client has such a tag. */

@@ -2,6 +2,7 @@ import type { Environment } from '../../common/environment.js';
 import type { Logger } from '../../common/logger.js';
 import { PhxError } from '../../errors.js';
 import { sizeOf } from '../../paxos/checkpoint/store.js';
+import { JOBS_LEVEL } from '../../paxos/features/levels.js';
 import type { ReplicatedLog } from '../../paxos/replicated_log.js';
 import type { Init, PartitionCommand, QueueTarget } from '../../protocol/messages.js';
 import { checkArgument, QueueError } from '../../protocol/queues/errors.js';
@@ -178,7 +179,8 @@ export class QueueContext {
     const paxos_group = this.paxosGroupOf(target);
     this.#acks[paxos_group]?.flush();
     if (operation === 'send') this.#acks[paxos_group]?.noteSend();
-    const stamp = { stamped_by: this.#process_id, ...this.now(paxos_group) };
+    const has_lanes = this.options.log.featureLevel(paxos_group) >= JOBS_LEVEL;
+    const stamp = { stamped_by: this.#process_id, has_lanes, ...this.now(paxos_group) };
     const content: Init<PartitionCommand> = { queue_uid, queue_id, group_id, [operation]: fields };
     const command = encodePartitionCommand(stamp, content);
     if (!this.options.hasSpace(paxos_group)) this.#checkRoom(paxos_group, content, sizeOf(command));

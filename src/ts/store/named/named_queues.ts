@@ -225,11 +225,11 @@ export class NamedQueues implements PartitionListener {
 
   /** Checks that every message that entered a lease group is settled or still in the group's tables. */
   #reconcile(partitions: Iterable<Partition>): void {
-    for (const { queue_id, groups } of partitions) {
+    for (const { queue_id, groups, messages } of partitions) {
       for (const [consumer_group, group] of groups) {
         const [expected, found] = [toDigest(group.ledger.entered), toDigest(group.accountedFor())];
         if (sameDigest(expected, found)) continue;
-        const range = { from_cursor: 0, through_cursor: group.next_position };
+        const range = { from_cursor: 0, through_cursor: messages.last_position };
         this.context.options.findings.add({ kind: 'settlement', queue_id, consumer_group, expected, found, ...range });
       }
     }

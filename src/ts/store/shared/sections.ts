@@ -154,6 +154,12 @@ export class SectionWriter {
     return this;
   }
 
+  f64(value: number): this {
+    this.#view.setFloat64(this.#at, value, true);
+    this.#at += 8;
+    return this;
+  }
+
   u64(value: number): this {
     this.u32(value % 2 ** 32);
     return this.u32(Math.floor(value / 2 ** 32));
@@ -192,6 +198,10 @@ export class SectionReader {
 
   u32(): number {
     return this.#view.getUint32(this.#advance(4), true);
+  }
+
+  f64(): number {
+    return this.#view.getFloat64(this.#advance(8), true);
   }
 
   u64(): number {

@@ -5,7 +5,7 @@ import type { Init, QueueEntry, QueueMessage } from '../../protocol/messages.js'
 /** This many consecutive messages without a key go to the same partition, which keeps a batch in few requests. */
 const RUN_LENGTH = 32;
 
-/** The index of the partition for a key. */
+/** The index of the partition for a tenant, or for the key of a message without one. */
 export function partitionOfKey({ partitions }: QueueEntry, key: string): number {
   return partitions.length === 1 ? 0 : Number(uinOfKey(key) % BigInt(partitions.length));
 }
@@ -17,7 +17,7 @@ export function partitionOf(
   producer_id: bigint,
   sequence: number,
 ): number {
-  const text = message.key || message.dedup_id;
+  const text = message.tenant || message.key || message.dedup_id;
   if (text) return partitionOfKey(queue, text);
   const { length } = queue.partitions;
   return length === 1 ? 0 : (Number(producer_id % BigInt(length)) + Math.floor(sequence / RUN_LENGTH)) % length;

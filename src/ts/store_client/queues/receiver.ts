@@ -265,10 +265,13 @@ export class Receiver {
     const [idOf, receiptOf] = [messageIdFormatter(queue, index), receiptFormatter(queue, group_id, index)];
     const received = messages.map(({ id, lease, attempt, isolate, first_received_at_ms, message }): ReceivedMessage => {
       // This repeats `toMessage`, because spreading its result would copy each message property by property.
-      const { body, key, headers, dedup_id, sent_at_ms, origin, buffer_type } = decode('QueueMessage', message);
+      const { body, key, headers, dedup_id, sent_at_ms, origin, buffer_type, priority, tenant } = decode(
+        'QueueMessage',
+        message,
+      );
       // biome-ignore format: one line for the message, and one for its lease
       return {
-        id: idOf(id), sequence_number: id, body, key, headers, dedup_id, sent_at_ms, origin, buffer_type,
+        id: idOf(id), sequence_number: id, body, key, headers, dedup_id, sent_at_ms, origin, buffer_type, priority, tenant,
         receipt: receiptOf(id, lease), lease_ms, attempt, isolate, first_received_at_ms,
       };
     });
@@ -292,7 +295,22 @@ export class Receiver {
 
 /** Decodes the record of a message. */
 export function toMessage(queue: QueueEntry, address: MessageAddress, record: Uint8Array): Message {
-  const { body, key, headers, dedup_id, sent_at_ms, origin, buffer_type } = decode('QueueMessage', record);
+  const { body, key, headers, dedup_id, sent_at_ms, origin, buffer_type, priority, tenant } = decode(
+    'QueueMessage',
+    record,
+  );
   const id = formatMessageId(queue, address);
-  return { id, sequence_number: address.id, body, key, headers, dedup_id, sent_at_ms, origin, buffer_type };
+  return {
+    id,
+    sequence_number: address.id,
+    body,
+    key,
+    headers,
+    dedup_id,
+    sent_at_ms,
+    origin,
+    buffer_type,
+    priority,
+    tenant,
+  };
 }

@@ -1,8 +1,8 @@
 import test from 'ava';
 import { fairShare } from '../../../../src/ts/store/named/background/ticker.js';
 import { targetOf } from '../../../../src/ts/store/named/context.js';
+import { historyBytes } from '../../../../src/ts/store/named/leases/history.js';
 import { SEND_STATE_BYTES_MAX } from '../../../../src/ts/store/named/leases/limits.js';
-import { historyBytes } from '../../../../src/ts/store/named/leases/tick.js';
 import { bodiesOf, message, receiptsOf, receiveAll, sendAll } from '../fixture.js';
 import { passThrough } from './traffic.js';
 import { KIB, MIB, startVirtual } from './virtual_store.js';

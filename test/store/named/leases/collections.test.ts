@@ -3,11 +3,13 @@ import { deepStrictEqual as equal } from 'node:assert';
 import test from 'ava';
 import { DedupWindow } from '../../../../src/ts/store/named/leases/dedup_window.js';
 import { DelayedMessages } from '../../../../src/ts/store/named/leases/delayed_messages.js';
-import { Delivery, DeliveryHeap } from '../../../../src/ts/store/named/leases/delivery.js';
+import { DeliveryState } from '../../../../src/ts/store/named/leases/delivery.js';
 import { DIGEST_BYTES, keyHash } from '../../../../src/ts/store/named/leases/digests.js';
 import { type MessageRef, MessageSum } from '../../../../src/ts/store/named/leases/message_ref.js';
 import { MessageTable } from '../../../../src/ts/store/named/leases/message_table.js';
 import { CHUNK_REFS_MAX } from '../../../../src/ts/store/named/leases/ref_chunk.js';
+import { Steps } from '../../../../src/ts/store/named/leases/steps.js';
+import { Unsettled } from '../../../../src/ts/store/named/leases/unsettled.js';
 import { SectionReader, SectionWriter } from '../../../../src/ts/store/shared/sections.js';
 import { fc } from '../../../support/seeded.js';
 import { IS_FULL } from '../../../support/tiers.js';
@@ -28,6 +30,7 @@ function refAt(position: number, time_ms = Math.floor(position / 7)): MessageRef
     key_hash: 2 ** 53 - position,
     time_ms,
     attempts: 1,
+    lane: 0,
     ...location,
   };
 }
@@ -126,20 +129,22 @@ test('a message table behaves like an array, and never changes a snapshot that i
 test('a delivery heap yields its deliveries by due time and then by position', (t) => {
   t.notThrows(() =>
     check(100, ['add', 'add', 'add', 'remove'], (steps) => {
-      const heap = new DeliveryHeap();
-      const model: Delivery[] = [];
+      const unsettled = new Unsettled();
+      const heap = unsettled.backoff;
+      const model: { position: number; due_ms: number; id: number }[] = [];
+      const remove = ({ id }: { id: number }) => unsettled.remove(unsettled.get(id) as never);
       for (const [index, [name, number]] of steps.entries()) {
         if (name === 'add') {
-          const delivery = Object.assign(new Delivery(refAt(100 - index)), { due_ms: number % 8 });
-          heap.add(delivery);
-          model.push(delivery);
-        } else for (const delivery of model.splice(number % model.length, 1)) heap.remove(delivery);
+          const [ref, due_ms] = [{ ...refAt(100 - index), id: index + 1 }, number % 8];
+          unsettled.add(ref, DeliveryState.BACKOFF, due_ms);
+          model.push({ due_ms, ...ref });
+        } else for (const each of model.splice(number % model.length, 1)) remove(each);
         model.sort((one, other) => one.due_ms - other.due_ms || one.position - other.position);
         equal([heap.size, heap.first?.position], [model.length, model[0]?.position]);
       }
-      for (const delivery of model) {
-        equal(heap.first?.position, delivery.position);
-        heap.remove(delivery);
+      for (const each of model) {
+        equal(heap.first?.position, each.position);
+        remove(each);
       }
     }),
   );
@@ -162,7 +167,7 @@ test('a dedup window behaves like an array, and never changes a snapshot that it
             model.push({ digest: digestAt(number + left), id, time_ms: now_ms });
           }
         } else if (name === 'expire') {
-          window.expire(past_ms, number % 300);
+          window.expire(past_ms, new Steps(number % 300));
           model = model.filter(({ time_ms }, index) => time_ms > past_ms || index >= number % 300);
         } else if (name === 'clear') {
           window.clear();

@@ -10,18 +10,20 @@ import type {
   Settlement,
 } from '../../../../src/ts/protocol/messages.js';
 import { QueueError } from '../../../../src/ts/protocol/queues/errors.js';
-import { FIRST_PARTITION_NUMBER } from '../../../../src/ts/protocol/queues/limits.js';
+import { DEFAULT_PRIORITY, FIRST_PARTITION_NUMBER } from '../../../../src/ts/protocol/queues/limits.js';
 import { SettleAction } from '../../../../src/ts/protocol/queues/methods.js';
 import { DEFAULT_SETTINGS } from '../../../../src/ts/protocol/queues/settings.js';
 import { encodePartitionCommand } from '../../../../src/ts/store/named/leases/command.js';
-import { digestOf, keyHash } from '../../../../src/ts/store/named/leases/digests.js';
+import { digestOf } from '../../../../src/ts/store/named/leases/digests.js';
 import type { PartitionResults } from '../../../../src/ts/store/named/leases/feature.js';
 import type { LeaseGrant } from '../../../../src/ts/store/named/leases/grant.js';
+import { laneOf, scopedKeyHash, tenantHash } from '../../../../src/ts/store/named/leases/lanes/lane.js';
 import type { RecordLocation } from '../../../../src/ts/store/named/leases/message_ref.js';
 import { partitionStats } from '../../../../src/ts/store/named/methods/stats.js';
 import { StoreStateMachine } from '../../../../src/ts/store/state/state_machine.js';
 
 export const START_MS = 1_800_000_000_000;
+export const NONCE = 12_345;
 export const LEASE_MS = DEFAULT_SETTINGS.lease_ms;
 /** The offset of each command in the value of its instance. */
 export const COMMAND_OFFSET = 20;
@@ -41,6 +43,8 @@ export function restoreFrom(snapshot: Uint8Array): StoreStateMachine {
 /** A state machine and its log. Each command gets an instance of its own. */
 export class Replica {
   readonly machine = new StoreStateMachine(1);
+  /** Whether the commands are those of feature level 3. */
+  has_lanes = true;
   /** The commands, starting with that of instance 1. */
   readonly log: Buffer[] = [];
   /**
@@ -68,6 +72,11 @@ export class Replica {
   }
 }
 
+/** A replica of a cluster that is still at feature level 2. */
+export function level2Replica(): Replica {
+  return Object.assign(new Replica(), { has_lanes: false });
+}
+
 /** A message to send. Replicas never decode a record, so the body alone serves as one. */
 export interface Message {
   readonly body: string;
@@ -75,6 +84,8 @@ export interface Message {
   readonly delay_ms?: number;
   readonly dedup_id?: string;
   readonly sequence?: number;
+  readonly priority?: number;
+  readonly tenant?: string;
 }
 
 export interface Leased extends LeaseGrant {
@@ -156,7 +167,7 @@ export class TestQueue {
     value: Init<PartitionCommand[Operation]>,
     fields: Init<PartitionCommand> = {},
   ): PartitionResults[Operation] {
-    const stamp = { clock_ms: this.clock_ms, wall_ms: this.wall_ms, stamped_by: 7 };
+    const stamp = { clock_ms: this.clock_ms, wall_ms: this.wall_ms, stamped_by: 7, has_lanes: this.replica.has_lanes };
     const command = { ...this.target, group_id: 1, ...fields, [operation]: value };
     const result = this.replica.apply(encodePartitionCommand(stamp, command));
     if (result instanceof QueueError) throw result;
@@ -183,7 +194,7 @@ export class TestQueue {
       groups: this.#groups,
       last_group_id: this.#last_group_id,
       partitions: [{ store_id: 1, queue_id }],
-      nonce: 12_345,
+      nonce: NONCE,
       cluster_id: 99,
     };
   }
@@ -208,10 +219,13 @@ export class TestQueue {
         delay_ms,
         dedup_id,
         sequence,
+        priority = DEFAULT_PRIORITY,
+        tenant = '',
       } = typeof message === 'string' ? { body: message } : message;
       return {
         record: Buffer.from(body),
-        key_hash: keyHash(key, 12_345),
+        key_hash: scopedKeyHash(key, tenant, NONCE),
+        lane: laneOf(tenantHash(tenant, NONCE), priority),
         due_ms: delay_ms === undefined ? undefined : this.wall_ms + delay_ms,
         dedup_digest: dedup_id === undefined ? undefined : digestOf(dedup_id),
         sequence,

@@ -6,6 +6,7 @@ import { readFileSync } from 'node:fs';
 import test from 'ava';
 import { encodePartitionCommand } from '../../../../src/ts/store/named/leases/command.js';
 import { digestOf, digestText, keyHash } from '../../../../src/ts/store/named/leases/digests.js';
+import type { LineGroup } from '../../../../src/ts/store/named/leases/level_2/line_group.js';
 import { GroupPartitions } from '../../../../src/ts/store/named/leases/state.js';
 import { partitionStats } from '../../../../src/ts/store/named/methods/stats.js';
 import { Replica, restoreFrom, START_MS, snapshotOf } from './fixture.js';
@@ -46,11 +47,18 @@ test('decodes the stored partitions', (t) => {
       { ready: 2, in_flight: 0, delayed: 1, dead: 0, received: 2, acknowledged: 2, discarded: 7 },
     ],
   });
-  const { unsettled, redriven, dead, reasons, leases } = partition.group(1);
+  const { unsettled, redriven, dead, reasons, leases } = partition.group(1) as LineGroup;
   const texts = [partition.delayed.table, redriven, dead, reasons].map(({ first }) => first && log.read(first));
   t.deepEqual(texts, ['delayed', 'redriven', 'dead', 'declined']);
   t.like(unsettled.leasedBy(digestText(digestOf('request'))), [
-    { id: 6, key_hash: keyHash('a', 12_345), lease: 6, attempts: 1, due_ms: 60_005, first_received_ms: START_MS + 5 },
+    {
+      id: 6,
+      ref: { key_hash: keyHash('a', 12_345) },
+      lease: 6,
+      attempts: 1,
+      due_ms: 60_005,
+      first_received_ms: START_MS + 5,
+    },
   ]);
   t.deepEqual([leases.endingOf(3), leases.endingOf(4), leases.endingOf(5)], [2, 1, 4]);
   t.is(partition.group(2).settings.max_attempts, 2);
@@ -60,7 +68,7 @@ test('decodes the stored partitions', (t) => {
 });
 
 test('encodes a partition command as the sample has it', (t) => {
-  const stamp = { clock_ms: 15, wall_ms: START_MS + 15, stamped_by: 7 };
+  const stamp = { clock_ms: 15, wall_ms: START_MS + 15, stamped_by: 7, has_lanes: false };
   const command = { queue_uid: 1, queue_id: 2 ** 30 + 1, group_id: 1, tick: { history_bytes_max: 1_000_000 } };
   t.is(Buffer.concat(encodePartitionCommand(stamp, command)).toString('hex'), SAMPLE.commands.at(-1) ?? '');
 });

@@ -1,6 +1,8 @@
 /** Installing and closing partitions, their groups, and the operations of an operator. */
 import test from 'ava';
-import { bodies, keyed, LEASE_MS, refusalOf, START_MS, TestQueue } from './fixture.js';
+import type { LineGroup } from '../../../../src/ts/store/named/leases/level_2/line_group.js';
+import type { MessageRef } from '../../../../src/ts/store/named/leases/message_ref.js';
+import { bodies, keyed, LEASE_MS, level2Replica, Replica, refusalOf, START_MS, TestQueue } from './fixture.js';
 
 const TWO_GROUPS = [{ group_id: 1 }, { group_id: 2 }];
 
@@ -120,7 +122,7 @@ test('revokes the leases of replayed messages, and restarts their keys in order'
   queue.send(keyed('a1', 'a2', 'a3'));
   queue.ack(queue.receive());
   const revoked = queue.receive();
-  t.is(queue.apply('replay', { since_ms: START_MS + 10 }), 3);
+  t.is(queue.apply('replay', { since_ms: START_MS + 10 }), 2, 'a3 is in the backlog already');
   t.deepEqual([queue.ack(revoked), queue.ack(older)], [[false], [true]]);
   t.deepEqual(queue.drain(), ['a1', 'a2', 'a3']);
 });
@@ -160,8 +162,8 @@ test('gives a message that is both replayed and redriven one lease at a time', (
 });
 
 /** A queue whose first group has messages 1 to 7 in the states that their bodies name. */
-function inEveryState(groups = [{ group_id: 1 }]) {
-  const queue = new TestQueue({}, groups);
+function inEveryState(groups = [{ group_id: 1 }], replica = new Replica()) {
+  const queue = new TestQueue({}, groups, replica);
   queue.send(['dead', 'redriven', 'backoff', 'in flight', 'acknowledged']);
   const leased = queue.receive();
   queue.nack(leased.slice(0, 2), { dead: true });
@@ -235,10 +237,10 @@ test('unblocks a key when its first message is cancelled', (t) => {
   t.deepEqual(bodies(queue.receive({ per_key: 5 })), ['a3', 'a5']);
 });
 
-test('carries forward the records of every table, after which the old log is not needed', (t) => {
-  const { queue, in_flight } = inEveryState();
+const carriesForward = test.macro((t, replica: Replica, tables: number) => {
+  const { queue, in_flight } = inEveryState(undefined, replica);
   const counts = queue.counts();
-  t.is(new Set(queue.oldRecords().map(({ table }) => table)).size, 6);
+  t.is(new Set(queue.oldRecords().map(({ table }) => table)).size, tables);
   t.is(queue.replica.machine.firstNeeded(0), 2);
   queue.carry();
   const { log, machine } = queue.replica;
@@ -254,6 +256,14 @@ test('carries forward the records of every table, after which the old log is not
   );
 });
 
+test(
+  'carries forward the records of every table, after which the old log is not needed',
+  carriesForward,
+  new Replica(),
+  5,
+);
+test('carries forward the records of every table at level 2', carriesForward, level2Replica(), 6);
+
 test('ignores a carried record whose message has moved on or whose bytes differ', (t) => {
   const { queue } = inEveryState(TWO_GROUPS);
   const records = queue.oldRecords();
@@ -268,16 +278,25 @@ test('ignores a carried record whose message has moved on or whose bytes differ'
 });
 
 test('reconciliation notices a message that has vanished from a table, or was swapped', (t) => {
-  const faults: ((queue: TestQueue) => void)[] = [
+  const line = (queue: TestQueue) => queue.group() as LineGroup;
+  const swap = (fields: object) => (queue: TestQueue) => {
+    const { messages } = queue.partition;
+    messages.put({ ...(messages.get(9) as MessageRef), ...fields });
+  };
+  const at_both_levels: ((queue: TestQueue) => void)[] = [
     (queue) => queue.partition.messages.remove(9),
-    (queue) => queue.group().redriven.clear(),
     (queue) => queue.group().unsettled.remove([...queue.group().unsettled.values()][0] as never),
-    (queue) => Object.assign(queue.group(), { next_position: 0 }),
-    (queue) => Object.assign(queue.group().unsettled.get(4) ?? {}, { id: 44 }),
-    (queue) => Object.assign(queue.group().unsettled.get(4) ?? {}, { checksum: 1 }),
+    swap({ id: 44 }),
+    swap({ checksum: 1 }),
   ];
-  for (const plant of faults) {
-    const { queue } = inEveryState();
+  const faults = [
+    ...at_both_levels.flatMap((plant) => [[plant, new Replica()] as const, [plant, level2Replica()] as const]),
+    [(queue: TestQueue) => queue.partition.laneGroup(1).waiting.delete(9), new Replica()] as const,
+    [(queue: TestQueue) => line(queue).redriven.clear(), level2Replica()] as const,
+    [(queue: TestQueue) => Object.assign(line(queue), { next_position: 0 }), level2Replica()] as const,
+  ];
+  for (const [plant, replica] of faults) {
+    const { queue } = inEveryState(undefined, replica);
     t.deepEqual(queue.group().accountedFor(), queue.group().ledger.entered);
     plant(queue);
     t.notDeepEqual(queue.group().accountedFor(), queue.group().ledger.entered, String(plant));

@@ -4,14 +4,16 @@
  */
 import { deepStrictEqual as equal, ok } from 'node:assert';
 import test from 'ava';
+import { SettleAction } from '../../../../src/ts/protocol/queues/methods.js';
 import { DeliveryState } from '../../../../src/ts/store/named/leases/delivery.js';
-import { STATE_WEIGHTS } from '../../../../src/ts/store/named/leases/limits.js';
-import { REF_BYTES } from '../../../../src/ts/store/named/leases/message_ref.js';
+import { scopedKeyHash, tenantHash } from '../../../../src/ts/store/named/leases/lanes/lane.js';
+import { LaneGroup } from '../../../../src/ts/store/named/leases/lanes/lane_group.js';
 import { TableId } from '../../../../src/ts/store/named/leases/message_table.js';
 import { hasExpiredData, timeToNextTimer } from '../../../../src/ts/store/named/leases/tick.js';
 import { fc } from '../../../support/seeded.js';
 import { IS_FULL } from '../../../support/tiers.js';
-import { type Leased, refusalOf, TestQueue } from './fixture.js';
+import { type Leased, level2Replica, NONCE, Replica, refusalOf, TestQueue } from './fixture.js';
+import { checkLanes, checkSelection } from './lane_model.js';
 
 const NEVER = Number.POSITIVE_INFINITY;
 const SETTINGS = { lease_ms: 100, max_attempts: 3, backoff_min_ms: 20, backoff_max_ms: 80, dedup_window_ms: 150 };
@@ -22,13 +24,17 @@ type Action = (history: History, pick: Random) => unknown;
 
 /** A queue, and what its clients have seen. */
 class History {
-  readonly queue = new TestQueue(SETTINGS, [{ group_id: 1 }, { group_id: 2 }]);
-  /** By id. Each body starts with the message's key, or with `-` if it has none. */
+  readonly queue: TestQueue;
+  /** By id. Each body starts with the message's key, or with `-` if it has none, and then its tenant. */
   readonly sent = new Map<number, string>();
   readonly replies: Leased[][] = [];
   /** The ids whose ack the first group has accepted. */
   readonly acknowledged = new Set<number>();
   last_group_id = 2;
+
+  constructor(replica: Replica) {
+    this.queue = new TestQueue(SETTINGS, [{ group_id: 1 }, { group_id: 2 }], replica);
+  }
 
   /** Some leases of one of the latest replies. */
   someLeases(pick: Random): Leased[] {
@@ -48,8 +54,11 @@ class History {
     const first_sequence = Math.max(1, this.sent.size + 1 - pick(3));
     const messages = Array.from({ length: 1 + pick(4) }, (_, index) => {
       const key = 'aab-'.charAt(pick(4));
+      const tenant = this.queue.replica.has_lanes ? (['', '', 'x', 'y'][pick(4)] ?? '') : '';
       return {
-        body: `${key}${this.queue.replica.log.length}.${index}`,
+        ...(this.queue.replica.has_lanes && pick(3) === 0 ? { priority: 3 + pick(3) } : {}),
+        tenant,
+        body: `${key}${tenant || '.'}${this.queue.replica.log.length}.${index}`,
         key: key === '-' ? '' : key,
         sequence: first_sequence + index,
         ...(has_extras && pick(3) === 0 ? { delay_ms: pick(200) - 20 } : {}),
@@ -65,6 +74,8 @@ class History {
     const options = { max: 1 + pick(6), per_key: 1 + pick(3), group_id: this.someGroup(pick) };
     const leased = this.queue.receive(request_id === undefined ? options : { request_id, ...options });
     if (leased.length > 0) this.replies.push(leased);
+    const group = this.queue.group(options.group_id);
+    if (group instanceof LaneGroup && request_id === undefined) checkSelection(group, leased, options.max);
     return leased;
   }
 
@@ -76,10 +87,15 @@ class History {
 }
 
 const WORKER_ACTIONS: Record<string, Action> = {
+  upgrade: ({ queue }, pick) => Object.assign(queue.replica, { has_lanes: queue.replica.has_lanes || pick(3) === 0 }),
   ack: (history, pick) => history.ack(pick),
   nack: (history, pick) => history.queue.nack(history.someLeases(pick), { dead: pick(4) === 0, jitter_seed: pick(99) }),
   extend: (history, pick) => history.queue.extend(history.someLeases(pick), 1 + pick(200)),
   release: (history, pick) => history.queue.release(history.someLeases(pick)),
+  postpone: (history, pick) =>
+    history.queue.settle(history.someLeases(pick), { action: SettleAction.RELEASE, duration_ms: pick(90) }),
+  revive: (history, pick) =>
+    history.queue.settle(history.someLeases(pick), { action: SettleAction.EXTEND, revives: true }),
   wait: ({ queue }, pick) => queue.advance(pick(120)),
   carry: ({ queue }, pick) => queue.carry(pick(queue.replica.log.length + 2)),
   tick({ queue }, pick) {
@@ -102,9 +118,22 @@ const ALL_ACTIONS: Record<string, Action> = {
       pick(2) === 0 ? { ids: [history.someId(pick)] } : { before: history.queue.partition.end_position };
     history.queue.apply('dead_letters', { redrive: pick(4) > 0, ...selection });
   },
+  purgeMatching({ queue }, pick) {
+    if (!queue.replica.has_lanes) return;
+    const [tenant, key] = [['', 'x'][pick(2)] ?? '', ['', 'a'][pick(2)] ?? ''];
+    const hashes = { tenant_hash: tenantHash(tenant, NONCE), key_hash: scopedKeyHash(key, tenant, NONCE) };
+    queue.apply('purge_matching', { ...hashes, before: queue.partition.end_position });
+  },
+  reschedule(history, pick) {
+    const { queue } = history;
+    if (queue.replica.has_lanes)
+      queue.apply('reschedule', { id: history.someId(pick), due_ms: queue.wall_ms + 50 * pick(2) });
+  },
   setClockBack: ({ queue }, pick) => Object.assign(queue, { wall_ms: queue.wall_ms - pick(100) }),
   update(history, pick) {
     const settings = { retention_ms: 300 * pick(2), history_ms: 200 * pick(3), max_bytes: 80 * pick(2) };
+    if (history.queue.replica.has_lanes)
+      Object.assign(settings, { tenant_concurrency: pick(3), tenant_rate_per_s: 10 * pick(2) });
     history.last_group_id += 1;
     const added = { group_id: history.last_group_id, starts_at_latest: pick(2) === 0 };
     history.queue.update(settings, [{ group_id: 1, paused: pick(6) === 0 }, ...(pick(3) === 0 ? [] : [added])]);
@@ -115,8 +144,8 @@ const ALL_ACTIONS: Record<string, Action> = {
 function check(actions: Record<string, Action>, run: (history: History, steps: (() => void)[]) => void): void {
   const names = [...Object.keys(actions), 'send', 'send', 'receive', 'receive', 'receive', 'nack'];
   const step = fc.tuple(fc.constantFrom(...names), fc.noBias(fc.integer({ min: 1, max: 2 ** 31 - 2 })));
-  const property = fc.property(fc.array(step, { maxLength: 120, size: 'max' }), (steps) => {
-    const history = new History();
+  const property = fc.property(fc.array(step, { maxLength: 120, size: 'max' }), fc.boolean(), (steps, is_old) => {
+    const history = new History(is_old ? level2Replica() : new Replica());
     const prepared = steps.map(([name, seed]) => () => {
       let random = seed;
       const pick = (count: number) => {
@@ -133,20 +162,21 @@ function check(actions: Record<string, Action>, run: (history: History, steps: (
 /** Checks the running totals against the contents of the tables, and each reference against the log. */
 function checkState({ queue, sent }: History): void {
   const { partition } = queue;
-  let state_bytes = STATE_WEIGHTS.partition + (partition.dedup.count + partition.sources.size) * STATE_WEIGHTS.dedup_id;
   let first_needed = NEVER;
   for (const { table, refs } of partition.tables()) {
     for (const ref of refs.olderThan(NEVER)) {
-      state_bytes += table === TableId.UNSETTLED ? STATE_WEIGHTS.unsettled : REF_BYTES;
       first_needed = Math.min(first_needed, ref.instance);
-      equal(queue.replica.read(ref), table === TableId.REASONS ? 'failed' : sent.get(ref.id));
+      equal(
+        queue.replica.read(ref),
+        table === TableId.REASONS || table >= TableId.ERRORS ? 'failed' : sent.get(ref.id),
+      );
     }
   }
   for (const group of partition.groups.values()) {
-    const { ledger, unsettled, redriven, next_position, leases } = group;
-    state_bytes += STATE_WEIGHTS.group + leases.size * STATE_WEIGHTS.ended_lease;
+    const { ledger, unsettled } = group;
     equal(group.accountedFor(), ledger.entered);
-    equal(group.backlog_count, [...partition.messages.from(next_position)].length + redriven.count);
+    equal(group.backlog_count, group.backlogFrom(0).flatMap((refs) => [...refs]).length);
+    if (group instanceof LaneGroup) checkLanes(group);
     equal(
       unsettled.count,
       unsettled.ready.size + unsettled.blocked.size + unsettled.in_flight.size + unsettled.backoff.size,
@@ -156,7 +186,7 @@ function checkState({ queue, sent }: History): void {
       ok(previous.state === DeliveryState.IN_FLIGHT && previous.batch === batch, 'one receive holds a key');
     }
   }
-  equal([queue.state.state_bytes, queue.replica.machine.firstNeeded(0)], [state_bytes, first_needed]);
+  equal([queue.state.state_bytes, queue.replica.machine.firstNeeded(0)], [partition.state_bytes, first_needed]);
 }
 
 test('keeps restored replicas equal, the ledgers balanced and state_bytes exact under all commands', (t) => {
@@ -181,7 +211,8 @@ test('delivers every message in the order of its key until it is acknowledged or
       for (const [index, { id, body, attempt }] of leased.entries()) {
         ok(!isFinished(history, id) && attempt <= SETTINGS.max_attempts, `${body} is delivered again`);
         for (const [earlier, text] of history.sent) {
-          if (earlier >= id || body[0] === '-' || text[0] !== body[0] || isFinished(history, earlier)) continue;
+          if (earlier >= id || body[0] === '-' || !text.startsWith(body.slice(0, 2)) || isFinished(history, earlier))
+            continue;
           ok(
             leased.slice(0, index).some((each) => each.id === earlier),
             `${body} overtakes ${text}`,

@@ -198,7 +198,7 @@ test('does not keep the settled messages of a request in memory for the sake of 
   queue.send(Array(100).fill('a'));
   const leased = queue.receive({ request_id: 'r' });
   queue.ack(leased.slice(1));
-  t.true((queue.group().unsettled.get(1)?.batch?.deliveries.length ?? Number.NaN) <= 2);
+  t.true((queue.group().unsettled.get(1)?.batch?.rows.length ?? Number.NaN) <= 2);
   t.deepEqual(queue.receive({ request_id: 'r' }), leased.slice(0, 1));
 });
 

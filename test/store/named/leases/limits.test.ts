@@ -1,38 +1,59 @@
 /** The limits of leases/limits.ts, at their real sizes. */
 import test from 'ava';
+import { encodePartitionCommand } from '../../../../src/ts/store/named/leases/command.js';
 import { DIGEST_BYTES } from '../../../../src/ts/store/named/leases/digests.js';
 import {
   DEDUP_IDS_MAX,
+  DRAINING_LEASES_MAX,
   ENDED_LEASES_MAX,
+  INSTANCE_STEPS_MAX,
   SEND_STATE_BYTES_MAX,
   STATE_BYTES_MAX,
   STEP_MESSAGES_MAX,
   UNSETTLED_MAX,
 } from '../../../../src/ts/store/named/leases/limits.js';
 import { fullTest } from '../../../support/tiers.js';
-import { bodies, keyed, LEASE_MS, type Message, refusalOf, TestQueue } from './fixture.js';
+import {
+  bodies,
+  keyed,
+  LEASE_MS,
+  level2Replica,
+  type Message,
+  Replica,
+  refusalOf,
+  START_MS,
+  TestQueue,
+} from './fixture.js';
 
 /** A queue with `count` copies of a message. It has no second replica, which would be too slow. */
-function largeQueue(count: number, message: Message = { body: 'm' }, settings = {}): TestQueue {
-  const queue = new TestQueue(settings);
+function largeQueue(
+  count: number,
+  message: Message = { body: 'm' },
+  settings = {},
+  replica = new Replica(),
+): TestQueue {
+  const queue = new TestQueue(settings, undefined, replica);
   queue.replica.twin = null;
   for (let left = count; left > 0; left -= 1_000) queue.send(Array(Math.min(left, 1_000)).fill(message));
   return queue;
 }
 
-fullTest('serves other keys behind a blocked key until UNSETTLED_MAX, and again once there is space', (t) => {
-  const queue = largeQueue(UNSETTLED_MAX - 1, { body: 'a', key: 'a' });
-  queue.send(keyed('b1', 'c1'));
-  const leased = Array.from({ length: UNSETTLED_MAX / STEP_MESSAGES_MAX }, (_, round) => {
-    t.is(queue.group().unsettled.count, round * STEP_MESSAGES_MAX);
-    return queue.receive();
-  }).flat();
-  t.deepEqual(bodies(leased), ['a', 'b1']);
-  t.deepEqual([queue.receive(), queue.group().available(true)], [[], 0]);
-  t.like(queue.counts(), { ready: UNSETTLED_MAX - 1, in_flight: 2 });
-  queue.ack(leased.slice(1));
-  t.deepEqual(bodies(queue.receive()), ['c1']);
-});
+fullTest(
+  'at level 2, serves other keys behind a blocked key until UNSETTLED_MAX, and again once there is space',
+  (t) => {
+    const queue = largeQueue(UNSETTLED_MAX - 1, { body: 'a', key: 'a' }, {}, level2Replica());
+    queue.send(keyed('b1', 'c1'));
+    const leased = Array.from({ length: UNSETTLED_MAX / STEP_MESSAGES_MAX }, (_, round) => {
+      t.is(queue.group().unsettled.count, round * STEP_MESSAGES_MAX);
+      return queue.receive();
+    }).flat();
+    t.deepEqual(bodies(leased), ['a', 'b1']);
+    t.deepEqual([queue.receive(), queue.group().available(true)], [[], 0]);
+    t.like(queue.counts(), { ready: UNSETTLED_MAX - 1, in_flight: 2 });
+    queue.ack(leased.slice(1));
+    t.deepEqual(bodies(queue.receive()), ['c1']);
+  },
+);
 
 fullTest('refuses new dedup_ids at DEDUP_IDS_MAX, and forgets none early', (t) => {
   const queue = largeQueue(0, undefined, { dedup_window_ms: 1_000 });
@@ -66,8 +87,8 @@ test('refuses sends at SEND_STATE_BYTES_MAX, but answers duplicates and delivers
   t.deepEqual([send('a').duplicates, queue.drain()], [[true], ['a']]);
 });
 
-test('takes nothing from the backlog at STATE_BYTES_MAX, but delivers what it has taken', (t) => {
-  const queue = largeQueue(0);
+test('at level 2, takes nothing from the backlog at STATE_BYTES_MAX, but delivers what it has taken', (t) => {
+  const queue = largeQueue(0, undefined, {}, level2Replica());
   queue.send(['taken', 'backlog']);
   queue.release(queue.receive({ max: 1 }));
   queue.state.state_bytes = STATE_BYTES_MAX;
@@ -80,8 +101,8 @@ test('takes nothing from the backlog at STATE_BYTES_MAX, but delivers what it ha
   t.deepEqual(queue.drain(), ['backlog']);
 });
 
-test('releases STEP_MESSAGES_MAX delayed messages per command, and lets no later one overtake the rest', (t) => {
-  const queue = largeQueue(STEP_MESSAGES_MAX, { body: 'm', delay_ms: 10 });
+test('at level 2, releases STEP_MESSAGES_MAX delayed messages per command, and lets no later one overtake the rest', (t) => {
+  const queue = largeQueue(STEP_MESSAGES_MAX, { body: 'm', delay_ms: 10 }, {}, level2Replica());
   queue.send([{ body: 'a1', key: 'a', delay_ms: 10 }]);
   queue.advance(10);
   queue.send([{ body: 'a2', key: 'a', delay_ms: 0 }]);
@@ -89,9 +110,9 @@ test('releases STEP_MESSAGES_MAX delayed messages per command, and lets no later
   t.deepEqual(queue.drain().slice(STEP_MESSAGES_MAX), ['a1', 'a2']);
 });
 
-test('ends, redrives and expires STEP_MESSAGES_MAX messages per command', (t) => {
+test('at level 2, ends, redrives and expires STEP_MESSAGES_MAX messages per command', (t) => {
   const count = STEP_MESSAGES_MAX + 1;
-  const queue = largeQueue(count, undefined, { max_attempts: 1 });
+  const queue = largeQueue(count, undefined, { max_attempts: 1 }, level2Replica());
   for (let left = count; left > 0; left -= 1_000) queue.receive();
   queue.tick(LEASE_MS);
   t.like(queue.counts(), { dead: STEP_MESSAGES_MAX, in_flight: 1 });
@@ -101,6 +122,53 @@ test('ends, redrives and expires STEP_MESSAGES_MAX messages per command', (t) =>
   queue.receive();
   queue.update({ retention_ms: 1 });
   t.deepEqual([queue.tick(1).get('group1'), queue.tick().get('group1')], [STEP_MESSAGES_MAX, 1]);
+  t.deepEqual(queue.group().accountedFor(), queue.group().ledger.entered);
+});
+
+test('leases DRAINING_LEASES_MAX messages at a time at STATE_BYTES_MAX, so that workers can drain the queue', (t) => {
+  const queue = largeQueue(DRAINING_LEASES_MAX + 1);
+  queue.state.state_bytes = 2 * STATE_BYTES_MAX;
+  const leased = queue.receive();
+  t.deepEqual([leased.length, queue.receive()], [DRAINING_LEASES_MAX, []]);
+  queue.ack(leased);
+  t.is(queue.drain().length, 1);
+});
+
+test('releases part of a burst of due messages per instance, and lets no later one overtake the rest', (t) => {
+  const queue = largeQueue(INSTANCE_STEPS_MAX, { body: 'm', delay_ms: 10 });
+  queue.send([{ body: 'a1', key: 'a', delay_ms: 10 }]);
+  queue.advance(10);
+  queue.send([{ body: 'a2', key: 'a', delay_ms: 0 }]);
+  const { ready = 0, delayed = 0 } = queue.counts() ?? {};
+  t.true(ready > 0 && delayed > 2, `${ready} are ready`);
+  t.deepEqual(queue.drain().slice(INSTANCE_STEPS_MAX), ['a1', 'a2']);
+});
+
+test('shares the steps of an instance among its commands, and leaves a few for each other partition', (t) => {
+  const burst = largeQueue(3 * INSTANCE_STEPS_MAX, { body: 'm', delay_ms: 10 });
+  const other = new TestQueue({}, undefined, burst.replica, 2);
+  other.send([{ body: 'due', delay_ms: 10 }]);
+  const stamp = { clock_ms: 10, wall_ms: START_MS + 10, stamped_by: 7, has_lanes: true };
+  const commands = [burst, burst, burst, other].map(({ target }) => ({
+    bytes: Buffer.concat(encodePartitionCommand(stamp, { ...target, tick: {} })),
+    offset: 0,
+  }));
+  burst.replica.machine.apply(0, burst.replica.log.length + 1, commands);
+  t.true(burst.partition.messages.count <= INSTANCE_STEPS_MAX);
+  t.is(other.counts()?.ready, 1);
+});
+
+test('ends, redrives and expires INSTANCE_STEPS_MAX messages per instance', (t) => {
+  const count = INSTANCE_STEPS_MAX + 1;
+  const queue = largeQueue(count, undefined, { max_attempts: 1 });
+  for (let left = count; left > 0; left -= 1_000) queue.receive();
+  queue.tick(LEASE_MS);
+  t.like(queue.counts(), { dead: INSTANCE_STEPS_MAX, in_flight: 1 });
+  queue.tick();
+  const redrive = { redrive: true, before: queue.partition.end_position };
+  t.deepEqual([queue.apply('dead_letters', redrive), queue.apply('dead_letters', redrive)], [INSTANCE_STEPS_MAX, 1]);
+  queue.update({ retention_ms: 1 });
+  t.deepEqual([queue.tick(1).get('group1'), queue.tick().get('group1')], [INSTANCE_STEPS_MAX, 1]);
   t.deepEqual(queue.group().accountedFor(), queue.group().ledger.entered);
 });
 

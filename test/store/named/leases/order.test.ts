@@ -47,7 +47,7 @@ test('puts at most per_key messages of a key in one reply', (t) => {
   const queue = new TestQueue();
   queue.send(keyed('a1', 'b1', 'a2', 'a3', 'b2', 'a4', 'a5'));
   const leased = queue.receive({ per_key: 2 });
-  t.deepEqual(bodies(leased), ['a1', 'b1', 'a2', 'b2']);
+  t.deepEqual(bodies(leased), ['a1', 'a2', 'b1', 'b2']);
   queue.ack(leased.slice(0, 1));
   t.deepEqual(queue.receive({ per_key: 10 }), []);
   queue.ack(leased);

@@ -1,7 +1,8 @@
 /** The expiry of unconsumed messages, and the history that stays for replays. */
 import test from 'ava';
+import { historyBytes } from '../../../../src/ts/store/named/leases/history.js';
 import { RECORD_OVERHEAD_BYTES } from '../../../../src/ts/store/named/leases/limits.js';
-import { hasExpiredData, historyBytes } from '../../../../src/ts/store/named/leases/tick.js';
+import { hasExpiredData } from '../../../../src/ts/store/named/leases/tick.js';
 import { bodies, keyed, START_MS, TestQueue } from './fixture.js';
 
 function replayAll(queue: TestQueue): string[] {

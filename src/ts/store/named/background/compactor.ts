@@ -2,9 +2,9 @@ import { sleep } from '../../../common/environment.js';
 import type { CarriedRecord } from '../../../protocol/messages.js';
 import type { Timeline } from '../../shared/timeline.js';
 import { type QueueContext, targetOf } from '../context.js';
+import { logBytes } from '../leases/history.js';
 import { type MessageRef, MessageSum, movedRef } from '../leases/message_ref.js';
 import type { Partition } from '../leases/partition.js';
-import { logBytes } from '../leases/tick.js';
 import type { RecordReader } from '../record_reader.js';
 import { BackgroundTasks } from './background.js';
 

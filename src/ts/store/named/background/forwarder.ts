@@ -75,7 +75,7 @@ export class Forwarder {
     const sends = new Map<number, { messages: Init<QueueMessage>[]; sequences: number[] }>();
     for (const [at, stored] of (await describe(this.#reader, partition, batch, batch.length)).entries()) {
       const { id = 0, reason, attempts, message = new Uint8Array(0) } = stored;
-      const { body, key, headers, buffer_type, sent_at_ms } = decode('QueueMessage', message);
+      const { body, key, headers, buffer_type, sent_at_ms, priority, tenant } = decode('QueueMessage', message);
       const origin = {
         queue: partition.queue.name,
         group: group.entry.name,
@@ -85,10 +85,10 @@ export class Forwarder {
         sent_at_ms,
       };
       // A repetition must reach the same partition, which is the one that can recognize it.
-      const index = key === '' ? id % queue.partitions.length : partitionOfKey(queue, key);
+      const index = (tenant || key) === '' ? id % queue.partitions.length : partitionOfKey(queue, tenant || key);
       const send = sends.get(index) ?? { messages: [], sequences: [] };
       sends.set(index, send);
-      send.messages.push({ body, key, headers, buffer_type, origin });
+      send.messages.push({ body, key, headers, buffer_type, origin, priority, tenant });
       send.sequences.push(batch[at]?.ref.position ?? 0);
     }
     const source = sourceName(partition, group_id);
@@ -96,7 +96,10 @@ export class Forwarder {
       await this.#connection.callPartition('Send', { queue, index }, { source, ...send }, CALL_OPTIONS);
     }
     const before = (batch.at(-1)?.ref.position ?? 0) + 1;
-    await this.#context.apply(targetOf(partition, group_id), 'dead_letters', { before });
+    const target = targetOf(partition, group_id);
+    // One command may run out of steps before it has removed them all.
+    do await this.#context.apply(target, 'dead_letters', { before });
+    while ((this.#context.find(target)?.groups.get(group_id)?.dead.first?.position ?? before) < before);
   }
 }
 

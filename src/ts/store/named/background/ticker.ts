@@ -1,9 +1,11 @@
 import { hasReason } from '../../../protocol/queues/errors.js';
 import { type QueueContext, targetOf } from '../context.js';
+import { hasJobsLevel } from '../jobs_level.js';
 import type { Times } from '../leases/command.js';
+import { historyBytes } from '../leases/history.js';
 import { SEND_STATE_BYTES_MAX } from '../leases/limits.js';
 import type { Partition } from '../leases/partition.js';
-import { type Expired, hasExpiredData, historyBytes, timeToNextTimer } from '../leases/tick.js';
+import { type Expired, hasExpiredData, timeToNextTimer } from '../leases/tick.js';
 import { BackgroundTasks } from './background.js';
 
 /** Maximum number of ticks that a Paxos group has in flight. */
@@ -120,6 +122,8 @@ export class Ticker {
     const stale = partitions.filter((each, index) => (sizes[index] ?? 0) > history_share || hasExpiredData(each, now));
     // A tick of any one partition replicates the clock of the whole Paxos group.
     if (now.clock_ms - state.clock_ms >= CLOCK_REPLICATION_MS) stale.push(...partitions.filter(usesClock).slice(0, 1));
+    // It also converts the partitions after the Paxos group has reached feature level 3.
+    if (!state.has_lanes && hasJobsLevel(this.#context, paxos_group)) stale.push(...partitions.slice(0, 1));
     return { now, history_share, stale: new Set(stale) };
   }
 

@@ -8,6 +8,7 @@ import type { CommandContext } from './command.js';
 import { digestText } from './digests.js';
 import { DEDUP_IDS_MAX, SEND_STATE_BYTES_MAX, STATE_BYTES_MAX } from './limits.js';
 import type { Partition } from './partition.js';
+import { Steps } from './steps.js';
 
 /** The part of a Paxos group's state that a send needs besides its partition. */
 export interface SendState {
@@ -32,10 +33,10 @@ export function appendMessages(
   const { messages } = send;
   const { wall_ms } = now;
   const { dedup, settings } = partition;
-  dedup.expire(wall_ms - settings.dedup_window_ms, 2 * messages.length);
+  dedup.expire(wall_ms - settings.dedup_window_ms, new Steps(2 * messages.length));
   const originals = checkSend(state, partition, send, wall_ms);
   // Messages that are already due must not be overtaken by later ones with the same due time.
-  partition.releaseDue(wall_ms);
+  partition.releaseDue(now);
   // A copy of a pub's item has the item's cursor as its id.
   const is_copy = kindOf(send) === 'pub_copy';
   const ids: number[] = [];
@@ -56,7 +57,7 @@ export function repeatSend(
   { ids, duplicates }: SendResponse,
   now: CommandContext,
 ): void {
-  partition.releaseDue(now.wall_ms);
+  partition.releaseDue(now);
   for (const [index, message] of send.messages.entries()) {
     if (!duplicates[index]) store(partition, message, ids[index], now);
   }
@@ -165,12 +166,12 @@ export function checkSend(
 
 /** Returns the id of the message, which is its first position unless one is given. */
 function store(partition: Partition, message: SentMessage, given_id: number | undefined, now: CommandContext): number {
-  const { record, key_hash, due_ms, dedup_digest } = message;
+  const { record, key_hash, due_ms, dedup_digest, lane } = message;
   const { instance, offset, length, checksum } = now.locate(record);
   const position = partition.newPosition();
   const id = given_id ?? position;
   const time_ms = Math.max(due_ms, now.wall_ms);
-  const ref = { position, id, key_hash, time_ms, instance, offset, length, checksum, attempts: 0 };
+  const ref = { position, id, key_hash, time_ms, instance, offset, length, checksum, attempts: 0, lane };
   // A message that is already due still waits for the due messages that one command could not release.
   const must_wait = due_ms > now.wall_ms || (due_ms > 0 && partition.delayed.next_due_ms <= now.wall_ms);
   if (must_wait) partition.delayed.add(ref);

@@ -1,5 +1,6 @@
 import type { SectionReader, SectionWriter } from '../../shared/sections.js';
 import { DIGEST_BYTES } from './digests.js';
+import type { Steps } from './steps.js';
 
 /** An entry is the digest of a `dedup_id`, the id of its message as f64, and the time of the send as f64. */
 const ENTRY_BYTES = DIGEST_BYTES + 16;
@@ -45,9 +46,9 @@ export class DedupWindow {
     this.#end += 1;
   }
 
-  /** Removes up to `count_max` entries whose time is at most `through_ms`. */
-  expire(through_ms: number, count_max: number): void {
-    for (let left = count_max; left > 0 && this.oldest_ms <= through_ms; left -= 1) {
+  /** Removes some of the entries whose time is at most `through_ms`, one for each step. */
+  expire(through_ms: number, steps: Steps): void {
+    while (this.oldest_ms <= through_ms && steps.take()) {
       const at = offsetOf(this.#first);
       const digest = this.#pageOf(this.#first).toString('latin1', at, at + DIGEST_BYTES);
       if (this.#numbers.get(digest) === this.#first) this.#numbers.delete(digest);

@@ -1,7 +1,7 @@
 /**
  * This folder holds the replicated state of the partitions of named queues: their messages, and the leases, retries and
  * dead letters of their groups (docs/internals/named-queues.md). Like the whole state machine, it is deterministic.
- * named_queues/ serves requests and proposes the commands. This file applies them.
+ * ../methods/ serves requests and proposes the commands. This file applies them.
  */
 import { assert } from '../../../errors.js';
 import {
@@ -20,11 +20,13 @@ import { startAtFloor } from '../counter_floor.js';
 import { appendMessages } from './append.js';
 import { type CommandContext, NAMED_QUEUES_LEVEL, PARTITION_FORMAT, type StampedCommand } from './command.js';
 import { grantLeases, type LeaseGrant } from './grant.js';
+import { type Purged, purgeMatching } from './lanes/purge_matching.js';
 import type { LeaseGroup } from './lease_group.js';
 import { STEP_MESSAGES_MAX } from './limits.js';
 import type { Partition } from './partition.js';
 import { endDueTimers, settleLeases } from './settle.js';
 import { GroupPartitions } from './state.js';
+import { Steps } from './steps.js';
 import { type Expired, tick } from './tick.js';
 
 /** What the proposer receives for each operation of a `PartitionCommand`. A refused command gives a QueueError. */
@@ -36,10 +38,12 @@ export interface PartitionResults {
   readonly lease: readonly LeaseGrant[];
   readonly settle: boolean[];
   readonly tick: Expired;
-  /** The next four give the number of affected messages. */
+  readonly purge_matching: Purged;
+  /** The others give the number of affected messages. */
+  readonly dead_letters: number;
+  readonly reschedule: number;
   readonly replay: number;
   readonly purge: number;
-  readonly dead_letters: number;
   readonly cancel: number;
 }
 
@@ -53,12 +57,19 @@ export interface PartitionListener {
 
 type Result = PartitionResults[keyof PartitionResults];
 
-/** Registers the partition command and the snapshot section "partitions". */
+/** Registers the partition command and its snapshot sections. */
 export const PARTITIONS_FEATURE: Feature<GroupPartitions, StampedCommand> = {
   level: NAMED_QUEUES_LEVEL,
   commands: [{ apply: applyStamped, ...PARTITION_FORMAT }],
-  sections: { partitions: ({ features }) => features.partitions.encode() },
-  decode: (sections) => GroupPartitions.decode(sections.get('partitions')),
+  sections: {
+    partitions: ({ features: { partitions } }) => (partitions.has_lanes ? [] : partitions.encode()),
+    lane_partitions: ({ features: { partitions } }) => (partitions.has_lanes ? partitions.encode() : []),
+  },
+  decode: (sections) =>
+    GroupPartitions.decode(
+      sections.get('lane_partitions') ?? sections.get('partitions'),
+      sections.has('lane_partitions'),
+    ),
   restored: ({ id }, machine) => machine.partition_listener?.restored(id),
 };
 
@@ -74,8 +85,13 @@ export function beginCommand(
   state.clock_ms = Math.max(state.clock_ms, stamped.clock_ms);
   state.wall_ms = Math.max(state.wall_ms, stamped.wall_ms, 1);
   paxos_group.timeline.note(instance, stamped.wall_ms, body_offset + body.length);
+  if (stamped.has_lanes && !state.has_lanes) state.upgrade();
+  const budget = state.has_lanes ? state.budget : null;
+  budget?.begin(instance);
   const view = viewOf(body);
   return {
+    budget,
+    steps: () => budget?.steps ?? new Steps(STEP_MESSAGES_MAX),
     clock_ms: state.clock_ms,
     wall_ms: state.wall_ms,
     locate({ buffer, byteOffset, length }) {
@@ -100,9 +116,13 @@ function applyStamped(
   const { queue_uid, queue_id, install } = command;
   try {
     if (command.close) state.close(queue_uid);
-    else if (install !== undefined) state.install(queue_id, install, machine.queue(queue_id)?.index.lastCursor ?? 0);
-    else {
+    else if (install !== undefined) {
+      state.install(queue_id, install, machine.queue(queue_id)?.index.lastCursor ?? 0);
+      const partition = state.find(queue_uid, queue_id);
+      if (partition !== undefined) state.change(partition, () => partition.shared?.catchUp(now.steps()));
+    } else {
       const partition = state.get(queue_uid, queue_id);
+      now.budget?.serve(partition);
       const run = (): Result => state.change(partition, () => applyToPartition(state, partition, command, now));
       const change = (command.replay ?? command.purge ?? command.dead_letters)?.change;
       return change === undefined ? run() : paxos_group.features.changes.applyOnce(change, () => Number(run()));
@@ -123,24 +143,37 @@ function applyToPartition(
   command: PartitionCommand,
   now: CommandContext,
 ): Result {
-  const { send, lease, settle, carry, replay, purge, dead_letters } = command;
+  const { send, lease, settle, carry, replay, purge, purge_matching, reschedule, dead_letters } = command;
   if (send !== undefined) return appendMessages(state, partition, send, now);
   if (command.tick !== undefined) return tick(partition, command.tick.history_bytes_max, now);
   if (carry !== undefined) return relocate(partition, carry, now);
   if (command.cancel !== 0) return partition.cancel(command.cancel) ? 1 : 0;
+  if (reschedule !== undefined) {
+    const groups = command.group_id === 0 ? partition.groups.values() : [partition.group(command.group_id)];
+    return partition.reschedule(reschedule.id, reschedule.due_ms, groups, now);
+  }
   const group = partition.group(command.group_id);
   if (lease !== undefined) {
-    partition.releaseDue(now.wall_ms);
+    // At level 3, the group's timers go first, because they share their steps with the due messages.
+    if (partition.shared !== null) endDueTimers(group, now);
+    partition.releaseDue(now);
     endDueTimers(group, now);
     return grantLeases(group, lease, now, state.has_space);
   }
   if (settle?.settlement !== undefined) return settleLeases(group, settle.settlement, settle.jitter_seed, now);
   if (replay !== undefined) {
-    return group.rewind(partition.messages.firstSince(replay.since_ms)?.position ?? Number.POSITIVE_INFINITY);
+    const count = group.rewind(partition.messages.firstSince(replay.since_ms)?.position ?? Number.POSITIVE_INFINITY);
+    partition.shared?.catchUp(now.steps());
+    return count;
   }
   if (purge !== undefined) {
     if (purge.forget_dedup_ids) partition.dedup.clear();
-    return partition.purge(group);
+    const count = partition.purge(group);
+    partition.shared?.catchUp(now.steps());
+    return count;
+  }
+  if (purge_matching !== undefined) {
+    return purgeMatching(partition, partition.laneGroup(command.group_id), purge_matching, now.steps());
   }
   assert(dead_letters !== undefined, 'a partition command has an operation');
   return removeDeadLetters(group, dead_letters, now);
@@ -150,7 +183,7 @@ function relocate(partition: Partition, { records }: CarryCommand, now: CommandC
   const tables = [...partition.tables()];
   for (const { table, group_id, position, id, record } of records) {
     const found = tables.find((each) => each.table === table && each.group_id === group_id);
-    found?.refs.relocate({ position, id, ...now.locate(record) });
+    if (found !== undefined) partition.relocate(found, { position, id, ...now.locate(record) });
   }
   return null;
 }
@@ -162,8 +195,10 @@ function removeDeadLetters(
 ): number {
   // The loop adds the dead letters below `before`, so they are left out here.
   const selected = group.dead.withIds(ids).filter((ref) => ref.position >= before);
+  const steps = now.steps();
+  steps.take(selected.length);
   for (const ref of group.dead.from(0)) {
-    if (ref.position >= before || selected.length >= STEP_MESSAGES_MAX) break;
+    if (ref.position >= before || !steps.take()) break;
     selected.push(ref);
   }
   // Redriven messages of one key keep the order in which they died.

@@ -5,7 +5,10 @@
 
 const MIB = 1024 * 1024;
 
-/** Maximum number of messages of one partition and group that are in flight, in backoff or blocked by their key. */
+/**
+ * Maximum number of messages of one partition and group that are in flight. At level 2, those in backoff and those that
+ * are blocked by their key count too.
+ */
 export const UNSETTLED_MAX = 200_000;
 /** Maximum number of `dedup_id`s that a partition remembers. */
 export const DEDUP_IDS_MAX = 1_000_000;
@@ -13,8 +16,24 @@ export const DEDUP_IDS_MAX = 1_000_000;
 export const SEND_STATE_BYTES_MAX = 448 * MIB;
 /** At this size, groups also stop taking messages from their backlogs, so that the state fits in a checkpoint. */
 export const STATE_BYTES_MAX = 576 * MIB;
-/** Maximum number of messages that one step of a command moves, so that no command blocks the event loop for long. */
+/** From level 3 on, a group may still have this many leases and backoffs at that size, so that workers can drain it. */
+export const DRAINING_LEASES_MAX = 1_000;
+/** At level 2: maximum number of messages that each part of a command moves. */
 export const STEP_MESSAGES_MAX = 10_000;
+/** From level 3 on: the steps (see `Steps`) of one Paxos instance, and those that each of its partitions gets anyway. */
+export const INSTANCE_STEPS_MAX = 4_000;
+export const PARTITION_STEPS_MIN = 64;
+/** From level 3 on: the leases of one Paxos instance, and those that each of its commands may grant anyway. */
+export const INSTANCE_LEASES_MAX = 10_000;
+export const LEASES_MIN = 1;
+/** A new or returning tenant counts as served this many leases ago. */
+export const TENANT_HEAD_START = 1_000;
+/** A tenant may get its leases up to this long before the times that an even `tenant_rate_per_s` would give them. */
+export const TENANT_BURST_MS = 100;
+/** The number of failed attempts of a message whose errors a group keeps. */
+export const ERRORS_KEPT = 5;
+/** Reconciliation reads at most this many references of a table one by one. It uses running sums for larger ones. */
+export const RECONCILED_READS_MAX = 20_000;
 /** A group remembers how this many of its leases ended, apart from those that were acknowledged. */
 export const ENDED_LEASES_MAX = 8_192;
 /** A message is delivered alone once this many of its leases in a row have expired. */
@@ -23,4 +42,11 @@ export const ISOLATE_AFTER_EXPIRIES = 2;
 export const RECORD_OVERHEAD_BYTES = 128;
 
 /** The sizes with which the parts of the state count against the limits above. */
-export const STATE_WEIGHTS = { partition: 1_024, group: 512, unsettled: 256, dedup_id: 128, ended_lease: 32 } as const;
+export const STATE_WEIGHTS = {
+  partition: 1_024,
+  group: 512,
+  unsettled: 256,
+  dedup_id: 128,
+  ended_lease: 32,
+  tenant: 400,
+} as const;

@@ -21,9 +21,11 @@ export interface MessageRef extends RecordLocation {
   readonly time_ms: number;
   /** The number of deliveries that count against `max_attempts`. */
   readonly attempts: number;
+  /** The message's tenant and priority (lanes/lane.ts). Most messages have 0, so tables store it apart from the rest. */
+  readonly lane: number;
 }
 
-/** Size of an encoded {@link MessageRef}. */
+/** Size of an encoded {@link MessageRef}, without its lane. */
 export const REF_BYTES = 56;
 
 /** The byte offset of each field of an encoded {@link MessageRef}. The first five are f64, and the rest 32-bit. */
@@ -53,7 +55,7 @@ export function writeRef(view: DataView, at: number, ref: MessageRef): void {
 }
 
 /** Decodes the reference at byte `at`. */
-export function readRef(view: DataView, at: number): MessageRef {
+export function readRef(view: DataView, at: number, lane: number): MessageRef {
   return {
     position: view.getFloat64(at + RefField.position, true),
     id: view.getFloat64(at + RefField.id, true),
@@ -64,13 +66,14 @@ export function readRef(view: DataView, at: number): MessageRef {
     length: view.getUint32(at + RefField.length, true),
     checksum: view.getInt32(at + RefField.checksum, true),
     attempts: view.getUint32(at + RefField.attempts, true),
+    lane,
   };
 }
 
 /** Returns a reference to the same record with another position, time and attempt count. */
 export function movedRef(ref: MessageRef, position: number, time_ms: number, attempts = 0): MessageRef {
-  const { id, key_hash, instance, offset, length, checksum } = ref;
-  return { position, id, key_hash, time_ms, instance, offset, length, checksum, attempts };
+  const { id, key_hash, instance, offset, length, checksum, lane } = ref;
+  return { position, id, key_hash, time_ms, instance, offset, length, checksum, attempts, lane };
 }
 
 /** The count, size and digest of a set of messages. The digest is a sum, so it does not depend on their order. */

@@ -2,6 +2,7 @@ import { assert } from '../../../errors.js';
 import {
   decode,
   encode,
+  type GroupEntry,
   type PartitionConfig,
   type QueueEntry,
   type QueueSettings,
@@ -9,12 +10,21 @@ import {
 import { QueueError } from '../../../protocol/queues/errors.js';
 import { settingsOf } from '../../../protocol/queues/settings.js';
 import type { SectionReader, SectionWriter } from '../../shared/sections.js';
+import type { CommandContext } from './command.js';
 import { DedupWindow } from './dedup_window.js';
 import { DelayedMessages } from './delayed_messages.js';
-import { LeaseGroup, type MessageSource } from './lease_group.js';
-import { STATE_WEIGHTS, STEP_MESSAGES_MAX } from './limits.js';
-import { type MessageRef, movedRef, REF_BYTES } from './message_ref.js';
-import { MessageTable, type Relocatable, TableId } from './message_table.js';
+import { DeliveryState } from './delivery.js';
+import { LaneGroup } from './lanes/lane_group.js';
+import { SharedBacklog } from './lanes/shared_backlog.js';
+import type { LeaseGroup, MessageSource } from './lease_group.js';
+import { LineGroup } from './level_2/line_group.js';
+import { type GroupPair, upgradeGroups } from './level_2/upgrade.js';
+import { STATE_WEIGHTS } from './limits.js';
+import { type MessageRef, movedRef } from './message_ref.js';
+import { MessageTable, type RecordCopy, type Relocatable, TableId } from './message_table.js';
+
+/** The cost in steps that each group adds to making a message ready. */
+const ENTER_COST = 1 / 8;
 
 /** A collection of references, with the numbers by which a CARRY command names it. */
 export interface NamedTable {
@@ -34,6 +44,8 @@ export class Partition implements MessageSource {
   queue: QueueEntry;
   settings: QueueSettings;
   readonly messages = new MessageTable();
+  /** Null at feature level 2. */
+  shared: SharedBacklog | null = null;
   readonly delayed = new DelayedMessages();
   readonly dedup = new DedupWindow();
   /** By id, in the order of the catalog. */
@@ -52,19 +64,21 @@ export class Partition implements MessageSource {
   /** The `history_end` while the queue has no group: its last groups had settled all messages before this position. */
   #groupless_history_end = 0;
 
-  constructor(queue_id: number, { queue, index }: PartitionConfig) {
+  constructor(queue_id: number, { queue, index }: PartitionConfig, has_lanes: boolean) {
     assert(queue !== undefined, 'the configuration of a partition has its queue');
     this.queue_id = queue_id;
     this.index = index;
     this.queue = queue;
     this.settings = settingsOf(queue);
+    if (has_lanes) this.shared = new SharedBacklog(this.messages);
     this.configure(queue);
   }
 
   /** The size with which the partition counts against `STATE_BYTES_MAX`. */
   get state_bytes(): number {
     const { partition, dedup_id } = STATE_WEIGHTS;
-    let bytes = partition + (this.messages.count + this.delayed.table.count) * REF_BYTES;
+    let bytes =
+      partition + this.messages.state_bytes + this.delayed.table.state_bytes + (this.shared?.state_bytes ?? 0);
     for (const group of this.groups.values()) bytes += group.state_bytes;
     return bytes + (this.dedup.count + this.sources.size) * dedup_id;
   }
@@ -76,10 +90,10 @@ export class Partition implements MessageSource {
     return bytes + this.delayed.table.sum.bytes;
   }
 
-  /** The messages before this position are history: every group has taken them. */
+  /** The history is the messages before this position that no group holds. */
   get history_end(): number {
     let end = this.groups.size === 0 ? this.#groupless_history_end : Number.POSITIVE_INFINITY;
-    for (const { next_position } of this.groups.values()) end = Math.min(end, next_position);
+    for (const group of this.groups.values()) if (group instanceof LineGroup) end = Math.min(end, group.next_position);
     return end;
   }
 
@@ -107,6 +121,13 @@ export class Partition implements MessageSource {
     throw new QueueError('group_not_found', `the group of queue "${name}" has been deleted`);
   }
 
+  /** Like `group`, for a command that exists only from feature level 3 on. */
+  laneGroup(group_id: number): LaneGroup {
+    const group = this.group(group_id);
+    assert(group instanceof LaneGroup, 'the partition is at feature level 3');
+    return group;
+  }
+
   /** Adopts a version of the queue: updates the settings, and creates and deletes groups. */
   configure(queue: QueueEntry): void {
     this.queue = queue;
@@ -118,30 +139,44 @@ export class Partition implements MessageSource {
     this.groups.clear();
     for (const entry of queue.groups) {
       const settings = settingsOf(queue, entry);
-      let group = earlier.get(entry.group_id);
-      if (group === undefined) {
-        group = new LeaseGroup(this, entry, settings);
-        if (entry.starts_at_latest) group.next_position = this.end_position;
-        else group.ledger.entered.merge(this.messages.sum);
-      }
-      group.entry = entry;
-      group.settings = settings;
+      const group = earlier.get(entry.group_id) ?? this.#newGroup(entry, settings);
+      if (!earlier.delete(entry.group_id)) group.start(entry.starts_at_latest, this.end_position);
+      group.configure(entry, settings);
       this.groups.set(entry.group_id, group);
     }
+    for (const deleted of earlier.values()) if (deleted instanceof LaneGroup) deleted.dropAll();
+    this.#listLaneGroups();
+  }
+
+  /** Converts the partition from feature level 2 to level 3. */
+  upgrade(): void {
+    const shared = new SharedBacklog(this.messages);
+    this.shared = shared;
+    const pairs: GroupPair[] = [];
+    for (const [group_id, old] of this.groups) {
+      assert(old instanceof LineGroup, 'a partition is converted once');
+      const next = new LaneGroup(this, shared, old.entry, old.settings);
+      pairs.push([old, next]);
+      this.groups.set(group_id, next);
+    }
+    this.#listLaneGroups();
+    upgradeGroups(pairs, this.messages, shared);
   }
 
   /** Appends a message to the backlog of every group. */
   makeReady(ref: MessageRef): void {
-    this.messages.append(ref);
+    if (this.shared === null) this.messages.append(ref);
+    else this.shared.append(ref, this.shared.groups);
     for (const { ledger } of this.groups.values()) ledger.entered.add(ref);
   }
 
   /** Makes some of the delayed messages that are due ready, in the order of their due times. */
-  releaseDue(wall_ms: number): void {
-    for (let left = STEP_MESSAGES_MAX; left > 0; left -= 1) {
+  releaseDue(now: CommandContext): void {
+    const { wall_ms } = now;
+    const cost = 1 + ENTER_COST * (this.shared?.groups.length ?? 0);
+    for (const steps = now.steps(); this.delayed.next_due_ms <= wall_ms && steps.take(cost); ) {
       const ref = this.delayed.takeDue(wall_ms);
-      if (ref === undefined) return;
-      this.makeReady(movedRef(ref, this.newPosition(), wall_ms));
+      if (ref !== undefined) this.makeReady(movedRef(ref, this.newPosition(), wall_ms));
     }
   }
 
@@ -155,39 +190,78 @@ export class Partition implements MessageSource {
     return delayed.count + group.purge();
   }
 
+  /** Removes a delayed message for all groups. */
+  discardDelayed(ref: MessageRef): void {
+    for (const { ledger } of this.groups.values()) {
+      ledger.entered.add(ref);
+      ledger.settle(ref, 'discarded');
+    }
+    this.delayed.remove(ref.position);
+    this.#announceRemoval(ref.id);
+  }
+
   /** Removes a message for all groups, also from the history. Returns false if the partition does not have it. */
   cancel(id: number): boolean {
     const [delayed] = this.delayed.table.withId(id);
-    const [shared] = this.messages.withId(id);
-    let is_found = delayed !== undefined || shared !== undefined;
-    for (const group of this.groups.values()) {
-      if (delayed !== undefined) {
-        group.ledger.entered.add(delayed);
-        group.ledger.settle(delayed, 'discarded');
-      }
-      if (group.cancel(id, shared)) is_found = true;
+    const refs = this.messages.withId(id).slice(0, this.shared === null ? 1 : undefined);
+    let is_found = delayed !== undefined || refs.length > 0;
+    if (delayed !== undefined) this.discardDelayed(delayed);
+    for (const group of this.groups.values()) if (group.cancel(id, refs)) is_found = true;
+    for (const ref of refs) {
+      if (this.shared === null) this.messages.remove(ref.position);
+      else this.shared.remove(ref);
     }
-    if (delayed !== undefined) this.delayed.remove(delayed.position);
-    if (shared !== undefined) this.messages.remove(shared.position);
+    this.#announceRemoval(id);
     return is_found;
+  }
+
+  /**
+   * Moves the end of a message's delay, or else of its wait for a retry in some groups, to a time on the wall clock.
+   * Returns the number of waits that it has changed.
+   */
+  reschedule(id: number, due_ms: number, groups: Iterable<LeaseGroup>, now: CommandContext): number {
+    const [delayed] = this.delayed.table.withId(id);
+    if (delayed !== undefined) {
+      this.delayed.remove(delayed.position);
+      if (due_ms > now.wall_ms) this.delayed.add(movedRef(delayed, this.newPosition(), due_ms));
+      else this.makeReady(movedRef(delayed, this.newPosition(), now.wall_ms));
+      return 1;
+    }
+    let count = 0;
+    for (const { unsettled } of groups) {
+      const delivery = unsettled.get(id);
+      if (delivery?.state !== DeliveryState.BACKOFF) continue;
+      const { is_postponed } = delivery;
+      if (due_ms <= now.wall_ms) unsettled.setState(delivery, DeliveryState.WAITING);
+      else {
+        unsettled.setState(delivery, DeliveryState.BACKOFF, now.clock_ms + due_ms - now.wall_ms);
+        delivery.is_postponed = is_postponed;
+      }
+      count += 1;
+    }
+    return count;
+  }
+
+  /** Points the references of one of `tables` to a copy of their record. */
+  relocate({ table, refs }: NamedTable, copy: RecordCopy): void {
+    refs.relocate(copy);
+    if (table !== TableId.MESSAGES) return;
+    for (const { taken, unsettled } of this.shared?.groups ?? [])
+      if (taken.has(copy.position)) unsettled.relocate(copy);
   }
 
   /** Every collection that refers to records in the log. */
   *tables(): Generator<NamedTable> {
     yield { table: TableId.MESSAGES, group_id: 0, refs: this.messages };
     yield { table: TableId.DELAYED, group_id: 0, refs: this.delayed.table };
-    for (const [group_id, { unsettled, redriven, dead, reasons }] of this.groups) {
-      yield { table: TableId.UNSETTLED, group_id, refs: unsettled };
-      yield { table: TableId.REDRIVEN, group_id, refs: redriven };
-      yield { table: TableId.DEAD, group_id, refs: dead };
-      yield { table: TableId.REASONS, group_id, refs: reasons };
-    }
+    for (const [group_id, group] of this.groups)
+      for (const [table, refs] of group.tables()) yield { table, group_id, refs };
   }
 
   /**
    * Writes `queue_id i32 | PartitionConfig | last position, copied_through, sent, expired, end of the history without
    * groups, copied_after: 6 x u64 | sources u32 | sources x (name, sequence u64)`, and then the messages, the delayed
-   * messages, the `dedup_id`s and each group.
+   * messages, the `dedup_id`s, from level 3 on the shared backlog, and each group.
    */
   encode(writer: SectionWriter): void {
     writer.reserve(4);
@@ -199,12 +273,13 @@ export class Partition implements MessageSource {
       writer.sized(Buffer.from(name)).reserve(8);
       writer.u64(sequence);
     }
-    for (const part of [this.messages, this.delayed.table, this.dedup, ...this.groups.values()]) part.encode(writer);
+    for (const part of [this.messages, this.delayed.table, this.dedup, this.shared, ...this.groups.values()])
+      part?.encode(writer);
   }
 
   /** Throws LOG_CORRUPT. */
-  static decode(reader: SectionReader): Partition {
-    const partition = new Partition(reader.i32(), decode('PartitionConfig', reader.sized()));
+  static decode(reader: SectionReader, has_lanes: boolean): Partition {
+    const partition = new Partition(reader.i32(), decode('PartitionConfig', reader.sized()), has_lanes);
     partition.#last_position = reader.u64();
     partition.copied_through = reader.u64();
     partition.sent = reader.u64();
@@ -214,8 +289,23 @@ export class Partition implements MessageSource {
     for (let left = reader.u32(); left > 0; left -= 1) {
       partition.sources.set(Buffer.from(reader.sized()).toString(), reader.u64());
     }
-    const { messages, delayed, dedup, groups } = partition;
-    for (const part of [messages, delayed, dedup, ...groups.values()]) part.decode(reader);
+    const { messages, delayed, dedup, shared, groups } = partition;
+    for (const part of [messages, delayed, dedup, shared, ...groups.values()]) part?.decode(reader);
     return partition;
+  }
+
+  #newGroup(entry: GroupEntry, settings: QueueSettings): LeaseGroup {
+    return this.shared === null
+      ? new LineGroup(this, entry, settings)
+      : new LaneGroup(this, this.shared, entry, settings);
+  }
+
+  #listLaneGroups(): void {
+    if (this.shared !== null)
+      this.shared.groups = [...this.groups.values()].filter((group) => group instanceof LaneGroup);
+  }
+
+  #announceRemoval(id: number): void {
+    for (const { onSettled } of this.shared?.groups ?? []) onSettled?.(id);
   }
 }

@@ -1,36 +1,59 @@
 import { type MessageRef, MessageSum, REF_BYTES, RefField, readRef, writeRef } from './message_ref.js';
 
 const CAPACITY_MIN = 4;
-/** Maximum number of references in a chunk. Removing one from the middle moves the later ones of its chunk. */
+/** Maximum number of references in a chunk. Removing one from the middle moves others of its chunk. */
 export const CHUNK_REFS_MAX = 1_024;
+/** The size of a reference's lane. */
+export const LANE_BYTES = 8;
+/** The byte offsets of a reference's two links, which lanes/key_chains.ts sets. */
+export const Link = { previous: 0, next: 8 } as const;
+const LINKS_BYTES = 16;
+const NO_LANES = new Uint8Array(CHUNK_REFS_MAX * LANE_BYTES);
 
-/** A run of consecutive references of a `MessageTable`, encoded in one buffer. Indexes count from its first one. */
+/**
+ * A run of consecutive references of a `MessageTable`, encoded in one buffer. Indexes count from its first one. Lanes
+ * and links have a buffer each, which exists only while one of them is not 0.
+ */
 export class RefChunk {
   readonly sum = new MessageSum();
   /** All ids of the chunk lie within these bounds. */
   id_min = Number.POSITIVE_INFINITY;
   id_max = 0;
-  #view = new DataView(new ArrayBuffer(CAPACITY_MIN * REF_BYTES));
-  /** The byte offset of the first reference. */
+  #refs: DataView = new DataView(new ArrayBuffer(CAPACITY_MIN * REF_BYTES));
+  #lanes: DataView | null = null;
+  #links: DataView | null = null;
+  /** The number of links that are not 0. */
+  #link_count = 0;
+  /** The row of the buffers that holds the first reference. */
   #start = 0;
-  /** Whether a snapshot refers to the buffer, which must then be copied before its references change. */
+  #capacity = CAPACITY_MIN;
+  /** Whether a snapshot refers to the references and lanes, which must then be copied before they change. */
   #is_shared = false;
   /** The cached result of `first_instance`. */
   #first_instance: number | null = null;
 
-  /** Builds a chunk from a copy of encoded references. It creates no object for them, which shortens a restart. */
-  static decode(refs: Uint8Array): RefChunk {
+  /** Builds a chunk from a copy of encoded references. `lanes` is empty, or has the lane of each. */
+  static decode(refs: Uint8Array, lanes: Uint8Array): RefChunk {
     const chunk = new RefChunk();
-    chunk.#view = new DataView(new Uint8Array(refs).buffer);
-    for (let at = 0; at < refs.length; at += REF_BYTES) {
-      chunk.sum.addEncoded(chunk.#view, at);
-      chunk.#noteId(chunk.#view.getFloat64(at + RefField.id, true));
+    chunk.#capacity = refs.length / REF_BYTES;
+    chunk.#refs = new DataView(new Uint8Array(refs).buffer);
+    if (Buffer.compare(lanes, NO_LANES.subarray(0, lanes.length)) !== 0) {
+      chunk.#lanes = new DataView(new Uint8Array(lanes).buffer);
+    }
+    for (let index = 0; index < chunk.#capacity; index += 1) {
+      chunk.sum.addEncoded(chunk.#refs, index * REF_BYTES);
+      chunk.#noteId(chunk.field(index, RefField.id));
     }
     return chunk;
   }
 
   get count(): number {
     return this.sum.count;
+  }
+
+  /** The size of the chunk's buffers. */
+  get memory_bytes(): number {
+    return this.#refs.byteLength + (this.#lanes?.byteLength ?? 0) + (this.#links?.byteLength ?? 0);
   }
 
   /** The lowest instance that the chunk refers to. */
@@ -45,48 +68,100 @@ export class RefChunk {
   }
 
   at(index: number): MessageRef {
-    return readRef(this.#view, this.#offsetOf(index));
+    return readRef(this.#refs, (this.#start + index) * REF_BYTES, this.lane(index));
   }
 
   /** Reads one of the f64 fields of a reference. */
   field(index: number, field: number): number {
-    return this.#view.getFloat64(this.#offsetOf(index) + field, true);
+    return this.#refs.getFloat64((this.#start + index) * REF_BYTES + field, true);
   }
 
-  append(ref: MessageRef): void {
-    if (this.#offsetOf(this.count) === this.#view.byteLength) this.#reallocate(2 * this.count);
-    writeRef(this.#view, this.#offsetOf(this.count), ref);
+  lane(index: number): number {
+    return this.#lanes === null ? 0 : this.#lanes.getFloat64((this.#start + index) * LANE_BYTES, true);
+  }
+
+  link(index: number, link: number): number {
+    return this.#links === null ? 0 : this.#links.getFloat64((this.#start + index) * LINKS_BYTES + link, true);
+  }
+
+  setLink(index: number, link: number, position: number): void {
+    const before = this.link(index, link);
+    if (before === position) return;
+    this.#links ??= new DataView(new ArrayBuffer(this.#capacity * LINKS_BYTES));
+    this.#links.setFloat64((this.#start + index) * LINKS_BYTES + link, position, true);
+    this.#link_count += Math.sign(position) - Math.sign(before);
+    // A chunk that still grows would soon need the buffer again.
+    if (this.#start + this.count === CHUNK_REFS_MAX) this.#dropUnusedLinks();
+  }
+
+  /** Adds a reference at an index. The chunk must not be full. */
+  insert(index: number, ref: MessageRef): void {
+    const { count } = this;
+    if (this.#start + count === this.#capacity) this.#reallocate(2 * count);
+    else if (index < count && this.#is_shared) this.#reallocate(this.#capacity);
+    const row = this.#start + index;
+    if (index < count) this.#moveRows(row, row + 1, count - index);
+    writeRef(this.#refs, row * REF_BYTES, ref);
+    if (ref.lane !== 0) this.#lanes ??= new DataView(new ArrayBuffer(this.#capacity * LANE_BYTES));
+    this.#lanes?.setFloat64(row * LANE_BYTES, ref.lane, true);
+    this.#links?.setFloat64(row * LINKS_BYTES + Link.previous, 0, true);
+    this.#links?.setFloat64(row * LINKS_BYTES + Link.next, 0, true);
     this.sum.add(ref);
     this.#noteId(ref.id);
     this.#first_instance = null;
+    if (count + 1 === CHUNK_REFS_MAX) this.#dropUnusedLinks();
   }
 
-  remove(index: number): void {
+  /** Removes a reference, and returns it. */
+  remove(index: number): MessageRef {
     const ref = this.at(index);
-    if (index === 0) this.#start += REF_BYTES;
+    this.setLink(index, Link.previous, 0);
+    this.setLink(index, Link.next, 0);
+    if (index > 0 && this.#is_shared) this.#reallocate(this.count);
+    const later = this.count - 1 - index;
+    if (index > later) this.#moveRows(this.#start + index + 1, this.#start + index, later);
     else {
-      if (this.#is_shared) this.#reallocate(this.count);
-      const [at, end] = [this.#offsetOf(index), this.#offsetOf(this.count)];
-      new Uint8Array(this.#view.buffer).copyWithin(at, at + REF_BYTES, end);
+      if (index > 0) this.#moveRows(this.#start, this.#start + 1, index);
+      this.#start += 1;
     }
     this.sum.add(ref, -1);
     this.#first_instance = null;
-    const is_sparse = this.count >= CAPACITY_MIN && 4 * this.count * REF_BYTES < this.#view.byteLength;
-    if (is_sparse) this.#reallocate(2 * this.count);
+    if (this.count >= CAPACITY_MIN && 4 * this.count < this.#capacity) this.#reallocate(2 * this.count);
+    return ref;
+  }
+
+  /** Moves the references from an index on, with their links, to the end of another chunk. */
+  moveTo(other: RefChunk, first: number): void {
+    for (let index = first; index < this.count; index += 1) {
+      other.insert(other.count, this.at(index));
+      for (const link of [Link.previous, Link.next]) other.setLink(other.count - 1, link, this.link(index, link));
+    }
+    while (this.count > first) this.remove(this.count - 1);
   }
 
   /** Points a reference to a copy of its record. */
   relocate(index: number, instance: number, offset: number): void {
     if (this.#is_shared) this.#reallocate(this.count);
-    this.#view.setFloat64(this.#offsetOf(index) + RefField.instance, instance, true);
-    this.#view.setUint32(this.#offsetOf(index) + RefField.offset, offset, true);
+    const at = (this.#start + index) * REF_BYTES;
+    this.#refs.setFloat64(at + RefField.instance, instance, true);
+    this.#refs.setUint32(at + RefField.offset, offset, true);
     this.#first_instance = null;
   }
 
   /** Returns the encoded references without copying them. Later changes to the chunk do not affect the result. */
-  share(): Uint8Array {
+  shareRefs(): Uint8Array {
     this.#is_shared = true;
-    return this.#bytes();
+    return this.#rows(this.#refs, REF_BYTES);
+  }
+
+  /** Like `shareRefs`, for the lanes. */
+  shareLanes(): Uint8Array {
+    this.#is_shared = true;
+    return this.#lanes === null ? NO_LANES.subarray(0, this.count * LANE_BYTES) : this.#rows(this.#lanes, LANE_BYTES);
+  }
+
+  #rows({ buffer }: DataView, row_bytes: number): Uint8Array {
+    return new Uint8Array(buffer, this.#start * row_bytes, this.count * row_bytes);
   }
 
   #noteId(id: number): void {
@@ -94,19 +169,32 @@ export class RefChunk {
     this.id_max = Math.max(this.id_max, id);
   }
 
-  #bytes(): Uint8Array {
-    return new Uint8Array(this.#view.buffer, this.#start, this.count * REF_BYTES);
+  #dropUnusedLinks(): void {
+    if (this.#link_count === 0) this.#links = null;
   }
 
-  #offsetOf(index: number): number {
-    return this.#start + index * REF_BYTES;
+  #moveRows(from: number, to: number, count: number): void {
+    const move = (view: DataView | null, bytes: number): void => {
+      if (view !== null) new Uint8Array(view.buffer).copyWithin(to * bytes, from * bytes, (from + count) * bytes);
+    };
+    move(this.#refs, REF_BYTES);
+    move(this.#lanes, LANE_BYTES);
+    move(this.#links, LINKS_BYTES);
   }
 
-  #reallocate(capacity: number): void {
-    const buffer = new ArrayBuffer(Math.min(Math.max(capacity, CAPACITY_MIN), CHUNK_REFS_MAX) * REF_BYTES);
-    new Uint8Array(buffer).set(this.#bytes());
-    this.#view = new DataView(buffer);
+  #reallocate(wanted: number): void {
+    const capacity = Math.min(Math.max(wanted, CAPACITY_MIN), CHUNK_REFS_MAX);
+    const copy = (view: DataView, row_bytes: number): DataView => {
+      const bytes = new Uint8Array(capacity * row_bytes);
+      bytes.set(this.#rows(view, row_bytes));
+      return new DataView(bytes.buffer);
+    };
+    this.#dropUnusedLinks();
+    this.#refs = copy(this.#refs, REF_BYTES);
+    this.#lanes &&= copy(this.#lanes, LANE_BYTES);
+    this.#links &&= copy(this.#links, LINKS_BYTES);
     this.#start = 0;
+    this.#capacity = capacity;
     this.#is_shared = false;
   }
 }

@@ -1,15 +1,15 @@
 /**
  * The ends of leases: ack, nack, release, extension and expiry. The in-flight messages of a key are always the first of
  * its list and come from one receive. When one of them fails, the later ones are withdrawn, which keeps the key in
- * order. The later messages of a key are called the followers of an earlier one.
+ * order. The later messages of a key are called the successors of an earlier one.
  */
 import type { QueueSettings, Settlement } from '../../../protocol/messages.js';
-import { SettleAction } from '../../../protocol/queues/methods.js';
+import { ResultNote, SettleAction } from '../../../protocol/queues/methods.js';
 import type { CommandContext } from './command.js';
 import { type Delivery, DeliveryState } from './delivery.js';
 import { mix } from './digests.js';
 import type { LeaseGroup } from './lease_group.js';
-import { STEP_MESSAGES_MAX } from './limits.js';
+import { type Details, NO_DETAILS } from './outcomes.js';
 
 /** The longest wait before a retry is this multiple of the shortest. */
 const JITTER_FACTOR = 1.5;
@@ -22,7 +22,8 @@ export function settleLeases(group: LeaseGroup, settlement: Settlement, seed: nu
     const lease = leases[index] ?? 0;
     const delivery = group.unsettled.get(id);
     if (delivery?.lease !== lease || lease === 0) return group.leases.endingOf(lease) === action;
-    if (action === SettleAction.ACK) return acknowledge(group, delivery);
+    if (action === SettleAction.ACK) return acknowledge(group, delivery, resultOf(settlement, index, now));
+    if (action === SettleAction.EXTEND && settlement.revives) group.revive(delivery, now);
     if (delivery.state !== DeliveryState.IN_FLIGHT) return false;
     if (action === SettleAction.EXTEND) {
       const lease_ms = duration_ms < 0 ? group.settings.lease_ms : duration_ms;
@@ -40,10 +41,15 @@ export function settleLeases(group: LeaseGroup, settlement: Settlement, seed: nu
       // The worker usually releases the later messages too, and that should succeed.
       revokeSuccessors(group, delivery, action);
       withdraw(group, delivery);
+      if (duration_ms > 0 && now.budget !== null) {
+        group.unsettled.setState(delivery, DeliveryState.BACKOFF, now.clock_ms + duration_ms);
+        delivery.is_postponed = true;
+      }
       return true;
     }
     revokeSuccessors(group, delivery);
     delivery.expiries = 0;
+    group.failed(delivery, now.wall_ms, { location: reason, note: settlement.notes[index] ?? ResultNote.NONE });
     if (dead || isExhausted(group, delivery)) group.deadLetter(delivery, now.wall_ms, reason);
     else {
       const wait_ms = duration_ms < 0 ? backoffMs(group.settings, delivery.attempts, mix(seed ^ id)) : duration_ms;
@@ -57,7 +63,7 @@ export function settleLeases(group: LeaseGroup, settlement: Settlement, seed: nu
 /** Ends the leases and backoffs that are due. A message whose lease has expired is ready again at once. */
 export function endDueTimers(group: LeaseGroup, now: CommandContext): void {
   const { unsettled } = group;
-  for (let left = STEP_MESSAGES_MAX; left > 0 && group.next_due_ms <= now.clock_ms; left -= 1) {
+  for (const steps = now.steps(); group.next_due_ms <= now.clock_ms && steps.take(); ) {
     const leased = unsettled.in_flight.first;
     if (leased === undefined || leased.due_ms > now.clock_ms) {
       const retried = unsettled.backoff.first;
@@ -66,6 +72,7 @@ export function endDueTimers(group: LeaseGroup, now: CommandContext): void {
     }
     withdrawSuccessors(group, leased);
     leased.expiries += 1;
+    group.failed(leased, now.wall_ms, NO_DETAILS);
     if (isExhausted(group, leased)) group.deadLetter(leased, now.wall_ms, null);
     else unsettled.setState(leased, DeliveryState.WAITING);
   }
@@ -87,11 +94,17 @@ export function backoffMs({ backoff_min_ms, backoff_max_ms }: QueueSettings, att
   return Math.round(shortest_ms + ((longest_ms - shortest_ms) * (random >>> 0)) / 2 ** 32);
 }
 
-function acknowledge(group: LeaseGroup, delivery: Delivery): boolean {
+function resultOf({ notes, results }: Settlement, index: number, now: CommandContext): Details {
+  const [note = ResultNote.NONE, result] = [notes[index], results[index]];
+  if (note === ResultNote.NONE) return NO_DETAILS;
+  return { note, location: note === ResultNote.STORED && result !== undefined ? now.locate(result) : null };
+}
+
+function acknowledge(group: LeaseGroup, delivery: Delivery, result: Details): boolean {
   // After its lease has expired, a message must not overtake an earlier one of its key that waits for a retry.
   const { previous } = delivery;
   if (previous !== null && previous.state !== DeliveryState.IN_FLIGHT) return false;
-  group.settle(delivery, 'acknowledged');
+  group.settle(delivery, 'acknowledged', result);
   return true;
 }
 
@@ -99,7 +112,7 @@ function isExhausted({ settings }: LeaseGroup, { attempts }: Delivery): boolean 
   return settings.max_attempts > 0 && attempts >= settings.max_attempts;
 }
 
-/** The followers keep their lease numbers, so that a late ack can still succeed. `revokeSuccessors` ends that. */
+/** The successors keep their lease numbers, so that a late ack can still succeed. `revokeSuccessors` ends that. */
 function withdrawSuccessors(group: LeaseGroup, delivery: Delivery): void {
   for (let next = delivery.next; next?.state === DeliveryState.IN_FLIGHT; next = next.next) withdraw(group, next);
 }

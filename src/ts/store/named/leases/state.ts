@@ -1,5 +1,6 @@
 /**
- * The snapshot section "partitions". Each class documents the encoding of its own part.
+ * The snapshot section "partitions" of feature level 2, and "lane_partitions" of level 3. Each class documents the
+ * encoding of its own part.
  *
  *   clock_ms u64 | wall_ms u64 | cluster id u64 | producer sequences (dedup/state.ts) | closed u32 |
  *   closed x queue uid u32 | partitions u32 | partitions x partition, in the order of their creation
@@ -12,6 +13,7 @@ import type { SendState } from './append.js';
 import type { Times } from './command.js';
 import { STATE_BYTES_MAX } from './limits.js';
 import { Partition } from './partition.js';
+import { InstanceBudget } from './steps.js';
 
 /** The partitions that one Paxos group replicates. */
 export class GroupPartitions implements Times, SendState {
@@ -23,6 +25,9 @@ export class GroupPartitions implements Times, SendState {
   sequences = new GroupSequences();
   /** The sum of the partitions' `state_bytes`. */
   state_bytes = 0;
+  /** Whether a command of feature level 3 has been applied. */
+  has_lanes = false;
+  readonly budget = new InstanceBudget();
   /** By `keyOf`. */
   readonly #partitions = new Map<string, Partition>();
   /** The partitions that copy the items of pubs. */
@@ -89,10 +94,16 @@ export class GroupPartitions implements Times, SendState {
       if (queue.version > existing.queue.version) this.change(existing, () => existing.configure(queue));
       return;
     }
-    const partition = new Partition(queue_id, config);
+    const partition = new Partition(queue_id, config, this.has_lanes);
     if (queue.groups.every(({ starts_at_latest }) => starts_at_latest)) partition.copied_after = last_cursor;
     partition.copied_through = partition.copied_after;
     this.#add(partition);
+  }
+
+  /** Converts all partitions to feature level 3. */
+  upgrade(): void {
+    this.has_lanes = true;
+    for (const partition of this.values()) this.change(partition, () => partition.upgrade());
   }
 
   /** Deletes the partitions of a queue for good. */
@@ -146,16 +157,17 @@ export class GroupPartitions implements Times, SendState {
   }
 
   /** Decodes the section, which may be absent. Throws LOG_CORRUPT. */
-  static decode(section: Uint8Array | undefined): GroupPartitions {
+  static decode(section: Uint8Array | undefined, has_lanes = false): GroupPartitions {
     const state = new GroupPartitions();
     if (section === undefined) return state;
+    state.has_lanes = has_lanes;
     const reader = new SectionReader(section, 'snapshot');
     state.clock_ms = reader.u64();
     state.wall_ms = reader.u64();
     state.cluster_id = reader.u64();
     state.sequences = GroupSequences.decode(reader.sized());
     for (let left = reader.u32(); left > 0; left -= 1) state.#closed.add(reader.u32());
-    for (let left = reader.u32(); left > 0; left -= 1) state.#add(Partition.decode(reader));
+    for (let left = reader.u32(); left > 0; left -= 1) state.#add(Partition.decode(reader, has_lanes));
     reader.end();
     return state;
   }

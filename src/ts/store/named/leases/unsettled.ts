@@ -1,181 +1,290 @@
-import { viewOf } from '../../shared/item_checksum.js';
-import { type SectionReader, SectionWriter } from '../../shared/sections.js';
-import { Delivery, DeliveryHeap, DeliveryState, type LeaseBatch } from './delivery.js';
-import { DIGEST_BYTES, digestText } from './digests.js';
-import { type MessageRef, MessageSum, REF_BYTES, readRef, writeRef } from './message_ref.js';
+import type { SectionReader, SectionWriter } from '../../shared/sections.js';
+import { Heap } from './collections/heap.js';
+import { NumberMap } from './collections/number_map.js';
+import { Delivery, DeliveryRows, DeliveryState, type LeaseBatch, RowField } from './delivery.js';
+import { digestText } from './digests.js';
+import { type MessageRef, MessageSum, RefField } from './message_ref.js';
 import type { RecordCopy, Relocatable } from './message_table.js';
 
-/** The size of the fields that follow the reference in an encoded delivery, with the request digest. */
-const DELIVERY_BYTES_MAX = 36 + DIGEST_BYTES;
-/** The bit of an encoded state that marks the leases of a repeated request. */
-const REPEATED = 0x100;
+/** The name of one of the four heaps of {@link Unsettled}. */
+export type Place = 'ready' | 'blocked' | 'in_flight' | 'backoff';
+
+/** Is told about the changes of a group's unsettled messages. */
+export interface UnsettledListener {
+  /** A message has moved between two heaps. Null means that it is added or removed. */
+  moved(delivery: Delivery, from: Place | null, to: Place | null): void;
+  /** The last unsettled message of a key has been removed, and this was the key's successor. */
+  unblocked(position: number): void;
+}
+
+/** Some unsettled messages, ordered by due time and then by position. */
+export class DeliveryHeap {
+  readonly #rows: DeliveryRows;
+  readonly #heap: Heap<number>;
+
+  constructor(rows: DeliveryRows) {
+    this.#rows = rows;
+    this.#heap = new Heap({
+      isBefore(one, other) {
+        const later_ms = rows.float(one, RowField.due_ms) - rows.float(other, RowField.due_ms);
+        return later_ms === 0
+          ? rows.float(one, RefField.position) < rows.float(other, RefField.position)
+          : later_ms < 0;
+      },
+      moved: (row, index) => rows.setHeapIndex(row, index),
+    });
+  }
+
+  get size(): number {
+    return this.#heap.size;
+  }
+
+  get first(): Delivery | undefined {
+    const row = this.#heap.first;
+    return row === undefined ? undefined : new Delivery(this.#rows, row);
+  }
+
+  add(row: number): void {
+    this.#heap.add(row);
+  }
+
+  remove(row: number): void {
+    this.#heap.removeAt(this.#rows.heapIndex(row));
+  }
+}
 
 /**
  * The messages that a group has taken from its backlog and has not settled yet. The messages of one key form a list in
- * the order in which they were taken, and only the first of that list can be ready. Each delivery is in exactly one of
+ * the order in which they were taken, and only the first of that list can be ready. Each message is in exactly one of
  * the four heaps. Callers read the heaps, but change them only through the methods of this class.
  */
 export class Unsettled implements Relocatable {
-  /** Waiting messages that can be leased now. */
-  readonly ready = new DeliveryHeap();
+  readonly #rows = new DeliveryRows();
+  /** Waiting messages that no other message blocks. */
+  readonly ready = new DeliveryHeap(this.#rows);
   /** Messages that wait for an earlier message of their key. */
-  readonly blocked = new DeliveryHeap();
-  readonly in_flight = new DeliveryHeap();
-  readonly backoff = new DeliveryHeap();
+  readonly blocked = new DeliveryHeap(this.#rows);
+  readonly in_flight = new DeliveryHeap(this.#rows);
+  readonly backoff = new DeliveryHeap(this.#rows);
   readonly sum = new MessageSum();
-  /** In the order in which the messages were taken. */
-  readonly #by_id = new Map<number, Delivery>();
-  readonly #last_of_key = new Map<number, Delivery>();
+  listener: UnsettledListener | null = null;
+  readonly #row_of_id = new NumberMap();
+  readonly #last_of_key = new NumberMap();
   readonly #batches = new Map<string, LeaseBatch>();
+  /** The ends of the list of all rows, which is in the order in which the messages were taken. */
+  #earliest = 0;
+  #latest = 0;
 
   get count(): number {
-    return this.#by_id.size;
+    return this.sum.count;
+  }
+
+  /** The number of receives that have messages in flight. */
+  get batch_count(): number {
+    return this.#batches.size;
   }
 
   get(id: number): Delivery | undefined {
-    return this.#by_id.get(id);
+    const row = id > 0 ? this.#row_of_id.get(id) : 0;
+    return row === 0 ? undefined : new Delivery(this.#rows, row);
   }
 
-  /** Iterates in the order in which the messages were taken. The caller may remove deliveries meanwhile. */
-  values(): IterableIterator<Delivery> {
-    return this.#by_id.values();
-  }
-
-  /** Adds a waiting message after all others of its key. */
-  add(ref: MessageRef): Delivery {
-    const delivery = new Delivery(ref);
-    const { id, key_hash } = delivery;
-    this.#by_id.set(id, delivery);
-    this.sum.add(delivery);
-    if (key_hash !== 0) {
-      delivery.previous = this.#last_of_key.get(key_hash) ?? null;
-      if (delivery.previous !== null) delivery.previous.next = delivery;
-      this.#last_of_key.set(key_hash, delivery);
+  /** Iterates in the order in which the messages were taken. The caller may remove the current message. */
+  *values(): Generator<Delivery> {
+    for (let row = this.#earliest; row !== 0; ) {
+      const delivery = new Delivery(this.#rows, row);
+      row = this.#rows.uint(row, RowField.later);
+      yield delivery;
     }
-    this.#heapOf(delivery).add(delivery);
+  }
+
+  /** Adds a message after all others of its key. */
+  add(ref: MessageRef, state: DeliveryState = DeliveryState.WAITING, due_ms = 0): Delivery {
+    const rows = this.#rows;
+    const row = rows.allocate(ref);
+    const previous = ref.key_hash === 0 ? 0 : this.#last_of_key.get(ref.key_hash);
+    rows.setUint(row, RowField.state, state);
+    rows.setFloat(row, RowField.due_ms, due_ms);
+    this.#join(previous, row, RowField.previous, RowField.next);
+    this.#passSuccessor(previous, row);
+    this.#join(this.#latest, row, RowField.earlier, RowField.later);
+    this.#index(row, ref);
+    const delivery = new Delivery(rows, row);
+    this.listener?.moved(delivery, null, this.#placeOf(row));
     return delivery;
   }
 
-  /** Removes a message, which unblocks the next one of its key if it was the first. */
-  remove(delivery: Delivery): void {
-    const { id, key_hash, previous, next } = delivery;
-    this.#heapOf(delivery).remove(delivery);
-    this.#leaveBatch(delivery);
-    this.#by_id.delete(id);
-    this.sum.add(delivery, -1);
-    if (previous !== null) previous.next = next;
-    if (next !== null) {
-      const heap = this.#heapOf(next);
-      next.previous = previous;
-      if (heap !== this.#heapOf(next)) {
-        heap.remove(next);
-        this.#heapOf(next).add(next);
-      }
-    } else if (previous !== null) this.#last_of_key.set(key_hash, previous);
-    else this.#last_of_key.delete(key_hash);
-    // The delivery's batch may outlive it, and must not keep the rest of the key's list in memory.
-    delivery.next = null;
-    delivery.previous = null;
+  /** Removes a message, which unblocks the next one of its key if it was the first. Returns its reference. */
+  remove(delivery: Delivery): MessageRef {
+    const rows = this.#rows;
+    const { row, ref } = delivery;
+    const place = this.#placeOf(row);
+    this[place].remove(row);
+    this.#leaveBatch(row);
+    this.#row_of_id.set(ref.id, 0);
+    this.sum.add(ref, -1);
+    const [earlier, later] = [rows.uint(row, RowField.earlier), rows.uint(row, RowField.later)];
+    this.#join(earlier, later, RowField.earlier, RowField.later);
+    if (earlier === 0) this.#earliest = later;
+    if (later === 0) this.#latest = earlier;
+    if (ref.key_hash !== 0) this.#leaveKey(row, ref.key_hash);
+    this.listener?.moved(delivery, place, null);
+    rows.free(row);
+    return ref;
   }
 
   setState(delivery: Delivery, state: DeliveryState, due_ms = 0): void {
-    this.#heapOf(delivery).remove(delivery);
-    if (state !== DeliveryState.IN_FLIGHT) this.#leaveBatch(delivery);
-    delivery.state = state;
-    delivery.due_ms = due_ms;
-    this.#heapOf(delivery).add(delivery);
+    const { row } = delivery;
+    if (delivery.state === state && delivery.due_ms === due_ms) return;
+    const from = this.#placeOf(row);
+    if (state !== DeliveryState.IN_FLIGHT) this.#leaveBatch(row);
+    this.#rows.setUint(row, RowField.state, state);
+    this.#rows.setFloat(row, RowField.due_ms, due_ms);
+    this.#move(row, from);
+  }
+
+  /** The position of the backlog's first message of a key, if unsettled messages block it. Otherwise 0. */
+  successorOf(key_hash: number): number {
+    const row = this.#last_of_key.get(key_hash);
+    return row === 0 ? 0 : this.#rows.float(row, RowField.successor);
+  }
+
+  /** Sets the result of `successorOf`. Returns false if no unsettled message has the key. */
+  setSuccessor(key_hash: number, position: number): boolean {
+    const row = this.#last_of_key.get(key_hash);
+    if (row !== 0) this.#rows.setFloat(row, RowField.successor, position);
+    return row !== 0;
   }
 
   /** Records that the request with this digest leased a message. */
-  joinBatch(delivery: Delivery, request: string): void {
+  joinBatch({ row }: Delivery, request: string): LeaseBatch {
     let batch = this.#batches.get(request);
     if (batch === undefined) {
-      batch = { request, deliveries: [delivery], in_flight: 0, is_repeated: false };
+      batch = { request, rows: [row], in_flight: 0, is_repeated: false };
       this.#batches.set(request, batch);
-    } else batch.deliveries.push(delivery);
+    } else batch.rows.push(row);
     batch.in_flight += 1;
-    delivery.batch = batch;
+    this.#rows.setBatch(row, batch);
+    return batch;
   }
 
   /** The messages that the request with this digest leased, and that are still in flight, in their original order. */
   leasedBy(request: string): Delivery[] {
     const batch = this.#batches.get(request);
+    if (batch === undefined) return [];
     // A restored batch is in the order of the snapshot. Sorting makes all replicas agree.
-    return batch === undefined ? [] : membersOf(batch).sort((one, other) => one.lease - other.lease);
+    const members = this.#membersOf(batch).map((row) => new Delivery(this.#rows, row));
+    return members.sort((one, other) => one.lease - other.lease);
   }
 
   firstInstance(): number {
     let lowest = Number.POSITIVE_INFINITY;
-    for (const { instance } of this.values()) lowest = Math.min(lowest, instance);
+    for (let row = this.#earliest; row !== 0; row = this.#rows.uint(row, RowField.later)) {
+      lowest = Math.min(lowest, this.#rows.float(row, RefField.instance));
+    }
     return lowest;
   }
 
   *olderThan(instance: number): Generator<MessageRef> {
-    for (const delivery of this.values()) if (delivery.instance < instance) yield delivery;
+    for (const { row } of this.values())
+      if (this.#rows.float(row, RefField.instance) < instance) yield this.#rows.ref(row);
   }
 
   relocate({ id, instance, offset, checksum }: RecordCopy): void {
     const delivery = this.get(id);
-    if (delivery?.checksum !== checksum) return;
-    delivery.instance = instance;
-    delivery.offset = offset;
+    if (delivery?.ref.checksum !== checksum) return;
+    this.#rows.setFloat(delivery.row, RefField.instance, instance);
+    this.#rows.setUint(delivery.row, RefField.offset, offset);
   }
 
-  /**
-   * Writes `count u32 | count x reference`, and then for each message `state u32 | expiries u32 | due_ms u64 |
-   * lease u64 | first_received_ms u64 | digest bytes u32 | request digest`.
-   */
+  /** Writes the rows, and `batches u32 | batches x (request digest | is_repeated u32 | count u32 | count x row u32)`. */
   encode(writer: SectionWriter): void {
-    const refs = new Uint8Array(this.count * REF_BYTES);
-    const view = viewOf(refs);
-    // In the caller's writer, the next `reserve` would copy these bytes into a buffer of twice their size.
-    const states = new SectionWriter(this.count * DELIVERY_BYTES_MAX);
-    let at = 0;
-    for (const delivery of this.values()) {
-      writeRef(view, at, delivery);
-      at += REF_BYTES;
-      const { state, expiries, due_ms, lease, first_received_ms, batch } = delivery;
-      const request = batch?.request ?? '';
-      states.u32(batch?.is_repeated === true ? state | REPEATED : state);
-      states.u32(expiries).u64(due_ms).u64(lease).u64(first_received_ms).u32(request.length);
-      if (request !== '') states.raw(Buffer.from(request, 'latin1'));
-    }
+    this.#rows.encode(writer);
     writer.reserve(4);
-    writer.u32(this.count).attach(refs);
-    for (const part of states.parts()) writer.attach(part);
-  }
-
-  /** Fills an empty collection. Throws LOG_CORRUPT. */
-  decode(reader: SectionReader): void {
-    const view = viewOf(reader.bytes(reader.u32() * REF_BYTES));
-    for (let at = 0; at < view.byteLength; at += REF_BYTES) {
-      const delivery = this.add(readRef(view, at));
-      const state = reader.u32();
-      delivery.expiries = reader.u32();
-      this.setState(delivery, (state & ~REPEATED) as DeliveryState, reader.u64());
-      delivery.lease = reader.u64();
-      delivery.first_received_ms = reader.u64();
-      const request = digestText(reader.bytes(reader.u32()));
-      if (request !== '') this.joinBatch(delivery, request);
-      if (delivery.batch !== null) delivery.batch.is_repeated = (state & REPEATED) !== 0;
+    writer.u32(this.#batches.size);
+    for (const batch of this.#batches.values()) {
+      writer.sized(Buffer.from(batch.request, 'latin1')).reserve(8 + 4 * batch.in_flight);
+      writer.u32(Number(batch.is_repeated)).u32(batch.in_flight);
+      for (const row of this.#membersOf(batch)) writer.u32(row);
     }
   }
 
-  #heapOf({ state, previous }: Delivery): DeliveryHeap {
-    if (state === DeliveryState.WAITING) return previous === null ? this.ready : this.blocked;
-    return state === DeliveryState.IN_FLIGHT ? this.in_flight : this.backoff;
+  /** Fills an empty collection, and does not tell the listener. Throws LOG_CORRUPT. */
+  decode(reader: SectionReader): void {
+    for (const row of this.#rows.decode(reader)) this.#index(row, this.#rows.ref(row));
+    for (let batches = reader.u32(); batches > 0; batches -= 1) {
+      const [request, is_repeated] = [digestText(reader.sized()), reader.u32() !== 0];
+      for (let left = reader.u32(); left > 0; left -= 1) {
+        this.joinBatch(new Delivery(this.#rows, reader.u32()), request).is_repeated = is_repeated;
+      }
+    }
   }
 
-  #leaveBatch(delivery: Delivery): void {
-    const { batch } = delivery;
+  /** Adds a row whose links are set to the maps and its heap. */
+  #index(row: number, ref: MessageRef): void {
+    const rows = this.#rows;
+    this.#row_of_id.set(ref.id, row);
+    this.sum.add(ref);
+    if (ref.key_hash !== 0 && rows.uint(row, RowField.next) === 0) this.#last_of_key.set(ref.key_hash, row);
+    if (rows.uint(row, RowField.earlier) === 0) this.#earliest = row;
+    if (rows.uint(row, RowField.later) === 0) this.#latest = row;
+    this[this.#placeOf(row)].add(row);
+  }
+
+  #leaveKey(row: number, key_hash: number): void {
+    const [previous, next] = [this.#rows.uint(row, RowField.previous), this.#rows.uint(row, RowField.next)];
+    const place = next === 0 ? null : this.#placeOf(next);
+    this.#join(previous, next, RowField.previous, RowField.next);
+    if (place !== null) {
+      if (place !== this.#placeOf(next)) this.#move(next, place);
+      return;
+    }
+    this.#last_of_key.set(key_hash, previous);
+    const successor = this.#rows.float(row, RowField.successor);
+    if (previous !== 0) this.#passSuccessor(row, previous);
+    else if (successor !== 0) this.listener?.unblocked(successor);
+  }
+
+  /** Makes two rows neighbours in one of the two lists. Either may be 0. */
+  #join(first: number, second: number, backward: number, forward: number): void {
+    if (first !== 0) this.#rows.setUint(first, forward, second);
+    if (second !== 0) this.#rows.setUint(second, backward, first);
+  }
+
+  /** The last row of a key holds the key's successor. */
+  #passSuccessor(from: number, to: number): void {
+    if (from === 0) return;
+    this.#rows.setFloat(to, RowField.successor, this.#rows.float(from, RowField.successor));
+    this.#rows.setFloat(from, RowField.successor, 0);
+  }
+
+  #move(row: number, from: Place): void {
+    const to = this.#placeOf(row);
+    this[from].remove(row);
+    this[to].add(row);
+    if (to !== from) this.listener?.moved(new Delivery(this.#rows, row), from, to);
+  }
+
+  #placeOf(row: number): Place {
+    return placeOf(this.#rows.state(row), this.#rows.uint(row, RowField.previous) !== 0);
+  }
+
+  #leaveBatch(row: number): void {
+    const batch = this.#rows.batch(row);
     if (batch === null) return;
-    delivery.batch = null;
+    this.#rows.setBatch(row, null);
     batch.in_flight -= 1;
     if (batch.in_flight === 0) this.#batches.delete(batch.request);
-    else if (batch.deliveries.length > 2 * batch.in_flight) batch.deliveries = membersOf(batch);
+    else if (batch.rows.length > 2 * batch.in_flight) batch.rows = this.#membersOf(batch);
+  }
+
+  #membersOf(batch: LeaseBatch): number[] {
+    return batch.rows.filter((row) => this.#rows.batch(row) === batch);
   }
 }
 
-function membersOf(batch: LeaseBatch): Delivery[] {
-  return batch.deliveries.filter((delivery) => delivery.batch === batch);
+/** The heap of a message in this state. */
+export function placeOf(state: DeliveryState, has_previous: boolean): Place {
+  if (state === DeliveryState.WAITING) return has_previous ? 'blocked' : 'ready';
+  return state === DeliveryState.IN_FLIGHT ? 'in_flight' : 'backoff';
 }

@@ -14,7 +14,6 @@ import type { KeyMethod } from '../../keys/key_methods.js';
 import { type Admission, admit, refused } from '../changes/admission.js';
 import { countOf } from '../changes/records.js';
 import type { QueueContext } from '../context.js';
-import { STEP_MESSAGES_MAX } from '../leases/limits.js';
 import type { RecordReader } from '../record_reader.js';
 import type { Handlers } from '../service.js';
 import { findMessage, listMessages, messageNotFound } from './browse.js';
@@ -99,6 +98,10 @@ async function removeDeadLetters(
   checkInteger('before', request.before, 0);
   const step = `${redrive ? 'redrive' : 'drop'} ${request.step}`;
   const { earlier, record } = admitForGroup(context, target, request.change, step);
+  const progressOf = (count: number, before: number): DeadMessagesResponse => {
+    const oldest = context.find(target)?.groups.get(target.group_id)?.dead.first;
+    return { count, next: oldest !== undefined && oldest.position < before ? before : 0 };
+  };
   if (earlier !== undefined) return progressOf(countOf(earlier), earlier.before);
   const partition = context.partition(target);
   const is_empty = partition.group(target.group_id).dead.count === 0;
@@ -119,10 +122,6 @@ async function removeDeadLetters(
   const before = all && !is_empty ? request.before || partition.end_position : 0;
   const command = { redrive, ids: is_empty ? [] : ids, before, change: record && { ...record, before } };
   return progressOf(await context.apply(target, 'dead_letters', command), before);
-}
-
-function progressOf(count: number, before: number): DeadMessagesResponse {
-  return { count, next: count === STEP_MESSAGES_MAX ? before : 0 };
 }
 
 /** The step has the group's name and not its id, so that a late copy spares a newer group of that name. */

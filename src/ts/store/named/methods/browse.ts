@@ -4,7 +4,7 @@ import { checkArgument, checkInteger, QueueError } from '../../../protocol/queue
 import { BATCH_BYTES_MAX, BATCH_MESSAGES_MAX, checkKey } from '../../../protocol/queues/limits.js';
 import { LISTED_STATES, type MessageState } from '../../../protocol/queues/methods.js';
 import type { QueueContext } from '../context.js';
-import { DeliveryState } from '../leases/delivery.js';
+import { Delivery, DeliveryState } from '../leases/delivery.js';
 import { keyHash } from '../leases/digests.js';
 import type { LeaseGroup } from '../leases/lease_group.js';
 import { type MessageRef, movedRef } from '../leases/message_ref.js';
@@ -49,12 +49,14 @@ export async function listMessages(
   let end = Number.POSITIVE_INFINITY;
   for (const source of sourcesOf(partition, group, state, after + 1)) {
     let [scanned, matched] = [0, 0];
-    for (const ref of source) {
+    for (const each of source) {
       if (matched === limit || scanned === SCANNED_MAX) {
-        end = Math.min(end, ref.position);
+        end = Math.min(end, each.position);
         break;
       }
       scanned += 1;
+      if (each instanceof Delivery && STATE_OF_DELIVERY[each.state] !== state) continue;
+      const ref = each instanceof Delivery ? each.ref : each;
       if (key_hash !== 0 && ref.key_hash !== key_hash) continue;
       matched += 1;
       matches.push(ref);
@@ -81,10 +83,10 @@ export async function findMessage(
 ): Promise<Init<MessagesResponse>> {
   const partition = context.partition(target);
   const [delayed] = partition.delayed.table.withId(id);
-  const [shared] = partition.messages.withId(id);
+  const shared = partition.messages.withId(id);
   const groups = partition.groups.size === 0 ? [undefined] : [...partition.groups.values()];
   const states = groups.map((group) => ({ group, ...stateIn(partition, group, id, delayed, shared) }));
-  const any = shared ?? states.find(({ ref }) => ref !== undefined)?.ref;
+  const any = shared[0] ?? states.find(({ ref }) => ref !== undefined)?.ref;
   if (any === undefined) throw messageNotFound(partition);
   const found = states.map(({ group, state, ref = movedRef(any, 0, 0) }) => ({ group, state, ref }));
   return { messages: await describe(reader, partition, found, 1) };
@@ -100,33 +102,30 @@ function stateIn(
   group: LeaseGroup | undefined,
   id: number,
   delayed: MessageRef | undefined,
-  shared: MessageRef | undefined,
+  shared: readonly MessageRef[],
 ): { state: MessageState; ref?: MessageRef } {
   if (delayed !== undefined) return { state: 'delayed', ref: delayed };
   const delivery = group?.unsettled.get(id);
-  if (delivery !== undefined) return { state: STATE_OF_DELIVERY[delivery.state], ref: delivery };
-  const is_in_backlog = shared !== undefined && shared.position >= (group?.next_position ?? partition.history_end);
-  const waiting = is_in_backlog ? shared : group?.redriven.withId(id)[0];
+  if (delivery !== undefined) return { state: STATE_OF_DELIVERY[delivery.state], ref: delivery.ref };
+  const [waiting] =
+    group?.backlogWith(id, shared) ?? shared.filter(({ position }) => position >= partition.history_end);
   if (waiting !== undefined) return { state: 'ready', ref: waiting };
   const dead = group?.dead.withId(id).at(-1);
   return dead === undefined ? { state: 'settled' } : { state: 'dead', ref: dead };
 }
 
-/** The lists that hold the messages in a state, each in ascending order from a position on. */
+/** The lists that may hold messages in a state, each in ascending order from a position on. */
 function sourcesOf(
   partition: Partition,
   group: LeaseGroup | undefined,
   state: MessageState,
   from: number,
-): Iterable<MessageRef>[] {
+): Iterable<MessageRef | Delivery>[] {
   if (state === 'dead') return [group?.dead.from(from) ?? []];
-  const unsettled = [...(group?.unsettled.values() ?? [])]
-    .filter((delivery) => delivery.position >= from && STATE_OF_DELIVERY[delivery.state] === state)
-    .sort((one, other) => one.position - other.position);
+  const unsettled = group?.unsettledFrom(from) ?? [];
   if (state === 'in_flight') return [unsettled];
   if (state === 'delayed') return [unsettled, partition.delayed.table.from(from)];
-  const backlog = partition.messages.from(Math.max(from, group?.next_position ?? partition.history_end));
-  return [unsettled, backlog, group?.redriven.from(from) ?? []];
+  return [unsettled, ...(group?.backlogFrom(from) ?? [partition.messages.from(Math.max(from, partition.history_end))])];
 }
 
 /**

@@ -11,7 +11,7 @@ export function currentLeases(group: LeaseGroup, { action, ids, leases, any_leas
   return leases.map((lease, index) => {
     const delivery = group.unsettled.get(ids[index] ?? 0);
     // Ending another worker's lease on a message with a key would let the next message of that key run beside it.
-    if (delivery === undefined || delivery.lease <= lease || delivery.key_hash !== 0) return lease;
+    if (delivery === undefined || delivery.lease <= lease || delivery.ref.key_hash !== 0) return lease;
     // A repeated request must not act again, and an acknowledged message is back only because it was replayed.
     const ending = group.leases.endingOf(lease);
     return ending === action || ending === SettleAction.ACK ? lease : delivery.lease;

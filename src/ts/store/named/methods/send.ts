@@ -11,13 +11,14 @@ import {
   type SentMessage,
 } from '../../../protocol/messages.js';
 import { checkArgument, checkInteger, hasReason, QueueError } from '../../../protocol/queues/errors.js';
-import { checkBatch, checkKey, checkMessage } from '../../../protocol/queues/limits.js';
+import { checkBatch, checkKey, checkMessage, DEFAULT_PRIORITY, PRIORITY_MAX } from '../../../protocol/queues/limits.js';
 import { RetCode } from '../../../protocol/ret_code.js';
 import { refusal } from '../../../replica/leadership/mastership.js';
 import { type QueueContext, RefusalError, targetOf } from '../context.js';
-import { hasJobsLevel } from '../jobs_level.js';
+import { checkJobsLevel, hasJobsLevel } from '../jobs_level.js';
 import { checkSend } from '../leases/append.js';
-import { digestOf, digestText, keyHash } from '../leases/digests.js';
+import { digestOf } from '../leases/digests.js';
+import { laneOf, scopedKeyHash, tenantHash } from '../leases/lanes/lane.js';
 import type { Partition } from '../leases/partition.js';
 import type { Watches } from './watches.js';
 
@@ -42,9 +43,16 @@ export async function send(
   const prepared = messages.map((message, index) => {
     const sequence = sequences[index] ?? 0;
     if (source === '') return prepareNew(partition, message, sequence, wall_ms);
-    const { body, key, headers, origin, buffer_type } = message;
-    return prepare(partition, { body, key, headers, origin, buffer_type, sent_at_ms: wall_ms }, sequence);
+    const { body, key, headers, origin, buffer_type, priority, tenant } = message;
+    checkInteger('priority', priority, 0, PRIORITY_MAX);
+    return prepare(
+      partition,
+      { body, key, headers, origin, buffer_type, priority, tenant, sent_at_ms: wall_ms },
+      sequence,
+    );
   });
+  if (prepared.some(({ lane }) => lane !== 0))
+    checkJobsLevel(context, context.paxosGroupOf(target), 'a priority or a tenant');
   const has_shares = producer_id !== 0n && hasJobsLevel(context, context.paxosGroupOf(target));
   const attempt = has_shares ? { age_ms: request.age_ms } : undefined;
   const command = { messages: prepared, producer_id, settled_below, source, copied_through: 0, attempt };
@@ -61,8 +69,22 @@ export async function send(
 
 /** Turns a message into the part of a send command that stores it without delay or deduplication. */
 export function prepare({ queue }: Partition, message: Init<QueueMessage>, sequence: number): SentMessage {
-  const key_hash = keyHash(message.key ?? '', queue.nonce);
-  return { record: encode('QueueMessage', message), key_hash, due_ms: 0, dedup_digest: NO_DIGEST, sequence };
+  const { key = '', tenant = '', priority = DEFAULT_PRIORITY } = message;
+  const key_hash = scopedKeyHash(key, tenant, queue.nonce);
+  const lane = laneOf(tenantHash(tenant, queue.nonce), priority);
+  return { record: encode('QueueMessage', message), key_hash, due_ms: 0, dedup_digest: NO_DIGEST, sequence, lane };
+}
+
+/** The digest by which a partition knows a `dedup_id`. */
+export function dedupDigest(
+  { settings }: Partition,
+  { dedup_id, key, tenant }: Pick<QueueMessage, 'dedup_id' | 'key' | 'tenant'>,
+): Uint8Array {
+  // A tenant's messages are all in one partition. The prefix keeps its ids apart from those of a key with its name.
+  if (tenant !== '') return digestOf(`t${tenant.length}:${tenant}${dedup_id}`);
+  // With several partitions, equal ids with different keys may be in different partitions, so they never match.
+  const scope = settings.partitions === 1 ? '' : key;
+  return digestOf(`${scope.length}:${scope}${dedup_id}`);
 }
 
 /** Replicates a send, unless the partition or the store has no capacity for it. */
@@ -99,21 +121,22 @@ function checkFitsEmptyPartition({ queue, settings }: Partition, messages: reado
 }
 
 function prepareNew(partition: Partition, message: QueueMessage, sequence: number, wall_ms: number): SentMessage {
-  const { body, key, headers, dedup_id, deliver_at_ms } = message;
+  const { body, key, headers, dedup_id, deliver_at_ms, priority, tenant } = message;
   const { settings } = partition;
   checkArgument(deliver_at_ms <= wall_ms + DELAY_MS_MAX, TOO_LATE);
-  const stored = { body, key: key || undefined, headers, dedup_id: dedup_id || undefined, sent_at_ms: wall_ms };
+  const stored = {
+    body,
+    key: key || undefined,
+    headers,
+    dedup_id: dedup_id || undefined,
+    priority,
+    tenant,
+    sent_at_ms: wall_ms,
+  };
   const prepared = prepare(partition, stored, sequence);
   const delay_ms = message.delay_ms < 0 ? settings.delay_ms : message.delay_ms;
   prepared.due_ms = deliver_at_ms || (delay_ms === 0 ? 0 : wall_ms + delay_ms);
-  // With several partitions, equal ids with different keys may be in different partitions, so they never match.
-  const scope = settings.partitions === 1 ? '' : key;
-  if (dedup_id === '') return prepared;
-  const digestInScope = (id: string): Uint8Array => digestOf(`${scope.length}:${scope}${id}`);
-  const former = message.former_dedup_id === '' ? undefined : digestInScope(message.former_dedup_id);
-  const is_former =
-    former && partition.dedup.find(digestText(former), wall_ms - settings.dedup_window_ms) !== undefined;
-  prepared.dedup_digest = is_former ? former : digestInScope(dedup_id);
+  if (dedup_id !== '') prepared.dedup_digest = dedupDigest(partition, message);
   return prepared;
 }
 

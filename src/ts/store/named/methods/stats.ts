@@ -29,7 +29,9 @@ export function cursorStats(queue: QueueState | undefined, group_ids: readonly n
 export function groupStats(partition: Partition, group: LeaseGroup, wall_ms: number): ReplicatedStats {
   const { ready, blocked, in_flight, backoff } = group.unsettled;
   const { acknowledged, dead_lettered, expired, discarded } = group.ledger.outcomes;
-  const ready_times = [ready.first, blocked.first, group.peek()].map((ref) => ref?.time_ms ?? wall_ms);
+  const ready_times = [ready.first?.ref, blocked.first?.ref, ...group.backlogFrom(0).map(([first]) => first)].map(
+    (ref) => ref?.time_ms ?? wall_ms,
+  );
   return {
     group_id: group.entry.group_id,
     ready: group.backlog_count + ready.size + blocked.size,

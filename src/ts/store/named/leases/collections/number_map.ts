@@ -1,0 +1,111 @@
+import { mix } from '../digests.js';
+
+const SLOTS_MIN = 4;
+/** A smaller table never shrinks, so that a count that goes up and down allocates nothing. */
+const SHRINKING_SLOTS_MIN = 1_024;
+/** A larger map is divided into shards, so that no single resize blocks the event loop. */
+const SINGLE_SHARD_COUNT_MAX = 32_768;
+const SHARDS = 256;
+
+/**
+ * A map from positive safe integers to numbers other than 0. It lives outside the JavaScript heap, and an entry takes
+ * 21 to 43 bytes. It cannot be iterated, because the order of its entries differs between replicas.
+ */
+export class NumberMap {
+  size = 0;
+  #shards = [new Shard()];
+
+  /** The value of a key, or 0 if there is none. */
+  get(key: number): number {
+    const hash = hashOf(key);
+    return this.#shardOf(hash).get(key, hash);
+  }
+
+  /** Sets the value of a key. The value 0 removes the key. */
+  set(key: number, value: number): void {
+    const hash = hashOf(key);
+    const shard = this.#shardOf(hash);
+    const before = shard.count;
+    if (value === 0) shard.delete(key, hash);
+    else shard.set(key, value, hash);
+    this.size += shard.count - before;
+    if (this.#shards.length === 1 && this.size > SINGLE_SHARD_COUNT_MAX) this.#reshard(SHARDS);
+    else if (this.#shards.length > 1 && this.size < SHARDS) this.#reshard(1);
+  }
+
+  #shardOf(hash: number): Shard {
+    return this.#shards[(hash >>> 24) & (this.#shards.length - 1)] ?? new Shard();
+  }
+
+  #reshard(count: number): void {
+    const old = this.#shards;
+    this.#shards = Array.from({ length: count }, () => new Shard());
+    for (const { slots } of old) copyEntries(slots, (hash) => this.#shardOf(hash));
+  }
+}
+
+/** A hash table with linear probing. Each slot is a key and its value, and the key 0 marks a free slot. */
+class Shard {
+  count = 0;
+  slots = new Float64Array(2 * SLOTS_MIN);
+
+  get(key: number, hash: number): number {
+    return this.slots[this.#find(key, hash) + 1] ?? 0;
+  }
+
+  set(key: number, value: number, hash: number): void {
+    const at = this.#find(key, hash);
+    if (this.slots[at] === 0) this.count += 1;
+    this.slots[at] = key;
+    this.slots[at + 1] = value;
+    if (8 * this.count > 3 * this.slots.length) this.#resize(2 * this.slots.length);
+  }
+
+  delete(key: number, hash: number): void {
+    const { slots } = this;
+    const mask = slots.length - 1;
+    let gap = this.#find(key, hash);
+    if (slots[gap] === 0) return;
+    // Later entries move into the gap unless that would put them before the slot of their hash.
+    for (let at = (gap + 2) & mask; slots[at] !== 0; at = (at + 2) & mask) {
+      const other = slots[at] ?? 0;
+      if (((at - (hashOf(other) << 1)) & mask) < ((at - gap) & mask)) continue;
+      slots[gap] = other;
+      slots[gap + 1] = slots[at + 1] ?? 0;
+      gap = at;
+    }
+    slots[gap] = 0;
+    slots[gap + 1] = 0;
+    this.count -= 1;
+    if (slots.length > 2 * SHRINKING_SLOTS_MIN && 16 * this.count < slots.length) this.#resize(slots.length / 2);
+  }
+
+  /** The index of the slot that holds the key, or else of the free slot where it belongs. */
+  #find(key: number, hash: number): number {
+    const { slots } = this;
+    const mask = slots.length - 1;
+    let at = (hash << 1) & mask;
+    while (slots[at] !== key && slots[at] !== 0) at = (at + 2) & mask;
+    return at;
+  }
+
+  #resize(length: number): void {
+    const old = this.slots;
+    this.slots = new Float64Array(length);
+    this.count = 0;
+    copyEntries(old, () => this);
+  }
+}
+
+function copyEntries(slots: Float64Array, targetOf: (hash: number) => Shard): void {
+  for (let at = 0; at < slots.length; at += 2) {
+    const key = slots[at] ?? 0;
+    if (key === 0) continue;
+    const hash = hashOf(key);
+    targetOf(hash).set(key, slots[at + 1] ?? 0, hash);
+  }
+}
+
+function hashOf(key: number): number {
+  return mix((key | 0) ^ Math.imul((key / 2 ** 32) | 0, 0x9e37_79b1));
+}

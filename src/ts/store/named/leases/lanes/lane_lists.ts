@@ -1,0 +1,71 @@
+import type { PositionSet } from '../collections/position_set.js';
+import type { MessageTable } from '../message_table.js';
+
+/** The estimated memory of a list without its positions, and of each position. */
+const LIST_BYTES = 200;
+const POSITION_BYTES = 12;
+
+interface LaneList {
+  /** In ascending order. Some of them have left the table. */
+  positions: number[];
+  /** The number of positions that are still in the table. */
+  count: number;
+  /** The positions before this index have all left the table. */
+  start: number;
+}
+
+/** The positions of the messages of each lane except lane 0. All groups share the lists, and no snapshot has them. */
+export class LaneLists {
+  readonly #messages: MessageTable;
+  readonly #lists = new Map<number, LaneList>();
+
+  constructor(messages: MessageTable) {
+    this.#messages = messages;
+  }
+
+  /** The estimated memory of the lists. */
+  get memory_bytes(): number {
+    return this.#lists.size * LIST_BYTES + this.#messages.lane_count * POSITION_BYTES;
+  }
+
+  /** Notes a message that has been appended to the table. */
+  added(lane: number, position: number): void {
+    const list = this.#lists.get(lane);
+    if (list === undefined) this.#lists.set(lane, { positions: [position], count: 1, start: 0 });
+    else {
+      list.positions.push(position);
+      list.count += 1;
+    }
+  }
+
+  /** Notes a message that has been removed from the table. */
+  removed(lane: number, position: number): void {
+    const list = this.#lists.get(lane);
+    if (list === undefined) return;
+    list.count -= 1;
+    if (list.positions[list.start] === position) list.start += 1;
+    if (list.count === 0) this.#lists.delete(lane);
+    else if (list.positions.length > 2 * list.count) {
+      const rest = list.positions.slice(list.start);
+      list.positions = rest.length === list.count ? rest : rest.filter((each) => this.#messages.has(each));
+      list.start = 0;
+    }
+  }
+
+  /** The first message of a lane, from `first` to `last`, that is in a set. Infinity if there is none. */
+  firstIn(lane: number, first: number, last: number, set: Pick<PositionSet, 'has'>): number {
+    const { positions = [], start = 0 } = this.#lists.get(lane) ?? {};
+    let [low, high] = [start, positions.length];
+    while (low < high) {
+      const middle = (low + high) >>> 1;
+      if ((positions[middle] ?? 0) < first) low = middle + 1;
+      else high = middle;
+    }
+    for (; low < positions.length; low += 1) {
+      const position = positions[low] ?? 0;
+      if (position > last) break;
+      if (set.has(position)) return position;
+    }
+    return Number.POSITIVE_INFINITY;
+  }
+}

@@ -1,0 +1,50 @@
+import { INSTANCE_LEASES_MAX, INSTANCE_STEPS_MAX, LEASES_MIN, PARTITION_STEPS_MIN } from './limits.js';
+
+/** An allowance of work, counted in messages moved. It counts no time, so all replicas stop at the same place. */
+export class Steps {
+  left: number;
+
+  constructor(count: number) {
+    this.left = count;
+  }
+
+  /** Whether another piece of work may start. If so, it deducts the cost. */
+  take(cost = 1): boolean {
+    if (this.left <= 0) return false;
+    this.left -= cost;
+    return true;
+  }
+}
+
+/** The work that all commands of one Paxos instance share, so that a burst cannot delay a heartbeat. */
+export class InstanceBudget {
+  readonly steps = new Steps(0);
+  #leases = 0;
+  #instance = 0;
+  readonly #served = new Set<object>();
+
+  /** Renews the budget if a command is the first of its instance. */
+  begin(instance: number): void {
+    if (instance === this.#instance) return;
+    this.#instance = instance;
+    this.steps.left = INSTANCE_STEPS_MAX;
+    this.#leases = INSTANCE_LEASES_MAX;
+    this.#served.clear();
+  }
+
+  /** Gives each partition a few steps, even if an earlier one has used up the instance's. */
+  serve(partition: object): void {
+    if (this.#served.has(partition)) return;
+    this.#served.add(partition);
+    this.steps.left = Math.max(this.steps.left, PARTITION_STEPS_MIN);
+  }
+
+  /** The number of messages that the next command may lease. */
+  get leases_max(): number {
+    return Math.max(this.#leases, LEASES_MIN);
+  }
+
+  countLeases(count: number): void {
+    this.#leases -= count;
+  }
+}
