@@ -8,8 +8,9 @@ ENV CARGO_HOME=/usr/local/cargo RUSTUP_HOME=/usr/local/rustup PATH=/usr/local/ca
 WORKDIR /build
 COPY . .
 RUN npm ci --ignore-scripts
-RUN node scripts/build_native.mjs --required
 RUN npm pack && tar -xzf phxqueue-*.tgz
+# npm pack has compiled the addon, unless Rust is unusable. This command fails in that case.
+RUN node scripts/build_native.mjs --required
 RUN cp package-lock.json .npmrc package && cd package && npm ci --omit=dev --ignore-scripts
 
 FROM node:22-bookworm-slim
