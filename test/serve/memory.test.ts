@@ -3,6 +3,7 @@ import { execFileSync, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
 import { request as httpRequest, type IncomingMessage } from 'node:http';
+import { text } from 'node:stream/consumers';
 import test, { type ExecutionContext } from 'ava';
 import type { ServeProcess } from '../../harness/serve_cluster.js';
 import { fullTest } from '../support/tiers.js';
@@ -64,10 +65,13 @@ function statusOf({ statusCode = 0, headers }: IncomingMessage): number {
   return headers['x-amzn-query-error'] === 'RequestThrottled;Sender' ? 429 : statusCode;
 }
 
-async function call(node: ServeProcess, each: Call): Promise<number> {
+/** Resolves to 200, to 429, or to the text of any other reply. */
+async function call(node: ServeProcess, each: Call): Promise<number | string> {
   const reply = await begin(node, each);
+  const status = statusOf(reply);
+  if (status !== 200 && status !== 429) return `${each.path}: ${status} ${await text(reply)}`;
   await once(reply.resume(), 'end');
-  return statusOf(reply);
+  return status;
 }
 
 /** Sends, receives and acknowledges one message of the queue `other`. The test fails if the node refuses a step. */
@@ -85,7 +89,7 @@ async function useOtherQueue(t: ExecutionContext, { url }: ServeProcess, body = 
 
 /** Spreads clients over the nodes and the calls, and checks that each call gets 200 or 429. Resolves to the 200s. */
 async function flood(t: ExecutionContext, nodes: ServeProcess[], calls: Call[], clients: number, rounds = 2) {
-  const statuses: number[] = [];
+  const statuses: (number | string)[] = [];
   const run = async (_: unknown, at: number): Promise<void> => {
     const [node, each] = [nodes[at % nodes.length] as ServeProcess, calls[at % calls.length] as Call];
     for (let left = rounds; left > 0; left -= 1) statuses.push(await call(node, each));

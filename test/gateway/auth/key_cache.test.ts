@@ -1,10 +1,11 @@
 /** The key cache against a catalog whose replies the test orders. */
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import test, { type ExecutionContext } from 'ava';
-import { PROCESS_ENVIRONMENT } from '../../../src/ts/common/environment.js';
+import { PROCESS_ENVIRONMENT, sleep } from '../../../src/ts/common/environment.js';
 import { SILENT_LOGGER } from '../../../src/ts/common/logger.js';
 import { KEYS_STALE_MS, KeyCache } from '../../../src/ts/gateway/auth/key_cache.js';
 import type { QueueConnection } from '../../../src/ts/store_client/queues/connection.js';
+import { VirtualClock } from '../../store/named/background/virtual_clock.js';
 
 interface PendingCall {
   readonly resolve: (reply: object) => void;
@@ -89,4 +90,26 @@ test('a failed refresh does not fail the one that waits behind it', async (t) =>
   await t.throwsAsync(first, { message: /cannot check API keys/ });
   await answer(2, 1);
   await t.notThrowsAsync(second);
+});
+
+test('the keys stay fresh while a busy master needs four seconds for each reply', async (t) => {
+  const clock = new VirtualClock();
+  let delay_ms = 0;
+  const connection = {
+    environment: clock,
+    async callCatalog(_method: string, { wait_ms }: { wait_ms: number }, { timeout_ms }: { timeout_ms: number }) {
+      const needed_ms = wait_ms + delay_ms;
+      await sleep(clock, Math.min(needed_ms, timeout_ms));
+      if (needed_ms > timeout_ms) throw new Error('no reply came in time');
+      return { revision: 0, version: 0, keys: [] };
+    },
+  };
+  const cache = new KeyCache(connection as unknown as QueueConnection, SILENT_LOGGER);
+  t.teardown(() => cache.close());
+  await clock.finish(sleep(clock, 100));
+  delay_ms = 4_000;
+  for (let waited_ms = 0; waited_ms < 3 * KEYS_STALE_MS; waited_ms += 1_000) {
+    await clock.finish(sleep(clock, 1_000));
+    t.true(cache.is_fresh, `after ${waited_ms} ms`);
+  }
 });

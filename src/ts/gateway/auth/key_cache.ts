@@ -12,6 +12,9 @@ export const KEYS_STALE_MS = 30_000;
 const WATCH_TIMEOUT_MS = KEY_WATCH_MS_MAX + 500;
 /** The longest time that a request waits for one refresh. */
 const REFRESH_TIMEOUT_MS = 3_000;
+/** Once watches have failed for this long, a further request gives a master that is only slow much more time. */
+const PATIENCE_AFTER_MS = 5_000;
+const PATIENT_TIMEOUT_MS = KEYS_STALE_MS / 2;
 const RETRY_PAUSE_MS = 100;
 
 interface Snapshot {
@@ -39,6 +42,7 @@ export class KeyCache {
   /** The latest refresh, which may have finished or may not have started yet. */
   #last_refresh: Promise<void> = Promise.resolve();
   #is_refresh_queued = false;
+  #is_loading_patiently = false;
 
   constructor(connection: QueueConnection, logger: Logger) {
     this.#connection = connection;
@@ -106,10 +110,24 @@ export class KeyCache {
           is_reported = true;
           this.#logger.error({ error: errorMessage(error) }, 'cannot refresh the API keys; refusing requests');
         }
+        this.#loadPatiently();
         this.onWatched();
         await sleep(this.#connection.environment, RETRY_PAUSE_MS);
       }
     }
+  }
+
+  /** On a busy cluster every watch may time out. The keys would then go stale, and the gateway refuse all requests. */
+  #loadPatiently(): void {
+    const age_ms = this.#connection.environment.monotonic_ms() - this.#confirmed_ms;
+    if (this.#is_loading_patiently || !this.was_confirmed || age_ms < PATIENCE_AFTER_MS) return;
+    this.#is_loading_patiently = true;
+    // The watch reports failures.
+    void this.#load(0, PATIENT_TIMEOUT_MS)
+      .catch(() => undefined)
+      .then(() => {
+        this.#is_loading_patiently = false;
+      });
   }
 
   async #load(wait_ms: number, timeout_ms: number): Promise<void> {
