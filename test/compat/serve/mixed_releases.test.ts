@@ -1,0 +1,105 @@
+/** Runs nodes of release 0.2.0 in one cluster with nodes of this checkout, under traffic from that release's SDK. */
+import { join } from 'node:path';
+import { setTimeout as delay } from 'node:timers/promises';
+import { pathToFileURL } from 'node:url';
+import test, { type ExecutionContext } from 'ava';
+import { PHXQUEUE, type ServeCluster } from '../../../harness/serve_cluster.js';
+import type * as Sdk from '../../../src/ts/client.js';
+import { FEATURE_LEVEL_MAX } from '../../../src/ts/paxos/features/levels.js';
+import { request, startCluster, untilMembers } from '../../serve/fixture.js';
+import { fullTest, IS_FULL } from '../../support/tiers.js';
+import { assertEventually, TEST_TIMEOUT_MS, until } from '../../support/waiting.js';
+import { releaseBuild } from '../release_build.js';
+
+const KEYS = ['a', 'b', 'c', 'd', 'e', 'f', 'g', 'h'];
+const SEND_PAUSE_MS = 20;
+/** The further messages of each key that must be handled after each restart. */
+const STEP_MESSAGES = 5;
+const BUILD_TIMEOUT_MS = 20 * 60_000;
+
+let released_program: string;
+let sdk: typeof Sdk;
+
+test.before(async (t) => {
+  if (!IS_FULL) return;
+  t.timeout(BUILD_TIMEOUT_MS);
+  const release = await releaseBuild('0.2.0');
+  released_program = join(release, 'bin', 'phxqueue');
+  sdk = await import(pathToFileURL(join(release, 'dist', 'src', 'ts', 'client.js')).href);
+});
+
+async function connect(t: ExecutionContext, cluster: ServeCluster): ReturnType<typeof Sdk.connect> {
+  const client = await sdk.connect(cluster.urls, { timeoutMs: TEST_TIMEOUT_MS });
+  t.teardown(() => client.close({ timeoutMs: 1 }));
+  return client;
+}
+
+fullTest('a rolling upgrade of serve, a rollback and a second upgrade lose and reorder nothing', async (t) => {
+  const cluster = await startCluster(t, { nodes: 0 });
+  for (let made = 0; made < 3; made += 1) (await cluster.newNode()).program = released_program;
+  const { nodes } = cluster;
+  const peers = nodes.map(({ address }) => address).join();
+  await Promise.all(nodes.map((node) => node.start(['--peers', peers, '--self', node.address]).ready()));
+  const client = await connect(t, cluster);
+  const queue = await client.createQueue<number>('orders', { partitions: 4, maxAttempts: 0, leaseMs: 10_000 });
+
+  // Each key's bodies count from 1. A redelivery may repeat the latest number, but no number may be skipped.
+  const accounts = KEYS.map((key) => ({ key, sent: 0, handled: 0 }));
+  const out_of_order: string[] = [];
+  queue.work(
+    ({ key, body }) => {
+      const account = accounts.find((one) => one.key === key);
+      if (account && (body === account.handled || body === account.handled + 1)) account.handled = body;
+      else out_of_order.push(`${key}: ${body} after ${account?.handled}`);
+    },
+    { concurrency: KEYS.length, onError: () => undefined },
+  );
+  let is_sending = true;
+  t.teardown(() => {
+    is_sending = false;
+  });
+  const sending = Promise.all(
+    accounts.map(async (account) => {
+      while (is_sending) {
+        await queue.send(account.sent + 1, { key: account.key });
+        account.sent += 1;
+        await delay(SEND_PAUSE_MS);
+      }
+    }),
+  );
+  const progress = async (): Promise<void> => {
+    const goals = accounts.map((account) => ({ account, goal: account.sent + STEP_MESSAGES }));
+    const isDone = (): boolean =>
+      out_of_order.length > 0 || goals.every(({ account, goal }) => account.handled >= goal);
+    await Promise.race([sending, until('each key has advanced', isDone)]);
+    t.deepEqual(out_of_order, []);
+  };
+  const roll = async (program: string): Promise<void> => {
+    for (const node of nodes) {
+      // One node of each round crashes, so that the other release also reads a log that was not closed.
+      await (node === nodes[1] ? node.kill() : node.stop());
+      node.program = program;
+      await node.start().ready();
+      await untilMembers(nodes);
+      await progress();
+    }
+  };
+
+  await progress();
+  await roll(PHXQUEUE);
+  await roll(released_program);
+  await roll(PHXQUEUE);
+  const level = async (): Promise<unknown> =>
+    (await request<{ stores: { feature_level: number }[] }>(nodes, 'GET', '/v1/cluster')).stores[0]?.feature_level;
+  await assertEventually(t, level, 2);
+  const raise = (): Promise<unknown> => request(nodes, 'POST', '/v1/cluster/upgrade', {}).then(level);
+  await assertEventually(t, raise, FEATURE_LEVEL_MAX);
+  await progress();
+
+  is_sending = false;
+  await sending;
+  await assertEventually(t, () => accounts.filter(({ sent, handled }) => handled !== sent), []);
+  t.deepEqual(out_of_order, []);
+  const sent = accounts.reduce((sum, account) => sum + account.sent, 0);
+  t.like(await queue.info(), { sent }, 'no retry stored a message twice');
+});
