@@ -30,6 +30,17 @@ test('the OpenAPI document describes the routes with shared schemas', async (t) 
   t.true(body.paths['/v1/queues/{queue}/ack'].post.requestBody.required);
 });
 
+test('the OpenAPI document lists the header PhxQueue-Change for administrative changes only', async (t) => {
+  const { paths } = (await api.call('GET', '/v1/openapi.json')).body;
+  const headersOf = (method: string, path: string): string[] =>
+    paths[`/v1/queues/{queue}${path}`][method].parameters
+      .filter((each: { in: string }) => each.in === 'header')
+      .map(({ name }: { name: string }) => name);
+  for (const method of ['put', 'patch', 'delete']) t.deepEqual(headersOf(method, ''), ['PhxQueue-Change']);
+  t.deepEqual(headersOf('post', '/groups/{group}/purge'), ['PhxQueue-Change']);
+  t.deepEqual([headersOf('get', ''), headersOf('post', '/ack')], [[], []]);
+});
+
 test('PUT creates a queue with the defaults, confirms it, and refuses other settings', async (t) => {
   const created = await api.call('PUT', '/v1/queues/defaults');
   t.is(created.status, 201);

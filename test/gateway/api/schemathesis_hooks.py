@@ -17,6 +17,9 @@ def before_call(context, case, kwargs):
             parameters["queue"] = "orders"
             if "group" in parameters:
                 parameters["group"] = "default"
+    if case.headers and "sent=" in str(case.headers.get("PhxQueue-Change")):
+        # A generated time is far from the server's, which rightly answers 503.
+        case.headers.pop("PhxQueue-Change", None)
     if isinstance(case.body, dict):
         wait_ms = case.body.get("wait_ms")
         if isinstance(wait_ms, (int, float)) and 10 < wait_ms <= 60_000:

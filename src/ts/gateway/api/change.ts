@@ -7,10 +7,24 @@ import { beganMs, checkAwaited } from '../../protocol/queues/change_stamp.js';
 import { QueueError } from '../../protocol/queues/errors.js';
 import { ASSUMED_AGE_MS, type Change } from '../../store_client/queues/change.js';
 import { ApiError } from './problem.js';
+import { Type } from './schema.js';
 
 const STAMP = /^id=([\w-]{16,64}), *sent=(-?\d{1,15}), *timeout=(\d{1,15}), *age=(\d{1,12})$/;
 const STAMP_RULE =
   'PhxQueue-Change must have the form "id=ID, sent=MS, timeout=MS, age=MS", with an id of 16 to 64 letters, digits and dashes';
+
+/** The request header of an administrative change, for the OpenAPI document. */
+export const CHANGE_HEADERS = Type.Object({
+  'PhxQueue-Change': Type.Optional(
+    Type.String({
+      pattern: STAMP.source,
+      description:
+        'Makes the change take effect at most once: `id=ID, sent=MS, timeout=MS, age=MS`. `id` is random, and the ' +
+        'same in all attempts. `sent` is the time of this attempt since 1970, and `timeout` is how long the client ' +
+        'waits for it. `age` is the time since the first attempt if an earlier one may have taken effect, or else 0.',
+    }),
+  ),
+});
 
 /** The options of all calls to stores that one change makes. */
 export interface ChangeOptions {

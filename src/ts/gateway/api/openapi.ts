@@ -1,5 +1,6 @@
 /** Generates the OpenAPI document from the route table. */
 import { type FastifySchema, fastify } from 'fastify';
+import { CHANGE_HEADERS } from './change.js';
 import { PROBLEM_TYPE, Problem } from './problem.js';
 import { type Route, route } from './route.js';
 import { type TSchema, Type } from './schema.js';
@@ -62,6 +63,8 @@ function operationOf(each: Route): FastifySchema {
     schema === null ? { description: 'Done.', type: 'null' } : { description: 'Done.', ...content(reply_type, schema) },
   ]);
   const failure = { description: 'The request failed.', ...content(PROBLEM_TYPE, Problem) };
+  // The creation of a queue checks the right `admin` in its handler.
+  const is_change = each.method === 'PUT' || (each.method !== 'GET' && right === 'admin');
   return {
     operationId: name,
     summary,
@@ -69,6 +72,7 @@ function operationOf(each: Route): FastifySchema {
       description: `If the server uses API keys, this needs ${right === 'any' ? 'any right' : `the right \`${right}\``}.`,
       security: [{ api_key: [] }, {}],
     }),
+    ...(is_change && { headers: CHANGE_HEADERS }),
     ...(params !== undefined && { params }),
     ...(query !== undefined && { querystring: query }),
     ...(body !== undefined && { body }),
