@@ -27,7 +27,8 @@ const SUBSYSTEMS: Readonly<Record<string, string>> = {
   restore: 'protocol config wal paxos rpc replica store lock serve backup',
   backup: 'protocol rpc',
   sdk: '',
-  cli: 'protocol config wal paxos rpc ops replica store store_client producer consumer gateway serve backup restore sdk lock scheduler',
+  postgres: 'sdk',
+  cli: 'protocol config wal paxos rpc ops replica store store_client producer consumer gateway serve backup restore sdk postgres lock scheduler',
   console: '',
 };
 

@@ -86,6 +86,11 @@ export class Client {
     this.#session = session;
   }
 
+  /** @internal */
+  static sessionOf(client: Client): Session {
+    return client.#session;
+  }
+
   /**
    * Creates a queue unless it exists, so every process may call this when it starts. If a given setting differs from the
    * existing queue's, `ifExists` decides; by default the call rejects with `queue_exists`.

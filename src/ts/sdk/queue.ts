@@ -59,6 +59,11 @@ export class Queue<Input = unknown, Body = Input> {
     this.#format = new BodyFormat(options);
   }
 
+  /** @internal */
+  static encoderOf<Input, Body>(queue: Queue<Input, Body>): SendDestination<Input>['encode'] {
+    return queue.#encode;
+  }
+
   /**
    * Sends a message, and resolves once a majority of the nodes has it on disk. Concurrent calls share requests, calls
    * with the same key keep their order, and retries create no duplicates.
@@ -100,7 +105,8 @@ export class Queue<Input = unknown, Body = Input> {
     checkRange('max', max, 1, BATCH_MESSAGES_MAX);
     checkRange('waitMs', wait_ms, 0, RECEIVE_WAIT_MS_MAX);
     const leases = await this.#session.receive(this.name, { group, max, wait_ms, lease_ms, per_key }, signal);
-    return Promise.all(leases.map(async (lease) => new Message(lease, await this.#format.decode(lease.json))));
+    const from = { queue: this.name, group };
+    return Promise.all(leases.map(async (lease) => new Message(lease, from, await this.#format.decode(lease.json))));
   }
 
   /** Reads the queue's settings, groups and counts. */

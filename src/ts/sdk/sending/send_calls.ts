@@ -34,7 +34,8 @@ export class SendBatchError extends PhxQueueError {
   }
 }
 
-const MESSAGE_NAMES: NamesOf<MessageOptions> = {
+/** The names of the options of one message. */
+export const MESSAGE_NAMES: NamesOf<MessageOptions> = {
   key: true,
   headers: true,
   delayMs: true,

@@ -62,7 +62,8 @@ export class HandlerRunner<Body> {
     const scope = this.#context.runInAsyncScope(newScope);
     const decoding = scope.runInAsyncScope(this.#source.decode, undefined, lease.json);
     const decoded = decoding instanceof Promise ? await decoding : decoding;
-    const message = new Message(lease, decoded, (error) => this.report(error, delivery));
+    const from = { queue: this.#source.queue, group: this.#options.group };
+    const message = new Message(lease, from, decoded, (error) => this.report(error, delivery));
     const delivery: Delivery<Body> = { message, scope, reported: undefined };
     // The previous handler may block the event loop after an await, which must happen before the lease is checked.
     if (this.#is_async) await endOfTurn();
@@ -118,9 +119,8 @@ export class HandlerRunner<Body> {
   #call(message: Message<Body>): unknown {
     const handler = this.#handler;
     if (!queue_events.handle.active) return handler(message);
-    const { group = 'default' } = this.#options;
-    const { queue, session } = this.#source;
-    const event = { queue, group, url: session.url, message, run: () => handler(message) };
+    const { queue, group } = message;
+    const event = { queue, group, url: this.#source.session.url, message, run: () => handler(message) };
     queue_events.handle.publish(event);
     return event.run();
   }

@@ -77,6 +77,10 @@ export class StoredMessage<Body = unknown> {
 
 /** One delivery of a message. Its methods resolve once the server has stored the action, or reject with `lease_lost`. */
 export class Message<Body = unknown> extends StoredMessage<Body> {
+  /** The name of the queue that delivered the message. */
+  readonly queue: string;
+  /** The name of the group that this delivery is for. */
+  readonly group: string;
   /** 1 for the first delivery. */
   readonly attempt: number;
   /** Whether the last two leases expired, so that the message may be one that crashes its worker. */
@@ -85,12 +89,24 @@ export class Message<Body = unknown> extends StoredMessage<Body> {
   readonly #onFailure: ((error: unknown) => void) | undefined;
 
   /** @internal */
-  constructor(lease: Lease, decoded: DecodedBody<Body>, onFailure?: (error: unknown) => void) {
+  constructor(
+    lease: Lease,
+    from: { readonly queue: string; readonly group: string | undefined },
+    decoded: DecodedBody<Body>,
+    onFailure?: (error: unknown) => void,
+  ) {
     super(lease.json, decoded);
+    this.queue = from.queue;
+    this.group = from.group ?? 'default';
     this.attempt = lease.json.attempt;
     this.isolate = lease.json.isolate;
     this.#lease = lease;
     this.#onFailure = onFailure;
+  }
+
+  /** @internal */
+  static leaseOf<Body>(message: Message<Body>): Lease {
+    return message.#lease;
   }
 
   /**
