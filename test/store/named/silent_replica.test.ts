@@ -14,25 +14,20 @@ import { latch } from './shared_store.js';
 
 const ip = '127.0.0.1';
 
-/** `seen.asked` lists the methods of the requests. After `wake`, the server answers new echoes. */
+/** `asked` lists the methods of the requests. */
 async function silentServer(t: ExecutionContext) {
-  const seen = { asked: [] as string[] };
-  let is_awake = false;
-  const wake = (): void => {
-    is_awake = true;
-  };
+  const asked: string[] = [];
   const server = createServer((socket) => {
     socket
       .on('error', () => undefined)
       .once('data', (bytes) => {
         const [, method = ''] = /\/store\/(\w+)/.exec(String(bytes)) ?? [];
-        seen.asked.push(method);
-        if (is_awake && method === 'PHXEcho') socket.end('HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n');
+        asked.push(method);
       });
   });
   await once(server.listen(0, ip), 'listening');
   t.teardown(() => void server.close());
-  return { port: (server.address() as AddressInfo).port, seen, wake };
+  return { port: (server.address() as AddressInfo).port, asked };
 }
 
 test('gives up the calls to a silent server, but not a call to a server that answers echoes', async (t) => {
@@ -52,20 +47,16 @@ test('gives up the calls to a silent server, but not a call to a server that ans
   t.is((await waiting).result, RetCode.OK);
 });
 
-test('a waiting receive checks a silent replica, and replaces its watch once it answers again', async (t) => {
+test('a waiting receive gives up its link to a silent replica, and opens another one', async (t) => {
   const { cluster, client: direct } = await startQueues(t);
-  await direct.catalog.createQueue('jobs', {});
-  const { port, seen, wake } = await silentServer(t);
+  await direct.catalog.createQueue('jobs', { partitions: 2 });
+  const { port, asked } = await silentServer(t);
   const addrs = [...cluster.addresses, { ip, port, paxos_port: port }];
   const client = new QueueClient({
     topology: () => ({ topic_id: TOPIC_ID, stores: [{ store_id: STORE_ID, addrs, scale: 1 }] }),
   });
   const receiving = client.receive('jobs', { wait_ms: 60_000 }).catch(() => undefined);
   t.teardown(() => client.close().then(() => receiving));
-  const echoes = (): number =>
-    seen.asked.slice(seen.asked.indexOf('Watch')).filter((name) => name === 'PHXEcho').length;
-  await until('the replica has missed an echo', () => seen.asked.includes('Watch') && echoes() > 1);
-  wake();
-  await until('the watch is replaced', () => seen.asked.filter((method) => method === 'Watch').length > 1);
-  t.is(seen.asked.filter((method) => method === 'Watch').length, 2, 'no watch was sent while it was silent');
+  await until('the link is replaced', () => asked.filter((method) => method === 'Link').length > 1);
+  t.false(asked.includes('Watch'), 'a silent replica is not taken for one that refuses links');
 });

@@ -66,8 +66,10 @@ export interface RpcCallOptions {
 /** Default of `socket_timeout_ms`. */
 export const SOCKET_TIMEOUT_MS = 5_000;
 const CONNECTIONS_MAX = 128;
-const CALLS_MAX = 16_384;
-const REPLY_BYTES_MAX = 128 * 1024 * 1024;
+/** Default of `calls_max`. */
+export const CALLS_MAX = 16_384;
+/** Default of `reply_bytes_max`. */
+export const REPLY_BYTES_MAX = 128 * 1024 * 1024;
 
 /** The maximum number of connection pools. The least recently used pool is closed first. */
 const ADDRESSES_MAX = 1_024;

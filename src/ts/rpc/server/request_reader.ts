@@ -6,6 +6,7 @@ import type { Connection, ReplySlot } from './connection.js';
 import { HttpReader, type RequestListener } from './http/http_reader.js';
 import { CONTINUE } from './http/reply_head.js';
 import { type RequestHead, UnreadableRequest } from './http/request_head.js';
+import type { LinkCall } from './link.js';
 import { OVERLOAD, type Refusal, TOO_SLOW, unreadable } from './refusals.js';
 
 /** A request that has arrived completely or has been refused. */
@@ -15,7 +16,8 @@ export interface ArrivedRequest {
   /** Counts against the byte budget until the server releases it. Empty if the request is refused. */
   readonly body: Uint8Array;
   readonly refusal: Refusal | null;
-  readonly slot: ReplySlot;
+  /** Where the reply goes: into a position among the HTTP replies, or to a call on a link. */
+  readonly slot: ReplySlot | LinkCall;
 }
 
 /** The connection that a `RequestReader` reads, and the resources and callbacks of its server. */
@@ -34,9 +36,10 @@ export interface RequestReaderOptions {
   readonly onRequest: (request: ArrivedRequest) => void;
 }
 
-const NO_BODY = new Uint8Array(0);
-/** The placeholder for a request that is refused before its head is complete. */
-const NO_HEAD: RequestHead = {
+/** The body of a request that has none or is refused. */
+export const NO_BODY = new Uint8Array(0);
+/** The placeholder for a request that comes over a link, or is refused before its head is complete. */
+export const NO_HEAD: RequestHead = {
   method: '',
   target: '',
   fields: new Map(),

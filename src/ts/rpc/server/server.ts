@@ -23,6 +23,7 @@ import { RetCode, TransportResult } from '../../protocol/ret_code.js';
 import { type RpcService, rpcPath } from '../envelope.js';
 import { rpc_events } from '../events.js';
 import { LARGE_REPLY_LIMITS, RPC_LIMITS_DEFAULT, type RpcLimits } from '../limits.js';
+import { LINK_ACCEPTED, LINK_METHOD } from '../link_frames.js';
 import { SpareBuffers } from '../spare_buffers.js';
 import { CLIENT_METHODS, ORIGINAL_METHODS, warnOfPlainText } from './access.js';
 import { audited } from './audit.js';
@@ -30,6 +31,7 @@ import { ByteBudget } from './byte_budget.js';
 import { Connection, type RpcCaller } from './connection.js';
 import { ReplyHeads } from './http/reply_head.js';
 import type { RequestHead } from './http/request_head.js';
+import { LinkCall, ServerLink } from './link.js';
 import {
   FROM_A_BROWSER,
   NO_SUCH_METHOD,
@@ -40,13 +42,16 @@ import {
   TOO_MANY_CONNECTIONS,
   UNSUPPORTED_EXPECT,
 } from './refusals.js';
-import { type ArrivedRequest, RequestReader } from './request_reader.js';
+import { type ArrivedRequest, NO_BODY, NO_HEAD, RequestReader } from './request_reader.js';
 import { TurnLimit } from './turn_limit.js';
 
 /** The interval at which request deadlines are checked. */
 const DEADLINE_CHECK_MS = 1_000;
 /** A graceful close waits until no request has arrived for this long, and then closes the idle connections. */
 const CLOSING_QUIET_MS = 100;
+const LINK_PATH = rpcPath('store', LINK_METHOD);
+/** The refusal of a call on a link while the server closes. Its client tries another replica. */
+const CLOSING: Refusal = { status: 200, result: RetCode.SVR_BLOCK };
 
 /** The result of a method. The parts of the body are sent in order. */
 export interface RpcAnswer {
@@ -126,6 +131,8 @@ export class RpcServer {
   readonly #large_replies = new FairBudget<number>(LARGE_REPLY_LIMITS);
   readonly #spares = new SpareBuffers();
   readonly #connections = new Map<Connection, RequestReader>();
+  /** The connections that have become links. */
+  readonly #links = new Map<Connection, ServerLink>();
   readonly #turns: TurnLimit<ArrivedRequest>;
   #deadline_timer: NodeJS.Timeout | undefined;
   /** Called when the last connection has closed. */
@@ -257,7 +264,8 @@ export class RpcServer {
     this.listener.close();
     // Busy connections close after their next reply.
     for (const [connection, reader] of this.#connections) {
-      if (connection.pending_replies === 0 && !reader.has_partial_request) connection.end();
+      const is_idle = this.#links.get(connection)?.is_idle ?? !reader.has_partial_request;
+      if (connection.pending_replies === 0 && is_idle) connection.end();
     }
     await this.#untilEmpty();
     clearTimeout(timer);
@@ -305,11 +313,12 @@ export class RpcServer {
     socket.setTimeout(this.#limits.idle_timeout_ms, () => socket.destroy());
     socket.once('close', () => {
       this.#connections.delete(connection);
+      this.#links.delete(connection);
       if (reader.abandon()) this.#countMalformed({}, 'connection closed in the middle of a request');
       if (this.#connections.size === 0) this.#onEmpty?.();
     });
     const onBytes = (piece: Buffer): void => {
-      reader.read(piece);
+      (this.#links.get(connection) ?? reader).read(piece);
       connection.applyBackpressure();
     };
     readSocket(socket, onBytes);
@@ -320,6 +329,7 @@ export class RpcServer {
   #checkDeadlines(): void {
     const now_ms = performance.now();
     for (const reader of this.#connections.values()) reader.checkDeadline(now_ms);
+    for (const link of this.#links.values()) link.checkSilence();
   }
 
   /** Counts a request and checks its head. Returns a refusal, or null to accept it. */
@@ -330,7 +340,7 @@ export class RpcServer {
   ): Refusal | null {
     this.#requests += 1;
     if (connection.is_over_limit) return TOO_MANY_CONNECTIONS;
-    if (!this.#routes.has(target)) return NO_SUCH_METHOD;
+    if (!this.#routes.has(target) && !this.#isLinkPath(target)) return NO_SUCH_METHOD;
     if (!is_privileged && !this.#client_paths.has(target)) return NOT_PRIVILEGED;
     // A server of the C++ original answers the same, so a client falls back to Add and Get.
     if (this.#plain_connections.has(connection) && !this.#original_paths.has(target)) return NO_SUCH_METHOD;
@@ -340,6 +350,37 @@ export class RpcServer {
     return (body_bytes ?? 0) > this.#bodyBytesMax(target) ? this.#oversize : null;
   }
 
+  /** Only a store of named queues has links. */
+  #isLinkPath(path: string): boolean {
+    return path === LINK_PATH && this.#routes.has(rpcPath('store', 'Send'));
+  }
+
+  #openLink({ connection, body, slot }: ArrivedRequest): void {
+    assert(!(slot instanceof LinkCall), 'a link does not carry the method Link');
+    this.#budget.release(body.length);
+    this.#links.set(connection, new ServerLink(connection, (...call) => this.#onLinkCall(...call)));
+    connection.send(slot, { head: LINK_ACCEPTED, body: [], body_bytes: 0, closes: false });
+  }
+
+  #onLinkCall(method: string, body: Uint8Array, slot: LinkCall): void {
+    this.#requests += 1;
+    const target = rpcPath('store', method);
+    let refusal: Refusal | null = null;
+    if (!this.#routes.has(target)) refusal = NO_SUCH_METHOD;
+    else if (this.#closing !== null) refusal = CLOSING;
+    else if (body.length > this.#bodyBytesMax(target)) refusal = this.#oversize;
+    else if (!this.#budget.reserve(body.length)) refusal = OVERLOAD;
+    const { fields } = NO_HEAD;
+    const head = { method: 'POST', target, fields, body_bytes: body.length, keep_alive: true, awaits_continue: false };
+    this.#turns.take({
+      connection: slot.link.connection,
+      head,
+      body: refusal === null ? body : NO_BODY,
+      refusal,
+      slot,
+    });
+  }
+
   #bodyBytesMax(path: string): number {
     return this.#body_limits.get(path) ?? this.#limits.body_bytes_max;
   }
@@ -347,7 +388,9 @@ export class RpcServer {
   #begin(request: ArrivedRequest): void {
     // The connection may have closed while the request was queued.
     if (request.connection.destroyed) this.#budget.release(request.body.length);
+    else if (request.refusal === CLOSING) this.#reply(request, CLOSING.status, CLOSING.result, [], false);
     else if (request.refusal !== null) this.#refuse(request, request.refusal);
+    else if (request.head.target === LINK_PATH) this.#openLink(request);
     else if (this.#requests_in_flight >= this.#limits.requests_max) this.#refuse(request, OVERLOAD);
     else this.#dispatch(request).catch(this.#onBug);
   }
@@ -379,7 +422,7 @@ export class RpcServer {
   }
 
   async #dispatch(request: ArrivedRequest): Promise<void> {
-    const { head, body, connection } = request;
+    const { head, body, connection, slot } = request;
     const method = this.#routes.get(head.target);
     assert(method !== undefined, 'a call of an unknown method is refused before dispatch');
     this.#requests_in_flight += 1;
@@ -387,7 +430,7 @@ export class RpcServer {
     try {
       let answer: RpcAnswer;
       try {
-        answer = await method(body, connection);
+        answer = await method(body, slot instanceof LinkCall ? slot : connection);
       } catch (error) {
         answer = this.#failure(head.target, error);
       }
@@ -424,6 +467,10 @@ export class RpcServer {
     is_last: boolean,
     reason: string = '',
   ): void {
+    if (slot instanceof LinkCall) {
+      slot.link.reply(slot, result, body, this.#closing !== null);
+      return;
+    }
     const closes = is_last || this.#draining || this.#closing !== null || !head.keep_alive;
     let body_bytes = 0;
     for (const part of body) body_bytes += part.length;

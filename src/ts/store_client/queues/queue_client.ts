@@ -8,6 +8,7 @@ import type { TlsSettings } from '../../common/net/tls_settings.js';
 import type { QueueEntry } from '../../protocol/messages.js';
 import { READ_METHODS } from '../../protocol/queues/methods.js';
 import { RpcClient } from '../../rpc/client/client.js';
+import { Links } from '../../rpc/client/links.js';
 import { AdminClient } from './admin_client.js';
 import { CatalogClient } from './catalog_client.js';
 import { QueueConnection, type Topology } from './connection.js';
@@ -15,12 +16,12 @@ import { type ReceivedMessage, type ReceiveOptions, Receiver } from './receiver.
 import { type OutgoingMessage, PartitionSender, type SendOptions, type SendResult } from './sender.js';
 import { Settler } from './settler.js';
 
-/** Each watch occupies a connection, so watches get their own, larger pool. */
+/** Without a link, each watch occupies a connection, so watches get their own, larger pool. */
 const WATCH_CONNECTIONS_MAX = 16_384;
 
 /**
- * How often a waiting call checks that its replica is not frozen or cut off, by method. Other changes wait for their
- * time limit instead, because giving up leaves their outcome unknown.
+ * How often a call that waits over HTTP checks that its replica is not frozen or cut off, by method. Other changes
+ * wait for their time limit instead, because giving up leaves their outcome unknown.
  */
 const CHECK_MS: ReadonlyMap<string, number> = new Map([
   ...[...READ_METHODS, 'Send', 'Lease', 'Settle'].map((method): [string, number] => [method, 500]),
@@ -55,17 +56,18 @@ export class QueueClient {
   readonly #sender: PartitionSender;
   readonly #receiver: Receiver;
   readonly #own_clients: RpcClient[] = [];
+  readonly #links: Links;
 
   constructor({ topology, rpc, tls, environment = PROCESS_ENVIRONMENT }: QueueClientOptions) {
-    const checkMs = (method: string): number => {
-      const has_alternative = topology().stores.some(({ addrs }) => addrs.length > 1);
-      return (has_alternative ? CHECK_MS.get(method) : undefined) ?? Number.POSITIVE_INFINITY;
-    };
+    const hasAlternative = (): boolean => topology().stores.some(({ addrs }) => addrs.length > 1);
+    const checkMs = (method: string): number =>
+      (hasAlternative() ? CHECK_MS.get(method) : undefined) ?? Number.POSITIVE_INFINITY;
+    this.#links = new Links(tls, hasAlternative);
     const connect = (connections_max?: number): Pick<RpcClient, 'call'> => {
       if (rpc !== undefined) return rpc;
       const client = new RpcClient({ connections_max, tls, checkMs });
       this.#own_clients.push(client);
-      return client;
+      return this.#links.over(client);
     };
     const connection = new QueueConnection({ rpc: connect(), topology, environment });
     this.#connection = connection;
@@ -95,6 +97,7 @@ export class QueueClient {
   async close(): Promise<void> {
     this.#connection.close();
     this.#receiver.close();
+    this.#links.close();
     await Promise.all(this.#own_clients.map((client) => client.close()));
   }
 }
