@@ -19,8 +19,10 @@ export type {
   NewGroupSettings,
   NewQueueSettings,
   PeekOptions,
+  PurgeFilter,
   QueueInfo,
   QueueSettings,
+  TenantInfo,
 } from './sdk/settings.js';
 export type { TlsOptions } from './sdk/transport/connector.js';
 export type { Message, MessageOrigin, NackOptions, StoredMessage } from './sdk/working/message.js';

@@ -28,6 +28,16 @@ export interface GroupSettings {
    * @default null (unlimited)
    */
   readonly ratePerS: number | null;
+  /**
+   * The most messages of one tenant that each group has in flight, across all workers.
+   * @default null (unlimited)
+   */
+  readonly tenantConcurrency?: number | null;
+  /**
+   * The most deliveries per second of one tenant's messages to each group.
+   * @default null (unlimited)
+   */
+  readonly tenantRatePerS?: number | null;
 }
 
 /** The settings of a queue that can be changed. */
@@ -62,6 +72,11 @@ export interface QueueSettings extends GroupSettings {
    * @default null (they stay in their group)
    */
   readonly deadLetterQueue: string | null;
+  /**
+   * Whether a handler's return value is stored, as JSON, as the result of its message.
+   * @default false
+   */
+  readonly keepResults?: boolean;
   /** Labels that the server does not interpret. */
   readonly tags: Readonly<Record<string, string>>;
 }
@@ -116,6 +131,21 @@ export interface QueueInfo extends QueueSettings {
   readonly sent?: number;
   readonly bytes?: number;
 }
+
+/** The messages of one tenant in one group. */
+export interface TenantInfo {
+  readonly name: string;
+  /** The messages that wait for a worker, for their key or for a limit. */
+  readonly ready: number;
+  readonly inFlight: number;
+  /** The messages that wait for a retry. */
+  readonly delayed: number;
+}
+
+/** Selects the messages of one tenant or key. A key alone selects among the messages without a tenant. */
+export type PurgeFilter =
+  | { readonly tenant: string; readonly key?: string }
+  | { readonly tenant?: string; readonly key: string };
 
 /** A message in a listing, with its state in one group. */
 export interface ListedMessage<Body = unknown> extends StoredMessage<Body> {

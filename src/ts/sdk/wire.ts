@@ -14,6 +14,8 @@ export interface MessageJson {
   readonly body?: string;
   readonly body_base64?: string;
   readonly key?: string;
+  readonly priority?: number;
+  readonly tenant?: string;
   readonly origin?: object;
 }
 

@@ -340,3 +340,11 @@ test('sqs-consumer handles every message, retries a failure and extends a slow j
   t.deepEqual(handled, ['first 1', 'flaky 1', 'flaky 2', 'slow 1']);
   t.deepEqual(errors, []);
 });
+
+test('the message groups of a standard queue take turns, and have no order', async (t) => {
+  const { send, receive } = await newQueue(sqs);
+  for (const body of ['large 1', 'large 2', 'large 3', 'small']) await send(body, body.split(' ')[0]);
+  const messages = await receive({ MaxNumberOfMessages: 3 });
+  t.deepEqual(bodiesOf(messages), ['large 1', 'small', 'large 2']);
+  t.is(messages[1]?.Attributes?.MessageGroupId, 'small');
+});

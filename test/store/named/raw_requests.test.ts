@@ -49,19 +49,33 @@ async function validRequests() {
   const queue = await client.catalog.getQueue(name);
   const { queue_uid, cluster_id, partitions } = queue;
   const target = { topic_id: TOPIC_ID, ...partitions[0], queue_uid, cluster_id, group_id: 1 };
-  const settings = toPatch({ lease_ms: 5, max_attempts: 2, rate_per_s: 5, tags: [{ name: 'a', value: 'b' }] });
+  const settings = toPatch({
+    lease_ms: 5,
+    max_attempts: 2,
+    rate_per_s: 5,
+    tenant_concurrency: 1,
+    tenant_rate_per_s: 5,
+    tags: [{ name: 'a', value: 'b' }],
+  });
   const group = { name: 'default', paused: true, overrides: toPatch({ max_attempts: 1 }) };
   const headers = [{ name: 'h', value: Uint8Array.of(1), type: 't' }];
   const admin = { name: 'admin', digest: new Uint8Array(32), grants: ADMIN_GRANTS };
   const key = { ...admin, name, digest: digestOf(name), expires_at_ms: 2 ** 45, rate_per_s: 1 };
   await call('CreateKey', encode('CreateKeyRequest', { target, key: admin, is_first: true }));
   const requests: Record<QueueMethod, object> = {
-    Send: { target, messages: [message('a', { key: 'k', headers })], producer_id: 1n, sequences: [1] },
+    Send: {
+      target,
+      messages: [message('a', { key: 'k', headers, priority: 5, tenant: 't' })],
+      producer_id: 1n,
+      sequences: [1],
+    },
     Lease: { target, max: 1, per_key: 1, lease_ms: 1, request_id: 'r' },
     Watch: { target, queue_ids: [target.queue_id], wait_ms: 1 },
     Settle: { target, settlement: { action: 2, ids: [2], leases: [2], duration_ms: 1 } },
     ReplayGroup: { target, since_ms: 1 },
     PurgeGroup: { target },
+    PurgeMatching: { target, tenant: 't', key: 'k', from: 1, before: 9 },
+    ListTenants: { target, after: { ready: 9, hash: 1 }, limit: 2 },
     RedriveMessages: { target, ids: [1] },
     DropMessages: { target, all: true },
     CancelMessage: { target, id: 3 },

@@ -59,6 +59,20 @@ export const GROUP_SETTINGS: readonly Setting[] = [
     description: 'The most deliveries per second to a group, or `none`.',
     parse: orNone(parseRate),
   },
+  {
+    field: 'tenant_concurrency',
+    flags: '--tenant-concurrency <count>',
+    default: NONE,
+    description: 'The most messages of one tenant that a group has in flight, or `none`.',
+    parse: orNone(integerParser(0)),
+  },
+  {
+    field: 'tenant_rate_per_s',
+    flags: '--tenant-rate <number>',
+    default: NONE,
+    description: "The most deliveries per second of one tenant's messages to a group, or `none`.",
+    parse: orNone(parseRate),
+  },
 ];
 
 /** The settings of a queue that can change after its creation, except its tags. */
@@ -108,6 +122,13 @@ export const QUEUE_SETTINGS: readonly Setting[] = [
     description: 'Move dead letters to this queue, or `none` to keep them in their group.',
     parse: String,
   },
+  {
+    field: 'keep_results',
+    flags: '--keep-results <true|false>',
+    default: 'false',
+    description: "Store a handler's return value as the result of its message.",
+    parse: parseBoolean,
+  },
 ];
 
 /** Adds the flags of the settings to a command. */
@@ -146,6 +167,11 @@ export function settingFields(
 
 function orNone(parse: (text: string) => number): (text: string) => number | string {
   return (text) => (text === NONE ? NONE : parse(text));
+}
+
+function parseBoolean(text: string): boolean {
+  if (text !== 'true' && text !== 'false') throw new InvalidArgumentError('Write true or false.');
+  return text === 'true';
 }
 
 function parseRate(text: string): number {

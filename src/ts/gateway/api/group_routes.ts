@@ -1,9 +1,10 @@
 /** The routes that manage the groups of a queue. */
 import type { QueueEntry } from '../../protocol/messages.js';
+import { DEFAULT_GROUP } from '../../protocol/queues/settings.js';
 import type { QueueClient } from '../../store_client/queues/queue_client.js';
 import { beginChange } from './change.js';
-import { Count, instant, Name, parseInstant } from './fields.js';
-import { ApiError } from './problem.js';
+import { Count, instant, Name, Next, PAGE_QUERY, parseInstant, QueueParams, shortText } from './fields.js';
+import { ApiError, invalidField } from './problem.js';
 import { GROUP_FIELDS, GROUP_SETTINGS, Group, groupJson, readCounts, settingsFromJson } from './queue_json.js';
 import { type Route, route } from './route.js';
 import { type Static, Type } from './schema.js';
@@ -89,17 +90,29 @@ const purgeGroup = route({
   method: 'POST',
   url: `${URL}/purge`,
   name: 'purgeGroup',
-  summary: 'Discard the messages that a group has not settled',
+  summary: 'Discard the messages that a group has not settled, or those of one tenant or key',
   access: ADMIN,
   params: GroupParams,
+  body: Type.Object(
+    Type.AllOptional({
+      tenant: shortText('Discards only the messages of this tenant.'),
+      key: shortText(
+        'Discards only the messages with this key. Without `tenant`, it selects among those that have none.',
+      ),
+    }),
+  ),
   replies: { 200: CountedGroup },
   async handle(call) {
-    const { client } = call;
+    const { client, body } = call;
     const { queue, group } = call.params;
     const options = await beginChange(call);
     // The entry is read first, because a failure after the purge would hide that the purge took place.
     const entry = await client.catalog.getQueue(queue);
-    return { count: await client.admin.purge(queue, group, options), ...(await describe(client, entry, group)) };
+    const is_filtered = (body.tenant ?? body.key) !== undefined;
+    const count = await (is_filtered
+      ? client.admin.purgeMatching(queue, group, body, options)
+      : client.admin.purge(queue, group, options));
+    return { count, ...(await describe(client, entry, group)) };
   },
 });
 
@@ -123,6 +136,36 @@ const replayGroup = route({
   },
 });
 
+const Tenant = Type.Object(
+  { name: Type.String(), ready: Count, in_flight: Count, delayed: Count },
+  {
+    title: 'Tenant',
+    description: 'The messages of one tenant in one group. `delayed` counts those that wait for a retry.',
+  },
+);
+
+const listTenants = route({
+  method: 'GET',
+  url: '/v1/queues/:queue/tenants',
+  name: 'listTenants',
+  summary: 'List the tenants that have messages in a group, largest backlog first',
+  access: { right: 'monitor', on_queue: true },
+  params: QueueParams,
+  query: Type.Object({ group: Type.Optional(Name), ...PAGE_QUERY }),
+  replies: { 200: Type.Object({ tenants: Type.Array(Tenant), next: Next }) },
+  async handle({ client, params, query: { group = DEFAULT_GROUP, after, limit = 100 } }) {
+    const [, ready, hash] = /^(\d{1,15})\.(\d{1,15})$/.exec(after ?? '') ?? [];
+    if (after !== undefined && hash === undefined) throw invalidField('after', 'must be the `next` of a page');
+    const page = { after: after === undefined ? undefined : { ready: Number(ready), hash: Number(hash) }, limit };
+    const { tenants, has_more } = await client.admin.listTenants(params.queue, group, page);
+    const last = has_more ? tenants.at(-1) : undefined;
+    return {
+      tenants: tenants.map(({ hash: _hash, ...json }) => json),
+      next: last === undefined ? null : `${last.ready}.${last.hash}`,
+    };
+  },
+});
+
 /** The routes of this file. */
 export const GROUP_ROUTES: readonly Route[] = [
   putGroup,
@@ -132,6 +175,7 @@ export const GROUP_ROUTES: readonly Route[] = [
   pauseRoute('resume', 'Resume the deliveries to a group'),
   purgeGroup,
   replayGroup,
+  listTenants,
 ];
 
 async function describe(client: QueueClient, queue: QueueEntry, name: string): Promise<Static<typeof Group>> {

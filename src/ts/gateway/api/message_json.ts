@@ -4,7 +4,7 @@ import { Decompression } from '../../protocol/compression.js';
 import type { MessageHeader } from '../../protocol/messages.js';
 import { BATCH_BYTES_MAX } from '../../protocol/queues/limits.js';
 import type { Message } from '../../store_client/queues/receiver.js';
-import { Count, formatInstant, instant } from './fields.js';
+import { Count, formatInstant, instant, Priority } from './fields.js';
 import { type Static, type TObject, Type } from './schema.js';
 
 const DECOMPRESSION = new Decompression();
@@ -14,10 +14,12 @@ export const MESSAGE_FIELDS = {
   id: Type.String({ description: 'Stays the same through delays, retries, redrives and replays.' }),
   sent_at: instant('When the queue stored the message.'),
   headers: Type.Record(Type.String()),
+  priority: Priority,
   ...Type.AllOptional({
     body: Type.String({ description: 'The body, if it is valid UTF-8.' }),
     body_base64: Type.String({ description: 'The body, if it is not valid UTF-8.' }),
     key: Type.String(),
+    tenant: Type.String(),
     headers_base64: Type.Record(Type.String(), { description: 'The headers whose values are not valid UTF-8.' }),
     dedup_id: Type.String(),
     buffer_type: Type.Integer({ description: 'The compression of an item of a pub, if the body still has it.' }),
@@ -40,11 +42,12 @@ export type MessageJson = Static<TObject<typeof MESSAGE_FIELDS>>;
 
 /** Converts a message, and keeps every byte of its body and headers. */
 export function messageJson(message: Message): MessageJson {
-  const { id, body, key, headers, dedup_id, sent_at_ms, origin, buffer_type } = message;
-  const json: MessageJson = { id, sent_at: formatInstant(sent_at_ms), headers: {} };
+  const { id, body, key, headers, dedup_id, sent_at_ms, origin, buffer_type, priority, tenant } = message;
+  const json: MessageJson = { id, sent_at: formatInstant(sent_at_ms), headers: {}, priority };
   if (isUtf8(body)) json.body = toText(body, 'utf8');
   else json.body_base64 = toText(body, 'base64');
   if (key !== '') json.key = key;
+  if (tenant !== '') json.tenant = tenant;
   if (headers.length > 0) {
     const texts = headers.filter(({ value }) => isUtf8(value));
     json.headers = headersJson(texts, 'utf8');

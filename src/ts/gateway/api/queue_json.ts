@@ -22,6 +22,12 @@ export const GROUP_SETTINGS = {
   backoff_min_ms: duration('The wait before the first retry. It doubles with each further retry.'),
   backoff_max_ms: duration('The longest wait before a retry.'),
   rate_per_s: Type.Nullable(Type.Number({ minimum: 0, description: 'The most deliveries per second to each group.' })),
+  tenant_concurrency: Type.Nullable(
+    Type.Integer({ minimum: 0, description: 'The most messages of one tenant that each group has in flight.' }),
+  ),
+  tenant_rate_per_s: Type.Nullable(
+    Type.Number({ minimum: 0, description: "The most deliveries per second of one tenant's messages to each group." }),
+  ),
 };
 
 /** The settings of a queue. */
@@ -34,6 +40,9 @@ export const QUEUE_SETTINGS = {
   delay_ms: duration('The delay of a message that sets none.'),
   retention_ms: Type.Nullable(duration('Unconsumed messages of this age expire.')),
   dead_letter_queue: Type.Nullable(Name),
+  keep_results: Type.Boolean({
+    description: "Whether the SDK stores a handler's return value as the result of its message.",
+  }),
   tags: Type.Record(Type.String(), { description: 'Labels that the server does not interpret.' }),
 };
 
@@ -90,10 +99,21 @@ export type Counts = QueueStats | QueueError | undefined;
 
 /** Converts the settings in a request. The store writes "none" as 0 or as an empty text. */
 export function settingsFromJson(json: Partial<Static<TObject<typeof QUEUE_SETTINGS>>>): Partial<QueueSettings> {
-  const { rate_per_s, max_bytes, retention_ms, dead_letter_queue, tags, ...rest } = json;
+  const {
+    rate_per_s,
+    tenant_concurrency,
+    tenant_rate_per_s,
+    max_bytes,
+    retention_ms,
+    dead_letter_queue,
+    tags,
+    ...rest
+  } = json;
   return {
     ...rest,
     ...(rate_per_s !== undefined && { rate_per_s: rate_per_s ?? 0 }),
+    ...(tenant_concurrency !== undefined && { tenant_concurrency: tenant_concurrency ?? 0 }),
+    ...(tenant_rate_per_s !== undefined && { tenant_rate_per_s: tenant_rate_per_s ?? 0 }),
     ...(max_bytes !== undefined && { max_bytes: max_bytes ?? 0 }),
     ...(retention_ms !== undefined && { retention_ms: retention_ms ?? 0 }),
     ...(dead_letter_queue !== undefined && { dead_letter_queue: dead_letter_queue ?? '' }),
@@ -118,7 +138,7 @@ export function queueJson(queue: QueueEntry, counts: Counts): Static<typeof Queu
     ...(pub_id !== 0 && { pub_id }),
     ...settings,
     partitions: queue.partitions.length,
-    rate_per_s: settings.rate_per_s || null,
+    ...groupSettingsJson(settings),
     max_bytes: settings.max_bytes || null,
     retention_ms: settings.retention_ms || null,
     dead_letter_queue: settings.dead_letter_queue || null,
@@ -134,18 +154,26 @@ export function queueJson(queue: QueueEntry, counts: Counts): Static<typeof Queu
 /** Converts a group. */
 export function groupJson(queue: QueueEntry, group: GroupEntry, counts: Counts): Static<typeof Group> {
   const { name, paused, uses_cursors } = group;
-  const { lease_ms, max_attempts, backoff_min_ms, backoff_max_ms, rate_per_s } = settingsOf(queue, group);
   return {
     name,
     consumes_by: uses_cursors ? 'cursor' : 'lease',
     paused,
+    ...groupSettingsJson(settingsOf(queue, group)),
+    ...(counts instanceof QueueError
+      ? { counts_error: problemOf(counts) }
+      : counts?.groups.find((each) => each.name === name)),
+  };
+}
+
+function groupSettingsJson(settings: QueueSettings): Static<TObject<typeof GROUP_SETTINGS>> {
+  const { lease_ms, max_attempts, backoff_min_ms, backoff_max_ms } = settings;
+  return {
     lease_ms,
     max_attempts,
     backoff_min_ms,
     backoff_max_ms,
-    rate_per_s: rate_per_s || null,
-    ...(counts instanceof QueueError
-      ? { counts_error: problemOf(counts) }
-      : counts?.groups.find((each) => each.name === name)),
+    rate_per_s: settings.rate_per_s || null,
+    tenant_concurrency: settings.tenant_concurrency || null,
+    tenant_rate_per_s: settings.tenant_rate_per_s || null,
   };
 }

@@ -5,7 +5,7 @@ import type { QueueEntry } from '../../protocol/messages.js';
 import { hasReason, QueueError } from '../../protocol/queues/errors.js';
 import { BATCH_MESSAGES_MAX, BODY_BYTES_MAX } from '../../protocol/queues/limits.js';
 import type { ProducerSequence, SendResult } from '../../store_client/queues/sender.js';
-import { duration, instant, parseInstant, QueueParams, shortText } from './fields.js';
+import { duration, instant, Priority, parseInstant, QueueParams, shortText, TenantName } from './fields.js';
 import { memberPath } from './json_body.js';
 import { ApiError, invalidField, Problem, problemOf } from './problem.js';
 import { type Call, type Route, route } from './route.js';
@@ -16,6 +16,8 @@ import { type ApiMessage, sendMessages, toApiMessage } from './send.js';
 const SEND_JSON_BYTES_MAX = 32 * 1024 * 1024;
 /** The HTTP headers of W3C Trace Context, which a raw send copies into its message. */
 const TRACE_HEADERS = ['traceparent', 'tracestate'];
+const NAMED_QUEUE_FIELDS = ['dedup_id', 'priority', 'tenant'] as const;
+const PUB_FIELDS = ['handle_id'] as const;
 const SEND = { right: 'send', on_queue: true } as const;
 
 const MESSAGE_OPTIONS = Type.AllOptional({
@@ -23,6 +25,8 @@ const MESSAGE_OPTIONS = Type.AllOptional({
   delay_ms: duration('Delays the delivery.'),
   deliver_at: instant('Delays the delivery until this time.'),
   dedup_id: shortText('The queue stores one message with this id within `dedup_window_ms`.'),
+  priority: Priority,
+  tenant: TenantName,
   handle_id: Type.Integer({
     minimum: 0,
     maximum: 2 ** 31 - 1,
@@ -125,9 +129,9 @@ async function send(
 ): Promise<SendResult[]> {
   const checkQueue = ({ name, pub_id }: QueueEntry): void => {
     const is_pub = pub_id !== 0;
-    const unsupported = is_pub ? 'dedup_id' : 'handle_id';
-    const at = messages.findIndex((message) => message[unsupported] !== undefined);
-    if (at !== -1) {
+    for (const unsupported of is_pub ? NAMED_QUEUE_FIELDS : PUB_FIELDS) {
+      const at = messages.findIndex((message) => message[unsupported] !== undefined);
+      if (at === -1) continue;
       const rule = `${is_pub ? 'does not apply' : 'applies only'} to a pub from the configuration files`;
       throw invalidField(memberPath(pathOf(at), unsupported), rule);
     }
@@ -141,9 +145,19 @@ async function send(
 
 /** Converts and checks the message at `path` of the request. */
 function toMessage(json: Static<typeof NewMessage>, path: string, body = bodyOf(json, path)): ApiMessage {
-  const { key, dedup_id, delay_ms, handle_id } = json;
+  const { key, dedup_id, delay_ms, priority, tenant, handle_id } = json;
   const headers = headersOf(json, path);
-  const message = { body, key, headers, dedup_id, delay_ms, deliver_at_ms: deliverAtMs(json, path), handle_id };
+  const message = {
+    body,
+    key,
+    headers,
+    dedup_id,
+    delay_ms,
+    deliver_at_ms: deliverAtMs(json, path),
+    priority,
+    tenant,
+    handle_id,
+  };
   try {
     return toApiMessage(message);
   } catch (error) {

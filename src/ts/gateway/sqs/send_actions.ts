@@ -56,6 +56,13 @@ export const SEND_ACTIONS: Readonly<Record<string, Action>> = { SendMessage, Sen
 
 async function send({ context, queues, name, request }: SqsCall, entries: readonly NewMessage[]): Promise<Outcome[]> {
   const queue = await queues.recent(name);
+  const has_groups = !isFifo(name) && entries.some(({ MessageGroupId }) => MessageGroupId !== undefined);
+  // A tenant selects the partition, so with several partitions a large group would lose the others.
+  const has_tenants =
+    has_groups &&
+    queue.entry.pub_id === 0 &&
+    queue.entry.partitions.length === 1 &&
+    (await context.client.admin.hasJobsLevel(queue.entry));
   const store = async (valid: Prepared[]): Promise<Map<Prepared, Outcome>> => {
     const messages = valid.map(({ message }) => message);
     const { queue: entry, results } = await sendMessages(context, name, messages);
@@ -72,10 +79,10 @@ async function send({ context, queues, name, request }: SqsCall, entries: readon
     }
     return outcomes;
   };
-  return runValid(entries, (entry) => prepare(queue, entry, request.headers['x-amzn-trace-id']), store);
+  return runValid(entries, (entry) => prepare(queue, entry, request.headers['x-amzn-trace-id'], has_tenants), store);
 }
 
-function prepare(queue: SqsQueue, input: NewMessage, http_trace: unknown): Prepared {
+function prepare(queue: SqsQueue, input: NewMessage, http_trace: unknown, has_tenants: boolean): Prepared {
   const { DelaySeconds: delay_s, MessageGroupId, MessageDeduplicationId } = input;
   const text = required('MessageBody', input.MessageBody);
   if (FORBIDDEN_CHARACTER.test(text)) {
@@ -94,7 +101,13 @@ function prepare(queue: SqsQueue, input: NewMessage, http_trace: unknown): Prepa
   checkParameter(is_trace, 'the only system attribute is AWSTraceHeader, of type String');
   const headers = [...attributes, ...system.map((each) => ({ ...each, name: SYSTEM_HEADERS.trace }))].map(toHeader);
   const fields = isFifo(queue.entry.name) ? fifoFields(queue, input, body) : standardFields(input, headers);
-  const message = toApiMessage({ body, headers, handle_id: undefined, ...fields });
+  const message = toApiMessage({
+    body,
+    headers,
+    handle_id: undefined,
+    tenant: has_tenants ? MessageGroupId : undefined,
+    ...fields,
+  });
   const traced = system.length === 0 && typeof http_trace === 'string' ? withTrace(message, http_trace) : message;
   const digests = {
     MD5OfMessageBody: md5OfBody(body),

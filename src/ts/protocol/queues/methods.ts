@@ -23,6 +23,8 @@ export const QUEUE_METHODS = {
   Settle: ['SettleRequest', 'SettleResponse'],
   ReplayGroup: ['ReplayGroupRequest', 'CountResponse'],
   PurgeGroup: ['PurgeRequest', 'CountResponse'],
+  PurgeMatching: ['PurgeMatchingRequest', 'PurgeMatchingResponse'],
+  ListTenants: ['ListTenantsRequest', 'ListTenantsResponse'],
   RedriveMessages: ['DeadMessagesRequest', 'DeadMessagesResponse'],
   DropMessages: ['DeadMessagesRequest', 'DeadMessagesResponse'],
   CancelMessage: ['MessageRequest', 'CountResponse'],
@@ -47,6 +49,7 @@ export const READ_METHODS: ReadonlySet<QueueMethod> = new Set([
   'Watch',
   'FindMessage',
   'ListMessages',
+  'ListTenants',
   'ReportWorkers',
   'GetStats',
   'GetTotals',
@@ -65,6 +68,7 @@ export const CHANGE_METHODS: ReadonlySet<QueueMethod> = new Set([
   'RevokeKey',
   'ReplayGroup',
   'PurgeGroup',
+  'PurgeMatching',
   'RedriveMessages',
   'DropMessages',
   'CancelMessage',
@@ -102,6 +106,14 @@ export const SettleAction = { ACK: 1, NACK: 2, EXTEND: 3, RELEASE: 4 } as const;
  * store had no space for the result or the error.
  */
 export const ResultNote = { NONE: 0, STORED: 1, TOO_LARGE: 2, NOT_ENCODABLE: 3, NO_SPACE: 4 } as const;
+
+/** The order of the reply to ListTenants: the largest backlog first. */
+export function compareTenants(one: TenantRank, other: TenantRank): number {
+  return other.ready - one.ready || one.hash - other.hash;
+}
+
+/** The place of a tenant in a listing. */
+export type TenantRank = Pick<Messages['TenantCounts'], 'ready' | 'hash'>;
 
 /** The states by which messages can be listed. */
 export const LISTED_STATES = ['ready', 'in_flight', 'delayed', 'dead'] as const;

@@ -30,7 +30,18 @@ export const DEFAULT_SETTINGS: Readonly<QueueSettings> = {
 /** The tag that holds a queue's SQS attributes. AWS reserves the prefix `aws:`, so no SQS client has such a tag. */
 export const SQS_TAG = 'aws:sqs';
 
-const GROUP_FIELDS = ['lease_ms', 'max_attempts', 'backoff_min_ms', 'backoff_max_ms', 'rate_per_s'] as const;
+const TENANT_FIELDS = ['tenant_concurrency', 'tenant_rate_per_s'] as const;
+const GROUP_FIELDS = [
+  'lease_ms',
+  'max_attempts',
+  'backoff_min_ms',
+  'backoff_max_ms',
+  'rate_per_s',
+  ...TENANT_FIELDS,
+] as const;
+
+/** The settings that need feature level 3, unless they have their default. */
+export const JOBS_SETTINGS = [...TENANT_FIELDS, 'keep_results'] as const;
 
 /** The settings that a group may override. */
 export type GroupSettings = Pick<QueueSettings, (typeof GROUP_FIELDS)[number]>;
@@ -39,6 +50,7 @@ const NAME = /^[A-Za-z0-9_-][A-Za-z0-9._-]{0,79}$/;
 const ATTEMPTS_MAX = 1_000_000;
 const RATE_PER_S_MIN = 0.001;
 const RATE_PER_S_MAX = 1_000_000_000;
+const TENANT_CONCURRENCY_MAX = 1_000_000;
 const TAGS_MAX = 50;
 const TAGS_BYTES_MAX = 8 * 1024;
 
@@ -52,6 +64,7 @@ const RANGES = [
   ['max_bytes', 0, Number.MAX_SAFE_INTEGER],
   ['delay_ms', 0, DELAY_MS_MAX],
   ['retention_ms', 0, DELAY_MS_MAX],
+  ['tenant_concurrency', 0, TENANT_CONCURRENCY_MAX],
   ['partitions', 1, PARTITIONS_MAX],
 ] as const;
 
@@ -78,12 +91,15 @@ export function checkSettings(settings: Partial<QueueSettings>): void {
     const value = settings[field];
     if (value !== undefined) checkInteger(field, value, min, max);
   }
-  const { rate_per_s = 0, dead_letter_queue = '', tags = [] } = settings;
-  checkArgument(
-    rate_per_s === 0 || (rate_per_s >= RATE_PER_S_MIN && rate_per_s <= RATE_PER_S_MAX),
-    `rate_per_s must be 0 (unlimited) or from ${RATE_PER_S_MIN} to ${RATE_PER_S_MAX}, but is ${rate_per_s}`,
-    'rate_per_s',
-  );
+  for (const field of ['rate_per_s', 'tenant_rate_per_s'] as const) {
+    const rate = settings[field] ?? 0;
+    checkArgument(
+      rate === 0 || (rate >= RATE_PER_S_MIN && rate <= RATE_PER_S_MAX),
+      `${field} must be 0 (unlimited) or from ${RATE_PER_S_MIN} to ${RATE_PER_S_MAX}, but is ${rate}`,
+      field,
+    );
+  }
+  const { dead_letter_queue = '', tags = [] } = settings;
   if (dead_letter_queue !== '') checkName('queue', dead_letter_queue, 'dead_letter_queue');
   const tag_bytes = tags.reduce((sum, { name, value }) => sum + Buffer.byteLength(name + value), 0);
   const names = new Set(tags.map(({ name }) => name));
@@ -99,6 +115,15 @@ export function checkSettings(settings: Partial<QueueSettings>): void {
 export function checkOverrides(overrides: Partial<QueueSettings>): void {
   checkFields(Object.keys(overrides), GROUP_FIELDS);
   checkSettings(overrides);
+}
+
+/**
+ * Names a setting of a queue or of its groups that needs feature level 3, if there is one. An override counts with any
+ * value, because a release without that level refuses its name.
+ */
+export function jobsSettingOf({ settings, groups }: QueueEntry): string | undefined {
+  const isOverridden = (field: string): boolean => groups.some(({ overrides }) => overrides?.fields.includes(field));
+  return JOBS_SETTINGS.find((field) => Boolean(settings?.[field]) || isOverridden(field));
 }
 
 /** Converts a subset of the settings to its wire form. */

@@ -65,6 +65,7 @@ const AUDITED: Readonly<Record<string, Describe>> = {
   DeleteGroup: ofGroup,
   ReplayGroup: ofPartition,
   PurgeGroup: ofPartition,
+  PurgeMatching: ofPartition,
   RedriveMessages: ofPartition,
   DropMessages: ofPartition,
   CancelMessage: ofPartition,

@@ -1,4 +1,5 @@
 /** Checks a message before it joins a request, where an invalid one would fail the messages of other callers. */
+import { PRIORITY_MAX } from '../../common/api_limits.js';
 import { describeValue } from '../../common/describe.js';
 import type { EncodedBody } from '../body.js';
 import { argumentError, PhxQueueError } from '../errors.js';
@@ -30,6 +31,16 @@ export interface MessageOptions {
   readonly deliverAt?: Date | number | undefined;
   /** The queue stores only the first message with this id within its `dedupWindowMs`. It has 1 to 256 bytes. */
   readonly dedupId?: string | undefined;
+  /**
+   * From 0 to 9. A higher priority is delivered first, unless an earlier message has the same key.
+   * @default 4
+   */
+  readonly priority?: number | undefined;
+  /**
+   * The customer that the message belongs to, in 1 to 256 bytes. Tenants take turns, and each has its own keys and
+   * `dedupId`s.
+   */
+  readonly tenant?: string | undefined;
 }
 
 /** A checked message. */
@@ -41,7 +52,8 @@ export interface Outgoing {
 
 /** Throws `invalid_argument` or `message_too_large`. */
 export function toOutgoing({ body, body_base64, bytes }: EncodedBody, options: MessageOptions): Outgoing {
-  const { key, dedupId: dedup_id, delayMs: delay_ms, deliverAt } = options;
+  const { key, dedupId: dedup_id, delayMs: delay_ms, deliverAt, priority, tenant } = options;
+  checkRange('priority', priority, 0, PRIORITY_MAX);
   const headers = options.headers && { ...options.headers };
   checkRange('delayMs', delay_ms, 0, DELAY_MS_MAX);
   if (delay_ms !== undefined && deliverAt !== undefined) throw argumentError('set either delayMs or deliverAt');
@@ -49,8 +61,11 @@ export function toOutgoing({ body, body_base64, bytes }: EncodedBody, options: M
   const header_bytes = headers === undefined ? 0 : sizeOfHeaders(headers);
   checkSize('the body', bytes, BODY_BYTES_MAX);
   checkSize('the headers', header_bytes, HEADERS_BYTES_MAX);
-  const json = { body, body_base64, key, headers, delay_ms, deliver_at, dedup_id };
-  return { json, bytes: bytes + header_bytes + sizeOfKey('key', key) + sizeOfKey('dedupId', dedup_id) };
+  const json = { body, body_base64, key, headers, delay_ms, deliver_at, dedup_id, priority, tenant };
+  return {
+    json,
+    bytes: bytes + header_bytes + sizeOfKey('key', key) + sizeOfKey('dedupId', dedup_id) + sizeOfKey('tenant', tenant),
+  };
 }
 
 function sizeOfKey(name: string, text: string | undefined): number {

@@ -41,6 +41,8 @@ export const MESSAGE_NAMES: NamesOf<MessageOptions> = {
   delayMs: true,
   deliverAt: true,
   dedupId: true,
+  priority: true,
+  tenant: true,
 };
 const SEND_NAMES = new NameCheck('send option', { signal: true, ...MESSAGE_NAMES });
 const BATCH_NAMES = new NameCheck('message field', { body: true, ...MESSAGE_NAMES });

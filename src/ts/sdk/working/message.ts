@@ -1,4 +1,5 @@
 /** The messages that applications see. */
+import { DEFAULT_PRIORITY } from '../../common/api_limits.js';
 import { describeError, describeValue } from '../../common/describe.js';
 import { bytesOf, type DecodedBody } from '../body.js';
 import { argumentError } from '../errors.js';
@@ -51,6 +52,16 @@ export class StoredMessage<Body = unknown> {
     this.#json = json;
     if (decoded.error === undefined) this.body = decoded.body;
     else Object.defineProperty(this, 'body', { get: thrower(decoded.error) });
+  }
+
+  /** From 0 to 9. A higher priority is delivered first. */
+  get priority(): number {
+    return this.#json.priority ?? DEFAULT_PRIORITY;
+  }
+
+  /** The customer that the message belongs to, if its sender named one. */
+  get tenant(): string | undefined {
+    return this.#json.tenant;
   }
 
   /** The body, byte for byte as it was sent. */

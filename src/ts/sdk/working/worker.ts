@@ -140,7 +140,8 @@ export class QueueWorker<Body> implements Worker, Isolated {
   #holdByKey(leases: readonly Lease[]): Iterable<Held[]> {
     const runs = new Map<unknown, Held[]>();
     for (const lease of leases) {
-      const key = lease.json.key ?? lease;
+      const { key: text, tenant = '' } = lease.json;
+      const key = text === undefined ? lease : `${tenant.length}:${tenant}${text}`;
       const held = this.#keeper.hold(lease);
       if (runs.get(key)?.push(held) === undefined) runs.set(key, [held]);
     }

@@ -229,10 +229,11 @@ export class QueueContext {
 }
 
 /** Whether a command can remove messages. An install can delete a group, and a tick with a size limit trims history. */
-function freesSpace({ install, close, purge, cancel, settle, dead_letters, tick }: Init<PartitionCommand>): boolean {
+function freesSpace(command: Init<PartitionCommand>): boolean {
+  const { install, close, purge, purge_matching, cancel, settle, dead_letters, tick } = command;
   if (settle !== undefined) return settle.settlement?.action === SettleAction.ACK;
   if (dead_letters !== undefined) return dead_letters.redrive !== true;
-  return (install ?? close ?? purge ?? cancel ?? tick?.history_bytes_max) !== undefined;
+  return (install ?? close ?? purge ?? purge_matching ?? cancel ?? tick?.history_bytes_max) !== undefined;
 }
 
 /** The target of a command for a partition. */

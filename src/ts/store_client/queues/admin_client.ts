@@ -1,12 +1,14 @@
-import type { QueueEntry } from '../../protocol/messages.js';
+import type { ListTenantsResponse, QueueEntry } from '../../protocol/messages.js';
 import { checkArgument, checkInteger, hasReason, QueueError } from '../../protocol/queues/errors.js';
 import { type MessageAddress, parseMessageId } from '../../protocol/queues/ids.js';
 import { checkBatch } from '../../protocol/queues/limits.js';
+import { compareTenants, type TenantRank } from '../../protocol/queues/methods.js';
 import { DEFAULT_GROUP } from '../../protocol/queues/settings.js';
 import type { CatalogClient, GroupOfQueue } from './catalog_client.js';
 import type { CallOptions, QueueConnection } from './connection.js';
 import { eachPartition } from './each_partition.js';
 import { type ListOptions, type MessagePage, type MessageStatus, readPage, statusOf } from './message_pages.js';
+import { partitionOfKey } from './partitioning.js';
 import { type QueueStats, readStats } from './queue_stats.js';
 import { type Message, toMessage } from './receiver.js';
 
@@ -15,6 +17,18 @@ export type { GroupCounts, QueueStats } from './queue_stats.js';
 
 /** Selects dead letters: those with the given message ids, or all. */
 export type DeadLetterSelection = { readonly ids: readonly string[] } | { readonly all: true };
+
+/** Selects the messages of one tenant, one key, or one key of a tenant. */
+export interface MessageFilter {
+  readonly tenant?: string | undefined;
+  readonly key?: string | undefined;
+}
+
+/** Selects a page of tenants. */
+export interface TenantPage {
+  readonly after: TenantRank | undefined;
+  readonly limit: number;
+}
 
 /**
  * The operations on the messages of named queues that operators need. Each partition is changed on its own. Below feature
@@ -60,6 +74,64 @@ export class AdminClient {
     return this.#count(queue, group, options, async (partition) => {
       return (await this.#connection.callPartition('PurgeGroup', partition, { forget_dedup_ids }, options)).count;
     });
+  }
+
+  /** Like `purge`, for the messages of one tenant or key. A key alone selects among the messages without a tenant. */
+  purgeMatching(
+    name: string,
+    group: string,
+    { tenant = '', key = '' }: MessageFilter,
+    options?: CallOptions,
+  ): Promise<number> {
+    return this.#catalog.withGroup(name, group, options, async (target) => {
+      const { queue } = target;
+      // The items of a pub are spread by other rules.
+      const indexes = queue.pub_id === 0 ? [partitionOfKey(queue, tenant || key)] : [...queue.partitions.keys()];
+      await this.#connection.checkJobsLevel(
+        'purging a tenant or a key',
+        options,
+        queue.partitions.filter((_, at) => indexes.includes(at)),
+      );
+      let total = 0;
+      for (const index of indexes) {
+        let range = { from: 0, before: 0 };
+        do {
+          const step = this.#connection.callPartition(
+            'PurgeMatching',
+            { index, ...target },
+            { tenant, key, ...range },
+            options,
+          );
+          const { count, from, before } = await step.catch((error: unknown) =>
+            Promise.reject(total > 0 ? partlyDone(error) : error),
+          );
+          total += count;
+          range = { from, before };
+        } while (range.from !== 0);
+      }
+      return total;
+    });
+  }
+
+  /** Reads a page of the tenants that have messages in a group, largest backlog first. */
+  listTenants(name: string, group: string, page: TenantPage, options?: CallOptions): Promise<ListTenantsResponse> {
+    return this.#catalog.withGroup(name, group, options, async (target) => {
+      if (!(await this.#connection.hasJobsLevel(options, target.queue.partitions)))
+        return { tenants: [], has_more: false };
+      const read = (index: number): Promise<ListTenantsResponse> =>
+        this.#connection.callPartition('ListTenants', { index, ...target }, page, options);
+      const pages = await eachPartition(target.queue, read);
+      const tenants = pages.flatMap((each) => each.tenants).sort(compareTenants);
+      return {
+        tenants: tenants.slice(0, page.limit),
+        has_more: tenants.length > page.limit || pages.some((each) => each.has_more),
+      };
+    });
+  }
+
+  /** Whether all partitions of a queue are at feature level 3. */
+  hasJobsLevel(queue: QueueEntry): Promise<boolean> {
+    return this.#connection.hasJobsLevel({}, queue.partitions);
   }
 
   /** Puts dead letters at the end of their group's backlog with no attempts. Resolves to their number. */

@@ -1,4 +1,11 @@
-import type { GroupEntry, QueueEntry, QueueResponse, QueueSettings } from '../../protocol/messages.js';
+import type {
+  GroupEntry,
+  Init,
+  QueueEntry,
+  QueueResponse,
+  QueueSettings,
+  SettingsPatch,
+} from '../../protocol/messages.js';
 import { checkArgument, checkInteger, hasReason, QueueError } from '../../protocol/queues/errors.js';
 import { BATCH_MESSAGES_MAX } from '../../protocol/queues/limits.js';
 import {
@@ -6,6 +13,7 @@ import {
   checkOverrides,
   checkSettings,
   type GroupSettings,
+  JOBS_SETTINGS,
   toPatch,
 } from '../../protocol/queues/settings.js';
 import type { CallOptions, QueueConnection } from './connection.js';
@@ -56,7 +64,7 @@ export class CatalogClient {
     const { groups, ...values } = settings;
     checkName('queue', name);
     checkSettings(values);
-    const request = { name, settings: toPatch(values), groups, has_groups: groups !== undefined };
+    const request = { name, settings: await this.#patchOf(values, options), groups, has_groups: groups !== undefined };
     return this.#remember(name, await this.#connection.callCatalog('CreateQueue', request, options));
   }
 
@@ -79,7 +87,7 @@ export class CatalogClient {
   ): Promise<QueueEntry> {
     checkName('queue', name);
     checkSettings(settings);
-    const request = { name, settings: toPatch(settings), if_version: options?.if_version };
+    const request = { name, settings: await this.#patchOf(settings, options), if_version: options?.if_version };
     return this.#remember(name, await this.#connection.callCatalog('UpdateQueue', request, options)).queue;
   }
 
@@ -120,7 +128,7 @@ export class CatalogClient {
     checkName('queue', queue);
     checkArgument(start === 'earliest' || start === 'latest', 'start must be "earliest" or "latest"');
     checkOverrides(overrides);
-    const group = { name, starts_at_latest: start === 'latest', overrides: toPatch(overrides) };
+    const group = { name, starts_at_latest: start === 'latest', overrides: await this.#patchOf(overrides, options) };
     return this.#remember(queue, await this.#connection.callCatalog('PutGroup', { queue, group }, options));
   }
 
@@ -177,6 +185,15 @@ export class CatalogClient {
   /** Makes the next operation on a queue read its entry again. */
   forget(name: string): void {
     this.#cache.delete(name);
+  }
+
+  /** Below feature level 3, the settings of that level may only be turned off, which they are already. */
+  async #patchOf(settings: Partial<QueueSettings>, options: CallOptions | undefined): Promise<Init<SettingsPatch>> {
+    const given = JOBS_SETTINGS.filter((field) => settings[field] !== undefined);
+    const used = given.find((field) => settings[field]);
+    if (used !== undefined) await this.#connection.checkJobsLevel(used, options);
+    if (given.length === 0 || (await this.#connection.hasJobsLevel(options))) return toPatch(settings);
+    return toPatch({ ...settings, ...Object.fromEntries(given.map((field) => [field, undefined])) });
   }
 
   #remember(name: string, { queue, created }: QueueResponse): ChangedQueue {

@@ -96,6 +96,8 @@ export class QueueConnection {
   readonly #masters: MasterClient;
   /** The store that holds the catalog, once it is known. A catalog never moves. */
   #catalog_store: number | null = null;
+  /** The stores that are known to be at feature level 3. A level never falls. */
+  readonly #jobs_stores = new Set<number>();
   #is_closed = false;
 
   constructor({ rpc, topology, environment }: ConnectionOptions) {
@@ -177,6 +179,34 @@ export class QueueConnection {
   async recordsChanges(store_id: number, options: CallOptions): Promise<boolean> {
     const target = this.#catalogTarget(store_id);
     return (await this.#call('ListQueues', target, { limit: 0 }, options, ATTEMPT_MS)).records_changes;
+  }
+
+  /** Whether all stores of some partitions are at feature level 3. The default is all stores of the topic. */
+  async hasJobsLevel(
+    options: CallOptions = {},
+    stores: readonly { store_id: number }[] = this.topology().stores,
+  ): Promise<boolean> {
+    for (const { store_id } of stores) {
+      if (this.#jobs_stores.has(store_id)) continue;
+      const reply = await this.#call('ListQueues', this.#catalogTarget(store_id), { limit: 0 }, options, ATTEMPT_MS);
+      if (!reply.has_jobs_level) return false;
+      this.#jobs_stores.add(store_id);
+    }
+    return true;
+  }
+
+  /**
+   * Rejects with `upgrade_required` unless `hasJobsLevel`. A store of an older release would silently ignore the fields
+   * that it does not know. `feature` is the subject of the message, such as "a priority".
+   */
+  async checkJobsLevel(
+    feature: string,
+    options?: CallOptions,
+    stores?: readonly { store_id: number }[],
+  ): Promise<void> {
+    if (await this.hasJobsLevel(options, stores)) return;
+    const remedy = 'upgrade every node, then run "phxqueue cluster upgrade"';
+    throw new QueueError('upgrade_required', `${feature} needs feature level 3: ${remedy}`);
   }
 
   #newChange(): Change {

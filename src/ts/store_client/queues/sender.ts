@@ -1,7 +1,7 @@
 import type { Init, QueueEntry, QueueMessage, SendResponse } from '../../protocol/messages.js';
 import { checkArgument, checkInteger, QueueError } from '../../protocol/queues/errors.js';
 import { messageIdFormatter } from '../../protocol/queues/ids.js';
-import { checkBatch, checkMessage } from '../../protocol/queues/limits.js';
+import { checkBatch, checkMessage, DEFAULT_PRIORITY } from '../../protocol/queues/limits.js';
 import type { CatalogClient } from './catalog_client.js';
 import { ASSUMED_AGE_MS } from './change.js';
 import type { CallOptions, QueueConnection } from './connection.js';
@@ -114,6 +114,13 @@ export class PartitionSender {
   async #sendPart(queue: QueueEntry, index: number, part: Part, options: SendOptions): Promise<SendResponse> {
     const { messages, positions } = part;
     const { producer } = options;
+    if (messages.some(({ tenant, priority = DEFAULT_PRIORITY }) => tenant || priority !== DEFAULT_PRIORITY)) {
+      await this.#connection.checkJobsLevel(
+        'a priority or a tenant',
+        options,
+        queue.partitions.slice(index, index + 1),
+      );
+    }
     const producer_id = producer?.id ?? this.#producer_id;
     const call = (
       numbering: Numbering & { age_ms?: number | undefined },

@@ -1,12 +1,20 @@
 /** `phxqueue group`: manages the groups of a queue. */
 import { type Command, InvalidArgumentError, Option } from 'commander';
+import { BATCH_MESSAGES_MAX } from '../../../common/api_limits.js';
 import { formatCount } from '../../table.js';
 import { queuePath, withApi } from '../api.js';
 import { addClientCommand, addCommand, type ClientOptions, type CommandHelp } from '../command.js';
 import { type ConfirmOptions, confirm, yesOption } from '../confirm.js';
-import { print, printResult, withElapsedTime } from '../output.js';
+import { print, printResult, printTable, withElapsedTime } from '../output.js';
 import { addSettings, GROUP_SETTINGS, givenSettings } from '../settings.js';
-import { parseDurationOption, parseTime } from '../values.js';
+import { integerParser, parseDurationOption, parseTime } from '../values.js';
+
+interface TenantJson {
+  readonly name: string;
+  readonly ready: number;
+  readonly in_flight: number;
+  readonly delayed: number;
+}
 
 /** Adds `group` and its subcommands. */
 export function register(program: Command): void {
@@ -83,13 +91,42 @@ export function register(program: Command): void {
   add('purge', {
     summary: "Discard a group's messages, except its dead letters.",
     details: 'Other groups keep theirs. Messages that are not due yet are discarded only if there is no other group.',
-    examples: ['phxqueue group purge orders billing'],
+    examples: ['phxqueue group purge orders billing', 'phxqueue group purge orders billing --tenant acme'],
   })
+    .option('--tenant <name>', 'Discard only the messages of this tenant.')
+    .option('--key <key>', 'Discard only the messages with this key. Without --tenant, among those that have none.')
     .addOption(yesOption())
-    .action(async (queue: string, group: string, options: ClientOptions & ConfirmOptions) => {
-      await confirm(options, `Discard the messages of the group ${group} of ${queue}?`);
-      const reply = await post(options, queuePath(queue, 'groups', group, 'purge'), {});
-      printResult(options, reply, () => print(`Discarded ${formatCount(reply.count, 'message')} of ${group}.`));
+    .action(
+      async (
+        queue: string,
+        group: string,
+        options: ClientOptions & ConfirmOptions & { tenant?: string; key?: string },
+      ) => {
+        const { tenant, key } = options;
+        const which = `${tenant === undefined ? '' : ` of the tenant ${tenant}`}${key === undefined ? '' : ` with the key ${key}`}`;
+        await confirm(
+          options,
+          `Discard the messages${which} ${which === '' ? 'of' : 'in'} the group ${group} of ${queue}?`,
+        );
+        const reply = await post(
+          options,
+          queuePath(queue, 'groups', group, 'purge'),
+          which === '' ? {} : { body: { tenant, key } },
+        );
+        printResult(options, reply, () => print(`Discarded ${formatCount(reply.count, 'message')} of ${group}.`));
+      },
+    );
+
+  add('tenants', {
+    summary: 'List the tenants that have the most messages in a group.',
+    examples: ['phxqueue group tenants orders billing'],
+  })
+    .option('--limit <count>', 'The number of tenants.', integerParser(1, BATCH_MESSAGES_MAX), 20)
+    .action(async (queue: string, group: string, options: ClientOptions & { limit: number }) => {
+      const [path, query] = [queuePath(queue, 'tenants'), { group, limit: options.limit }];
+      const reply = await withApi(options, (api) => api.request<{ tenants: TenantJson[] }>('GET', path, { query }));
+      const rows = reply.tenants.map(({ name, ready, in_flight, delayed }) => [name, ready, in_flight, delayed]);
+      printResult(options, reply, () => printTable(['TENANT', 'READY', 'IN FLIGHT', 'DELAYED'], rows, 1));
     });
 }
 

@@ -2,7 +2,7 @@
 
 import { isUtf8 } from 'node:buffer';
 import { type Command, Option } from 'commander';
-import { BATCH_MESSAGES_MAX, BODY_BYTES_MAX } from '../../../common/api_limits.js';
+import { BATCH_MESSAGES_MAX, BODY_BYTES_MAX, PRIORITY_MAX } from '../../../common/api_limits.js';
 import { Backoff, pause } from '../../../common/backoff.js';
 import { UsageError } from '../../../common/command_line.js';
 import { fromProblem, isTransient, type Problem } from '../../../sdk/errors.js';
@@ -12,7 +12,7 @@ import { addClientCommand, type ClientOptions } from '../command.js';
 import { hasByteOrderMark, type Line, readAll, readLines } from '../input.js';
 import { bodyField } from '../messages.js';
 import { jsonLine, print, printError, printResult, printWarning, withProgress } from '../output.js';
-import { collectPairs, parseDurationOption, parseTime } from '../values.js';
+import { collectPairs, integerParser, parseDurationOption, parseTime } from '../values.js';
 
 /** Headers repeat in every message of a request. This leaves room for its bodies within the API's 8 MiB. */
 const BATCH_HEADER_BYTES_MAX = 4 * 1024 * 1024;
@@ -26,6 +26,8 @@ interface SendOptions extends ClientOptions {
   readonly delay?: number;
   readonly at?: string;
   readonly dedupId?: string;
+  readonly priority?: number;
+  readonly tenant?: string;
   readonly lines?: boolean;
 }
 
@@ -53,6 +55,8 @@ export function register(program: Command): void {
     .argument('<queue>', 'The queue.')
     .argument('[body]', 'The body. Without it, or with "-", standard input is sent byte for byte.')
     .option('--key <key>', 'Messages with the same key are handled in order.')
+    .option('--priority <0-9>', 'A higher priority is delivered first. (default: 4)', integerParser(0, PRIORITY_MAX))
+    .option('--tenant <name>', 'The customer that the message belongs to. Tenants take turns.')
     .option('--header <name=value>', 'Attach a header. May be repeated.', collectPairs)
     .option('--delay <duration>', 'Deliver the message after this time.', parseDurationOption)
     .addOption(new Option('--at <time>', 'Deliver it at this RFC 3339 time.').argParser(parseTime).conflicts('delay'))
@@ -126,9 +130,9 @@ async function sendLines(send: Send, options: SendOptions): Promise<void> {
 }
 
 /** Numbers the messages, so that the server recognises a repeated request. */
-function sender(api: Api, queue: string, { key, header, delay, at, dedupId }: SendOptions): Send {
+function sender(api: Api, queue: string, { key, header, delay, at, dedupId, priority, tenant }: SendOptions): Send {
   const path = queuePath(queue, 'messages');
-  const fields = { key, headers: header, delay_ms: delay, deliver_at: at, dedup_id: dedupId };
+  const fields = { key, headers: header, delay_ms: delay, deliver_at: at, dedup_id: dedupId, priority, tenant };
   const id = crypto.randomUUID();
   let sequence = 1;
   return async (bodies) => {

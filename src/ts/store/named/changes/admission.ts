@@ -1,5 +1,5 @@
 /** A master's checks of an administrative request, just before it proposes the change. */
-import type { ChangeRecord, ChangeStamp } from '../../../protocol/messages.js';
+import type { ChangeRecord, ChangeStamp, QueueTarget } from '../../../protocol/messages.js';
 import { checkAwaited, FORGOTTEN_CHANGE, mayBeForgotten } from '../../../protocol/queues/change_stamp.js';
 import { QueueError } from '../../../protocol/queues/errors.js';
 import type { QueueContext } from '../context.js';
@@ -44,4 +44,22 @@ export function admit(context: QueueContext, paxos_group: number, { stamp, name 
 /** The record of a refused step. Without it, a late copy could succeed once the cause of the refusal is gone. */
 export function refused(record: ChangeRecord, { reason, message, field }: QueueError): ChangeRecord {
   return { ...record, reason, detail: message.slice(0, DETAIL_LENGTH_MAX), field: field ?? '' };
+}
+
+/**
+ * Like `admit`, for an operation on one group of a partition. The step has the group's name and not its id, so that a
+ * late copy spares a newer group of that name.
+ */
+export function admitForGroup(
+  context: QueueContext,
+  target: QueueTarget,
+  stamp: ChangeStamp | undefined,
+  operation: string,
+): Admission {
+  const partition = context.partition(target);
+  partition.group(target.group_id);
+  const { queue, index } = partition;
+  const group = queue.groups.find(({ group_id }) => group_id === target.group_id);
+  const name = `${operation} ${queue.name} ${index} ${group?.name}`;
+  return admit(context, context.paxosGroupOf(target), { stamp, name });
 }

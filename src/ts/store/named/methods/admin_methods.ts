@@ -1,6 +1,5 @@
 /** The RPC methods of partitions that operators and other stores call, as opposed to senders and workers. */
 import type {
-  ChangeStamp,
   DeadMessagesRequest,
   DeadMessagesResponse,
   PartitionConfig,
@@ -9,16 +8,24 @@ import type {
 import { checkAwaited } from '../../../protocol/queues/change_stamp.js';
 import { checkArgument, checkInteger, QueueError } from '../../../protocol/queues/errors.js';
 import { checkBatch, FIRST_PARTITION_NUMBER, GROUPS_MAX, PUB_PARTITIONS_MAX } from '../../../protocol/queues/limits.js';
-import { checkName, checkOverrides, checkSettings, fromPatch } from '../../../protocol/queues/settings.js';
+import {
+  checkName,
+  checkOverrides,
+  checkSettings,
+  fromPatch,
+  jobsSettingOf,
+} from '../../../protocol/queues/settings.js';
 import type { KeyMethod } from '../../keys/key_methods.js';
-import { type Admission, admit, refused } from '../changes/admission.js';
+import { admitForGroup, refused } from '../changes/admission.js';
 import { countOf } from '../changes/records.js';
 import type { QueueContext } from '../context.js';
+import { checkJobsLevel } from '../jobs_level.js';
 import type { RecordReader } from '../record_reader.js';
 import type { Handlers } from '../service.js';
 import { findMessage, listMessages, messageNotFound } from './browse.js';
 import type { CatalogMethod } from './catalog_methods.js';
 import { cursorStats, partitionStats } from './stats.js';
+import { listTenants, purgeMatching } from './tenants.js';
 
 type AdminMethod = Exclude<
   keyof Handlers,
@@ -31,6 +38,8 @@ export function adminMethods(context: QueueContext, reader: RecordReader): Pick<
     async InstallPartition(target, { config }) {
       checkConfig(target, config);
       context.checkMaster(context.paxosGroupOf(target));
+      const setting = config?.queue && jobsSettingOf(config.queue);
+      if (setting !== undefined) checkJobsLevel(context, context.paxosGroupOf(target), setting);
       await context.apply(target, 'install', config);
       return {};
     },
@@ -52,6 +61,8 @@ export function adminMethods(context: QueueContext, reader: RecordReader): Pick<
       if (earlier !== undefined) return { count: countOf(earlier) };
       return { count: await context.apply(target, 'purge', { forget_dedup_ids, change: record }) };
     },
+    PurgeMatching: (target, request) => purgeMatching(context, target, request),
+    ListTenants: (target, request) => listTenants(context, reader, target, request),
     RedriveMessages: (target, request) => removeDeadLetters(context, target, request, true),
     DropMessages: (target, request) => removeDeadLetters(context, target, request, false),
     async CancelMessage(target, { id, change }) {
@@ -122,21 +133,6 @@ async function removeDeadLetters(
   const before = all && !is_empty ? request.before || partition.end_position : 0;
   const command = { redrive, ids: is_empty ? [] : ids, before, change: record && { ...record, before } };
   return progressOf(await context.apply(target, 'dead_letters', command), before);
-}
-
-/** The step has the group's name and not its id, so that a late copy spares a newer group of that name. */
-function admitForGroup(
-  context: QueueContext,
-  target: QueueTarget,
-  stamp: ChangeStamp | undefined,
-  operation: string,
-): Admission {
-  const partition = context.partition(target);
-  partition.group(target.group_id);
-  const { queue, index } = partition;
-  const group = queue.groups.find(({ group_id }) => group_id === target.group_id);
-  const name = `${operation} ${queue.name} ${index} ${group?.name}`;
-  return admit(context, context.paxosGroupOf(target), { stamp, name });
 }
 
 /** The replicas apply a configuration without checking it, so an invalid one must never reach the log. */

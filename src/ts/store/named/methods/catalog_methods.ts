@@ -1,8 +1,9 @@
 /** The RPC methods that read and change the catalog. */
+import { JOBS_LEVEL } from '../../../paxos/features/levels.js';
 import type { GroupEntry, GroupRequest, QueueEntry, QueueResponse, QueueTarget } from '../../../protocol/messages.js';
 import { checkArgument, checkInteger, QueueError } from '../../../protocol/queues/errors.js';
 import { BATCH_MESSAGES_MAX } from '../../../protocol/queues/limits.js';
-import { fromPatch } from '../../../protocol/queues/settings.js';
+import { fromPatch, jobsSettingOf } from '../../../protocol/queues/settings.js';
 import {
   type CatalogMaster,
   type Change,
@@ -14,7 +15,7 @@ import * as changes from '../catalog/changes.js';
 import { Directory } from '../catalog/directory.js';
 import { CATALOG_GROUP } from '../catalog/feature.js';
 import type { QueueContext } from '../context.js';
-import { hasJobsLevel } from '../jobs_level.js';
+import { checkJobsLevel, hasJobsLevel } from '../jobs_level.js';
 import type { Handlers } from '../service.js';
 
 /** The methods that the catalog's master serves. */
@@ -43,6 +44,11 @@ export function catalogMethods(context: QueueContext, master: CatalogMaster): Pi
     const directory = new Directory(machine.features(CATALOG_GROUP).catalog, view().pubs);
     return { queue: directory.describe(after), created };
   };
+  const checkLevel = (entry: QueueEntry): QueueEntry => {
+    const setting = jobsSettingOf(entry);
+    if (setting !== undefined) checkJobsLevel(context, CATALOG_GROUP, setting);
+    return entry;
+  };
   const changeGroup = (
     method: CatalogMethod,
     { queue_uid }: QueueTarget,
@@ -53,14 +59,15 @@ export function catalogMethods(context: QueueContext, master: CatalogMaster): Pi
     const step = { stamp: change, name: `${method} ${queue} ${group.name}` };
     return master.change(
       queue,
-      (directory) => decide(directory, requireQueue(directory, queue, queue_uid), group),
+      (directory) => checkLevel(decide(directory, requireQueue(directory, queue, queue_uid), group)),
       step,
     );
   };
   return {
     async CreateQueue(_target, { name, settings, groups, has_groups, change }) {
       const queue = { name, settings: fromPatch(settings), groups: has_groups ? groups : null };
-      const decide = (directory: Directory): QueueEntry => changes.createQueue(directory, view().stores, queue);
+      const decide = (directory: Directory): QueueEntry =>
+        checkLevel(changes.createQueue(directory, view().stores, queue));
       return reply(await master.change(name, decide, { stamp: change, name: `CreateQueue ${name}` }));
     },
     GetQueue(_target, { name, include_creating }) {
@@ -73,7 +80,7 @@ export function catalogMethods(context: QueueContext, master: CatalogMaster): Pi
       const decide = (directory: Directory): QueueEntry => {
         const entry = requireQueue(directory, name, queue_uid);
         if (if_version !== 0 && entry.version !== if_version) throw new VersionError(name);
-        return changes.updateQueue(directory, entry, fromPatch(settings));
+        return checkLevel(changes.updateQueue(directory, entry, fromPatch(settings)));
       };
       return reply(await master.change(name, decide, { stamp: change, name: `UpdateQueue ${name}` }));
     },
@@ -91,7 +98,8 @@ export function catalogMethods(context: QueueContext, master: CatalogMaster): Pi
       const next = names.length > limit ? names[limit - 1] : '';
       const groups = Array.from({ length: context.options.log.groups }, (_, paxos_group) => paxos_group);
       const records_changes = groups.every((paxos_group) => hasJobsLevel(context, paxos_group));
-      return { queues, next, has_catalog: directory.catalog.cluster_id !== 0, records_changes };
+      const has_jobs_level = records_changes || (context.options.log.initial_level ?? 0) >= JOBS_LEVEL;
+      return { queues, next, has_catalog: directory.catalog.cluster_id !== 0, records_changes, has_jobs_level };
     },
     async PutGroup(target, request) {
       return reply(await changeGroup('PutGroup', target, request, changes.putGroup));

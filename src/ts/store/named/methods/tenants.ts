@@ -1,0 +1,118 @@
+/** The RPC methods by which an operator sees the tenants of a group, and purges one tenant or key. */
+import {
+  decode,
+  type ListTenantsRequest,
+  type ListTenantsResponse,
+  type PurgeMatchingRequest,
+  type PurgeMatchingResponse,
+  type QueueTarget,
+  type TenantCounts,
+} from '../../../protocol/messages.js';
+import { checkAwaited } from '../../../protocol/queues/change_stamp.js';
+import { checkArgument, checkInteger } from '../../../protocol/queues/errors.js';
+import { BATCH_MESSAGES_MAX, checkKey, PRIORITY_MAX } from '../../../protocol/queues/limits.js';
+import { compareTenants } from '../../../protocol/queues/methods.js';
+import { admitForGroup } from '../changes/admission.js';
+import type { QueueContext } from '../context.js';
+import { checkJobsLevel } from '../jobs_level.js';
+import { Heap } from '../leases/collections/heap.js';
+import { laneOf, scopedKeyHash, tenantHash } from '../leases/lanes/lane.js';
+import { LaneGroup } from '../leases/lanes/lane_group.js';
+import type { Tenant } from '../leases/lanes/tenant.js';
+import type { MessageRef } from '../leases/message_ref.js';
+import type { Partition } from '../leases/partition.js';
+import type { RecordReader } from '../record_reader.js';
+
+/** The number of messages that a listing reads at once. Each may have 1 MiB. */
+const NAMES_PER_READ = 8;
+
+/** Handles a ListTenants request. The state has only the hashes of tenants, so each name comes from a message. */
+export async function listTenants(
+  context: QueueContext,
+  reader: RecordReader,
+  target: QueueTarget,
+  { after, limit }: ListTenantsRequest,
+): Promise<ListTenantsResponse> {
+  checkInteger('limit', limit, 1, BATCH_MESSAGES_MAX);
+  const group = context.partition(target).group(target.group_id);
+  const found = group instanceof LaneGroup ? largestTenants(group, after, limit + 1) : [];
+  const page = found
+    .slice(0, limit)
+    .map(({ hash, ready, in_flight, backoff }) => ({ hash, ready, in_flight, delayed: backoff }));
+  const tenants: TenantCounts[] = [];
+  for (let start = 0; start < page.length; start += NAMES_PER_READ) {
+    const partition = context.partition(target);
+    const named = page.slice(start, start + NAMES_PER_READ).flatMap((counts) => {
+      const ref = anyMessageOf(partition, counts.hash);
+      return ref === undefined ? [] : [{ counts, ref }];
+    });
+    const records = await reader.read(
+      target.queue_id,
+      named.map(({ ref }) => ref),
+    );
+    for (const [at, { counts }] of named.entries()) {
+      tenants.push({ name: decode('QueueMessage', records[at] ?? new Uint8Array(0)).tenant, ...counts });
+    }
+  }
+  return { tenants, has_more: found.length > limit };
+}
+
+/** Handles one step of a PurgeMatching request. Repeating a step is harmless, because the first one fixes the range. */
+export async function purgeMatching(
+  context: QueueContext,
+  target: QueueTarget,
+  { tenant, key, from, before, change }: PurgeMatchingRequest,
+): Promise<PurgeMatchingResponse> {
+  checkKey('tenant', tenant);
+  checkKey('key', key);
+  checkArgument(tenant !== '' || key !== '', 'the request needs a tenant or a key');
+  checkInteger('before', before, 0);
+  checkInteger('from', from, 0, before);
+  const partition = context.partition(target);
+  checkJobsLevel(context, context.paxosGroupOf(target), 'purging a tenant or a key');
+  if (before === 0) return { count: 0, from: 1, before: await fixRange(context, target, change) };
+  if (change !== undefined) checkAwaited(change, context.options.environment.wall_ms());
+  const { nonce } = partition.queue;
+  const command = { tenant_hash: tenantHash(tenant, nonce), key_hash: scopedKeyHash(key, tenant, nonce), from, before };
+  const { count, next } = await context.apply(target, 'purge_matching', command);
+  return { count, from: next, before };
+}
+
+/** Resolves to the position at which a purge ends. A repeated purge gets that of its first attempt. */
+async function fixRange(
+  context: QueueContext,
+  target: QueueTarget,
+  change: PurgeMatchingRequest['change'],
+): Promise<number> {
+  const { earlier, record } = admitForGroup(context, target, change, 'purge matching');
+  if (earlier !== undefined) return earlier.before;
+  const before = context.partition(target).end_position;
+  if (record === undefined) return before;
+  // A command that selects no dead letter only stores the record. A concurrent attempt may have stored its own first.
+  await context.apply(target, 'dead_letters', { change: { ...record, before } });
+  return admitForGroup(context, target, change, 'purge matching').earlier?.before ?? before;
+}
+
+/** Keeps the best `count` in a heap, because sorting 100,000 tenants would hold up the other queues. */
+function largestTenants({ scheduler }: LaneGroup, after: TenantCounts | undefined, count: number): Readonly<Tenant>[] {
+  const worst_first = new Heap<Readonly<Tenant>>({
+    isBefore: (one, other) => compareTenants(one, other) > 0,
+    moved: () => undefined,
+  });
+  for (const tenant of scheduler.tenants()) {
+    if (tenant.hash === 0 || tenant.is_idle || (after !== undefined && compareTenants(tenant, after) <= 0)) continue;
+    worst_first.add(tenant);
+    if (worst_first.size > count) worst_first.removeAt(0);
+  }
+  const tenants: Readonly<Tenant>[] = [];
+  for (; worst_first.first !== undefined; worst_first.removeAt(0)) tenants.push(worst_first.first);
+  return tenants.reverse();
+}
+
+function anyMessageOf({ shared, messages }: Partition, hash: number): MessageRef | undefined {
+  for (let priority = 0; priority <= PRIORITY_MAX; priority += 1) {
+    const position = shared?.lanes.firstIn(laneOf(hash, priority), 0, messages.last_position, messages);
+    if (position !== undefined && Number.isFinite(position)) return messages.get(position);
+  }
+  return undefined;
+}
