@@ -80,6 +80,7 @@ export async function startNodeStore(options: NodeStoreOptions): Promise<NodeSto
   const store = await startStore(storeConf(settings, list, own), {
     embedding,
     registry,
+    memory_bytes: settings.memory_bytes,
     logger: storeLogger(logger, () => list.members.length === 1),
     listen_port: settings.peer_listen?.port,
     signal,

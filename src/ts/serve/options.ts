@@ -43,6 +43,11 @@ export interface NodeOptions extends ApiProtection, TlsChoices {
    * @default 75000
    */
   readonly keep_alive_ms?: number | undefined;
+  /**
+   * The memory that the node may use, which limits the state of its queues.
+   * @default the limit of the container, or else the memory of the machine
+   */
+  readonly memory_bytes?: number | undefined;
   /** @default 'auto' */
   readonly engine?: EngineChoice | undefined;
   /** @default no logging */
@@ -58,7 +63,7 @@ export interface ListenAddress {
 }
 
 /** Checked options. The addresses of nodes are canonical, and `peers` is sorted. */
-export interface NodeSettings extends Pick<NodeOptions, 'registry'>, ServerTls {
+export interface NodeSettings extends Pick<NodeOptions, 'registry' | 'memory_bytes'>, ServerTls {
   readonly data: string;
   readonly listen: ListenAddress;
   /** The limits of the gateway that differ from its defaults. */
@@ -114,6 +119,7 @@ export function settingsOf(options: NodeOptions): NodeSettings {
     tls_choices: options,
     logger,
     registry,
+    memory_bytes: options.memory_bytes,
   };
   checkPorts(settings, self);
   return settings;

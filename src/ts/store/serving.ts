@@ -1,5 +1,6 @@
 import { performance } from 'node:perf_hooks';
 import { getHeapStatistics } from 'node:v8';
+import { diskSpace } from '../common/disk.js';
 import { PROCESS_ENVIRONMENT } from '../common/environment.js';
 import type { Logger } from '../common/logger.js';
 import type { ServerSettings } from '../config/server/server_conf.js';
@@ -14,6 +15,7 @@ import type { MembersService } from './admin/members.js';
 import type { StoreConfiguration } from './config/configuration.js';
 import { serveKeyRequests } from './keys/key_recovery.js';
 import type { StoreMetrics } from './metrics.js';
+import { memoryLimits } from './named/memory/limits.js';
 import { observeNamedQueues } from './named/metrics.js';
 import { NamedQueues } from './named/named_queues.js';
 import { checkAddPortably, nativeAddChecker } from './numbered/add/add_check.js';
@@ -23,11 +25,14 @@ import type { RetentionWatch } from './numbered/retention/retention_watch.js';
 import type { Replication } from './service.js';
 import { DiskBudget } from './shared/disk_budget.js';
 import { ProposeGate } from './shared/propose_gate.js';
+import { ReplicaResources } from './shared/replica_resources.js';
 import type { StoreStateMachine } from './state/state_machine.js';
 import { storeStatus } from './status.js';
 
 const MEMBERS_WATCH_MS = 1_000;
 const SPACE_WATCH_MS = 1_000;
+/** How often a store with named queues asks its other replicas for their memory and disk space. */
+const RESOURCES_POLL_MS = 5_000;
 /** Checkpoints are considered early once the state of named queues has grown by this much. */
 const STATE_GROWTH_BYTES_MAX = 4 * 1024 * 1024;
 /** Minimum time between two leadership transfers of one Paxos group because of a corrupt log. */
@@ -37,6 +42,8 @@ const TRANSFER_INTERVAL_MS = 300_000;
 export interface ServingOptions {
   readonly server: ServerSettings;
   readonly data_dir: string;
+  /** The memory that the process may use. */
+  readonly memory_bytes: number;
   readonly configuration: StoreConfiguration;
   readonly metrics: StoreMetrics;
   readonly members: MembersService;
@@ -56,6 +63,7 @@ export class StoreServing implements Serving {
   readonly #rpc: RpcClient;
   readonly #options: ServingOptions;
   readonly #running: Running<StoreStateMachine>;
+  readonly #resources: ReplicaResources;
   readonly #key_requests: { stop(): void };
   readonly #timers: readonly { stop(): void }[];
   /** The time of the last leadership transfer because of a corrupt log, by Paxos group. */
@@ -63,6 +71,7 @@ export class StoreServing implements Serving {
   /** The size of the state of named queues when checkpoints were last considered. */
   #considered_state_bytes = 0;
   #is_checkpoint_requested = false;
+  #next_poll_ms = 0;
 
   constructor(running: Running<StoreStateMachine>, options: ServingOptions) {
     const { node, machine } = running;
@@ -70,6 +79,7 @@ export class StoreServing implements Serving {
     this.#options = options;
     this.#running = running;
     this.#rpc = new RpcClient({ tls: options.server.tls });
+    this.#resources = new ReplicaResources(memoryLimits(options.memory_bytes));
     const budget = this.#createDiskBudget();
     const numbered = new NumberedQueues(running, {
       ...options,
@@ -137,6 +147,8 @@ export class StoreServing implements Serving {
       hasSpace,
       admitWork: admitRetry,
       hasFullFollower: (group) => node.router.hasFullFollower(group),
+      isNearlyFull: () => this.#resources.is_disk_short,
+      memoryLimits: () => this.#resources.limits,
       admitReserve: (group, bytes) => budget.admitsCarry(group, bytes),
       readPart: (group, instance, offset, bytes) => readValuePart(log, group, instance, offset, bytes),
       compact: (group) => node.compact(group),
@@ -173,7 +185,9 @@ export class StoreServing implements Serving {
     const { machine } = this.#running;
     const { view } = this.#options.configuration;
     const { cursor_sync, stranded } = this.#numbered_queues;
-    return storeStatus({ machine, cursor_sync, view, stranded });
+    const { memory_bytes: budget_bytes } = this.#options;
+    const memory = { budget_bytes, ...memoryLimits(budget_bytes), ...this.named_queues.context.memory.status() };
+    return { memory, ...storeStatus({ machine, cursor_sync, view, stranded }) };
   }
 
   /** Replicates pending acknowledgements while this replica is still the master. */
@@ -220,14 +234,27 @@ export class StoreServing implements Serving {
 
   /** Checkpoints do not wait for their interval if the disk needs them, or if a backlog grows quickly. */
   #watchSpace(budget: DiskBudget): void {
-    const { node, machine } = this.#running;
-    budget.watch();
+    const { node, log, machine } = this.#running;
     const state_bytes = machine.sum(({ partitions }) => partitions.state_bytes);
+    const disk = state_bytes === 0 ? null : diskSpace(this.#options.data_dir);
+    budget.watch(disk !== null && this.#resources.measured({ log_bytes: log.stats().disk_bytes, ...disk }));
+    if (state_bytes > 0) this.#pollResources();
     const growth_bytes = state_bytes - this.#considered_state_bytes;
     const is_due = this.#is_checkpoint_requested || growth_bytes >= STATE_GROWTH_BYTES_MAX;
     if (is_due || growth_bytes < 0) this.#considered_state_bytes = state_bytes;
     this.#is_checkpoint_requested = false;
     if (is_due) void node.checkpoint();
+  }
+
+  #pollResources(): void {
+    if (performance.now() < this.#next_poll_ms) return;
+    this.#next_poll_ms = performance.now() + RESOURCES_POLL_MS;
+    const { configuration, server } = this.#options;
+    const { topic_id, store_id, stores } = configuration.queue_view;
+    if (store_id === null) return;
+    const listed = stores.find((store) => store.store_id === store_id)?.addrs ?? [];
+    const addresses = listed.filter(({ ip, port }) => ip !== server.bind_ip || port !== server.port);
+    this.#resources.poll({ client: this.#rpc, ids: { topic_id, store_id }, addresses }).catch(this.#running.fail);
   }
 
   /** Returns null with the portable log engine, because starting a garbage collection needs the native addon. */

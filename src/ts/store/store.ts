@@ -18,6 +18,7 @@ import { type OpenConfigSource, StoreConfiguration, watchedFiles } from './confi
 import { resolveReplica } from './config/identity.js';
 import { addBodyBytesMax, coreOptions } from './config/paxos_options.js';
 import { StoreMetrics } from './metrics.js';
+import { machineMemoryBytes } from './named/memory/limits.js';
 import { QueueService, SEND_BODY_BYTES_MAX } from './named/service.js';
 import { indexedItems, RetentionWatch } from './numbered/retention/retention_watch.js';
 import { StoreService } from './service.js';
@@ -42,6 +43,11 @@ export interface StoreOptions extends ProcessOptions {
    * @default a new registry
    */
   readonly registry?: Registry;
+  /**
+   * The memory that the process may use, which limits the state of named queues.
+   * @default the limit of the container, or else the memory of the machine
+   */
+  readonly memory_bytes?: number | undefined;
   /** @default the identity and the configuration in the files that the server file names */
   readonly embedding?: Embedding;
 }
@@ -196,6 +202,7 @@ export class Store {
     const serving = new StoreServing(running, {
       server: this.#conf.server,
       data_dir: this.#conf.data_dir,
+      memory_bytes: this.#options.memory_bytes ?? machineMemoryBytes(),
       configuration: this.#configuration,
       metrics: this.#metrics,
       members: this.#members,

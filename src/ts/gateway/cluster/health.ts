@@ -1,12 +1,11 @@
 /** Reduces the state of a cluster to one verdict. The most serious problem gives the reason. */
+import { isNearlyFull } from '../../common/disk.js';
 import type { ClusterJson, NodeJson, StoreJson } from './schemas.js';
 
 /** The replicas report at slightly different times, so a busy cluster always shows a small lag. */
 export const LAG_MAX = 1_000;
-/** A disk counts as nearly full once its free space is below both of these. */
-const DISK_FREE_MIN = { share: 0.05, bytes: 5 * 2 ** 30 };
 
-/** `unavailable` means that some requests fail. `degraded` means that all are served, but a node needs attention. */
+/** `unavailable` means that some requests fail. `degraded` means that a node or a queue needs attention. */
 export function healthOf(nodes: readonly NodeJson[], stores: readonly StoreJson[]): ClusterJson['health'] {
   // A removed node may still be listed in the configuration.
   const members = nodes.filter(({ role }) => role !== 'none');
@@ -16,13 +15,16 @@ export function healthOf(nodes: readonly NodeJson[], stores: readonly StoreJson[
     if (outage === null) continue;
     return { status: 'unavailable', reason: stores.length > 1 ? `Store ${store.store_id}: ${outage}` : outage };
   }
+  const full = [...new Set(members.flatMap(({ memory }) => memory?.full_queues ?? []))];
+  const queue_problems = full.map((name) => `Queue "${name}" has used up its share of the memory, and refuses sends.`);
   for (const problemOf of NODE_PROBLEMS) {
     const problems = members.flatMap((node) => {
       const problem = problemOf(node);
       return problem === null ? [] : [`Node ${node.address} ${problem}.`];
     });
-    if (problems.length > 0) return { status: 'degraded', reason: problems.join(' ') };
+    if (problems.length > 0) return { status: 'degraded', reason: [...problems, ...queue_problems].join(' ') };
   }
+  if (full.length > 0) return { status: 'degraded', reason: queue_problems.join(' ') };
   return {
     status: 'healthy',
     reason: members.length === 1 ? 'The node is ready.' : `All ${members.length} nodes are ready.`,
@@ -53,8 +55,5 @@ const NODE_PROBLEMS: readonly ((node: NodeJson) => string | null)[] = [
   ({ disk }) => (disk?.full === true ? 'has a full disk' : null),
   ({ state, reason }) => (state === 'not_ready' ? `is not ready: ${reason}` : null),
   ({ lag }) => (lag !== null && lag > LAG_MAX ? `is ${lag} log entries behind` : null),
-  ({ disk }) => {
-    const limit = Math.min(DISK_FREE_MIN.bytes, DISK_FREE_MIN.share * (disk?.total_bytes ?? 0));
-    return (disk?.free_bytes ?? limit) < limit ? 'has a nearly full disk' : null;
-  },
+  ({ disk }) => (isNearlyFull(disk?.free_bytes ?? 0, disk?.total_bytes ?? 0) ? 'has a nearly full disk' : null),
 ];

@@ -26,6 +26,17 @@ const NODE = Type.Object({
       full: flag('Whether the node has no space for new messages.'),
     }),
   ),
+  memory: Type.Nullable(
+    Type.Object({
+      budget_bytes: count('The memory that the node may use: its `--memory`, or the default.'),
+      state_bytes: count('The estimated memory of the state of all queues.'),
+      state_bytes_max: count('The part of the budget for that state. The smallest of a store limits all its nodes.'),
+      largest_queue: Type.Nullable(text('The queue with the most state.')),
+      full_queues: Type.Array(Type.String(), {
+        description: 'Up to ten queues that refuse sends because they have used up their share, largest first.',
+      }),
+    }),
+  ),
 });
 
 const STORE = Type.Object({

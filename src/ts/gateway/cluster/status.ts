@@ -63,5 +63,11 @@ function ownReport(status: ReplicaStatus): Omit<NodeJson, 'store_id' | 'replica'
     feature_level_max: status.groups.length === 0 ? null : status.feature_level_max,
     engine,
     disk: log_bytes === null ? null : { log_bytes, free_bytes, total_bytes, full },
+    memory: status.memory && memoryJson(status.memory),
   };
+}
+
+function memoryJson(memory: NonNullable<ReplicaStatus['memory']>): NodeJson['memory'] {
+  const { budget_bytes, state_bytes, state_bytes_max, largest_queue, full_queues } = memory;
+  return { budget_bytes, state_bytes, state_bytes_max, largest_queue, full_queues };
 }

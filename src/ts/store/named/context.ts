@@ -15,11 +15,13 @@ import type { QueueView } from '../config/queue_view.js';
 import type { Findings } from '../shared/findings.js';
 import { groupOfQueue } from '../shared/paxos_group.js';
 import type { ProposeGate } from '../shared/propose_gate.js';
+import type { MemoryLimits } from '../shared/replica_resources.js';
 import type { StoreStateMachine } from '../state/state_machine.js';
 import { encodePartitionCommand, NAMED_QUEUES_LEVEL, type Times } from './leases/command.js';
 import type { PartitionResults } from './leases/feature.js';
 import type { Partition } from './leases/partition.js';
 import type { GroupPartitions } from './leases/state.js';
+import { MemoryBudget } from './memory/memory_budget.js';
 import { DeferredAcks } from './methods/deferred_acks.js';
 import { Workers } from './methods/workers.js';
 
@@ -45,6 +47,13 @@ export interface NamedQueuesOptions {
   readonly hasSpace: (paxos_group: number) => boolean;
   /** Whether a follower of a Paxos group has a full disk, even if a majority has space. */
   readonly hasFullFollower?: (paxos_group: number) => boolean;
+  /** Whether the disk of some replica is nearly full, so that most of the history should go. */
+  readonly isNearlyFull?: () => boolean;
+  /**
+   * The smallest limits among the replicas of the store.
+   * @default no limits
+   */
+  readonly memoryLimits?: () => MemoryLimits;
   /**
    * Whether a write of this size fits although it may never free space, as a lease or a nack.
    * @default always true
@@ -87,6 +96,7 @@ export type CommandTarget = Pick<QueueTarget, 'queue_uid' | 'queue_id'> & { read
 export class QueueContext {
   readonly options: NamedQueuesOptions;
   readonly workers: Workers;
+  readonly memory = new MemoryBudget(this);
   /** Set when the store stops, to end the background work. */
   is_stopped = false;
   readonly #process_id: number;
@@ -181,7 +191,7 @@ export class QueueContext {
     if (operation === 'send') this.#acks[paxos_group]?.noteSend();
     const has_lanes = this.options.log.featureLevel(paxos_group) >= JOBS_LEVEL;
     const stamp = { stamped_by: this.#process_id, has_lanes, ...this.now(paxos_group) };
-    const content: Init<PartitionCommand> = { queue_uid, queue_id, group_id, [operation]: fields };
+    const content = this.memory.limitLease({ queue_uid, queue_id, group_id, [operation]: fields });
     const command = encodePartitionCommand(stamp, content);
     if (!this.options.hasSpace(paxos_group)) this.#checkRoom(paxos_group, content, sizeOf(command));
     const result = await this.propose(paxos_group, command);

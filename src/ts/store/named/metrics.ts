@@ -1,6 +1,8 @@
 /** The Prometheus metrics of named queues. Every replica of a store reports the sums over that store's partitions. */
 import type { ReplicaMetrics } from '../../replica/metrics.js';
 import type { Partition } from './leases/partition.js';
+import type { Account } from './memory/accounts.js';
+import type { MemoryBudget } from './memory/memory_budget.js';
 import { type PartitionCounts, partitionStats } from './methods/stats.js';
 import type { NamedQueues } from './named_queues.js';
 
@@ -93,8 +95,23 @@ export function observeNamedQueues(metrics: ReplicaMetrics, { context, watches }
   metrics.gauge('phxqueue_store_queue_state_bytes', state_help, ['group'], (set) => {
     for (const paxos_group of paxos_groups) set(context.state(paxos_group).state_bytes, String(paxos_group));
   });
+  observeMemory(metrics, context.memory);
   const watch_help = 'Watch and Lease requests that wait for messages of named queues';
   metrics.gauge('phxqueue_store_watches', watch_help, [], (set) => set(watches.count));
+}
+
+function observeMemory(metrics: ReplicaMetrics, memory: MemoryBudget): void {
+  const byQueue = (name: string, help: string, read: (account: Account) => number): void =>
+    metrics.gauge(name, help, ['queue'], (set) => {
+      memory.accounts.update();
+      for (const account of memory.accounts.queues.values()) set(read(account), account.name);
+    });
+  const bytes_help = 'Estimated memory of the state of a named queue, with its history';
+  byQueue('phxqueue_queue_memory_bytes', bytes_help, ({ usage }) => usage.bytes);
+  const full_help = '1 while a named queue has used up its share of the memory, so that its sends are refused';
+  byQueue('phxqueue_queue_memory_full', full_help, ({ is_full }) => Number(is_full));
+  const limit_help = 'Memory for the state of all named queues, on the replica of this store that has the least';
+  metrics.gauge('phxqueue_store_queue_memory_limit_bytes', limit_help, [], (set) => set(memory.limits.state_bytes_max));
 }
 
 /** Merges the samples of each series into one. */

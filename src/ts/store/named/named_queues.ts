@@ -99,11 +99,14 @@ export class NamedQueues implements PartitionListener {
   applied(paxos_group: number, stamped_by: number, queue_uid: number, queue_id: number): void {
     this.context.commandApplied(paxos_group, stamped_by);
     this.#idle_sweeps.set(paxos_group, 0);
-    this.#noteChange(queue_uid, this.context.state(paxos_group).find(queue_uid, queue_id));
+    const partition = this.context.state(paxos_group).find(queue_uid, queue_id);
+    this.context.memory.accounts.applied(queue_uid, partition);
+    this.#noteChange(queue_uid, partition);
   }
 
   restored(paxos_group: number): void {
     this.context.resetClock(paxos_group);
+    this.context.memory.accounts.restored(paxos_group);
     this.#idle_sweeps.set(paxos_group, 0);
     for (const partition of this.context.state(paxos_group).values()) this.#unreconciled.add(partition);
   }
@@ -189,6 +192,7 @@ export class NamedQueues implements PartitionListener {
       if (is_sweep || gained.length > 0) this.watches.recheck();
       if (!is_sweep) return;
       this.#catalog.sweep();
+      this.context.memory.sweep();
       this.#reconcile(this.#unreconciled);
       this.#unreconciled.clear();
     } catch (error) {

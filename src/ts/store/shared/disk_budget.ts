@@ -27,7 +27,7 @@ export interface GroupSizes {
   /** An upper estimate of the size of the group's next checkpoint. */
   readonly state_bytes: number;
   readonly timeline: Timeline;
-  /** The oldest instance that the group needs. It is read only while a disk is full. */
+  /** The oldest instance that the group needs. It is read only while a disk is full or nearly full. */
   readonly firstNeeded: () => number;
 }
 
@@ -73,15 +73,17 @@ export class DiskBudget {
     this.#resize(this.#groupSizes());
   }
 
-  /** Resizes the reserve, and asks for the checkpoints that relieve a full disk. Call it every second. */
-  watch(): void {
+  /**
+   * Resizes the reserve, and asks for the checkpoints that relieve a full disk. Call it every second.
+   * `is_nearly_full` means that the local disk still has space, but little.
+   */
+  watch(is_nearly_full = false): void {
     const groups = this.#groupSizes();
     this.#resize(groups);
-    if (groups.every((_, group) => this.#options.hasSpace(group))) {
-      this.#shortage = null;
-      return;
-    }
-    const is_urgent = this.#workRoom() < MIB;
+    const has_space = groups.every((_, group) => this.#options.hasSpace(group));
+    if (has_space) this.#shortage = null;
+    if (has_space && !is_nearly_full) return;
+    const is_urgent = !has_space && this.#workRoom() < MIB;
     for (const [group, sizes] of groups.entries()) this.#compactIfUseful(group, sizes, is_urgent);
   }
 

@@ -94,6 +94,20 @@ function parsePage(page: unknown) {
     free_bytes: asNumber(disk['free_bytes']),
     total_bytes: asNumber(disk['total_bytes']),
     low_on_space: log['low_on_space'] === true,
+    /** Null for releases before 0.3.0, and while the replica reads its log. */
+    memory: fields['memory'] === undefined ? null : parseMemory(fields['memory']),
+  };
+}
+
+function parseMemory(value: unknown) {
+  const fields = asObject(value);
+  return {
+    budget_bytes: asNumber(fields['budget_bytes']) ?? 0,
+    state_bytes: asNumber(fields['state_bytes']) ?? 0,
+    state_bytes_max: asNumber(fields['state_bytes_max']) ?? Number.MAX_SAFE_INTEGER,
+    heap_bytes_max: asNumber(fields['heap_bytes_max']) ?? Number.MAX_SAFE_INTEGER,
+    largest_queue: typeof fields['largest_queue'] === 'string' ? fields['largest_queue'] : null,
+    full_queues: asArray(fields['full_queues']).map(String),
   };
 }
 

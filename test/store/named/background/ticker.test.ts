@@ -1,8 +1,6 @@
 import test from 'ava';
-import { fairShare } from '../../../../src/ts/store/named/background/ticker.js';
 import { targetOf } from '../../../../src/ts/store/named/context.js';
 import { historyBytes } from '../../../../src/ts/store/named/leases/history.js';
-import { SEND_STATE_BYTES_MAX } from '../../../../src/ts/store/named/leases/limits.js';
 import { bodiesOf, message, receiptsOf, receiveAll, sendAll } from '../fixture.js';
 import { passThrough } from './traffic.js';
 import { KIB, MIB, startVirtual } from './virtual_store.js';
@@ -181,21 +179,3 @@ for (const [disk, state] of [
     t.deepEqual(bodiesOf(await run(client.receive('jobs', { max: 10 }))), ['unconsumed']);
   });
 }
-
-test('fairShare caps only the sizes that exceed an equal share of what the smaller ones leave', (t) => {
-  t.is(fairShare([], 0), Number.POSITIVE_INFINITY);
-  t.is(fairShare([10, 20, 70], 100), Number.POSITIVE_INFINITY);
-  t.is(fairShare([500, 9, 60], 100), 45);
-  t.is(fairShare([0, 5], 0), 0);
-});
-
-test('history is trimmed before the state of a Paxos group is so large that sends are refused', async (t) => {
-  const { cluster, clock, store, client, run } = startVirtual(t);
-  cluster.history_bytes_max = 2 ** 40;
-  await run(client.catalog.createQueue('jobs'));
-  await run(passThrough(client, 'jobs', 0.5));
-  // This stands for millions of messages.
-  store.state.state_bytes += 0.9 * SEND_STATE_BYTES_MAX;
-  await clock.advance(1_000);
-  t.is(store.partition('jobs').messages.count, 4);
-});

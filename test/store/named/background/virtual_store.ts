@@ -87,6 +87,8 @@ export class VirtualStore {
   /** Null while the disk has space, and otherwise what is left of its reserve. */
   reserve_bytes: number | null = null;
   has_full_follower = false;
+  is_nearly_full = false;
+  memory_limits = { state_bytes_max: Number.POSITIVE_INFINITY, heap_bytes_max: Number.POSITIVE_INFINITY };
   compactions = 0;
   transfers = 0;
   readonly #cluster: VirtualCluster;
@@ -171,6 +173,8 @@ export class VirtualStore {
       garbage_bytes_min: GARBAGE_BYTES_MIN,
       hasSpace: () => this.reserve_bytes === null,
       hasFullFollower: () => this.has_full_follower,
+      isNearlyFull: () => this.is_nearly_full,
+      memoryLimits: () => this.memory_limits,
       admitReserve: (_group, bytes) => {
         if (this.reserve_bytes === null) return true;
         if (this.reserve_bytes < bytes) return false;

@@ -57,6 +57,7 @@ async function status(options: ClientOptions): Promise<void> {
       const header = ['NODE', 'ADDRESS', 'STATE', 'ROLE', 'VERSION', 'LEADS', 'LAG', 'LOG', 'FREE'];
       printTable(header, own.map(nodeRow), header.indexOf('LEADS'));
       for (const { address, reason } of own) if (reason !== null) print(printable(`${address}: ${reason}`));
+      printMemory(own);
       if (feature_level === null) continue;
       const can_rise = feature_level < (feature_level_max ?? 0);
       const advice = can_rise ? `; "phxqueue cluster upgrade" raises it to ${feature_level_max}` : '';
@@ -64,6 +65,16 @@ async function status(options: ClientOptions): Promise<void> {
     }
   });
   if (health.status !== 'healthy') process.exitCode = 1;
+}
+
+/** Every node holds the same state, so the one with the smallest limit speaks for the store. */
+function printMemory(nodes: readonly NodeJson[]): void {
+  const reports = nodes.flatMap(({ address, memory }) => (memory ? [{ address, ...memory }] : []));
+  const [least] = reports.sort((one, other) => one.state_bytes_max - other.state_bytes_max);
+  if (least === undefined || least.largest_queue === null) return;
+  const { address, state_bytes, state_bytes_max, largest_queue } = least;
+  const sizes = `${formatBytes(state_bytes)} of ${formatBytes(state_bytes_max)}`;
+  print(`\n${printable(`Queues take ${sizes} of memory on ${address}. The largest is "${largest_queue}".`)}`);
 }
 
 function nodeRow({ replica, address, state, role, version, leads, lag, disk }: NodeJson): Cell[] {

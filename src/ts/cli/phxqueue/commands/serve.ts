@@ -1,7 +1,7 @@
 /** `phxqueue serve`: runs one node. */
 
 import { resolve } from 'node:path';
-import { type Command, Option } from 'commander';
+import { type Command, InvalidArgumentError, Option } from 'commander';
 import { UsageError } from '../../../common/command_line.js';
 import { splitList } from '../../../common/typed_values.js';
 import { PhxError } from '../../../errors.js';
@@ -10,7 +10,11 @@ import { addCommand, DEFAULT_URL } from '../command.js';
 import { type KeyFlags, keyOptions, protectionOf } from '../key_options.js';
 import { addServerOptions, keepAliveOption, type LogFlags } from '../server_options.js';
 import { type TlsFlags, tlsChoices, tlsOptions } from '../tls_flags.js';
+import { parseBytes } from '../values.js';
 import { addAlternatives, parseDataFolder } from '../variables.js';
+
+/** A node needs about this much before it holds any message, so a smaller value is probably a missing unit. */
+const MEMORY_BYTES_MIN = 128 * 1024 * 1024;
 
 interface Flags extends LogFlags, KeyFlags, TlsFlags, Pick<NodeOptions, 'data' | 'listen' | 'engine' | 'insecure'> {
   readonly self?: string;
@@ -18,6 +22,7 @@ interface Flags extends LogFlags, KeyFlags, TlsFlags, Pick<NodeOptions, 'data' |
   readonly peers?: string;
   readonly join?: string;
   readonly keepAlive?: number;
+  readonly memory?: number;
 }
 
 /** Adds the command. */
@@ -45,6 +50,10 @@ export function register(program: Command): void {
     new Option('--peers <list>', 'The --self addresses of all nodes of a new cluster, separated by commas.'),
     new Option('--join <list>', 'The --self addresses of one or more nodes of an existing cluster.'),
     new Option('--peer-listen <host:port>', 'Listen for the other nodes here instead of on --self.'),
+    new Option(
+      '--memory <size>',
+      "The memory that the node may use. Near it, the largest queues refuse sends. (default: the container's limit, or the machine's memory)",
+    ).argParser(parseMemory),
     ...keyOptions(),
     new Option('--insecure', 'Allow unencrypted ports beyond loopback, and API keys beside a peer port without TLS.'),
     new Option('--engine <name>', 'The log engine. auto uses native (Rust) if it is built, and portable otherwise.')
@@ -55,6 +64,12 @@ export function register(program: Command): void {
   addAlternatives(addServerOptions(command, options), ['peers'], ['join']).action(run);
 }
 
+function parseMemory(text: string): number {
+  const bytes = parseBytes(text);
+  if (bytes >= MEMORY_BYTES_MIN) return bytes;
+  throw new InvalidArgumentError('Write a size of at least 128MiB, such as 2GiB.');
+}
+
 async function run({ self, peerListen, peers, join, logLevel, logFormat, ...rest }: Flags): Promise<void> {
   // An empty value, as deployment templates produce, counts as unset.
   const options: NodeOptions = {
@@ -63,6 +78,7 @@ async function run({ self, peerListen, peers, join, logLevel, logFormat, ...rest
     peers: peers ? splitList(peers) : undefined,
     join: join ? splitList(join) : undefined,
     keep_alive_ms: rest.keepAlive,
+    memory_bytes: rest.memory,
     ...protectionOf(rest),
     ...tlsChoices(rest),
     ...rest,

@@ -3,9 +3,9 @@ import { type QueueContext, targetOf } from '../context.js';
 import { hasJobsLevel } from '../jobs_level.js';
 import type { Times } from '../leases/command.js';
 import { historyBytes } from '../leases/history.js';
-import { SEND_STATE_BYTES_MAX } from '../leases/limits.js';
 import type { Partition } from '../leases/partition.js';
 import { type Expired, hasExpiredData, timeToNextTimer } from '../leases/tick.js';
+import { historyShares } from '../memory/history_shares.js';
 import { BackgroundTasks } from './background.js';
 
 /** Maximum number of ticks that a Paxos group has in flight. */
@@ -16,14 +16,12 @@ const CLOCK_REPLICATION_MS = 5_000;
 const TIMER_MS_MAX = 10_000;
 /** A sweep repeats its tick while a partition's history exceeds its share by more than this. */
 const HISTORY_MARGIN_BYTES = 8 * 1024 * 1024;
-/** While the state of a Paxos group is larger, each sweep halves its history, so that history never blocks sends. */
-const CROWDED_STATE_BYTES = 0.75 * SEND_STATE_BYTES_MAX;
 
 /** The work that one periodic check of a Paxos group has found. */
 interface Sweep {
   readonly now: Times;
-  /** The size of the history that each partition may keep. */
-  readonly history_share: number;
+  /** The size of the history that a partition may keep. */
+  readonly historyShare: (partition: Partition) => number;
   /** The partitions that still need a tick. */
   readonly stale: Set<Partition>;
 }
@@ -37,8 +35,8 @@ export class Ticker {
   readonly #tasks: BackgroundTasks;
   /** By Paxos group; `at_ms` is on the local monotonic clock. */
   readonly #timers = new Map<number, { readonly at_ms: number; readonly cancel: () => void }>();
-  /** The Paxos groups whose next round also checks retention and history, each with its `history_share`. */
-  readonly #sweeps = new Map<number, number>();
+  /** The Paxos groups whose next round also checks retention and history, each with its `historyShare`. */
+  readonly #sweeps = new Map<number, Sweep['historyShare']>();
 
   constructor(context: QueueContext) {
     this.#context = context;
@@ -53,15 +51,12 @@ export class Ticker {
   /** Starts the periodic check of some Paxos groups that this replica leads. */
   sweep(paxos_groups: readonly number[]): void {
     if (paxos_groups.length === 0) return;
-    const { view, log, hasSpace, hasFullFollower } = this.#context.options;
-    // Every replica holds all partitions of its store, so each master arrives at the same share.
-    const states = Array.from({ length: log.groups }, (_, paxos_group) => this.#context.state(paxos_group));
-    const sizes = states.flatMap((state) => Array.from(state.values(), historyBytes));
-    const history_share = fairShare(sizes, view().history_bytes_max);
+    const { hasSpace, hasFullFollower } = this.#context.options;
+    const shares = historyShares(this.#context);
     for (const paxos_group of paxos_groups) {
       // A follower cannot trim the history by itself, so it would stay full after the others have found space.
       const is_full = !hasSpace(paxos_group) || hasFullFollower?.(paxos_group) === true;
-      this.#sweeps.set(paxos_group, is_full ? 0 : history_share);
+      this.#sweeps.set(paxos_group, (partition) => (is_full ? 0 : (shares.get(partition) ?? Number.POSITIVE_INFINITY)));
       this.#start(paxos_group);
     }
   }
@@ -92,8 +87,8 @@ export class Ticker {
     const context = this.#context;
     let sweep: Sweep | null = null;
     while (context.leads(paxos_group)) {
-      const history_share = this.#sweeps.get(paxos_group);
-      if (history_share !== undefined) sweep = this.#planSweep(paxos_group, history_share);
+      const historyShare = this.#sweeps.get(paxos_group);
+      if (historyShare !== undefined) sweep = this.#planSweep(paxos_group, historyShare);
       this.#sweeps.delete(paxos_group);
       const now = context.now(paxos_group);
       const partitions = [...context.state(paxos_group).values()];
@@ -111,24 +106,20 @@ export class Ticker {
     }
   }
 
-  #planSweep(paxos_group: number, store_share: number): Sweep {
+  #planSweep(paxos_group: number, historyShare: Sweep['historyShare']): Sweep {
     const now = this.#context.now(paxos_group);
     const state = this.#context.state(paxos_group);
     const partitions = [...state.values()];
-    const sizes = partitions.map(historyBytes);
-    const half_bytes = sizes.reduce((sum, size) => sum + size, 0) / 2;
-    const is_crowded = state.state_bytes > CROWDED_STATE_BYTES;
-    const history_share = is_crowded ? Math.min(store_share, fairShare(sizes, half_bytes)) : store_share;
-    const stale = partitions.filter((each, index) => (sizes[index] ?? 0) > history_share || hasExpiredData(each, now));
+    const stale = partitions.filter((each) => historyBytes(each) > historyShare(each) || hasExpiredData(each, now));
     // A tick of any one partition replicates the clock of the whole Paxos group.
     if (now.clock_ms - state.clock_ms >= CLOCK_REPLICATION_MS) stale.push(...partitions.filter(usesClock).slice(0, 1));
     // It also converts the partitions after the Paxos group has reached feature level 3.
     if (!state.has_lanes && hasJobsLevel(this.#context, paxos_group)) stale.push(...partitions.slice(0, 1));
-    return { now, history_share, stale: new Set(stale) };
+    return { now, historyShare, stale: new Set(stale) };
   }
 
   async #tick(partition: Partition, sweep: Sweep | null): Promise<void> {
-    const share = sweep?.stale.has(partition) === true ? sweep.history_share : Number.POSITIVE_INFINITY;
+    const share = sweep?.stale.has(partition) === true ? sweep.historyShare(partition) : Number.POSITIVE_INFINITY;
     const history_bytes_max = Number.isFinite(share) ? share : undefined;
     const ticked = this.#context.apply(targetOf(partition), 'tick', { history_bytes_max });
     const expired = await ticked.catch(ignoreDeletion);
@@ -147,17 +138,6 @@ export class Ticker {
 function ignoreDeletion(error: unknown): Expired {
   if (!hasReason(error, 'queue_not_found')) throw error;
   return new Map();
-}
-
-/** The largest whole share such that the sizes, each capped at that share, fit in `total`. Infinity if they all fit. */
-export function fairShare(sizes: readonly number[], total: number): number {
-  let left = total;
-  for (const [index, size] of sizes.toSorted((one, other) => one - other).entries()) {
-    const share = left / (sizes.length - index);
-    if (size > share) return Math.floor(share);
-    left -= size;
-  }
-  return Number.POSITIVE_INFINITY;
 }
 
 /** Whether a lease or a backoff is running. */

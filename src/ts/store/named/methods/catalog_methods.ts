@@ -67,7 +67,9 @@ export function catalogMethods(context: QueueContext, master: CatalogMaster): Pi
     async CreateQueue(_target, { name, settings, groups, has_groups, change }) {
       const queue = { name, settings: fromPatch(settings), groups: has_groups ? groups : null };
       const decide = (directory: Directory): QueueEntry =>
-        checkLevel(changes.createQueue(directory, view().stores, queue));
+        checkLevel(
+          context.memory.checkEntry(directory.find(name), changes.createQueue(directory, view().stores, queue)),
+        );
       return reply(await master.change(name, decide, { stamp: change, name: `CreateQueue ${name}` }));
     },
     GetQueue(_target, { name, include_creating }) {
@@ -102,7 +104,9 @@ export function catalogMethods(context: QueueContext, master: CatalogMaster): Pi
       return { queues, next, has_catalog: directory.catalog.cluster_id !== 0, records_changes, has_jobs_level };
     },
     async PutGroup(target, request) {
-      return reply(await changeGroup('PutGroup', target, request, changes.putGroup));
+      const decide = (directory: Directory, entry: QueueEntry, group: GroupEntry): QueueEntry =>
+        context.memory.checkEntry(entry, changes.putGroup(directory, entry, group));
+      return reply(await changeGroup('PutGroup', target, request, decide));
     },
     async PauseGroup(target, request) {
       const decide = (_directory: Directory, entry: QueueEntry, { name, paused }: GroupEntry): QueueEntry =>

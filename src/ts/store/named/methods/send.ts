@@ -97,11 +97,13 @@ export async function proposeSend(
   const { gate, view, hasSpace } = context.options;
   const paxos_group = context.paxosGroupOf(partition);
   // The replicas check again. This check keeps the bodies of refused sends out of the log.
-  checkSend(context.state(paxos_group), partition, command, context.now(paxos_group).wall_ms);
+  const originals = checkSend(context.state(paxos_group), partition, command, context.now(paxos_group).wall_ms);
   if (!hasSpace(paxos_group)) throw new QueueError('store_full', 'the disks of the store are full: free some space');
   if (gate.isStuck(paxos_group, view().propose_wait_threshold_ms)) {
     throw new RefusalError(refusal(RetCode.PROPOSE_FAST_REJECT));
   }
+  // A repeated send must learn that its messages are stored, also if the queue has become full since.
+  const held_bytes = originals.includes(undefined) ? context.memory.beginSend(partition, command.messages) : 0;
   const proposal = gate.begin(paxos_group);
   try {
     const stored = context.apply(targetOf(partition), 'send', command);
@@ -109,6 +111,7 @@ export async function proposeSend(
     return await stored;
   } finally {
     gate.end(paxos_group, proposal);
+    context.memory.endSend(partition, held_bytes);
   }
 }
 

@@ -94,9 +94,10 @@ export class Watches {
 
   /** An upper bound on the messages that a group can lease from a partition now. The caller checks mastership. */
   available(target: Required<CommandTarget>): number {
-    const group = this.#context.find(target)?.groups.get(target.group_id);
-    if (group === undefined || this.#rates.throttledMs(group) > 0) return 0;
-    return group.available(this.#context.state(this.#context.paxosGroupOf(target)).has_space);
+    const partition = this.#context.find(target);
+    const group = partition?.groups.get(target.group_id);
+    if (partition === undefined || group === undefined || this.#rates.throttledMs(group) > 0) return 0;
+    return this.#context.memory.available(partition, group);
   }
 
   /** Wakes the watchers of a queue whose partitions have changed. */

@@ -1,0 +1,82 @@
+/** Divides the disk and the memory for history among the queues, and each queue's share among its partitions. */
+import type { QueueContext } from '../context.js';
+import { historyBytes } from '../leases/history.js';
+import { SEND_STATE_BYTES_MAX } from '../leases/limits.js';
+import type { Partition } from '../leases/partition.js';
+import { HISTORY_SHARE } from './memory_budget.js';
+
+const MIB = 1024 * 1024;
+/** All history on a nearly full disk. A smaller amount would hardly free another segment of the log. */
+const NEARLY_FULL_HISTORY_BYTES = 8 * MIB;
+/** History may raise the state of a Paxos group only to this size, so that it never blocks sends. */
+const CROWDED_STATE_BYTES = 0.75 * SEND_STATE_BYTES_MAX;
+/** The memory that the history of a Paxos group keeps in any case. */
+const CROWDED_HISTORY_BYTES = 8 * MIB;
+
+/** A size of each partition, in one map for each queue. */
+type Sizes = readonly ReadonlyMap<Partition, number>[];
+
+/**
+ * Returns the log space that the history of a partition may keep, for the partitions that have a limit. Every replica
+ * holds all partitions of its store, so each master arrives at the same shares.
+ */
+export function historyShares(context: QueueContext): Map<Partition, number> {
+  const { view, log, isNearlyFull } = context.options;
+  const { accounts, limits } = context.memory;
+  accounts.update();
+  const queues = Array.from(accounts.queues.values(), ({ partitions }) => [...partitions]);
+  const disk_bytes = Math.min(view().history_bytes_max, isNearlyFull?.() ? NEARLY_FULL_HISTORY_BYTES : Infinity);
+  const log_sizes = queues.map((queue) => new Map(queue.map(([each]) => [each, historyBytes(each)])));
+  const shares = divide(log_sizes, disk_bytes);
+  const limitMemory = (bytes_max: number, includes: (partition: Partition) => boolean): void => {
+    const included = queues.map((queue) => queue.filter(([each]) => includes(each)));
+    const sizes = included.map((queue) => new Map(queue.map(([each, usage]) => [each, usage.history_bytes])));
+    for (const [partition, share] of divide(sizes, bytes_max)) {
+      const usage = accounts.queues.get(partition.queue.queue_uid)?.partitions.get(partition);
+      if (usage === undefined || usage.history_bytes <= share) continue;
+      const kept_bytes = Math.floor((historyBytes(partition) * share) / usage.history_bytes);
+      shares.set(partition, Math.min(kept_bytes, shares.get(partition) ?? kept_bytes));
+    }
+  };
+  const memory_bytes = limits.state_bytes_max * HISTORY_SHARE;
+  if (accounts.total.history_bytes > memory_bytes) limitMemory(memory_bytes, () => true);
+  for (let paxos_group = 0; paxos_group < log.groups; paxos_group += 1) {
+    const excess_bytes = context.state(paxos_group).state_bytes - CROWDED_STATE_BYTES;
+    if (excess_bytes <= 0) continue;
+    const includes = (partition: Partition): boolean => context.paxosGroupOf(partition) === paxos_group;
+    const history_bytes = sum(queues.flat().map(([each, usage]) => (includes(each) ? usage.history_bytes : 0)));
+    limitMemory(Math.max(CROWDED_HISTORY_BYTES, history_bytes - excess_bytes), includes);
+  }
+  return shares;
+}
+
+/** The largest whole share such that the sizes, each capped at that share, fit in `total`. Infinity if they all fit. */
+export function fairShare(sizes: readonly number[], total: number): number {
+  let left = total;
+  for (const [index, size] of sizes.toSorted((one, other) => one - other).entries()) {
+    const share = left / (sizes.length - index);
+    if (size > share) return Math.floor(share);
+    left -= size;
+  }
+  return Number.POSITIVE_INFINITY;
+}
+
+/** Returns the shares of the partitions whose queues exceed theirs. More partitions give a queue no larger share. */
+function divide(queues: Sizes, total: number): Map<Partition, number> {
+  const queue_share = fairShare(
+    queues.map((sizes) => sum(sizes.values())),
+    total,
+  );
+  const shares = new Map<Partition, number>();
+  for (const sizes of Number.isFinite(queue_share) ? queues : []) {
+    const share = fairShare([...sizes.values()], queue_share);
+    if (Number.isFinite(share)) for (const partition of sizes.keys()) shares.set(partition, share);
+  }
+  return shares;
+}
+
+function sum(sizes: Iterable<number>): number {
+  let total = 0;
+  for (const size of sizes) total += size;
+  return total;
+}

@@ -1,0 +1,25 @@
+/** Derives from a node's memory how much state it can hold. */
+import { totalmem } from 'node:os';
+import { getHeapStatistics } from 'node:v8';
+import type { MemoryLimits } from '../../shared/replica_resources.js';
+
+/** The memory of a process without state, together with its requests in flight. */
+const BASE_BYTES = 256 * 1024 * 1024;
+/** A replica that installs a peer's checkpoint holds the old state, the checkpoint and the new state. */
+const STATE_COPIES = 3;
+/** A node that is too small for these rules may still use this share of its memory for state. */
+const STATE_SHARE_MIN = 1 / 16;
+
+/** The memory of the container, or else of the machine. */
+export function machineMemoryBytes(): number {
+  // Without a limit, Node.js reports 0, undefined or a huge number, depending on its version.
+  return Math.min(process.constrainedMemory() || Number.POSITIVE_INFINITY, totalmem());
+}
+
+/** The limits of this process, if it may use `memory_bytes` in all. */
+export function memoryLimits(memory_bytes: number): MemoryLimits {
+  return {
+    state_bytes_max: Math.floor(Math.max((memory_bytes - BASE_BYTES) / STATE_COPIES, memory_bytes * STATE_SHARE_MIN)),
+    heap_bytes_max: Math.floor(getHeapStatistics().heap_size_limit / 2),
+  };
+}

@@ -1,0 +1,269 @@
+/**
+ * This folder bounds the memory of named queues (docs/internals/memory.md). A master checks the budget before it
+ * proposes new state. Replicas never read it while they apply a command, because each may have another budget.
+ *
+ * A queue may grow while it holds less than a multiple of the memory that is still free. The largest queue therefore
+ * stops first, and always leaves room for the smaller ones.
+ */
+import type { Init, PartitionCommand, QueueEntry, SentMessage } from '../../../protocol/messages.js';
+import { QueueError } from '../../../protocol/queues/errors.js';
+import type { MemoryLimits } from '../../shared/replica_resources.js';
+import type { QueueContext } from '../context.js';
+import type { LeaseGroup } from '../leases/lease_group.js';
+import { DRAINING_LEASES_MAX, SEND_STATE_BYTES_MAX, STATE_WEIGHTS } from '../leases/limits.js';
+import type { Partition } from '../leases/partition.js';
+import { type Account, Accounts } from './accounts.js';
+import { fixedBytes } from './usage.js';
+
+const MIB = 1024 * 1024;
+/** The share of `state_bytes_max` that is kept for history, so that no backlog shortens the history of another queue. */
+export const HISTORY_SHARE = 1 / 5;
+
+/** How many times the free memory a queue may hold, on the node and in each of its Paxos groups. */
+interface Multiples {
+  readonly node: number;
+  readonly paxos_group: number;
+}
+
+/** Leases stop later than sends, so that the workers of a full queue can still have many messages in flight. */
+const SEND: Multiples = { node: 4, paxos_group: 16 };
+const LEASE: Multiples = { node: 16, paxos_group: 32 };
+/** A full queue counts as full until it is below these. */
+const RECOVERED: Multiples = { node: 3, paxos_group: 12 };
+/** Beyond each limit, this share of it is divided equally among the queues, so that a small queue always works. */
+const GUARANTEED_SHARE = 1 / 8;
+/** A Paxos group has room for a queue of this size until the replicas refuse all sends. */
+const SMALL_QUEUE_BYTES = MIB;
+/** Above this multiple of the limit, the leases of a full queue must not add any state that lasts. */
+const EXHAUSTED = 1.25;
+/** Indexes that no snapshot has make the state up to this many times larger in memory. */
+const INDEX_FACTOR = 4;
+/** The assumed memory of a message whose send has not been applied yet. */
+const MESSAGE_BYTES = 128;
+const UNLIMITED: MemoryLimits = { state_bytes_max: Number.POSITIVE_INFINITY, heap_bytes_max: Number.POSITIVE_INFINITY };
+const LISTED_QUEUES_MAX = 10;
+
+/** What `/status` shows of the memory of named queues. */
+export interface MemoryStatus {
+  readonly state_bytes: number;
+  /** The queue with the most state, or null if there is no queue. */
+  readonly largest_queue: string | null;
+  /** The largest of the queues that refuse sends for lack of memory. */
+  readonly full_queues: readonly string[];
+}
+
+/** Decides whether a queue may add state. */
+export class MemoryBudget {
+  readonly accounts: Accounts;
+  readonly #context: QueueContext;
+  /** The sends that this replica has admitted and not yet applied, by queue uid and in all. */
+  readonly #pending = new Map<number, number>();
+  #pending_bytes = 0;
+
+  constructor(context: QueueContext) {
+    this.#context = context;
+    this.accounts = new Accounts(context);
+  }
+
+  /** The smallest limits among the replicas of the store. */
+  get limits(): MemoryLimits {
+    return this.#context.options.memoryLimits?.() ?? UNLIMITED;
+  }
+
+  /** Whether a partition may get optional state, such as a result, or new state of about this size. */
+  hasRoom(partition: Partition, bytes = 0): boolean {
+    return this.#fits(partition, SEND, bytes);
+  }
+
+  /** Throws QueueError `queue_full` unless `hasRoom`. */
+  checkRoom(partition: Partition, bytes = 0): void {
+    if (this.hasRoom(partition, bytes)) return;
+    const account = this.accounts.queues.get(partition.queue.queue_uid);
+    if (account !== undefined) this.#setFull(account, true);
+    const size = formatMib(account?.usage.live_bytes ?? 0);
+    const remedy = this.#fitsNode(account, SEND.node, bytes)
+      ? 'use a queue with more partitions'
+      : 'give every node more memory (--memory)';
+    throw new QueueError(
+      'queue_full',
+      `queue "${partition.queue.name}" has used up its share of the nodes' memory, with ${size}: ` +
+        `consume or purge its messages, drop its dead letters, or ${remedy}`,
+    );
+  }
+
+  /** Like `checkRoom`, and counts the messages until `endSend` is called with the result. */
+  beginSend(partition: Partition, messages: readonly SentMessage[]): number {
+    let bytes = messages.length * MESSAGE_BYTES;
+    for (const { dedup_digest } of messages) if (dedup_digest.length > 0) bytes += STATE_WEIGHTS.dedup_id;
+    this.checkRoom(partition, bytes);
+    this.#addPending(partition, bytes);
+    return bytes;
+  }
+
+  /** Called once a send has been applied or has failed. */
+  endSend(partition: Partition, bytes: number): void {
+    this.#addPending(partition, -bytes);
+  }
+
+  /** Returns a changed entry of the catalog. Throws QueueError if this store lacks room for its new partitions or groups. */
+  checkEntry(before: QueueEntry | undefined, after: QueueEntry): QueueEntry {
+    const { store_id } = this.#context.options.view();
+    const bytesOf = (entry: QueueEntry | undefined): number => {
+      const count = entry?.partitions.filter((each) => each.store_id === store_id).length ?? 0;
+      return count * fixedBytes(entry?.groups.length ?? 0);
+    };
+    const new_bytes = bytesOf(after) - bytesOf(before);
+    if (new_bytes <= 0) return after;
+    this.accounts.update();
+    const { fixed_bytes, live_bytes, heap_bytes } = this.accounts.total;
+    const { heap_bytes_max } = this.limits;
+    const bytes = fixed_bytes + new_bytes;
+    // All partitions and groups together share the memory like one more queue.
+    const free_bytes = Math.min(this.#live_bytes_max - live_bytes, heap_bytes_max - heap_bytes) - bytes;
+    const guaranteed_bytes = Math.min(this.#live_bytes_max, heap_bytes_max) * GUARANTEED_SHARE;
+    if (bytes <= Math.max(SEND.node * free_bytes, guaranteed_bytes)) return after;
+    throw new QueueError(
+      before === undefined ? 'too_many_partitions' : 'too_many_groups',
+      `the nodes have no memory for more partitions and groups, which would take ${formatMib(bytes)} in all: ` +
+        'delete or purge some queues, or give every node more memory (--memory)',
+    );
+  }
+
+  /** Returns the command, with a lower `max` if it is a lease that the budget does not allow in full. */
+  limitLease(command: Init<PartitionCommand>): Init<PartitionCommand> {
+    const { lease, queue_uid = 0, queue_id = 0, group_id = 0 } = command;
+    const partition = lease && this.#context.find({ queue_uid, queue_id });
+    const group = partition?.groups.get(group_id);
+    if (partition === undefined || group === undefined) return command;
+    const max = this.#leasesMax(partition, group);
+    return max >= (lease?.max ?? 0) ? command : { ...command, lease: { ...lease, max } };
+  }
+
+  /** An upper bound on the messages that a group can lease now. */
+  available(partition: Partition, group: LeaseGroup): number {
+    const count = group.available(this.#context.state(this.#context.paxosGroupOf(partition)).has_space);
+    return count === 0 ? 0 : Math.min(count, this.#leasesMax(partition, group));
+  }
+
+  /** Updates the accounts, and finds the queues that have become full or have recovered. Every replica calls it. */
+  sweep(): void {
+    this.accounts.update();
+    const is_plentiful = this.#isPlentiful();
+    for (const account of this.accounts.queues.values()) {
+      const multiples = account.is_full ? RECOVERED : SEND;
+      const fits = (partition: Partition): boolean =>
+        this.#fitsPaxosGroup(account, partition, multiples.paxos_group, 0);
+      const has_room =
+        is_plentiful || (this.#fitsNode(account, multiples.node, 0) && [...account.partitions.keys()].every(fits));
+      this.#setFull(account, !has_room);
+    }
+  }
+
+  status(): MemoryStatus {
+    this.accounts.update();
+    const queues = [...this.accounts.queues.values()].sort((one, other) => other.usage.bytes - one.usage.bytes);
+    const full = queues.filter(({ is_full }) => is_full).slice(0, LISTED_QUEUES_MAX);
+    return {
+      state_bytes: this.accounts.total.bytes,
+      largest_queue: queues[0]?.name ?? null,
+      full_queues: full.map(({ name }) => name),
+    };
+  }
+
+  /** The limit on all state except history. */
+  get #live_bytes_max(): number {
+    return this.limits.state_bytes_max * (1 - HISTORY_SHARE);
+  }
+
+  /**
+   * The most messages that a lease of a group may take. Without room, a group still gets its retries and a few new
+   * messages, which is enough to drain it, but workers that fail cannot turn its whole backlog into retries.
+   */
+  #leasesMax(partition: Partition, { unsettled, dead }: LeaseGroup): number {
+    if (this.#fits(partition, LEASE, 0)) return Number.POSITIVE_INFINITY;
+    const { total } = this.accounts;
+    const bytes_max = this.#live_bytes_max;
+    const is_exhausted = total.fixed_bytes + total.live_bytes > EXHAUSTED * bytes_max;
+    if (is_exhausted && dead.count >= DRAINING_LEASES_MAX && total.dead_bytes > (EXHAUSTED - 1) * bytes_max) return 0;
+    // A message of higher priority or of another tenant may take the place of a retry.
+    const busy = unsettled.in_flight.size + (is_exhausted ? unsettled.backoff.size : 0);
+    return Math.max(
+      0,
+      DRAINING_LEASES_MAX - unsettled.count,
+      Math.min(unsettled.ready.size, DRAINING_LEASES_MAX - busy),
+    );
+  }
+
+  #fits(partition: Partition, multiples: Multiples, bytes: number): boolean {
+    if (this.#isPlentiful()) return true;
+    this.accounts.update();
+    const account = this.accounts.queues.get(partition.queue.queue_uid);
+    return (
+      this.#fitsNode(account, multiples.node, bytes) &&
+      this.#fitsPaxosGroup(account, partition, multiples.paxos_group, bytes)
+    );
+  }
+
+  /** A cheap check that every queue has room, which needs no current accounts. */
+  #isPlentiful(): boolean {
+    let [state_bytes, largest_bytes] = [0, 0];
+    for (let paxos_group = 0; paxos_group < this.#context.options.log.groups; paxos_group += 1) {
+      const bytes = this.#context.state(paxos_group).state_bytes;
+      state_bytes += bytes;
+      largest_bytes = Math.max(largest_bytes, bytes);
+    }
+    const { state_bytes_max, heap_bytes_max } = this.limits;
+    const bytes = this.accounts.total.fixed_bytes + INDEX_FACTOR * state_bytes + this.#pending_bytes;
+    return 2 * bytes < Math.min(state_bytes_max, heap_bytes_max) && 2 * largest_bytes < SEND_STATE_BYTES_MAX;
+  }
+
+  #fitsNode(account: Account | undefined, multiple: number, bytes: number): boolean {
+    if (account === undefined) return true;
+    const { fixed_bytes, live_bytes, heap_bytes } = this.accounts.total;
+    const { heap_bytes_max } = this.limits;
+    const pending_bytes = this.#pending.get(account.queue_uid) ?? 0;
+    const own = account.usage;
+    const used_bytes = fixed_bytes + live_bytes + this.#pending_bytes;
+    return (
+      this.#isBelow(own.live_bytes + pending_bytes, bytes, used_bytes, this.#live_bytes_max, multiple) &&
+      this.#isBelow(own.heap_bytes, 0, fixed_bytes + heap_bytes, heap_bytes_max, multiple)
+    );
+  }
+
+  /** The replicas refuse all sends to a Paxos group at `SEND_STATE_BYTES_MAX`, so its largest queue must stop before. */
+  #fitsPaxosGroup(account: Account | undefined, partition: Partition, multiple: number, bytes: number): boolean {
+    const paxos_group = this.#context.paxosGroupOf(partition);
+    const { state_bytes } = this.#context.state(paxos_group);
+    if (2 * state_bytes < SEND_STATE_BYTES_MAX) return true;
+    let own_bytes = 0;
+    for (const [each, { live_bytes }] of account?.partitions ?? []) {
+      if (this.#context.paxosGroupOf(each) === paxos_group) own_bytes += Math.min(live_bytes, each.state_bytes);
+    }
+    return own_bytes < multiple * (SEND_STATE_BYTES_MAX - state_bytes) || own_bytes + bytes < SMALL_QUEUE_BYTES;
+  }
+
+  #isBelow(own_bytes: number, new_bytes: number, used_bytes: number, bytes_max: number, multiple: number): boolean {
+    const guaranteed_bytes = (bytes_max * GUARANTEED_SHARE) / this.accounts.queues.size;
+    return own_bytes < multiple * (bytes_max - used_bytes) || own_bytes + new_bytes <= guaranteed_bytes;
+  }
+
+  #addPending({ queue }: Partition, bytes: number): void {
+    const pending_bytes = (this.#pending.get(queue.queue_uid) ?? 0) + bytes;
+    if (pending_bytes === 0) this.#pending.delete(queue.queue_uid);
+    else this.#pending.set(queue.queue_uid, pending_bytes);
+    this.#pending_bytes += bytes;
+  }
+
+  #setFull(account: Account, is_full: boolean): void {
+    if (account.is_full === is_full) return;
+    account.is_full = is_full;
+    const { logger } = this.#context.options;
+    const fields = { queue: account.name, bytes: account.usage.live_bytes };
+    if (is_full) logger.warn(fields, 'a queue has used up its share of the memory: refusing its sends');
+    else logger.info(fields, 'a queue has memory again: accepting its sends');
+  }
+}
+
+function formatMib(bytes: number): string {
+  return `${(bytes / MIB).toFixed(1)} MiB`;
+}

@@ -1,0 +1,72 @@
+/** Estimates the memory that partitions take on a replica. No replicated state depends on these estimates. */
+import { historySum } from '../leases/history.js';
+import { STATE_WEIGHTS } from '../leases/limits.js';
+import type { Partition } from '../leases/partition.js';
+
+/** The objects of an empty partition and of an empty group, as measured. */
+const PARTITION_BYTES = 4 * 1024;
+const GROUP_BYTES = 7 * 1024;
+/** The links of a message to the neighbours of its key. */
+const LINKS_BYTES = 16;
+/** The part of an unsettled message that is on the JavaScript heap. */
+const UNSETTLED_HEAP_BYTES = 64;
+
+/** The estimated memory of some partitions. */
+export class Usage {
+  /** The partitions and groups themselves, which are on the JavaScript heap. */
+  fixed_bytes = 0;
+  /** The messages that every group has settled, with their results and errors. */
+  history_bytes = 0;
+  /** Everything else. Only consuming, purging or waiting frees it. */
+  live_bytes = 0;
+  /** The parts of `live_bytes` that are on the JavaScript heap, and that belong to dead letters. */
+  heap_bytes = 0;
+  dead_bytes = 0;
+
+  get bytes(): number {
+    return this.fixed_bytes + this.history_bytes + this.live_bytes;
+  }
+
+  /** Adds another usage, or subtracts it if `sign` is -1. */
+  merge(other: Usage, sign = 1): void {
+    this.fixed_bytes += sign * other.fixed_bytes;
+    this.history_bytes += sign * other.history_bytes;
+    this.live_bytes += sign * other.live_bytes;
+    this.heap_bytes += sign * other.heap_bytes;
+    this.dead_bytes += sign * other.dead_bytes;
+  }
+}
+
+/** The `fixed_bytes` of a partition with this many groups. */
+export function fixedBytes(groups: number): number {
+  return PARTITION_BYTES + groups * GROUP_BYTES;
+}
+
+/** Estimates a partition's memory from its counts, without visiting its messages. */
+export function usageOf(partition: Partition): Usage {
+  const { messages, shared, groups, dedup, state_bytes } = partition;
+  const usage = new Usage();
+  const history_count = historySum(partition).count;
+  const history_share = history_count / Math.max(1, messages.count);
+  const links_bytes = (shared?.chains.key_count ?? 0) > 0 ? messages.count * LINKS_BYTES : 0;
+  const lanes_bytes = shared?.lanes.memory_bytes ?? 0;
+  let history_bytes = history_share * (messages.state_bytes + links_bytes + lanes_bytes);
+  let heap_bytes = dedup.count * STATE_WEIGHTS.dedup_id + (1 - history_share) * lanes_bytes;
+  for (const { unsettled, leases, dead, reasons } of groups.values()) {
+    heap_bytes += unsettled.count * UNSETTLED_HEAP_BYTES + leases.size * STATE_WEIGHTS.ended_lease;
+    usage.dead_bytes += dead.state_bytes + reasons.state_bytes;
+  }
+  for (const { scheduler, outcomes, unsettled, dead } of shared?.groups ?? []) {
+    heap_bytes += scheduler.state_bytes;
+    // The tables of errors and results do not tell which of their rows belong to history or to dead letters.
+    const bytes_each = outcomes.state_bytes / Math.max(1, history_count + unsettled.count + dead.count);
+    history_bytes += bytes_each * history_count;
+    usage.dead_bytes += Math.floor(bytes_each * dead.count);
+  }
+  const weights_bytes = STATE_WEIGHTS.partition + groups.size * STATE_WEIGHTS.group;
+  usage.fixed_bytes = fixedBytes(groups.size);
+  usage.history_bytes = Math.floor(history_bytes);
+  usage.live_bytes = state_bytes - weights_bytes + links_bytes + (shared?.index_bytes ?? 0) - usage.history_bytes;
+  usage.heap_bytes = Math.floor(heap_bytes);
+  return usage;
+}

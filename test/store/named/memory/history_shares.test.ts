@@ -1,0 +1,77 @@
+import test from 'ava';
+import { historyBytes, historySum } from '../../../../src/ts/store/named/leases/history.js';
+import { SEND_STATE_BYTES_MAX } from '../../../../src/ts/store/named/leases/limits.js';
+import { fairShare } from '../../../../src/ts/store/named/memory/history_shares.js';
+import { HISTORY_SHARE } from '../../../../src/ts/store/named/memory/memory_budget.js';
+import { passThrough } from '../background/traffic.js';
+import { MIB, startVirtual } from '../background/virtual_store.js';
+import { sendMany, sendUntilFull, settleAll } from './fixture.js';
+
+test('fairShare caps only the sizes that exceed an equal share of what the smaller ones leave', (t) => {
+  t.is(fairShare([], 0), Number.POSITIVE_INFINITY);
+  t.is(fairShare([10, 20, 70], 100), Number.POSITIVE_INFINITY);
+  t.is(fairShare([500, 9, 60], 100), 45);
+  t.is(fairShare([0, 5], 0), 0);
+});
+
+test('many partitions give a queue no larger share of the history', async (t) => {
+  const { cluster, clock, client, run } = startVirtual(t);
+  cluster.history_bytes_max = MIB;
+  await run(client.catalog.createQueue('narrow'));
+  await run(client.catalog.createQueue('wide', { partitions: 8 }));
+  await run(sendMany(client, 'narrow', 3_000));
+  await run(sendMany(client, 'wide', 12_000, (at) => ({ key: `k${at}` })));
+  for (const name of ['narrow', 'wide']) await run(settleAll(client, name));
+  await clock.advance(2_000);
+  t.is(await run(client.admin.replay('narrow', 'default', 0)), 3_000);
+  t.true((await run(client.admin.replay('wide', 'default', 0))) < 5_000);
+});
+
+test('neither the backlog nor the history of a large queue costs a small one its history', async (t) => {
+  const { cluster, clock, store, client, run } = startVirtual(t);
+  cluster.history_bytes_max = 2 ** 40;
+  store.memory_limits.state_bytes_max = 2 * MIB;
+  for (const name of ['large', 'small']) await run(client.catalog.createQueue(name));
+  await run(sendMany(client, 'small', 2_000));
+  await run(settleAll(client, 'small'));
+  await run(sendUntilFull(client, 'large'));
+  await clock.advance(2_000);
+  await run(settleAll(client, 'large'));
+  await clock.advance(2_000);
+  const { total } = store.queues.context.memory.accounts;
+  const history_bytes_max = HISTORY_SHARE * 2 * MIB;
+  t.true(total.history_bytes <= history_bytes_max && total.history_bytes > 0.9 * history_bytes_max);
+  t.is(await run(client.admin.replay('small', 'default', 0)), 2_000);
+});
+
+test('the history of a nearly full Paxos group shrinks to 8 MiB of memory, at the cost of the largest', async (t) => {
+  const { cluster, clock, store, client, run } = startVirtual(t);
+  cluster.history_bytes_max = 2 ** 40;
+  for (const [name, count] of Object.entries({ small: 1_000, large: 160_000 })) {
+    await run(client.catalog.createQueue(name));
+    await run(sendMany(client, name, count));
+    await run(client.admin.purge(name, 'default'));
+  }
+  await clock.advance(1_000);
+  // This stands for millions of messages.
+  store.state.state_bytes += 0.9 * SEND_STATE_BYTES_MAX;
+  await clock.advance(3_000);
+  t.is(historySum(store.partition('small')).count, 1_000);
+  const { history_bytes } = store.queues.context.memory.accounts.total;
+  t.true(history_bytes <= 8 * MIB && history_bytes > 7 * MIB);
+});
+
+test('a nearly full disk shrinks the history to 8 MiB, at the cost of the largest', async (t) => {
+  const { cluster, clock, store, client, run } = startVirtual(t);
+  cluster.history_bytes_max = 256 * MIB;
+  for (const [name, mebibytes] of Object.entries({ small: 0.5, large: 12 })) {
+    await run(client.catalog.createQueue(name));
+    await run(passThrough(client, name, mebibytes));
+  }
+  await clock.advance(2_000);
+  t.true(historyBytes(store.partition('large')) > 12 * MIB);
+  store.is_nearly_full = true;
+  await clock.advance(2_000);
+  t.true(historyBytes(store.partition('large')) < 7.5 * MIB);
+  t.is(await run(client.admin.replay('small', 'default', 0)), 8);
+});
