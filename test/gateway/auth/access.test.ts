@@ -19,7 +19,8 @@ const RULES: Readonly<Record<string, string>> = {
   'monitor on some queue': 'getStats getMetrics',
   any: 'createQueue getQueue getGroup',
   send: 'sendMessages sendRaw',
-  receive: 'receive ack nack extend release listMessages getMessage listDeadLetters',
+  receive: 'receive ack nack extend release',
+  read: 'listMessages getMessage listDeadLetters',
   monitor: 'getQueueStats getCluster reconcileCluster listMembers',
 };
 
@@ -57,7 +58,8 @@ function ruleOf({ name = '' }: Endpoint): string {
 function shouldAllow(endpoint: Endpoint, right: Right, pattern: string): boolean {
   const [needed, scope] = ruleOf(endpoint).split(' on ');
   const covering = endpoint.url.includes(':queue') ? PATTERNS.slice(0, 3) : ['*'];
-  return (needed === 'any' || [needed, 'admin'].includes(right)) && (scope !== undefined || covering.includes(pattern));
+  const sufficient = needed === 'read' ? ['read', 'receive', 'admin'] : [needed, 'admin'];
+  return (needed === 'any' || sufficient.includes(right)) && (scope !== undefined || covering.includes(pattern));
 }
 
 test.serial('every route refuses every key without its right, and nothing changes', async (t) => {

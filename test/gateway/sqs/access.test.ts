@@ -40,7 +40,7 @@ function isAudited(...parts: string[]): boolean {
 }
 
 /** The right that each action needs on its queue. */
-const RULES: Readonly<Record<Right | 'any', readonly string[]>> = {
+const RULES: Readonly<Record<Exclude<Right | 'any', 'read'>, readonly string[]>> = {
   send: ['SendMessage', 'SendMessageBatch'],
   receive: [
     'ReceiveMessage',

@@ -1,16 +1,18 @@
 /** The routes with which workers receive and settle messages. */
 
 import { BATCH_MESSAGES_MAX, RECEIVE_WAIT_MS_MAX } from '../../protocol/queues/limits.js';
+import { DEFAULT_GROUP } from '../../protocol/queues/settings.js';
 import type { ReceivedMessage } from '../../store_client/queues/receiver.js';
-import type { SettleResults } from '../../store_client/queues/settler.js';
+import type { Settler } from '../../store_client/queues/settler.js';
 import { duration, leaseMs, Name, QueueParams, shortText } from './fields.js';
+import { requireGroup, requireReceipts } from './group_rights.js';
 import { MESSAGE_FIELDS, messageJson } from './message_json.js';
 import { Problem, problemOf } from './problem.js';
 import { receiveMessages } from './receive.js';
-import { type Route, route } from './route.js';
+import { type Call, type Route, route } from './route.js';
 import { type Static, Type } from './schema.js';
 
-const RECEIVE = { right: 'receive', on_queue: true } as const;
+const RECEIVE = { right: 'receive', on_queue: true, by_group: true } as const;
 const OK = { ok: true };
 
 const batchSize = (description: string) =>
@@ -55,7 +57,8 @@ const receive = route({
       lease_ms: Type.Optional(leaseMs('The duration of the leases, if there are any.')),
     }),
   },
-  async handle({ client, params: { queue }, body, exchange, request }) {
+  async handle({ client, params: { queue }, body, caller, exchange, request }) {
+    requireGroup(caller, 'receive', queue, body.group ?? DEFAULT_GROUP);
     const { worker: name, ...fields } = body;
     const worker = { name: name ?? request.socket.remoteAddress ?? 'local', is_shared: name === undefined };
     const options = { signal: exchange.signal, worker, ...fields };
@@ -78,7 +81,7 @@ const ack = route({
   summary: 'Report that messages are handled',
   body: Type.Object({ receipts }),
   ...SETTLE,
-  handle: ({ client, params, body }) => client.leases.ack(params.queue, body.receipts).then(settledJson),
+  handle: (call) => settle(call, 'ack', call.body.receipts, {}),
 });
 
 const nack = route({
@@ -94,7 +97,7 @@ const nack = route({
     }),
   }),
   ...SETTLE,
-  handle: ({ client, params, body }) => client.leases.nack(params.queue, body.receipts, body).then(settledJson),
+  handle: (call) => settle(call, 'nack', call.body.receipts, call.body),
 });
 
 const extend = route({
@@ -106,7 +109,7 @@ const extend = route({
     lease_ms: Type.Optional(leaseMs("The new duration, from now. The default is the group's setting.")),
   }),
   ...SETTLE,
-  handle: ({ client, params, body }) => client.leases.extend(params.queue, body.receipts, body).then(settledJson),
+  handle: (call) => settle(call, 'extend', call.body.receipts, call.body),
 });
 
 const release = route({
@@ -115,7 +118,7 @@ const release = route({
   summary: 'Give messages back without counting an attempt',
   body: Type.Object({ receipts }),
   ...SETTLE,
-  handle: ({ client, params, body }) => client.leases.release(params.queue, body.receipts).then(settledJson),
+  handle: (call) => settle(call, 'release', call.body.receipts, {}),
 });
 
 /** The routes of this file. */
@@ -130,6 +133,13 @@ function receivedJson(message: ReceivedMessage): Static<typeof Received> {
   return json;
 }
 
-function settledJson(results: SettleResults): Static<typeof Settled> {
+async function settle<Action extends 'ack' | 'nack' | 'extend' | 'release'>(
+  call: Call<{ queue: string }>,
+  action: Action,
+  receipts: readonly string[],
+  options: Parameters<Settler[Action]>[2],
+): Promise<Static<typeof Settled>> {
+  await requireReceipts(call, call.params.queue, receipts);
+  const results = await call.client.leases[action](call.params.queue, receipts, options);
   return { results: results.map((error) => (error === null ? OK : { error: problemOf(error) })) };
 }

@@ -2,18 +2,20 @@
 import { QueueError } from '../../protocol/queues/errors.js';
 import { BATCH_BYTES_MAX, BATCH_MESSAGES_MAX } from '../../protocol/queues/limits.js';
 import { LISTED_STATES } from '../../protocol/queues/methods.js';
+import { DEFAULT_GROUP } from '../../protocol/queues/settings.js';
 import type { DeadLetterSelection, MessagePage, MessageStatus } from '../../store_client/queues/admin_client.js';
 import type { QueueClient } from '../../store_client/queues/queue_client.js';
 import { beginChange } from './change.js';
+import { requireRight } from './dispatch.js';
 import { Count, Name, Next, PAGE_QUERY, QueueParams, shortText } from './fields.js';
+import { requireGroup } from './group_rights.js';
 import { decompressFitting, MESSAGE_FIELDS, messageJson } from './message_json.js';
 import { invalidField } from './problem.js';
-import { type Route, route } from './route.js';
+import { type Caller, type Route, route } from './route.js';
 import { type Static, Type } from './schema.js';
 
 const PAGE_SIZE = 100;
-/** Showing a message discloses its body, so it needs the same right as receiving it. */
-const READ = { right: 'receive', on_queue: true } as const;
+const READ = { right: 'read', on_queue: true, by_group: true } as const;
 const ADMIN = { right: 'admin', on_queue: true } as const;
 
 const Status = Type.Object({
@@ -45,7 +47,12 @@ const listMessages = route({
     ...PAGE_QUERY,
   }),
   replies: { 200: Page },
-  handle: async ({ client, params, query }) => pageJson(await client.admin.listMessages(params.queue, query)),
+  async handle({ client, caller, params: { queue }, query }) {
+    if (caller.may('read', queue)) return pageJson(await client.admin.listMessages(queue, query));
+    const { group = DEFAULT_GROUP } = query;
+    requireGroup(caller, 'read', queue, group);
+    return pageJson(await client.admin.listMessages(queue, { ...query, group }));
+  },
 });
 
 const getMessage = route({
@@ -56,10 +63,12 @@ const getMessage = route({
   access: READ,
   params: MessageParams,
   replies: { 200: Type.Object({ ...MESSAGE_FIELDS, groups: Type.Array(Status) }) },
-  async handle({ client, params }) {
+  async handle({ client, caller, params }) {
     const stored = await client.admin.findMessage(params.queue, params.id);
     const [message = stored] = decompressFitting([stored]);
-    return { ...messageJson(message), groups: message.groups.map(statusJson) };
+    const groups = message.groups.filter(({ group }) => caller.may('read', params.queue, group));
+    if (groups.length === 0) requireRight(caller, 'read', params.queue);
+    return { ...messageJson(message), groups: groups.map(statusJson) };
   },
 });
 
@@ -83,8 +92,9 @@ const listDeadLetters = route({
   params: QueueParams,
   query: Type.Object({ group: Type.Optional(Name), ...PAGE_QUERY }),
   replies: { 200: Page },
-  async handle({ client, params: { queue }, query }) {
-    if (query.group === undefined) return pageJson(await deadLettersOfAllGroups(client, queue, query));
+  async handle({ client, caller, params: { queue }, query }) {
+    if (query.group === undefined) return pageJson(await deadLettersOfAllGroups(client, caller, queue, query));
+    requireGroup(caller, 'read', queue, query.group);
     return pageJson(await client.admin.listMessages(queue, { state: 'dead', ...query }));
   },
 });
@@ -145,6 +155,7 @@ async function leaseGroups(client: QueueClient, queue: string): Promise<string[]
 /** Reads a page group by group. Its token has the form "group~token within the group". */
 async function deadLettersOfAllGroups(
   client: QueueClient,
+  caller: Caller,
   queue: string,
   { after = '', limit = PAGE_SIZE }: { readonly after?: string; readonly limit?: number },
 ): Promise<MessagePage> {
@@ -153,7 +164,7 @@ async function deadLettersOfAllGroups(
   const messages: MessagePage['messages'] = [];
   let bytes = 0;
   for (const group of await leaseGroups(client, queue)) {
-    if (group < first_group) continue;
+    if (group < first_group || !caller.may('read', queue, group)) continue;
     if (messages.length === limit) return { messages, next: `${group}~` };
     const start = group === first_group ? (position ?? '') : '';
     const page = await client.admin.listMessages(queue, {

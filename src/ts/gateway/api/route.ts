@@ -13,19 +13,25 @@ import type { Static, TObject, TSchema } from './schema.js';
 import type { Traffic } from './traffic.js';
 
 /** What a caller may do. `any` stands for at least one of the others. */
-export type Right = 'send' | 'receive' | 'monitor' | 'admin' | 'any';
+export type Right = 'send' | 'receive' | 'read' | 'monitor' | 'admin' | 'any';
 
 /**
  * The right that a route needs. With `on_queue`, the right must cover the queue in the `:queue` parameter. Otherwise
  * it must cover all queues, unless it is `any`. A route with `lists` shows only the queues on which the caller has that
- * right, and refuses a caller who has it on none.
+ * right, and refuses a caller who has it on none. A route with `by_group` also admits a caller whose right covers only
+ * some groups, and checks the group itself (group_rights.ts).
  */
-export type Access = 'public' | { readonly right: Right; readonly on_queue: boolean; readonly lists?: Right };
+export type Access =
+  | 'public'
+  | { readonly right: Right; readonly on_queue: boolean; readonly lists?: Right; readonly by_group?: boolean };
 
 /** The sender of a request. */
 export interface Caller {
-  /** Whether the caller has a right. `queue` is undefined if the operation does not concern one queue. */
-  may(right: Right, queue?: string): boolean;
+  /**
+   * Whether the caller has a right. `queue` is undefined if the operation does not concern one queue, and `group` if it
+   * concerns all groups.
+   */
+  may(right: Right, queue?: string, group?: string): boolean;
 }
 
 /** Identifies the sender of a request before its body is read. Rejects unless the sender meets the route's rule. */

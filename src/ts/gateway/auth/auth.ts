@@ -9,7 +9,7 @@ import type { Logger } from '../../common/logger.js';
 import { TokenBucket } from '../../common/token_bucket.js';
 import { assert } from '../../errors.js';
 import type { KeyEntry } from '../../protocol/messages.js';
-import { digestOf, isSecret, keyIdOf } from '../../protocol/queues/keys.js';
+import { digestOf, isSecret, keyIdOf, SOME_GROUP } from '../../protocol/queues/keys.js';
 import { pubIdOfName } from '../../protocol/queues/settings.js';
 import { requireRight } from '../api/dispatch.js';
 import type { Exchange } from '../api/exchange.js';
@@ -70,13 +70,13 @@ export class Auth {
     const { request } = reply;
     const { route } = request.routeOptions.config;
     assert(route !== undefined && route.access !== 'public', 'the route has an access rule');
-    const { right, on_queue, lists } = route.access;
+    const { right, on_queue, lists, by_group } = route.access;
     const caller = new KeyCaller(request, route.name);
     if (on_queue) caller.queue = String(Reflect.get(Object(request.params), 'queue'));
     caller.is_monitoring = route.method === 'GET' && ((lists ?? right) === 'monitor' || route.name === 'whoami');
     try {
       await this.#identify(caller, reply, bearerCredential);
-      await authorize(caller, right, context);
+      await authorize(caller, right, context, by_group === true ? SOME_GROUP : undefined);
       if (lists !== undefined && !caller.hasSomewhere(lists)) requireRight(caller, lists);
       return caller;
     } catch (error) {
@@ -222,12 +222,12 @@ function bearerCredential({ headers }: FastifyRequest): Credential {
 }
 
 /** Throws ApiError `forbidden` unless the caller has the right on the queue of its request. */
-async function authorize(caller: KeyCaller, right: Right, { client }: GatewayContext): Promise<void> {
+async function authorize(caller: KeyCaller, right: Right, { client }: GatewayContext, group?: string): Promise<void> {
   const { queue } = caller;
-  requireRight(caller, right, queue);
+  if (!caller.may(right, queue, group)) requireRight(caller, right, queue);
   if (queue === undefined || pubIdOfName(queue) === null || caller.may('admin')) return;
   // A pub that has a name also answers to pub-N, which must not get around the grants for that name.
-  const name = await client.catalog.withQueue(queue, undefined, async (entry) => entry.name);
-  if (caller.may(right, name)) return;
+  caller.pub_name = await client.catalog.withQueue(queue, undefined, async (entry) => entry.name);
+  if (caller.may(right, queue, group)) return;
   throw new ApiError('forbidden', `"${queue}" has another name, which the key must cover`);
 }

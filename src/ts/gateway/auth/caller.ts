@@ -13,6 +13,8 @@ export class KeyCaller implements Caller {
   readonly address: string | undefined;
   /** The queue that the access rule concerns, if any. */
   queue: string | undefined;
+  /** The name of the pub that `queue` calls pub-N. A grant for one group must cover both names. */
+  pub_name: string | undefined;
   key: KeyEntry | null = null;
   /** Set while keys are off. */
   is_unrestricted = false;
@@ -35,8 +37,11 @@ export class KeyCaller implements Caller {
   }
 
   /** Without a queue, `any` asks for a right on some queue, and every other right must cover all queues. */
-  may(right: Right, queue?: string): boolean {
-    return right === 'any' && queue === undefined ? this.grants.length > 0 : allows(this.grants, right, queue);
+  may(right: Right, queue?: string, group?: string): boolean {
+    const { grants, pub_name } = this;
+    if (right === 'any' && queue === undefined) return grants.length > 0;
+    if (pub_name !== undefined && queue === this.queue && !allows(grants, right, pub_name, group)) return false;
+    return allows(grants, right, queue, group);
   }
 
   /** Whether the caller has a right on at least one pattern. */

@@ -2,8 +2,10 @@
 import type { KeyEntry } from '../../protocol/messages.js';
 import { QueueError } from '../../protocol/queues/errors.js';
 import {
+  checkGrant,
   digestOf,
   GRANTS_MAX,
+  grantTerms,
   isSecret,
   KEY_RATE_PER_S,
   keyIdOf,
@@ -11,6 +13,7 @@ import {
   RIGHTS,
   SECRET_RULE,
   stateOfKey,
+  storedGrant,
 } from '../../protocol/queues/keys.js';
 import { beginChange } from '../api/change.js';
 import { formatInstant, instant, parseInstant } from '../api/fields.js';
@@ -25,8 +28,11 @@ const ADMIN = { right: 'admin', on_queue: false } as const;
 const Grants = Type.Array(
   Type.Object(
     {
-      right: Type.Enum(RIGHTS, { description: '`admin` includes the others. On `*`, it also covers keys and nodes.' }),
+      right: Type.Enum(RIGHTS, {
+        description: '`receive` includes `read`. `admin` includes all others, and on `*` also covers keys and nodes.',
+      }),
       queues: Type.String({ description: 'A name, a prefix followed by `*`, or `*` alone.' }),
+      group: Type.Optional(Type.String({ description: 'Limits `read` or `receive` to the group with this name.' })),
     },
     { title: 'Grant' },
   ),
@@ -72,7 +78,7 @@ export function keyRoutes({ cache, connection }: ClusterKeys): Route[] {
       replies: { 200: Type.Object({ keys_enabled: Type.Boolean(), key: Type.Nullable(Key), grants: Grants }) },
       handle(call) {
         const { key, grants } = callerOf(call);
-        return { keys_enabled: key !== null, key: key && keyJson(key), grants };
+        return { keys_enabled: key !== null, key: key && keyJson(key), grants: grants.map(grantTerms) };
       },
     }),
     route({
@@ -108,10 +114,12 @@ export function keyRoutes({ cache, connection }: ClusterKeys): Route[] {
       }),
       replies: { 200: NewKey, 201: NewKey },
       async handle(call) {
-        const { name, grants, expires_at, rate_per_s, secret = newSecret() } = call.body;
+        const { name, expires_at, rate_per_s, secret = newSecret() } = call.body;
         const caller = callerOf(call);
         const created_by = idOf(caller.key);
         if (!isSecret(secret)) throw invalidField('secret', SECRET_RULE);
+        for (const grant of call.body.grants) checkGrant(grant);
+        const grants = call.body.grants.map(storedGrant);
         // 0 would mean that the key never expires.
         const expires_at_ms = typeof expires_at === 'string' ? Math.max(1, parseInstant(expires_at, 'expires_at')) : 0;
         const wanted = {
@@ -172,7 +180,7 @@ function keyJson(key: KeyEntry): object {
     id,
     name,
     state: stateOfKey(key, Date.now()),
-    grants,
+    grants: grants.map(grantTerms),
     expires_at: expires_at_ms === 0 ? null : formatInstant(expires_at_ms),
     rate_per_s: rate_per_s || null,
     created_at: formatInstant(created_at_ms),

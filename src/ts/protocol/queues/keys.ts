@@ -4,11 +4,19 @@ import type { Grant, KeyEntry } from '../messages.js';
 import { checkArgument, checkInteger } from './errors.js';
 import { isValidName } from './settings.js';
 
-/** The rights that a key can have on queues. `admin` includes the others. */
-export const RIGHTS = ['send', 'receive', 'monitor', 'admin'] as const;
+/** The rights that a key can have on queues. `admin` includes the others, and `receive` includes `read`. */
+export const RIGHTS = ['send', 'receive', 'read', 'monitor', 'admin'] as const;
 
 /** One of {@link RIGHTS}. */
 export type Right = (typeof RIGHTS)[number];
+
+/** A grant as the HTTP API shows it. Without `group`, it covers all groups. */
+export interface GrantTerms extends Grant {
+  readonly group?: string;
+}
+
+/** Asks `allows` whether a grant covers at least one group. No group can have this name. */
+export const SOME_GROUP = '*';
 
 /** The grants of a key that may do everything, including managing keys and the cluster. */
 export const ADMIN_GRANTS: readonly Grant[] = [{ right: 'admin', queues: '*' }];
@@ -60,14 +68,53 @@ export function stateOfKey(key: KeyEntry, now_ms: number): 'active' | 'expired' 
   return key.expires_at_ms !== 0 && now_ms >= key.expires_at_ms ? 'expired' : 'active';
 }
 
-/** Whether grants give a right on a queue or, if `queue` is undefined, on all queues. `any` stands for any right. */
-export function allows(grants: readonly Grant[], right: Right | 'any', queue?: string): boolean {
+/**
+ * Converts a grant to the form that the catalog keeps. A grant of `read`, and one that names a group, get the pattern
+ * "QUEUES/GROUP". Release 0.2.0 knows neither, and matches no queue with such a pattern.
+ */
+export function storedGrant({ right, queues, group }: GrantTerms): Grant {
+  return { right, queues: right === 'read' || group !== undefined ? `${queues}/${group ?? ''}` : queues };
+}
+
+/** The inverse of `storedGrant`. */
+export function grantTerms({ right, queues }: Grant): GrantTerms {
+  const slash = queues.indexOf('/');
+  if (slash === -1) return { right, queues };
+  const group = queues.slice(slash + 1);
+  return { right, queues: queues.slice(0, slash), ...(group !== '' && { group }) };
+}
+
+/** Whether some stored grants need feature level 3. */
+export function needsJobsLevel(grants: readonly Grant[]): boolean {
+  return grants.some(({ queues }) => queues.includes('/'));
+}
+
+/**
+ * Whether stored grants give a right on a queue or, if `queue` is undefined, on all queues. `any` stands for any right.
+ * Without `group`, every other right must cover all groups.
+ */
+export function allows(grants: readonly Grant[], right: Right | 'any', queue?: string, group?: string): boolean {
   return grants.some((grant) => {
-    if (right !== 'any' && grant.right !== right && grant.right !== 'admin') return false;
-    const pattern = grant.queues;
+    const is_implied = grant.right === 'admin' || (grant.right === 'receive' && right === 'read');
+    if (right !== 'any' && grant.right !== right && !is_implied) return false;
+    const { queues: pattern, group: only } = grantTerms(grant);
+    if (only !== undefined && right !== 'any' && group !== only && group !== SOME_GROUP) return false;
     if (queue === undefined) return pattern === '*';
     return pattern.endsWith('*') ? queue.startsWith(pattern.slice(0, -1)) : queue === pattern;
   });
+}
+
+/** Throws `invalid_argument` unless a grant is valid. */
+export function checkGrant({ right, queues, group }: GrantTerms): void {
+  checkArgument(RIGHTS.includes(right as Right), `a right must be one of ${RIGHTS.join(', ')}`);
+  checkArgument(
+    queues === '*' || isValidName(queues.replace(/\*$/, '')),
+    'the queues of a grant must be a name, a prefix followed by "*", or "*" alone',
+    'grants',
+  );
+  if (group === undefined) return;
+  checkArgument(right === 'read' || right === 'receive', 'only a grant of read or receive may name a group', 'grants');
+  checkArgument(isValidName(group), 'the group of a grant must be the name of one group', 'grants');
 }
 
 /** Throws `invalid_argument` unless the fields that the creator of a key chooses are valid. */
@@ -78,13 +125,10 @@ export function checkNewKey({ name, digest, grants, expires_at_ms, rate_per_s }:
   checkArgument(!KEY_ID.test(name), 'the name of a key must not look like an id', 'name');
   checkArgument(digest.length === DIGEST_BYTES, `the digest of a key must have ${DIGEST_BYTES} bytes`);
   checkInteger('the number of grants', grants.length, 1, GRANTS_MAX);
-  for (const { right, queues } of grants) {
-    checkArgument(RIGHTS.includes(right as Right), `a right must be one of ${RIGHTS.join(', ')}`);
-    checkArgument(
-      queues === '*' || isValidName(queues.replace(/\*$/, '')),
-      'the queues of a grant must be a name, a prefix followed by "*", or "*" alone',
-      'grants',
-    );
+  for (const grant of grants) {
+    const terms = grantTerms(grant);
+    checkGrant(terms);
+    checkArgument(storedGrant(terms).queues === grant.queues, 'a grant is not in its stored form', 'grants');
   }
   const is_instant = Number.isInteger(expires_at_ms) && expires_at_ms >= 0 && expires_at_ms <= INSTANT_MS_MAX;
   checkArgument(is_instant, 'the expiry of a key must be a time from 1970 to 9999', 'expires_at');

@@ -1,10 +1,11 @@
 import type { Init, WatchKeysRequest, WatchKeysResponse } from '../../protocol/messages.js';
 import { checkArgument, checkInteger, QueueError } from '../../protocol/queues/errors.js';
-import { KEY_WATCH_MS_MAX, keyIdOf } from '../../protocol/queues/keys.js';
+import { KEY_WATCH_MS_MAX, keyIdOf, needsJobsLevel } from '../../protocol/queues/keys.js';
 import type { CatalogMaster } from '../named/background/catalog_master.js';
 import { CATALOG_GROUP } from '../named/catalog/feature.js';
 import { createFirstKey, createKey, revokeKey } from '../named/catalog/key_changes.js';
 import type { QueueContext } from '../named/context.js';
+import { checkJobsLevel } from '../named/jobs_level.js';
 import type { Handlers } from '../named/service.js';
 
 /** Maximum number of waiting WatchKeys requests. Each gateway has one. */
@@ -18,6 +19,10 @@ export class KeyMethods {
   readonly handlers: Pick<Handlers, KeyMethod> = {
     CreateKey: async (_target, { key, is_first, change }) => {
       checkArgument(key !== undefined, 'the request needs a key');
+      if (needsJobsLevel(key.grants)) {
+        this.#context.checkMaster(CATALOG_GROUP);
+        checkJobsLevel(this.#context, CATALOG_GROUP, 'the right "read", or a grant for one group,');
+      }
       const create = is_first ? createFirstKey : createKey;
       const step = { stamp: change, name: `CreateKey ${key.name}` };
       const created = await this.#master.changeKey((keys, now_ms) => create(keys, key, now_ms), step);

@@ -10,6 +10,7 @@ import { parseDataFolder } from '../variables.js';
 const RIGHT_HELP = {
   send: 'Allow sending to these queues.',
   receive: 'Allow receiving, settling and reading messages of these queues.',
+  read: 'Allow reading messages, their status and their results, without receiving.',
   monitor: 'Allow reading counts and metrics of these queues.',
   admin: "Allow everything on these queues. With '*', also manage keys and the cluster.",
 } as const;
@@ -20,7 +21,7 @@ interface Key {
   readonly id: string;
   readonly name: string;
   readonly state: string;
-  readonly grants: readonly { readonly right: string; readonly queues: string }[];
+  readonly grants: readonly { readonly right: string; readonly queues: string; readonly group?: string }[];
   readonly expires_at: string | null;
   readonly rate_per_s: number | null;
 }
@@ -36,10 +37,11 @@ export function register(program: Command): void {
   const create = addClientCommand(parent, 'create', {
     summary: 'Create a key, and print its secret once.',
     details: `Standard output gets only the secret. A pattern is a queue's name, a prefix followed by *, or * alone.
-      Each right may be given several times.`,
+      For --receive and --read, PATTERN/GROUP limits the right to one group. Each right may be given several times.`,
     examples: [
       "phxqueue key create shop --send 'orders-*' > shop.key",
       'phxqueue key create mailer --receive emails --expires 90d --rate 500',
+      'phxqueue key create billing --receive orders/billing',
     ],
   }).argument('<name>', 'A name that no other key has.');
   for (const [right, help] of Object.entries(RIGHT_HELP)) create.option(`--${right} <pattern>`, help, collect);
@@ -75,8 +77,9 @@ export function register(program: Command): void {
 
 async function createKey(name: string, options: CreateOptions): Promise<void> {
   const { newSecret, RIGHTS } = await import('../../../protocol/queues/keys.js');
-  const grants = RIGHTS.flatMap((right) => (options[right] ?? []).map((queues) => ({ right, queues })));
-  if (grants.length === 0) throw new UsageError('give the key a right with --send, --receive, --monitor or --admin');
+  const grants = RIGHTS.flatMap((right) => (options[right] ?? []).map((pattern) => grantOf(right, pattern)));
+  if (grants.length === 0)
+    throw new UsageError('give the key a right with --send, --receive, --read, --monitor or --admin');
   const { expires, rate } = options;
   if (rate !== undefined && !(rate > 0 && Number.isFinite(rate))) throw new UsageError('--rate must be above 0');
   const expires_at = expires === undefined ? undefined : new Date(Date.now() + expires);
@@ -85,11 +88,16 @@ async function createKey(name: string, options: CreateOptions): Promise<void> {
   printSecret(options, await withApi(options, (api) => api.request('POST', '/v1/keys', { body })));
 }
 
+function grantOf(right: string, pattern: string): Key['grants'][number] {
+  const [queues = '', ...rest] = pattern.split('/');
+  return { right, queues, ...(rest.length > 0 && { group: rest.join('/') }) };
+}
+
 async function listKeys(options: ClientOptions & { readonly all?: boolean }): Promise<void> {
   const reply = await withApi(options, (api) => api.request<{ keys: Key[] }>('GET', '/v1/keys'));
   const keys = reply.keys.filter(({ state }) => options.all || state !== 'revoked');
   const rows = keys.map(({ id, name, state, expires_at, rate_per_s, grants }) => {
-    const rights = grants.map(({ right, queues }) => `${right}:${queues}`).join(' ');
+    const rights = grants.map(({ right, queues, group }) => `${right}:${queues}${group ? `/${group}` : ''}`).join(' ');
     return [id, name, state, expires_at, rate_per_s, rights];
   });
   printResult(options, { keys }, () => printTable(['ID', 'NAME', 'STATE', 'EXPIRES', 'RATE/S', 'RIGHTS'], rows));
