@@ -11,6 +11,7 @@ export type { Queue, ReceiveOptions } from './sdk/queue.js';
 export type { MessageOptions } from './sdk/sending/outgoing.js';
 export { type BatchMessage, SendBatchError, type SendOptions } from './sdk/sending/send_calls.js';
 export type { SentMessage } from './sdk/sending/send_request.js';
+export type { Source, SourceInfo, SourceSendOptions, SourceSendResult } from './sdk/sending/source.js';
 export type {
   DeadLetterSelection,
   GroupInfo,

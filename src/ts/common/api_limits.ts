@@ -27,6 +27,16 @@ export const BATCH_MESSAGES_MAX = 1_000;
 export const BATCH_BYTES_MAX = 8 * MIB;
 /** Maximum size of the error text of a nack. */
 export const REASON_BYTES_MAX = KIB;
+/** Maximum number of messages that one ack sends. */
+export const ACK_SENDS_MAX = 100;
+/** What may wait in one partition for other partitions. Replicas apply these limits, so a change needs a feature level. */
+export const WAITING_SEND_LIMITS = {
+  per_target_queue: { messages_max: 10_000, bytes_max: 64 * MIB },
+  in_all: { messages_max: 100_000, bytes_max: 512 * MIB },
+  target_partitions_max: 1_024,
+} as const;
+/** Maximum number of durable sources that a partition remembers. Replicas apply this limit too. */
+export const SOURCES_MAX = 1_000;
 /** The longest wait of a receive. */
 export const RECEIVE_WAIT_MS_MAX = 60_000;
 /** The longest lease: 12 hours. */

@@ -6,6 +6,7 @@ import { Group } from './group.js';
 import { BATCH_MESSAGES_MAX, checkRange, LEASE_MS_MAX } from './limits.js';
 import { type BatchMessage, type SendDestination, type SendOptions, sendMany, sendOne } from './sending/send_calls.js';
 import type { SentMessage } from './sending/send_request.js';
+import { Source, type SourceInfo } from './sending/source.js';
 import type { Session } from './session.js';
 import type { DeadLetterSelection, ListedMessage, PeekOptions, QueueInfo, QueueSettings } from './settings.js';
 import { type MessageJson, pathOf, toCamelCase, toSnakeCase } from './wire.js';
@@ -81,6 +82,17 @@ export class Queue<Input = unknown, Body = Input> {
     options: Pick<SendOptions, 'signal'> = {},
   ): Promise<SentMessage[]> {
     return sendMany(this.#destination(), messages, options.signal);
+  }
+
+  /** Returns the object for a sender that numbers its messages, such as the relay of an outbox. It makes no request. */
+  source(id: string): Source<Input> {
+    return new Source(this.#session, this.name, id, this.#encode);
+  }
+
+  /** Lists the sources that the queue remembers, sorted by id. */
+  async sources(): Promise<SourceInfo[]> {
+    const { sources } = await this.#session.request<{ sources: object[] }>('GET', `${this.#path}/sources`);
+    return sources.map(toCamelCase<SourceInfo>);
   }
 
   /**

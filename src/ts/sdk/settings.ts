@@ -130,6 +130,9 @@ export interface QueueInfo extends QueueSettings {
   readonly updatedAt?: Date;
   readonly sent?: number;
   readonly bytes?: number;
+  /** The messages of this queue's acks and schedules that have not reached their queues yet. */
+  readonly waitingSends?: number;
+  readonly oldestWaitingSendAgeMs?: number;
 }
 
 /** The messages of one tenant in one group. */

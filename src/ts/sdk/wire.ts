@@ -53,7 +53,8 @@ export function resultsOf(
   proof: 'id' | 'ok',
 ): ResultJson[] {
   const isResult = (result: ResultJson | null): boolean =>
-    Boolean(result?.error === undefined ? result?.[proof] : result.error?.code);
+    // A duplicate of a durable source has no id.
+    Boolean(result?.error === undefined ? result?.[proof] || result?.duplicate : result.error?.code);
   if (Array.isArray(reply?.results) && reply.results.length === count && reply.results.every(isResult))
     return reply.results;
   throw new PhxQueueError('bad_reply', `the reply lacks the results of ${count} messages`, { outcomeUnknown: true });

@@ -18,7 +18,7 @@ const RULES: Readonly<Record<string, string>> = {
   'any on some queue': 'listQueues whoami getOpenApi',
   'monitor on some queue': 'getStats getMetrics',
   any: 'createQueue getQueue getGroup',
-  send: 'sendMessages sendRaw',
+  send: 'sendMessages sendRaw listSources getSource deleteSource',
   receive: 'receive ack nack extend release',
   read: 'listMessages getMessage listDeadLetters',
   monitor: 'getQueueStats getCluster reconcileCluster listMembers',

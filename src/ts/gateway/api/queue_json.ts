@@ -88,6 +88,10 @@ export const Queue = Type.Object(
       updated_at: instant('When its settings or groups last changed.'),
       sent: Count,
       bytes: Count,
+      waiting_sends: Type.Integer({
+        description: 'The messages of acks and schedules that have not reached their queues.',
+      }),
+      oldest_waiting_send_age_ms: Count,
     }),
     counts_error: CountsError,
   },
@@ -146,7 +150,12 @@ export function queueJson(queue: QueueEntry, counts: Counts): Static<typeof Queu
     ...(created_at_ms > 0 && { created_at: formatInstant(created_at_ms), updated_at: formatInstant(updated_at_ms) }),
     ...(counts instanceof QueueError
       ? { counts_error: problemOf(counts) }
-      : counts && { sent: counts.sent, bytes: counts.bytes }),
+      : counts && {
+          sent: counts.sent,
+          bytes: counts.bytes,
+          waiting_sends: counts.waiting_sends,
+          oldest_waiting_send_age_ms: counts.oldest_waiting_send_age_ms,
+        }),
     groups: queue.groups.map((group) => groupJson(queue, group, counts)),
   };
 }

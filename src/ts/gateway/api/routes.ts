@@ -8,13 +8,17 @@ import { OPENAPI_ROUTE } from './openapi.js';
 import { QUEUE_ROUTES } from './queue_routes.js';
 import type { Route } from './route.js';
 import { SEND_ROUTES } from './send_routes.js';
+import { SOURCE_ROUTES } from './source_routes.js';
+import { WAITING_SEND_ROUTES } from './waiting_send_routes.js';
 
 /** The routes that every gateway serves. */
 export const ROUTES: readonly Route[] = [
   ...QUEUE_ROUTES,
   ...SEND_ROUTES,
+  ...SOURCE_ROUTES,
   ...LEASE_ROUTES,
   ...MESSAGE_ROUTES,
+  ...WAITING_SEND_ROUTES,
   ...GROUP_ROUTES,
   ...MEMBER_ROUTES,
   BACKUP_ROUTE,

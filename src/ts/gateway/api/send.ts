@@ -2,6 +2,7 @@
 import type { QueueEntry } from '../../protocol/messages.js';
 import { checkBatch, checkMessage } from '../../protocol/queues/limits.js';
 import type { OutgoingMessage, ProducerSequence, SendResult } from '../../store_client/queues/sender.js';
+import type { SourceSequence } from '../../store_client/queues/source_client.js';
 import type { GatewayContext } from './route.js';
 
 /** A message that a request has described. */
@@ -20,6 +21,7 @@ export interface ApiMessage extends UncheckedMessage {
 /** Options of {@link sendMessages}. */
 export interface ApiSendOptions {
   readonly producer?: ProducerSequence | undefined;
+  readonly source?: SourceSequence | undefined;
   /** Throws if the request does not suit this kind of queue. */
   readonly checkQueue?: (queue: QueueEntry) => void;
 }
@@ -34,15 +36,16 @@ export function sendMessages(
   { client, pubs }: GatewayContext,
   name: string,
   messages: readonly ApiMessage[],
-  { producer, checkQueue }: ApiSendOptions = {},
+  { producer, source, checkQueue }: ApiSendOptions = {},
 ): Promise<{ queue: QueueEntry; results: SendResult[] }> {
   return client.catalog.withQueue(name, undefined, async (queue) => {
     checkQueue?.(queue);
-    if (queue.pub_id !== 0) return { queue, results: await pubs.send(queue, messages) };
+    if (queue.pub_id !== 0 && source === undefined) return { queue, results: await pubs.send(queue, messages) };
     checkBatch(
       messages.length,
       messages.reduce((sum, { bytes }) => sum + bytes, 0),
     );
+    if (source !== undefined) return { queue, results: await client.sources.sendChecked(queue, messages, source) };
     return { queue, results: await client.sendChecked(queue, messages, { producer }) };
   });
 }

@@ -13,7 +13,7 @@ import { type Static, Type } from './schema.js';
 import { type ApiMessage, sendMessages, toApiMessage } from './send.js';
 
 /** Maximum size of the JSON text of a send. Escapes and base64 make it larger than the messages. */
-const SEND_JSON_BYTES_MAX = 32 * 1024 * 1024;
+export const SEND_JSON_BYTES_MAX = 32 * 1024 * 1024;
 /** The HTTP headers of W3C Trace Context, which a raw send copies into its message. */
 const TRACE_HEADERS = ['traceparent', 'tracestate'];
 const NAMED_QUEUE_FIELDS = ['dedup_id', 'priority', 'tenant'] as const;
@@ -34,7 +34,8 @@ const MESSAGE_OPTIONS = Type.AllOptional({
   }),
 });
 
-const NewMessage = Type.Object(
+/** The schema of a message in a request. */
+export const NewMessage = Type.Object(
   {
     ...Type.AllOptional({
       body: Type.String(),
@@ -63,8 +64,23 @@ const Producer = Type.Object(
   { description: 'Numbers the messages, so that repeating the request stores none of them twice.' },
 );
 
+const Source = Type.Object(
+  {
+    id: shortText('The name of the sender.'),
+    first_sequence: Producer.properties.first_sequence,
+    previous_sequence: Type.Optional(
+      Type.Integer({
+        minimum: 0,
+        description:
+          'The last number of the request before this one, or 0. A partition that has not reached it refuses the request.',
+      }),
+    ),
+  },
+  { description: 'Numbers the messages, instead of `producer`. The queue remembers the highest number for good.' },
+);
+
 const Sent = Type.Object({
-  id: Type.String(),
+  id: Type.String({ description: 'Empty for a repeated number of a `source`.' }),
   duplicate: Type.Boolean({ description: 'Whether the queue already had the message, whose id this is.' }),
 });
 
@@ -78,14 +94,18 @@ const sendJson = route({
   body: Type.Object({
     messages: Type.Array(NewMessage, { maxItems: BATCH_MESSAGES_MAX }),
     producer: Type.Optional(Producer),
+    source: Type.Optional(Source),
   }),
   body_bytes_max: SEND_JSON_BYTES_MAX,
   replies: { 200: Type.Object({ results: Type.Array(Type.Union([Sent, Type.Object({ error: Problem })])) }) },
   async handle(call) {
-    const { messages, producer } = call.body;
+    const { messages, producer, source } = call.body;
+    if (producer && source) throw invalidField('source', 'must not be set together with producer');
+    // A URL cannot have these segments, so such a source could not be shown or deleted.
+    if (source?.id === '.' || source?.id === '..') throw invalidField('source.id', 'must not be "." or ".."');
     const pathOf = (at: number): string => `messages[${at}]`;
     const outgoing = messages.map((json, at) => toMessage(json, pathOf(at)));
-    const results = await send(call, outgoing, pathOf, producer).catch((error: unknown) => {
+    const results = await send(call, outgoing, pathOf, producer, source).catch((error: unknown) => {
       throw hasReason(error, 'request_too_large') ? new ApiError(error.reason, error.message, 'messages') : error;
     });
     return {
@@ -126,6 +146,7 @@ async function send(
   messages: readonly ApiMessage[],
   pathOf: (at: number) => string,
   producer?: Static<typeof Producer>,
+  source?: Static<typeof Source>,
 ): Promise<SendResult[]> {
   const checkQueue = ({ name, pub_id }: QueueEntry): void => {
     const is_pub = pub_id !== 0;
@@ -139,12 +160,12 @@ async function send(
     const problem = `an earlier attempt may have stored messages, and the pub "${name}" cannot recognize a repetition`;
     throw new ApiError('not_repeatable', `${problem}: send them again only if a duplicate does no harm`);
   };
-  const options = { producer: producer && toSequence(producer), checkQueue };
+  const options = { producer: producer && toSequence(producer), source, checkQueue };
   return (await sendMessages(call, call.params.queue, messages, options)).results;
 }
 
 /** Converts and checks the message at `path` of the request. */
-function toMessage(json: Static<typeof NewMessage>, path: string, body = bodyOf(json, path)): ApiMessage {
+export function toMessage(json: Static<typeof NewMessage>, path: string, body = bodyOf(json, path)): ApiMessage {
   const { key, dedup_id, delay_ms, priority, tenant, handle_id } = json;
   const headers = headersOf(json, path);
   const message = {

@@ -30,6 +30,10 @@ export const QUEUE_METHODS = {
   CancelMessage: ['MessageRequest', 'CountResponse'],
   FindMessage: ['MessageRequest', 'MessagesResponse'],
   ListMessages: ['ListMessagesRequest', 'MessagesResponse'],
+  ListSources: ['SourceRequest', 'SourcesResponse'],
+  DeleteSource: ['SourceRequest', 'CountResponse'],
+  ListWaitingSends: ['ListSendsRequest', 'ListSendsResponse'],
+  DropWaitingSends: ['DropSendsRequest', 'CountResponse'],
   ReportWorkers: ['ReportWorkersRequest', 'CountResponse'],
   GetStats: ['TargetRequest', 'PartitionStats'],
   GetTotals: ['TargetRequest', 'TotalsResponse'],
@@ -50,6 +54,8 @@ export const READ_METHODS: ReadonlySet<QueueMethod> = new Set([
   'FindMessage',
   'ListMessages',
   'ListTenants',
+  'ListSources',
+  'ListWaitingSends',
   'ReportWorkers',
   'GetStats',
   'GetTotals',
@@ -72,6 +78,7 @@ export const CHANGE_METHODS: ReadonlySet<QueueMethod> = new Set([
   'RedriveMessages',
   'DropMessages',
   'CancelMessage',
+  'DropWaitingSends',
 ]);
 
 /**

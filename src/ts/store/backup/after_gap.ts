@@ -57,9 +57,11 @@ export class AfterGapMachine extends StoreStateMachine {
     // The commands that made space for this send are lost or left out, so the size limits do not apply.
     const { settings } = partition;
     partition.settings = { ...settings, max_bytes: 0 };
+    // A durable source keeps its number from before the gap, so that its sender can repeat the lost messages.
+    const unnumbered = { ...send, durable_source: undefined };
     try {
       state.change(partition, () =>
-        appendMessages({ sequences: state.sequences, state_bytes: 0 }, partition, send, now),
+        appendMessages({ sequences: state.sequences, state_bytes: 0 }, partition, unnumbered, now),
       );
     } catch (error) {
       if (!(error instanceof QueueError)) throw error;

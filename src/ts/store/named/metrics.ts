@@ -27,6 +27,13 @@ const QUEUE_METRICS: readonly (readonly [Kind, string, QueueField, string])[] = 
     'expired',
     'Messages that outlived retention_ms in a queue without groups',
   ],
+  ['gauge', 'waiting_sends', 'waiting_sends', 'Messages that wait in a named queue to be moved to their target queues'],
+  [
+    'gauge',
+    'oldest_waiting_send_age_seconds',
+    'oldest_waiting_send_age_ms',
+    'Time since the oldest waiting send began to wait',
+  ],
 ];
 
 const GROUP_METRICS: readonly (readonly [Kind, string, keyof PartitionCounts['groups'][number], string])[] = [
@@ -76,7 +83,7 @@ export function observeNamedQueues(metrics: ReplicaMetrics, { context, watches }
       allStats().map(([{ queue }, stats]) => ({
         series: queue.name,
         owner: `${queue.queue_uid}`,
-        value: stats[field],
+        value: field.endsWith('_ms') ? stats[field] / 1_000 : stats[field],
       })),
     );
   }

@@ -12,6 +12,7 @@ import { Compactor } from './background/compactor.js';
 import { Forwarder } from './background/forwarder.js';
 import { Ticker } from './background/ticker.js';
 import { type NamedQueuesOptions, QueueContext } from './context.js';
+import { waitingSendMethods } from './forwarding/waiting_send_methods.js';
 import type { PartitionListener } from './leases/feature.js';
 import type { MessageSum } from './leases/message_ref.js';
 import type { Partition } from './leases/partition.js';
@@ -24,6 +25,7 @@ import { ledTotals } from './methods/totals.js';
 import { Watches } from './methods/watches.js';
 import { RecordReader } from './record_reader.js';
 import type { Handlers } from './service.js';
+import { sourceMethods } from './sources/source_methods.js';
 
 /** How often a replica that holds named queues looks for Paxos groups whose master it has become. */
 const MASTERSHIP_POLL_MS = 100;
@@ -80,7 +82,7 @@ export class NamedQueues implements PartitionListener {
     this.handlers = {
       Send: (target, request) => send(context, watches, target, request),
       Lease: (target, request, caller) => leasing.lease(target, request, caller),
-      Settle: (target, { settlement }) => leasing.settle(target, settlement),
+      Settle: (target, request) => leasing.settle(target, request),
       Watch: (target, request, caller) => watches.watch(target, request, caller),
       GetTotals: () => ledTotals(context, watches),
       TakeRate(target, { wanted }) {
@@ -90,6 +92,8 @@ export class NamedQueues implements PartitionListener {
       ...catalogMethods(context, this.#catalog),
       ...this.#keys.handlers,
       ...adminMethods(context, reader),
+      ...sourceMethods(context),
+      ...waitingSendMethods(context, reader, this.#forwarder),
     };
     machine.partition_listener = this;
     for (let paxos_group = 0; paxos_group < options.log.groups; paxos_group += 1) this.restored(paxos_group);
@@ -227,15 +231,17 @@ export class NamedQueues implements PartitionListener {
     }
   }
 
-  /** Checks that every message that entered a lease group is settled or still in the group's tables. */
+  /** Checks that every message that entered a lease group or the waiting sends has left them or is in their tables. */
   #reconcile(partitions: Iterable<Partition>): void {
-    for (const { queue_id, groups, messages } of partitions) {
-      for (const [consumer_group, group] of groups) {
-        const [expected, found] = [toDigest(group.ledger.entered), toDigest(group.accountedFor())];
-        if (sameDigest(expected, found)) continue;
+    for (const { queue_id, groups, messages, waiting_sends } of partitions) {
+      const compare = (consumer_group: number | null, entered: MessageSum, accounted: MessageSum): void => {
+        const [expected, found] = [toDigest(entered), toDigest(accounted)];
+        if (sameDigest(expected, found)) return;
         const range = { from_cursor: 0, through_cursor: messages.last_position };
         this.context.options.findings.add({ kind: 'settlement', queue_id, consumer_group, expected, found, ...range });
-      }
+      };
+      for (const [group_id, group] of groups) compare(group_id, group.ledger.entered, group.accountedFor());
+      compare(null, waiting_sends.added, waiting_sends.accountedFor());
     }
   }
 }

@@ -20,6 +20,7 @@ const SMALL_SEND_BYTES_MAX = 64 * 1024;
 /** The most bytes of messages in the reply of each method that reads messages without leasing them. */
 const REPLY_BYTES_MAX: Partial<Record<QueueMethod, number>> = {
   ListMessages: BATCH_BYTES_MAX,
+  ListWaitingSends: BATCH_BYTES_MAX,
   FindMessage: BODY_BYTES_MAX,
 };
 
@@ -80,7 +81,7 @@ export class QueueService {
     const target = context.checkTarget(request.target);
     const reply_bytes = REPLY_BYTES_MAX[method];
     if (reply_bytes !== undefined) await reserveReply(caller, target, reply_bytes);
-    const is_large_send = method === 'Send' && size > SMALL_SEND_BYTES_MAX;
+    const is_large_send = (method === 'Send' || method === 'Settle') && size > SMALL_SEND_BYTES_MAX;
     if (is_large_send) {
       if (!this.#sends.hasRoom(target.queue_uid))
         throw new QueueError('overloaded', 'the store has too many large sends in flight: try again later');

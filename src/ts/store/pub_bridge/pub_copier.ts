@@ -73,7 +73,15 @@ export class PubCopier {
       // Without entries, retention had deleted the items before the partition was created.
       const copied_through = entries.at(-1)?.cursor ?? index.lastCursor;
       const messages = await this.#read(partition, paxos_group, entries);
-      const command = { messages, producer_id: 0n, settled_below: 0, source: '', copied_through, attempt: undefined };
+      const command = {
+        messages,
+        producer_id: 0n,
+        settled_below: 0,
+        source: '',
+        copied_through,
+        attempt: undefined,
+        durable_source: undefined,
+      };
       await proposeSend(this.#context, partition, command);
     }
   }

@@ -15,6 +15,8 @@ import { QueueConnection, type Topology } from './connection.js';
 import { type ReceivedMessage, type ReceiveOptions, Receiver } from './receiver.js';
 import { type OutgoingMessage, PartitionSender, type SendOptions, type SendResult } from './sender.js';
 import { Settler } from './settler.js';
+import { SourceClient } from './source_client.js';
+import { WaitingSendClient } from './waiting_send_client.js';
 
 /** Without a link, each watch occupies a connection, so watches get their own, larger pool. */
 const WATCH_CONNECTIONS_MAX = 16_384;
@@ -52,6 +54,10 @@ export class QueueClient {
   readonly leases: Settler;
   /** Counts, lists, replays and removes messages and dead letters. */
   readonly admin: AdminClient;
+  /** Sends for durable sources, and shows and deletes them. */
+  readonly sources: SourceClient;
+  /** Lists and drops the messages that wait in one queue for another. */
+  readonly waiting_sends: WaitingSendClient;
   readonly #connection: QueueConnection;
   readonly #sender: PartitionSender;
   readonly #receiver: Receiver;
@@ -74,6 +80,8 @@ export class QueueClient {
     this.catalog = new CatalogClient(connection);
     this.leases = new Settler(connection, this.catalog);
     this.admin = new AdminClient(connection, this.catalog);
+    this.sources = new SourceClient(connection, this.catalog);
+    this.waiting_sends = new WaitingSendClient(connection, this.catalog);
     this.#sender = new PartitionSender(connection, this.catalog);
     this.#receiver = new Receiver(connection, this.catalog, connect(WATCH_CONNECTIONS_MAX));
   }

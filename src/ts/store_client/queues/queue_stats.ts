@@ -38,7 +38,16 @@ export async function readStats(
   const of_leases = queue.queue_uid === 0 ? [] : await read(queue);
   const groups = queue.groups.map((group) => groupCounts(group, group.uses_cursors ? of_cursors : of_leases));
   const sent = sum(queue.pub_id === 0 ? of_leases : of_cursors, 'sent');
-  return { queue, groups, sent, bytes: sum(of_leases, 'bytes'), expired: sum(of_leases, 'expired') };
+  const oldest_waiting_send_age_ms = Math.max(0, ...of_leases.map((part) => part.oldest_waiting_send_age_ms));
+  return {
+    queue,
+    groups,
+    sent,
+    bytes: sum(of_leases, 'bytes'),
+    expired: sum(of_leases, 'expired'),
+    waiting_sends: sum(of_leases, 'waiting_sends'),
+    oldest_waiting_send_age_ms,
+  };
 }
 
 function sum<Field extends string>(parts: readonly Record<Field, number>[], field: Field): number {

@@ -41,7 +41,7 @@ export type SendResult =
   | { readonly error: QueueError };
 
 /** The messages of a send that go to one partition, and their positions in the send. */
-interface Part {
+export interface Part {
   readonly positions: number[];
   readonly messages: OutgoingMessage[];
 }
@@ -90,7 +90,7 @@ export class PartitionSender {
     const first_number = producer?.first_sequence ?? this.#count + 1;
     this.#count += messages.length;
     const results = new Array<SendResult>(messages.length);
-    const parts = split(queue, messages, producer?.id ?? this.#producer_id, first_number);
+    const parts = splitByPartition(queue, messages, producer?.id ?? this.#producer_id, first_number);
     const calls = Array.from(parts, async ([index, part]) => {
       try {
         const { ids, duplicates } = await this.#sendPart(queue, index, part, options);
@@ -145,7 +145,7 @@ export class PartitionSender {
 }
 
 /** Groups the messages by the index of their partition. The messages are numbered from `first_number` on. */
-function split(
+export function splitByPartition(
   queue: QueueEntry,
   messages: readonly OutgoingMessage[],
   producer_id: bigint,

@@ -1,9 +1,10 @@
 import { DELAY_MS_MAX } from '../../protocol/limits.js';
-import type { Init, QueueEntry, Settlement, SettleResponse } from '../../protocol/messages.js';
+import type { ForwardedMessage, Init, QueueEntry, Settlement, SettleResponse } from '../../protocol/messages.js';
 import { checkInteger, QueueError } from '../../protocol/queues/errors.js';
 import { parseReceipt, type Receipt } from '../../protocol/queues/ids.js';
 import { checkBatch, LEASE_MS_MAX, REASON_BYTES_MAX } from '../../protocol/queues/limits.js';
 import { SettleAction } from '../../protocol/queues/methods.js';
+import { type AckSend, bindSends, noRoomError } from './ack_sends.js';
 import type { CatalogClient } from './catalog_client.js';
 import type { CallOptions, QueueConnection } from './connection.js';
 
@@ -14,6 +15,15 @@ export interface SettleOptions extends CallOptions {
    * @default false
    */
   readonly any_lease?: boolean;
+}
+
+/** Options of an ack. */
+export interface AckOptions extends SettleOptions {
+  /**
+   * For each receipt, the messages that are sent if its ack applies.
+   * @default none
+   */
+  readonly sends?: readonly (readonly AckSend[])[] | undefined;
 }
 
 /** Options of a nack. */
@@ -60,6 +70,8 @@ type Action = Init<Omit<Settlement, 'ids' | 'leases' | 'deadlines'>>;
 export class Settler {
   readonly #connection: QueueConnection;
   readonly #catalog: CatalogClient;
+  /** The number of messages that acks have sent, which spreads those without a key over the partitions. */
+  #sent_count = 0;
 
   constructor(connection: QueueConnection, catalog: CatalogClient) {
     this.#connection = connection;
@@ -67,7 +79,7 @@ export class Settler {
   }
 
   /** Removes messages from their group. It succeeds after the deadline too, until the message is leased again. */
-  ack(queue: string, receipts: readonly string[], options?: SettleOptions): Promise<SettleResults> {
+  ack(queue: string, receipts: readonly string[], options?: AckOptions): Promise<SettleResults> {
     return this.#settle(queue, receipts, { action: SettleAction.ACK, any_lease: options?.any_lease }, options);
   }
 
@@ -105,7 +117,7 @@ export class Settler {
     return this.#settle(queue, receipts, action, options);
   }
 
-  async #settle(name: string, texts: readonly string[], action: Action, options?: CallOptions): Promise<SettleResults> {
+  async #settle(name: string, texts: readonly string[], action: Action, options?: AckOptions): Promise<SettleResults> {
     checkBatch(texts.length);
     let queue = await this.#catalog.withQueue(name, options, async (entry) => entry);
     let receipts = parseReceipts(queue, texts);
@@ -114,11 +126,19 @@ export class Settler {
       queue = await this.#catalog.getQueue(name, options);
       receipts = parseReceipts(queue, texts);
     }
+    const sends = options?.sends?.some(({ length }) => length > 0)
+      ? await this.#bind(options.sends, options)
+      : undefined;
     const results: SettleResults = texts.map(() => null);
     const parts = new Map<number, [position: number, receipt: Receipt][]>();
     for (const [position, receipt] of receipts.entries()) {
       if (receipt === null) {
         results[position] = new QueueError('invalid_receipt', `this is not a receipt of queue "${name}"`);
+        continue;
+      }
+      const bound = sends?.[position];
+      if (bound instanceof QueueError) {
+        results[position] = bound;
         continue;
       }
       const key = receipt.group_id * queue.partitions.length + receipt.index;
@@ -128,11 +148,19 @@ export class Settler {
     }
     const calls = Array.from(parts.values(), async (part) => {
       const own = part.map(([, receipt]) => receipt);
-      const outcomes = await this.#call(queue, own, action, options);
+      const own_sends =
+        sends && part.map(([position]) => sends[position]).map((each) => (Array.isArray(each) ? each : []));
+      const outcomes = await this.#call(queue, own, action, options, own_sends);
       for (const [at, [position]] of part.entries()) results[position] = outcomes[at] ?? null;
     });
     await Promise.all(calls);
     return results;
+  }
+
+  #bind(sends: readonly (readonly AckSend[])[], options: CallOptions): ReturnType<typeof bindSends> {
+    const first_number = this.#sent_count;
+    for (const { length } of sends) this.#sent_count += length;
+    return bindSends(this.#catalog, sends, first_number, options);
   }
 
   /** Settles receipts of one partition and group. */
@@ -141,18 +169,27 @@ export class Settler {
     receipts: readonly Receipt[],
     action: Action,
     options?: CallOptions,
+    sends?: readonly ForwardedMessage[][],
   ): Promise<SettleResults> {
     const { index = 0, group_id = 0 } = receipts[0] ?? {};
     const settlement = { ids: receipts.map(({ id }) => id), leases: receipts.map(({ lease }) => lease), ...action };
     const call = (deadlines: number[]): Promise<SettleResponse> => {
-      const fields = { settlement: { deadlines, ...settlement } };
+      const fields = {
+        settlement: { deadlines, ...settlement },
+        send_counts: sends?.map(({ length }) => length),
+        sends: sends?.flat(),
+      };
       return this.#connection.callPartition('Settle', { queue, index, group_id }, fields, options);
     };
     try {
+      const store = sends && queue.partitions.slice(index, index + 1);
+      if (store !== undefined) await this.#connection.checkJobsLevel('an ack that sends messages', options, store);
       const first = await call([]);
       // The store shortens a lease only if the request names the lease's current deadline.
-      const { applied } = first.deadlines.length === 0 ? first : await call(first.deadlines);
-      return receipts.map((_, at) => (applied[at] === true ? null : leaseLost()));
+      const { applied, refused, is_store_full } = first.deadlines.length === 0 ? first : await call(first.deadlines);
+      const failureOf = (at: number): QueueError =>
+        refused.includes(at) ? noRoomError(queue, is_store_full) : leaseLost();
+      return receipts.map((_, at) => (applied[at] === true ? null : failureOf(at)));
     } catch (error) {
       if (!(error instanceof QueueError)) throw error;
       return receipts.map(() => error);

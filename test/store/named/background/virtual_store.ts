@@ -24,7 +24,18 @@ export const MIB = 1024 * KIB;
 /** The option `garbage_bytes_min` of these stores. */
 export const GARBAGE_BYTES_MIN = 2 * MIB;
 
-const OPERATIONS = ['install', 'close', 'send', 'lease', 'settle', 'tick', 'carry', 'dead_letters'] as const;
+const OPERATIONS = [
+  'install',
+  'close',
+  'send',
+  'lease',
+  'settle',
+  'tick',
+  'carry',
+  'dead_letters',
+  'ack_with_sends',
+  'forwarded',
+] as const;
 
 /** A log on which a proposal takes a virtual millisecond. */
 class TimedLog extends MemoryLog {

@@ -1,61 +1,146 @@
-import { decode, type Init, type QueueEntry, type QueueMessage } from '../../../protocol/messages.js';
+import { sleep } from '../../../common/environment.js';
+import { FairBudget } from '../../../common/fair_budget.js';
+import type { QueueEntry } from '../../../protocol/messages.js';
 import { hasReason, QueueError } from '../../../protocol/queues/errors.js';
-import { formatMessageId } from '../../../protocol/queues/ids.js';
 import { BATCH_MESSAGES_MAX, BODY_BYTES_MAX } from '../../../protocol/queues/limits.js';
 import type { QueueConnection } from '../../../store_client/queues/connection.js';
-import { partitionOfKey } from '../../../store_client/queues/partitioning.js';
 import { type CommandTarget, type QueueContext, targetOf } from '../context.js';
-import type { LeaseGroup } from '../leases/lease_group.js';
+import type { Backlog } from '../forwarding/backlog.js';
+import { deadLetterBacklog, deadLetterSource } from '../forwarding/dead_letter_backlog.js';
+import { waitingSendBacklog } from '../forwarding/waiting_send_backlog.js';
+import type { TargetSends } from '../forwarding/waiting_sends.js';
+import type { MessageRef } from '../leases/message_ref.js';
+import type { MessageTable } from '../leases/message_table.js';
 import type { Partition } from '../leases/partition.js';
-import { describe, type Found } from '../methods/browse.js';
 import type { RecordReader } from '../record_reader.js';
 import { BackgroundTasks } from './background.js';
 
 /** Keeps a failed call short, because the work starts again anyway, possibly on another master. */
 const CALL_OPTIONS = { timeout_ms: 3_000 };
+/** The waiting sends that a replica has in memory while it forwards them, in all and for one target queue. */
+const READ_LIMITS = { bytes_max: 64 * BODY_BYTES_MAX, owner_bytes_max: 16 * BODY_BYTES_MAX };
+/** The first and the longest pause before another attempt to reach a target that has no room. */
+const [FULL_PAUSE_MS_MIN, FULL_PAUSE_MS_MAX] = [10, 1_000];
+const CACHED_TARGETS_MAX = 10_000;
 
 /**
- * Moves dead letters to their queue's `dead_letter_queue`. It appends them there first, and drops them here afterwards.
- * Each one travels with its position as a sequence number, and the target remembers the highest number of each source
- * for good, so a repetition after a failure stores nothing twice.
+ * Moves dead letters to their queue's `dead_letter_queue`, and waiting sends to their targets. It appends them there
+ * first, and removes them here afterwards. Each one travels with a sequence number, and a target partition remembers
+ * the highest number of each sender for good, so a repetition after a failure stores nothing twice.
  */
 export class Forwarder {
   readonly #context: QueueContext;
   readonly #connection: QueueConnection;
   readonly #reader: RecordReader;
-  readonly #tasks: BackgroundTasks;
+  readonly #dead_letter_tasks: BackgroundTasks;
+  readonly #send_tasks: BackgroundTasks;
+  readonly #reads = new FairBudget<string>(READ_LIMITS);
+  /** The targets of waiting sends, by queue id. The partitions of a queue never move. */
+  readonly #targets = new Map<number, QueueEntry>();
+  /** Why the last attempt to forward the waiting sends of a table failed. */
+  readonly #failures = new WeakMap<MessageTable, string>();
 
   constructor(context: QueueContext, connection: QueueConnection, reader: RecordReader) {
     this.#context = context;
     this.#connection = connection;
     this.#reader = reader;
-    this.#tasks = new BackgroundTasks(context, 'cannot move dead letters to the dead_letter_queue; will retry');
+    this.#dead_letter_tasks = new BackgroundTasks(
+      context,
+      'cannot move dead letters to the dead_letter_queue; will retry',
+    );
+    this.#send_tasks = new BackgroundTasks(context, 'cannot move waiting sends to their queue; will retry');
   }
 
-  /** Starts moving the dead letters of a partition that this replica leads, if it has any to move. */
+  /** Starts moving the dead letters and waiting sends of a partition that this replica leads, if it has any. */
   check(partition: Partition): void {
+    if (partition.waiting_sends.count > 0) {
+      const from = targetOf(partition);
+      for (const to of partition.waiting_sends.targets()) {
+        const task = `${from.queue_uid}/${partition.index} to ${to.queue_uid}/${to.partition}`;
+        this.#send_tasks.start(task, () => this.#forwardSends(from, to));
+      }
+    }
     if (partition.settings.dead_letter_queue === '') return;
     for (const [group_id, { dead }] of partition.groups) {
       if (dead.count === 0) continue;
-      const target = targetOf(partition, group_id);
-      this.#tasks.start(sourceName(partition, group_id), () => this.#forwardAll(target));
+      const from = targetOf(partition, group_id);
+      this.#dead_letter_tasks.start(deadLetterSource(partition, group_id), () => this.#forwardDeadLetters(from));
     }
   }
 
-  async #forwardAll(target: Required<CommandTarget>): Promise<void> {
-    let destination: QueueEntry | undefined;
+  /** Why some waiting sends have not been forwarded, or '' if no attempt has failed on this replica. */
+  failureOf({ refs }: TargetSends): string {
+    return this.#failures.get(refs) ?? '';
+  }
+
+  /** Dead letters go to whichever queue has the name of the `dead_letter_queue`. */
+  async #forwardDeadLetters(from: Required<CommandTarget>): Promise<void> {
+    let target: QueueEntry | undefined;
     // The target stores a batch whole or not at all. Batches start small, so that they fit in whatever space it has.
     let batch_size = 1;
-    while (this.#context.leads(this.#context.paxosGroupOf(target))) {
-      const partition = this.#context.find(target);
-      const group = partition?.groups.get(target.group_id);
-      const name = partition?.settings.dead_letter_queue ?? '';
-      if (partition === undefined || group === undefined || name === '' || group.dead.count === 0) return;
-      if (destination?.name === name) {
-        await this.#forward(partition, group, destination, batch_size);
+    for (;;) {
+      const partition = this.#ledPartition(from);
+      const backlog = partition && deadLetterBacklog(this.#context, this.#reader, partition, from.group_id);
+      if (backlog === undefined) return;
+      if (target?.name === backlog.queue) {
+        await this.#forward(backlog, oldestOf(backlog.refs, batch_size), target);
         batch_size = Math.min(2 * batch_size, BATCH_MESSAGES_MAX);
-      } else destination = await this.#resolve(name);
+      } else target = await this.#resolve(backlog.queue);
     }
+  }
+
+  /** Waiting sends go only to the queue with their id. An application waits for them, so batches start large. */
+  async #forwardSends(from: CommandTarget, to: TargetSends): Promise<void> {
+    let batch_size = this.#failures.has(to.refs) ? 1 : BATCH_MESSAGES_MAX;
+    let pause_ms = 0;
+    for (;;) {
+      const partition = this.#ledPartition(from);
+      const backlog = partition && waitingSendBacklog(this.#context, this.#reader, partition, to);
+      if (backlog === undefined) return;
+      try {
+        await this.#forwardWithinBudget(backlog, batch_size, to.queue_uid);
+        this.#failures.delete(backlog.refs);
+        [batch_size, pause_ms] = [Math.min(2 * batch_size, BATCH_MESSAGES_MAX), 0];
+      } catch (error) {
+        if (!(error instanceof QueueError)) throw error;
+        const { message } = error;
+        this.#failures.set(backlog.refs, message);
+        // A task that ends with `queue_not_found` would not be logged.
+        if (!hasReason(error, 'queue_full', 'overloaded')) throw new QueueError('unavailable', message);
+        [batch_size, pause_ms] = [1, Math.min(Math.max(2 * pause_ms, FULL_PAUSE_MS_MIN), FULL_PAUSE_MS_MAX)];
+        await sleep(this.#context.options.environment, pause_ms);
+      }
+    }
+  }
+
+  /** Forwards one batch of waiting sends, or only looks up their target if that is not known yet. */
+  async #forwardWithinBudget(backlog: Backlog, batch_size: number, queue_uid: number): Promise<void> {
+    const { queue } = backlog;
+    const target = this.#targets.get(queue_uid);
+    if (target === undefined) {
+      const found = await this.#resolve(queue);
+      if (found.queue_uid !== queue_uid) throw new QueueError('unavailable', `queue "${queue}" has been deleted`);
+      if (this.#targets.size === CACHED_TARGETS_MAX) this.#targets.clear();
+      this.#targets.set(queue_uid, found);
+      return;
+    }
+    if (!this.#reads.hasRoom(queue)) throw new QueueError('overloaded', 'the node is busy with other waiting sends');
+    const batch = oldestOf(backlog.refs, batch_size);
+    const bytes = batch.reduce((sum, { length }) => sum + length, 0);
+    this.#reads.hold(queue, bytes);
+    await this.#forward(backlog, batch, target).finally(() => this.#reads.release(queue, bytes));
+  }
+
+  /** Stores the oldest messages of a backlog in their target, and then removes them from the backlog. */
+  async #forward(backlog: Backlog, batch: readonly MessageRef[], queue: QueueEntry): Promise<void> {
+    for (const [index, request] of await backlog.read(batch, queue)) {
+      await this.#connection.callPartition('Send', { queue, index }, request, CALL_OPTIONS);
+    }
+    await backlog.removeThrough(batch.at(-1)?.position ?? 0);
+  }
+
+  #ledPartition(from: CommandTarget): Partition | undefined {
+    return this.#context.leads(this.#context.paxosGroupOf(from)) ? this.#context.find(from) : undefined;
   }
 
   /** Looks up the target. A missing one gives `unavailable`, because `queue_not_found` would not be logged. */
@@ -67,53 +152,15 @@ export class Forwarder {
     if (queue?.name !== name) throw new QueueError('unavailable', `there is no queue "${name}"`);
     return queue;
   }
-
-  /** Moves up to `count` of the oldest dead letters of a group to `queue`. */
-  async #forward(partition: Partition, group: LeaseGroup, queue: QueueEntry, count: number): Promise<void> {
-    const { group_id } = group.entry;
-    const batch = oldestDeadLetters(group, count);
-    const sends = new Map<number, { messages: Init<QueueMessage>[]; sequences: number[] }>();
-    for (const [at, stored] of (await describe(this.#reader, partition, batch, batch.length)).entries()) {
-      const { id = 0, reason, attempts, message = new Uint8Array(0) } = stored;
-      const { body, key, headers, buffer_type, sent_at_ms, priority, tenant } = decode('QueueMessage', message);
-      const origin = {
-        queue: partition.queue.name,
-        group: group.entry.name,
-        id: formatMessageId(partition.queue, { index: partition.index, id }),
-        reason,
-        attempts,
-        sent_at_ms,
-      };
-      // A repetition must reach the same partition, which is the one that can recognize it.
-      const index = (tenant || key) === '' ? id % queue.partitions.length : partitionOfKey(queue, tenant || key);
-      const send = sends.get(index) ?? { messages: [], sequences: [] };
-      sends.set(index, send);
-      send.messages.push({ body, key, headers, buffer_type, origin, priority, tenant });
-      send.sequences.push(batch[at]?.ref.position ?? 0);
-    }
-    const source = sourceName(partition, group_id);
-    for (const [index, send] of sends) {
-      await this.#connection.callPartition('Send', { queue, index }, { source, ...send }, CALL_OPTIONS);
-    }
-    const before = (batch.at(-1)?.ref.position ?? 0) + 1;
-    const target = targetOf(partition, group_id);
-    // One command may run out of steps before it has removed them all.
-    do await this.#context.apply(target, 'dead_letters', { before });
-    while ((this.#context.find(target)?.groups.get(group_id)?.dead.first?.position ?? before) < before);
-  }
 }
 
-function sourceName({ queue, index }: Partition, group_id: number): string {
-  return `${queue.queue_uid}/${index}/${group_id}`;
-}
-
-function oldestDeadLetters(group: LeaseGroup, count: number): Found[] {
-  const batch: Found[] = [];
+function oldestOf(refs: MessageTable, count: number): MessageRef[] {
+  const batch: MessageRef[] = [];
   let bytes = 0;
-  for (const ref of group.dead.from(0)) {
+  for (const ref of refs.from(0)) {
     bytes += ref.length;
     if (batch.length === count || (batch.length > 0 && bytes > BODY_BYTES_MAX)) break;
-    batch.push({ ref, state: 'dead', group });
+    batch.push(ref);
   }
   return batch;
 }

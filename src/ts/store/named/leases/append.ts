@@ -17,10 +17,10 @@ export interface SendState {
   readonly state_bytes: number;
 }
 
-/** The kind of a send: an application's messages, forwarded dead letters, or copies of a pub's items. */
-function kindOf({ source, copied_through }: SendCommand): 'client' | 'dead_letter' | 'pub_copy' {
+/** The kind of a send: an application's messages, forwarded dead letters or waiting sends, or copies of a pub's items. */
+function kindOf({ source, copied_through }: SendCommand): 'client' | 'forwarded' | 'pub_copy' {
   if (copied_through !== 0) return 'pub_copy';
-  return source === '' ? 'client' : 'dead_letter';
+  return source === '' ? 'client' : 'forwarded';
 }
 
 /** Applies a send. Throws QueueError if it stores nothing. */
@@ -83,9 +83,10 @@ function recordSequences(
       send.attempt && partition.queue.queue_uid,
     );
   }
-  if (kindOf(send) === 'dead_letter') {
+  if (kindOf(send) === 'forwarded') {
     partition.sources.set(source, Math.max(partition.sources.get(source) ?? 0, messages.at(-1)?.sequence ?? 0));
   }
+  if (send.durable_source !== undefined) partition.durable_sources.advance(send.durable_source);
   partition.copied_through = Math.max(partition.copied_through, copied_through);
 }
 
@@ -119,8 +120,10 @@ export function checkSend(
   const kind = kindOf(send);
   const producer = send.producer_id === 0n ? null : producerOf(send);
   const cursorOf = producer === null ? null : state.sequences.lookup(partition.queue_id, producer);
-  // Copied items and forwarded dead letters arrive in ascending order, so one number identifies all duplicates.
-  const stored_through = kind === 'pub_copy' ? partition.copied_through : partition.sources.get(send.source);
+  // Copied items and the messages of a source arrive in ascending order, so one number identifies all duplicates.
+  const source_through = send.durable_source && partition.durable_sources.admit(send.durable_source, queue.name);
+  const stored_through =
+    kind === 'pub_copy' ? partition.copied_through : (source_through ?? partition.sources.get(send.source));
   const new_digests = new Map<string, Original>();
   let new_bytes = 0;
   const originals = send.messages.map(({ record, sequence, dedup_digest }, index) => {
@@ -143,9 +146,9 @@ export function checkSend(
   if (new_bytes === 0) return originals;
   if (producer !== null) checkRemembered(state.sequences, partition, producer, send, wall_ms);
   const share = settings.max_bytes / settings.partitions;
-  // A dead letter that could never fit would block all later ones, so it needs only a partition that is not full.
-  const is_oversized_dead_letter = kind === 'dead_letter' && send.messages.length === 1 && new_bytes > share;
-  if (settings.max_bytes > 0 && partition.unconsumed_bytes + (is_oversized_dead_letter ? 1 : new_bytes) > share) {
+  // A forwarded message that could never fit would block all later ones, so it needs only a partition that is not full.
+  const is_oversized = kind === 'forwarded' && send.messages.length === 1 && new_bytes > share;
+  if (settings.max_bytes > 0 && partition.unconsumed_bytes + (is_oversized ? 1 : new_bytes) > share) {
     const remedy = 'consume or purge messages, or raise max_bytes';
     throw new QueueError(
       'queue_full',
@@ -156,8 +159,8 @@ export function checkSend(
     const problem = `a partition of queue "${queue.name}" already remembers ${DEDUP_IDS_MAX} dedup ids`;
     throw new QueueError('dedup_table_full', `${problem}: wait, or shorten dedup_window_ms`);
   }
-  // Forwarding a dead letter frees at least as much state as it adds, so it may continue when sends are refused.
-  if (state.state_bytes >= (kind === 'dead_letter' ? STATE_BYTES_MAX : SEND_STATE_BYTES_MAX)) {
+  // Forwarding a message frees at least as much state as it adds, so it may continue when sends are refused.
+  if (state.state_bytes >= (kind === 'forwarded' ? STATE_BYTES_MAX : SEND_STATE_BYTES_MAX)) {
     const problem = `the Paxos group of queue "${queue.name}" holds the maximum number of messages`;
     throw new QueueError('store_full', `${problem}: consume messages, or drop dead letters`);
   }

@@ -17,6 +17,7 @@ import type { Feature } from '../../state/feature.js';
 import type { GroupState } from '../../state/group_state.js';
 import type { StoreStateMachine } from '../../state/state_machine.js';
 import { startAtFloor } from '../counter_floor.js';
+import { type AckOutcomes, ackWithSends } from '../forwarding/ack_with_sends.js';
 import { appendMessages } from './append.js';
 import { type CommandContext, NAMED_QUEUES_LEVEL, PARTITION_FORMAT, type StampedCommand } from './command.js';
 import { grantLeases, type LeaseGrant } from './grant.js';
@@ -37,6 +38,7 @@ export interface PartitionResults {
   readonly send: SendResponse;
   readonly lease: readonly LeaseGrant[];
   readonly settle: boolean[];
+  readonly ack_with_sends: AckOutcomes;
   readonly tick: Expired;
   readonly purge_matching: Purged;
   /** The others give the number of affected messages. */
@@ -45,6 +47,9 @@ export interface PartitionResults {
   readonly replay: number;
   readonly purge: number;
   readonly cancel: number;
+  readonly forwarded: number;
+  readonly drop_sends: number;
+  readonly delete_source: number;
 }
 
 /** Is told about changes of the partitions, on every replica. Its methods must not throw or propose. */
@@ -124,7 +129,7 @@ function applyStamped(
       const partition = state.get(queue_uid, queue_id);
       now.budget?.serve(partition);
       const run = (): Result => state.change(partition, () => applyToPartition(state, partition, command, now));
-      const change = (command.replay ?? command.purge ?? command.dead_letters)?.change;
+      const change = (command.replay ?? command.purge ?? command.dead_letters ?? command.drop_sends)?.change;
       return change === undefined ? run() : paxos_group.features.changes.applyOnce(change, () => Number(run()));
     }
     startAtFloor(state.find(queue_uid, queue_id), paxos_group.features.counter_floor);
@@ -148,6 +153,11 @@ function applyToPartition(
   if (command.tick !== undefined) return tick(partition, command.tick.history_bytes_max, now);
   if (carry !== undefined) return relocate(partition, carry, now);
   if (command.cancel !== 0) return partition.cancel(command.cancel) ? 1 : 0;
+  const { forwarded, drop_sends, ack_with_sends, delete_source } = command;
+  if (forwarded?.target !== undefined)
+    return partition.waiting_sends.removeThrough(forwarded.target, forwarded.through);
+  if (drop_sends !== undefined) return partition.waiting_sends.drop(drop_sends);
+  if (delete_source !== '') return Number(partition.durable_sources.sequences.delete(delete_source));
   if (reschedule !== undefined) {
     const groups = command.group_id === 0 ? partition.groups.values() : [partition.group(command.group_id)];
     return partition.reschedule(reschedule.id, reschedule.due_ms, groups, now);
@@ -161,6 +171,8 @@ function applyToPartition(
     return grantLeases(group, lease, now, state.has_space);
   }
   if (settle?.settlement !== undefined) return settleLeases(group, settle.settlement, settle.jitter_seed, now);
+  if (ack_with_sends !== undefined)
+    return ackWithSends(partition.waiting_sends, group, ack_with_sends, now, state.has_space);
   if (replay !== undefined) {
     const count = group.rewind(partition.messages.firstSince(replay.since_ms)?.position ?? Number.POSITIVE_INFINITY);
     partition.shared?.catchUp(now.steps());

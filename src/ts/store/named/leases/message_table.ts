@@ -5,8 +5,8 @@ import { type MessageRef, MessageSum, REF_BYTES, RefField } from './message_ref.
 import { CHUNK_REFS_MAX, LANE_BYTES, RefChunk } from './ref_chunk.js';
 
 /**
- * Identifies a collection of references within a partition, in CARRY commands. All but the first two belong to a group.
- * The tables of errors have the numbers from `ERRORS` on.
+ * Identifies a collection of references within a partition, in CARRY commands. All but the first two and the last
+ * belong to a group. The tables of errors have the numbers from `ERRORS` on.
  */
 export const TableId = {
   MESSAGES: 1,
@@ -17,6 +17,7 @@ export const TableId = {
   REASONS: 6,
   SUMMARIES: 7,
   ERRORS: 8,
+  WAITING_SENDS: 70,
 } as const;
 
 /** The bit of the encoded count that announces the lanes. */

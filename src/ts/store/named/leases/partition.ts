@@ -10,6 +10,8 @@ import {
 import { QueueError } from '../../../protocol/queues/errors.js';
 import { settingsOf } from '../../../protocol/queues/settings.js';
 import type { SectionReader, SectionWriter } from '../../shared/sections.js';
+import { WaitingSends } from '../forwarding/waiting_sends.js';
+import { DurableSources } from '../sources/durable_sources.js';
 import type { CommandContext } from './command.js';
 import { DedupWindow } from './dedup_window.js';
 import { DelayedMessages } from './delayed_messages.js';
@@ -50,8 +52,10 @@ export class Partition implements MessageSource {
   readonly dedup = new DedupWindow();
   /** By id, in the order of the catalog. */
   readonly groups = new Map<number, LeaseGroup>();
-  /** For each group that forwards its dead letters to this partition, the highest sequence number that it has sent. */
+  /** For each group or partition that forwards messages to this one, the highest sequence number that it has sent. */
   readonly sources = new Map<string, number>();
+  readonly durable_sources = new DurableSources();
+  readonly waiting_sends = new WaitingSends(this);
   /** For a pub: the items up to this cursor were there before a first group that started at the latest. */
   copied_after = 0;
   /** For a pub: all items up to this cursor have been copied into the partition or skipped. */
@@ -80,6 +84,7 @@ export class Partition implements MessageSource {
     let bytes =
       partition + this.messages.state_bytes + this.delayed.table.state_bytes + (this.shared?.state_bytes ?? 0);
     for (const group of this.groups.values()) bytes += group.state_bytes;
+    bytes += this.durable_sources.state_bytes + this.waiting_sends.state_bytes;
     return bytes + (this.dedup.count + this.sources.size) * dedup_id;
   }
 
@@ -254,6 +259,7 @@ export class Partition implements MessageSource {
   *tables(): Generator<NamedTable> {
     yield { table: TableId.MESSAGES, group_id: 0, refs: this.messages };
     yield { table: TableId.DELAYED, group_id: 0, refs: this.delayed.table };
+    if (this.waiting_sends.count > 0) yield { table: TableId.WAITING_SENDS, group_id: 0, refs: this.waiting_sends };
     for (const [group_id, group] of this.groups)
       for (const [table, refs] of group.tables()) yield { table, group_id, refs };
   }
@@ -261,7 +267,8 @@ export class Partition implements MessageSource {
   /**
    * Writes `queue_id i32 | PartitionConfig | last position, copied_through, sent, expired, end of the history without
    * groups, copied_after: 6 x u64 | sources u32 | sources x (name, sequence u64)`, and then the messages, the delayed
-   * messages, the `dedup_id`s, from level 3 on the shared backlog, and each group.
+   * messages, the `dedup_id`s, from level 3 on the shared backlog, and each group. From level 3 on, the durable sources
+   * and the waiting sends follow.
    */
   encode(writer: SectionWriter): void {
     writer.reserve(4);
@@ -275,6 +282,7 @@ export class Partition implements MessageSource {
     }
     for (const part of [this.messages, this.delayed.table, this.dedup, this.shared, ...this.groups.values()])
       part?.encode(writer);
+    if (this.shared !== null) for (const part of [this.durable_sources, this.waiting_sends]) part.encode(writer);
   }
 
   /** Throws LOG_CORRUPT. */
@@ -291,6 +299,7 @@ export class Partition implements MessageSource {
     }
     const { messages, delayed, dedup, shared, groups } = partition;
     for (const part of [messages, delayed, dedup, shared, ...groups.values()]) part?.decode(reader);
+    if (has_lanes) for (const part of [partition.durable_sources, partition.waiting_sends]) part.decode(reader);
     return partition;
   }
 

@@ -14,15 +14,28 @@ import { type Details, NO_DETAILS } from './outcomes.js';
 /** The longest wait before a retry is this multiple of the shortest. */
 const JITTER_FACTOR = 1.5;
 
-/** Applies an action to some leases. Returns for each whether the action took effect, now or in an earlier command. */
-export function settleLeases(group: LeaseGroup, settlement: Settlement, seed: number, now: CommandContext): boolean[] {
+/**
+ * Applies an action to some leases. Returns for each whether the action took effect, now or in an earlier command.
+ * `admitAck` is called just before an ack takes effect, and can refuse it.
+ */
+export function settleLeases(
+  group: LeaseGroup,
+  settlement: Settlement,
+  seed: number,
+  now: CommandContext,
+  admitAck?: (index: number, delivery: Delivery) => boolean,
+): boolean[] {
   const { action, ids, leases, duration_ms, dead, deadlines, unless_repeated } = settlement;
   const reason = settlement.reason.length === 0 ? null : now.locate(settlement.reason);
   return ids.map((id, index) => {
     const lease = leases[index] ?? 0;
     const delivery = group.unsettled.get(id);
     if (delivery?.lease !== lease || lease === 0) return group.leases.endingOf(lease) === action;
-    if (action === SettleAction.ACK) return acknowledge(group, delivery, resultOf(settlement, index, now));
+    if (action === SettleAction.ACK) {
+      if (!isAcknowledgeable(delivery) || admitAck?.(index, delivery) === false) return false;
+      group.settle(delivery, 'acknowledged', resultOf(settlement, index, now));
+      return true;
+    }
     if (action === SettleAction.EXTEND && settlement.revives) group.revive(delivery, now);
     if (delivery.state !== DeliveryState.IN_FLIGHT) return false;
     if (action === SettleAction.EXTEND) {
@@ -100,12 +113,9 @@ function resultOf({ notes, results }: Settlement, index: number, now: CommandCon
   return { note, location: note === ResultNote.STORED && result !== undefined ? now.locate(result) : null };
 }
 
-function acknowledge(group: LeaseGroup, delivery: Delivery, result: Details): boolean {
-  // After its lease has expired, a message must not overtake an earlier one of its key that waits for a retry.
-  const { previous } = delivery;
-  if (previous !== null && previous.state !== DeliveryState.IN_FLIGHT) return false;
-  group.settle(delivery, 'acknowledged', result);
-  return true;
+/** After its lease has expired, a message must not overtake an earlier one of its key that waits for a retry. */
+function isAcknowledgeable({ previous }: Delivery): boolean {
+  return previous === null || previous.state === DeliveryState.IN_FLIGHT;
 }
 
 function isExhausted({ settings }: LeaseGroup, { attempts }: Delivery): boolean {

@@ -19,9 +19,11 @@ import type { KeyMethod } from '../../keys/key_methods.js';
 import { admitForGroup, refused } from '../changes/admission.js';
 import { countOf } from '../changes/records.js';
 import type { QueueContext } from '../context.js';
+import type { WaitingSendMethod } from '../forwarding/waiting_send_methods.js';
 import { checkJobsLevel } from '../jobs_level.js';
 import type { RecordReader } from '../record_reader.js';
 import type { Handlers } from '../service.js';
+import type { SourceMethod } from '../sources/source_methods.js';
 import { findMessage, listMessages, messageNotFound } from './browse.js';
 import type { CatalogMethod } from './catalog_methods.js';
 import { cursorStats, partitionStats } from './stats.js';
@@ -29,7 +31,16 @@ import { listTenants, purgeMatching } from './tenants.js';
 
 type AdminMethod = Exclude<
   keyof Handlers,
-  CatalogMethod | KeyMethod | 'Send' | 'Lease' | 'Watch' | 'Settle' | 'TakeRate' | 'GetTotals'
+  | CatalogMethod
+  | KeyMethod
+  | SourceMethod
+  | WaitingSendMethod
+  | 'Send'
+  | 'Lease'
+  | 'Watch'
+  | 'Settle'
+  | 'TakeRate'
+  | 'GetTotals'
 >;
 
 /** Builds the handlers of these methods. */

@@ -5,6 +5,7 @@ import type {
   LeaseResponse,
   QueueTarget,
   Settlement,
+  SettleRequest,
   SettleResponse,
 } from '../../../protocol/messages.js';
 import { checkArgument, checkInteger, QueueError } from '../../../protocol/queues/errors.js';
@@ -19,6 +20,7 @@ import {
 import { SettleAction } from '../../../protocol/queues/methods.js';
 import type { RpcCaller } from '../../../rpc/server/connection.js';
 import type { QueueContext } from '../context.js';
+import { proposeAckWithSends } from '../forwarding/waiting_send_methods.js';
 import { digestOf, digestText } from '../leases/digests.js';
 import type { LeaseGrant } from '../leases/grant.js';
 import type { RecordReader } from '../record_reader.js';
@@ -71,7 +73,8 @@ export class Leasing {
     return { messages, available: this.#watches.available(target), lease_ms };
   }
 
-  async settle(target: QueueTarget, settlement: Settlement | undefined): Promise<Init<SettleResponse>> {
+  async settle(target: QueueTarget, request: SettleRequest): Promise<Init<SettleResponse>> {
+    const { settlement } = request;
     checkArgument(settlement !== undefined, 'the request needs a settlement');
     const { action, ids, duration_ms, dead, deadlines, unless_repeated } = settlement;
     checkInteger('action', action, SettleAction.ACK, SettleAction.RELEASE);
@@ -106,6 +109,7 @@ export class Leasing {
             unless_repeated: unless_repeated || undefined,
           },
         };
+    if (request.sends.length > 0) return proposeAckWithSends(this.#context, target, command.settlement, request);
     const is_drained = group.backlog_count + group.unsettled.ready.size + group.unsettled.blocked.size === 0;
     if (action === SettleAction.ACK && is_drained) return { applied: await this.#context.applyAck(target, command) };
     const applied = await this.#context.apply(target, 'settle', command);

@@ -3,17 +3,19 @@
  * so a request within the limit on bodies could otherwise exhaust the heap, or stall the master for many seconds.
  */
 import { QueueError } from '../../../protocol/queues/errors.js';
-import { checkBatch, HEADER_OVERHEAD_BYTES } from '../../../protocol/queues/limits.js';
+import { ACK_SENDS_MAX, checkBatch, HEADER_OVERHEAD_BYTES } from '../../../protocol/queues/limits.js';
 import type { QueueMethod } from '../../../protocol/queues/methods.js';
 import { WireReader, WireType } from '../../../protocol/wire_reader.js';
 
-/** Maximum size of a request, not counting the messages of a Send. */
+/** Maximum size of a request, not counting the messages of a Send or of acks. */
 const REQUEST_BYTES_MAX = 128 * 1024;
 /** A decoded header takes as much memory as this many bytes of a body, with all of their copies. */
 const DECODED_HEADER_BYTES = 64;
 /** The tags of `SendRequest.messages` and `QueueMessage.headers`. */
 const MESSAGE_TAG = 2 * 8 + WireType.BYTES;
 const HEADER_TAG = 3 * 8 + WireType.BYTES;
+/** The tag of `SettleRequest.sends`. */
+const ACK_SEND_TAG = 72 * 8 + WireType.BYTES;
 
 /**
  * Returns the size of a request, with an allowance for the headers of a large one. Throws QueueError
@@ -21,13 +23,17 @@ const HEADER_TAG = 3 * 8 + WireType.BYTES;
  */
 export function checkRequestSize(method: QueueMethod, body: Uint8Array): number {
   if (body.length <= REQUEST_BYTES_MAX) return body.length;
-  if (method !== 'Send') throw tooLarge();
+  if (method !== 'Send' && method !== 'Settle') throw tooLarge();
   const reader = new WireReader(body);
   let [messages, headers, other_bytes] = [0, 0, 0];
   while (reader.pos < reader.end) {
     const start = reader.pos;
     const tag = reader.tag();
-    if (tag === MESSAGE_TAG) {
+    if (method === 'Settle' && tag === ACK_SEND_TAG) {
+      messages += 1;
+      checkBatch(Math.ceil(messages / ACK_SENDS_MAX));
+      reader.skip(tag);
+    } else if (method === 'Send' && tag === MESSAGE_TAG) {
       messages += 1;
       headers += countHeaders(new WireReader(reader.content()));
       // Each header counts with its overhead and a name of at least one byte.

@@ -20,6 +20,7 @@ import { checkSend } from '../leases/append.js';
 import { digestOf } from '../leases/digests.js';
 import { laneOf, scopedKeyHash, tenantHash } from '../leases/lanes/lane.js';
 import type { Partition } from '../leases/partition.js';
+import { checkDurableSource } from '../sources/source_methods.js';
 import type { Watches } from './watches.js';
 
 const NO_DIGEST = new Uint8Array(0);
@@ -32,13 +33,15 @@ export async function send(
   target: QueueTarget,
   request: SendRequest,
 ): Promise<SendResponse> {
-  const { messages, producer_id, sequences, settled_below, source } = request;
+  const { messages, producer_id, sequences, settled_below, source, durable_source, waiting_source } = request;
   checkSequences(request);
   // A forwarded dead letter may be an item of a pub, which can exceed the limits of named queues.
   checkBatch(messages.length, source === '' ? messages.reduce((sum, each) => sum + checkMessage(each), 0) : 0);
   const partition = context.partition(target);
   if (partition.queue.pub_id !== 0) throw new QueueError('defined_in_files', 'send to a pub with the Add method');
-  if (messages.length === 0) return { ids: [], duplicates: [] };
+  if (durable_source !== undefined) checkJobsLevel(context, context.paxosGroupOf(target), 'a source');
+  else if (waiting_source !== '') checkJobsLevel(context, context.paxosGroupOf(target), 'a forwarded send');
+  if (messages.length === 0 && durable_source === undefined) return { ids: [], duplicates: [] };
   const { wall_ms } = context.now(context.paxosGroupOf(target));
   const prepared = messages.map((message, index) => {
     const sequence = sequences[index] ?? 0;
@@ -55,14 +58,22 @@ export async function send(
     checkJobsLevel(context, context.paxosGroupOf(target), 'a priority or a tenant');
   const has_shares = producer_id !== 0n && hasJobsLevel(context, context.paxosGroupOf(target));
   const attempt = has_shares ? { age_ms: request.age_ms } : undefined;
-  const command = { messages: prepared, producer_id, settled_below, source, copied_through: 0, attempt };
+  const command = {
+    messages: prepared,
+    producer_id,
+    settled_below,
+    source: source || waiting_source,
+    copied_through: 0,
+    attempt,
+    durable_source,
+  };
   try {
     const onProposed = (): void => {
       if (prepared.some(({ due_ms }) => due_ms === 0)) watches.sendProposed(partition);
     };
     return await proposeSend(context, partition, command, onProposed);
   } catch (error) {
-    if (source === '' && hasReason(error, 'queue_full')) checkFitsEmptyPartition(partition, prepared);
+    if (command.source === '' && hasReason(error, 'queue_full')) checkFitsEmptyPartition(partition, prepared);
     throw error;
   }
 }
@@ -143,10 +154,13 @@ function prepareNew(partition: Partition, message: QueueMessage, sequence: numbe
   return prepared;
 }
 
-function checkSequences({ messages, producer_id, sequences, settled_below, source }: SendRequest): void {
-  checkKey('source', source);
-  checkArgument(producer_id === 0n || source === '', 'set either producer_id or source, not both');
-  const expected = producer_id === 0n && source === '' ? 0 : messages.length;
+function checkSequences(request: SendRequest): void {
+  const { messages, producer_id, sequences, settled_below, source, durable_source, waiting_source } = request;
+  checkKey('source', source || waiting_source);
+  const senders = [producer_id, source, durable_source, waiting_source].filter(Boolean).length;
+  checkArgument(senders <= 1, 'set either producer_id or source, not both');
+  if (durable_source !== undefined) checkDurableSource(durable_source, sequences);
+  const expected = senders === 0 ? 0 : messages.length;
   checkArgument(sequences.length === expected, `the request needs ${expected} sequence numbers`);
   checkInteger('settled_below', settled_below, 0, sequences[0]);
   let previous = 0;

@@ -14,7 +14,8 @@ export type PartitionCounts = Omit<PartitionStats, 'groups'> & { groups: Replica
 export function partitionStats(partition: Partition, wall_ms: number): PartitionCounts {
   const { sent, unconsumed_bytes: bytes, expired } = partition;
   const groups = Array.from(partition.groups.values(), (group) => groupStats(partition, group, wall_ms));
-  return { sent, bytes, expired, groups };
+  const { count: waiting_sends, oldest_ms } = partition.waiting_sends;
+  return { sent, bytes, expired, groups, waiting_sends, oldest_waiting_send_age_ms: Math.max(0, wall_ms - oldest_ms) };
 }
 
 /** The counts of a pub's queue for its cursor groups, which have only a backlog. */

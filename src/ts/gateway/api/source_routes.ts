@@ -1,0 +1,67 @@
+/** The routes that show and forget durable sources. */
+import { QueueError } from '../../protocol/queues/errors.js';
+import type { SourceState } from '../../store_client/queues/source_client.js';
+import { beginChange } from './change.js';
+import { Count, Name, QueueParams, shortText } from './fields.js';
+import { type Route, route } from './route.js';
+import { type Static, Type } from './schema.js';
+
+const SEND = { right: 'send', on_queue: true } as const;
+const SourceParams = Type.Object({ queue: Name, id: shortText('The `source.id` of the sends.') });
+
+const Source = Type.Object(
+  {
+    id: Type.String(),
+    stored_through: Type.Integer({
+      description:
+        'The lowest of `partitions`. If all sends set `previous_sequence`, every message up to it is stored.',
+    }),
+    highest_sequence: Type.Integer({ description: 'The highest of `partitions`.' }),
+    partitions: Type.Array(Count, { description: 'The highest number in each partition, or 0.' }),
+  },
+  { title: 'Source', description: 'A sender whose sequence numbers a queue remembers until it is deleted.' },
+);
+
+const listSources = route({
+  method: 'GET',
+  url: '/v1/queues/:queue/sources',
+  name: 'listSources',
+  summary: 'List the sources of a queue',
+  access: SEND,
+  params: QueueParams,
+  replies: { 200: Type.Object({ sources: Type.Array(Source) }) },
+  handle: async ({ client, params }) => ({ sources: (await client.sources.list(params.queue)).map(sourceJson) }),
+});
+
+const getSource = route({
+  method: 'GET',
+  url: '/v1/queues/:queue/sources/:id',
+  name: 'getSource',
+  summary: 'Show how far a source has sent',
+  access: SEND,
+  params: SourceParams,
+  replies: { 200: Source },
+  async handle({ client, params: { queue, id } }) {
+    const [source] = await client.sources.list(queue, id);
+    if (source === undefined) throw new QueueError('source_not_found', `queue "${queue}" has no source "${id}"`);
+    return sourceJson(source);
+  },
+});
+
+const deleteSource = route({
+  method: 'DELETE',
+  url: '/v1/queues/:queue/sources/:id',
+  name: 'deleteSource',
+  summary: 'Forget a source, so that its numbers no longer count as duplicates',
+  access: SEND,
+  params: SourceParams,
+  replies: { 204: null },
+  handle: async (call) => call.client.sources.delete(call.params.queue, call.params.id, await beginChange(call)),
+});
+
+/** The routes of this file. */
+export const SOURCE_ROUTES: readonly Route[] = [listSources, getSource, deleteSource];
+
+function sourceJson({ id, partitions }: SourceState): Static<typeof Source> {
+  return { id, stored_through: Math.min(...partitions), highest_sequence: Math.max(...partitions), partitions };
+}

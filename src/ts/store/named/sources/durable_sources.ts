@@ -1,0 +1,57 @@
+/**
+ * This folder holds durable sources: senders whose messages a partition recognizes by their numbers, however much later
+ * they are repeated (docs/internals/forwarding.md). This file has the replicated state.
+ */
+import type { DurableSource } from '../../../protocol/messages.js';
+import { QueueError } from '../../../protocol/queues/errors.js';
+import { SOURCES_MAX } from '../../../protocol/queues/limits.js';
+import type { SectionReader, SectionWriter } from '../../shared/sections.js';
+
+/** The size with which a source counts against `STATE_BYTES_MAX`. It covers the longest id. */
+const SOURCE_BYTES = 640;
+
+/** The highest sequence number of each durable source in one partition. */
+export class DurableSources {
+  /** By id, in the order of the first sends. */
+  readonly sequences = new Map<string, number>();
+
+  get state_bytes(): number {
+    return this.sequences.size * SOURCE_BYTES;
+  }
+
+  /** Returns the number up to which the messages of a send are duplicates. Throws QueueError if it must be refused. */
+  admit({ id, previous_sequence }: DurableSource, queue: string): number {
+    const highest = this.sequences.get(id) ?? 0;
+    if (highest < previous_sequence) {
+      const problem = `a partition of queue "${queue}" has source "${id}" only up to number ${highest}`;
+      throw new QueueError('source_behind', `${problem}: read the source, and continue after its stored_through`);
+    }
+    if (highest === 0 && this.sequences.size >= SOURCES_MAX) {
+      const problem = `a partition of queue "${queue}" already remembers ${SOURCES_MAX} sources`;
+      throw new QueueError('too_many_sources', `${problem}: delete those that are no longer used`);
+    }
+    return highest;
+  }
+
+  /** Records a send that has been stored. */
+  advance({ id, last_sequence }: DurableSource): void {
+    this.sequences.set(id, Math.max(this.sequences.get(id) ?? 0, last_sequence));
+  }
+
+  /** Writes `count u32 | count x (id, sequence u64)`. */
+  encode(writer: SectionWriter): void {
+    writer.reserve(4);
+    writer.u32(this.sequences.size);
+    for (const [id, sequence] of this.sequences) {
+      writer.sized(Buffer.from(id)).reserve(8);
+      writer.u64(sequence);
+    }
+  }
+
+  /** Fills an empty set. Throws LOG_CORRUPT. */
+  decode(reader: SectionReader): void {
+    for (let left = reader.u32(); left > 0; left -= 1) {
+      this.sequences.set(Buffer.from(reader.sized()).toString(), reader.u64());
+    }
+  }
+}

@@ -1,0 +1,123 @@
+import { createHash } from 'node:crypto';
+import type { QueueEntry, SendResponse } from '../../protocol/messages.js';
+import { checkArgument, checkInteger, hasReason, QueueError } from '../../protocol/queues/errors.js';
+import { messageIdFormatter } from '../../protocol/queues/ids.js';
+import { checkKey } from '../../protocol/queues/limits.js';
+import type { CatalogClient } from './catalog_client.js';
+import type { CallOptions, QueueConnection } from './connection.js';
+import { eachPartition } from './each_partition.js';
+import { type OutgoingMessage, type SendResult, splitByPartition } from './sender.js';
+
+/** Numbers the messages of a send, so that the partitions recognize them for as long as the source exists. */
+export interface SourceSequence {
+  readonly id: string;
+  /** The number of the first message, from 1. The others follow. */
+  readonly first_sequence: number;
+  /**
+   * The last number of the send before this one. If it is set, every partition takes part in the send, and refuses it
+   * unless it has reached this number.
+   */
+  readonly previous_sequence?: number | undefined;
+}
+
+/** A source, and its highest number in each partition. That is 0 where the source is unknown. */
+export interface SourceState {
+  readonly id: string;
+  readonly partitions: number[];
+}
+
+/** Sends the messages of durable sources, and shows and deletes such sources. */
+export class SourceClient {
+  readonly #connection: QueueConnection;
+  readonly #catalog: CatalogClient;
+
+  constructor(connection: QueueConnection, catalog: CatalogClient) {
+    this.#connection = connection;
+    this.#catalog = catalog;
+  }
+
+  /**
+   * Sends messages that have passed `checkMessage` and `checkBatch`. Call it inside `withQueue`. It rejects if a failure
+   * belongs to no message, although other partitions may have stored theirs.
+   */
+  async sendChecked(
+    queue: QueueEntry,
+    messages: readonly OutgoingMessage[],
+    { id, first_sequence, previous_sequence }: SourceSequence,
+    options?: CallOptions,
+  ): Promise<SendResult[]> {
+    await this.#check(queue, id, options);
+    checkInteger('source.first_sequence', first_sequence, 1, 2 ** 52);
+    checkInteger('source.previous_sequence', previous_sequence ?? 0, 0, first_sequence - 1);
+    if (messages.length === 0) return [];
+    // Every gateway must choose the same partition for a message without a key, so this hash never changes.
+    const seed = createHash('sha256').update(id).digest().readBigUInt64BE();
+    const parts = splitByPartition(queue, messages, seed, first_sequence);
+    const results = new Array<SendResult>(messages.length);
+    const failures = await eachPartition(queue, async (index) => {
+      const { positions = [], messages: own = [] } = parts.get(index) ?? {};
+      const sequences = positions.map((position) => first_sequence + position);
+      const last_sequence = previous_sequence === undefined ? sequences.at(-1) : first_sequence + messages.length - 1;
+      if (last_sequence === undefined) return undefined;
+      const request = { messages: own, sequences, durable_source: { id, previous_sequence, last_sequence } };
+      try {
+        const outcomes = toResults(
+          queue,
+          index,
+          await this.#connection.callPartition('Send', { queue, index }, request, options),
+        );
+        for (const [at, outcome] of outcomes.entries()) results[positions[at] ?? 0] = outcome;
+        return undefined;
+      } catch (error) {
+        if (!(error instanceof QueueError)) throw error;
+        for (const position of positions) results[position] = { error };
+        const is_general = hasReason(error, 'source_behind', 'queue_not_found', 'wrong_store', 'upgrade_required');
+        return is_general || positions.length === 0 ? error : undefined;
+      }
+    });
+    const failure = failures.find((each) => each !== undefined);
+    if (failure === undefined) return results;
+    const may_be_stored = results.some(({ error }) => error?.outcome_unknown !== false);
+    throw new QueueError(failure.reason, failure.message, may_be_stored || failure.outcome_unknown);
+  }
+
+  /** Reads the sources of a queue, sorted by id. With an `id`, the result has only that source, if it exists. */
+  list(name: string, id?: string, options?: CallOptions): Promise<SourceState[]> {
+    return this.#catalog.withQueue(name, options, async (queue) => {
+      await this.#check(queue, id, options);
+      const states = new Map<string, SourceState>();
+      await eachPartition(queue, async (index) => {
+        const { sources } = await this.#connection.callPartition('ListSources', { queue, index }, { id }, options);
+        for (const source of sources) {
+          const state = states.get(source.id) ?? { id: source.id, partitions: queue.partitions.map(() => 0) };
+          state.partitions[index] = source.last_sequence;
+          states.set(source.id, state);
+        }
+      });
+      return [...states.values()].sort((one, other) => (one.id < other.id ? -1 : 1));
+    });
+  }
+
+  /** Makes all partitions forget a source. */
+  delete(name: string, id: string, options?: CallOptions): Promise<void> {
+    return this.#catalog.withQueue(name, options, async (queue) => {
+      await this.#check(queue, id, options);
+      await eachPartition(queue, (index) =>
+        this.#connection.callPartition('DeleteSource', { queue, index }, { id }, options),
+      );
+    });
+  }
+
+  async #check({ name, pub_id, partitions }: QueueEntry, id: string | undefined, options?: CallOptions): Promise<void> {
+    if (pub_id !== 0) throw new QueueError('defined_in_files', `"${name}" is a pub, which has no sources`);
+    checkArgument(id !== '', 'source.id must not be empty', 'source.id');
+    checkKey('source.id', id ?? '');
+    await this.#connection.checkJobsLevel('a source', options, partitions);
+  }
+}
+
+/** A partition does not keep the ids of a source's messages, so a duplicate by its number has the id ''. */
+function toResults(queue: QueueEntry, index: number, { ids, duplicates }: SendResponse): SendResult[] {
+  const idOf = messageIdFormatter(queue, index);
+  return ids.map((id, at) => ({ id: id === 0 ? '' : idOf(id), duplicate: duplicates[at] === true }));
+}

@@ -1,0 +1,230 @@
+/** Acks with sends from their client to their targets, on two stores in virtual time. */
+import test, { type ExecutionContext } from 'ava';
+import { ACK_SENDS_MAX, WAITING_SEND_LIMITS } from '../../../../src/ts/protocol/queues/limits.js';
+import type { AckSend } from '../../../../src/ts/store_client/queues/ack_sends.js';
+import type { NewQueueSettings } from '../../../../src/ts/store_client/queues/catalog_client.js';
+import { partitionOfKey } from '../../../../src/ts/store_client/queues/partitioning.js';
+import type { OutgoingMessage } from '../../../../src/ts/store_client/queues/sender.js';
+import { passThrough } from '../background/traffic.js';
+import { GARBAGE_BYTES_MIN, startVirtual } from '../background/virtual_store.js';
+import { bodiesOf, message, receiptsOf, receiveAll, sendAll } from '../fixture.js';
+
+const toEmails = (body: string, fields?: OutgoingMessage): AckSend => ({
+  queue: 'emails',
+  message: message(body, fields),
+});
+const numbered = (count: number): string[] => Array.from({ length: count }, (_, at) => String(at).padEnd(100, '.'));
+
+/** The queue "orders" in store 2, and the queue "emails" in store 1, which also has the catalog. */
+async function withTwoStores(t: ExecutionContext, settings: NewQueueSettings = {}) {
+  const { cluster, clock, client, run, store: target } = startVirtual(t);
+  const { queue: emails } = await run(client.catalog.createQueue('emails', settings));
+  const source = cluster.addStore(2, 1_000_000);
+  await run(client.catalog.createQueue('orders'));
+  const lease = async (count: number) => {
+    await run(sendAll(client, 'orders', ...numbered(count).map((body) => message(body))));
+    return receiptsOf(await run(receiveAll(client, 'orders', count)));
+  };
+  /** Resolves to "ok" or the reason of the failure, for each ack. */
+  const ack = async (sends: AckSend[][], receipts?: string[]) => {
+    const results = await run(client.leases.ack('orders', receipts ?? (await lease(sends.length)), { sends }));
+    return results.map((error) => error?.reason ?? 'ok');
+  };
+  const waiting = () => source.partition('orders').waiting_sends.count;
+  const untilForwarded = () => clock.until('the sends are forwarded', () => waiting() === 0);
+  const stored = async () => (await run(client.admin.stats('emails'))).sent;
+  const list = async () => (await run(client.waiting_sends.list('orders'))).sends;
+  return { cluster, clock, client, run, source, target, emails, lease, ack, waiting, untilForwarded, stored, list };
+}
+
+test('a send keeps its key, headers, priority, tenant, delay and dedup_id, and may go to its own queue', async (t) => {
+  const { client, run, ack, untilForwarded } = await withTwoStores(t);
+  const fields = {
+    key: 'k',
+    tenant: 'acme',
+    priority: 9,
+    dedup_id: 'd',
+    headers: [{ name: 'h', value: Buffer.from('1') }],
+  };
+  const own = { queue: 'orders', message: message('own') };
+  await ack([
+    [toEmails('later', { delay_ms: 50_000 }), toEmails('plain'), toEmails('a', fields), toEmails('b', fields), own],
+  ]);
+  await untilForwarded();
+  const received = await run(client.receive('emails', { max: 10, per_key: 10 }));
+  t.deepEqual(bodiesOf(received), ['a', 'plain']);
+  t.like(received[0], { ...fields, headers: [{ name: 'h' }], origin: undefined });
+  t.deepEqual(bodiesOf(await run(receiveAll(client, 'orders', 1))), ['own']);
+  t.like(await run(client.admin.stats('emails')), { sent: 3, groups: [{ delayed: 1 }] });
+});
+
+test('each send is stored once, in order, if both masters change before it is removed at its source', async (t) => {
+  const { clock, client, run, source, target, ack, waiting, untilForwarded, stored } = await withTwoStores(t, {
+    partitions: 3,
+  });
+  const bodies = numbered(60);
+  const sends = bodies.map((body, at) => toEmails(body, { key: at % 2 === 0 ? 'k' : '' }));
+  source.log.refuse('forwarded');
+  await ack([sends.slice(0, 30), sends.slice(30)]);
+  await clock.advance(3_000);
+  t.deepEqual([waiting(), await stored()], [60, 60]);
+  for (const store of [source, target]) {
+    store.checkpoint();
+    store.restart();
+  }
+  source.log.refuse(null);
+  await untilForwarded();
+  t.is(await stored(), 60);
+  const received = await run(receiveAll(client, 'emails', 60, { per_key: 60 }));
+  t.deepEqual(
+    bodiesOf(received.filter(({ key }) => key === 'k')),
+    bodies.filter((_, at) => at % 2 === 0),
+  );
+});
+
+test('a full partition blocks no other, and takes its sends in order as it is consumed', async (t) => {
+  const { clock, client, run, emails, ack, list } = await withTwoStores(t, { partitions: 2, max_bytes: 1_000 });
+  const [full = '', other = ''] = [0, 1].map((index) =>
+    [...'abcdefgh'].find((key) => partitionOfKey(emails, key) === index),
+  );
+  const bodies = numbered(20);
+  await ack([bodies.map((body) => toEmails(body, { key: full })), [toEmails('other', { key: other })]]);
+  await clock.advance(3_000);
+  t.like(await run(client.admin.listMessages('emails', { key: other })), { messages: [{ key: other }] });
+  const sends = await list();
+  t.true(sends.length > 10 && sends.every(({ reason }) => /has no space/.test(reason)));
+  const stats = await run(client.admin.stats('orders'));
+  t.is(stats.waiting_sends, sends.length);
+  t.true(stats.oldest_waiting_send_age_ms >= 3_000);
+  const received = [];
+  while (received.length <= bodies.length) {
+    received.push(...(await run(receiveAll(client, 'emails', 1))));
+    await run(client.leases.ack('emails', receiptsOf(received.slice(-1))));
+  }
+  t.deepEqual(bodiesOf(received.filter(({ key }) => key === full)), bodies);
+});
+
+test('sends wait for a deleted queue, never reach a new one of its name, and can be dropped', async (t) => {
+  const { cluster, clock, client, run, source, ack, waiting, untilForwarded, list } = await withTwoStores(t, {
+    max_bytes: 50,
+  });
+  await run(sendAll(client, 'emails', message('x'.repeat(30))));
+  await ack([
+    [toEmails('a'), toEmails('b'), toEmails('c')].map((send) => ({
+      ...send,
+      message: { ...send.message, key: 'k'.repeat(40) },
+    })),
+  ]);
+  // The first client keeps the entry of the deleted queue in its cache.
+  const other = cluster.connect();
+  await run(other.catalog.deleteQueue('emails'));
+  await run(other.catalog.createQueue('emails'));
+  await ack([[toEmails('new')]]);
+  for (const _master of [1, 2]) {
+    await clock.advance(3_000);
+    t.true((await list()).every(({ reason }) => reason === 'queue "emails" has been deleted'));
+    source.restart();
+  }
+  t.regex(source.lines.join('\n'), /WARN cannot move waiting sends to their queue/);
+  const [first] = await list();
+  t.true(waiting() >= 2);
+  const left = waiting() - 1;
+  t.is(await run(client.waiting_sends.drop('orders', { ids: [first?.id ?? '', 'unknown'] })), 1);
+  t.is(await run(client.waiting_sends.drop('orders', { all: true, target: 'others' })), 0);
+  t.is(await run(client.waiting_sends.drop('orders', { all: true, target: 'emails' })), left);
+  await untilForwarded();
+  t.deepEqual(bodiesOf(await run(other.receive('emails', { max: 10 }))), ['new']);
+});
+
+test('an ack for a missing queue fails alone, and keeps its lease', async (t) => {
+  const { lease, ack, untilForwarded, stored } = await withTwoStores(t);
+  const receipts = await lease(2);
+  const missing = { queue: 'missing', message: message('a') };
+  t.deepEqual(await ack([[toEmails('a'), missing], [toEmails('b')]], receipts), ['queue_not_found', 'ok']);
+  t.deepEqual(await ack([[toEmails('a')], [toEmails('b')]], receipts), ['ok', 'ok']);
+  await untilForwarded();
+  t.is(await stored(), 2);
+});
+
+test('while the store of the target and the catalog is down, acks apply up to the limit, and a refusal writes nothing', async (t) => {
+  const { source, target, lease, ack, untilForwarded, stored } = await withTwoStores(t);
+  const { messages_max } = WAITING_SEND_LIMITS.per_target_queue;
+  const receipts = await lease(1 + messages_max / ACK_SENDS_MAX);
+  const sends = receipts.map(() => Array.from({ length: ACK_SENDS_MAX }, () => toEmails('')));
+  target.is_reachable = false;
+  t.deepEqual(await ack(sends, receipts), [...receipts.slice(1).map(() => 'ok'), 'queue_full']);
+  const written = source.log.count('ack_with_sends');
+  t.deepEqual(await ack(sends.slice(-1), receipts.slice(-1)), ['queue_full']);
+  t.deepEqual([written, source.log.count('ack_with_sends')], [1, 1]);
+  t.deepEqual(await ack(sends.slice(0, 1), receipts.slice(0, 1)), ['ok'], 'a repetition needs no room');
+  target.is_reachable = true;
+  await untilForwarded();
+  t.deepEqual(await ack(sends.slice(-1), receipts.slice(-1)), ['ok']);
+  await untilForwarded();
+  t.is(await stored(), messages_max + ACK_SENDS_MAX);
+});
+
+test('on a full disk, an ack with sends keeps its lease, a plain ack applies, and waiting sends still leave', async (t) => {
+  const { source, target, lease, ack, untilForwarded, stored } = await withTwoStores(t);
+  target.reserve_bytes = 0;
+  await ack([[toEmails('waits')]]);
+  const receipts = await lease(2);
+  Object.assign(source, { reserve_bytes: 0 });
+  t.deepEqual(await ack([[toEmails('a')], []], receipts), ['store_full', 'ok']);
+  target.reserve_bytes = null;
+  await untilForwarded();
+  source.reserve_bytes = null;
+  t.deepEqual(await ack([[toEmails('a')], []], receipts), ['ok', 'ok']);
+  await untilForwarded();
+  t.is(await stored(), 2);
+});
+
+test('waiting sends are carried forward intact, and are listed page by page', async (t) => {
+  const { clock, client, run, source, target, ack, untilForwarded } = await withTwoStores(t);
+  await run(client.catalog.createQueue('busy'));
+  target.reserve_bytes = 0;
+  await ack([['a', 'b', 'c'].map((body) => toEmails(body))]);
+  await run(passThrough(client, 'busy', 6));
+  t.true(source.log_bytes > GARBAGE_BYTES_MIN);
+  await clock.until('the log is freed', () => source.log_bytes < GARBAGE_BYTES_MIN);
+  source.restart();
+  const first = await run(client.waiting_sends.list('orders', { limit: 2 }));
+  const last = await run(client.waiting_sends.list('orders', { after: first.next }));
+  t.deepEqual(
+    [...first.sends, ...last.sends].map((send) => bodiesOf([send.message])[0]),
+    ['a', 'b', 'c'],
+  );
+  t.is(last.next, '');
+  target.reserve_bytes = null;
+  await untilForwarded();
+  t.deepEqual(bodiesOf(await run(receiveAll(client, 'emails', 3))), ['a', 'b', 'c']);
+});
+
+test('reconciliation finds a waiting send that is missing from its table', async (t) => {
+  const { source, target, ack } = await withTwoStores(t);
+  target.reserve_bytes = 0;
+  await ack([[toEmails('a'), toEmails('b')]]);
+  for (const { refs } of source.partition('orders').waiting_sends.targets()) refs.remove(refs.last_position);
+  source.queues.reconcile();
+  const finding = { kind: 'settlement', consumer_group: null, expected: { items: 2 }, found: { items: 1 } };
+  t.like(source.findings.splice(0), [finding]);
+});
+
+test('an ack with sends needs feature level 3, and its sends wait for a target below that level', async (t) => {
+  const { cluster, clock, client, run, store: old } = startVirtual(t);
+  old.log.level = 2;
+  await run(client.catalog.createQueue('emails'));
+  const upgraded = cluster.addStore(2, 1_000_000);
+  await run(client.catalog.createQueue('orders'));
+  const reasons = [];
+  for (const queue of ['emails', 'orders']) {
+    await run(sendAll(client, queue, message('m')));
+    const receipts = receiptsOf(await run(receiveAll(client, queue, 1)));
+    reasons.push((await run(client.leases.ack(queue, receipts, { sends: [[toEmails('a')]] })))[0]?.reason);
+  }
+  t.deepEqual(reasons, ['upgrade_required', undefined]);
+  await clock.advance(3_000);
+  t.is(upgraded.partition('orders').waiting_sends.count, 1);
+  old.log.level = 3;
+  t.deepEqual(bodiesOf(await run(receiveAll(client, 'emails', 1))), ['a']);
+});
