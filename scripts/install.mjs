@@ -18,6 +18,7 @@ const BUILD_PACKAGES = [
   'typescript',
   'protobufjs-cli',
   '@types/node',
+  '@types/pg',
   '@opentelemetry/api',
   'esbuild',
   'preact',

@@ -5,6 +5,7 @@ import { dirname, join } from 'node:path';
 const GENERATED = 'Generated from the TSDoc comments by `npm run docs`. [Errors](errors.md) explains the error codes.';
 const SDK_ENTRIES = {
   'phxqueue/client': 'dist/src/ts/client.d.ts',
+  'phxqueue/postgres': 'dist/src/ts/postgres.d.ts',
   'phxqueue/testing': 'dist/src/ts/testing.d.ts',
   'phxqueue/opentelemetry': 'dist/src/ts/opentelemetry.d.ts',
 };

@@ -12,6 +12,7 @@ import { consumerMetrics } from '../../dist/src/ts/consumer/server/metrics.js';
 import { requestMetrics } from '../../dist/src/ts/gateway/process/request_metrics.js';
 import { startLockServer } from '../../dist/src/ts/lock/lock_server.js';
 import { tlsMetrics } from '../../dist/src/ts/ops/tls_metrics.js';
+import { outboxMetrics } from '../../dist/src/ts/postgres/metrics.js';
 import { producerMetrics } from '../../dist/src/ts/producer/metrics.js';
 import { startScheduler } from '../../dist/src/ts/scheduler/scheduler_server.js';
 import { startStore } from '../../dist/src/ts/store/store.js';
@@ -65,6 +66,10 @@ const PROGRAMS = {
     tlsMetrics(registry, 'gateway', {});
     return () => undefined;
   },
+  Outbox: (registry) => {
+    outboxMetrics(registry, {});
+    return () => undefined;
+  },
   'Lock server': serverMetrics(startLockServer, conf.loadLockConf, 'etc/lock_server.0.conf'),
   Scheduler: serverMetrics(startScheduler, conf.loadSchedulerConf, 'etc/scheduler_server.0.conf'),
   Consumer: (registry) => {
@@ -112,10 +117,11 @@ export async function render() {
     process.chdir(folder);
     const programs = {};
     for (const [title, register] of Object.entries(PROGRAMS)) programs[title] = await rowsOf(register);
-    const { Store, Gateway, ...others } = programs;
+    const { Store, Gateway, Outbox, ...others } = programs;
     const sections = Object.entries(others).map(([title, rows]) => section(title, rows, Store));
     return {
-      'docs/reference/metrics.md': INTRODUCTION + section('Store', Store) + section('Gateway', Gateway),
+      'docs/reference/metrics.md':
+        INTRODUCTION + section('Store', Store) + section('Gateway', Gateway) + section('Outbox', Outbox),
       'docs/from-files/metrics.md': FROM_FILES_INTRODUCTION + sections.join(''),
     };
   } finally {

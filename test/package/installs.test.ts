@@ -65,7 +65,9 @@ installTest('a fresh clone starts, builds only once, and packs a tarball that wo
 
   const project = newProject(t, 'tarball');
   await npm(clone, 'pack', '--pack-destination', project);
-  const types = ['@types/node', '@opentelemetry/api'].map((name) => `${name}@${manifest.devDependencies[name]}`);
+  const types = ['@types/node', '@types/pg', '@opentelemetry/api'].map(
+    (name) => `${name}@${manifest.devDependencies[name]}`,
+  );
   await npm(project, 'install', '--no-audit', `./phxqueue-${manifest.version}.tgz`, ...types);
   t.is(portableLines(await npxServe(t, project)), PORTABLE_LINES);
 

@@ -57,6 +57,7 @@ for (const entry of ['phxqueue', 'phxqueue/client']) {
 test.serial('a loader that knows only CommonJS gets every entry point, and they share their classes', async (t) => {
   const source = `const { connect, PhxQueueError } = require('phxqueue');
     require('phxqueue/metrics');
+    require('phxqueue/postgres');
     require('phxqueue/opentelemetry').instrument();
     console.log(PhxQueueError === require('phxqueue/client').PhxQueueError, require('phxqueue').queue_events.send.active);
     require('phxqueue/testing').startServer().then(({ stop }) => stop()).then(() => { ${program()} });`;

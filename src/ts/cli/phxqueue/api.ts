@@ -49,12 +49,19 @@ export async function withApi<T>(options: ClientOptions, work: (api: Api) => Pro
 }
 
 /** Runs `work` with an SDK client of the servers that the options name. */
-export async function withClient<T>(options: ClientOptions, work: (client: Client) => Promise<T>): Promise<T> {
+export async function withClient<T>(
+  options: ClientOptions & Pick<ConnectOptions, 'logger'>,
+  work: (client: Client) => Promise<T>,
+): Promise<T> {
   const { connect } = await import('../../sdk/client.js');
   try {
-    const client = await connect(options.url, connectOptions(options)).catch((error: unknown) => {
-      throw error instanceof PhxQueueError && error.code === 'invalid_argument' ? new UsageError(error.message) : error;
-    });
+    const client = await connect(options.url, { logger: options.logger, ...connectOptions(options) }).catch(
+      (error: unknown) => {
+        throw error instanceof PhxQueueError && error.code === 'invalid_argument'
+          ? new UsageError(error.message)
+          : error;
+      },
+    );
     return await work(client).finally(() => client.close());
   } catch (error) {
     if (error instanceof PhxQueueError) error.message = explain(error);

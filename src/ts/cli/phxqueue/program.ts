@@ -6,9 +6,10 @@ import { addExamples, CLIENT_HEADING } from './command.js';
 /** The files in commands/ under their headings in the help. A file that adds subcommands follows their parent. */
 const SECTIONS: Readonly<Record<string, readonly { register(program: Command): void }[]>> = {
   'Run a server:': [
-    // One node, or the API alone.
+    // One node, the API alone, or the relay of an outbox.
     await import('./commands/serve.js'),
     await import('./commands/gateway.js'),
+    await import('./commands/relay.js'),
   ],
   'Work with queues:': [
     // Clients of the HTTP API.

@@ -52,7 +52,7 @@ export interface SendDestination<Input> {
   readonly queue: string;
   /** The server that the client uses at present. */
   readonly url?: string;
-  readonly sender: QueueSender;
+  readonly sender: Pick<QueueSender, 'add'>;
   readonly encode: (body: Input) => EncodedBody | Promise<EncodedBody>;
 }
 

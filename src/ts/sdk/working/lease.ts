@@ -29,6 +29,8 @@ export class Lease {
   abort_reason: PhxQueueError | undefined;
   /** Whether a worker extends the lease until its handler ends. */
   is_kept = false;
+  /** The messages that the ack sends, as the HTTP API takes them. A promise stands for one whose schema still runs. */
+  sends: (object | Promise<object>)[] | undefined;
   readonly #settlers: Settlers;
   /** The latest extension. Concurrent ones could reach the store in either order. */
   #extension: Promise<void> | undefined;
@@ -51,6 +53,11 @@ export class Lease {
     this.#controller ??= new AbortController();
     if (this.abort_reason !== undefined) this.#controller.abort(this.abort_reason);
     return this.#controller.signal;
+  }
+
+  /** False once a handler has given the message back, even if that call has failed. */
+  get may_ack(): boolean {
+    return (this.settlement ?? this.#failed?.action ?? 'ack') === 'ack';
   }
 
   /** Whether enough of the lease is left to start a handler. */

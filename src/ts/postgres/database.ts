@@ -1,0 +1,45 @@
+/** What the outbox and the inbox need of the application's `pg` objects. Nothing here loads `pg`. */
+import { describeValue } from '../common/describe.js';
+import { argumentError } from '../sdk/errors.js';
+
+/** The longest time for which the outbox and the inbox keep a row: about 10 years. */
+export const KEEP_MS_MAX = 3_660 * 24 * 3_600_000;
+
+/** PostgreSQL's codes for a missing schema, table and function. */
+const MISSING_CODES: readonly unknown[] = ['3F000', '42P01', '42883'];
+
+/** A pool or a client of `pg`, or another object with such a `query` method. */
+export interface Queryable {
+  query(text: string, values?: unknown[]): Promise<{ readonly rows: unknown[] }>;
+}
+
+/** Throws `invalid_argument` unless `database` can run a query. `call` names the function that got it. */
+export function checkQueryable(call: string, database: Queryable): void {
+  if (typeof database?.query === 'function') return;
+  throw argumentError(`the first argument of ${call} must be a pg client or pool, not ${describeValue(database)}`);
+}
+
+/** Throws `invalid_argument` unless `pool` is a pool. A single client also has `connect`, with another meaning. */
+export function checkPool(call: string, pool: object): void {
+  if (typeof pool === 'object' && pool !== null && 'totalCount' in pool) return;
+  throw argumentError(`${call} needs a pg.Pool, because it takes its own connection`);
+}
+
+/** Runs a query, and resolves to its rows, whose type the caller states. */
+export async function selectRows<Row>(database: Queryable, select: string, values: unknown[] = []): Promise<Row[]> {
+  // No custom type parser of the application changes a text.
+  const as_json = `select coalesce(json_agg(found), '[]')::text as json from (${select}) found`;
+  const { rows } = await database.query(as_json, values).catch(rethrowWithRemedy);
+  return JSON.parse((rows[0] as { json: string }).json);
+}
+
+/** Throws the error of one of our own statements, and says what to do if the schema is missing. */
+export function rethrowWithRemedy(error: unknown): never {
+  if (error instanceof Error && 'code' in error && MISSING_CODES.includes(error.code)) {
+    error.message += ': call outbox.install(pool) first';
+  }
+  throw error;
+}
+
+/** Listens to the `error` event of a pool or a client, which would otherwise end the process. Queries fail anyway. */
+export function ignoreError(): void {}

@@ -1,0 +1,180 @@
+/** The inbox: a record of handled messages, which commits in the same transaction as the handler's writes. */
+import { createHash } from 'node:crypto';
+import type { Pool, PoolClient } from 'pg';
+import { NameCheck, type NamesOf } from '../common/option_check.js';
+import { now } from '../sdk/clock.js';
+import { argumentError, PhxQueueError } from '../sdk/errors.js';
+import { checkRange } from '../sdk/limits.js';
+import { onAbort } from '../sdk/waiting.js';
+import { Message } from '../sdk/working/message.js';
+import { checkPool, ignoreError, KEEP_MS_MAX, type Queryable, rethrowWithRemedy, selectRows } from './database.js';
+import { CHUNK_ROWS_MAX } from './relay_functions.js';
+import { install, OUTBOX_ID_HEADER } from './schema.js';
+
+/** The shortest time between two searches for old rows by one handler. */
+const CLEANUP_MS = 60_000;
+const ROW = 'message_id = $1 and queue = $2 and group_name = $3';
+const CLAIM = `insert into phxqueue.inbox (message_id, queue, group_name, expires_at)
+  values ($1, $2, $3, now() + $4 * interval '1 ms') on conflict do nothing`;
+const DELETE_OLD = `delete from phxqueue.inbox where ctid = any(array(
+  select ctid from phxqueue.inbox where expires_at < now() limit ${CHUNK_ROWS_MAX} for update skip locked))`;
+
+/** Handles one message. Its queries on `tx` commit if it returns, and roll back if it throws. */
+export type InboxHandler<Body = unknown, Result = unknown> = (
+  message: Message<Body>,
+  tx: PoolClient,
+) => Result | Promise<Result>;
+
+/** Options of `inbox.once`. */
+export interface InboxOptions {
+  /**
+   * How long the inbox remembers a message. It must exceed the time after which a message can return.
+   * @default 1209600000 (14 days)
+   */
+  readonly keepMs?: number | undefined;
+}
+
+/** The type of {@link inbox}. */
+export interface Inbox {
+  /** The same function as `outbox.install`. */
+  install(database: Queryable): Promise<void>;
+  /**
+   * Wraps a handler for `Queue.work`, so that its writes commit once per message and group. If the message is delivered
+   * again after the commit, the handler is skipped, and the ack gets its stored result and `sendOnAck` messages.
+   */
+  once<Body, Result>(
+    pool: Pool,
+    handler: InboxHandler<Body, Result>,
+    options?: InboxOptions,
+  ): (message: Message<Body>) => Promise<Result>;
+}
+
+/**
+ * Makes a handler's writes to PostgreSQL happen once, although a message may be delivered several times.
+ *
+ * @example
+ *     orders.work(inbox.once(pool, async ({ body }, tx) => {
+ *       await tx.query('insert into bookings values ($1, $2)', [body.id, body.cents]);
+ *     }));
+ */
+export const inbox: Inbox = { install, once };
+
+/** What a handler has added to its ack. The worker may die between the commit and the ack. */
+interface StoredAck<Result> {
+  readonly result?: Result | undefined;
+  readonly sends?: object[] | undefined;
+}
+
+const INBOX_NAMES: NamesOf<InboxOptions> = { keepMs: true };
+const INBOX_CHECK = new NameCheck('inbox option', INBOX_NAMES);
+
+function once<Body, Result>(
+  pool: Pool,
+  handler: InboxHandler<Body, Result>,
+  options: InboxOptions = {},
+): (message: Message<Body>) => Promise<Result> {
+  const { keepMs = 14 * 24 * 3_600_000 } = options;
+  checkPool('inbox.once', pool);
+  if (typeof handler !== 'function') throw argumentError('the second argument of inbox.once must be the handler');
+  INBOX_CHECK.check(options);
+  checkRange('keepMs', keepMs, 1, KEEP_MS_MAX);
+  let cleanup_at_ms = 0;
+  return async (message) => {
+    const tx = await pool.connect();
+    tx.on('error', ignoreError);
+    try {
+      if (now() >= cleanup_at_ms) {
+        cleanup_at_ms = now() + Math.min(keepMs, CLEANUP_MS);
+        const { rowCount } = await tx.query(DELETE_OLD).catch(rethrowWithRemedy);
+        if (rowCount === CHUNK_ROWS_MAX) cleanup_at_ms = 0;
+      }
+      const result = await unlessAborted(transact(tx, message, handler, keepMs), message.signal);
+      tx.off('error', ignoreError).release();
+      return result;
+    } catch (error) {
+      // Closing the connection rolls back. After a plain rollback, a handler that still runs would write without the inbox.
+      tx.release(true);
+      throw error;
+    }
+  };
+}
+
+/** A handler that hangs must not keep its locks, for which the next delivery would wait. */
+function unlessAborted<Result>(work: Promise<Result>, signal: AbortSignal): Promise<Result> {
+  return new Promise((resolve, reject) => {
+    if (signal.aborted) reject(signal.reason);
+    const forget = onAbort(signal, () => reject(signal.reason));
+    work.then(resolve, reject).finally(forget);
+  });
+}
+
+/** Calls the handler, which must not acknowledge its message before the commit. */
+async function callHandler<Body, Result>(
+  handler: InboxHandler<Body, Result>,
+  message: Message<Body>,
+  tx: PoolClient,
+): Promise<Result> {
+  Object.defineProperty(message, 'ack', { value: refuseAck, configurable: true });
+  try {
+    return await handler(message, tx);
+  } finally {
+    Reflect.deleteProperty(message, 'ack');
+  }
+}
+
+function refuseAck(): never {
+  throw argumentError(
+    'a handler of inbox.once must return instead of calling ack(), because its commit may still fail',
+  );
+}
+
+async function transact<Body, Result>(
+  tx: PoolClient,
+  message: Message<Body>,
+  handler: InboxHandler<Body, Result>,
+  keep_ms: number,
+): Promise<Result> {
+  const lease = Message.leaseOf(message);
+  const row = [identityOf(message), message.queue, message.group];
+  await tx.query('begin');
+  // This waits for the transaction of another delivery of the same message.
+  const { rowCount } = await tx.query(CLAIM, [...row, keep_ms]).catch(rethrowWithRemedy);
+  if (rowCount === 0) {
+    const [found] = await selectRows<{ ack: StoredAck<Result> | null }>(
+      tx,
+      `select ack from phxqueue.inbox where ${ROW}`,
+      row,
+    );
+    await tx.query('rollback');
+    if (found?.ack?.sends !== undefined) lease.sends = found.ack.sends;
+    return found?.ack?.result as Result;
+  }
+  const result = await callHandler(handler, message, tx);
+  // A handler that has given its message back expects to be called again.
+  if (!lease.may_ack) {
+    await tx.query('rollback');
+    return result;
+  }
+  const ack = JSON.stringify({ result, sends: lease.sends && (await Promise.all(lease.sends)) });
+  if (ack !== '{}') await tx.query(`update phxqueue.inbox set ack = $4 where ${ROW}`, [...row, ack]);
+  // PostgreSQL answers the commit of a failed transaction with a rollback, and no error.
+  if ((await tx.query('commit')).command === 'COMMIT') return result;
+  throw new PhxQueueError(
+    'rolled_back',
+    'the handler has caught the error of a query, so its transaction cannot commit',
+  );
+}
+
+/**
+ * A row of the outbox that is sent again after a restore has a new message id, but the same header. The digest keeps
+ * the messages apart whose sender has copied the headers of another message.
+ */
+function identityOf<Body>(message: Message<Body>): string {
+  const { id, headers, key, tenant } = message;
+  const outbox_id = headers[OUTBOX_ID_HEADER];
+  if (outbox_id === undefined) return id;
+  return createHash('sha256')
+    .update(JSON.stringify([outbox_id, key, tenant]))
+    .update(message.bytes)
+    .digest('base64url');
+}

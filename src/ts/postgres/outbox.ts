@@ -1,0 +1,81 @@
+/** The outbox: messages that an application stores in its own PostgreSQL transaction, and a relay sends on. */
+import { randomUUID } from 'node:crypto';
+import { BodyFormat } from '../sdk/body.js';
+import { Queue } from '../sdk/queue.js';
+import type { MessageOptions, Outgoing } from '../sdk/sending/outgoing.js';
+import { sendOne } from '../sdk/sending/send_calls.js';
+import { checkQueryable, type Queryable, rethrowWithRemedy } from './database.js';
+import { OutboxRelay, type Relay, type RelayOptions } from './relay.js';
+import { checkQueueName, INSTALL_SQL, install, OUTBOX_ID_HEADER } from './schema.js';
+import { type FailedOptions, type FailedRow, failed, type OutboxStatus, retry, status } from './status.js';
+
+const JSON_FORMAT = new BodyFormat<unknown, unknown>({});
+
+/** The type of {@link outbox}. */
+export interface Outbox {
+  /**
+   * Creates the schema `phxqueue`, with the tables of the outbox and the inbox, and the SQL function `phxqueue.send`.
+   * It does nothing if they exist, so every process may call it when it starts.
+   */
+  install(database: Queryable): Promise<void>;
+  /** The statement that `install` runs, for a migration tool. */
+  readonly installSql: string;
+  /**
+   * Stores a message in the transaction that is open on `tx`. The relay sends it if that transaction commits. A `Queue`
+   * in place of a name applies its codec and schema. The message gets the header `outbox-id`, with the returned id.
+   */
+  send<Input, Body>(
+    tx: Queryable,
+    queue: string | Queue<Input, Body>,
+    body: NoInfer<Input>,
+    options?: MessageOptions,
+  ): Promise<{ readonly outboxId: string }>;
+  /** Starts a relay, which sends each committed row once. Several may run on one database, and one of them is active. */
+  relay(options: RelayOptions): Relay;
+  /** Reads the lag and the counts of each queue that the outbox knows. */
+  status(database: Queryable): Promise<OutboxStatus[]>;
+  /** Lists the rows that are set aside, oldest first. */
+  failed(database: Queryable, options?: FailedOptions): Promise<FailedRow[]>;
+  /** Returns a queue's rows that are set aside to the outbox, and resolves to their number. */
+  retry(database: Queryable, queue: string): Promise<number>;
+}
+
+/**
+ * Sends messages as part of a PostgreSQL transaction.
+ *
+ * @example
+ *     await outbox.send(tx, 'orders', order, { key: order.customer });
+ */
+export const outbox: Outbox = {
+  install,
+  installSql: INSTALL_SQL,
+  send,
+  relay: (options) => new OutboxRelay(options),
+  status,
+  failed,
+  retry,
+};
+
+async function send<Input, Body>(
+  tx: Queryable,
+  target: string | Queue<Input, Body>,
+  body: Input,
+  options: MessageOptions = {},
+): Promise<{ outboxId: string }> {
+  checkQueryable('outbox.send', tx);
+  const is_object = target instanceof Queue;
+  const queue = is_object ? target.name : target;
+  checkQueueName(queue);
+  const outboxId = randomUUID();
+  const insert = async ({ json }: Outgoing) => {
+    const values = [queue, JSON.stringify(json)];
+    await tx.query('insert into phxqueue.outbox (queue, message) values ($1, $2)', values).catch(rethrowWithRemedy);
+    return { id: outboxId, duplicate: false };
+  };
+  const add = (ready: Outgoing[] | Promise<Outgoing[]>) =>
+    ready instanceof Promise ? ready.then((each) => each.map(insert)) : ready.map(insert);
+  const encode = is_object ? Queue.encoderOf(target) : (value: Input) => JSON_FORMAT.encode(value);
+  const headers = { ...options.headers, [OUTBOX_ID_HEADER]: outboxId };
+  await sendOne({ queue, encode, sender: { add } }, body, { ...options, headers });
+  return { outboxId };
+}

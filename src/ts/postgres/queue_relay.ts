@@ -1,0 +1,180 @@
+/** Sends the outbox rows of one queue, one batch at a time. */
+import { BATCH_MESSAGES_MAX } from '../common/api_limits.js';
+import { fromProblem, PhxQueueError } from '../sdk/errors.js';
+import type { Session } from '../sdk/session.js';
+import { pathOf, type ResultJson } from '../sdk/wire.js';
+import { type Queryable, selectRows } from './database.js';
+import { CHUNK_ROWS_MAX } from './relay_functions.js';
+
+/** With these codes the cluster refuses all rows of a queue, until an operator creates the queue or grants a right. */
+export const QUEUE_REFUSALS: readonly string[] = ['queue_not_found', 'forbidden', 'defined_in_files'];
+
+/** What the relays of all queues share. */
+export interface RelayContext {
+  /** The id under which this relay holds the lease. */
+  readonly id: string;
+  readonly database: Queryable;
+  readonly session: Session;
+  readonly keep_ms: number;
+  readonly signal: AbortSignal;
+  /** Reports rows that were set aside or lost. `line` is the phrase for the log. */
+  readonly report: (error: PhxQueueError, queue: string, line: string) => void;
+}
+
+/** A row of `phxqueue.sources`. */
+interface Source {
+  readonly number: number;
+  readonly id: string;
+  readonly numbered_through: number;
+  readonly sent_through: number;
+}
+
+/** What the cluster knows of a source. */
+interface Marks {
+  readonly id: string;
+  readonly stored_through: number;
+  readonly highest_sequence: number;
+}
+
+/** The result of `phxqueue.next_batch`. */
+interface Batch {
+  readonly source: number;
+  readonly id: string;
+  readonly previous: number;
+  readonly first: number;
+  /** Null unless the call has numbered new rows. */
+  readonly numbered_through: number | null;
+  readonly messages: readonly unknown[];
+}
+
+/** The relay of one queue. Its caller runs one `step` at a time. */
+export class QueueRelay {
+  readonly name: string;
+  /** Makes the next step compare the database with the cluster, and delete old rows. */
+  needs_check = true;
+  readonly #context: RelayContext;
+  /** The source that may get further numbers. Without one, the next batch starts a new source. */
+  #current: Pick<Source, 'id' | 'numbered_through'> | undefined;
+  #has_old_rows = false;
+  #rows_max = BATCH_MESSAGES_MAX;
+
+  constructor(context: RelayContext, name: string) {
+    this.#context = context;
+    this.name = name;
+  }
+
+  /** Does a bounded amount of work, and resolves to whether there may be more. After a rejection, try again later. */
+  async step(): Promise<boolean> {
+    try {
+      if (this.needs_check) await this.#check();
+      if (this.#has_old_rows) await this.#deleteOldRows(true);
+      return (await this.#sendBatch()) || this.#has_old_rows;
+    } catch (error) {
+      this.needs_check = true;
+      if (error instanceof PhxQueueError && QUEUE_REFUSALS.includes(error.code)) return this.#setQueueAside(error);
+      throw error;
+    }
+  }
+
+  /** Finds out whether the cluster or the database has been restored from a backup. */
+  async #check(): Promise<void> {
+    const { database, session, signal } = this.#context;
+    this.needs_check = false;
+    // The database is read first, so that a mark of the cluster can be lower only if the cluster has gone back.
+    const select = 'select * from phxqueue.sources where queue = $1 order by number';
+    const sources = await selectRows<Source>(database, select, [this.name]);
+    const reply = await session.request<{ sources: Marks[] }>('GET', pathOf(this.name, 'sources'), { signal });
+    const marks = new Map(reply.sources.map((each) => [each.id, each]));
+    for (const source of sources) {
+      const stored_through = marks.get(source.id)?.stored_through ?? 0;
+      if (stored_through < source.sent_through) await this.#rewind(source, stored_through);
+    }
+    const newest = sources.at(-1);
+    const is_reusable = newest && (marks.get(newest.id)?.highest_sequence ?? 0) <= newest.numbered_through;
+    this.#current = is_reusable ? newest : undefined;
+    // All rows return before any is numbered, which keeps their order.
+    while ((await this.#call('retry', this.name, QUEUE_REFUSALS, CHUNK_ROWS_MAX)) === CHUNK_ROWS_MAX);
+    this.#has_old_rows = true;
+  }
+
+  async #rewind({ number, sent_through }: Source, stored_through: number): Promise<void> {
+    const { session, report } = this.#context;
+    const fields = { queue: this.name, rows: sent_through - stored_through };
+    session.logger.warn(fields, 'queue lacks messages that it had confirmed, sending them again');
+    const problem = await this.#call<string | null>('rewind', number, stored_through);
+    if (problem !== null) report(new PhxQueueError('no_longer_kept', problem), this.name, 'outbox rows are lost');
+  }
+
+  async #sendBatch(): Promise<boolean> {
+    const known = [this.#current?.id, this.#current?.numbered_through];
+    const batch = await this.#call<Batch | null>('next_batch', this.#context.id, this.name, ...known, this.#rows_max);
+    if (batch === null) return false;
+    const { id, source, previous, first, numbered_through, messages } = batch;
+    if (numbered_through !== null) this.#current = { id, numbered_through };
+    const error = await this.#post(batch);
+    if (error === undefined) {
+      await this.#call('confirm', source, previous, first + messages.length - 1);
+      this.#rows_max = Math.min(2 * this.#rows_max, BATCH_MESSAGES_MAX);
+    } else if (messages.length > 1 && (isAboutRows(error) || error.code.endsWith('_full'))) {
+      // Halving finds the row at fault, or the part for which the queue has room.
+      this.#rows_max = Math.ceil(messages.length / 2);
+    } else if (isAboutRows(error)) {
+      await this.#call('fail_row', source, first, error.code, withoutNul(error.message));
+      this.#context.report(error, this.name, 'outbox row is set aside');
+    } else {
+      throw error;
+    }
+    return true;
+  }
+
+  /** Resolves to an error unless every partition has stored its part. */
+  async #post({ id, previous, first, messages }: Batch): Promise<PhxQueueError | undefined> {
+    const { session, signal } = this.#context;
+    const body = { messages, source: { id, first_sequence: first, previous_sequence: previous } };
+    try {
+      const options = { body, repeatable: true, signal };
+      const reply = await session.request<{ results?: ResultJson[] }>('POST', pathOf(this.name, 'messages'), options);
+      if (reply?.results?.length !== messages.length) return new PhxQueueError('bad_reply', 'the reply lacks results');
+      const problem = reply.results.find(({ error }) => error !== undefined)?.error;
+      return problem && fromProblem(problem);
+    } catch (error) {
+      if (error instanceof PhxQueueError) return error;
+      throw error;
+    }
+  }
+
+  async #setQueueAside(error: PhxQueueError): Promise<boolean> {
+    const count = await this.#call<number>('fail_queue', this.name, error.code, error.message);
+    if (count > 0) this.#context.report(error, this.name, 'outbox rows are set aside until their queue accepts them');
+    if (error.code !== 'queue_not_found') return count > 0;
+    await this.#deleteOldRows(false);
+    return count > 0 || this.#has_old_rows;
+  }
+
+  /** The newest source of a queue stays, because its marks reveal a restore even when no row is left. */
+  async #deleteOldRows(has_queue: boolean): Promise<void> {
+    const { database, session, keep_ms, signal } = this.#context;
+    this.#has_old_rows = await this.#call<boolean>('delete_sent', this.name, keep_ms);
+    const select = 'select phxqueue.delete_sources($1, $2) as id';
+    const deleted = await selectRows<{ id: string }>(database, select, [this.name, has_queue]);
+    if (!has_queue) return;
+    for (const { id } of deleted) await session.request('DELETE', pathOf(this.name, 'sources', id), { signal });
+  }
+
+  /** Calls a function of the schema, and resolves to its result, whose type the caller states. */
+  async #call<Result = unknown>(name: string, ...values: unknown[]): Promise<Result> {
+    const select = `select phxqueue.${name}(${values.map((_, at) => `$${at + 1}`).join()}) as result`;
+    const [row] = await selectRows<{ result: Result }>(this.#context.database, select, values);
+    return row?.result as Result;
+  }
+}
+
+/** Whether the cluster will always refuse one of the messages, as opposed to the request around them. */
+function isAboutRows({ code, status, field }: PhxQueueError): boolean {
+  return code === 'message_too_large' || status === 413 || (status === 400 && field?.startsWith('messages') === true);
+}
+
+/** An error may quote a message, and PostgreSQL's text cannot hold this character. */
+function withoutNul(text: string): string {
+  return text.replaceAll('\0', '');
+}

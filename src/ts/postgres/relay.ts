@@ -1,0 +1,274 @@
+/** The relay: holds the lease of the active relay, finds the queues that have rows, and schedules their steps. */
+import { randomUUID } from 'node:crypto';
+import type { Pool } from 'pg';
+import { Backoff, type BackoffLimits } from '../common/backoff.js';
+import { describeError } from '../common/describe.js';
+import { NameCheck, type NamesOf } from '../common/option_check.js';
+import { Client } from '../sdk/client.js';
+import { now, startTimer, stopTimer } from '../sdk/clock.js';
+import { argumentError } from '../sdk/errors.js';
+import { CLOSE_GRACE_MS, checkRange } from '../sdk/limits.js';
+import { pause } from '../sdk/waiting.js';
+import { checkPool, ignoreError, KEEP_MS_MAX, selectRows } from './database.js';
+import { QUEUE_REFUSALS, QueueRelay, type RelayContext } from './queue_relay.js';
+import { RelayConnection } from './relay_connection.js';
+import { RELAY_LEASE_MS } from './relay_functions.js';
+import { isQueueName } from './schema.js';
+
+const RENEW_MS = RELAY_LEASE_MS / 5;
+/** How often the relay compares each queue's sources with the cluster, and deletes old rows. */
+const CHECK_MS = 10_000;
+/** The wait before the first poll after a notification, which finds the transactions that did not notify. */
+const FOLLOW_UP_MS = 5;
+/** How often a lasting outage is reported. */
+const REPORT_MS = 30_000;
+const POLL_MS_MAX = 3_600_000;
+/** The most queues that have a step in progress. */
+const STEPS_MAX = 32;
+const RETRY_BACKOFF: BackoffLimits = { first_ms: 50, longest_ms: 2_000 };
+
+/** Options of `outbox.relay`. */
+export interface RelayOptions {
+  /** The relay keeps one connection of this pool until it is closed. */
+  readonly pool: Pool;
+  /** The cluster to send to. Its API key needs the right `send` on each queue. */
+  readonly client: Client;
+  /**
+   * How long a row is kept after it was sent, so that it can be sent again if the cluster is restored from a backup.
+   * @default 604800000 (7 days)
+   */
+  readonly keepMs?: number | undefined;
+  /**
+   * The longest wait between two searches for new rows.
+   * @default 200
+   */
+  readonly pollMs?: number | undefined;
+  /**
+   * Whether a commit wakes the relay through `LISTEN`. Turn this off behind a transaction pooler.
+   * @default true
+   */
+  readonly listen?: boolean | undefined;
+  /**
+   * Is notified of outages, and of rows that are set aside or lost. The relay continues after all of them.
+   * @default a line in the client's logger
+   */
+  readonly onError?: ((error: unknown, queue?: string) => unknown) | undefined;
+}
+
+/** A running `outbox.relay`. It keeps the process alive until it is closed, or its client or pool is. */
+export interface Relay {
+  /** Whether this relay is the one that sends. The others of its database wait to take over. */
+  readonly active: boolean;
+  /** Stops the relay, and lets another one take over at once. */
+  close(): Promise<void>;
+}
+
+const RELAY_NAMES: NamesOf<RelayOptions> = {
+  pool: true,
+  client: true,
+  keepMs: true,
+  pollMs: true,
+  listen: true,
+  onError: true,
+};
+const RELAY_CHECK = new NameCheck('relay option', RELAY_NAMES);
+
+/** A queue whose last step has failed. */
+interface Failure {
+  readonly backoff: Backoff;
+  retry_at_ms: number;
+}
+
+/** See {@link Relay}. */
+export class OutboxRelay implements Relay {
+  active = false;
+  readonly #options: RelayOptions;
+  readonly #poll_ms: number;
+  readonly #context: RelayContext;
+  readonly #connection: RelayConnection;
+  readonly #stop = new AbortController();
+  readonly #queues = new Map<string, QueueRelay>();
+  /** The queues that need a step, in the order in which they get one. */
+  readonly #due = new Set<QueueRelay>();
+  readonly #running = new Set<QueueRelay>();
+  readonly #failures = new Map<QueueRelay, Failure>();
+  /** The queues whose outage has been reported lately. `undefined` stands for the database. */
+  readonly #reported = new Set<string | undefined>();
+  #reported_until_ms = 0;
+  #poll: { readonly timer: NodeJS.Timeout | undefined; readonly at_ms: number } | undefined;
+  #is_polling = false;
+  #check_at_ms = 0;
+  #closing: Promise<void> | undefined;
+
+  constructor(options: RelayOptions) {
+    const { pool, client, keepMs = 7 * 24 * 3_600_000, pollMs = 200, listen = true } = options ?? {};
+    checkPool('outbox.relay', pool);
+    if (!(client instanceof Client)) throw argumentError('the client of outbox.relay must be the awaited connect()');
+    RELAY_CHECK.check(options);
+    checkRange('keepMs', keepMs, 0, KEEP_MS_MAX);
+    checkRange('pollMs', pollMs, 1, POLL_MS_MAX);
+    if (pool.options.max === 1) throw argumentError('outbox.relay keeps one connection, so its pool needs a max of 2');
+    const session = Client.sessionOf(client);
+    session.checkNotClosing();
+    this.#options = { ...options };
+    this.#poll_ms = pollMs;
+    this.#connection = new RelayConnection(pool, listen ? (queue) => this.#onNotification(queue) : undefined);
+    this.#context = {
+      id: randomUUID(),
+      database: this.#connection,
+      session,
+      keep_ms: keepMs,
+      signal: this.#stop.signal,
+      report: (error, queue, line) => this.#report(error, queue, line),
+    };
+    session.workers.add(this);
+    void this.#holdLease();
+  }
+
+  close(): Promise<void> {
+    this.#closing ??= this.#close();
+    return this.#closing;
+  }
+
+  /** A step may be cut off anywhere, because the next relay repeats it. */
+  async #close(): Promise<void> {
+    this.#stop.abort();
+    this.active = false;
+    stopTimer(this.#poll?.timer);
+    const released = new AbortController();
+    const release = this.#connection.query('delete from phxqueue.relay where holder = $1', [this.#context.id]);
+    void release.catch(ignoreError).then(() => released.abort());
+    await pause(CLOSE_GRACE_MS, released.signal);
+    this.#connection.close();
+    this.#context.session.workers.delete(this);
+  }
+
+  async #holdLease(): Promise<void> {
+    const { signal } = this.#stop;
+    // `pool.end` waits for the relay's connection.
+    while (!signal.aborted && !this.#options.pool.ending) {
+      try {
+        const select = 'select phxqueue.hold_lease($1) as is_held';
+        const [row] = await selectRows<{ is_held: boolean }>(this.#connection, select, [this.#context.id]);
+        this.#setActive(row?.is_held === true && !signal.aborted);
+        if (this.active && now() >= this.#check_at_ms) await this.#checkQueues();
+      } catch (error) {
+        this.#setActive(false);
+        this.#reportOutage(error, undefined);
+      }
+      await pause(RENEW_MS, signal);
+    }
+    await this.close();
+  }
+
+  #setActive(active: boolean): void {
+    if (active === this.active) return;
+    this.active = active;
+    this.#context.session.logger.info(active ? 'relay is active' : 'relay is standing by');
+    if (!active) return;
+    // Another relay may have numbered rows meanwhile.
+    for (const queue of this.#queues.values()) queue.needs_check = true;
+    this.#check_at_ms = 0;
+    this.#pollIn(0);
+  }
+
+  async #checkQueues(): Promise<void> {
+    const select = 'select queue from phxqueue.sources union select queue from phxqueue.failed where code = any($1)';
+    const rows = await selectRows<{ queue: string }>(this.#connection, select, [QUEUE_REFUSALS]);
+    const names = new Set(rows.map(({ queue }) => queue));
+    this.#check_at_ms = now() + CHECK_MS;
+    for (const [name, queue] of this.#queues) {
+      if (!names.has(name) && !this.#due.has(queue) && !this.#running.has(queue)) this.#queues.delete(name);
+    }
+    for (const name of names) this.#wake(name).needs_check = true;
+    this.#startSteps();
+  }
+
+  #onNotification(name: string): void {
+    if (!this.active || !isQueueName(name)) return;
+    this.#wake(name);
+    this.#startSteps();
+    this.#pollIn(FOLLOW_UP_MS);
+  }
+
+  /** Schedules a poll, unless an earlier one is scheduled. Each poll that finds nothing lengthens the next wait. */
+  #pollIn(wait_ms: number): void {
+    const at_ms = now() + Math.min(wait_ms, this.#poll_ms);
+    if (!this.active || (this.#poll !== undefined && this.#poll.at_ms <= at_ms)) return;
+    stopTimer(this.#poll?.timer);
+    const timer = startTimer(async () => {
+      this.#poll = undefined;
+      const has_found = this.active && (await this.#findQueues());
+      this.#pollIn(has_found ? FOLLOW_UP_MS : 4 * Math.min(Math.max(wait_ms, FOLLOW_UP_MS), this.#poll_ms));
+    }, at_ms - now());
+    this.#poll = { timer, at_ms };
+  }
+
+  /** Resolves to whether a queue that is not failing has new rows. */
+  async #findQueues(): Promise<boolean> {
+    if (this.#is_polling) return false;
+    this.#is_polling = true;
+    try {
+      const rows = await selectRows<{ name: string }>(this.#connection, 'select phxqueue.waiting_queues() as name');
+      const queues = rows.map(({ name }) => this.#wake(name));
+      const has_found = queues.some((queue) => !this.#running.has(queue) && !this.#failures.has(queue));
+      this.#startSteps();
+      return has_found;
+    } catch (error) {
+      this.#reportOutage(error, undefined);
+      return false;
+    } finally {
+      this.#is_polling = false;
+    }
+  }
+
+  #wake(name: string): QueueRelay {
+    const queue = this.#queues.get(name) ?? new QueueRelay(this.#context, name);
+    this.#queues.set(name, queue);
+    this.#due.add(queue);
+    return queue;
+  }
+
+  #startSteps(): void {
+    for (const queue of this.#due) {
+      if (!this.active || this.#running.size >= STEPS_MAX) return;
+      const retry_at_ms = this.#failures.get(queue)?.retry_at_ms ?? 0;
+      if (retry_at_ms > now()) this.#pollIn(retry_at_ms - now());
+      else if (!this.#running.has(queue)) void this.#step(queue);
+    }
+  }
+
+  async #step(queue: QueueRelay): Promise<void> {
+    this.#due.delete(queue);
+    this.#running.add(queue);
+    try {
+      if (await queue.step()) this.#due.add(queue);
+      this.#failures.delete(queue);
+    } catch (error) {
+      const backoff = this.#failures.get(queue)?.backoff ?? new Backoff(RETRY_BACKOFF);
+      this.#failures.set(queue, { backoff, retry_at_ms: now() + backoff.next() });
+      this.#due.add(queue);
+      this.#reportOutage(error, queue.name);
+    }
+    this.#running.delete(queue);
+    this.#startSteps();
+  }
+
+  #reportOutage(error: unknown, queue: string | undefined): void {
+    if (now() >= this.#reported_until_ms) {
+      this.#reported.clear();
+      this.#reported_until_ms = now() + REPORT_MS;
+    }
+    if (this.#stop.signal.aborted || this.#reported.has(queue)) return;
+    this.#reported.add(queue);
+    this.#report(error, queue, 'cannot relay the outbox, retrying');
+  }
+
+  #report(error: unknown, queue: string | undefined, line: string): void {
+    const { onError } = this.#options;
+    const log = (cause: unknown, phrase: string): void =>
+      this.#context.session.logger.warn({ queue, error: describeError(cause) }, phrase);
+    if (onError === undefined) log(error, line);
+    else new Promise((resolve) => resolve(onError(error, queue))).catch((cause) => log(cause, 'onError failed'));
+  }
+}

@@ -1,0 +1,73 @@
+import type { Pool, PoolClient } from 'pg';
+import { closedError } from '../sdk/errors.js';
+import { ignoreError, type Queryable } from './database.js';
+import { WAKE_CHANNEL } from './schema.js';
+
+/** After this time without a reply, the relay takes its connection for dead. */
+const QUERY_MS_MAX = 30_000;
+
+/** The one connection that a relay takes from the pool. It runs one query at a time, and reconnects after a failure. */
+export class RelayConnection implements Queryable {
+  readonly #pool: Pool;
+  readonly #onWake: ((queue: string) => void) | undefined;
+  #client: PoolClient | undefined;
+  #last_query: Promise<unknown> = Promise.resolve();
+  #is_closed = false;
+
+  /** With `onWake`, the connection listens for commits. */
+  constructor(pool: Pool, onWake: ((queue: string) => void) | undefined) {
+    this.#pool = pool;
+    this.#onWake = onWake;
+    pool.on('error', ignoreError);
+  }
+
+  query(text: string, values: unknown[] = []): Promise<{ rows: unknown[] }> {
+    const result = this.#last_query.then(() => this.#run(text, values));
+    this.#last_query = result.catch(ignoreError);
+    return result;
+  }
+
+  /** Closes the connection. The query in progress and all later ones fail. */
+  close(): void {
+    if (!this.#is_closed) this.#pool.off('error', ignoreError);
+    this.#is_closed = true;
+    this.#drop(this.#client);
+  }
+
+  async #run(text: string, values: unknown[]): Promise<{ rows: unknown[] }> {
+    const client = this.#client ?? (await this.#connect());
+    return this.#send(client, text, values);
+  }
+
+  async #connect(): Promise<PoolClient> {
+    if (this.#is_closed) throw closedError();
+    const client = await this.#pool.connect();
+    if (this.#is_closed) {
+      client.release();
+      throw closedError();
+    }
+    this.#client = client;
+    client.on('error', () => this.#drop(client));
+    if (this.#onWake === undefined) return client;
+    client.on('notification', ({ channel, payload = '' }) => channel === WAKE_CHANNEL && this.#onWake?.(payload));
+    await this.#send(client, `listen ${WAKE_CHANNEL}`, []);
+    return client;
+  }
+
+  async #send(client: PoolClient, text: string, values: unknown[]): Promise<{ rows: unknown[] }> {
+    const query = { text, values, query_timeout: QUERY_MS_MAX };
+    try {
+      return await client.query(query);
+    } catch (error) {
+      this.#drop(client);
+      throw error;
+    }
+  }
+
+  /** The pool must not lend a connection that listens, or whose state is unknown. */
+  #drop(client: PoolClient | undefined): void {
+    if (client === undefined || client !== this.#client) return;
+    this.#client = undefined;
+    client.release(true);
+  }
+}

@@ -1,0 +1,63 @@
+/** What an operator sees of the outbox. It needs no running relay. */
+import { checkRange } from '../sdk/limits.js';
+import { checkQueryable, type Queryable, selectRows } from './database.js';
+import { checkQueueName } from './schema.js';
+
+const LISTED_ROWS_MAX = 1_000;
+
+/** The outbox rows of one queue. The view `phxqueue.status` has the same figures. */
+export interface OutboxStatus {
+  readonly queue: string;
+  /** The committed rows that the cluster has not confirmed yet. */
+  readonly waiting: number;
+  /** The age of the oldest waiting row, or 0. */
+  readonly lagMs: number;
+  /** The rows that are set aside. */
+  readonly failed: number;
+}
+
+/** A row that the relay has set aside in the table `phxqueue.failed`. */
+export interface FailedRow {
+  readonly queue: string;
+  /** The message as the HTTP API takes it. It is null if the code is `no_longer_kept`. */
+  readonly message: Readonly<Record<string, unknown>> | null;
+  /** The code of the cluster's refusal, such as `queue_not_found` or `message_too_large`. */
+  readonly code: string;
+  readonly error: string;
+  readonly failedAt: Date;
+}
+
+/** Options of `outbox.failed`. */
+export interface FailedOptions {
+  /** @default all queues */
+  readonly queue?: string | undefined;
+  /**
+   * The most rows to return, up to 1,000.
+   * @default 100
+   */
+  readonly max?: number | undefined;
+}
+
+/** See `Outbox.status`. */
+export async function status(database: Queryable): Promise<OutboxStatus[]> {
+  checkQueryable('outbox.status', database);
+  return selectRows(database, 'select queue, waiting, lag_ms as "lagMs", failed from phxqueue.status order by queue');
+}
+
+/** See `Outbox.failed`. */
+export async function failed(database: Queryable, { queue, max = 100 }: FailedOptions = {}): Promise<FailedRow[]> {
+  checkQueryable('outbox.failed', database);
+  checkRange('max', max, 1, LISTED_ROWS_MAX);
+  const select = `select queue, message, code, error, failed_at as "failedAt" from phxqueue.failed
+    where $1::text is null or queue = $1 order by id limit $2`;
+  const rows = await selectRows<FailedRow>(database, select, [queue, max]);
+  return rows.map((row) => ({ ...row, failedAt: new Date(row.failedAt) }));
+}
+
+/** See `Outbox.retry`. */
+export async function retry(database: Queryable, queue: string): Promise<number> {
+  checkQueryable('outbox.retry', database);
+  checkQueueName(queue);
+  const [row] = await selectRows<{ count: number }>(database, 'select phxqueue.retry($1) as count', [queue]);
+  return row?.count ?? 0;
+}

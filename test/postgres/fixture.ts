@@ -1,0 +1,110 @@
+/** One PostgreSQL server for each test file, and a database with the schema for each test. */
+import test, { type ExecutionContext } from 'ava';
+import pg from 'pg';
+import { POSTGRES, PostgresServer } from '../../harness/postgres.js';
+import { assert } from '../../src/ts/errors.js';
+import type { Client } from '../../src/ts/index.js';
+import { outbox, type Relay, type RelayOptions } from '../../src/ts/postgres.js';
+import { fullTest } from '../support/tiers.js';
+import { until } from '../support/waiting.js';
+
+type Run = (t: ExecutionContext) => Promise<void>;
+
+let shared: Promise<PostgresServer> | undefined;
+let databases = 0;
+let has_hook = false;
+
+function declareTest(title: string, run: Run, register: (title: string, run: Run) => void): void {
+  if (!has_hook) test.after.always(async () => (await shared)?.close());
+  has_hook = true;
+  if (POSTGRES === undefined) test.skip(`${title} (PostgreSQL is not installed)`, run);
+  else register(title, run);
+}
+
+/** Declares a test that needs PostgreSQL. */
+export function postgresTest(title: string, run: Run): void {
+  declareTest(title, run, test);
+}
+
+/** Declares a serial test that needs PostgreSQL, and runs only under `npm run test:full`. */
+export function fullPostgresTest(title: string, run: Run): void {
+  declareTest(title, run, fullTest);
+}
+
+/** The file's server. No test stops it, so it needs no syncs. */
+export function sharedPostgres(): Promise<PostgresServer> {
+  shared ??= PostgresServer.start({ fsync: 'off', max_connections: '300' });
+  return shared;
+}
+
+/** Starts a server that the test may stop, and closes it when the test ends. */
+export async function ownPostgres(t: ExecutionContext): Promise<PostgresServer> {
+  const server = await PostgresServer.start();
+  t.teardown(() => server.close());
+  return server;
+}
+
+/** Creates an empty database on the file's server, and returns its URL. */
+export async function newDatabase(): Promise<string> {
+  const server = await sharedPostgres();
+  databases += 1;
+  const name = `test_${databases}`;
+  const admin = new pg.Client(server.url());
+  await admin.connect();
+  await admin.query(`create database ${name}`).finally(() => admin.end());
+  return server.url(name);
+}
+
+/** Opens a pool that the test ends. */
+export function openPool(t: ExecutionContext, connectionString: string, config: pg.PoolConfig = {}): pg.Pool {
+  const pool = new pg.Pool({ connectionString, ...config }).on('error', () => undefined);
+  t.teardown(() => (pool.ending ? undefined : pool.end()));
+  return pool;
+}
+
+/** Opens a pool on a database that has the schema, by default a new one. */
+export async function installedPool(t: ExecutionContext, url?: string, config?: pg.PoolConfig): Promise<pg.Pool> {
+  const pool = openPool(t, url ?? (await newDatabase()), config);
+  await outbox.install(pool);
+  return pool;
+}
+
+/** Takes a connection with an open transaction. The test closes it. */
+export async function begin(t: ExecutionContext, pool: pg.Pool): Promise<pg.PoolClient> {
+  const tx = await pool.connect();
+  t.teardown(() => tx.release(true));
+  await tx.query('begin');
+  return tx;
+}
+
+/** Starts a relay that the test closes. `codes` collects the codes of its errors. */
+export function startRelay(
+  t: ExecutionContext,
+  pool: pg.Pool,
+  client: Client,
+  options: Partial<RelayOptions> = {},
+): { relay: Relay; codes: unknown[] } {
+  const codes: unknown[] = [];
+  const onError = (error: unknown): number => codes.push((error as { code?: unknown }).code);
+  const relay = outbox.relay({ pool, client, onError, ...options });
+  t.teardown(() => relay.close());
+  return { relay, codes };
+}
+
+/** Resolves once no row waits for the cluster. */
+export function untilRelayed(pool: pg.Pool): Promise<void> {
+  return until('the outbox is empty', async () => (await outbox.status(pool)).every(({ waiting }) => waiting === 0));
+}
+
+/** Commits the numbers from `first` to `last` as messages with seven keys. */
+export async function sendNumbers(pool: pg.Pool, queue: string, first: number, last: number): Promise<void> {
+  const select = 'select phxqueue.send($1, n::text, key => (n % 7)::text) from generate_series($2::int, $3) n';
+  await pool.query(select, [queue, first, last]);
+}
+
+/** Counts the rows of a table, which may be followed by a condition. */
+export async function countRows(pool: pg.Pool, from: string): Promise<number> {
+  const [row] = (await pool.query<{ count: string }>(`select count(*) from ${from}`)).rows;
+  assert(row !== undefined, 'a count has one row');
+  return Number(row.count);
+}

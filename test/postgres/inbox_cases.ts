@@ -1,0 +1,121 @@
+/** `inbox.once`. */
+import type { ExecutionContext } from 'ava';
+import pg from 'pg';
+import { assert } from '../../src/ts/errors.js';
+import type { Message, Queue } from '../../src/ts/index.js';
+import { type InboxHandler, inbox } from '../../src/ts/postgres.js';
+import { gate, newName, open, SETTINGS } from '../sdk/client/fixture.js';
+import { TEST_TIMEOUT_MS, until } from '../support/waiting.js';
+import { countRows, installedPool, postgresTest } from './fixture.js';
+
+async function book({ body, group }: Message<number>, tx: pg.PoolClient): Promise<void> {
+  await tx.query('insert into bookings values ($1, $2)', [body, group]);
+}
+
+async function receiveOne(queue: Queue<number>, group?: string): Promise<Message<number>> {
+  const [message] = await queue.receive({ group, waitMs: TEST_TIMEOUT_MS / 2 });
+  assert(message !== undefined, 'a message is ready');
+  return message;
+}
+
+/** Declares the tests. `url` is that of the PhxQueue server. */
+export function inboxCases(url: string): void {
+  async function setUp(t: ExecutionContext, groups = ['default']) {
+    const [pool, client] = [await installedPool(t), await open(t, url)];
+    await pool.query('create table bookings (number integer, group_name text)');
+    const queue = await client.createQueue<number>(newName(), { groups, maxAttempts: 20, ...SETTINGS });
+    return { pool, client, queue };
+  }
+
+  postgresTest('the inbox commits once per message and group, also when two deliveries overlap', async (t) => {
+    const { pool, queue } = await setUp(t, ['billing', 'shipping']);
+    await queue.send(1);
+    const [started, finish] = [gate(), gate()];
+    const handler = inbox.once(pool, async (message: Message<number>, tx) => {
+      await book(message, tx);
+      started.open();
+      await finish.opened;
+      return { attempt: message.attempt };
+    });
+    const [first] = await queue.receive({ group: 'billing', leaseMs: 1 });
+    const calls = [handler(first as Message<number>)];
+    await started.opened;
+    calls.push(handler(await receiveOne(queue, 'billing')));
+    const waiting = "pg_stat_activity where datname = current_database() and wait_event = 'transactionid'";
+    await until('the second delivery waits', async () => (await countRows(pool, waiting)) === 1);
+    finish.open();
+    t.deepEqual(await Promise.all(calls), [{ attempt: 1 }, { attempt: 1 }]);
+    await handler(await receiveOne(queue, 'shipping'));
+    const { rows } = await pool.query('select group_name from bookings order by 1');
+    t.deepEqual(rows, [{ group_name: 'billing' }, { group_name: 'shipping' }]);
+  });
+
+  postgresTest('a handler that fails in any way commits nothing, and is called again', async (t) => {
+    const { pool, queue } = await setUp(t);
+    const [late_write, errors] = [gate<() => Promise<void>>(), [] as unknown[]];
+    const failures: InboxHandler<number>[] = [
+      (message, tx) => {
+        late_write.open(() => book(message, tx));
+        throw Object.assign(new Error('declined'), { code: 'declined' });
+      },
+      (_, tx) => tx.query('select 1 / 0').then(String, () => undefined),
+      (_, tx) => tx.query('select pg_terminate_backend(pg_backend_pid())'),
+      (message) => message.ack(),
+      (message) => message.nack(),
+      (message) => void message.release(),
+    ];
+    const handler = inbox.once(pool, async (message: Message<number>, tx) => {
+      await book(message, tx);
+      await failures.shift()?.(message, tx);
+    });
+    queue.work(handler, { onError: (error) => errors.push((error as { code: string }).code) });
+    await queue.send(1);
+    await until('the message is booked', async () => (await countRows(pool, 'phxqueue.inbox')) === 1);
+    await t.throwsAsync(await late_write.opened);
+    t.deepEqual(errors, ['declined', 'rolled_back', '57P01', 'invalid_argument']);
+    t.is(failures.length, 0);
+    t.is(await countRows(pool, 'bookings'), 1);
+  });
+
+  postgresTest('a handler that hangs beyond its time loses its transaction', async (t) => {
+    const { pool, queue } = await setUp(t);
+    const started = gate();
+    const hang = inbox.once(pool, async (message: Message<number>, tx) => {
+      await book(message, tx);
+      started.open();
+      await gate().opened;
+    });
+    const worker = queue.work(hang);
+    await queue.send(1);
+    await started.opened;
+    await worker.close({ timeoutMs: 0 });
+    await inbox.once(pool, book)(await receiveOne(queue));
+    t.is(await countRows(pool, 'bookings'), 1);
+  });
+
+  postgresTest(
+    'the inbox knows a repeated outbox row by its header, but not another body with that header',
+    async (t) => {
+      const { pool, queue } = await setUp(t);
+      const handler = inbox.once(pool, book);
+      for (const body of [1, 1, 2]) {
+        await queue.send(body, { headers: { 'outbox-id': 'a' } });
+        await handler(await receiveOne(queue));
+      }
+      t.deepEqual((await pool.query('select number from bookings order by 1')).rows, [{ number: 1 }, { number: 2 }]);
+    },
+  );
+
+  postgresTest('the inbox removes the rows whose time has passed, and no others', async (t) => {
+    const { pool, queue } = await setUp(t);
+    await queue.sendBatch([{ body: 1 }, { body: 2 }, { body: 3 }]);
+    await inbox.once(pool, book)(await receiveOne(queue));
+    await inbox.once(pool, book, { keepMs: 1 })(await receiveOne(queue));
+    const expired = 'phxqueue.inbox where expires_at < now()';
+    await until('a row has expired', async () => (await countRows(pool, expired)) === 1);
+    await inbox.once(pool, book)(await receiveOne(queue));
+    t.deepEqual([await countRows(pool, expired), await countRows(pool, 'phxqueue.inbox')], [0, 2]);
+    t.throws(() => inbox.once(new pg.Client() as never, book), { message: /needs a pg\.Pool/ });
+    t.throws(() => inbox.once(pool, undefined as never), { message: /must be the handler/ });
+  });
+}
