@@ -124,6 +124,14 @@ const replay: Action = (client, queue, group) => {
 };
 
 const purge: Action = (client, queue, group) => {
+  const { random } = client.world;
+  if (random.chance(0.5)) {
+    const filter = { tenant: random.pick(queue.tenants), key: random.pick(['', ...queue.keys]) };
+    if (filter.tenant === '') filter.key ||= 'k0';
+    return intervene(client, { kind: 'purge', queue, group, ids: null, filter }, () =>
+      client.queues.admin.purgeMatching(queue.name, group, filter, client.options()),
+    );
+  }
   const options = { forget_dedup_ids: !queue.keeps_dedup_ids, ...client.options() };
   return intervene(client, { kind: 'purge', queue, group, ids: null }, () =>
     client.queues.admin.purge(queue.name, group, options),

@@ -3,7 +3,7 @@
  * their deliveries. A rule fails only if no timing of the unanswered and duplicated requests explains the history.
  */
 import type { Survivor } from './drain.js';
-import { type Delivery, describe, type History, instanceOfEntry, NEVER, type Stored } from './history.js';
+import { type Delivery, describe, type History, instanceOfEntry, NEVER, type Stored, scopedKey } from './history.js';
 import { checkLeases, groupBy, isAcknowledged } from './lease_rules.js';
 import { EXTRA_GROUP } from './queues.js';
 
@@ -48,7 +48,7 @@ function checkStoredOnce(history: History): void {
 /** The messages of a key are in one partition, where their numbers follow the order of the sends. */
 function checkSendOrder(history: History): void {
   const keyed = [...history.stored.values()].filter(({ sent }) => sent.content.key !== '');
-  for (const messages of groupBy(keyed, ({ instance, sent }) => `${instance} ${sent.content.key}`).values()) {
+  for (const messages of groupBy(keyed, ({ instance, sent }) => `${instance} ${scopedKey(sent.content)}`).values()) {
     const addressed = messages.map((message) => ({ message, address: history.addressOf(message) }));
     for (const { message: one, address } of addressed) {
       for (const { message: other, address: other_address } of addressed) {

@@ -4,6 +4,7 @@
  */
 import type { QueueEntry } from '../../src/ts/protocol/messages.js';
 import { formatMessageId } from '../../src/ts/protocol/queues/ids.js';
+import { DEFAULT_PRIORITY } from '../../src/ts/protocol/queues/limits.js';
 import type { Message, ReceivedMessage } from '../../src/ts/store_client/queues/receiver.js';
 import type { OutgoingMessage } from '../../src/ts/store_client/queues/sender.js';
 import type { World } from '../sim/world.js';
@@ -84,6 +85,8 @@ export interface Intervention {
   /** Null means all groups, or all messages. */
   readonly group: string | null;
   readonly ids: readonly string[] | null;
+  /** Limits a purge to one tenant, and to one key unless that is empty. */
+  readonly filter?: { readonly tenant: string; readonly key: string };
   readonly began_ms: number;
   /** It stays `NEVER` if a request of the operation may take effect at any later time. */
   ended_ms: number;
@@ -137,7 +140,7 @@ export class History {
   }
 
   /** Records a message that the store has returned, and compares it with the one that was sent. */
-  observe(queue: QueueSpec, { id, body, key, headers, origin }: Message): Stored {
+  observe(queue: QueueSpec, { id, body, key, tenant, priority, headers, origin }: Message): Stored {
     const sent = this.sent[Number.parseInt(Buffer.from(body).toString('latin1'), 10)];
     if (sent === undefined) throw new Error(`queue ${queue.name} returned message ${id}, which no sender has sent`);
     const { content } = sent;
@@ -146,6 +149,8 @@ export class History {
     const is_intact =
       Buffer.compare(body, content.body ?? new Uint8Array(0)) === 0 &&
       key === content.key &&
+      tenant === (content.tenant ?? '') &&
+      priority === (content.priority ?? DEFAULT_PRIORITY) &&
       texts(headers) === texts(content.headers) &&
       (origin?.queue ?? queue.name) === sent.queue.name;
     if (!is_intact) this.violate('damaged message', `message ${sent.serial} differs from the one that was sent`);
@@ -164,7 +169,8 @@ export class History {
       const isSettled = ({ action, ended_ms, outcome }: Settlement): boolean =>
         action !== 'extend' && outcome === 'applied' && ended_ms < asked_ms;
       if (delivery.settlements.some(isSettled)) this.violate('settled lease returned', `a receive got ${name} again`);
-      const ahead = each.key === '' ? [] : deliveries.filter(({ message }) => message.sent.content.key === each.key);
+      const ahead =
+        each.key === '' ? [] : deliveries.filter(({ message }) => scopedKey(message.sent.content) === scopedKey(each));
       if (ahead.length >= receive.per_key) this.violate('per_key exceeded', `a receive got ${name}`);
       if (ahead.length > delivery.ahead.length) delivery.ahead = ahead;
       delivery.renewed_ms = Math.max(delivery.renewed_ms, asked_ms);
@@ -176,12 +182,15 @@ export class History {
 
   /** Whether one of these kinds of intervention may have reached a message in a group by the given time. */
   isAffected(message: Stored, group: string, by_ms: number, ...kinds: readonly Intervention['kind'][]): boolean {
+    const { content } = message.sent;
     return this.interventions.some(
       (each) =>
         each.queue === message.queue &&
         kinds.includes(each.kind) &&
         (each.group ?? group) === group &&
         each.ids?.includes(message.id) !== false &&
+        (each.filter === undefined ||
+          (each.filter.tenant === (content.tenant ?? '') && ['', content.key].includes(each.filter.key))) &&
         each.began_ms <= by_ms &&
         each.ended_ms >= message.sent.began_ms,
     );
@@ -218,6 +227,11 @@ export class History {
 /** The `instance` of the messages of a queue. */
 export function instanceOfEntry(entry: QueueEntry): string {
   return instanceOf(formatMessageId(entry, { index: 0, id: 1 }));
+}
+
+/** The key of a message within its tenant, or '' if it has no key. */
+export function scopedKey({ key, tenant }: OutgoingMessage): string {
+  return key ? `${tenant ?? ''}/${key}` : '';
 }
 
 /** Names a delivery in the trace and in violations. */

@@ -2,7 +2,7 @@
  * The rules on deliveries. They compare the leases of one group that exclude each other: those of a key, or those of a
  * message without a key.
  */
-import { type Delivery, describe, type History, NEVER, type Settlement } from './history.js';
+import { type Delivery, describe, type History, NEVER, type Settlement, scopedKey } from './history.js';
 
 /** The group's clock counts whole milliseconds. */
 const ROUNDING_MS = 2;
@@ -10,7 +10,7 @@ const ROUNDING_MS = 2;
 /** Records the violations of the rules on deliveries in the history. */
 export function checkLeases(history: History): void {
   const laneOf = ({ message, group_id }: Delivery): string =>
-    `${message.instance} ${group_id} ${message.sent.content.key || message.id}`;
+    `${message.instance} ${group_id} ${scopedKey(message.sent.content) || message.id}`;
   for (const lane of groupBy(history.deliveries, laneOf).values()) {
     lane.sort((one, other) => one.lease - other.lease);
     for (const [index, earlier] of lane.entries()) {

@@ -1,6 +1,8 @@
 /** Deliberate bugs in named queues. The simulator must catch each one, and must name the rule that it breaks. */
 import type { Mutant } from '../support/mutants.js';
 
+const SCHEDULER = 'store/named/leases/lanes/scheduler.js';
+
 export const MUTANTS: readonly Mutant[] = [
   {
     name: 'the catalog keeps no record of its changes',
@@ -68,6 +70,42 @@ export const MUTANTS: readonly Mutant[] = [
           if (to === 'ready')`,
       },
     ],
+  },
+  {
+    name: 'the scheduler ignores priorities between tenants',
+    violation: /priority passed over:/,
+    seeds: { sim_queues: 1 },
+    changes: [{ file: SCHEDULER, from: '(other.lane?.priority ?? 0) - (one.lane?.priority ?? 0) ||', to: '' }],
+  },
+  {
+    name: 'an urgent message overtakes an earlier one of its key',
+    violation: /key out of order:|two leases of a key:/,
+    seeds: { sim_queues: 1 },
+    changes: [
+      {
+        file: 'store/named/leases/lanes/lane_group.js',
+        from: 'if (!is_blocked)',
+        to: 'if (!is_blocked || lane % 16 === (9 ^ 4))',
+      },
+    ],
+  },
+  {
+    name: 'a tenant may have one message more in flight than its limit',
+    violation: /tenant concurrency exceeded:/,
+    seeds: { sim_queues: 1 },
+    changes: [{ file: SCHEDULER, from: 'in_flight >= this.#concurrency', to: 'in_flight > this.#concurrency' }],
+  },
+  {
+    name: "a lease does not count against its tenant's rate",
+    violation: /tenant rate exceeded:/,
+    seeds: { sim_queues: 1 },
+    changes: [{ file: SCHEDULER, from: 'if (this.#interval_ms > 0)', to: 'if (false)' }],
+  },
+  {
+    name: 'the tenant that was served last goes first',
+    violation: /tenant starved:/,
+    seeds: { sim_queues: 1 },
+    changes: [{ file: SCHEDULER, from: 'one.served - other.served ||\n', to: 'other.served - one.served ||\n' }],
   },
   {
     name: 'a late ack is answered but not applied',

@@ -27,6 +27,9 @@ export class QueueSpec {
   /** The groups that are created with the queue. They are never deleted on their own. */
   readonly groups: readonly string[];
   readonly keys: readonly string[];
+  /** The tenants and priorities that senders choose from. */
+  readonly tenants: readonly string[];
+  readonly priorities: readonly number[];
   /** Whether an administrator has begun to create `EXTRA_GROUP`. */
   has_extra_group = false;
   /** The number of updates that administrators have begun. */
@@ -41,6 +44,8 @@ export class QueueSpec {
     this.weight = weight;
     this.groups = random.pick([['a'], ['a'], ['a', 'b']]);
     this.keys = Array.from({ length: random.pick([1, 3, 8]) }, (_, index) => `k${index}`);
+    this.tenants = random.pick([[''], ['', 'x', 'y'], ['x', 'x', 'x', 'y', 'z']]);
+    this.priorities = random.pick([[4], [4], [0, 4, 4, 9]]);
     this.settings = {
       partitions: random.integer(1, 3),
       dedup_window_ms: random.pick([LONG_WINDOW_MS, LONG_WINDOW_MS, LONG_WINDOW_MS, 500]),

@@ -18,6 +18,7 @@ import { Clients } from './clients.js';
 import { consume } from './consumers.js';
 import { Drain } from './drain.js';
 import { History } from './history.js';
+import { LaneRules } from './lane_rules.js';
 import { adjustPlan } from './plan.js';
 import { drawQueues } from './queues.js';
 import { ReplicaCheck } from './replica_check.js';
@@ -48,6 +49,7 @@ class QueueApplication implements Application {
   readonly #clients: Clients;
   readonly #settings: ServerSettings;
   readonly #replicas: ReplicaCheck;
+  readonly #lanes: LaneRules;
   readonly #drain = new Drain();
   #is_prepared: boolean;
 
@@ -58,6 +60,7 @@ class QueueApplication implements Application {
     this.#clients = new Clients(world, this.#rpc, this.#history);
     this.#settings = drawServerSettings(world.random);
     this.#replicas = new ReplicaCheck(world);
+    this.#lanes = new LaneRules(this.#history);
     this.#is_prepared = world.random.chance(EARLY_FAULTS_CHANCE);
   }
 
@@ -78,7 +81,19 @@ class QueueApplication implements Application {
   }
 
   serve(replica: Replica, node: PaxosNode, environment: Environment): Service {
-    return new Server(this.#world, this.#rpc, this.#settings, { replica, node, environment });
+    const server = new Server(this.#world, this.#rpc, this.#settings, { replica, node, environment });
+    const { store } = replica;
+    const listener = store.partition_listener;
+    store.partition_listener = {
+      applied: (paxos_group, stamped_by, queue_uid, queue_id) => {
+        const { partitions } = store.features(paxos_group);
+        const partition = partitions.find(queue_uid, queue_id);
+        if (partition !== undefined) this.#lanes.applied(partition, partitions.clock_ms);
+        listener?.applied(paxos_group, stamped_by, queue_uid, queue_id);
+      },
+      restored: (paxos_group) => listener?.restored(paxos_group),
+    };
+    return server;
   }
 
   applied(replica: Replica, group: number, instance: number, commands: readonly Command[]): void {
@@ -100,6 +115,7 @@ class QueueApplication implements Application {
   }
 
   finish(has_converged: boolean): void {
+    this.#lanes.finish();
     const broken = brokenRules(this.#history, this.#drain.unfinished === null ? this.#drain.survivors : null);
     if (broken.length > 0) throw new Violation(this.#world.timeline.now_ms, broken.join('; '));
     if (has_converged) this.#replicas.finish();

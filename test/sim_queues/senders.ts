@@ -51,6 +51,8 @@ function drawMessages({ world, history, environment }: Client, queue: QueueSpec)
     const content: OutgoingMessage = {
       body: Buffer.from(`${serial}:`.padEnd(random.pick([8, 30, 120]), String.fromCharCode(97 + (serial % 26)))),
       key: random.chance(0.75) ? random.pick(queue.keys) : '',
+      tenant: random.pick(queue.tenants),
+      priority: random.pick(queue.priorities),
       headers: random.chance(0.1) ? [{ name: 'h', value: Uint8Array.of(serial % 256) }] : [],
       dedup_id: random.chance(0.3) ? `d${serial}` : '',
       ...(delay > 0 ? timing : {}),

@@ -6,8 +6,15 @@ import { priorityOf, tenantOf } from '../../../../src/ts/store/named/leases/lane
 import type { LaneGroup } from '../../../../src/ts/store/named/leases/lanes/lane_group.js';
 import type { MessageRef } from '../../../../src/ts/store/named/leases/message_ref.js';
 
+/** A message that a group has not settled. It is eligible if it waits and is the first of its key. */
+export interface OpenMessage {
+  readonly ref: MessageRef;
+  readonly state: DeliveryState;
+  readonly is_eligible: boolean;
+}
+
 /** The open messages of a group, with the unsettled ones first, because they go before the backlog of their keys. */
-function openMessages(group: LaneGroup): { ref: MessageRef; state: DeliveryState; is_eligible: boolean }[] {
+export function openMessages(group: LaneGroup): OpenMessage[] {
   const all = [
     ...Array.from(group.unsettled.values(), ({ ref, state }) => ({ ref, state })),
     ...Array.from(group.refsIn(group.waiting, 0), (ref) => ({ ref, state: DeliveryState.WAITING })),
