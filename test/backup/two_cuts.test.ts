@@ -2,6 +2,7 @@
 import test from 'ava';
 import { StoreRenewal } from '../../src/ts/store/backup/renewal.js';
 import { TwoCutMachine } from '../../src/ts/store/backup/two_cuts.js';
+import { ackWith, forwarded, waitingBodies } from '../store/named/forwarding/fixture.js';
 import {
   bodies,
   COMMAND_OFFSET,
@@ -159,4 +160,38 @@ test('a partition follows the catalog of another store, which was restored earli
   const groups = [1, 2].map((group_id) => ({ ...queue.group().entry, group_id }));
   queue.state.install(queue_id, { queue: { ...listed, version: listed.version + 1, groups }, index: 0 }, 0);
   t.deepEqual([...queue.partition.groups.keys()], [1, 2]);
+});
+
+test('a send that was forwarded between the cuts waits again, and an ack between them is undone with its sends', (t) => {
+  const queue = new TestQueue();
+  queue.send(['before', 'between']);
+  ackWith(queue, queue.receive({ max: 1 }), [[forwarded('of before')]]);
+  const restore = beginBackup(queue);
+  ackWith(queue, queue.receive(), [[forwarded('of between')]]);
+  t.is(queue.apply('forwarded', { target: forwarded(''), through: GAP }), 2);
+  restore();
+  t.deepEqual(waitingBodies(queue), ['of before']);
+  const leased = queue.receive();
+  t.deepEqual(bodies(leased), ['between']);
+  ackWith(queue, leased, [[forwarded('of between')]]);
+  t.is(queue.apply('forwarded', { target: forwarded(''), through: GAP }), 1, 'new numbers lie above all old ones');
+});
+
+test('a durable source has the number of its last restored message, and a forwarder is forgotten', (t) => {
+  const queue = new TestQueue();
+  const send = (sequence: number) => {
+    const durable_source = { id: 'db', previous_sequence: sequence - 1, last_sequence: sequence };
+    return queue.send([{ body: `row ${sequence}`, sequence }], { durable_source }).duplicates;
+  };
+  const forward = () => queue.send([{ body: 'forwarded', sequence: 1 }], { source: '7/0/0' }).duplicates;
+  send(1);
+  forward();
+  const restore = beginBackup(queue);
+  send(2);
+  restore();
+  t.is(
+    refusalOf(() => send(4)),
+    'source_behind',
+  );
+  t.deepEqual([send(2), send(3), forward()], [[true], [false], [false]]);
 });

@@ -40,7 +40,7 @@ async function recoverWithout(lost: number, commands: readonly Uint8Array[][]) {
   const textOf = ({ instance, offset, length }: (typeof messages)[number]): string =>
     Buffer.from(log.get(instance) ?? []).toString('utf8', offset, offset + length);
   const ids = new Map(messages.map((ref) => [textOf(ref), ref.id]));
-  return { items, prev: cursors.of(1).prev, delayed, catalog, ids };
+  return { items, prev: cursors.of(1).prev, delayed, catalog, ids, partitions };
 }
 
 const commandsOf = ({ replica }: TestQueue): Uint8Array[][] => replica.log.map((bytes) => [bytes]);
@@ -99,4 +99,15 @@ test('applies the changes of keys that follow a lost change, but not one that th
     ['a', 'lost', 'c', 'refused'].filter((id) => catalog.keys.get(id) !== undefined),
     ['a', 'c'],
   );
+});
+
+test('the messages of a durable source after a gap are stored, and its number hides none of the lost ones', async (t) => {
+  const queue = new TestQueue();
+  for (const [at, body] of ['a', 'lost', 'c'].entries()) {
+    const durable_source = { id: 'db', previous_sequence: at, last_sequence: at + 1 };
+    queue.send([{ body, sequence: at + 1 }], { durable_source });
+  }
+  const { ids, partitions } = await recoverWithout(2, commandsOf(queue));
+  t.deepEqual([...ids.keys()], ['a', 'c']);
+  t.deepEqual([...([...partitions.values()][0]?.durable_sources.sequences ?? [])], [['db', 1]]);
 });
