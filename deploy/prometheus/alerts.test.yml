@@ -21,6 +21,7 @@ tests:
       - { series: 'phxqueue_log_quarantined{job="phxqueue", instance="db1"}', values: 0x30 }
       - { series: 'phxqueue_store_reconciliation_findings_total{job="phxqueue", instance="db1"}', values: 0x30 }
       - { series: 'phxqueue_store_queue_state_bytes{job="phxqueue", instance="db1", group="0"}', values: 1000x30 }
+      - { series: 'phxqueue_queue_memory_full{job="phxqueue", instance="db1", queue="a"}', values: 0x30 }
       - {
           series: 'phxqueue_group_oldest_ready_age_seconds{job="phxqueue", instance="db1", queue="a", group="default"}',
           values: 5x30,
@@ -62,6 +63,7 @@ tests:
       - { series: 'phxqueue_log_quarantined{job="phxqueue", instance="db1"}', values: 1x30 }
       - { series: 'phxqueue_store_reconciliation_findings_total{job="phxqueue", instance="db1"}', values: 0+1x30 }
       - { series: 'phxqueue_store_queue_state_bytes{job="phxqueue", instance="db1", group="0"}', values: 400000000x30 }
+      - { series: 'phxqueue_queue_memory_full{job="phxqueue", instance="db1", queue="a"}', values: 1x30 }
       - {
           series: 'phxqueue_group_oldest_ready_age_seconds{job="phxqueue", instance="db1", queue="a", group="default"}',
           values: 700x30,
@@ -97,6 +99,7 @@ tests:
           - { labels: '{alertname="PhxQueueLogDamaged"}', value: 1 }
           - { labels: '{alertname="PhxQueueReconciliationMismatch"}', value: 1 }
           - { labels: '{alertname="PhxQueueStateNearLimit"}', value: 1 }
+          - { labels: '{alertname="PhxQueueMemoryFull"}', value: 1 }
           - { labels: '{alertname="PhxQueueMessagesWaiting"}', value: 1 }
           - { labels: '{alertname="PhxQueueDeadLetters"}', value: 1 }
           - { labels: '{alertname="PhxQueueMessagesExpired"}', value: 1 }

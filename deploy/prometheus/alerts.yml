@@ -119,6 +119,13 @@ groups:
         annotations:
           summary: "Messages of {{ $labels.queue }} have waited 10 minutes for the group {{ $labels.group }}."
           runbook: docs/guide/stuck-messages.md
+      - alert: PhxQueueMemoryFull
+        expr: max by (job, queue) (phxqueue_queue_memory_full) > 0
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.queue }} has used up its share of the memory, and refuses sends."
+          runbook: docs/operations/capacity.md#a-queue-has-used-up-its-memory
       # The maximum comes before `increase`, which would count old events again on a node that catches up.
       - alert: PhxQueueDeadLetters
         expr: increase((max by (job, queue, group) (phxqueue_group_dead_lettered_total))[15m:1m]) > 0

@@ -19,12 +19,11 @@ const CAN_MOUNT = spawnSync('unshare', ['-rm', 'mount', '-t', 'tmpfs', 'none', '
 const SMALL = { messages: 40_000, disk_mib: 256, failing_ms: 1_000 };
 const LARGE = { messages: 2_000_000, disk_mib: 1_536, failing_ms: 60_000 };
 
-/** Starts a node with a backlog of small messages in `orders`. Another program then takes every free byte of its disk. */
-async function startFull(t: ExecutionContext, { messages, disk_mib }: typeof SMALL) {
+/** Starts a node on a small file system, which exists only in the node's own mount namespace. */
+async function startOnDisk(t: ExecutionContext, disk_mib: number) {
   t.timeout(20 * TEST_TIMEOUT_MS);
   const [port] = await freePorts(1);
   const [url, disk] = [`http://127.0.0.1:${port}`, scratchFolder(t)];
-  // The small file system exists only in the node's own mount namespace.
   const script = `mount -t tmpfs -o size=${disk_mib}m none "$1" && exec "$0" serve --data "$1/data" --listen "$2"`;
   const node = new Run('unshare', ['-rm', 'sh', '-c', script, PHXQUEUE, disk, `127.0.0.1:${port}`]);
   t.teardown(async () => {
@@ -32,6 +31,12 @@ async function startFull(t: ExecutionContext, { messages, disk_mib }: typeof SMA
     await node.ended();
   });
   await node.prints('"msg":"ready"');
+  return { url, disk, node };
+}
+
+/** Starts a node with a backlog of small messages in `orders`. Another program then takes every free byte of its disk. */
+async function startFull(t: ExecutionContext, { messages, disk_mib }: typeof SMALL) {
+  const { url, disk, node } = await startOnDisk(t, disk_mib);
   const call = (line: string, json?: unknown) => send(url, line, {}, json);
   const sendTo = async (queue: string, count: number, body: string): Promise<string> =>
     (await call(`POST /v1/queues/${queue}/messages`, { messages: Array(count).fill({ body }) })).text;
@@ -131,3 +136,19 @@ for (const size of [SMALL, LARGE]) {
     await node.assertRecovered();
   },
 );
+
+(CAN_MOUNT ? fullTest : test.serial.skip)('history does not keep a drained disk nearly full', async (t) => {
+  const { url } = await startOnDisk(t, 300);
+  const call = (line: string, json?: unknown) => send(url, line, {}, json);
+  const health = async (): Promise<string> => (await call('GET /v1/cluster')).body.health.reason;
+  await call('PUT /v1/queues/orders', { lease_ms: 600_000 });
+  const messages = Array(4).fill({ body: 'x'.repeat(1e6) });
+  const sendMore = async (): Promise<boolean> =>
+    (await call('POST /v1/queues/orders/messages', { messages })).status === 200;
+  // The backlog stops short of a full disk, which would cost all history.
+  await until('the disk is nearly full', async () => /nearly full/.test(await health()) || !(await sendMore()), 0);
+  t.regex(await health(), /nearly full/);
+  t.true((await call('POST /v1/queues/orders/groups/default/purge', {})).body.count > 100);
+  await until('the node is healthy', async () => (await health()) === 'The node is ready.', 200);
+  t.true((await call('POST /v1/queues/orders/groups/default/replay', { since: new Date(0) })).body.count > 0);
+});
