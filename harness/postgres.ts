@@ -104,7 +104,7 @@ export class PostgresServer {
   async restart(data = this.data): Promise<void> {
     assert(POSTGRES !== undefined, 'PostgreSQL must be installed');
     const settings = Object.entries(this.#settings).flatMap(([name, value]) => ['-c', `${name}=${value}`]);
-    this.#server = await this.spawn(POSTGRES, ['-D', data, ...settings], /ready to accept connections/);
+    this.#server = await this.spawn(POSTGRES, ['-D', data, ...settings], /ready to accept (?:read-only )?connections/);
   }
 
   /** Ends all processes of the server at once, without a flush. The next start recovers as after a crash. */

@@ -28,7 +28,10 @@ const SUBSYSTEMS: Readonly<Record<string, string>> = {
   backup: 'protocol rpc',
   sdk: '',
   postgres: 'sdk',
-  cli: 'protocol config wal paxos rpc ops replica store store_client producer consumer gateway serve backup restore sdk postgres lock scheduler',
+  cli: [
+    'protocol config wal paxos rpc ops replica store store_client producer consumer',
+    'gateway serve backup restore sdk postgres lock scheduler',
+  ].join(' '),
   console: '',
 };
 

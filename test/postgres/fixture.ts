@@ -3,8 +3,9 @@ import test, { type ExecutionContext } from 'ava';
 import pg from 'pg';
 import { POSTGRES, PostgresServer } from '../../harness/postgres.js';
 import { assert } from '../../src/ts/errors.js';
-import type { Client } from '../../src/ts/index.js';
+import type { Client, Queue } from '../../src/ts/index.js';
 import { outbox, type Relay, type RelayOptions } from '../../src/ts/postgres.js';
+import { readyBodies } from '../sdk/client/fixture.js';
 import { fullTest } from '../support/tiers.js';
 import { until } from '../support/waiting.js';
 
@@ -14,10 +15,11 @@ let shared: Promise<PostgresServer> | undefined;
 let databases = 0;
 let has_hook = false;
 
-function declareTest(title: string, run: Run, register: (title: string, run: Run) => void): void {
+function declareTest(title: string, run: Run, register: (title: string, run: Run) => void, missing?: string): void {
   if (!has_hook) test.after.always(async () => (await shared)?.close());
   has_hook = true;
-  if (POSTGRES === undefined) test.skip(`${title} (PostgreSQL is not installed)`, run);
+  const program = POSTGRES === undefined ? 'PostgreSQL' : missing;
+  if (program !== undefined) test.skip(`${title} (${program} is not installed)`, run);
   else register(title, run);
 }
 
@@ -26,9 +28,9 @@ export function postgresTest(title: string, run: Run): void {
   declareTest(title, run, test);
 }
 
-/** Declares a serial test that needs PostgreSQL, and runs only under `npm run test:full`. */
-export function fullPostgresTest(title: string, run: Run): void {
-  declareTest(title, run, fullTest);
+/** Declares a serial test that needs PostgreSQL, and runs only under `npm run test:full`. `missing` skips it. */
+export function fullPostgresTest(title: string, run: Run, missing?: string): void {
+  declareTest(title, run, fullTest, missing);
 }
 
 /** The file's server. No test stops it, so it needs no syncs. */
@@ -38,8 +40,8 @@ export function sharedPostgres(): Promise<PostgresServer> {
 }
 
 /** Starts a server that the test may stop, and closes it when the test ends. */
-export async function ownPostgres(t: ExecutionContext): Promise<PostgresServer> {
-  const server = await PostgresServer.start();
+export async function ownPostgres(t: ExecutionContext, settings?: Record<string, string>): Promise<PostgresServer> {
+  const server = await PostgresServer.start(settings);
   t.teardown(() => server.close());
   return server;
 }
@@ -100,6 +102,12 @@ export function untilRelayed(pool: pg.Pool): Promise<void> {
 export async function sendNumbers(pool: pg.Pool, queue: string, first: number, last: number): Promise<void> {
   const select = 'select phxqueue.send($1, n::text, key => (n % 7)::text) from generate_series($2::int, $3) n';
   await pool.query(select, [queue, first, last]);
+}
+
+/** Asserts that a queue has each number from 1 to `last` once, and those of each key of `sendNumbers` in order. */
+export async function assertNumbers<Body>(t: ExecutionContext, queue: Queue<Body>, last: number): Promise<void> {
+  const byKey = (numbers: number[]): number[] => numbers.sort((a, b) => (a % 7) - (b % 7));
+  t.deepEqual(byKey((await readyBodies(queue)).map(Number)), byKey(Array.from({ length: last }, (_, at) => at + 1)));
 }
 
 /** Counts the rows of a table, which may be followed by a condition. */

@@ -2,6 +2,7 @@
 import { sharedServer } from '../sdk/client/fixture.js';
 import { inboxCases } from './inbox_cases.js';
 import { outboxCases } from './outbox_cases.js';
+import { relayCases } from './relay_cases.js';
 
 const url = await sharedServer();
-for (const declare of [outboxCases, inboxCases]) declare(url);
+for (const declare of [outboxCases, relayCases, inboxCases]) declare(url);

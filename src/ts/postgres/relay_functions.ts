@@ -122,12 +122,13 @@ returns void language sql as $$
   select id, queue, message, created_at, code, error from taken
 $$;
 
--- Sets some of the unsent rows of a queue aside, and returns their number.
+-- Sets some of the unsent rows of a queue aside, and returns their number. Numbered rows keep their numbers while
+-- the queue exists, because it may have stored them.
 create function phxqueue.fail_queue(name text, code text, error text) returns bigint language sql ${BY_INDEX} as $$
   with numbered as (
     delete from phxqueue.sent where ctid = any(array(
       select r.ctid from phxqueue.sources s join phxqueue.sent r on r.source = s.number and r.sequence > s.sent_through
-      where s.queue = name limit ${CHUNK_ROWS_MAX}))
+      where s.queue = name and code = 'queue_not_found' limit ${CHUNK_ROWS_MAX}))
     returning id, queue, message, created_at
   ), fresh as (
     delete from phxqueue.outbox
