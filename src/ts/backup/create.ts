@@ -21,6 +21,8 @@ export interface CreateOptions {
   readonly sets: readonly ReplicaSet[];
   readonly rpc: Pick<RpcClient, 'call'>;
   readonly bytes_per_s: number;
+  /** Called after the cuts. It rejects with PhxError if `sets` is no longer the whole cluster. */
+  readonly checkSets?: () => Promise<void>;
   readonly signal?: AbortSignal | undefined;
 }
 
@@ -28,7 +30,8 @@ export interface CreateOptions {
  * Yields the bytes of a backup file. It throws PhxError if it fails. If it has yielded anything by then, it first yields
  * a frame with the reason.
  */
-export async function* createBackup({ sets, rpc, bytes_per_s, signal }: CreateOptions): AsyncGenerator<Uint8Array> {
+export async function* createBackup(options: CreateOptions): AsyncGenerator<Uint8Array> {
+  const { sets, rpc, bytes_per_s, checkSets, signal } = options;
   const sources = sets.map((set) => new Source(set, rpc, signal));
   const writer = new FrameWriter();
   let sent_until_ms = 0;
@@ -49,6 +52,7 @@ export async function* createBackup({ sets, rpc, bytes_per_s, signal }: CreateOp
   }
   try {
     const { manifest, order } = await takeCuts(sources);
+    await checkSets?.();
     yield writer.header();
     try {
       yield* paced(FrameKind.MANIFEST, encodeJson(manifest));

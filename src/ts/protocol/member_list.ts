@@ -1,12 +1,13 @@
 /**
- * The member list of a cluster that `phxqueue serve` runs, and the two RPC methods that read and change it. Their
+ * The member list of a store that `phxqueue serve` runs, and the two RPC methods that read and change it. Their
  * requests and replies are JSON.
  */
 import { formatAddress, parseAddress } from '../common/net/address.js';
 import { PhxError } from '../errors.js';
+import type { ClusterMap } from './cluster_map.js';
 import type { ChangeStamp } from './messages.js';
 
-/** The topic and the store of every cluster that `phxqueue serve` runs. */
+/** The topic and the first store of every cluster that `phxqueue serve` runs. */
 export const SERVE_IDS = { topic_id: 1, store_id: 1 } as const;
 
 /**
@@ -15,7 +16,7 @@ export const SERVE_IDS = { topic_id: 1, store_id: 1 } as const;
  */
 export const MEMBER_STATES = ['added', 'joining', 'member', 'leaving'] as const;
 
-/** One node of a cluster. */
+/** One node of a store. */
 export interface ListedMember {
   /** Identifies the member for the life of the cluster, and is never reused. A replacement inherits it. */
   readonly id: number;
@@ -26,24 +27,31 @@ export interface ListedMember {
   readonly state: (typeof MEMBER_STATES)[number];
 }
 
-/** The nodes of a cluster. */
-export interface MemberList {
-  /** A random id of the cluster. */
-  readonly cluster: string;
-  /** 0 for the initial members. Paxos has chosen every later version, so a higher version is always a newer list. */
-  readonly version: number;
-  /** The highest member id so far. */
-  readonly last_id: number;
-  readonly members: readonly ListedMember[];
+/** The fields by which a replicated list recognizes a change that it has made before. */
+export interface RememberedChanges {
   /** From feature level 3, the ids of the operators' latest changes, oldest first. */
   readonly changes?: readonly { readonly id: string; readonly time_ms: number }[];
   /** The time of the last change that was dropped from `changes`. */
   readonly forgotten_ms?: number;
 }
 
+/** The nodes of a store. */
+export interface MemberList extends RememberedChanges {
+  /** The random id of the cluster. For a later or restored store, it has a suffix: see `ReplicaSetName`. */
+  readonly cluster: string;
+  /** 0 for the initial members. Paxos has chosen every later version, so a higher version is always a newer list. */
+  readonly version: number;
+  /** The highest member id so far. */
+  readonly last_id: number;
+  readonly members: readonly ListedMember[];
+}
+
 /** The request of `MemberList`. A node sends its own list, so that a peer that missed a change learns of it. */
 export interface MemberListRequest {
   readonly list?: MemberList;
+  /** The digest of the caller's cluster map. A request without `list` gets the node's map, unless that is the same. */
+  readonly digest?: string;
+  readonly map?: ClusterMap;
 }
 
 /** The reply of `MemberList`. */
@@ -58,6 +66,11 @@ export interface MemberListReply {
   readonly acted_on: number;
   /** The replica numbers in the node's Paxos groups. Null while one of the groups is changing its members. */
   readonly replicas: readonly number[] | null;
+  /** The node's `--site`. */
+  readonly site?: string;
+  /** The node's cluster map and its digest. Both are absent while the cluster has never changed its stores. */
+  readonly map?: ClusterMap;
+  readonly digest?: string;
 }
 
 /** The request of `ChangeMembers`. Repeating a change has no further effect. */
@@ -68,7 +81,7 @@ export type MemberChange = { readonly stamp?: ChangeStamp } & (
 
 /** The reason why a change was not made. Only `unavailable` is worth a retry, with the next node. */
 export interface ChangeRefusal {
-  readonly code: 'invalid_argument' | 'not_found' | 'conflict' | 'unavailable';
+  readonly code: 'invalid_argument' | 'not_found' | 'conflict' | 'upgrade_required' | 'unavailable';
   readonly detail: string;
   /** The node's clock, if it refused the times of the request's stamp. */
   readonly now_ms?: number;
@@ -76,6 +89,14 @@ export interface ChangeRefusal {
 
 /** The reply of `ChangeMembers`. */
 export type ChangeReply = { readonly list: MemberList } | ChangeRefusal;
+
+/** Returns the first list of a replica set with this name. */
+export function listOfAddresses(cluster: string, addresses: readonly string[]): MemberList {
+  const members = addresses.map(
+    (address, index): ListedMember => ({ id: index + 1, replica: index + 1, address, state: 'member' }),
+  );
+  return { cluster, version: 0, last_id: members.length, members };
+}
 
 /** Returns the canonical form of an address at which a node can be reached, or null if the text is not one. */
 export function canonicalNodeAddress(text: string): string | null {

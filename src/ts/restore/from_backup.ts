@@ -2,12 +2,25 @@ import { readBackupFile } from '../backup/file.js';
 import type { BackupGroup, Manifest } from '../backup/format.js';
 import { BackupReader, type Progress, verifyBackup } from '../backup/reader.js';
 import { refuse } from '../serve/options.js';
+import { withoutAddedStores } from '../serve/store_changes.js';
+import type { GroupState } from '../store/state/group_state.js';
 import { checkEmpty, type GroupImage, type Summary, writeNewFolder } from './new_folder.js';
-import type { Target } from './target.js';
+import { asOneOfSeveralStores, replicaSetOfIdentity, type Target } from './target.js';
 
 /** The outcome of a restore. */
 export interface Restored extends Summary {
   readonly manifest: Manifest;
+}
+
+/** Which part of a `phxqueue serve` cluster a restore writes. */
+export interface StoreChoice {
+  /** @default the only store in the backup */
+  readonly store?: number | undefined;
+  /**
+   * Makes the store replace its predecessor in the old cluster, whose other stores still run.
+   * @default the store belongs to a new cluster
+   */
+  readonly rejoin?: boolean | undefined;
 }
 
 /**
@@ -16,14 +29,38 @@ export interface Restored extends Summary {
  */
 export async function restoreBackup(
   path: string,
-  target: Target,
+  given: Target & StoreChoice,
   onProgress?: (phase: 'verified' | 'restored', progress: Progress) => void,
 ): Promise<Restored> {
-  await checkEmpty(target.data_dir);
+  await checkEmpty(given.data_dir);
   const { manifest } = await verifyBackup(readBackupFile(path), (progress) => onProgress?.('verified', progress));
+  const target = { ...given, ...chooseStore(manifest, given) };
   checkFits(manifest, target);
   const images = imagesOf(path, target, (progress) => onProgress?.('restored', progress));
   return { manifest, ...(await writeNewFolder(target, images)) };
+}
+
+/** Returns the ids of the stores in a backup. */
+export function storesIn({ groups }: Manifest): number[] {
+  return [...new Set(groups.flatMap(({ service, id }) => (service === 'store' ? id : [])))];
+}
+
+function chooseStore(manifest: Manifest, target: Target & StoreChoice): Target {
+  const { store, rejoin, cluster_id, node_record } = target;
+  const [first] = manifest.groups;
+  if (node_record === undefined || !first?.cluster.startsWith('serve/')) return target;
+  const stores = storesIn(manifest);
+  if (stores.length > 1 && store === undefined) {
+    refuse(`the backup has the stores ${stores.join(', ')}: restore each one on nodes of its own, with --store ID`);
+  }
+  const store_id = store ?? target.id;
+  if (rejoin) return asOneOfSeveralStores(target, { ...replicaSetOfIdentity(first), store_id, generation: cluster_id });
+  if (stores.length === 1) return { ...target, id: store_id };
+  return asOneOfSeveralStores(target, { cluster: cluster_id, store_id, generation: '' });
+}
+
+function leaveOldNodes({ features: { store_list } }: GroupState): void {
+  store_list.list = withoutAddedStores(store_list.list);
 }
 
 function checkFits({ groups }: Manifest, { service, id, identity, node_record }: Target): void {
@@ -40,7 +77,7 @@ function checkFits({ groups }: Manifest, { service, id, identity, node_record }:
 
 async function* imagesOf(
   path: string,
-  target: Target,
+  target: Target & StoreChoice,
   onProgress: (progress: Progress) => void,
 ): AsyncGenerator<GroupImage> {
   const reader = new BackupReader(readBackupFile(path), onProgress);
@@ -49,7 +86,7 @@ async function* imagesOf(
     for (const entry of groups) {
       const is_own = entry.service === target.service && entry.id === target.id;
       const may_hold_catalog = entry.service === 'store' && target.service === 'store' && entry.group === 0;
-      if (is_own) yield await imageOf(reader, entry);
+      if (is_own) yield { ...(await imageOf(reader, entry)), ...(!target.rejoin && { onReplayed: leaveOldNodes }) };
       else if (!may_hold_catalog) await reader.skip(entry);
       else yield { other_store: { groups: countGroups(groups, entry) }, ...(await imageOf(reader, entry)) };
     }

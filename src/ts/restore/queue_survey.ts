@@ -31,6 +31,8 @@ export interface CatalogUpdate {
 
 /** Collects the queues of a store's Paxos groups, and derives the changes that bring the catalog up to date. */
 export class QueueSurvey {
+  /** The length of the store list. Only the first store of `phxqueue serve` has one. */
+  store_count = 1;
   readonly #store_id: number;
   readonly #groups: number;
   /** By uid. */
@@ -75,8 +77,9 @@ export class QueueSurvey {
   }
 
   /** Records a replayed Paxos group. */
-  add({ id, features: { catalog, partitions } }: GroupState): void {
+  add({ id, features: { catalog, partitions, store_list } }: GroupState): void {
     if (id === CATALOG_GROUP) {
+      this.store_count = store_list.list.stores.length;
       this.#listed = new Map(catalog.entries().map((entry) => [entry.name, entry]));
       this.#catalog_version = catalog.version;
       this.#last_number = Math.max(this.#last_number, catalog.last_partitions.get(this.#store_id) ?? 0);

@@ -2,6 +2,7 @@
 import { replicaNumberOf, UNKNOWN_INCARNATION } from '../paxos/core/member_ids.js';
 import type { Member } from '../paxos/core/members_codec.js';
 import type { Gap } from '../paxos/storage/records.js';
+import { CATALOG_STORE } from '../protocol/store_list.js';
 import { refuse } from '../serve/options.js';
 import { CATALOG_GROUP } from '../store/named/catalog/feature.js';
 import type { GroupState } from '../store/state/group_state.js';
@@ -11,7 +12,7 @@ import { checkOutside, readOldFolders } from './old_folders.js';
 import type { OldLog } from './old_log.js';
 import { QueueSurvey } from './queue_survey.js';
 import type { GroupImage } from './rebuild.js';
-import type { Target } from './target.js';
+import { asOneOfSeveralStores, replicaSetOfIdentity, type Target } from './target.js';
 
 /** The most gaps of one Paxos group that a sentence lists. */
 const GAPS_LISTED_MAX = 10;
@@ -30,6 +31,8 @@ export interface RecoverOptions {
 
 /** The result of a recovery. `phxqueue recover --json` prints it. */
 export interface RecoveryReport extends Summary {
+  /** Set if the folders belong to one store of several. The recovered store replaces it in the old cluster. */
+  readonly rejoins_as_store?: number;
   /** `faults` counts the damaged places. */
   readonly logs: readonly { readonly path: string; readonly replica: number; readonly faults: number }[];
   /** Whether each majority of the old cluster included a replica whose undamaged log was read. */
@@ -60,7 +63,9 @@ export async function recover(options: RecoverOptions): Promise<RecoveryReport> 
 }
 
 async function recoverFrom(logs: readonly OldLog[], options: RecoverOptions): Promise<RecoveryReport> {
-  const { target, dry_run, drop_unusable, onProgress } = options;
+  const { dry_run, drop_unusable, onProgress } = options;
+  const old = options.target.node_record && logs[0] && replicaSetOfIdentity(logs[0].identity);
+  let target = old ? { ...options.target, id: old.store_id } : options.target;
   const { groups } = target.identity;
   const states: NewestState[] = [];
   for (let group = 0; group < groups; group += 1) {
@@ -86,8 +91,10 @@ async function recoverFrom(logs: readonly OldLog[], options: RecoverOptions): Pr
   const survey = new QueueSurvey(target.id, groups);
   const surveyed = images('Replaying', (state) => survey.add(state));
   let summary = await inspectImages(target, surveyed);
-  // A node of `phxqueue serve` is the only store, so even an empty group 0 is the catalog.
-  const updates = survey.has_catalog || target.node_record !== undefined ? survey.catalogUpdates() : [];
+  const has_other_stores = old !== undefined && (old.store_id !== CATALOG_STORE || survey.store_count > 1);
+  if (has_other_stores && !dry_run) target = asOneOfSeveralStores(target, { ...old, generation: target.cluster_id });
+  // In the first store of `phxqueue serve`, even an empty group 0 is the catalog.
+  const updates = survey.has_catalog || old?.store_id === CATALOG_STORE ? survey.catalogUpdates() : [];
   const updateCatalog = ({ id, features: { catalog } }: GroupState): void => {
     for (const { queue, remove } of id === CATALOG_GROUP ? updates : []) {
       catalog.apply({ based_on: catalog.version, queue, remove, key_change: undefined });
@@ -104,6 +111,7 @@ async function recoverFrom(logs: readonly OldLog[], options: RecoverOptions): Pr
     return { name: entry.name, complete_until: is_known ? new Date(until_ms).toISOString() : null };
   });
   return {
+    ...(has_other_stores && { rejoins_as_store: old.store_id }),
     logs: logs.map(({ path, identity, faults }) => ({ path, replica: identity.replica, faults })),
     has_every_majority,
     groups: states.map(({ group, last_instance, unconfirmed, gaps }) => ({ group, last_instance, unconfirmed, gaps })),

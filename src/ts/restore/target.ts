@@ -4,16 +4,17 @@ import { readFileSync } from 'node:fs';
 import { fileProblem } from '../common/disk.js';
 import { decodeText } from '../common/text_encoding.js';
 import { type EngineChoice, loadLockConf, loadStoreConf } from '../config/server/server_conf.js';
-import { PhxError } from '../errors.js';
+import { assert, PhxError } from '../errors.js';
 import { findIdentity } from '../lock/identity.js';
 import type { Identity } from '../paxos/bootstrap/identity.js';
 import type { Replica } from '../paxos/replicated_log.js';
-import { SERVE_IDS } from '../protocol/member_list.js';
+import { formatReplicaSet, mapOfList, type ReplicaSetName, replicaSetOf } from '../protocol/cluster_map.js';
+import { listOfAddresses } from '../protocol/member_list.js';
+import { CATALOG_STORE } from '../protocol/store_list.js';
 import type { RpcService } from '../rpc/envelope.js';
-import { initialList } from '../serve/changes.js';
 import type { NodeRecord } from '../serve/data_folder.js';
 import { refuse, settingsOf } from '../serve/options.js';
-import { GROUPS } from '../serve/store_config.js';
+import { GROUPS, identityOf } from '../serve/store_config.js';
 import { resolveReplica } from '../store/config/identity.js';
 
 /** Raised counters count from this time, which keeps them below 2^53 until the year 2300. */
@@ -71,13 +72,13 @@ export function serveTarget({ data, cluster_id, peers, self }: ServeTargetOption
   // No port is opened, so the checks of exposed ports do not apply.
   const settings = settingsOf({ data, peers, self: self ?? undefined, listen: '127.0.0.1:0', insecure: true });
   const own = settings.self ?? '';
-  const list = { ...initialList(peers.length === 0 ? [own] : settings.peers), cluster: cluster_id };
+  const list = listOfAddresses(cluster_id, peers.length === 0 ? [own] : settings.peers);
   const member = list.members.find(({ address }) => address === own);
   if (member === undefined) refuse('--peers must include the address in --self');
   return {
     data_dir: settings.data,
     service: 'store',
-    id: SERVE_IDS.store_id,
+    id: CATALOG_STORE,
     cluster_id,
     identity: { cluster: `serve/${cluster_id}`, replica: member.replica, groups: GROUPS },
     replicas: [],
@@ -85,6 +86,22 @@ export function serveTarget({ data, cluster_id, peers, self }: ServeTargetOption
     engine: 'auto',
     node_record: { id: member.id, list },
   };
+}
+
+/** Says which store of which cluster the identity of a `phxqueue serve` node names. */
+export function replicaSetOfIdentity({ cluster }: Pick<Identity, 'cluster'>): ReplicaSetName {
+  return replicaSetOf({ cluster: cluster.slice('serve/'.length) });
+}
+
+/** Turns a result of {@link serveTarget} into a node of one store among several. Throws PhxError CONFIG. */
+export function asOneOfSeveralStores(target: Target, name: ReplicaSetName): Target {
+  const { node_record } = target;
+  const own = node_record?.list.members.find(({ id }) => id === node_record.id);
+  assert(node_record !== undefined && own !== undefined, 'the target is a node of `phxqueue serve`');
+  if (own.address === '') refuse('the cluster has several stores, which must reach this node: pass its --self address');
+  const list = { ...node_record.list, cluster: formatReplicaSet(name) };
+  const record = { id: own.id, list, map: mapOfList(list) };
+  return { ...target, id: name.store_id, identity: identityOf(list, own), node_record: record };
 }
 
 /** Describes the store or lock server of a .conf file. Throws PhxError CONFIG. */

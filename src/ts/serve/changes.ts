@@ -8,6 +8,7 @@ import {
   type ChangeRefusal,
   canonicalNodeAddress,
   type ListedMember,
+  listOfAddresses,
   type MemberChange,
   type MemberList,
 } from '../protocol/member_list.js';
@@ -17,10 +18,7 @@ export type IsReady = (member: ListedMember) => boolean;
 
 /** Returns the list of a new cluster. */
 export function initialList(addresses: readonly string[]): MemberList {
-  const members = addresses.map(
-    (address, index): ListedMember => ({ id: index + 1, replica: index + 1, address, state: 'member' }),
-  );
-  return { cluster: randomBytes(8).toString('hex'), version: 0, last_id: members.length, members };
+  return listOfAddresses(randomBytes(8).toString('hex'), addresses);
 }
 
 /** The node that the Paxos groups are admitting or removing, if any. */
@@ -67,7 +65,7 @@ function add(list: MemberList, address: string, isReady: IsReady): MemberList | 
   const replica = Array.from({ length: REPLICAS_MAX }, (_, step) => ((id - 1 + step) % REPLICAS_MAX) + 1).find(
     (number) => members.every((member) => member.replica !== number),
   );
-  if (replica === undefined) return refused(`a cluster has at most ${REPLICAS_MAX} nodes`);
+  if (replica === undefined) return refused(`a store has at most ${REPLICAS_MAX} nodes`);
   const voters = members.filter(({ state }) => state === 'member');
   // The new node counts towards the quorum before it votes.
   if (voters.length > 1 && !isMajority(voters.filter(isReady).length, voters.length + 1)) {
@@ -127,7 +125,8 @@ function isMajority(count: number, voters: number): boolean {
   return 2 * count > voters;
 }
 
-function refused(detail: string): ChangeRefusal {
+/** The refusal of a change that conflicts with the state of the cluster. */
+export function refused(detail: string): ChangeRefusal {
   return { code: 'conflict', detail };
 }
 
@@ -145,7 +144,8 @@ function notFound({ members }: MemberList, address: string): ChangeRefusal {
   return { code: 'not_found', detail: `${address} is not a member; the cluster has ${listed}` };
 }
 
-function invalidAddress(text: unknown): ChangeRefusal {
+/** The refusal of a malformed address. */
+export function invalidAddress(text: unknown): ChangeRefusal {
   const detail = `${JSON.stringify(text)} is not the peer address of a node, such as db4:7401`;
   return { code: 'invalid_argument', detail };
 }

@@ -9,6 +9,7 @@ import { SOCKET_PATH_BYTES_MAX } from '../common/net/address.js';
 import { writePrivateFile } from '../common/private_file.js';
 import { errorMessage, PhxError } from '../errors.js';
 import { checkComplete, readIdentity } from '../paxos/bootstrap/identity.js';
+import { type ClusterMap, isClusterMap, mapOfList, mergeMaps } from '../protocol/cluster_map.js';
 import { isMemberList, type MemberList } from '../protocol/member_list.js';
 import type { FolderLock } from '../wal/files.js';
 import { isLockName, lockFolder } from '../wal/folder_lock.js';
@@ -28,6 +29,13 @@ export interface NodeRecord {
   readonly id: number;
   /** The newest list that the node knows. */
   readonly list: MemberList;
+  /** The other stores, once the cluster has changed its stores. */
+  readonly map?: ClusterMap;
+}
+
+/** Returns all that a record says about the cluster. */
+export function mapOfRecord({ list, map }: Omit<NodeRecord, 'id'>): ClusterMap {
+  return mergeMaps(mapOfList(list), ...(map === undefined ? [] : [map]));
 }
 
 /** Neither of the files holds a sound record. */
@@ -65,6 +73,8 @@ export class DataFolder {
   readonly path: string;
   readonly #lock: FolderLock;
   #socket_folder: string | null = null;
+  /** The last write of the record. Writes run one after the other. */
+  #written: Promise<unknown> = Promise.resolve();
 
   private constructor(path: string, lock: FolderLock) {
     this.path = path;
@@ -110,13 +120,17 @@ export class DataFolder {
     return record;
   }
 
-  /** Replaces the record durably. Calls must not overlap. */
-  async write(record: NodeRecord): Promise<void> {
-    for (const path of RECORD_FILES.map((name) => join(this.path, name))) {
-      await writePrivateFile(path, encodeRecord(record)).catch((cause: unknown) => {
-        throw new PhxError('LOG_IO', `${path} cannot be written: ${fileProblem(cause)}`, { cause });
-      });
-    }
+  /** Replaces the record durably, after the earlier calls have. */
+  write(record: NodeRecord): Promise<void> {
+    const written = this.#written.then(async () => {
+      for (const path of RECORD_FILES.map((name) => join(this.path, name))) {
+        await writePrivateFile(path, encodeRecord(record)).catch((cause: unknown) => {
+          throw new PhxError('LOG_IO', `${path} cannot be written: ${fileProblem(cause)}`, { cause });
+        });
+      }
+    });
+    this.#written = written.catch(() => undefined);
+    return written;
   }
 
   /** Returns a path for the RPC socket: in this folder, or in a private temporary one if that path is too long. */
@@ -128,8 +142,9 @@ export class DataFolder {
     return join(this.#socket_folder, SOCKET);
   }
 
-  /** Releases the lock. */
+  /** Finishes the writes, and releases the lock. */
   async close(): Promise<void> {
+    await this.#written;
     if (this.#socket_folder !== null) await rm(this.#socket_folder, { recursive: true, force: true });
     await this.#lock.release();
   }
@@ -146,10 +161,10 @@ export class DataFolder {
   /** Resolves to null if the text is damaged. */
   async #decode(text: string): Promise<NodeRecord | null> {
     const decoded = decodeChecked(text);
-    const { format, id, list } = decoded?.fields ?? {};
+    const { format, id, list, map } = decoded?.fields ?? {};
     if (decoded?.is_verified && format !== FORMAT) refuse(`a newer release wrote ${join(this.path, FILE)}`);
     if (format !== FORMAT || typeof id !== 'number' || !isMemberList(list)) return null;
-    if (decoded?.is_verified) return { id, list };
+    if (decoded?.is_verified) return { id, list, ...(isClusterMap(map) && { map }) };
     // Release 0.2.0 wrote no checksum. The log confirms the cluster and the replica, and the peers confirm the rest.
     const own = list.members.find((member) => member.id === id);
     if (own === undefined) return id >= 1 && id <= list.last_id && list.version > 0 ? { id, list } : null;
@@ -182,6 +197,6 @@ export async function readServeIdentity(data: string): Promise<{ cluster: string
   return identity === null || cluster === undefined ? null : { cluster, replica: identity.replica };
 }
 
-function encodeRecord({ id, list }: NodeRecord): string {
-  return encodeChecked({ format: FORMAT, id, list });
+function encodeRecord({ id, list, map }: NodeRecord): string {
+  return encodeChecked({ format: FORMAT, id, list, ...(map !== undefined && { map }) });
 }

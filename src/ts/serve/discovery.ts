@@ -4,6 +4,18 @@
  */
 import { setTimeout as delay } from 'node:timers/promises';
 import {
+  type ClusterMap,
+  isClusterMap,
+  isWorthSharing,
+  listWithAddress,
+  mapOfList,
+  mapsOfReply,
+  memberListOf,
+  mergeMaps,
+  replicaSetOf,
+  usualContacts,
+} from '../protocol/cluster_map.js';
+import {
   decodeJson,
   encodeJson,
   isMemberList,
@@ -12,11 +24,13 @@ import {
   type MemberListRequest,
 } from '../protocol/member_list.js';
 import { RetCode } from '../protocol/ret_code.js';
+import { CATALOG_STORE, findListedStore, removedStores } from '../protocol/store_list.js';
 import type { RpcClient } from '../rpc/client/client.js';
 import { type RpcAnswer, RpcServer } from '../rpc/server/server.js';
+import { catalogNodesOf, readStores } from '../store_client/operator/cluster_map.js';
 import { askMembers, newestList } from '../store_client/operator/member_list.js';
 import { initialList } from './changes.js';
-import type { NodeRecord } from './data_folder.js';
+import { mapOfRecord, type NodeRecord } from './data_folder.js';
 import { type NodeSettings, peerListener, refuse } from './options.js';
 import { agreedList } from './record_repair.js';
 
@@ -28,7 +42,9 @@ const RETRY_MS = 200;
  * cluster call it within this time, which is two of their slowest rounds.
  */
 const LISTEN_FIRST_MS = 3_000;
-const REQUEST_BYTES_MAX = 64 * 1024;
+/** The same for a node with peers, which have all lost their disks then. The other stores call it three times in this. */
+const LISTEN_WITH_PEERS_MS = 1_500;
+const REQUEST_BYTES_MAX = 1024 * 1024;
 
 /** The parts of a node that discovery uses. */
 export interface DiscoveryOptions {
@@ -41,8 +57,28 @@ export interface DiscoveryOptions {
 
 /** Returns a node's peer address: `--self`, or else the recorded one if the node has peers. */
 export function ownAddress({ self }: NodeSettings, record: NodeRecord | null): string | null {
-  if (self !== null || record === null || record.list.members.length === 1) return self;
+  if (self !== null || record === null || isAlone(record)) return self;
   return record.list.members.find(({ id }) => id === record.id)?.address ?? null;
+}
+
+/** Whether no other node needs to find this one. A restored node has a map, but no store list before it reads its log. */
+function isAlone({ list, map }: NodeRecord): boolean {
+  const has_one_store = map === undefined || (map.store_list.version > 0 && map.store_list.stores.length === 1);
+  return list.members.length === 1 && has_one_store;
+}
+
+/** Whether a node's store may be one that has never run. Otherwise a node without a log must wait for its peers. */
+export function mayBootstrap({ list, map }: Omit<NodeRecord, 'id'>): boolean {
+  if (list.version > 0) return false;
+  return map === undefined || findListedStore(map.store_list, replicaSetOf(list).store_id)?.state === 'added';
+}
+
+/** Returns what has ended the replica set of a member list, or null if it is still part of its cluster. */
+export function whyStoreEnded(map: ClusterMap, list: MemberList): string | null {
+  const { store_id } = replicaSetOf(list);
+  if (removedStores(map.store_list).includes(store_id)) return `store ${store_id} was removed from the cluster`;
+  const is_replaced = (memberListOf(map, store_id) ?? list).cluster !== list.cluster;
+  return is_replaced ? `store ${store_id} was replaced by a restore or a recovery` : null;
 }
 
 /** Waits until a node with an empty folder has created a cluster, or is on the member list of an existing one. */
@@ -50,10 +86,11 @@ export async function findCluster(options: DiscoveryOptions): Promise<NodeRecord
   const { settings, rpc, signal } = options;
   const { self, peers, join, logger } = settings;
   if (self === null) return { id: 1, list: initialList(['']) };
-  let received: MemberList | undefined;
+  let received: ClusterMap | undefined;
   const answer = async (body: Uint8Array): Promise<RpcAnswer> => {
-    const { list } = decodeJson<MemberListRequest>(body);
-    if (isMemberList(list) && list.members.some(({ address }) => address === self)) received = list;
+    const { list, map } = decodeJson<MemberListRequest>(body);
+    const sent = isMemberList(list) ? mapOfList(list) : map;
+    if (isClusterMap(sent) && listWithAddress(sent, self) !== undefined) received = mergeMaps(sent, received ?? sent);
     return { result: RetCode.OK, body: [encodeJson(reply)] };
   };
   const reply: MemberListReply = { list: null, peers, reason: 'it has not joined yet', acted_on: 0, replicas: null };
@@ -71,12 +108,12 @@ export async function findCluster(options: DiscoveryOptions): Promise<NodeRecord
   try {
     const others = [...peers, ...join].filter((address) => address !== self);
     if (others.length === 0) await delay(LISTEN_FIRST_MS, undefined, { signal });
+    const create_from_ms = performance.now() + (others.length === 0 ? 0 : LISTEN_WITH_PEERS_MS);
     for (;;) {
       const replies = await askMembers(rpc, others, ASK_TIMEOUT_MS);
-      const list = chooseCluster(options, self, replies, received);
-      const member = list?.members.find(({ address }) => address === self);
-      if (list !== undefined && member !== undefined) return { id: member.id, list };
-      if (list !== undefined) options.onWaiting(notListed(list, self), false);
+      const map = chooseCluster(options, self, replies, received, performance.now() >= create_from_ms);
+      const record = map === undefined ? undefined : await findPlace(options, self, map);
+      if (record !== undefined) return record;
       await delay(RETRY_MS, undefined, { signal });
     }
   } finally {
@@ -84,21 +121,60 @@ export async function findCluster(options: DiscoveryOptions): Promise<NodeRecord
   }
 }
 
-/** Returns the list of the cluster that the other nodes belong to, or of a new one, or undefined to wait. */
+/** Returns the map of the cluster that the other nodes belong to, or of a new one, or undefined to wait. */
 function chooseCluster(
   options: DiscoveryOptions,
   self: string,
   replies: ReadonlyMap<string, MemberListReply>,
-  received: MemberList | undefined,
-): MemberList | undefined {
-  const holders = [...replies].filter(([, { list }]) => list !== null);
-  const lists = holders.map(([, { list }]) => list);
-  if (new Set(lists.map((list) => list?.cluster)).size > 1) {
-    const nodes = holders.map(([address]) => address).sort();
+  received: ClusterMap | undefined,
+  may_create: boolean,
+): ClusterMap | undefined {
+  const maps = [...replies.values()].flatMap(mapsOfReply);
+  if (new Set(maps.map(({ cluster }) => cluster)).size > 1) {
+    const nodes = [...replies].flatMap(([address, { list }]) => (list === null ? [] : address)).sort();
     const remedy = 'stop the nodes of the wrong one, or name only the right one with --join';
     return void options.onWaiting(`${nodes.join(', ')} belong to different clusters: ${remedy}`, true);
   }
-  return newestList(lists) ?? received ?? newCluster(options, self, replies);
+  const [first, ...others] = received === undefined ? maps : [...maps, received];
+  if (first !== undefined) return mergeMaps(first, ...others);
+  const list = newCluster(options, self, replies);
+  return list === undefined || !may_create ? undefined : mapOfList(list);
+}
+
+/** Resolves to the node's record in the store that lists its address, or to undefined to wait. */
+async function findPlace(options: DiscoveryOptions, self: string, known: ClusterMap): Promise<NodeRecord | undefined> {
+  const { onWaiting } = options;
+  const { map, is_current } = isWorthSharing(known) ? await refreshMap(options, self, known) : { map: known };
+  const list = listWithAddress(map, self);
+  const member = list?.members.find(({ address }) => address === self);
+  if (list === undefined || member === undefined) return void onWaiting(notListed(map, self), false);
+  if (!isWorthSharing(map)) return { id: member.id, list };
+  const { store_id } = replicaSetOf(list);
+  const is_new = mayBootstrap({ list, map });
+  // An outdated map may call a store new that has held messages since.
+  if (is_new && !is_current) {
+    return void onWaiting(`waiting for store ${CATALOG_STORE} to confirm that store ${store_id} is new`, false);
+  }
+  if (is_new || list.members.length > 1) return { id: member.id, list, map };
+  const last_resort = store_id === CATALOG_STORE ? '' : ', or delete its queues and remove the store';
+  const remedy = `give the node its data folder, restore the store from a backup with --rejoin${last_resort}`;
+  return void onWaiting(`this is the only node of store ${store_id}, but its data folder is empty: ${remedy}`, true);
+}
+
+/** Adds what the node's own store and the catalog's master know. `is_current` says whether that master answered. */
+async function refreshMap(
+  { rpc }: DiscoveryOptions,
+  self: string,
+  known: ClusterMap,
+): Promise<{ map: ClusterMap; is_current?: boolean }> {
+  const members = listWithAddress(known, self)?.members.filter(({ address }) => address !== self) ?? [];
+  const addresses = members.map(({ address }) => address);
+  const replies = await askMembers(rpc, addresses, ASK_TIMEOUT_MS);
+  const map = mergeMaps(known, ...[...replies.values()].flatMap(mapsOfReply));
+  const current = await readStores(rpc, catalogNodesOf(map), ASK_TIMEOUT_MS);
+  return current === null
+    ? { map }
+    : { map: mergeMaps(map, { ...map, store_list: current.store_list }), is_current: true };
 }
 
 /** The first of the peers creates the cluster, once all of them have answered with empty folders and the same list. */
@@ -122,9 +198,10 @@ function newCluster(
   return peers[0] === self ? initialList(peers) : undefined;
 }
 
-function notListed({ members }: MemberList, self: string): string {
-  const nodes = members.map(({ address }) => address).join(', ');
-  return `waiting to be added to the cluster of ${nodes}: run \`phxqueue cluster members add ${self}\``;
+function notListed({ member_lists }: ClusterMap, self: string): string {
+  const nodes = (member_lists[0]?.members ?? []).map(({ address }) => address).join(', ');
+  const remedy = `run \`phxqueue cluster members add ${self}\`, or \`phxqueue cluster stores add\` for a new store`;
+  return `waiting to be added to the cluster of ${nodes}: ${remedy}`;
 }
 
 /** Brings the record of a restarting node up to date. Throws PhxError CONFIG if the flags contradict it. */
@@ -133,12 +210,19 @@ export async function confirmCluster({ settings, rpc }: DiscoveryOptions, record
   const self = ownAddress(settings, record);
   const { id } = record;
   const known = record.list.members.filter((member) => member.id !== id).map(({ address }) => address);
-  const others = [...known, ...peers, ...join].filter((address) => address !== self);
+  const in_other_stores = record.map === undefined ? [] : usualContacts(record.map, replicaSetOf(record.list).store_id);
+  const others = [...known, ...in_other_stores, ...peers, ...join].filter((address) => address !== self);
   const replies = await askMembers(rpc, others, ASK_TIMEOUT_MS);
   const lists = [...replies.values()].map(({ list }) => list).filter((list) => list?.cluster === record.list.cluster);
   const list = newestList([agreedList(record.list, lists, settings.logger), ...lists]) ?? record.list;
-  const has_never_had_peers = list.version === 0 && list.members.length === 1;
-  const is_foreign = lists.length === 0 && join.some((address) => replies.get(address)?.list != null);
+  const own_map = mapOfRecord({ ...record, list });
+  const maps = [...replies.values()].flatMap(mapsOfReply).filter(({ cluster }) => cluster === own_map.cluster);
+  const map = mergeMaps(own_map, ...maps);
+  const confirmed = { id, list, ...((record.map !== undefined || isWorthSharing(map)) && { map }) };
+  const ending = whyStoreEnded(map, list);
+  if (ending !== null) refuse(`${ending}; to use this node again, start it with an empty folder instead of ${data}`);
+  const has_never_had_peers = list.version === 0 && isAlone(confirmed) && map.store_list.last_id === CATALOG_STORE;
+  const is_foreign = maps.length === 0 && join.some((address) => replies.get(address)?.list != null);
   if (join.length > 0 && (has_never_had_peers || is_foreign)) {
     refuse(`${data} holds the data of another cluster; a node needs an empty data folder to join ${join.join(', ')}`);
   }
@@ -154,12 +238,12 @@ export async function confirmCluster({ settings, rpc }: DiscoveryOptions, record
     refuse(`this node was removed from its cluster; to add it again, start it with an empty folder instead of ${data}`);
   }
   // No other node needs to find the only member, so its address is whatever the flags say.
-  if (list.members.length === 1) return { id, list: { ...list, members: [{ ...member, address: self ?? '' }] } };
+  if (isAlone(confirmed)) return { ...confirmed, list: { ...list, members: [{ ...member, address: self ?? '' }] } };
   if (member.address !== self) {
     refuse(
       `${data} belongs to the member at ${member.address}, but this node is ${self}. If this node was replaced, ` +
         `delete the folder. To move the member, run \`phxqueue cluster members replace ${member.address} ${self}\``,
     );
   }
-  return { id, list };
+  return confirmed;
 }

@@ -10,9 +10,11 @@ import { replicaNumberOf } from '../paxos/core/member_ids.js';
 import type { Configuration } from '../paxos/core/members.js';
 import { JOBS_LEVEL } from '../paxos/features/levels.js';
 import type { PaxosNode } from '../paxos/node.js';
+import { listWithAddress, replicaSetOf } from '../protocol/cluster_map.js';
 import {
   type ChangeRefusal,
   type ChangeReply,
+  canonicalNodeAddress,
   decodeJson,
   encodeJson,
   isMemberList,
@@ -23,17 +25,19 @@ import {
   type MemberListRequest,
 } from '../protocol/member_list.js';
 import { RetCode } from '../protocol/ret_code.js';
+import { findListedStore } from '../protocol/store_list.js';
 import type { Running } from '../replica/replica_server.js';
 import type { RpcClient } from '../rpc/client/client.js';
 import type { RpcMethod } from '../rpc/server/server.js';
 import { encodeMemberListCommand, MEMBER_LIST_FEATURE, MEMBER_LIST_GROUP } from '../store/state/member_list.js';
 import type { StoreStateMachine } from '../store/state/state_machine.js';
 import { askMembers } from '../store_client/operator/member_list.js';
-import { applyChange, changingMember, withMember } from './changes.js';
-import type { DataFolder } from './data_folder.js';
+import { applyChange, changingMember, refused, withMember } from './changes.js';
 import { ASK_TIMEOUT_MS } from './discovery.js';
+import type { MapExchange } from './map_exchange.js';
 import { agreedList } from './record_repair.js';
 import { applyOnce } from './repeated_change.js';
+import { inOtherStore } from './store_changes.js';
 
 /** The pause between two rounds, while the members are stable and while they change. */
 const ROUND_MS = { stable: 500, changing: 100 };
@@ -51,16 +55,24 @@ export interface MembersOptions {
   /** This node, as `list` names it. */
   readonly self: ListedMember;
   readonly list: MemberList;
-  readonly folder: DataFolder;
+  /** This node's site, or an empty text. */
+  readonly site: string;
+  readonly exchange: Pick<MapExchange, 'map' | 'answer'>;
   readonly rpc: RpcClient;
   readonly logger: Logger;
+  /** Makes a list durable. */
+  readonly save: (list: MemberList) => Promise<void>;
+  /** Called after `sites` has changed. */
+  readonly onSites: () => void;
   /** Called with each newer list, once it is durable. */
   readonly onList: (list: MemberList) => void;
   readonly onFatal: (error: unknown) => void;
 }
 
-/** One node's part in changing the members of its cluster. */
+/** One node's part in changing the members of its store. */
 export class Members {
+  /** The site that each node of the store last named, by address. */
+  readonly sites = new Map<string, string>();
   /** The RPC methods, whose requests and replies are defined in protocol/member_list.ts. */
   readonly methods: Readonly<Record<string, RpcMethod>> = {
     MemberList: jsonMethod((request: MemberListRequest) => this.#exchange(request)),
@@ -82,6 +94,7 @@ export class Members {
   constructor(options: MembersOptions) {
     this.#options = options;
     this.#list = options.list;
+    if (options.site !== '') this.sites.set(options.self.address, options.site);
   }
 
   /** Starts the rounds. Call it once the store has replayed its log. */
@@ -104,7 +117,8 @@ export class Members {
     await this.#written;
   }
 
-  async #exchange({ list }: MemberListRequest): Promise<MemberListReply> {
+  async #exchange(request: MemberListRequest): Promise<MemberListReply> {
+    const { list } = request;
     if (isMemberList(list) && ![this.#list.cluster, this.#foreign_cluster].includes(list.cluster)) {
       this.#foreign_cluster = list.cluster;
       const nodes = list.members.map(({ address }) => address);
@@ -112,23 +126,24 @@ export class Members {
       this.#options.logger.warn({ nodes }, `another cluster lists this node as a member: ${remedy}`);
     }
     await this.#adopt(list);
-    return this.#report();
+    return { ...this.#report(), ...this.#options.exchange.answer(request) };
   }
 
   #report(): MemberListReply {
     const node = this.#running?.node;
     const reason = node === undefined ? 'the log is being read' : notReadyReason(node);
     const replicas = node === undefined ? null : settledReplicas(node);
-    return { list: this.#list, peers: [], reason, acted_on: this.#acted_on, replicas };
+    const { site } = this.#options;
+    return { list: this.#list, peers: [], reason, acted_on: this.#acted_on, replicas, ...(site !== '' && { site }) };
   }
 
   /** Takes over a list if it is a newer one of this cluster, or if it corrects the current list, `damaged`. */
   #adopt(list: unknown, damaged?: MemberList): Promise<void> {
-    const { self, folder, onList, onFatal } = this.#options;
+    const { save, onList, onFatal } = this.#options;
     const write = async (): Promise<void> => {
       if (this.#closing.signal.aborted || !isMemberList(list)) return;
       if (list.cluster !== this.#list.cluster || (list.version <= this.#list.version && damaged !== this.#list)) return;
-      await folder.write({ id: self.id, list });
+      await save(list);
       this.#list = list;
       onList(list);
     };
@@ -149,10 +164,20 @@ export class Members {
       if (list?.cluster === this.#list.cluster) await this.#adopt(list);
       else replies.delete(address);
     }
+    this.#noteSites(replies);
     await this.#compare(replies);
     const { revision, content } = machine.features(MEMBER_LIST_GROUP).member_list;
     if (revision > 0) await this.#adopt(decodeJson(content));
     return { revision, replies: replies.set(self.address, this.#report()) };
+  }
+
+  #noteSites(replies: Replies): void {
+    const changed = [...replies].filter(([address, { site }]) => site !== this.sites.get(address));
+    for (const [address, { site }] of changed) {
+      if (site === undefined) this.sites.delete(address);
+      else this.sites.set(address, site);
+    }
+    if (changed.length > 0) this.#options.onSites();
   }
 
   /** Repairs this node's list if the others outvote it, and reports a difference that no majority settles. */
@@ -181,11 +206,27 @@ export class Members {
     if (running === null || !isListMaster(running.node)) return NOT_MASTER;
     const { revision, replies } = await this.#refresh(running, CHECK_TIMEOUT_MS);
     const may_record = running.node.featureLevel(MEMBER_LIST_GROUP) >= JOBS_LEVEL;
-    const list = applyOnce(this.#list, change, { now_ms: Date.now(), may_record }, () =>
-      applyChange(this.#list, change, ({ address }) => replies.get(address)?.reason === ''),
-    );
+    const isReady = ({ address }: ListedMember): boolean => replies.get(address)?.reason === '';
+    const apply = (): MemberList | ChangeRefusal =>
+      this.#checkStores(change) ?? applyChange(this.#list, change, isReady);
+    const list = applyOnce(this.#list, change, { now_ms: Date.now(), may_record }, apply);
     if ('code' in list) return isListMaster(running.node) ? list : NOT_MASTER;
     return list === this.#list || (await this.#propose(running.node, revision, list)) ? { list } : NOT_MASTER;
+  }
+
+  /** Refuses a change of a store that is still being added, and a new node that another store has. */
+  #checkStores(change: MemberChange): ChangeRefusal | null {
+    const { map } = this.#options.exchange;
+    const { store_id } = replicaSetOf(this.#list);
+    if (findListedStore(map.store_list, store_id)?.state === 'added') {
+      return refused(
+        `store ${store_id} is not active yet: start all of its nodes, or remove the store and add it again`,
+      );
+    }
+    const address = canonicalNodeAddress(String(change.action === 'replace' ? change.by : change.address));
+    const other = change.action === 'remove' || address === null ? undefined : listWithAddress(map, address);
+    if (address === null || other === undefined || other.cluster === this.#list.cluster) return null;
+    return inOtherStore(address, replicaSetOf(other).store_id);
   }
 
   /** Resolves to false if the list was not chosen in time, or if another change came first. */
@@ -267,6 +308,7 @@ function isListMaster(node: PaxosNode): boolean {
   return node.mastership(MEMBER_LIST_GROUP).role === 'master';
 }
 
-function jsonMethod<Request>(handle: (request: Request) => Promise<object>): RpcMethod {
+/** Makes an RPC method whose request and reply are JSON. */
+export function jsonMethod<Request>(handle: (request: Request) => Promise<object>): RpcMethod {
   return async (body) => ({ result: RetCode.OK, body: [encodeJson(await handle(decodeJson<Request>(body)))] });
 }

@@ -8,12 +8,14 @@ import { Credentials } from '../common/net/credentials.js';
 import { PhxError } from '../errors.js';
 import { type GatewayThread, startGatewayThread } from '../gateway/process/thread.js';
 import type { Condition } from '../ops/admin.js';
-import { type MemberList, SERVE_IDS } from '../protocol/member_list.js';
+import type { ClusterMap } from '../protocol/cluster_map.js';
+import type { MemberList } from '../protocol/member_list.js';
 import { type RpcAddress, RpcClient } from '../rpc/client/client.js';
+import { topologyOfMap, topologyOfNodes } from '../store_client/operator/cluster_map.js';
 import { rpcAddressOf } from '../store_client/operator/member_list.js';
 import type { Topology } from '../store_client/queues/connection.js';
-import { DataFolder, type NodeRecord } from './data_folder.js';
-import { confirmCluster, findCluster, ownAddress } from './discovery.js';
+import { DataFolder, mapOfRecord, type NodeRecord } from './data_folder.js';
+import { confirmCluster, findCluster, ownAddress, whyStoreEnded } from './discovery.js';
 import type { NodeStore } from './node_store.js';
 import { checkPorts, type NodeOptions, type NodeSettings, settingsOf } from './options.js';
 import { readOrFetchRecord } from './record_repair.js';
@@ -48,10 +50,11 @@ export class ServeNode {
   #starting_store: Promise<void> | null = null;
   #store: NodeStore | null = null;
   #api: GatewayThread | null = null;
-  /** The addresses to which the gateway forwards requests. */
-  #addresses: readonly RpcAddress[] = [];
+  /** The stores to which the gateway forwards requests. */
+  #topology: Topology = topologyOfNodes([]);
   /** Why the node is not ready, unless the store knows that. */
   #reason: string | null = 'the node is starting';
+  #has_left = false;
   #failure: { readonly error: unknown } | null = null;
 
   constructor(settings: NodeSettings, folder: DataFolder) {
@@ -73,7 +76,7 @@ export class ServeNode {
       const self = ownAddress(settings, record);
       checkPorts(settings, self);
       const own = self === null ? { ip: await this.#folder.socketPath(), port: 0 } : rpcAddressOf(self);
-      this.#addresses = [own];
+      this.#topology = record?.map === undefined ? topologyOfNodes([own]) : topologyOfMap(record.map, own);
       const api_settings = {
         keys: settings.keys,
         tls: settings.api_tls,
@@ -84,13 +87,14 @@ export class ServeNode {
       this.#gateway = startGatewayThread(api_settings, {
         logger: settings.logger,
         registry: this.#registry,
-        topology: () => this.#topology(),
+        topology: () => this.#topology,
         health: () => this.#store?.health() ?? { ok: true, reason: '' },
         ready: () => this.ready(),
         onFatal: (error) => this.#fail(error),
       });
       this.#starting_store = this.#startStore(record, own).catch((error: unknown) => this.#fail(error));
       this.#api = await this.#gateway;
+      this.#api.updateTopology();
     } catch (error) {
       this.#fail(error);
     }
@@ -145,7 +149,7 @@ export class ServeNode {
     if (known === null) await this.#gateway;
     if (signal.aborted) return;
     if (JSON.stringify(record) !== JSON.stringify(known)) await folder.write(record);
-    this.#forwardTo(record.list);
+    this.#forwardTo(mapOfRecord(record), own);
     this.#reason = 'the log is being read';
     this.#store = await startNodeStore({
       settings,
@@ -156,33 +160,38 @@ export class ServeNode {
       signal,
       registry: this.#registry,
       onList: (list, is_listed) => this.#onList(list, is_listed),
+      onMap: (map) => {
+        this.#forwardTo(map, own);
+        const ending = whyStoreEnded(map, record.list);
+        if (ending !== null) this.#leave(`${ending}, so this node stops; its data is no longer used`);
+      },
       onFatal: (error) => this.#fail(error),
     });
-    this.#reason = null;
+    if (!this.#has_left) this.#reason = null;
   }
 
   #onList(list: MemberList, is_listed: boolean): void {
     const { logger } = this.#settings;
     const members = list.members.map(({ address, state }) => (state === 'member' ? address : `${address}(${state})`));
     logger.info({ members }, 'the members have changed');
-    this.#forwardTo(list);
-    if (is_listed) return;
+    if (!is_listed) this.#leave('this node was removed or replaced, and stops; its data is no longer needed');
+  }
+
+  #leave(message: string): void {
+    if (this.#has_left) return;
+    this.#has_left = true;
     this.#reason = 'this node is no longer a member of the cluster';
-    logger.warn(
-      { data: this.#folder.path },
-      'this node was removed or replaced, and stops; its data is no longer needed',
-    );
+    this.#settings.logger.warn({ data: this.#folder.path }, message);
     setTimeout(() => this.#stopping.abort(), REMOVED_LINGER_MS).unref();
   }
 
-  #forwardTo({ members }: MemberList): void {
-    const started = members.filter(({ address, state }) => address !== '' && state !== 'added');
-    if (started.length > 0) this.#addresses = started.map(({ address }) => rpcAddressOf(address));
-  }
-
-  #topology(): Topology {
-    const addrs = this.#addresses.map(({ ip, port }) => ({ ip, port, paxos_port: port }));
-    return { topic_id: SERVE_IDS.topic_id, stores: [{ store_id: SERVE_IDS.store_id, addrs, scale: 100 }] };
+  #forwardTo(map: ClusterMap, own: RpcAddress): void {
+    const topology = topologyOfMap(map, own);
+    const idsOf = ({ stores }: Topology): string => stores.map(({ store_id }) => store_id).join();
+    const stores = idsOf(topology);
+    if (stores !== idsOf(this.#topology)) this.#settings.logger.info({ stores }, 'the active stores have changed');
+    this.#topology = topology;
+    this.#api?.updateTopology();
   }
 
   #fail(error: unknown): void {

@@ -1,18 +1,24 @@
 /** Runs the store of a node whose cluster is known. */
 import type { Registry } from 'prom-client';
 import type { LogFields, Logger, LogMethod } from '../common/logger.js';
-import { assert } from '../errors.js';
+import { assert, errorMessage } from '../errors.js';
 import type { Condition } from '../ops/admin.js';
 import type { PaxosNode } from '../paxos/node.js';
-import { type MemberList, SERVE_IDS } from '../protocol/member_list.js';
+import { type ClusterMap, isWorthSharing, memberListOf, replicaSetOf } from '../protocol/cluster_map.js';
+import type { MemberList } from '../protocol/member_list.js';
+import { CATALOG_STORE, findListedStore } from '../protocol/store_list.js';
 import type { RpcAddress, RpcClient } from '../rpc/client/client.js';
 import { NAMED_QUEUES_LEVEL } from '../store/named/leases/command.js';
 import { type Embedding, startStore } from '../store/store.js';
 import { nativeAvailable } from '../wal/open.js';
 import type { DataFolder, NodeRecord } from './data_folder.js';
+import { mayBootstrap } from './discovery.js';
+import { MapExchange } from './map_exchange.js';
 import { Members } from './members.js';
+import { clusterMetrics } from './metrics.js';
 import type { NodeSettings } from './options.js';
-import { identityOf, ListedConfig, storeConf } from './store_config.js';
+import { type ClusterView, identityOf, ListedConfig, storeConf } from './store_config.js';
+import { Stores } from './stores.js';
 
 /** The store's warnings that describe normal steps of a change of members. */
 const EXPECTED_WARNINGS = ['the store membership differs from the configuration', 'joining an existing cluster'];
@@ -30,6 +36,8 @@ export interface NodeStoreOptions {
   readonly registry: Registry;
   /** Called with each newer member list. `is_listed` is false once the node has been removed or replaced. */
   readonly onList: (list: MemberList, is_listed: boolean) => void;
+  /** Called with each newer cluster map. */
+  readonly onMap: (map: ClusterMap) => void;
   readonly onFatal: (error: unknown) => void;
 }
 
@@ -51,30 +59,74 @@ export async function startNodeStore(options: NodeStoreOptions): Promise<NodeSto
       'using the portable log engine, which is slower, because the native addon is not built for this system',
     );
   }
+  const { store_id } = replicaSetOf(record.list);
   /** The newest list that names this node. */
   let list = record.list;
+  let saved = record;
   let reconfigure = (): void => undefined;
   let paxos: PaxosNode | undefined;
-  const onList = (newer: MemberList): void => {
-    const is_listed = newer.members.some(({ id, address }) => id === self.id && address === self.address);
-    if (is_listed) {
-      list = newer;
-      reconfigure();
-    }
-    options.onList(newer, is_listed);
+  const save = (change: Partial<NodeRecord>): Promise<void> => {
+    saved = { ...saved, ...change };
+    return folder.write(saved);
   };
-  const members = new Members({ self, list, folder, rpc, logger, onList, onFatal });
+  const exchange = new MapExchange({
+    record,
+    self: self.address,
+    join: settings.join,
+    rpc,
+    onMap: (map) => {
+      // A node with a full disk must keep running, and the other nodes tell it the map again after a restart.
+      if (isWorthSharing(map)) save({ map }).catch((error: unknown) => logger.warn(errorMessage(error)));
+      reconfigure();
+      options.onMap(map);
+    },
+    onDownStores: () => reconfigure(),
+    onFatal,
+  });
+  const members = new Members({
+    self,
+    list,
+    site: settings.site,
+    exchange,
+    rpc,
+    logger,
+    save: (newer) => save({ list: newer }),
+    onSites: () => reconfigure(),
+    onList: (newer) => {
+      const is_listed = newer.members.some(({ id, address }) => id === self.id && address === self.address);
+      if (is_listed) list = newer;
+      exchange.learnOwnList(newer);
+      reconfigure();
+      options.onList(newer, is_listed);
+    },
+    onFatal,
+  });
+  const stores = new Stores(exchange);
+  const closeLists = (): Promise<void> => {
+    stores.close();
+    exchange.close();
+    return members.close();
+  };
+  const view = (): ClusterView => ({
+    list,
+    map: exchange.map,
+    sites: members.sites,
+    down_stores: exchange.down_stores,
+  });
+  clusterMetrics(registry, { store_id, site: settings.site }, () => exchange.map.store_list);
   const embedding: Embedding = {
     identity: identityOf(list, self),
-    store_id: SERVE_IDS.store_id,
+    store_id,
     openSource: (onChange) => {
       reconfigure = onChange;
-      return new ListedConfig(() => list, own);
+      return new ListedConfig(view, own);
     },
-    methods: members.methods,
+    methods: { ...members.methods, ...stores.methods },
+    status: () => ({ site: settings.site, sites: Object.fromEntries(members.sites) }),
     onRunning: (running) => {
       paxos = running.node;
       members.start(running);
+      if (store_id === CATALOG_STORE) stores.start(running);
     },
   };
   const store = await startStore(storeConf(settings, list, own), {
@@ -84,10 +136,10 @@ export async function startNodeStore(options: NodeStoreOptions): Promise<NodeSto
     logger: storeLogger(logger, () => list.members.length === 1),
     listen_port: settings.peer_listen?.port,
     signal,
-    joins_only: list.version > 0,
+    joins_only: !mayBootstrap(record),
     onFatal,
   }).catch(async (error: unknown) => {
-    await members.close();
+    await closeLists();
     throw error;
   });
   return {
@@ -97,13 +149,23 @@ export async function startNodeStore(options: NodeStoreOptions): Promise<NodeSto
       if (!ready.ok || paxos === undefined) return ready;
       if (!paxos.votes) return { ok: false, reason: 'this node is catching up, and does not vote yet' };
       const has_queues = paxos.upgrade.levels.every((level) => level >= NAMED_QUEUES_LEVEL);
-      return has_queues ? ready : { ok: false, reason: 'the new cluster is being initialized' };
+      const reason = has_queues ? whyNotInCluster(exchange.map, store_id) : 'the new cluster is being initialized';
+      return reason === null ? ready : { ok: false, reason };
     },
     close: async () => {
-      await members.close();
+      await closeLists();
       await store.close();
     },
   };
+}
+
+/** Returns why the node of a store that works cannot serve the cluster's queues yet, or null if it can. */
+function whyNotInCluster(map: ClusterMap, store_id: number): string | null {
+  if (memberListOf(map, CATALOG_STORE) === undefined) {
+    return `this node has not reached store ${CATALOG_STORE} yet: --join must name one of that store's nodes`;
+  }
+  const is_active = findListedStore(map.store_list, store_id)?.state === 'active';
+  return is_active ? null : `waiting for store ${CATALOG_STORE} to activate store ${store_id}`;
 }
 
 /** Lowers routine lines to the debug level. On a single node, that includes all lines about elections and the log. */

@@ -17,6 +17,7 @@ import { type ApiProtection, protectApi } from '../gateway/auth/protect_api.js';
 import { checkExposure, checkKeysProtect } from '../gateway/process/exposure.js';
 import { REPLICAS_MAX } from '../paxos/core/member_ids.js';
 import { canonicalNodeAddress } from '../protocol/member_list.js';
+import { isSiteName, SITE_RULE } from '../protocol/store_list.js';
 
 /** Options of `startNode`. An address is `host:port` or `[IPv6]:port`. */
 export interface NodeOptions extends ApiProtection, TlsChoices {
@@ -38,6 +39,11 @@ export interface NodeOptions extends ApiProtection, TlsChoices {
   readonly peers?: readonly string[] | undefined;
   /** Nodes of the existing cluster that this node joins. */
   readonly join?: readonly string[] | undefined;
+  /**
+   * The name of the data centre or availability zone in which the node runs.
+   * @default none
+   */
+  readonly site?: string | undefined;
   /**
    * How long an idle connection to the HTTP API stays open.
    * @default 75000
@@ -72,6 +78,8 @@ export interface NodeSettings extends Pick<NodeOptions, 'registry' | 'memory_byt
   readonly peer_listen: ListenAddress | null;
   readonly peers: readonly string[];
   readonly join: readonly string[];
+  /** Empty if the node names no site. */
+  readonly site: string;
   readonly engine: EngineChoice;
   readonly insecure: boolean;
   readonly keys: KeyOptions;
@@ -99,6 +107,8 @@ export function settingsOf(options: NodeOptions): NodeSettings {
   }
   if (join.length > 0 && join.every((peer) => peer === self)) refuse('--join must name a node other than --self');
   if (peer_listen?.port === 0) refuse('--peer-listen needs a port other than 0');
+  const site = options.site ?? '';
+  if (site !== '' && !isSiteName(site)) refuse(`--site ${SITE_RULE}`);
   const { tls, api_tls } = tlsSettingsOf(options, self !== null);
   const api_port = { host: listen.host, has_tls: refusesPlainText(api_tls), data: resolve(data) };
   const keys = protectApi({ ...options, ...api_port }, '--tls-cert, --behind-tls-proxy or --insecure');
@@ -111,6 +121,7 @@ export function settingsOf(options: NodeOptions): NodeSettings {
     peer_listen,
     peers,
     join,
+    site,
     engine,
     insecure,
     keys,

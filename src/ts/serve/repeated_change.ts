@@ -1,20 +1,20 @@
-/** Makes a change of the member list take effect at most once. The list itself remembers its latest changes. */
-import type { ChangeRefusal, MemberChange, MemberList } from '../protocol/member_list.js';
+/** Makes a change of a member list or of the store list take effect at most once. The list itself remembers its latest changes. */
+import type { ChangeRefusal, MemberChange, RememberedChanges } from '../protocol/member_list.js';
 import { FORGOTTEN_CHANGE, isAwaited, LATE_ATTEMPT, mayBeForgotten } from '../protocol/queues/change_stamp.js';
 
-/** A member list remembers this many changes. */
+/** A list remembers this many changes. */
 export const MEMBER_CHANGES_MAX = 32;
 
 /**
  * Returns the result of `apply`, unless the change has been made before or is late. `may_record` says whether the
  * cluster has reached feature level 3, below which the list remembers nothing.
  */
-export function applyOnce(
-  list: MemberList,
-  { stamp }: MemberChange,
+export function applyOnce<List extends RememberedChanges>(
+  list: List,
+  { stamp }: Pick<MemberChange, 'stamp'>,
   { now_ms, may_record }: { readonly now_ms: number; readonly may_record: boolean },
-  apply: () => MemberList | ChangeRefusal,
-): MemberList | ChangeRefusal {
+  apply: () => List | ChangeRefusal,
+): List | ChangeRefusal {
   if (!stamp) return apply();
   const { changes = [], forgotten_ms = 0 } = list;
   const id = String(stamp.id).slice(0, 64);

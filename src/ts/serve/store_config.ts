@@ -6,11 +6,15 @@ import { TopicConfig, type TopicFiles } from '../config/topic.js';
 import type { ConfigState } from '../config/watch.js';
 import type { Identity } from '../paxos/bootstrap/identity.js';
 import type { Replica } from '../paxos/replicated_log.js';
+import { type ClusterMap, replicaSetOf } from '../protocol/cluster_map.js';
 import { type ListedMember, type MemberList, SERVE_IDS } from '../protocol/member_list.js';
+import { findListedStore } from '../protocol/store_list.js';
 import type { RpcAddress } from '../rpc/client/client.js';
 import { RPC_LIMITS_DEFAULT } from '../rpc/limits.js';
 import type { ConfigSource } from '../store/config/configuration.js';
+import { topologyOfMap } from '../store_client/operator/cluster_map.js';
 import { rpcAddressOf } from '../store_client/operator/member_list.js';
+import type { Topology } from '../store_client/queues/connection.js';
 import type { NodeSettings } from './options.js';
 
 /** The number of Paxos groups. It is part of a data folder's identity, and so can never change. */
@@ -51,37 +55,59 @@ export function storeConf(settings: NodeSettings, list: MemberList, own: RpcAddr
   };
 }
 
-/** A store's configuration that follows a member list: one topic without pubs, and one store. */
+/** What a node currently knows about its cluster. */
+export interface ClusterView {
+  /** The newest member list that names the node. */
+  readonly list: MemberList;
+  readonly map: ClusterMap;
+  /** The sites of the nodes of its store, by address. */
+  readonly sites: ReadonlyMap<string, string>;
+  readonly down_stores: readonly number[];
+}
+
+/** A store's configuration that follows the lists of its cluster: one topic without pubs, and the active stores. */
 export class ListedConfig implements ConfigSource {
   readonly is_listed = true;
   readonly state: ConfigState = { loaded_at_ms: Date.now(), reloads: 0, reload_failures: 0, refused: null };
   readonly #topic: TopicConfig;
-  readonly #list: () => MemberList;
+  readonly #view: () => ClusterView;
   readonly #own: RpcAddress;
 
   /** `own` is the address of this node's store, which is a Unix socket if the node has no peer address. */
-  constructor(list: () => MemberList, own: RpcAddress) {
+  constructor(view: () => ClusterView, own: RpcAddress) {
     const at = { file: 'phxqueue serve', key: '' };
     const file = TOPIC_CONFIG.read({ topic: { topic_id: SERVE_IDS.topic_id } }, { report: SILENT_REPORTER, ...at });
     this.#topic = new TopicConfig(file, at, SILENT_REPORTER);
-    this.#list = list;
+    this.#view = view;
     this.#own = own;
   }
 
   get replicas(): readonly Replica[] {
-    return this.#list().members.map(({ replica, address }) => {
+    return this.#view().list.members.map(({ replica, address }) => {
       const { ip, port } = address === '' ? this.#own : rpcAddressOf(address);
       return { id: replica, host: ip, paxos_port: port };
     });
   }
 
+  /** The voters at the preferred site, or all voters if that site has none. */
   get leaders(): readonly number[] {
-    return this.#list().members.flatMap(({ replica, state }) => (state === 'member' ? [replica] : []));
+    const { list, sites } = this.#view();
+    const { preferred_site } = this.set;
+    const voters = list.members.filter(({ state }) => state === 'member');
+    const preferred = voters.filter(({ address }) => sites.get(address) === preferred_site);
+    return (preferred.length > 0 ? preferred : voters).map(({ replica }) => replica);
   }
 
   get set(): StoreConfig {
+    const { list, map } = this.#view();
+    const { store_id } = replicaSetOf(list);
     const addrs = this.replicas.map(({ host, paxos_port }) => ({ ip: host, port: paxos_port, paxos_port, site: '' }));
-    return { store_id: SERVE_IDS.store_id, addrs, scale: 100, pub_ids: [], preferred_site: '' };
+    const { preferred_site = '' } = findListedStore(map.store_list, store_id) ?? {};
+    return { store_id, addrs, scale: 1, pub_ids: [], preferred_site };
+  }
+
+  get topology(): Topology {
+    return topologyOfMap(this.#view().map, this.#own);
   }
 
   get files(): TopicFiles {
@@ -94,7 +120,19 @@ export class ListedConfig implements ConfigSource {
       scheduler_config_path: '',
       lock_config_path: '',
     };
-    return { info, topic: this.#topic, stores: [this.set], consumers: [], scheduler: { addrs: [] }, locks: [] };
+    const { set } = this;
+    const { down_stores } = this.#view();
+    const others = this.topology.stores
+      .filter(({ store_id }) => store_id !== set.store_id)
+      .map(({ store_id, addrs }) => ({
+        store_id,
+        addrs: addrs.map((addr) => ({ ...addr, site: '' })),
+        // Placement reads the weights from the replicated list, and only avoids the stores with the scale 0.
+        scale: down_stores.includes(store_id) ? 0 : 1,
+        pub_ids: [],
+        preferred_site: '',
+      }));
+    return { info, topic: this.#topic, stores: [set, ...others], consumers: [], scheduler: { addrs: [] }, locks: [] };
   }
 
   close(): void {}

@@ -32,6 +32,8 @@ export interface Embedding {
   readonly openSource: OpenConfigSource;
   /** Further RPC methods. */
   readonly methods?: Readonly<Record<string, RpcMethod>>;
+  /** Further fields of the status page. */
+  readonly status?: () => Readonly<Record<string, unknown>>;
   /** Called once the log has been replayed. */
   readonly onRunning?: (running: Running<StoreStateMachine>) => void;
 }
@@ -232,7 +234,8 @@ export class Store {
     const { store_id } = this.#embedding;
     const { files } = this.#configuration;
     const topic = { topic_id: files.info.topic_id, topic_name: files.info.topic_name };
-    return { ...topic, store_id, config: configStatus(this.#configuration.state), ...this.#serving?.status() };
+    const config = configStatus(this.#configuration.state);
+    return { ...topic, store_id, config, ...this.#embedding.status?.(), ...this.#serving?.status() };
   }
 }
 

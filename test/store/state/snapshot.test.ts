@@ -7,6 +7,7 @@ import { readFileSync } from 'node:fs';
 import test from 'ava';
 import type { Command } from '../../../src/ts/paxos/replicated_log.js';
 import { encode } from '../../../src/ts/protocol/messages.js';
+import { INITIAL_STORE_LIST } from '../../../src/ts/protocol/store_list.js';
 import { Catalog } from '../../../src/ts/store/named/catalog/state.js';
 import { ChangeRecords } from '../../../src/ts/store/named/changes/records.js';
 import { GroupPartitions } from '../../../src/ts/store/named/leases/state.js';
@@ -397,6 +398,7 @@ test('an empty Paxos group needs no log and has an empty checkpoint', (t) => {
       partitions: new GroupPartitions(),
       catalog: new Catalog(),
       member_list: { revision: 0, content: new Uint8Array() },
+      store_list: { list: INITIAL_STORE_LIST },
       cursor_gaps: [],
     },
   });

@@ -1,5 +1,6 @@
 /** Defines commands, so that each has a summary and examples, and every client command has the same options. */
 import { type Command, Option } from 'commander';
+import { UsageError } from '../../common/command_line.js';
 import { assert } from '../../errors.js';
 import { printWarning } from './output.js';
 import { addAlternatives } from './variables.js';
@@ -70,6 +71,19 @@ export function findCommand(parent: Command, name: string): Command {
   const command = parent.commands.find((each) => each.name() === name);
   assert(command !== undefined, `the command ${name} must be registered before its subcommands`);
   return command;
+}
+
+/** Makes a subcommand run when its parent is called without one. */
+export function makeDefault(parent: Command, command: Command): void {
+  // Commander has no public way to make an existing subcommand the default.
+  Reflect.set(parent, '_defaultCommandName', command.name());
+  // Commander would pass a mistyped subcommand to the default one, as an argument.
+  parent.hook('preSubcommand', () => {
+    const [word = command.name()] = parent.args;
+    const names = parent.commands.map((each) => each.name());
+    if (word.startsWith('-') || names.includes(word)) return;
+    throw new UsageError(`unknown command "${word}"; use one of: ${names.join(', ')}`);
+  });
 }
 
 /** Appends examples to a command's help. */

@@ -108,6 +108,10 @@ function explainCommand(bytes: Uint8Array): unknown {
       return { type: 'catalog', ...printable(decode('CatalogCommand', command.body)) };
     case CommandKind.member_list:
       return { type: 'member_list', based_on: command.based_on, list: Buffer.from(command.content).toString() };
+    case CommandKind.store_list: {
+      const { based_on, restored_store, list } = command;
+      return { type: 'store_list', based_on, restored_store, list: JSON.stringify(list) };
+    }
     case CommandKind.partition: {
       const { clock_ms, wall_ms, body } = command;
       return { type: 'partition', clock_ms, wall_ms, ...printable(decode('PartitionCommand', body)) };

@@ -5,6 +5,9 @@ import { createBackup } from '../../backup/create.js';
 import { errorMessage, PhxError } from '../../errors.js';
 import { RATE_DEFAULT_BYTES_PER_S, RATE_MIN_BYTES_PER_S } from '../../protocol/backup.js';
 import { RpcClient } from '../../rpc/client/client.js';
+import { readStores } from '../../store_client/operator/cluster_map.js';
+import type { Topology } from '../../store_client/queues/connection.js';
+import { LIST_TIMEOUT_MS } from './cluster_lists.js';
 import { ApiError } from './problem.js';
 import { route } from './route.js';
 import { Type } from './schema.js';
@@ -30,14 +33,16 @@ export const BACKUP_ROUTE = route({
   replies: { 200: Type.String({ format: 'binary' }) },
   reply_type: CONTENT_TYPE,
   async handle({ topology, peer_tls, body, exchange: { signal }, reply }) {
-    const { topic_id, stores } = topology();
+    const began_with = topology();
+    const { topic_id, stores } = began_with;
     if (stores.length === 0) throw new ApiError('unavailable', 'the gateway knows no store yet');
     const sets = stores.map(({ store_id, addrs }) => ({ service: 'store', topic_id, id: store_id, addrs }) as const);
     const { bytes_per_s = RATE_DEFAULT_BYTES_PER_S } = body;
     const rpc = new RpcClient({ tls: peer_tls });
+    const checkSets = (): Promise<void> => checkStores(rpc, began_with, topology);
     const response = reply.raw;
     try {
-      for await (const chunk of createBackup({ sets, rpc, bytes_per_s, signal })) {
+      for await (const chunk of createBackup({ sets, rpc, bytes_per_s, checkSets, signal })) {
         if (!response.headersSent) {
           reply.header('content-type', CONTENT_TYPE).header('cache-control', 'no-store').hijack();
           response.writeHead(200, reply.getHeaders() as OutgoingHttpHeaders);
@@ -57,3 +62,14 @@ export const BACKUP_ROUTE = route({
     }
   },
 });
+
+/** The catalog in the backup must not list an active store that the backup lacks. */
+async function checkStores(rpc: RpcClient, { stores, catalog_store }: Topology, now: () => Topology): Promise<void> {
+  if (catalog_store === undefined) return;
+  // A node of release 0.2.0 lacks the method, but also has no other store.
+  const current = await readStores(rpc, stores[0]?.addrs ?? [], LIST_TIMEOUT_MS);
+  const active = current?.store_list.stores.flatMap(({ id, state }) => (state === 'active' ? id : []));
+  const idsOf = (listed: Topology['stores']): number[] => listed.map(({ store_id }) => store_id);
+  if (String(active ?? idsOf(now().stores)) === String(idsOf(stores))) return;
+  throw new PhxError('NO_MASTER', 'a store was added or removed while the backup began', { retryable: true });
+}

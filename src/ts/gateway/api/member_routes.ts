@@ -1,49 +1,23 @@
 /** The routes that list and change the nodes of a cluster that `phxqueue serve` runs. */
-import { setTimeout as delay } from 'node:timers/promises';
-import { PROCESS_ENVIRONMENT } from '../../common/environment.js';
-import type { TlsSettings } from '../../common/net/tls_settings.js';
-import {
-  type ChangeReply,
-  encodeJson,
-  MEMBER_STATES,
-  type MemberChange,
-  type MemberList,
-  type MemberListReply,
-} from '../../protocol/member_list.js';
-import { QueueError } from '../../protocol/queues/errors.js';
-import { RetCode } from '../../protocol/ret_code.js';
-import { type RpcAddress, RpcClient } from '../../rpc/client/client.js';
-import { callJson, newestList, rpcAddressOf } from '../../store_client/operator/member_list.js';
-import { stampOf } from '../../store_client/queues/change.js';
-import type { Topology } from '../../store_client/queues/connection.js';
+import { type ClusterMap, listWithAddress, memberListOf, replicaSetOf } from '../../protocol/cluster_map.js';
+import { canonicalNodeAddress, type MemberChange, type MemberList } from '../../protocol/member_list.js';
+import { CATALOG_STORE } from '../../protocol/store_list.js';
 import { beginChange } from './change.js';
+import { Address, ClusterLists, MemberStates, StoreId } from './cluster_lists.js';
 import { ApiError } from './problem.js';
-import type { Call } from './route.js';
-import { type Route, route } from './route.js';
+import { type Call, type Route, route } from './route.js';
 import { type Static, Type } from './schema.js';
 
 const URL = '/v1/cluster/members';
 const ADMIN = { right: 'admin', on_queue: false } as const;
-const LIST_TIMEOUT_MS = 3_000;
-/** One attempt includes the master's check of all nodes and its proposal. */
-const CHANGE_TIMEOUT_MS = 10_000;
-/** How long a change is retried while the cluster elects a master. */
-const RETRY_FOR_MS = 15_000;
-const RETRY_MS = 200;
 
-const Address = Type.String({ maxLength: 300, description: "A node's `--self` address, such as `db4:7401`." });
 const AddressField = Type.Object({ address: Address });
+const STORE_FIELD = { store: Type.Optional({ ...StoreId, default: CATALOG_STORE }) };
 const Members = Type.Object(
   {
+    store: Type.Integer({ description: 'The store that these nodes belong to.' }),
     version: Type.Integer({ description: 'Rises with every change of the list.' }),
-    members: Type.Array(
-      Type.Object({
-        address: Type.Nullable(Type.String({ description: 'Null for a single node without a peer port.' })),
-        state: Type.Enum(MEMBER_STATES),
-        ready: Type.Boolean({ description: 'Whether the node is running, votes and has caught up.' }),
-        reason: Type.Optional(Type.String({ description: 'Why the node is not ready.' })),
-      }),
-    ),
+    members: MemberStates,
   },
   { title: 'Members' },
 );
@@ -57,21 +31,22 @@ export const MEMBER_ROUTES: readonly Route[] = [
     method: 'GET',
     url: URL,
     name: 'listMembers',
-    summary: 'List the nodes of the cluster',
+    summary: 'List the nodes of a store',
     access: { right: 'monitor', on_queue: false },
+    query: Type.Object(STORE_FIELD),
     replies: { 200: Members },
-    handle: ({ topology, peer_tls }) =>
-      withRpc(peer_tls, async (rpc) => describe(rpc, await readList(rpc, topology()), topology())),
+    handle: (call) =>
+      ClusterLists.use(call, (lists) => describe(lists, requireList(lists.map, call.query.store ?? CATALOG_STORE))),
   }),
   route({
     method: 'POST',
     url: URL,
     name: 'addMember',
-    summary: 'Add a node, which joins once it runs with --join',
+    summary: 'Add a node to a store. It joins once it runs with --join',
     access: ADMIN,
-    body: AddressField,
+    body: Type.Object({ address: Address, ...STORE_FIELD }),
     replies: { 200: Members },
-    handle: ({ body, ...call }) => change(call, { action: 'add', address: body.address }),
+    handle: ({ body: { address, store }, ...call }) => change(call, { action: 'add', address }, store ?? CATALOG_STORE),
   }),
   route({
     method: 'POST',
@@ -97,83 +72,36 @@ export const MEMBER_ROUTES: readonly Route[] = [
   }),
 ];
 
-/** Tries the nodes in turn, because only the master of the list accepts a change. */
-async function change(call: Omit<Call, 'params' | 'body'>, wanted: MemberChange): Promise<Members> {
-  const { topology, peer_tls } = call;
-  const { change, signal } = await beginChange(call);
-  return withRpc(peer_tls, async (rpc) => {
-    // This fails at once if there is no cluster to change.
-    await readList(rpc, topology());
-    const until_ms = Math.min(change.until_ms, performance.now() + RETRY_FOR_MS);
-    const offsets = new Map<string, number>();
-    let outcome_unknown = false;
-    let detail = 'no node answered';
-    do {
-      for (const address of nodesOf(topology())) {
-        const timeout_ms = Math.min(CHANGE_TIMEOUT_MS, Math.floor(change.until_ms - performance.now()));
-        if (signal.aborted || timeout_ms <= 0) throw new QueueError('unavailable', detail, true);
-        const node = `${address.ip} ${address.port}`;
-        const attempt = { timeout_ms, offset_ms: offsets.get(node) ?? 0, outcome_unknown };
-        const request = { ...wanted, stamp: stampOf(change, PROCESS_ENVIRONMENT, attempt) };
-        const reply = await callJson<ChangeReply>(rpc, address, 'ChangeMembers', request, timeout_ms);
-        if (reply !== null && 'list' in reply) return describe(rpc, reply.list, topology());
-        if (reply !== null && reply.code !== 'unavailable') throw new ApiError(reply.code, reply.detail);
-        if (reply?.now_ms !== undefined) offsets.set(node, reply.now_ms - Date.now());
-        outcome_unknown = true;
-        detail = reply?.detail ?? detail;
-      }
-      await delay(RETRY_MS);
-    } while (performance.now() < until_ms);
-    throw new QueueError('unavailable', detail, true);
+/** Without `store_id`, the change goes to the store that has the node. */
+async function change(call: Omit<Call, 'params' | 'body'>, wanted: MemberChange, store_id?: number): Promise<Members> {
+  const options = await beginChange(call);
+  return ClusterLists.use(call, async (lists) => {
+    const id = store_id ?? findStore(lists.map, wanted, options.change.id);
+    requireList(lists.map, id);
+    return describe(lists, (await lists.change<{ list: MemberList }>(id, 'ChangeMembers', wanted, options)).list);
   });
 }
 
-async function readList(rpc: RpcClient, topology: Topology): Promise<MemberList> {
-  const replies = await Promise.all(nodesOf(topology).map((address) => ask(rpc, address)));
-  const list = newestList(replies.map((reply) => reply?.list));
+/** After an earlier attempt of the change, the node may be gone, or listed under its new address. */
+function findStore(map: ClusterMap, wanted: MemberChange, change_id: string): number {
+  const listWith = (address: string): MemberList | undefined =>
+    listWithAddress(map, canonicalNodeAddress(address) ?? address);
+  const list =
+    map.member_lists.find(({ changes }) => changes?.some(({ id }) => id === change_id)) ??
+    listWith(wanted.address) ??
+    (wanted.action === 'replace' ? listWith(wanted.by) : undefined);
+  return list === undefined ? CATALOG_STORE : replicaSetOf(list).store_id;
+}
+
+function requireList(map: ClusterMap, store_id: number): MemberList {
+  const list = memberListOf(map, store_id);
   if (list !== undefined) return list;
-  if (replies.some((reply) => reply !== null))
-    throw new ApiError('unavailable', 'this node has not joined a cluster yet');
-  if ((await Promise.all(nodesOf(topology).map((address) => lacksMemberList(rpc, address)))).includes(true)) {
-    throw new ApiError('defined_in_files', 'the configuration files list the replicas: use `store_tool_main members`');
+  if (map.store_list.stores.some(({ id }) => id === store_id)) {
+    throw new ApiError('unavailable', `no node of store ${store_id} has been reached yet`);
   }
-  throw new ApiError('unavailable', 'no node answered');
+  throw new ApiError('not_found', `the cluster has no store ${store_id}`, 'store');
 }
 
-/** Adds each node's own view of its readiness. */
-async function describe(rpc: RpcClient, list: MemberList, topology: Topology): Promise<Members> {
-  const members = list.members.map(async ({ address, state }) => {
-    const [target] = address === '' ? nodesOf(topology) : [rpcAddressOf(address)];
-    const reply = target === undefined ? null : await ask(rpc, target);
-    const is_foreign = reply?.list != null && reply.list.cluster !== list.cluster;
-    const reason = is_foreign ? 'it belongs to another cluster' : (reply?.reason ?? 'it does not answer');
-    return { address: address || null, state, ready: reason === '', ...(reason !== '' && { reason }) };
-  });
-  return { version: list.version, members: await Promise.all(members) };
-}
-
-function ask(rpc: RpcClient, address: RpcAddress): Promise<MemberListReply | null> {
-  return callJson<MemberListReply>(rpc, address, 'MemberList', {}, LIST_TIMEOUT_MS);
-}
-
-function nodesOf({ stores }: Topology): readonly RpcAddress[] {
-  return stores[0]?.addrs ?? [];
-}
-
-/** Whether a node replies that it has no such method, as a store from configuration files does. */
-function lacksMemberList(rpc: RpcClient, address: RpcAddress): Promise<boolean> {
-  const call = rpc.call(address, 'store', 'MemberList', encodeJson({}), { timeout_ms: LIST_TIMEOUT_MS });
-  return call.then(
-    ({ result }) => result === RetCode.SYS,
-    () => false,
-  );
-}
-
-async function withRpc<T>(tls: TlsSettings | undefined, work: (rpc: RpcClient) => Promise<T>): Promise<T> {
-  const rpc = new RpcClient({ tls });
-  try {
-    return await work(rpc);
-  } finally {
-    await rpc.close();
-  }
+async function describe(lists: ClusterLists, list: MemberList): Promise<Members> {
+  return { store: replicaSetOf(list).store_id, version: list.version, members: await lists.describe(list) };
 }

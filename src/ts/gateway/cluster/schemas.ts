@@ -10,6 +10,7 @@ const NODE = Type.Object({
   store_id: Type.Integer(),
   replica: Type.Nullable(count("The node's number in its store; null if no node that answered knows it.")),
   address: Type.String(),
+  site: Type.Nullable(text("The node's `--site`.")),
   state: Type.Enum(['ready', 'not_ready', 'unreachable']),
   reason: Type.Nullable(text('Why the node is not ready or did not answer.')),
   role: Type.Enum(['voter', 'learner', 'none', 'unknown']),
@@ -51,6 +52,9 @@ const STORE = Type.Object({
 /** The reply of `GET /v1/cluster`. */
 export const CLUSTER = Type.Object({
   health: Type.Object({ status: Type.Enum(['healthy', 'degraded', 'unavailable']), reason: Type.String() }),
+  warnings: Type.Array(Type.String(), {
+    description: 'Risks that do not affect the health, such as a majority in one site.',
+  }),
   nodes: Type.Array(NODE),
   stores: Type.Array(STORE),
 });

@@ -3,6 +3,7 @@ import type { Addr } from '../../protocol/messages.js';
 import { fetchStatus, type ReplicaStatus, type StoreTarget } from '../../store_client/operator/status.js';
 import { healthOf } from './health.js';
 import type { ClusterJson, NodeJson, StoreJson } from './schemas.js';
+import { siteWarnings } from './sites.js';
 import { REPORT_TIMEOUT_MS, type Stores, storeTargets } from './stores.js';
 
 /** Asks all replicas at once. It needs no majority, and takes at most `REPORT_TIMEOUT_MS`. */
@@ -10,7 +11,7 @@ export async function readCluster(source: Stores): Promise<ClusterJson> {
   const reports = await Promise.all(storeTargets(source).map(readStore));
   const nodes = reports.flatMap((report) => report.nodes);
   const stores = reports.map(({ store }) => store);
-  return { health: healthOf(nodes, stores), nodes, stores };
+  return { health: healthOf(nodes, stores), warnings: siteWarnings(nodes), nodes, stores };
 }
 
 async function readStore(target: StoreTarget): Promise<{ store: StoreJson; nodes: NodeJson[] }> {
@@ -35,6 +36,7 @@ async function readStore(target: StoreTarget): Promise<{ store: StoreJson; nodes
     return {
       store_id,
       replica,
+      site: siteOf(status, replicas),
       role: members.length === 0 || replica === null ? 'unknown' : role,
       leads: masters.filter((master) => master !== null && master === replica).length,
       lag: lags.length === 0 ? null : Math.max(0, ...lags),
@@ -53,7 +55,13 @@ function listedNumber(running: readonly ReplicaStatus[], address: Addr | undefin
   return listed.find(({ host, paxos_port }) => host === address?.ip && paxos_port === address?.paxos_port)?.id ?? null;
 }
 
-function ownReport(status: ReplicaStatus): Omit<NodeJson, 'store_id' | 'replica' | 'role' | 'leads' | 'lag'> {
+/** The peers remember the site of a node that does not answer. */
+function siteOf({ page, site, address }: ReplicaStatus, replicas: readonly ReplicaStatus[]): string | null {
+  const reported = page === null ? replicas.map(({ sites }) => sites[address]).find(Boolean) : site;
+  return typeof reported === 'string' && reported !== '' ? reported : null;
+}
+
+function ownReport(status: ReplicaStatus): Omit<NodeJson, 'store_id' | 'replica' | 'site' | 'role' | 'leads' | 'lag'> {
   const { address, page, ready, version, engine, log_bytes, free_bytes, total_bytes, low_on_space: full } = status;
   return {
     address,

@@ -46,7 +46,10 @@ export async function startHostedGateway(settings: GatewaySettings, host: Gatewa
   const isAvailable = async (): Promise<Condition> => {
     const { health, stores } = await readStatus();
     // Full disks refuse only new messages, and workers need the gateway to drain them.
-    const has_masters = stores.every(({ masters }) => masters.length > 0 && !masters.includes(null));
+    // Without a later store of `phxqueue serve`, only that store's partitions fail, and on every gateway alike.
+    const { catalog_store } = topology();
+    const needed = stores.filter(({ store_id }) => catalog_store === undefined || store_id === catalog_store);
+    const has_masters = needed.every(({ masters }) => masters.length > 0 && !masters.includes(null));
     return { ok: has_masters, reason: health.reason };
   };
   let last_keys: LastKeys | undefined;

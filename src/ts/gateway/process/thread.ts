@@ -35,6 +35,8 @@ export interface GatewayThread {
   readonly url: string;
   /** False until a gateway that requires API keys has turned them on, and has written the first key's file. */
   areKeysEstablished(): boolean;
+  /** Passes a changed topology on at once, instead of at the next poll. */
+  updateTopology(): void;
   /** Finishes the requests in flight, and ends the thread. */
   close(): Promise<void>;
 }
@@ -49,7 +51,8 @@ export function startGatewayThread(settings: GatewaySettings, hooks: GatewayHook
   const send = (message: ToThread): void => worker.postMessage(message);
   const exited = new Promise<void>((resolve) => worker.once('exit', () => resolve()));
   const answer = probeAnswerer(hooks, send);
-  const poll = typeof hooks.topology === 'function' ? followTopology(hooks.topology, topology, send) : undefined;
+  const updateTopology = topologyUpdater(hooks.topology, topology, send);
+  const poll = setInterval(updateTopology, TOPOLOGY_POLL_MS);
   let state: 'starting' | 'listening' | 'closing' = 'starting';
   let are_keys_established = false;
   let failure: Error | undefined;
@@ -68,7 +71,7 @@ export function startGatewayThread(settings: GatewaySettings, hooks: GatewayHook
       switch (message.type) {
         case 'listening':
           state = 'listening';
-          return resolve({ url: message.url, areKeysEstablished: () => are_keys_established, close });
+          return resolve({ url: message.url, areKeysEstablished: () => are_keys_established, updateTopology, close });
         case 'keys_established':
           are_keys_established = true;
           return;
@@ -106,17 +109,23 @@ function probeAnswerer({ registry, health, ready }: GatewayHooks, send: (message
   };
 }
 
-function followTopology(read: () => Topology, first: unknown, send: (message: ToThread) => void): NodeJS.Timeout {
+function topologyUpdater(
+  read: GatewayHooks['topology'],
+  first: unknown,
+  send: (message: ToThread) => void,
+): () => void {
   let sent = JSON.stringify(first);
-  return setInterval(() => {
+  return () => {
+    if (typeof read !== 'function') return;
     const topology = plainTopology(read());
     const text = JSON.stringify(topology);
     if (text !== sent) send({ type: 'topology', topology });
     sent = text;
-  }, TOPOLOGY_POLL_MS);
+  };
 }
 
 /** Drops the other members of a store's view, which cannot be sent to a thread. */
-function plainTopology({ topic_id, stores }: Topology): Topology {
-  return { topic_id, stores: stores.map(({ store_id, addrs, scale }) => ({ store_id, addrs, scale })) };
+function plainTopology({ topic_id, stores, catalog_store, removed_stores }: Topology): Topology {
+  const plain_stores = stores.map(({ store_id, addrs, scale }) => ({ store_id, addrs, scale }));
+  return { topic_id, stores: plain_stores, catalog_store, removed_stores };
 }

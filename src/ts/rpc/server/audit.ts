@@ -36,6 +36,10 @@ const AUDITED: Readonly<Record<string, Describe>> = {
     const { action, address, by } = decodeJson<Arguments>(body);
     return { change: action, member: address, by };
   },
+  ChangeStores: (body) => {
+    const { action, id, addresses, weight, preferred_site } = decodeJson<Arguments>(body);
+    return action === 'read' ? null : { change: action, store: id, addresses, weight, preferred_site };
+  },
   HandOver: (body) => {
     const { group_ids, place } = decode('HandOverRequest', body);
     return { group_ids, replica: place };

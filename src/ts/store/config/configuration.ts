@@ -11,6 +11,7 @@ import {
   type MastershipSettings,
   mastershipRules,
 } from '../../replica/leadership/preferred_leader.js';
+import type { Topology } from '../../store_client/queues/connection.js';
 import { ConfiguredView } from './configured_view.js';
 import { checkpointOptions } from './paxos_options.js';
 import { type QueueView, queueView } from './queue_view.js';
@@ -34,6 +35,8 @@ export interface ConfigSource {
   readonly is_listed: boolean;
   /** The preferred leaders. By default they follow from the sites in `set`. */
   readonly leaders?: readonly number[];
+  /** Set if stores are added and removed at run time. */
+  readonly topology?: Pick<Topology, 'catalog_store' | 'removed_stores'>;
   readonly state: ConfigState;
   close(): void;
 }
@@ -97,7 +100,10 @@ export class StoreConfiguration {
 
   /** The settings that named queues use. */
   get queue_view(): QueueView {
-    this.#queue_view ??= queueView(this.#source.files, this.#view);
+    if (this.#queue_view === null) {
+      const { catalog_store, removed_stores } = this.#source.topology ?? {};
+      this.#queue_view = { catalog_store, removed_stores, ...queueView(this.#source.files, this.#view) };
+    }
     return this.#queue_view;
   }
 

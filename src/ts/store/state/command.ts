@@ -15,6 +15,7 @@
 import { assert } from '../../errors.js';
 import { JOBS_LEVEL } from '../../paxos/features/levels.js';
 import { CATALOG_KIND } from '../named/catalog/feature.js';
+import { STORE_LIST_KIND } from '../named/catalog/store_list.js';
 import { PARTITION_KIND } from '../named/leases/command.js';
 import { BURY_KIND, DROP_KIND } from '../numbered/dead_letters/command.js';
 import { DELAY_KIND } from '../numbered/delayed/command.js';
@@ -43,6 +44,7 @@ export const CommandKind = {
   partition: PARTITION_KIND,
   catalog: CATALOG_KIND,
   member_list: MEMBER_LIST_KIND,
+  store_list: STORE_LIST_KIND,
 } as const;
 const COMMAND_VERSION = 1;
 const SEQUENCED_ADD_VERSION = 2;

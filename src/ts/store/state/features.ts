@@ -1,5 +1,6 @@
 /** The registry of features. Command dispatch, snapshots and `GroupState` are all derived from this one table. */
 import { CATALOG_FEATURE } from '../named/catalog/feature.js';
+import { STORE_LIST_FEATURE } from '../named/catalog/store_list.js';
 import { CHANGES_FEATURE } from '../named/changes/records.js';
 import { COUNTER_FLOOR_FEATURE } from '../named/counter_floor.js';
 import { PARTITIONS_FEATURE } from '../named/leases/feature.js';
@@ -27,6 +28,7 @@ export const FEATURES = {
   cursor_gaps: CURSOR_GAPS_FEATURE,
   changes: CHANGES_FEATURE,
   counter_floor: COUNTER_FLOOR_FEATURE,
+  store_list: STORE_LIST_FEATURE,
 };
 
 type Features = typeof FEATURES;

@@ -7,6 +7,7 @@ import {
   isMemberList,
   type MemberList,
   type MemberListReply,
+  type MemberListRequest,
 } from '../../protocol/member_list.js';
 import { RetCode } from '../../protocol/ret_code.js';
 import type { RpcAddress, RpcClient } from '../../rpc/client/client.js';
@@ -22,7 +23,7 @@ export function rpcAddressOf(address: string): RpcAddress {
 export async function callJson<Reply>(
   rpc: Pick<RpcClient, 'call'>,
   address: RpcAddress,
-  method: 'MemberList' | 'ChangeMembers',
+  method: 'MemberList' | 'ChangeMembers' | 'ChangeStores',
   request: object,
   timeout_ms: number,
 ): Promise<Reply | null> {
@@ -35,6 +36,18 @@ export async function callJson<Reply>(
   }
 }
 
+/** Calls `MemberList` on one node. Resolves to null if there is no well-formed reply in time. */
+export async function askMember(
+  rpc: Pick<RpcClient, 'call'>,
+  address: string | RpcAddress,
+  request: MemberListRequest,
+  timeout_ms: number,
+): Promise<MemberListReply | null> {
+  const target = typeof address === 'string' ? rpcAddressOf(address) : address;
+  const reply = await callJson<MemberListReply>(rpc, target, 'MemberList', request, timeout_ms);
+  return reply?.list === null || isMemberList(reply?.list) ? reply : null;
+}
+
 /** Asks nodes for their member lists, and sends them the caller's. Resolves to the replies that came, by address. */
 export async function askMembers(
   rpc: Pick<RpcClient, 'call'>,
@@ -44,8 +57,8 @@ export async function askMembers(
 ): Promise<Map<string, MemberListReply>> {
   const replies = new Map<string, MemberListReply>();
   const ask = async (address: string): Promise<void> => {
-    const reply = await callJson<MemberListReply>(rpc, rpcAddressOf(address), 'MemberList', { list }, timeout_ms);
-    if (reply?.list === null || isMemberList(reply?.list)) replies.set(address, reply);
+    const reply = await askMember(rpc, address, list === undefined ? {} : { list }, timeout_ms);
+    if (reply !== null) replies.set(address, reply);
   };
   await Promise.all([...new Set(addresses)].map(ask));
   return replies;

@@ -84,6 +84,9 @@ function parsePage(page: unknown) {
     peers: asArray(fields['replicas'])
       .map(asObject)
       .map(({ id, host, paxos_port }) => ({ id: asNumber(id), host: String(host), paxos_port: asNumber(paxos_port) })),
+    /** The sites that a node of `phxqueue serve` knows in its store, by address. */
+    sites: asObject(fields['sites']),
+    site: typeof fields['site'] === 'string' ? fields['site'] : '',
     queues: asArray(fields['queues']).map(parseQueue),
     /** Null for release 0.1.0, which reports no version. */
     version: typeof fields['version'] === 'string' ? fields['version'] : null,

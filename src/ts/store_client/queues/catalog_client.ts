@@ -68,6 +68,11 @@ export class CatalogClient {
     return this.#remember(name, await this.#connection.callCatalog('CreateQueue', request, options));
   }
 
+  /** Rejects with `upgrade_required` unless the cluster is at feature level 3. `feature` begins the message. */
+  checkJobsLevel(feature: string, options?: CallOptions): Promise<void> {
+    return this.#connection.checkJobsLevel(feature, options);
+  }
+
   /** Reads the current entry of a queue. */
   async getQueue(name: string, options?: CallOptions): Promise<QueueEntry> {
     checkName('queue', name);

@@ -31,6 +31,10 @@ export interface StoreEntry {
 export interface Topology {
   readonly topic_id: number;
   readonly stores: readonly StoreEntry[];
+  /** The store that holds the catalog. Without it, the stores are asked. */
+  readonly catalog_store?: number | undefined;
+  /** Set if stores are added at run time. An id that is in neither list is then a store that will be listed soon. */
+  readonly removed_stores?: readonly number[] | undefined;
 }
 
 /** Options of one operation. */
@@ -84,6 +88,8 @@ export const TIMEOUT_MS = 30_000;
 const ATTEMPT_MS = 3_000;
 /** The same for a change of the catalog, which has several steps, and for a call that cannot be repeated. */
 const LONG_ATTEMPT_MS = 10_000;
+/** How long a reply of the catalog waits for the topology to list a new store, and how often it looks. */
+const NEW_STORE_WAIT = { longest_ms: 5_000, poll_ms: 50 };
 const RETRY_BACKOFF = { first_ms: 10, longest_ms: 200 };
 
 /**
@@ -147,7 +153,11 @@ export class QueueConnection {
     const call = async (): Promise<ResponseOf<Method>> => {
       const { store_id } = await this.findCatalog(options);
       const target = { ...this.#catalogTarget(store_id), ...expected };
-      return this.#call(method, target, fields, options, READ_METHODS.has(method) ? ATTEMPT_MS : LONG_ATTEMPT_MS);
+      const attempt_ms = READ_METHODS.has(method) ? ATTEMPT_MS : LONG_ATTEMPT_MS;
+      const response = await this.#call(method, target, fields, options, attempt_ms);
+      const { queue } = response as { queue?: QueueEntry };
+      if (queue?.partitions.some(({ store_id }) => this.#isNewStore(store_id))) await this.#awaitStores(queue);
+      return response;
     };
     // Another store may have created the catalog since the search.
     return call().catch((error: unknown) => (hasReason(error, 'no_catalog') ? call() : Promise.reject(error)));
@@ -157,7 +167,9 @@ export class QueueConnection {
    * Finds the store that holds the catalog. If all stores answer that they have none, it is the one with the lowest id.
    */
   async findCatalog(options: CallOptions): Promise<{ store_id: number }> {
-    const ids = this.topology().stores.map(({ store_id }) => store_id);
+    const { stores, catalog_store } = this.topology();
+    if (catalog_store !== undefined) return { store_id: catalog_store };
+    const ids = stores.map(({ store_id }) => store_id);
     if (this.#catalog_store !== null || ids.length <= 1) return { store_id: this.#catalog_store ?? ids[0] ?? 0 };
     const ask = async (store_id: number): Promise<number> => {
       const target = this.#catalogTarget(store_id);
@@ -186,6 +198,8 @@ export class QueueConnection {
     options: CallOptions = {},
     stores: readonly { store_id: number }[] = this.topology().stores,
   ): Promise<boolean> {
+    // A cluster gets further stores only from that level on, so a store that is down need not be asked.
+    if (this.topology().catalog_store !== undefined && this.topology().stores.length > 1) return true;
     for (const { store_id } of stores) {
       if (this.#jobs_stores.has(store_id)) continue;
       const reply = await this.#call('ListQueues', this.#catalogTarget(store_id), { limit: 0 }, options, ATTEMPT_MS);
@@ -207,6 +221,19 @@ export class QueueConnection {
     if (await this.hasJobsLevel(options, stores)) return;
     const remedy = 'upgrade every node, then run "phxqueue cluster upgrade"';
     throw new QueueError('upgrade_required', `${feature} needs feature level 3: ${remedy}`);
+  }
+
+  #isNewStore(id: number): boolean {
+    const { stores, removed_stores } = this.topology();
+    return removed_stores?.includes(id) === false && stores.every(({ store_id }) => store_id !== id);
+  }
+
+  /** A receive that began before its queue's store was listed would not watch that store. */
+  async #awaitStores({ partitions }: QueueEntry): Promise<void> {
+    for (let waited_ms = 0; waited_ms < NEW_STORE_WAIT.longest_ms; waited_ms += NEW_STORE_WAIT.poll_ms) {
+      if (this.#is_closed || !partitions.some(({ store_id }) => this.#isNewStore(store_id))) return;
+      await sleep(this.environment, NEW_STORE_WAIT.poll_ms);
+    }
   }
 
   #newChange(): Change {
@@ -291,7 +318,7 @@ export class QueueConnection {
     signal: AbortSignal | undefined,
   ): Promise<Uint8Array | QueueError> {
     const candidates = this.topology().stores.find((store) => store.store_id === store_id)?.addrs ?? [];
-    if (candidates.length === 0) return new QueueError('wrong_store', `the configuration lists no store ${store_id}`);
+    if (candidates.length === 0) return unlistedStore(this.topology(), store_id);
     try {
       const reply = await this.#masters.call({
         route: `${store_id}:${queue_id}`,
@@ -315,6 +342,14 @@ export class QueueConnection {
   #random(): number {
     return this.environment.random() / 2 ** 48;
   }
+}
+
+function unlistedStore({ removed_stores }: Topology, store_id: number): QueueError {
+  if (removed_stores === undefined)
+    return new QueueError('wrong_store', `the configuration lists no store ${store_id}`);
+  // A store is removed only after all of its queues have been deleted.
+  if (removed_stores.includes(store_id)) return new QueueError('queue_not_found', `store ${store_id} has been removed`);
+  return new QueueError('unavailable', `no node of store ${store_id} is known yet`);
 }
 
 function failureOf({ result, body }: RpcReply, store_id: number): QueueError {

@@ -12,7 +12,7 @@ import { formatBytes } from '../../table.js';
 import { addClientCommand, addCommand, type ClientOptions } from '../command.js';
 import { print, printable, printError, printFields, printResult, withProgress } from '../output.js';
 import type { TlsFlags } from '../tls_flags.js';
-import { parseBytes } from '../values.js';
+import { integerParser, parseBytes } from '../values.js';
 import { parseDataFolder } from '../variables.js';
 
 /** A backup starts again if the replica that it reads from, or the node that it streams through, fails. */
@@ -34,6 +34,8 @@ interface RestoreFlags {
   readonly self?: string;
   readonly conf?: string;
   readonly clusterId?: string;
+  readonly store?: number;
+  readonly rejoin?: boolean;
   readonly json?: boolean;
 }
 
@@ -72,22 +74,26 @@ export function register(program: Command): void {
   addCommand(parent, 'restore', {
     summary: 'Write the data folder of a new cluster from a backup.',
     details: `The folder must be missing or empty. For a cluster of several nodes, run the command once for each node,
-      and give the later runs the --cluster-id that the first one prints.`,
+      and give the later runs the --cluster-id that the first one prints. If the backup has several stores, each one needs
+      nodes of its own. Start the nodes of the later stores with --join and an address of store 1.`,
     examples: [
       'phxqueue backup restore monday.backup --data restored',
       'phxqueue backup restore monday.backup --data restored --peers a:7401,b:7401,c:7401 --self a:7401',
+      'phxqueue backup restore monday.backup --data restored --store 2 --self d:7401 --rejoin',
       'phxqueue backup restore monday.backup --conf etc/store_server.0.conf',
     ],
   })
     .argument('<file>', 'The backup.')
     .option('--data <dir>', 'The data folder for "phxqueue serve".', parseDataFolder)
-    .option('--peers <list>', 'The --self addresses of all nodes of the new cluster, separated by commas.')
+    .option('--peers <list>', 'The --self addresses of all nodes of the new store, separated by commas.')
     .option('--self <host:port>', 'The address of the node that gets this folder.')
+    .option('--store <id>', 'The store that this node gets, if the backup has several.', integerParser(1))
+    .option('--rejoin', 'Replace only this store, in the cluster whose other stores still run.')
     .addOption(
       new Option(
         '-c, --conf <file>',
         'Restore the store or lock server of this .conf file, into its DataDirPath.',
-      ).conflicts(['data', 'peers', 'self']),
+      ).conflicts(['data', 'peers', 'self', 'store', 'rejoin']),
     )
     .option('--cluster-id <id>', 'The id that the restore of the first node printed.')
     .option('--json', 'Print JSON for scripts.')
@@ -168,10 +174,12 @@ async function verify(file: string, flags: { readonly json?: boolean }): Promise
 }
 
 async function restore(file: string, flags: RestoreFlags): Promise<void> {
-  const { restoreBackup } = await import('../../../restore/from_backup.js');
+  const { restoreBackup, storesIn } = await import('../../../restore/from_backup.js');
   const target = await targetOf(flags);
   const { manifest, counts, warnings } = await withProgress((report) =>
-    restoreBackup(file, target, (phase, at) => report(describe(phase, at))),
+    restoreBackup(file, { ...target, store: flags.store, rejoin: flags.rejoin }, (phase, at) =>
+      report(describe(phase, at)),
+    ),
   );
   const { data_dir, cluster_id, identity, voters } = target;
   const { began_at } = manifest;
@@ -190,6 +198,12 @@ async function restore(file: string, flags: RestoreFlags): Promise<void> {
     printFields(Object.entries(counts).map(([name, count]) => [name.replaceAll('_', ' '), count]));
     if (voters > 1 && flags.clusterId === undefined) {
       print(`Restore the other ${voters - 1} of the ${voters} replicas with --cluster-id ${cluster_id}`);
+    }
+    const others = flags.conf === undefined ? storesIn(manifest).filter((id) => id !== (flags.store ?? 1)) : [];
+    if (flags.rejoin) print('Start each node with --self, and with --join and the address of a node of another store.');
+    else if (others.length > 0) {
+      print(`The cluster also needs store ${others.join(', ')}, restored with --store and --cluster-id ${cluster_id}`);
+      print('Start the nodes of the later stores with --self, and with --join and the address of a node of store 1.');
     }
   });
 }

@@ -48,9 +48,11 @@ async function status(options: ClientOptions): Promise<void> {
   const reply = await withApi(options, (api) =>
     api.request<ClusterJson>('GET', '/v1/cluster', { timeoutMs: STATUS_MS_MAX }),
   );
-  const { health, nodes, stores } = reply;
+  // A node of release 0.2.0 sends no warnings.
+  const { health, warnings = [], nodes, stores } = reply;
   printResult(options, reply, () => {
     print(`${health.status}: ${printable(health.reason)}`);
+    for (const warning of warnings) print(`warning: ${printable(warning)}`);
     for (const { store_id, masters, feature_level, feature_level_max } of stores) {
       const own = nodes.filter((node) => node.store_id === store_id);
       print(stores.length > 1 ? `\nStore ${store_id}` : '');
@@ -77,11 +79,20 @@ function printMemory(nodes: readonly NodeJson[]): void {
   print(`\n${printable(`Queues take ${sizes} of memory on ${address}. The largest is "${largest_queue}".`)}`);
 }
 
-function nodeRow({ replica, address, state, role, version, leads, lag, disk }: NodeJson): Cell[] {
+function nodeRow({ replica, address, site, state, role, version, leads, lag, disk }: NodeJson): Cell[] {
   const sizes = [disk?.log_bytes, disk?.free_bytes].map((bytes) =>
     typeof bytes === 'number' ? formatBytes(bytes) : null,
   );
-  return [replica, address, state.replace('_', ' '), role, version, leads, lag, ...sizes];
+  return [
+    replica,
+    site ? `${address} (${site})` : address,
+    state.replace('_', ' '),
+    role,
+    version,
+    leads,
+    lag,
+    ...sizes,
+  ];
 }
 
 async function reconcile({ known, ...options }: ClientOptions & { known?: number }): Promise<void> {

@@ -1,17 +1,20 @@
 /** `phxqueue cluster members`: lists, adds, replaces and removes the nodes of a cluster. */
 import { setTimeout as delay } from 'node:timers/promises';
 import { type Command, Option } from 'commander';
-import { UsageError } from '../../../common/command_line.js';
 import type { Members } from '../../../gateway/api/member_routes.js';
 import { type Api, withApi } from '../api.js';
-import { addClientCommand, addCommand, type ClientOptions, findCommand } from '../command.js';
+import { addClientCommand, addCommand, type ClientOptions, findCommand, makeDefault } from '../command.js';
 import { print, printable, printResult, printTable, withProgress } from '../output.js';
-import { parseDurationOption } from '../values.js';
+import { integerParser, parseDurationOption } from '../values.js';
 
 const PATH = '/v1/cluster/members';
 const POLL_MS = 200;
 
-interface ChangeOptions extends ClientOptions {
+interface StoreOptions extends ClientOptions {
+  readonly store?: number;
+}
+
+interface ChangeOptions extends StoreOptions {
   readonly wait?: boolean;
   readonly timeout: number;
 }
@@ -28,10 +31,12 @@ export function register(program: Command): void {
 
   addChangeCommand(members, 'add', 'Add a node. Then start it with "phxqueue serve --join".', 'd:7401')
     .argument('<address>', "The new node's --self address.")
+    .addOption(storeOption())
     .option('--wait', 'Wait until the new node is ready.')
     .action((address: string, options: ChangeOptions) =>
       withApi(options, async (api) => {
-        await awaitJoin(api, await api.request<Members>('POST', PATH, { body: { address } }), address, options);
+        const body = { address, store: options.store };
+        await awaitJoin(api, await api.request<Members>('POST', PATH, { body }), address, options);
       }),
     );
 
@@ -60,24 +65,20 @@ export function register(program: Command): void {
 
 function addListCommand(members: Command): void {
   const list = addClientCommand(members, 'list', {
-    summary: 'List the nodes. This is the default.',
+    summary: 'List the nodes of a store. This is the default.',
     examples: ['phxqueue cluster members list --json'],
-  });
-  // Commander has no public way to make an existing subcommand the default.
-  Reflect.set(members, '_defaultCommandName', list.name());
-  // Commander would pass a mistyped subcommand to the default one, as an argument.
-  members.hook('preSubcommand', () => {
-    const [word = list.name()] = members.args;
-    const names = members.commands.map((command) => command.name());
-    if (word.startsWith('-') || names.includes(word)) return;
-    throw new UsageError(`unknown command "${word}"; use one of: ${names.join(', ')}`);
-  });
-  list.action((options: ClientOptions) =>
+  }).addOption(storeOption());
+  makeDefault(members, list);
+  list.action((options: StoreOptions) =>
     withApi(options, async (api) => {
-      const result = await api.request<Members>('GET', PATH);
+      const result = await api.request<Members>('GET', PATH, { query: { store: options.store } });
       printResult(options, result, () => printMembers(result));
     }),
   );
+}
+
+function storeOption(): Option {
+  return new Option('--store <id>', 'The store. (default: 1)').argParser(integerParser(1));
 }
 
 function addChangeCommand(members: Command, name: string, summary: string, example: string): Command {
@@ -121,7 +122,9 @@ function awaitMembers(
       if (performance.now() >= until_ms) throw new Error(`timed out, but the change continues; ${progress}`);
       report(progress);
       await delay(POLL_MS);
-      const polled = await api.request<Members>('GET', PATH);
+      // A node of release 0.2.0 refuses the parameter.
+      const query = { store: begun.store === 1 ? undefined : begun.store };
+      const polled = await api.request<Members>('GET', PATH, { query });
       if (polled.version >= list.version) list = polled;
     }
   });

@@ -9,6 +9,7 @@ import { parseDataFolder } from '../variables.js';
 
 interface Flags {
   readonly data?: string;
+  readonly self?: string;
   readonly conf?: string;
   readonly clusterId?: string;
   readonly dryRun?: boolean;
@@ -22,7 +23,9 @@ export function register(program: Command): void {
     summary: 'Make a new cluster from the data folders that are left after a lost majority.',
     details: `Stop all nodes of the old cluster first. The command reads surviving data folders, or copies of any age,
       and never changes them. It writes the newest state that they hold into a new data folder, and reports what may be
-      missing. The new cluster has one node, and the old nodes cannot join it.`,
+      missing. The new cluster has one node, and the old nodes cannot join it.
+
+      In a cluster of several stores, pass the folders of one store. The new node then replaces that store.`,
     examples: [
       'phxqueue recover /var/lib/phxqueue.old --dry-run',
       'phxqueue recover copy-of-a copy-of-b --data /var/lib/phxqueue',
@@ -31,8 +34,12 @@ export function register(program: Command): void {
   })
     .argument('<folder...>', 'The old data folders.')
     .option('--data <dir>', 'The new data folder for "phxqueue serve". It must be empty or missing.', parseDataFolder)
+    .option('--self <host:port>', "The new node's address, if the cluster has several stores.")
     .addOption(
-      new Option('-c, --conf <file>', 'Write the data folder of this store or lock server instead.').conflicts('data'),
+      new Option('-c, --conf <file>', 'Write the data folder of this store or lock server instead.').conflicts([
+        'data',
+        'self',
+      ]),
     )
     .option('--cluster-id <id>', 'For the other replicas of a lock server: the id that the first run printed.')
     .option('--dry-run', 'Print the report, and write nothing.')
@@ -49,11 +56,11 @@ async function run(folders: string[], flags: Flags): Promise<void> {
   const written = dry_run ? { data: null, cluster_id: null } : { data: target.data_dir, cluster_id: target.cluster_id };
   printResult(flags, { ...written, ...report }, () => {
     printReport(report);
-    print(`\n${dry_run ? 'This was a dry run: nothing was written.' : printable(nextStep(target))}`);
+    print(`\n${dry_run ? 'This was a dry run: nothing was written.' : printable(nextStep(target, report))}`);
   });
 }
 
-async function targetOf({ data, conf, clusterId, dryRun }: Flags): Promise<Target> {
+async function targetOf({ data, self, conf, clusterId, dryRun }: Flags): Promise<Target> {
   if (data === undefined && conf === undefined && !dryRun) {
     throw new UsageError('name the new data folder with --data, or a server with --conf');
   }
@@ -61,7 +68,7 @@ async function targetOf({ data, conf, clusterId, dryRun }: Flags): Promise<Targe
   const cluster_id = clusterId ?? newClusterId();
   const target =
     conf === undefined
-      ? serveTarget({ data: data ?? 'unused', cluster_id, peers: [], self: null })
+      ? serveTarget({ data: data ?? 'unused', cluster_id, peers: [], self: self ?? null })
       : fileTarget(conf, cluster_id);
   // Lock servers cannot add members, so all their replicas are recovered from the same folders.
   if (target.service === 'lock') return target;
@@ -96,8 +103,12 @@ function printReport({ logs, counts, groups, queues, warnings, may_be_missing }:
   for (const line of may_be_missing) print(`- ${printable(line)}`);
 }
 
-function nextStep({ data_dir, service, cluster_id, voters, node_record }: Target): string {
+function nextStep({ data_dir, service, cluster_id, voters, node_record }: Target, report: RecoveryReport): string {
   const wrote = `Wrote ${data_dir}.`;
+  if (report.rejoins_as_store !== undefined) {
+    const start = 'Start it with --self, and with --join and the address of a node of another store.';
+    return `${wrote} ${start} It then replaces store ${report.rejoins_as_store}, to which you can add nodes.`;
+  }
   if (node_record !== undefined)
     return `${wrote} Start it with --self but without --peers or --join, then add the other nodes.`;
   if (service === 'store')

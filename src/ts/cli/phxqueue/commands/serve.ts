@@ -21,6 +21,7 @@ interface Flags extends LogFlags, KeyFlags, TlsFlags, Pick<NodeOptions, 'data' |
   readonly peerListen?: string;
   readonly peers?: string;
   readonly join?: string;
+  readonly site?: string;
   readonly keepAlive?: number;
   readonly memory?: number;
 }
@@ -30,7 +31,7 @@ export function register(program: Command): void {
   const command = addCommand(program, 'serve', {
     summary: 'Run a node: the store, the HTTP API and the console.',
     details: `Without flags, the node runs alone. With --peers, the same command on several machines makes a cluster.
-      With --join, the node joins a cluster that "phxqueue cluster members" has added it to.
+      With --join, the node joins a cluster that "phxqueue cluster members" or "phxqueue cluster stores" has added it to.
 
       The node logs to standard output, and stops gracefully on SIGTERM and SIGINT. It ignores SIGHUP, unless it
       logs to a terminal.`,
@@ -50,6 +51,7 @@ export function register(program: Command): void {
     new Option('--peers <list>', 'The --self addresses of all nodes of a new cluster, separated by commas.'),
     new Option('--join <list>', 'The --self addresses of one or more nodes of an existing cluster.'),
     new Option('--peer-listen <host:port>', 'Listen for the other nodes here instead of on --self.'),
+    new Option('--site <name>', 'The data centre or availability zone in which this node runs.'),
     new Option(
       '--memory <size>',
       "The memory that the node may use. Near it, the largest queues refuse sends. (default: the container's limit, or the machine's memory)",

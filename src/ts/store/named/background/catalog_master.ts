@@ -201,10 +201,13 @@ export class CatalogMaster {
   async #install(queue: QueueEntry): Promise<void> {
     const is_deleting = queue.state === EntryState.DELETING;
     const summary = installedEntry(queue);
+    const { removed_stores } = this.#context.options.view();
     // The concurrent calls of `work` share this iterator.
     const indexes = queue.partitions.keys();
     const work = async (): Promise<void> => {
       for (const index of indexes) {
+        // A store that is lost may be removed before the deletion of its queues has finished.
+        if (removed_stores?.includes(queue.partitions[index]?.store_id ?? 0)) continue;
         const config = { queue: summary, index };
         await (is_deleting
           ? this.#connection.callPartition('ClosePartition', { queue, index }, {}, INSTALL_OPTIONS)

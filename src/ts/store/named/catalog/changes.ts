@@ -3,9 +3,9 @@
  * throws QueueError if the change is not allowed. The caller assigns the id, version and times of a new entry.
  */
 import { isDeepStrictEqual } from 'node:util';
-import type { GroupEntry, PartitionAddress, QueueEntry, QueueSettings, Tag } from '../../../protocol/messages.js';
+import type { GroupEntry, QueueEntry, QueueSettings, Tag } from '../../../protocol/messages.js';
 import { checkArgument, QueueError } from '../../../protocol/queues/errors.js';
-import { FIRST_PARTITION_NUMBER, GROUPS_MAX, PUB_PARTITIONS_MAX } from '../../../protocol/queues/limits.js';
+import { GROUPS_MAX, PUB_PARTITIONS_MAX } from '../../../protocol/queues/limits.js';
 import { EntryState } from '../../../protocol/queues/methods.js';
 import {
   checkName,
@@ -18,17 +18,14 @@ import {
   SQS_TAG,
   settingsOf,
 } from '../../../protocol/queues/settings.js';
-import type { StoreEntry } from '../../../store_client/queues/connection.js';
 import { blankEntry, type Directory } from './directory.js';
+import { placePartitions, type StoreShare } from './placement.js';
 import type { Catalog } from './state.js';
 
 /** Maximum number of entries in the catalog. */
 export const QUEUES_MAX = 10_000;
 /** Maximum number of partitions of all queues together. */
 export const TOTAL_PARTITIONS_MAX = 20_000;
-const LAST_PARTITION_NUMBER = 2 ** 31 - 1;
-/** The fractional parts of its multiples cover the range from 0 to 1 evenly. */
-const GOLDEN_RATIO = (1 + Math.sqrt(5)) / 2;
 
 /** The arguments of a new queue. */
 export interface NewQueue {
@@ -39,7 +36,7 @@ export interface NewQueue {
 }
 
 /** Creates a queue. If it exists with the given settings and groups, returns its entry. */
-export function createQueue(directory: Directory, stores: readonly StoreEntry[], queue: NewQueue): QueueEntry {
+export function createQueue(directory: Directory, stores: readonly StoreShare[], queue: NewQueue): QueueEntry {
   const { name, groups } = queue;
   checkName('queue', name);
   checkSettings(queue.settings);
@@ -234,27 +231,4 @@ function checkPubCapacity(catalog: Catalog, queues: number, added: number, total
   checkCapacity(catalog, queues, added);
   if (total <= PUB_PARTITIONS_MAX) return;
   throw new QueueError('too_many_partitions', `a pub with lease groups may have at most ${PUB_PARTITIONS_MAX} queues`);
-}
-
-/**
- * Spreads the partitions of a new queue over the stores by `scale`. Each store owns a part of the range from 0 to 1,
- * and the partitions are evenly spaced points in that range. Their offset changes with each queue, so that small queues
- * are spread too. A store's partitions get consecutive numbers, which spreads them over its Paxos groups.
- */
-function placePartitions(catalog: Catalog, stores: readonly StoreEntry[], count: number): PartitionAddress[] {
-  const has_scales = stores.some(({ scale }) => scale > 0);
-  let total = 0;
-  const ranges = stores.map(({ store_id, scale }) => {
-    total += has_scales ? scale : 1;
-    return { store_id, end: total, last: catalog.last_partitions.get(store_id) ?? FIRST_PARTITION_NUMBER - 1 };
-  });
-  const offset = (catalog.last_queue_uid * GOLDEN_RATIO) % 1;
-  return Array.from({ length: count }, (_, index) => {
-    const range = ranges.find(({ end }) => ((index + offset) / count) * total < end);
-    if (range === undefined || range.last === LAST_PARTITION_NUMBER) {
-      throw new QueueError('too_many_partitions', 'no store has a partition number left');
-    }
-    range.last += 1;
-    return { store_id: range.store_id, queue_id: range.last };
-  });
 }

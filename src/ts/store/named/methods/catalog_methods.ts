@@ -14,6 +14,7 @@ import {
 import * as changes from '../catalog/changes.js';
 import { Directory } from '../catalog/directory.js';
 import { CATALOG_GROUP } from '../catalog/feature.js';
+import { checkPlacement, storesForQueue } from '../catalog/placement.js';
 import type { QueueContext } from '../context.js';
 import { checkJobsLevel, hasJobsLevel } from '../jobs_level.js';
 import type { Handlers } from '../service.js';
@@ -66,10 +67,14 @@ export function catalogMethods(context: QueueContext, master: CatalogMaster): Pi
   return {
     async CreateQueue(_target, { name, settings, groups, has_groups, change }) {
       const queue = { name, settings: fromPatch(settings), groups: has_groups ? groups : null };
-      const decide = (directory: Directory): QueueEntry =>
-        checkLevel(
-          context.memory.checkEntry(directory.find(name), changes.createQueue(directory, view().stores, queue)),
-        );
+      const named: number[] = [];
+      const decide = (directory: Directory): QueueEntry => {
+        const existing = directory.find(name);
+        if (existing !== undefined) checkPlacement(existing, named);
+        const { list } = machine.features(CATALOG_GROUP).store_list;
+        const shares = existing === undefined ? storesForQueue(list, view().stores, named) : [];
+        return checkLevel(context.memory.checkEntry(existing, changes.createQueue(directory, shares, queue)));
+      };
       return reply(await master.change(name, decide, { stamp: change, name: `CreateQueue ${name}` }));
     },
     GetQueue(_target, { name, include_creating }) {

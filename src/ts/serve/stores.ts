@@ -1,0 +1,134 @@
+/** The part of a node of the first store in changing the store list (docs/internals/stores.md). */
+import { setTimeout as delay } from 'node:timers/promises';
+import { isDeepStrictEqual } from 'node:util';
+import { PhxError } from '../errors.js';
+import type { ChangeRefusal } from '../protocol/member_list.js';
+import { EntryState } from '../protocol/queues/methods.js';
+import type { CurrentStores, StoresReply, StoresRequest } from '../protocol/store_list.js';
+import type { Running } from '../replica/replica_server.js';
+import type { RpcMethod } from '../rpc/server/server.js';
+import { CATALOG_GROUP } from '../store/named/catalog/feature.js';
+import type { Catalog } from '../store/named/catalog/state.js';
+import { encodeStoreListCommand, STORE_LIST_FEATURE, type StoreListChange } from '../store/named/catalog/store_list.js';
+import type { StoreStateMachine } from '../store/state/state_machine.js';
+import type { MapExchange } from './map_exchange.js';
+import { jsonMethod } from './members.js';
+import { applyOnce } from './repeated_change.js';
+import { applyStoreChange, nextStoreChange } from './store_changes.js';
+
+const ROUND_MS = 250;
+const NOT_MASTER: ChangeRefusal = {
+  code: 'unavailable',
+  detail: 'the cluster has no master for its store list: a majority of the nodes of store 1 must be running',
+};
+const UPGRADE_REQUIRED: ChangeRefusal = {
+  code: 'upgrade_required',
+  detail: `a change of the stores needs feature level ${STORE_LIST_FEATURE.level}: upgrade every node, then run "phxqueue cluster upgrade"`,
+};
+
+type Store = Running<StoreStateMachine>;
+
+/** Copies the replicated store list into the node's map and, on the catalog's master, changes the list. */
+export class Stores {
+  /** The RPC method, whose request and reply are defined in protocol/store_list.ts. */
+  readonly methods: Readonly<Record<string, RpcMethod>> = {
+    ChangeStores: jsonMethod((request: StoresRequest) => this.#answer(request)),
+  };
+  readonly #exchange: MapExchange;
+  readonly #closing = new AbortController();
+  #running: Store | null = null;
+
+  constructor(exchange: MapExchange) {
+    this.#exchange = exchange;
+  }
+
+  /** Starts the rounds. Call it once the store has replayed its log. */
+  start(running: Store): void {
+    const { signal } = this.#closing;
+    this.#running = running;
+    const run = async (): Promise<void> => {
+      while (!signal.aborted) {
+        await this.#round(running);
+        await delay(ROUND_MS, undefined, { signal });
+      }
+    };
+    run().catch((error: unknown) => (signal.aborted ? undefined : running.fail(error)));
+  }
+
+  close(): void {
+    this.#closing.abort();
+  }
+
+  async #answer(request: StoresRequest): Promise<StoresReply> {
+    const running = this.#running;
+    if (running === null || !isMaster(running)) return NOT_MASTER;
+    const { node } = running;
+    const catalog = this.#read(running);
+    if (request.action === 'read') return this.#describe(catalog);
+    if (node.upgrade.levels.some((level) => level < STORE_LIST_FEATURE.level)) {
+      // A new cluster raises its level by itself, shortly after its first election.
+      return node.initial_level >= STORE_LIST_FEATURE.level ? NOT_MASTER : UPGRADE_REQUIRED;
+    }
+    const { map } = this.#exchange;
+    const list = applyOnce(map.store_list, request, { now_ms: Date.now(), may_record: true }, () =>
+      applyStoreChange(map, request, (store_id) => queuesIn(catalog, store_id)),
+    );
+    if ('code' in list) return list;
+    const is_made = list === map.store_list || (await this.#propose(running, { list, restored_store: 0 }));
+    return is_made ? this.#describe(this.#read(running)) : NOT_MASTER;
+  }
+
+  async #round(running: Store): Promise<void> {
+    this.#read(running);
+    const { map } = this.#exchange;
+    if (map.store_list.version === 0 || !isMaster(running)) return;
+    // The other stores know a newer list than the log does if this store has been restored.
+    const is_logged = isDeepStrictEqual(map.store_list, running.machine.features(CATALOG_GROUP).store_list.list);
+    const change = is_logged
+      ? nextStoreChange(map, (address) => this.#exchange.replyOf(address))
+      : { list: map.store_list, restored_store: 0 };
+    if (change !== null && (await this.#propose(running, change))) this.#read(running);
+  }
+
+  /** Brings the map up to date with the log, and returns the catalog. */
+  #read({ machine }: Store): Catalog {
+    const { catalog, store_list } = machine.features(CATALOG_GROUP);
+    const { map } = this.#exchange;
+    if (store_list.list.version > 0 && !isDeepStrictEqual(store_list.list, map.store_list)) {
+      this.#exchange.learn({ ...map, store_list: store_list.list });
+    }
+    return catalog;
+  }
+
+  #describe(catalog: Catalog): CurrentStores {
+    const partitions: Record<number, number> = {};
+    for (const { store_id } of catalog.entries().flatMap((entry) => entry.partitions)) {
+      partitions[store_id] = (partitions[store_id] ?? 0) + 1;
+    }
+    return { store_list: this.#exchange.map.store_list, partitions };
+  }
+
+  /**
+   * Call it in the turn of the event loop that decided on the change. Resolves to false if the change was not chosen in
+   * time, or if another change of the catalog came first.
+   */
+  async #propose({ node, machine }: Store, change: Omit<StoreListChange, 'based_on'>): Promise<boolean> {
+    const command = encodeStoreListCommand({ based_on: machine.features(CATALOG_GROUP).catalog.version, ...change });
+    try {
+      return (await node.propose(CATALOG_GROUP, command, STORE_LIST_FEATURE.level)).result === true;
+    } catch (error) {
+      if (error instanceof PhxError) return false;
+      throw error;
+    }
+  }
+}
+
+/** The deletion of a queue cannot finish while one of its stores is lost, so it must not keep that store listed. */
+function queuesIn(catalog: Catalog, store: number): string[] {
+  const live = catalog.entries().filter(({ state }) => state !== EntryState.DELETING);
+  return live.filter(({ partitions }) => partitions.some(({ store_id }) => store_id === store)).map(({ name }) => name);
+}
+
+function isMaster({ node }: Store): boolean {
+  return node.mastership(CATALOG_GROUP).role === 'master';
+}
