@@ -16,6 +16,8 @@ import type { Peer, SimRpc } from './rpc.js';
 const RESTART_MEAN_MS = 100;
 /** The failures that any operation may have. A replica that has lost its disk may answer `upgrade_required`. */
 const TRANSIENT: readonly QueueErrorReason[] = ['unavailable', 'overloaded', 'store_full', 'upgrade_required'];
+/** The refusals of a master that is short of memory. */
+const NO_MEMORY: readonly QueueErrorReason[] = ['queue_full', 'too_many_partitions', 'too_many_groups'];
 
 /** The code that a client process runs. When the process dies, the promise stays pending. */
 export type Program = (client: Client) => Promise<void>;
@@ -111,6 +113,7 @@ export class Client implements Peer {
     if (error instanceof PhxError && error.code === 'ABORTED') return;
     if (!(error instanceof QueueError)) throw error;
     const reasons = [...TRANSIENT, ...expected];
+    if (error.message.includes('memory')) reasons.push(...NO_MEMORY);
     if (queue.name === 'temporary') reasons.push('queue_not_found', 'queue_exists', 'invalid_receipt');
     if (group === EXTRA_GROUP) reasons.push('group_not_found');
     if (!reasons.includes(error.reason)) throw error;

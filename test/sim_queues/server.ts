@@ -11,11 +11,16 @@ import type { Random } from '../sim/random.js';
 import type { Replica } from '../sim/replica.js';
 import type { Service } from '../sim/scenario.js';
 import type { World } from '../sim/world.js';
+import { checkRepeatedChanges } from './repeated_changes.js';
 import type { Listener, SimRpc } from './rpc.js';
+
+/** With a memory limit, each replica has it during one of every four periods of this length, and none otherwise. */
+const MEMORY_PERIOD_MS = 700;
 
 /** The configuration that all replicas of a run share. */
 export interface ServerSettings extends Pick<QueueView, 'history_bytes_max' | 'propose_wait_threshold_ms'> {
   readonly garbage_bytes_min: number;
+  readonly state_bytes_max: number;
   readonly wait_limits: { readonly waits_max: number; readonly wait_max_ms: number };
 }
 
@@ -30,6 +35,7 @@ export interface Host {
 export function drawServerSettings(random: Random): ServerSettings {
   return {
     history_bytes_max: random.pick([0, 2_000, 20_000]),
+    state_bytes_max: random.pick([20_000, Number.POSITIVE_INFINITY, Number.POSITIVE_INFINITY]),
     garbage_bytes_min: random.pick([200, 2_000]),
     propose_wait_threshold_ms: random.pick([0, 200]),
     wait_limits: { waits_max: random.pick([4, 100, 100]), wait_max_ms: random.pick([2_000, 30_000]) },
@@ -69,6 +75,13 @@ export class Server implements Service, Listener {
       garbage_bytes_min: settings.garbage_bytes_min,
       hasSpace: (group) =>
         node.router.hasSpace(group) || (replica.log?.low_on_space !== true && !replica.isMaster(group)),
+      // The replicas have different limits, so their snapshots would differ if applying a command read them.
+      memoryLimits: () => {
+        const is_short =
+          !world.healing && (Math.floor(world.timeline.now_ms / MEMORY_PERIOD_MS) + replica.id) % 4 === 0;
+        const state_bytes_max = is_short ? settings.state_bytes_max : Number.POSITIVE_INFINITY;
+        return { state_bytes_max, heap_bytes_max: Number.POSITIVE_INFINITY };
+      },
       admitReserve: () => true,
       compact: (group) => {
         world.sometimes('a shrunken log gets an extra checkpoint');
@@ -82,7 +95,7 @@ export class Server implements Service, Listener {
     });
     const service = new QueueService();
     service.serve(this.#queues);
-    this.methods = service.methods;
+    this.methods = checkRepeatedChanges(world, service.methods);
     rpc.listen(this);
   }
 
