@@ -146,12 +146,32 @@ test('on a standard queue, an expired handle deletes its message', async (t) => 
   const latest = await next();
   await change(latest, 1);
   await untilVisible(1);
-  await refuses(t, 'MessageNotInflight', change(latest, 10));
   t.is(await codeOf(change(latest, 0)), 'ok');
   await remove(latest);
   await remove(latest);
   t.deepEqual(await counts(), [0, 0, 0]);
   await refuses(t, 'InvalidParameterValue', change(latest, 10));
+});
+
+test('on a standard queue, an expired handle hides its message again', async (t) => {
+  const { send, next, change, counts, untilVisible } = await newQueue(sqs);
+  await send('a');
+  const latest = await next();
+  await change(latest, 1);
+  await untilVisible(1);
+  await change(latest, 600);
+  t.deepEqual(await counts(), [0, 1, 0]);
+});
+
+test('messages that a worker backs off with ChangeMessageVisibility keep coming in batches', async (t) => {
+  const { send, receive, change, untilVisible } = await newQueue(sqs);
+  for (const body of ['a', 'b', 'c']) await send(body);
+  for (let round = 0; round < 3; round += 1) {
+    await untilVisible(3);
+    const messages = await receive({ MaxNumberOfMessages: 10, VisibilityTimeout: 600 });
+    t.is(messages.length, 3);
+    await Promise.all(messages.map((message) => change(message, 1)));
+  }
 });
 
 test('refuses the handle of another queue, and an extension past 12 hours', async (t) => {

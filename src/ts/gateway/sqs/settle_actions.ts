@@ -70,7 +70,7 @@ function changeAll(call: SqsCall, entries: readonly Structure<typeof CHANGE>[]):
       const part = changes.filter(({ visibility_s }) => visibility_s === timeout_s).reverse();
       const errors = await (timeout_s === 0
         ? leases.nack(name, receiptsOf(part), { delay_ms: 0, reason: 'the visibility timeout was set to 0', any_lease })
-        : leases.extend(name, receiptsOf(part), { lease_ms: timeout_s * 1_000, any_lease }));
+        : leases.extend(name, receiptsOf(part), { lease_ms: timeout_s * 1_000, any_lease, revives: any_lease }));
       for (const [at, change] of part.entries()) {
         const is_lost = hasReason(errors[at], 'lease_lost');
         outcomes.set(change, is_lost ? await outcomeOfLost(call, change) : (errors[at] ?? DONE));

@@ -49,6 +49,12 @@ export interface ExtendOptions extends SettleOptions {
    * @default the group's setting
    */
   readonly lease_ms?: number;
+  /**
+   * Also renews a lease that has expired, unless its message has been leased again. The worker may also let the lease
+   * run out on purpose, so earlier expiries no longer count towards isolating the message. Ignored below level 3.
+   * @default false
+   */
+  readonly revives?: boolean;
 }
 
 /** Options of a release. */
@@ -106,7 +112,7 @@ export class Settler {
     return this.#settle(
       queue,
       receipts,
-      { action: SettleAction.EXTEND, duration_ms: lease_ms, any_lease: options.any_lease },
+      { action: SettleAction.EXTEND, duration_ms: lease_ms, any_lease: options.any_lease, revives: options.revives },
       options,
     );
   }

@@ -21,6 +21,7 @@ import { SettleAction } from '../../../protocol/queues/methods.js';
 import type { RpcCaller } from '../../../rpc/server/connection.js';
 import type { QueueContext } from '../context.js';
 import { proposeAckWithSends } from '../forwarding/waiting_send_methods.js';
+import { hasJobsLevel } from '../jobs_level.js';
 import { digestOf, digestText } from '../leases/digests.js';
 import type { LeaseGrant } from '../leases/grant.js';
 import type { RecordReader } from '../record_reader.js';
@@ -107,6 +108,7 @@ export class Leasing {
             deadlines,
             duration_ms: lease_ms,
             unless_repeated: unless_repeated || undefined,
+            revives: settlement.revives && hasJobsLevel(this.#context, this.#context.paxosGroupOf(target)),
           },
         };
     if (request.sends.length > 0) return proposeAckWithSends(this.#context, target, command.settlement, request);

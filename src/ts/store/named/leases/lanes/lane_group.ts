@@ -222,12 +222,14 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
 
   override revive(delivery: Delivery, now: CommandContext): void {
     const { state, previous, lane } = delivery;
+    // A worker that asks for this uses the end of its lease as a backoff, which is no sign of a poison message.
+    if (state === DeliveryState.IN_FLIGHT) delivery.expiries = 0;
     if (state !== DeliveryState.WAITING || (previous !== null && previous.state !== DeliveryState.IN_FLIGHT)) return;
     const tenant = this.scheduler.tenantOf(lane);
     if (tenant === undefined || this.scheduler.isSaturated(tenant)) return;
     // A successor was withdrawn without using an attempt when the lease before it expired.
     if (previous !== null || delivery.expiries === 0) delivery.attempts += 1;
-    else delivery.expiries -= 1;
+    delivery.expiries = 0;
     delivery.first_received_ms ||= now.wall_ms;
     this.unsettled.setState(delivery, DeliveryState.IN_FLIGHT, now.clock_ms);
   }
