@@ -9,6 +9,7 @@ import { DeliveryState } from '../../../../src/ts/store/named/leases/delivery.js
 import { scopedKeyHash, tenantHash } from '../../../../src/ts/store/named/leases/lanes/lane.js';
 import { LaneGroup } from '../../../../src/ts/store/named/leases/lanes/lane_group.js';
 import { TableId } from '../../../../src/ts/store/named/leases/message_table.js';
+import { InstanceBudget } from '../../../../src/ts/store/named/leases/steps.js';
 import { hasExpiredData, timeToNextTimer } from '../../../../src/ts/store/named/leases/tick.js';
 import { fc } from '../../../support/seeded.js';
 import { IS_FULL } from '../../../support/tiers.js';
@@ -21,6 +22,14 @@ const SETTINGS = { lease_ms: 100, max_attempts: 3, backoff_min_ms: 20, backoff_m
 /** Returns a random integer below its argument. */
 type Random = (count: number) => number;
 type Action = (history: History, pick: Random) => unknown;
+
+/** While this is set, an instance has one step, so that commands meet the unfinished work of earlier ones. */
+let is_starved = false;
+const { serve } = InstanceBudget.prototype;
+InstanceBudget.prototype.serve = function (partition) {
+  serve.call(this, partition);
+  if (is_starved) this.steps.left = 0.25;
+};
 
 /** A queue, and what its clients have seen. */
 class History {
@@ -101,7 +110,10 @@ const WORKER_ACTIONS: Record<string, Action> = {
   tick({ queue }, pick) {
     queue.tick(pick(120), pick(2) === 0 ? -1 : pick(1_000));
     // Otherwise the master would propose ticks without end.
-    ok(timeToNextTimer(queue.partition, queue.state) > 0 && !hasExpiredData(queue.partition, queue.state));
+    ok(
+      is_starved ||
+        (timeToNextTimer(queue.partition, queue.state) > 0 && !hasExpiredData(queue.partition, queue.state)),
+    );
   },
 };
 
@@ -196,6 +208,28 @@ test('keeps restored replicas equal, the ledgers balanced and state_bytes exact 
         step();
         checkState(history);
       }
+    }),
+  );
+});
+
+test('does so too while replays, purges and timers take many instances, and then drains', (t) => {
+  t.notThrows(() =>
+    check(ALL_ACTIONS, (history, steps) => {
+      const { queue } = history;
+      is_starved = true;
+      try {
+        for (const step of steps) {
+          step();
+          checkState(history);
+        }
+      } finally {
+        is_starved = false;
+      }
+      queue.update(queue.replica.has_lanes ? { tenant_rate_per_s: 0 } : {}, [{ group_id: 1 }]);
+      queue.tick(1_000);
+      checkState(history);
+      queue.drain();
+      equal(queue.group().ledger.open_count, 0);
     }),
   );
 });

@@ -172,6 +172,18 @@ test('ends, redrives and expires INSTANCE_STEPS_MAX messages per instance', (t) 
   t.deepEqual(queue.group().accountedFor(), queue.group().ledger.entered);
 });
 
+test('revokes the retries of a replayed group over several instances, and leases nothing meanwhile', (t) => {
+  const count = 3 * INSTANCE_STEPS_MAX;
+  const queue = largeQueue(count);
+  for (let left = count; left > 0; left -= 1_000) queue.nack(queue.receive(), { delay_ms: 60_000 });
+  t.is(queue.apply('replay', { since_ms: 0 }), count);
+  t.is(queue.group().unsettled.count, 2 * INSTANCE_STEPS_MAX);
+  t.deepEqual(queue.receive(), []);
+  queue.tick();
+  t.like(queue.receive({ max: 1 }), [{ id: 1, attempt: 1 }]);
+  t.is(queue.drain().length, count - 1);
+});
+
 /** Makes a group forget the endings of its older leases. */
 function releaseMany(queue: TestQueue): void {
   queue.send(Array(1_000).fill('m'));

@@ -193,13 +193,4 @@ export abstract class LeaseGroup {
     for (const { ref } of this.unsettled.values()) sum.add(ref);
     return sum;
   }
-
-  /** Supersedes the unsettled messages that a replay from a position delivers again. */
-  protected supersede(isReplayed: (position: number) => boolean): void {
-    // The search is by id, because a redriven message has a later position in the group than in the partition.
-    for (const ref of this.source.messages.withIds(Array.from(this.unsettled.values(), ({ id }) => id))) {
-      const delivery = this.unsettled.get(ref.id);
-      if (delivery !== undefined && isReplayed(ref.position)) this.settle(delivery, 'superseded');
-    }
-  }
 }

@@ -98,6 +98,13 @@ export class Unsettled implements Relocatable {
     }
   }
 
+  /** Iterates over the messages that have a lease, live or expired. It creates no object for the others. */
+  *leased(): Generator<Delivery> {
+    for (let row = this.#earliest; row !== 0; row = this.#rows.uint(row, RowField.later)) {
+      if (this.#rows.float(row, RowField.lease) !== 0) yield new Delivery(this.#rows, row);
+    }
+  }
+
   /** Adds a message after all others of its key. */
   add(ref: MessageRef, state: DeliveryState = DeliveryState.WAITING, due_ms = 0): Delivery {
     const rows = this.#rows;

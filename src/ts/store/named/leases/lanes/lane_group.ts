@@ -19,6 +19,8 @@ import type { SharedBacklog } from './shared_backlog.js';
 const NONE = Number.POSITIVE_INFINITY;
 /** The cost in steps of scheduling a message. */
 const SCHEDULE_COST = 0.25;
+/** The cost in steps of finding a message by its id. */
+const SEARCH_COST = 4;
 
 /**
  * A group whose backlog is a set of the partition's messages. Of each key, only the first message of the backlog is
@@ -39,6 +41,8 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
   #waiting_sum = new MessageSum();
   /** The messages of the backlog from this position on have not been scheduled yet. See `catchUp`. */
   #unscheduled_from = NONE;
+  /** The unsettled messages that the scheduler does not know yet. A replay may have put them in the backlog too. */
+  readonly #unscheduled_taken = new PositionSet();
 
   constructor(source: MessageSource, shared: SharedBacklog, entry: GroupEntry, settings: QueueSettings) {
     super(source, entry, settings);
@@ -49,16 +53,23 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
 
   override get state_bytes(): number {
     const { waiting, taken, scheduler, outcomes } = this;
-    return super.state_bytes + waiting.bytes + taken.bytes + scheduler.state_bytes + outcomes.state_bytes;
+    return (
+      super.state_bytes +
+      waiting.bytes +
+      taken.bytes +
+      this.#unscheduled_taken.bytes +
+      scheduler.state_bytes +
+      outcomes.state_bytes
+    );
   }
 
   get oldest_ms(): number {
     return this.#oldest()?.time_ms ?? NONE;
   }
 
-  /** Whether part of the backlog has yet to be scheduled. */
+  /** Whether some messages have yet to be scheduled. */
   get is_behind(): boolean {
-    return this.#unscheduled_from !== NONE;
+    return this.#unscheduled_from !== NONE || this.#unscheduled_taken.count > 0;
   }
 
   settledBefore(): number {
@@ -113,10 +124,11 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
   enter(ref: MessageRef): void {
     this.waiting.add(ref.position);
     this.#waiting_sum.add(ref);
-    if (!this.is_behind) this.#schedule(ref);
+    if (this.is_behind) this.#unscheduled_from = Math.min(this.#unscheduled_from, ref.position);
+    else this.#schedule(ref);
   }
 
-  /** Adds messages of the table to the backlog, and returns their sum. `catchUp` then schedules the whole backlog. */
+  /** Adds messages of the table to the backlog, and returns their sum. `catchUp` then schedules all messages again. */
   enterAll(positions: PositionSet): MessageSum {
     const sum = this.#shared.sumOf(positions);
     this.waiting.addAll(positions);
@@ -124,16 +136,13 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
     this.#shared.hold(positions);
     this.scheduler.clear();
     this.#unscheduled_from = this.waiting.first;
-    for (const delivery of this.unsettled.values()) {
-      const { key_hash } = delivery.ref;
-      if (key_hash !== 0) this.unsettled.setSuccessor(key_hash, 0);
-      this.moved(delivery, null, placeOf(delivery.state, delivery.previous !== null));
-    }
+    this.#unscheduled_taken.addAll(this.taken);
     return sum;
   }
 
-  /** Schedules more of the backlog. One command could not do that for millions of messages. */
+  /** Schedules more messages, the unsettled ones first. One command could not do that for millions of them. */
   catchUp(steps: Steps): void {
+    while (this.#unscheduled_taken.count > 0 && steps.take()) this.#scheduleTaken(this.#unscheduled_taken.first, steps);
     while (this.is_behind && steps.take(SCHEDULE_COST)) {
       const position = this.#unscheduled_from;
       this.#unscheduled_from = this.waiting.firstFrom(position + 1);
@@ -173,7 +182,6 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
   rewind(position: number): number {
     const replayed = this.#replayable(position).deleteAll(this.waiting);
     if (replayed.count === 0) return 0;
-    this.supersede((each) => each >= position && !this.isRedriven(each));
     for (const outcome of BULK_OUTCOMES) this.outcomes.bulk[outcome].deleteAll(replayed);
     this.ledger.entered.merge(this.enterAll(replayed));
     return replayed.count;
@@ -181,7 +189,7 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
 
   purge(): number {
     const count = this.ledger.open_count;
-    for (const delivery of this.unsettled.values()) this.endLease(delivery);
+    for (const delivery of this.unsettled.leased()) this.endLease(delivery);
     this.ledger.settleAll(this.#waiting_sum.merge(this.unsettled.sum), 'discarded');
     const purged = this.dropAll();
     this.outcomes.bulk.purged.addAll(purged.deleteAll(this.#shared.redriven));
@@ -193,7 +201,7 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
   dropAll(): PositionSet {
     const positions = new PositionSet().addAll(this.waiting).addAll(this.taken);
     this.#shared.drop(positions);
-    for (const part of [this.waiting, this.taken, this.scheduler]) part.clear();
+    for (const part of [this.waiting, this.taken, this.#unscheduled_taken, this.scheduler]) part.clear();
     this.#waiting_sum = new MessageSum();
     this.#unscheduled_from = NONE;
     this.unsettled = new Unsettled();
@@ -213,7 +221,7 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
   discard(ref: MessageRef, outcome: Outcome): void {
     const delivery = this.taken.has(ref.position) ? this.unsettled.get(ref.id) : undefined;
     if (delivery !== undefined) this.settle(delivery, outcome);
-    else {
+    if (this.waiting.has(ref.position)) {
       this.#leaveBacklog(ref);
       this.ledger.settle(ref, outcome);
       this.#finish(ref, outcome, NO_DETAILS);
@@ -222,6 +230,7 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
 
   override revive(delivery: Delivery, now: CommandContext): void {
     const { state, previous, lane } = delivery;
+    if (this.#unscheduled_taken.count > 0) return;
     // A worker that asks for this uses the end of its lease as a backoff, which is no sign of a poison message.
     if (state === DeliveryState.IN_FLIGHT) delivery.expiries = 0;
     if (state !== DeliveryState.WAITING || (previous !== null && previous.state !== DeliveryState.IN_FLIGHT)) return;
@@ -257,13 +266,19 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
     const { lane, position } = delivery;
     if (from === null) this.taken.add(position);
     else if (to === null) this.taken.delete(position);
+    if (this.#unscheduled_taken.count > 0 && this.#unscheduled_taken.has(position)) {
+      if (to === null) this.#unscheduled_taken.delete(position);
+      return;
+    }
     if (from === 'ready') this.scheduler.withdraw(lane, position);
     this.scheduler.count(lane, countOf(from), countOf(to));
     if (to === 'ready') this.scheduler.offer(lane, position, false);
   }
 
   unblocked(position: number): void {
-    this.scheduler.offer(this.#shared.at(position).lane, position, false);
+    // A successor from before a replay is scheduled again with the rest of the backlog.
+    if (position < this.#unscheduled_from && this.waiting.has(position))
+      this.scheduler.offer(this.#shared.at(position).lane, position, false);
   }
 
   /** The partition's table has the unsettled messages too, so they need no table of their own here. */
@@ -305,13 +320,24 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
 
   #parts(): { encode(writer: SectionWriter): void; decode(reader: SectionReader): void }[] {
     const { ledger, leases, waiting, taken, unsettled, dead, reasons, outcomes } = this;
-    return [ledger, leases, this.#waiting_sum, waiting, taken, unsettled, dead, reasons, outcomes];
+    return [
+      ledger,
+      leases,
+      this.#waiting_sum,
+      waiting,
+      taken,
+      this.#unscheduled_taken,
+      unsettled,
+      dead,
+      reasons,
+      outcomes,
+    ];
   }
 
   #canLease(has_space: boolean): boolean {
     const { in_flight, backoff } = this.unsettled;
     // An unscheduled message may have a higher priority, or belong to a tenant whose turn it is.
-    if (this.is_behind && this.source.messages.lane_count > 0) return false;
+    if (this.#unscheduled_taken.count > 0 || (this.is_behind && this.source.messages.lane_count > 0)) return false;
     return has_space ? in_flight.size < UNSETTLED_MAX : in_flight.size + backoff.size < DRAINING_LEASES_MAX;
   }
 
@@ -338,6 +364,24 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
   /** The positions from `first` on that a replay or a new group delivers. */
   #replayable(first: number): PositionSet {
     return this.source.messages.positionsFrom(first, new PositionSet()).deleteAll(this.#shared.redriven);
+  }
+
+  /** Makes an unsettled message known to the scheduler, or revokes it if a replay delivers it again. */
+  #scheduleTaken(position: number, steps: Steps): void {
+    const ref = this.#shared.at(position);
+    const delivery = this.unsettled.get(ref.id);
+    assert(delivery !== undefined, 'a taken message is unsettled');
+    if (ref.key_hash !== 0) this.unsettled.setSuccessor(ref.key_hash, 0);
+    const is_redriven = this.isRedriven(position);
+    if (is_redriven) steps.take(SEARCH_COST);
+    const originals = is_redriven
+      ? this.source.messages.withId(ref.id).filter((each) => !this.isRedriven(each.position))
+      : [ref];
+    if (originals.some((each) => this.waiting.has(each.position))) this.settle(delivery, 'superseded');
+    else {
+      this.#unscheduled_taken.delete(position);
+      this.moved(delivery, null, placeOf(delivery.state, delivery.previous !== null));
+    }
   }
 
   /** Makes a message of the backlog known to the scheduler, after all earlier ones. */

@@ -91,7 +91,11 @@ export class LineGroup extends LeaseGroup {
   rewind(position: number): number {
     if (position >= this.next_position) return 0;
     const { messages } = this.source;
-    this.supersede((each) => each >= position);
+    // The search is by id, because a redriven message has a later position in the group than in the partition.
+    for (const ref of this.source.messages.withIds(Array.from(this.unsettled.values(), ({ id }) => id))) {
+      const delivery = this.unsettled.get(ref.id);
+      if (delivery !== undefined && ref.position >= position) this.settle(delivery, 'superseded');
+    }
     const replayed = messages.sumBefore(this.next_position).merge(messages.sumBefore(position), -1);
     this.ledger.entered.merge(replayed);
     this.next_position = position;
