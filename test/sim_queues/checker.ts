@@ -3,6 +3,7 @@
  * their deliveries. A rule fails only if no timing of the unanswered and duplicated requests explains the history.
  */
 import type { Survivor } from './drain.js';
+import { checkFollowUps } from './follow_ups.js';
 import { type Delivery, describe, type History, instanceOfEntry, NEVER, type Stored, scopedKey } from './history.js';
 import { checkLeases, groupBy, isAcknowledged } from './lease_rules.js';
 import { EXTRA_GROUP } from './queues.js';
@@ -14,6 +15,7 @@ export function brokenRules(history: History, survivors: readonly Survivor[] | n
   checkSendOrder(history);
   checkLeases(history);
   checkDeadLetters(history, by_message);
+  checkFollowUps(history, survivors !== null);
   if (survivors !== null) {
     checkCatalog(history, survivors);
     for (const survivor of survivors) checkNothingLost(history, survivor, by_message);

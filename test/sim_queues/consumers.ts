@@ -3,6 +3,7 @@
 import type { ReceiveOptions } from '../../src/ts/store_client/queues/receiver.js';
 import type { NackOptions } from '../../src/ts/store_client/queues/settler.js';
 import type { Client } from './clients.js';
+import { followUpsOf } from './follow_ups.js';
 import { type Delivery, describe, NEVER, type Receive, type Settlement } from './history.js';
 import { anyQueue } from './queues.js';
 
@@ -71,13 +72,15 @@ export async function settle(
     return { delivery, settlement };
   });
   const receipts = deliveries.map(({ receipt }) => receipt);
-  const options = { ...nack, ...(lease_ms === undefined ? {} : { lease_ms }), ...client.options() };
+  const sends = action === 'ack' ? deliveries.map((delivery) => followUpsOf(client, delivery)) : undefined;
+  const options = { sends, ...nack, ...(lease_ms === undefined ? {} : { lease_ms }), ...client.options() };
   const results = await client.attempt(queue, group, client.queues.leases[action](queue.name, receipts, options));
   for (const [index, { delivery, settlement }] of settlements.entries()) {
     const error = results?.[index];
     if (error === undefined) continue;
     if (error !== null && error.reason !== 'lease_lost') {
-      client.checkFailure(queue, group, error);
+      const needs_temporary = sends?.[index]?.some((send) => send.queue === 'temporary') === true;
+      if (!needs_temporary || error.reason !== 'queue_not_found') client.checkFailure(queue, group, error);
       continue;
     }
     settlement.ended_ms = history.now_ms;

@@ -5,6 +5,7 @@ import { settingsOf } from '../../src/ts/protocol/queues/settings.js';
 import { listDeadLetters } from './administrator.js';
 import type { Client } from './clients.js';
 import { receive, settle } from './consumers.js';
+import { hasWaitingSends } from './follow_ups.js';
 import { type DeadLetter, NEVER } from './history.js';
 import type { QueueSpec } from './queues.js';
 
@@ -27,6 +28,19 @@ export class Drain {
   readonly survivors: Survivor[] = [];
 
   async run(client: Client): Promise<void> {
+    await this.#drainAll(client);
+    // No ack can add a send any more, but those that still wait may reach a queue that was drained already.
+    for (let is_last = false; !is_last; ) {
+      is_last = !(await hasWaitingSends(client, this.survivors));
+      await this.#drainAll(client);
+      this.unfinished = 'the waiting sends are not forwarded';
+      if (!is_last) await client.sleep(PAUSE_MS);
+    }
+    this.unfinished = null;
+  }
+
+  async #drainAll(client: Client): Promise<void> {
+    this.survivors.length = 0;
     // The dead-letter queue comes last, because it gains messages until its source is empty.
     const { queues } = client.history;
     const order = queues.toSorted(
@@ -36,7 +50,6 @@ export class Drain {
       this.unfinished = `the drain cannot read queue ${queue.name}`;
       while (!(await this.#drain(client, queue))) await client.sleep(PAUSE_MS);
     }
-    this.unfinished = null;
   }
 
   /** Tries once to drain a queue, and resolves to true if it is empty or gone. */

@@ -105,6 +105,8 @@ export class History {
   readonly sent: Sent[] = [];
   readonly stored = new Map<string, Stored>();
   readonly deliveries: Delivery[] = [];
+  /** The messages that each ack of a delivery sends. */
+  readonly follow_ups = new Map<Delivery, readonly Sent[]>();
   readonly interventions: Intervention[] = [];
   readonly dead_letters: DeadLetter[] = [];
   /** The entry that each change of the catalog returned, with the time of the reply. */

@@ -114,8 +114,8 @@ export const MUTANTS: readonly Mutant[] = [
     changes: [
       {
         file: 'store/named/leases/settle.js',
-        from: 'return acknowledge(group, delivery,',
-        to: 'return delivery.state !== DeliveryState.IN_FLIGHT || acknowledge(group, delivery,',
+        from: 'if (!isAcknowledgeable(delivery)',
+        to: 'if (delivery.state !== DeliveryState.IN_FLIGHT) return true; if (!isAcknowledgeable(delivery)',
       },
     ],
   },
@@ -142,6 +142,39 @@ export const MUTANTS: readonly Mutant[] = [
     violation: /dead letter stored twice:/,
     seeds: { sim_queues: 18 },
     changes: [{ file: 'store/named/leases/append.js', from: 'partition.sources.get(send.source)', to: 'undefined' }],
+  },
+  {
+    name: 'the forwarder removes waiting sends that were not in its batch',
+    violation: /send of an ack lost:/,
+    seeds: { sim_queues: 1 },
+    changes: [
+      { file: 'store/named/forwarding/waiting_sends.js', from: 'refs.removeBefore(number + 1)', to: 'refs.clear()' },
+    ],
+  },
+  {
+    name: 'a target forgets which waiting sends it has stored',
+    violation: /send of an ack stored twice:/,
+    seeds: { sim_queues: 1 },
+    changes: [
+      {
+        file: 'store/named/leases/append.js',
+        from: 'partition.sources.get(send.source)',
+        to: "(send.source.endsWith('/0') ? undefined : partition.sources.get(send.source))",
+      },
+    ],
+  },
+  {
+    name: 'the master sends the messages of an ack whose lease has ended',
+    violation: /send without its ack:/,
+    seeds: { sim_queues: 1 },
+    changes: [
+      { file: 'store/named/forwarding/waiting_send_methods.js', from: 'isOpen(index) && ', to: '' },
+      {
+        file: 'store/named/leases/settle.js',
+        from: 'return group.leases.endingOf(lease) === action;',
+        to: 'return group.leases.endingOf(lease) === action || (admitAck?.(index, { ref: { key_hash: 0 } }), false);',
+      },
+    ],
   },
   {
     name: 'a receipt of an earlier delivery settles a later one',

@@ -29,6 +29,7 @@ const RARE_PATHS: readonly string[] = [
   'a record is carried forward: reasons',
   'a record is carried forward: errors',
   'a record is carried forward: summaries',
+  'a record is carried forward: waiting_sends',
   'a repeated receive gets the same leases',
   'a replica stops after its disk failed',
   'a request arrives twice',
@@ -63,6 +64,8 @@ const RARE_PATHS: readonly string[] = [
   'release: applied',
   'release: lost',
   'the machine of a master sleeps',
+  'the send of an ack is received',
+  'waiting sends are dropped',
 ];
 
 /** Returns the rare paths that a campaign did not reach. */
