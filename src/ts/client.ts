@@ -8,6 +8,7 @@ export { NonRetryableError, PhxQueueError } from './sdk/errors.js';
 export { type HandleEvent, queue_events, type SendEvent } from './sdk/events.js';
 export type { Group } from './sdk/group.js';
 export type { Queue, ReceiveOptions } from './sdk/queue.js';
+export type { ScheduleInfo, ScheduleOptions } from './sdk/schedules.js';
 export type { MessageOptions } from './sdk/sending/outgoing.js';
 export { type BatchMessage, SendBatchError, type SendOptions } from './sdk/sending/send_calls.js';
 export type { SentMessage } from './sdk/sending/send_request.js';

@@ -4,6 +4,13 @@ import { BodyFormat, type BodyOptions } from './body.js';
 import { argumentError } from './errors.js';
 import { Group } from './group.js';
 import { BATCH_MESSAGES_MAX, checkRange, LEASE_MS_MAX } from './limits.js';
+import {
+  type ScheduleInfo,
+  type ScheduleJson,
+  type ScheduleOptions,
+  scheduleRequest,
+  toScheduleInfo,
+} from './schedules.js';
 import { type BatchMessage, type SendDestination, type SendOptions, sendMany, sendOne } from './sending/send_calls.js';
 import type { SentMessage } from './sending/send_request.js';
 import { Source, type SourceInfo } from './sending/source.js';
@@ -164,6 +171,62 @@ export class Queue<Input = unknown, Body = Input> {
   /** Deletes dead letters. Resolves to their number. */
   dropDeadLetters(selection: DeadLetterSelection): Promise<number> {
     return this.#removeDeadLetters('drop', selection);
+  }
+
+  /**
+   * Creates or changes a schedule, which sends one message for each run. Every process may declare the same schedule at
+   * its start: it stays paused if it was, and keeps its next run if its times are the same.
+   */
+  async schedule(name: string, options: ScheduleOptions<Input>): Promise<ScheduleInfo> {
+    const path = pathOf(this.name, 'schedules', name);
+    const body = await scheduleRequest(options, this.#format);
+    return toScheduleInfo(await this.#session.request('PUT', path, { body }));
+  }
+
+  /** Deletes a schedule. The messages of its earlier runs stay. */
+  async unschedule(name: string): Promise<void> {
+    await this.#session.request('DELETE', pathOf(this.name, 'schedules', name), { repeatable: true });
+  }
+
+  /** Lists the queue's schedules, sorted by name. */
+  async schedules(): Promise<ScheduleInfo[]> {
+    const all: ScheduleInfo[] = [];
+    let after: string | undefined;
+    do {
+      const path = `${this.#path}/schedules`;
+      const page = await this.#session.request<{ schedules: ScheduleJson[]; next: string | null }>('GET', path, {
+        query: { after },
+      });
+      all.push(...page.schedules.map(toScheduleInfo));
+      after = page.next ?? undefined;
+    } while (after !== undefined);
+    return all;
+  }
+
+  /** Reads a schedule and its next runs. */
+  async getSchedule(name: string): Promise<ScheduleInfo> {
+    return toScheduleInfo(await this.#session.request('GET', pathOf(this.name, 'schedules', name)));
+  }
+
+  /** Stops the runs of a schedule. Those that fall into the pause are neither sent nor counted as missed. */
+  pauseSchedule(name: string): Promise<ScheduleInfo> {
+    return this.#changeSchedule(name, 'pause');
+  }
+
+  /** Ends the pause of a schedule. */
+  resumeSchedule(name: string): Promise<ScheduleInfo> {
+    return this.#changeSchedule(name, 'resume');
+  }
+
+  /** Sends a schedule's message now, even if the schedule is paused. `id` is absent if another partition gets it. */
+  runSchedule(name: string): Promise<ScheduleInfo & { readonly id?: string }> {
+    return this.#changeSchedule(name, 'run');
+  }
+
+  /** A server that has schedules applies each change at most once, so the request may be repeated. */
+  async #changeSchedule(name: string, action: string): Promise<ScheduleInfo> {
+    const path = pathOf(this.name, 'schedules', name, action);
+    return toScheduleInfo(await this.#session.request('POST', path, { repeatable: true }));
   }
 
   #destination(): SendDestination<Input> {

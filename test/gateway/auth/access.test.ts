@@ -21,7 +21,7 @@ const RULES: Readonly<Record<string, string>> = {
   send: 'sendMessages sendRaw listSources getSource deleteSource',
   receive: 'receive ack nack extend release',
   read: 'listMessages getMessage listDeadLetters',
-  monitor: 'getQueueStats getCluster reconcileCluster listMembers',
+  monitor: 'getQueueStats getCluster reconcileCluster listMembers listSchedules getSchedule',
 };
 
 const QUEUE = 'orders';

@@ -15,6 +15,7 @@ import { IS_FULL } from '../../support/tiers.js';
 import { TEST_TIMEOUT_MS, until } from '../../support/waiting.js';
 import { addBody, TOPIC_ID, testItem } from '../requests.js';
 import { bodiesOf, message, receiptsOf, sendAll } from './fixture.js';
+import { definitionOf } from './schedules/fixture.js';
 import { numbered, shareStore } from './shared_store.js';
 
 const store = shareStore();
@@ -62,6 +63,7 @@ async function validRequests() {
   const admin = { name: 'admin', digest: new Uint8Array(32), grants: ADMIN_GRANTS };
   const key = { ...admin, name, digest: digestOf(name), expires_at_ms: 2 ** 45, rate_per_s: 1 };
   await call('CreateKey', encode('CreateKeyRequest', { target, key: admin, is_first: true }));
+  await client.schedules.put(name, 'yearly', definitionOf('yearly', { cron: '0 0 1 1 *' }));
   const requests: Record<QueueMethod, object> = {
     Send: {
       target,
@@ -85,6 +87,13 @@ async function validRequests() {
     DeleteSource: { target, id: 's' },
     ListWaitingSends: { target, queue: name, after: 1, limit: 2 },
     DropWaitingSends: { target, queue: name, numbers: [1] },
+    PutSchedule: { target, name: 'other', definition: definitionOf('other', { cron: '0 0 1 1 *' }) },
+    GetSchedule: { target, name: 'yearly' },
+    ListSchedules: { target, after: 'a', limit: 2 },
+    PauseSchedule: { target, name: 'yearly', paused: true },
+    RunSchedule: { target, name: 'yearly' },
+    DeleteSchedule: { target, name: 'yearly' },
+    CheckRun: { target, name: 'yearly', message: message('a', { key: 'k' }) },
     ReportWorkers: { target, workers: ['w'] },
     GetStats: { target },
     GetTotals: { target },

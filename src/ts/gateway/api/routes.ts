@@ -7,6 +7,7 @@ import { MESSAGE_ROUTES } from './message_routes.js';
 import { OPENAPI_ROUTE } from './openapi.js';
 import { QUEUE_ROUTES } from './queue_routes.js';
 import type { Route } from './route.js';
+import { SCHEDULE_ROUTES } from './schedule_routes.js';
 import { SEND_ROUTES } from './send_routes.js';
 import { SOURCE_ROUTES } from './source_routes.js';
 import { WAITING_SEND_ROUTES } from './waiting_send_routes.js';
@@ -20,6 +21,7 @@ export const ROUTES: readonly Route[] = [
   ...MESSAGE_ROUTES,
   ...WAITING_SEND_ROUTES,
   ...GROUP_ROUTES,
+  ...SCHEDULE_ROUTES,
   ...MEMBER_ROUTES,
   BACKUP_ROUTE,
   OPENAPI_ROUTE,

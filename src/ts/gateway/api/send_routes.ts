@@ -20,6 +20,14 @@ const NAMED_QUEUE_FIELDS = ['dedup_id', 'priority', 'tenant'] as const;
 const PUB_FIELDS = ['handle_id'] as const;
 const SEND = { right: 'send', on_queue: true } as const;
 
+/** The fields of a request that give a message its body and headers. */
+export const CONTENT_FIELDS = Type.AllOptional({
+  body: Type.String(),
+  body_base64: Type.String({ description: 'The body as padded base64, instead of `body`.' }),
+  headers: Type.Record(Type.String()),
+  headers_base64: Type.Record(Type.String(), { description: 'Headers whose values are bytes.' }),
+});
+
 const MESSAGE_OPTIONS = Type.AllOptional({
   key: shortText('Messages with the same key are delivered in order.'),
   delay_ms: duration('Delays the delivery.'),
@@ -37,12 +45,7 @@ const MESSAGE_OPTIONS = Type.AllOptional({
 /** The schema of a message in a request. */
 export const NewMessage = Type.Object(
   {
-    ...Type.AllOptional({
-      body: Type.String(),
-      body_base64: Type.String({ description: 'The body as padded base64, instead of `body`.' }),
-      headers: Type.Record(Type.String()),
-      headers_base64: Type.Record(Type.String(), { description: 'Headers whose values are bytes.' }),
-    }),
+    ...CONTENT_FIELDS,
     ...MESSAGE_OPTIONS,
   },
   { title: 'NewMessage', description: 'A message. It needs either `body` or `body_base64`.' },

@@ -40,6 +40,13 @@ export const QUEUE_METHODS = {
   InstallPartition: ['InstallRequest', 'CountResponse'],
   ClosePartition: ['TargetRequest', 'CountResponse'],
   TakeRate: ['TakeRateRequest', 'TakeRateResponse'],
+  PutSchedule: ['ScheduleRequest', 'ScheduleResponse'],
+  GetSchedule: ['ScheduleRequest', 'ScheduleResponse'],
+  PauseSchedule: ['ScheduleRequest', 'ScheduleResponse'],
+  RunSchedule: ['ScheduleRequest', 'ScheduleResponse'],
+  DeleteSchedule: ['ScheduleRequest', 'ScheduleResponse'],
+  ListSchedules: ['ListSchedulesRequest', 'ListSchedulesResponse'],
+  CheckRun: ['CheckRunRequest', 'CheckRunResponse'],
 } as const;
 
 /** The name of an RPC method of named queues. */
@@ -60,6 +67,9 @@ export const READ_METHODS: ReadonlySet<QueueMethod> = new Set([
   'GetStats',
   'GetTotals',
   'TakeRate',
+  'GetSchedule',
+  'ListSchedules',
+  'CheckRun',
 ]);
 
 /** The administrative changes, whose requests have a `ChangeStamp`. */
@@ -78,6 +88,10 @@ export const CHANGE_METHODS: ReadonlySet<QueueMethod> = new Set([
   'RedriveMessages',
   'DropMessages',
   'CancelMessage',
+  'PutSchedule',
+  'PauseSchedule',
+  'RunSchedule',
+  'DeleteSchedule',
   'DropWaitingSends',
 ]);
 

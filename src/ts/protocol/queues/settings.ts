@@ -79,7 +79,7 @@ export function pubIdOfName(name: string): number | null {
 }
 
 /** Throws `invalid_argument` unless `name` is a valid name for a queue or a group. */
-export function checkName(kind: 'queue' | 'group', name: string, field?: string): void {
+export function checkName(kind: 'queue' | 'group' | 'schedule', name: string, field?: string): void {
   const rule = 'must have 1 to 80 characters from A-Z, a-z, 0-9, ".", "_" and "-", and must not begin with a dot';
   checkArgument(isValidName(name), `the name of a ${kind} ${rule}`, field);
 }

@@ -26,6 +26,8 @@ const ofPartition: Describe = (body) => {
   return { queue_uid, queue_id, group_id };
 };
 
+const ofSchedule: Describe = (body) => ({ schedule: decode('ScheduleRequest', body).name, ...ofPartition(body) });
+
 /** The administrative methods. Those that move messages, and those that nodes call on their own, are absent. */
 const AUDITED: Readonly<Record<string, Describe>> = {
   Members: (body) => {
@@ -73,6 +75,10 @@ const AUDITED: Readonly<Record<string, Describe>> = {
   RedriveMessages: ofPartition,
   DropMessages: ofPartition,
   CancelMessage: ofPartition,
+  PutSchedule: ofSchedule,
+  PauseSchedule: ofSchedule,
+  RunSchedule: ofSchedule,
+  DeleteSchedule: ofSchedule,
 };
 
 /** Makes an administrative method log a line with the message "audit". Returns any other method unchanged. */

@@ -9,6 +9,7 @@ import type { Partition } from '../named/leases/partition.js';
 import { CommandKind, decodeCommand } from '../state/command.js';
 import { StoreStateMachine } from '../state/state_machine.js';
 import { skipCursors } from './renewal.js';
+import { repeatScheduleCommand } from './schedules.js';
 import { REMOVING_KINDS } from './two_cuts.js';
 
 /**
@@ -47,13 +48,16 @@ export class AfterGapMachine extends StoreStateMachine {
 
   #addToPartition(group: number, instance: number, command: Command, stamped: StampedCommand): void {
     const now = beginCommand(stamped, this.group(group), instance, command.offset);
-    const { queue_uid, queue_id, install, close, send } = decode('PartitionCommand', stamped.body);
+    const content = decode('PartitionCommand', stamped.body);
+    const { queue_uid, queue_id, install, close, send } = content;
     if (install !== undefined || close) super.apply(group, instance, [command]);
     const state = this.features(group).partitions;
     const partition = state.find(queue_uid, queue_id);
-    if (send === undefined || partition === undefined) return;
+    if (partition === undefined || (send ?? content.schedule) === undefined) return;
     if (!this.#raised.has(partition)) partition.skipPositions(this.#raise(partition.end_position));
     this.#raised.add(partition);
+    repeatScheduleCommand(this.features(group), content, now);
+    if (send === undefined) return;
     // The commands that made space for this send are lost or left out, so the size limits do not apply.
     const { settings } = partition;
     partition.settings = { ...settings, max_bytes: 0 };

@@ -10,6 +10,7 @@ import type { StampedCommand } from '../named/leases/command.js';
 import { beginCommand } from '../named/leases/feature.js';
 import { CommandKind, decodeCommand } from '../state/command.js';
 import { StoreStateMachine } from '../state/state_machine.js';
+import { repeatScheduleCommand } from './schedules.js';
 
 /** The commands that consume or delete items of pubs. */
 export const REMOVING_KINDS: readonly number[] = [CommandKind.cursors, CommandKind.replay, CommandKind.drop];
@@ -52,9 +53,12 @@ export class TwoCutMachine extends StoreStateMachine {
 
   #addToPartition(group: number, instance: number, command: Command, stamped: StampedCommand, result: unknown): void {
     const now = beginCommand(stamped, this.group(group), instance, command.offset);
-    const { queue_uid, queue_id, install, close, send } = decode('PartitionCommand', stamped.body);
+    const content = decode('PartitionCommand', stamped.body);
+    const { queue_uid, queue_id, install, close, send } = content;
     if (install !== undefined || close) super.apply(group, instance, [command]);
-    if (send === undefined || result instanceof QueueError) return;
+    if (result instanceof QueueError) return;
+    repeatScheduleCommand(this.features(group), content, now);
+    if (send === undefined) return;
     const state = this.features(group).partitions;
     const partition = state.get(queue_uid, queue_id);
     state.change(partition, () => repeatSend(state, partition, send, result as SendResponse, now));

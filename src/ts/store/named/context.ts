@@ -243,6 +243,7 @@ function freesSpace(command: Init<PartitionCommand>): boolean {
   const { install, close, purge, purge_matching, cancel, settle, dead_letters, tick } = command;
   if (command.ack_with_sends !== undefined) return command.ack_with_sends.sends?.length === 0;
   if ((command.forwarded ?? command.drop_sends) !== undefined) return true;
+  if (command.schedule?.remove === true) return true;
   if (settle !== undefined) return settle.settlement?.action === SettleAction.ACK;
   if (dead_letters !== undefined) return dead_letters.redrive !== true;
   return (install ?? close ?? purge ?? purge_matching ?? cancel ?? tick?.history_bytes_max) !== undefined;

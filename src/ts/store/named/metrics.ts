@@ -49,6 +49,17 @@ const GROUP_METRICS: readonly (readonly [Kind, string, keyof PartitionCounts['gr
   ['counter', 'discarded_total', 'discarded', 'Messages of a lease group that were purged or cancelled'],
 ];
 
+const SCHEDULE_METRICS: readonly (readonly [Kind, string, 'count' | 'sent_runs' | 'missed_runs', string])[] = [
+  ['gauge', 'schedules', 'count', 'Schedules of a named queue, including paused ones'],
+  ['counter', 'schedule_runs_total', 'sent_runs', 'Runs of schedules that sent their message'],
+  [
+    'counter',
+    'schedule_missed_runs_total',
+    'missed_runs',
+    'Runs of schedules that an outage, an overlap or a full queue cost',
+  ],
+];
+
 /** Registers the metrics. */
 export function observeNamedQueues(metrics: ReplicaMetrics, { context, watches }: NamedQueues): void {
   const paxos_groups = Array.from({ length: context.options.log.groups }, (_, paxos_group) => paxos_group);
@@ -85,6 +96,13 @@ export function observeNamedQueues(metrics: ReplicaMetrics, { context, watches }
         owner: `${queue.queue_uid}`,
         value: field.endsWith('_ms') ? stats[field] / 1_000 : stats[field],
       })),
+    );
+  }
+  for (const [kind, name, field, help] of SCHEDULE_METRICS) {
+    register(kind, `phxqueue_queue_${name}`, help, ['queue'], () =>
+      allStats().flatMap(([{ queue, schedules }]) =>
+        schedules === null ? [] : { series: queue.name, owner: `${queue.queue_uid}`, value: schedules[field] },
+      ),
     );
   }
   for (const [kind, name, field, help] of GROUP_METRICS) {

@@ -24,6 +24,7 @@ import { send } from './methods/send.js';
 import { ledTotals } from './methods/totals.js';
 import { Watches } from './methods/watches.js';
 import { RecordReader } from './record_reader.js';
+import { ScheduleService } from './schedules/service.js';
 import type { Handlers } from './service.js';
 import { sourceMethods } from './sources/source_methods.js';
 
@@ -49,6 +50,7 @@ export class NamedQueues implements PartitionListener {
   readonly #compactor: Compactor;
   readonly #forwarder: Forwarder;
   readonly #copier: PubCopier;
+  readonly #schedules: ScheduleService;
   /** The Paxos groups that this replica led at the last poll. */
   readonly #led = new Set<number>();
   /** The partitions and queues that commands have changed since the last call of `#react`. */
@@ -79,6 +81,7 @@ export class NamedQueues implements PartitionListener {
     this.#compactor = new Compactor(context, reader);
     this.#forwarder = new Forwarder(context, connection, reader);
     this.#copier = new PubCopier(context);
+    this.#schedules = new ScheduleService(context, connection);
     this.handlers = {
       Send: (target, request) => send(context, watches, target, request),
       Lease: (target, request, caller) => leasing.lease(target, request, caller),
@@ -93,6 +96,7 @@ export class NamedQueues implements PartitionListener {
       ...this.#keys.handlers,
       ...adminMethods(context, reader),
       ...sourceMethods(context),
+      ...this.#schedules.handlers,
       ...waitingSendMethods(context, reader, this.#forwarder),
     };
     machine.partition_listener = this;
@@ -150,6 +154,7 @@ export class NamedQueues implements PartitionListener {
     this.context.options.machine.partition_listener = null;
     this.#cancelPoll();
     this.#ticker.stop();
+    this.#schedules.stop();
     this.endWatches();
     this.connection.close();
   }
@@ -176,6 +181,7 @@ export class NamedQueues implements PartitionListener {
       this.#ticker.changed(paxos_group, partition);
       this.#forwarder.check(partition);
       this.#copier.check(partition);
+      this.#schedules.check(partition);
     }
     for (const queue_uid of queue_uids) this.watches.changed(queue_uid);
   }
@@ -228,6 +234,7 @@ export class NamedQueues implements PartitionListener {
     for (const partition of led.flatMap((paxos_group) => [...this.context.state(paxos_group).values()])) {
       this.#forwarder.check(partition);
       this.#copier.check(partition);
+      this.#schedules.check(partition);
     }
   }
 

@@ -13,6 +13,7 @@ import { AdminClient } from './admin_client.js';
 import { CatalogClient } from './catalog_client.js';
 import { QueueConnection, type Topology } from './connection.js';
 import { type ReceivedMessage, type ReceiveOptions, Receiver } from './receiver.js';
+import { ScheduleClient } from './schedule_client.js';
 import { type OutgoingMessage, PartitionSender, type SendOptions, type SendResult } from './sender.js';
 import { Settler } from './settler.js';
 import { SourceClient } from './source_client.js';
@@ -58,6 +59,8 @@ export class QueueClient {
   readonly sources: SourceClient;
   /** Lists and drops the messages that wait in one queue for another. */
   readonly waiting_sends: WaitingSendClient;
+  /** Declares, pauses, runs and deletes schedules. */
+  readonly schedules: ScheduleClient;
   readonly #connection: QueueConnection;
   readonly #sender: PartitionSender;
   readonly #receiver: Receiver;
@@ -82,6 +85,7 @@ export class QueueClient {
     this.admin = new AdminClient(connection, this.catalog);
     this.sources = new SourceClient(connection, this.catalog);
     this.waiting_sends = new WaitingSendClient(connection, this.catalog);
+    this.schedules = new ScheduleClient(connection, this.catalog);
     this.#sender = new PartitionSender(connection, this.catalog);
     this.#receiver = new Receiver(connection, this.catalog, connect(WATCH_CONNECTIONS_MAX));
   }

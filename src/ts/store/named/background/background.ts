@@ -47,7 +47,7 @@ export class BackgroundTasks {
 }
 
 /** Whether a task failed because leadership moved, or because its queue or group was deleted. */
-function isRoutine(error: PhxError): boolean {
+export function isRoutine(error: PhxError): boolean {
   if (error instanceof RefusalError) return isWrongReplica(error.refusal.code);
   return hasReason(error, 'queue_not_found', 'group_not_found');
 }

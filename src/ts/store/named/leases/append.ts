@@ -4,6 +4,7 @@ import type { SendCommand, SendResponse, SentMessage } from '../../../protocol/m
 import { QueueError } from '../../../protocol/queues/errors.js';
 import type { GroupSequences } from '../../shared/producer_sequences.js';
 import { checkRemembered } from '../changes/repeated_send.js';
+import { noteLastMessage } from '../schedules/last_messages.js';
 import type { CommandContext } from './command.js';
 import { digestText } from './digests.js';
 import { DEDUP_IDS_MAX, SEND_STATE_BYTES_MAX, STATE_BYTES_MAX } from './limits.js';
@@ -182,6 +183,7 @@ function store(partition: Partition, message: SentMessage, given_id: number | un
   if (dedup_digest.length > 0 && partition.settings.dedup_window_ms > 0) {
     partition.dedup.add(digestText(dedup_digest), id, now.wall_ms);
   }
+  if (message.schedule !== '') noteLastMessage(partition, message.schedule, id);
   partition.sent += 1;
   return id;
 }

@@ -18,6 +18,7 @@ import type { GroupState } from '../../state/group_state.js';
 import type { StoreStateMachine } from '../../state/state_machine.js';
 import { startAtFloor } from '../counter_floor.js';
 import { type AckOutcomes, ackWithSends } from '../forwarding/ack_with_sends.js';
+import { applyScheduleCommand, applyScheduledSend } from '../schedules/apply.js';
 import { appendMessages } from './append.js';
 import { type CommandContext, NAMED_QUEUES_LEVEL, PARTITION_FORMAT, type StampedCommand } from './command.js';
 import { grantLeases, type LeaseGrant } from './grant.js';
@@ -41,6 +42,8 @@ export interface PartitionResults {
   readonly ack_with_sends: AckOutcomes;
   readonly tick: Expired;
   readonly purge_matching: Purged;
+  /** 1 if the command created a schedule. */
+  readonly schedule: number;
   /** The others give the number of affected messages. */
   readonly dead_letters: number;
   readonly reschedule: number;
@@ -128,9 +131,10 @@ function applyStamped(
     } else {
       const partition = state.get(queue_uid, queue_id);
       now.budget?.serve(partition);
-      const run = (): Result => state.change(partition, () => applyToPartition(state, partition, command, now));
+      const { features } = paxos_group;
+      const run = (): Result => state.change(partition, () => applyToPartition(features, partition, command, now));
       const change = (command.replay ?? command.purge ?? command.dead_letters ?? command.drop_sends)?.change;
-      return change === undefined ? run() : paxos_group.features.changes.applyOnce(change, () => Number(run()));
+      return change === undefined ? run() : features.changes.applyOnce(change, () => Number(run()));
     }
     startAtFloor(state.find(queue_uid, queue_id), paxos_group.features.counter_floor);
     return null;
@@ -143,12 +147,15 @@ function applyStamped(
 }
 
 function applyToPartition(
-  state: GroupPartitions,
+  features: GroupState['features'],
   partition: Partition,
   command: PartitionCommand,
   now: CommandContext,
 ): Result {
   const { send, lease, settle, carry, replay, purge, purge_matching, reschedule, dead_letters } = command;
+  const state = features.partitions;
+  if (command.schedule !== undefined) return applyScheduleCommand(features, partition, command.schedule, now);
+  if (send?.schedule !== undefined) return applyScheduledSend(features, partition, send, send.schedule, now);
   if (send !== undefined) return appendMessages(state, partition, send, now);
   if (command.tick !== undefined) return tick(partition, command.tick.history_bytes_max, now);
   if (carry !== undefined) return relocate(partition, carry, now);

@@ -11,6 +11,7 @@ import { QueueError } from '../../../protocol/queues/errors.js';
 import { settingsOf } from '../../../protocol/queues/settings.js';
 import type { SectionReader, SectionWriter } from '../../shared/sections.js';
 import { WaitingSends } from '../forwarding/waiting_sends.js';
+import { Schedules } from '../schedules/state.js';
 import { DurableSources } from '../sources/durable_sources.js';
 import type { CommandContext } from './command.js';
 import { DedupWindow } from './dedup_window.js';
@@ -56,6 +57,8 @@ export class Partition implements MessageSource {
   readonly sources = new Map<string, number>();
   readonly durable_sources = new DurableSources();
   readonly waiting_sends = new WaitingSends(this);
+  /** Null until a schedule has used the partition. */
+  schedules: Schedules | null = null;
   /** For a pub: the items up to this cursor were there before a first group that started at the latest. */
   copied_after = 0;
   /** For a pub: all items up to this cursor have been copied into the partition or skipped. */
@@ -84,7 +87,7 @@ export class Partition implements MessageSource {
     let bytes =
       partition + this.messages.state_bytes + this.delayed.table.state_bytes + (this.shared?.state_bytes ?? 0);
     for (const group of this.groups.values()) bytes += group.state_bytes;
-    bytes += this.durable_sources.state_bytes + this.waiting_sends.state_bytes;
+    bytes += this.durable_sources.state_bytes + this.waiting_sends.state_bytes + (this.schedules?.state_bytes ?? 0);
     return bytes + (this.dedup.count + this.sources.size) * dedup_id;
   }
 
@@ -267,8 +270,8 @@ export class Partition implements MessageSource {
   /**
    * Writes `queue_id i32 | PartitionConfig | last position, copied_through, sent, expired, end of the history without
    * groups, copied_after: 6 x u64 | sources u32 | sources x (name, sequence u64)`, and then the messages, the delayed
-   * messages, the `dedup_id`s, from level 3 on the shared backlog, and each group. From level 3 on, the durable sources
-   * and the waiting sends follow.
+   * messages, the `dedup_id`s, from level 3 on the shared backlog, and each group. From level 3 on, the durable
+   * sources, the waiting sends and the schedules follow.
    */
   encode(writer: SectionWriter): void {
     writer.reserve(4);
@@ -283,6 +286,7 @@ export class Partition implements MessageSource {
     for (const part of [this.messages, this.delayed.table, this.dedup, this.shared, ...this.groups.values()])
       part?.encode(writer);
     if (this.shared !== null) for (const part of [this.durable_sources, this.waiting_sends]) part.encode(writer);
+    if (this.shared !== null) Schedules.encode(this.schedules, writer);
   }
 
   /** Throws LOG_CORRUPT. */
@@ -300,6 +304,7 @@ export class Partition implements MessageSource {
     const { messages, delayed, dedup, shared, groups } = partition;
     for (const part of [messages, delayed, dedup, shared, ...groups.values()]) part?.decode(reader);
     if (has_lanes) for (const part of [partition.durable_sources, partition.waiting_sends]) part.decode(reader);
+    if (has_lanes) partition.schedules = Schedules.decode(reader);
     return partition;
   }
 

@@ -52,6 +52,7 @@ export function usageOf(partition: Partition): Usage {
   const lanes_bytes = shared?.lanes.memory_bytes ?? 0;
   let history_bytes = history_share * (messages.state_bytes + links_bytes + lanes_bytes);
   let heap_bytes = dedup.count * STATE_WEIGHTS.dedup_id + (1 - history_share) * lanes_bytes;
+  heap_bytes += partition.schedules?.heap_bytes ?? 0;
   for (const { unsettled, leases, dead, reasons } of groups.values()) {
     heap_bytes += unsettled.count * UNSETTLED_HEAP_BYTES + leases.size * STATE_WEIGHTS.ended_lease;
     usage.dead_bytes += dead.state_bytes + reasons.state_bytes;

@@ -22,6 +22,7 @@ import type { QueueContext } from '../context.js';
 import type { WaitingSendMethod } from '../forwarding/waiting_send_methods.js';
 import { checkJobsLevel } from '../jobs_level.js';
 import type { RecordReader } from '../record_reader.js';
+import type { ScheduleMethod } from '../schedules/service.js';
 import type { Handlers } from '../service.js';
 import type { SourceMethod } from '../sources/source_methods.js';
 import { findMessage, listMessages, messageNotFound } from './browse.js';
@@ -33,6 +34,7 @@ type AdminMethod = Exclude<
   keyof Handlers,
   | CatalogMethod
   | KeyMethod
+  | ScheduleMethod
   | SourceMethod
   | WaitingSendMethod
   | 'Send'

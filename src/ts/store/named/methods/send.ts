@@ -66,6 +66,7 @@ export async function send(
     copied_through: 0,
     attempt,
     durable_source,
+    schedule: undefined,
   };
   try {
     const onProposed = (): void => {
@@ -83,7 +84,15 @@ export function prepare({ queue }: Partition, message: Init<QueueMessage>, seque
   const { key = '', tenant = '', priority = DEFAULT_PRIORITY } = message;
   const key_hash = scopedKeyHash(key, tenant, queue.nonce);
   const lane = laneOf(tenantHash(tenant, queue.nonce), priority);
-  return { record: encode('QueueMessage', message), key_hash, due_ms: 0, dedup_digest: NO_DIGEST, sequence, lane };
+  return {
+    record: encode('QueueMessage', message),
+    key_hash,
+    due_ms: 0,
+    dedup_digest: NO_DIGEST,
+    sequence,
+    lane,
+    schedule: '',
+  };
 }
 
 /** The digest by which a partition knows a `dedup_id`. */
@@ -134,7 +143,13 @@ function checkFitsEmptyPartition({ queue, settings }: Partition, messages: reado
   throw new QueueError('message_too_large', `${problem}: raise max_bytes`);
 }
 
-function prepareNew(partition: Partition, message: QueueMessage, sequence: number, wall_ms: number): SentMessage {
+/** Like `prepare`, with the message's delay and `dedup_id`. */
+export function prepareNew(
+  partition: Partition,
+  message: QueueMessage,
+  sequence: number,
+  wall_ms: number,
+): SentMessage {
   const { body, key, headers, dedup_id, deliver_at_ms, priority, tenant } = message;
   const { settings } = partition;
   checkArgument(deliver_at_ms <= wall_ms + DELAY_MS_MAX, TOO_LATE);
@@ -151,6 +166,10 @@ function prepareNew(partition: Partition, message: QueueMessage, sequence: numbe
   const delay_ms = message.delay_ms < 0 ? settings.delay_ms : message.delay_ms;
   prepared.due_ms = deliver_at_ms || (delay_ms === 0 ? 0 : wall_ms + delay_ms);
   if (dedup_id !== '') prepared.dedup_digest = dedupDigest(partition, message);
+  if (message.origin !== undefined && partition.shared !== null) {
+    checkKey('schedule', message.origin.schedule);
+    prepared.schedule = message.origin.schedule;
+  }
   return prepared;
 }
 
