@@ -12,7 +12,8 @@ export const MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a partition keeps no record of a purge, replay, redrive or drop',
-    test_file: 'test/store/named/changes/records.test.js',
+    violation: /change applied twice: \w+(Group|Messages)/,
+    seeds: { sim_queues: 7 },
     changes: [{ file: 'store/named/changes/records.js', from: 'this.add(done);', to: '' }],
   },
   {
