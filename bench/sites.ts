@@ -4,13 +4,12 @@
  * enqueues in flight and the latency of a single enqueue.
  */
 import { writeFile } from 'node:fs/promises';
-import type { Socket } from 'node:net';
 import { setTimeout as delay } from 'node:timers/promises';
 import { parseArgs } from 'node:util';
 import { LocalCluster } from '../harness/local_cluster.js';
 import { Producer } from '../src/ts/producer/producer.js';
 import { withCleanup, withFolder } from './common/cleanup.js';
-import { relayPeers } from './common/relays.js';
+import { forward, relayPeers } from './common/relays.js';
 
 const USAGE = `usage: npm run bench -- sites [--round-trips MS,MS,...] [--seconds S] [--window N] [--json FILE]
 
@@ -40,20 +39,10 @@ interface Metrics {
   readonly single_p50_ms: number;
 }
 
-/** Forwards the bytes and the close of `from` to `to`, after `delay_ms`. */
-function pipe(from: Socket, to: Socket, delay_ms: number): void {
-  from.on('data', (bytes) => setTimeout(() => to.write(bytes), delay_ms));
-  from.on('error', () => from.destroy());
-  from.on('close', () => setTimeout(() => to.destroy(), delay_ms));
-}
-
 function measure(round_trip_ms: number, seconds: number, window: number): Promise<Metrics> {
   return withFolder(async (folder) => {
     const cluster = await LocalCluster.prepare({ folder, consumers: 0, lease_ms: LEASE_MS });
-    const relays = await relayPeers(cluster, 'store', (caller, callee) => {
-      pipe(caller, callee, round_trip_ms / 2);
-      pipe(callee, caller, round_trip_ms / 2);
-    });
+    const relays = await relayPeers(cluster, 'store', (caller, callee) => forward(caller, callee, round_trip_ms / 2));
     const end = async (): Promise<void> => {
       await cluster.stop();
       for (const server of relays) server.close();

@@ -26,7 +26,10 @@ export async function relayPeers(cluster: LocalCluster, service: 'store' | 'lock
     const addresses = `BindIP = ${relayIpOf(replica)}\nListenIP = ${serverIpOf(replica)}`;
     await edit(join(etc, `${service}_server.${replica}.conf`), `BindIP = ${ip}`, addresses);
     await edit(join(etc, `${service}config.conf`), `"ip": "${ip}"`, `"ip": "${relayIpOf(replica)}"`);
-    relays.push(await listen(replica, port, forward), await listen(replica, paxos_port, relay));
+    relays.push(
+      await listen(replica, port, (caller, callee) => forward(caller, callee)),
+      await listen(replica, paxos_port, relay),
+    );
   }
   return relays;
 }
@@ -38,14 +41,16 @@ function listen(replica: number, port: number, relay: Relay): Promise<Server> {
   return new Promise((resolve) => server.listen(port, relayIpOf(replica), () => resolve(server)));
 }
 
-function forward(caller: Socket, callee: Socket): void {
+/** Forwards the bytes and the close of each socket to the other, at once or after `delay_ms`. */
+export function forward(caller: Socket, callee: Socket, delay_ms?: number): void {
+  const later = (step: () => void): unknown => (delay_ms === undefined ? step() : setTimeout(step, delay_ms));
   for (const [from, to] of [
     [caller, callee],
     [callee, caller],
   ] as const) {
-    from.on('data', (bytes) => to.write(bytes));
+    from.on('data', (bytes) => later(() => to.write(bytes)));
     from.on('error', () => from.destroy());
-    from.on('close', () => to.destroy());
+    from.on('close', () => later(() => to.destroy()));
   }
 }
 

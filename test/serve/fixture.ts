@@ -7,7 +7,6 @@ import { type RequestOptions, Transport } from '../../src/ts/sdk/transport/trans
 import { PHXQUEUE, Run } from '../cli/phxqueue/fixture.js';
 import { TEST_TIMEOUT_MS, until } from '../support/waiting.js';
 
-const QUEUE = '/v1/queues/orders';
 const KEYS = ['a', 'b', 'c', 'd'];
 const SEND_PAUSE_MS = 100;
 const POLL_MS = 200;
@@ -60,23 +59,25 @@ export async function untilMembers(nodes: readonly ServeProcess[]): Promise<void
   await until(`the members are ${expected}`, isSettled, POLL_MS);
 }
 
-/** Sends numbered messages on four keys to the queue `orders`, and remembers those that were acknowledged. */
+/** Sends numbered messages on four keys to one queue, and remembers those that were acknowledged. */
 export class Orders {
   /** The acknowledged bodies, by key. */
   readonly sent: Record<string, string[]> = Object.fromEntries(KEYS.map((key) => [key, []]));
   readonly #cluster: Pick<ServeCluster, 'nodes'>;
+  readonly #path: string;
   #rounds = 0;
   #load: Promise<void> | null = null;
   #is_stopping = false;
 
-  private constructor(cluster: Pick<ServeCluster, 'nodes'>) {
+  private constructor(cluster: Pick<ServeCluster, 'nodes'>, name: string) {
     this.#cluster = cluster;
+    this.#path = `/v1/queues/${name}`;
   }
 
   /** Creates the queue, with partitions in several Paxos groups, and sends the first messages. */
-  static async create(cluster: Pick<ServeCluster, 'nodes'>): Promise<Orders> {
-    const orders = new Orders(cluster);
-    await orders.#request('PUT', QUEUE, { partitions: 4, lease_ms: 600_000 });
+  static async create(cluster: Pick<ServeCluster, 'nodes'>, name = 'orders', settings: object = {}): Promise<Orders> {
+    const orders = new Orders(cluster, name);
+    await orders.#request('PUT', orders.#path, { partitions: 4, lease_ms: 600_000, ...settings });
     await orders.send();
     return orders;
   }
@@ -86,7 +87,7 @@ export class Orders {
     this.#rounds += 1;
     const messages = KEYS.map((key) => ({ key, body: `${key}-${this.#rounds}`, dedup_id: String(this.#rounds) }));
     const isStored = async (): Promise<boolean> => {
-      const { results } = await this.#request<{ results: object[] }>('POST', `${QUEUE}/messages`, { messages });
+      const { results } = await this.#request<{ results: object[] }>('POST', `${this.#path}/messages`, { messages });
       return results.every((result) => 'id' in result);
     };
     await until('the messages are stored', isStored, POLL_MS);
@@ -119,11 +120,11 @@ export class Orders {
     await until('the queue is empty', async () => {
       calls += 1;
       const body = { max: 1_000, per_key: 250, request_id: `${this.#rounds}-${calls}` };
-      const { messages } = await this.#request<{ messages: Received[] }>('POST', `${QUEUE}/receive`, body);
+      const { messages } = await this.#request<{ messages: Received[] }>('POST', `${this.#path}/receive`, body);
       for (const { key, body } of messages) received[key]?.push(body);
       const receipts = messages.map(({ receipt }) => receipt);
-      if (receipts.length > 0) await this.#request('POST', `${QUEUE}/ack`, { receipts });
-      const { groups } = await this.#request<{ groups: { ready: number; in_flight: number }[] }>('GET', QUEUE);
+      if (receipts.length > 0) await this.#request('POST', `${this.#path}/ack`, { receipts });
+      const { groups } = await this.#request<{ groups: { ready: number; in_flight: number }[] }>('GET', this.#path);
       return groups.every(({ ready, in_flight }) => ready + in_flight === 0);
     });
     return received;

@@ -21,7 +21,7 @@ const RULES: Readonly<Record<string, string>> = {
   send: 'sendMessages sendRaw listSources getSource deleteSource',
   receive: 'receive ack nack extend release',
   read: 'listMessages getMessage listDeadLetters',
-  monitor: 'getQueueStats getCluster reconcileCluster listMembers listSchedules getSchedule',
+  monitor: 'getQueueStats getCluster reconcileCluster listMembers listStores listTenants listSchedules getSchedule',
 };
 
 const QUEUE = 'orders';

@@ -81,6 +81,7 @@ export const Queue = Type.Object(
     name: Type.String(),
     ...QUEUE_SETTINGS,
     partitions: Count,
+    placement: Type.Array(Type.Integer(), { description: 'The store of each partition.' }),
     groups: Type.Array(Group),
     ...Type.AllOptional({
       pub_id: Type.Integer({ description: 'Set if the queue is a pub from the configuration files.' }),
@@ -142,6 +143,7 @@ export function queueJson(queue: QueueEntry, counts: Counts): Static<typeof Queu
     ...(pub_id !== 0 && { pub_id }),
     ...settings,
     partitions: queue.partitions.length,
+    placement: queue.partitions.map(({ store_id }) => store_id),
     ...groupSettingsJson(settings),
     max_bytes: settings.max_bytes || null,
     retention_ms: settings.retention_ms || null,

@@ -10,6 +10,7 @@ import type { Route } from './route.js';
 import { SCHEDULE_ROUTES } from './schedule_routes.js';
 import { SEND_ROUTES } from './send_routes.js';
 import { SOURCE_ROUTES } from './source_routes.js';
+import { STORE_ROUTES } from './store_routes.js';
 import { WAITING_SEND_ROUTES } from './waiting_send_routes.js';
 
 /** The routes that every gateway serves. */
@@ -23,6 +24,7 @@ export const ROUTES: readonly Route[] = [
   ...GROUP_ROUTES,
   ...SCHEDULE_ROUTES,
   ...MEMBER_ROUTES,
+  ...STORE_ROUTES,
   BACKUP_ROUTE,
   OPENAPI_ROUTE,
 ];
