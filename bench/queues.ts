@@ -5,12 +5,15 @@
 import { runSubject } from './common/report.js';
 import type { Row } from './common/row.js';
 import { measureIdle } from './queues/idle.js';
+import { measureBlocked, measureDue, measureTenants } from './queues/isolation.js';
 import { measureDead, measureDelayed, measureLeases } from './queues/memory.js';
-import { measureBacklog, measureBlocked, measureCycle } from './queues/throughput.js';
+import { measureBacklog, measureCycle } from './queues/throughput.js';
 
 const PARTS = {
   cycle: measureCycle,
   blocked: measureBlocked,
+  tenants: measureTenants,
+  due: measureDue,
   backlog: measureBacklog,
   idle: measureIdle,
   leases: measureLeases,
@@ -23,7 +26,8 @@ await runSubject(
     subject: 'queues',
     about:
       'Measures named queues. The parts leases, delayed and dead use a store with one replica, and the others use ' +
-      'three.\nOnly idle and those three parts use --groups and --seconds. Only the others use --rounds and --profile.',
+      'three.\nThose three and idle use --groups and --seconds, and blocked uses --seconds. The comparisons and cycle use ' +
+      '--rounds and --profile.',
     options: {
       engine: 'native',
       only: Object.keys(PARTS).join(','),

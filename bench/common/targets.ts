@@ -169,8 +169,21 @@ export const GOALS: readonly Goal[] = [
   {
     name: 'throughput of other keys beside a blocked key',
     subject: 'queues',
-    case: '50,000 behind a blocked key',
+    case: '2,000,000 behind a blocked key',
     at_least: { throughput_ratio: 0.8 },
+    at_most: { bytes_per_message: 100 },
+  },
+  {
+    name: 'cost per message with many tenants',
+    subject: 'queues',
+    case: '100,000 tenants',
+    at_most: { store_cpu_ratio: 2 },
+  },
+  {
+    name: 'another queue while messages fall due',
+    subject: 'queues',
+    case: '1,000,000 fall due',
+    at_most: { p99_ms: 100, master_changes: 0 },
   },
   {
     name: 'cost per message at ten times the backlog',

@@ -71,6 +71,8 @@ export class Load {
   readonly store: Store;
   readonly queue: string;
   readonly payload_bytes: number;
+  /** The fields of a message for which the caller gives none. It gets the number of the message in this load. */
+  fieldsOf: (number: number) => OutgoingMessage = sharedKey;
   readonly #body: Buffer;
   #sent = 0;
 
@@ -87,8 +89,8 @@ export class Load {
     this.#body = Buffer.alloc(payload_bytes, 'x');
   }
 
-  /** Sends messages in one call, and returns their ids. `fieldsOf` gets the number of the message in this load. */
-  async send(count: number, fieldsOf: (number: number) => OutgoingMessage = sharedKey): Promise<string[]> {
+  /** Sends messages in one call, and returns their ids. */
+  async send(count: number, fieldsOf = this.fieldsOf): Promise<string[]> {
     const messages = Array.from({ length: count }, () => ({ body: this.#body, ...fieldsOf(this.#sent++) }));
     return (await this.store.client.send(this.queue, messages, CALL)).map((result) => {
       if (result.error !== undefined) throw result.error;

@@ -1,5 +1,4 @@
 /** The parts that send, receive and acknowledge messages as fast as they can, on three replicas. */
-import { BATCH_MESSAGES_MAX } from '../../src/ts/protocol/queues/limits.js';
 import type { Engine, Options } from '../common/options.js';
 import { progress, whole } from '../common/output.js';
 import { NO_LATENCIES, type Row } from '../common/row.js';
@@ -11,11 +10,10 @@ import { CALLERS, inBatches, LONG_MASTER_LEASE_MS, Load, PAYLOAD_BYTES, scaled, 
 /** The number of sends in one round, and in the warm-up. */
 const ROUND_SENDS = 400;
 const WARM_UP_SENDS = 1_000;
-const BLOCKED_MESSAGES = 50_000;
 const SMALL_BACKLOG = 100_000;
 
 /** One of the workloads of a comparison. */
-interface Workload {
+export interface Workload {
   readonly name: string;
   readonly load: Load;
 }
@@ -32,28 +30,6 @@ export async function measureCycle(options: Options, engine: Engine): Promise<Ro
     });
   }
   return rows;
-}
-
-/** Compares an empty queue with one in which many messages wait for the lease of their key's first message. */
-export function measureBlocked(options: Options, engine: Engine): Promise<Row[]> {
-  const [waiting, batch] = [scaled(options, BLOCKED_MESSAGES), options.number('batch')];
-  progress(`queues: ${engine}, ${whole(waiting)} messages behind a blocked key`);
-  return withTwoLoads(options, engine, async (plain, blocked) => {
-    await warmUp(options, [plain, blocked], batch);
-    // The key is blocked after the warm-up, so that the rounds include the cost of skipping its messages.
-    const send = (count: number): Promise<unknown> => blocked.send(count, () => ({ key: 'blocked' }));
-    await send(1);
-    await blocked.receive(1);
-    await inBatches(waiting, BATCH_MESSAGES_MAX, send);
-    const workloads = [
-      { name: 'no blocked key', load: plain },
-      { name: `${whole(waiting)} behind a blocked key`, load: blocked },
-    ];
-    const rows = await alternate(options, engine, workloads, batch);
-    await plain.expect({});
-    await blocked.expect({ ready: waiting, in_flight: 1 });
-    return rows;
-  });
 }
 
 /** Compares two queues whose backlogs stay constant, and differ by a factor of ten. */
@@ -79,11 +55,16 @@ function withLoad<T>(engine: Engine, profile: boolean, use: (load: Load) => Prom
 }
 
 /** Each load gets its own store, so that neither pays for the other's checkpoints. `--profile` covers the second. */
-function withTwoLoads<T>(options: Options, engine: Engine, use: (first: Load, second: Load) => Promise<T>): Promise<T> {
+export function withTwoLoads<T>(
+  options: Options,
+  engine: Engine,
+  use: (first: Load, second: Load) => Promise<T>,
+): Promise<T> {
   return withLoad(engine, false, (first) => withLoad(engine, options.flag('profile'), (second) => use(first, second)));
 }
 
-async function warmUp(options: Options, loads: readonly Load[], batch: number): Promise<void> {
+/** Runs the cycle until the stores have compiled their code. */
+export async function warmUp(options: Options, loads: readonly Load[], batch: number): Promise<void> {
   for (const load of loads) await load.cycle(scaled(options, WARM_UP_SENDS) * batch, batch);
 }
 
@@ -91,7 +72,7 @@ async function warmUp(options: Options, loads: readonly Load[], batch: number): 
  * Runs the workloads in alternating rounds, and compares each with the first. A store's CPU time includes the rounds of
  * the other workload, because a checkpoint may run after the round that caused it.
  */
-async function alternate(
+export async function alternate(
   options: Options,
   engine: Engine,
   workloads: readonly Workload[],

@@ -32,9 +32,11 @@ function run(t: ExecutionContext, parts: string, full_size: Record<string, strin
   return rows;
 }
 
-fullTest('the queues benchmark compares a blocked key and a large backlog with their baselines', (t) => {
-  const rows = run(t, 'cycle,blocked,backlog', {
-    '500 behind a blocked key': '50,000 behind a blocked key',
+fullTest('the queues benchmark compares a blocked key, many tenants and a large backlog with their baselines', (t) => {
+  const rows = run(t, 'cycle,blocked,tenants,due,backlog', {
+    '20,000 behind a blocked key': '2,000,000 behind a blocked key',
+    '1,000 tenants': '100,000 tenants',
+    '10,000 fall due': '1,000,000 fall due',
     'backlog of 10,000': 'backlog of 1,000,000',
   });
   t.deepEqual(
@@ -43,7 +45,10 @@ fullTest('the queues benchmark compares a blocked key and a large backlog with t
       'cycle, 1 per call',
       'cycle, 100 per call',
       'no blocked key',
-      '500 behind a blocked key',
+      '20,000 behind a blocked key',
+      '10 tenants',
+      '1,000 tenants',
+      '10,000 fall due',
       'backlog of 1,000',
       'backlog of 10,000',
     ],

@@ -21,7 +21,7 @@ export const DRAINING_LEASES_MAX = 1_000;
 /** At level 2: maximum number of messages that each part of a command moves. */
 export const STEP_MESSAGES_MAX = 10_000;
 /** From level 3 on: the steps (see `Steps`) of one Paxos instance, and those that each of its partitions gets anyway. */
-export const INSTANCE_STEPS_MAX = 4_000;
+export const INSTANCE_STEPS_MAX = 1_000;
 export const PARTITION_STEPS_MIN = 64;
 /** From level 3 on: the leases of one Paxos instance, and those that each of its commands may grant anyway. */
 export const INSTANCE_LEASES_MAX = 10_000;
