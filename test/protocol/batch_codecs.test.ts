@@ -43,9 +43,24 @@ function comparable(type: protobuf.Type, message: object): object {
   return Object.fromEntries(fields);
 }
 
+/** Removes the scalars from 30 to 99 that have their default, which proto/queues.proto exempts from the encoding. */
+function withoutDefaults(type: protobuf.Type, message: object): object {
+  const fields = type.fieldsArray.flatMap(({ id, name, type: scalar, repeated, resolvedType, options }) => {
+    const value = Reflect.get(message, name);
+    if (value === undefined) return [];
+    if (resolvedType instanceof protobuf.Type) {
+      const strip = (each: object) => withoutDefaults(resolvedType, each);
+      return [[name, repeated ? value.map(strip) : strip(value)]];
+    }
+    const is_default = options?.['default'] === undefined ? !value : value === options['default'];
+    return id >= 30 && id <= 99 && !repeated && scalar !== 'bytes' && is_default ? [] : [[name, value]];
+  });
+  return Object.fromEntries(fields);
+}
+
 function referenceBytes(type: protobuf.Type, message: object): Buffer {
   const plain = JSON.parse(
-    JSON.stringify(message, (_, value) => {
+    JSON.stringify(withoutDefaults(type, message), (_, value) => {
       if (value instanceof Uint8Array) return [...value];
       return typeof value === 'bigint' || typeof value === 'number'
         ? `${Object.is(value, -0) ? '-' : ''}${value}`
