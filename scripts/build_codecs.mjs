@@ -4,7 +4,15 @@
 import protobuf from 'protobufjs';
 
 /** These messages get a codec, and so do the messages inside them. */
-const ROOTS = ['SendRequest', 'SendResponse', 'LeaseResponse', 'SettleRequest', 'SettleResponse', 'PartitionCommand'];
+const ROOTS = [
+  'SendRequest',
+  'SendResponse',
+  'LeaseRequest',
+  'LeaseResponse',
+  'SettleRequest',
+  'SettleResponse',
+  'PartitionCommand',
+];
 const LENGTH_DELIMITED = 2;
 
 /** Returns the source of the module, given the reflection objects of all messages. */

@@ -33,7 +33,7 @@ export class Client implements Peer {
   alive = true;
   /** If this count is the same after an operation as before it, no request of the operation can take effect later. */
   doubts = 0;
-  /** The earliest sending time among the Lease requests that have returned messages since the program reset this. */
+  /** The earliest possible start of the leases that replies have returned since the program reset this. */
   leased_ms = NEVER;
   readonly #rpc: SimRpc;
 
@@ -71,8 +71,11 @@ export class Client implements Peer {
   }
 
   onReply(method: string, sent_ms: number, { result, body }: RpcReply): void {
-    if (method !== 'Lease' || result !== RetCode.OK || decode('LeaseResponse', body).messages.length === 0) return;
-    this.leased_ms = Math.min(this.leased_ms, sent_ms);
+    if ((method !== 'Lease' && method !== 'Subscribe') || result !== RetCode.OK) return;
+    const { messages, waited_ms } = decode('LeaseResponse', body);
+    if (messages.length === 0) return;
+    if (waited_ms > 0) this.world.sometimes('a subscription waits and gets messages');
+    this.leased_ms = Math.min(this.leased_ms, sent_ms + waited_ms / (1 + this.world.plan.faults.drift));
   }
 
   kill(): void {

@@ -1,6 +1,6 @@
 /** The program of a worker, and the recorded operations on leases. */
 
-import type { ReceiveOptions } from '../../src/ts/store_client/queues/receiver.js';
+import type { NewLeases, ReceiveOptions } from '../../src/ts/store_client/queues/receiver.js';
 import type { NackOptions } from '../../src/ts/store_client/queues/settler.js';
 import type { Client } from './clients.js';
 import { followUpsOf } from './follow_ups.js';
@@ -14,6 +14,8 @@ const WORK_MEAN_MS = 40;
 const SWITCH_CHANCE = 0.4;
 /** Probability that a worker presents a receipt of an earlier delivery while it holds the message. */
 const STALE_CHANCE = 0.3;
+/** Probability that a worker's confirmation is lost, although it handles the messages. */
+const UNCONFIRMED_CHANCE = 0.3;
 
 /** Receives messages and settles them in every possible way. */
 export async function consume(client: Client): Promise<void> {
@@ -41,10 +43,17 @@ export async function receive(client: Client, request: Receive, options: Receive
   const { world, history } = client;
   const { queue, group, per_key } = request;
   client.leased_ms = NEVER;
-  const receiving = client.queues.receive(queue.name, { group, per_key, ...options });
+  let needs_confirmation = false;
+  const onLeases = ({ confirm }: NewLeases): void => {
+    needs_confirmation = confirm !== undefined;
+    if (needs_confirmation && world.strikes(UNCONFIRMED_CHANCE)) world.sometimes('a lease stays unconfirmed');
+    else confirm?.();
+  };
+  const receiving = client.queues.receive(queue.name, { group, per_key, onLeases, ...options });
   const messages = (await client.attempt(queue, group, receiving)) ?? [];
   request.lease_ms = Math.min(request.lease_ms, options.lease_ms ?? queue.lease_ms_min);
   const deliveries = history.received(request, messages, client.leased_ms);
+  for (const delivery of deliveries) delivery.needed_confirmation ||= needs_confirmation;
   for (const delivery of deliveries) client.trace(`gets ${describe(delivery)}, attempt ${delivery.attempt}`);
   if (messages.some(({ isolate }) => isolate)) world.sometimes('a message is isolated');
   if (messages.some(({ origin }) => origin !== undefined)) world.sometimes('a forwarded dead letter is received');

@@ -75,6 +75,8 @@ export interface Delivery {
   /** The lease lasts at least `lease_ms` from `renewed_ms`, when the last request that started its time was sent. */
   renewed_ms: number;
   lease_ms: number;
+  /** Whether the lease needed a confirmation, without which its expiry counts no attempt. */
+  needed_confirmation?: boolean;
   readonly settlements: Settlement[];
 }
 

@@ -102,7 +102,8 @@ function checkAttempts(history: History, deliveries: readonly Delivery[]): void 
   let counted = 0;
   for (const delivery of deliveries) {
     const { message, receive, attempt, ahead, settlements } = delivery;
-    if (ahead.length === 0 && !settlements.some(({ action }) => action === 'release')) counted += 1;
+    const is_unconfirmed = delivery.needed_confirmation && !settlements.some(({ outcome }) => outcome === 'applied');
+    if (ahead.length === 0 && !is_unconfirmed && !settlements.some(({ action }) => action === 'release')) counted += 1;
     const is_reset = history.isAffected(message, receive.group, NEVER, 'replay', 'redrive');
     if (Math.max(attempt, is_reset ? 0 : counted) <= message.queue.attempts_max) continue;
     history.violate('too many attempts', `${describe(delivery)} has attempt ${attempt}, and ${counted} have counted`);

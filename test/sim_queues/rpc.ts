@@ -21,7 +21,7 @@ const REPLICA_DUPLICATE_FACTOR = 6;
 const CHANGE_DUPLICATE_CHANCE = 0.3;
 const CHANGE_DELAYS_MEAN_MS = [30, 200, 1_000];
 /** The successful replies to these methods promise durability. */
-const DURABLE_METHODS = new Set(['Send', 'Lease', 'Settle']);
+const DURABLE_METHODS = new Set(['Send', 'Lease', 'Subscribe', 'Settle']);
 
 /** A client's or a replica's process, as the RPC network sees it. */
 export interface Peer {

@@ -100,23 +100,20 @@ test.serial("one client's receives share a watch, and the longest-waiting one is
   }
 });
 
-test.serial('the store wakes the longest-waiting client first', async (t) => {
-  const name = await store.newQueue();
-  const woken: string[] = [];
-  const waiting = [];
-  for (const label of numbered(3)) {
-    const worker = connectThrough(t, store.cluster, async (method, forward) => {
-      const reply = await forward();
-      if (method === 'Watch' && !woken.includes(label)) woken.push(label);
-      return reply;
-    });
-    waiting.push(worker.receive(name, LONG));
-    await untilWatches(waiting.length);
-  }
-  await sendAll(store.client, name, ...numbered(3).map((body) => message(body)));
-  t.deepEqual(bodiesOf((await Promise.all(waiting)).flat()).sort(), numbered(3));
-  t.deepEqual(woken, numbered(3));
-});
+for (const partitions of [1, 2]) {
+  test.serial(`the store serves the longest-waiting client of ${partitions} partitions first`, async (t) => {
+    const name = await store.newQueue({ partitions });
+    const waiting = [];
+    for (const _ of numbered(3)) {
+      waiting.push(connectWorker(t).receive(name, LONG));
+      await untilWatches(waiting.length);
+    }
+    for (const [at, receive] of waiting.entries()) {
+      await sendAll(store.client, name, message(String(at)));
+      t.deepEqual(bodiesOf(await receive), [String(at)]);
+    }
+  });
+}
 
 test.serial('a client that gave up its receive does not keep a message from the next client', async (t) => {
   const name = await store.newQueue();
@@ -153,41 +150,47 @@ test.serial('a closed client rejects its waiting and its new receives at once', 
   await t.throwsAsync(worker.receive(name, { wait_ms: 31_000 }), { code: 'CLOSED' });
 });
 
-test.serial('closing a client cancels its watches on a network that the caller owns', async (t) => {
-  const name = await store.newQueue();
-  const ended = latch();
-  let outcome: unknown;
-  const worker = connectThrough(t, store.cluster, (method, forward) => {
-    const reply = forward();
-    const record = (result: unknown) => {
-      outcome = result;
-      ended.open();
-    };
-    if (method === 'Watch') reply.then(record, record);
-    return reply;
+for (const [partitions, long_poll] of [
+  [1, 'Subscribe'],
+  [2, 'Watch'],
+] as const) {
+  test.serial(`closing a client cancels its ${long_poll} on a network that the caller owns`, async (t) => {
+    const name = await store.newQueue({ partitions });
+    const ended = latch();
+    let outcome: unknown;
+    const worker = connectThrough(t, store.cluster, (method, forward) => {
+      const reply = forward();
+      const record = (result: unknown) => {
+        outcome = result;
+        ended.open();
+      };
+      if (method === long_poll) reply.then(record, record);
+      return reply;
+    });
+    const waiting = t.throwsAsync(worker.receive(name, LONG), { code: 'CLOSED' });
+    await untilWatches(1);
+    await worker.close();
+    await Promise.all([waiting, ended.opened]);
+    t.like(outcome, { code: 'ABORTED' });
   });
-  const waiting = t.throwsAsync(worker.receive(name, LONG), { code: 'CLOSED' });
-  await untilWatches(1);
-  await worker.close();
-  await Promise.all([waiting, ended.opened]);
-  t.like(outcome, { code: 'ABORTED' });
-});
 
-test.serial('a receive that waits through a failover is woken by the new master', async (t) => {
-  const { cluster, client } = await startQueues(t, { replicas: 3, groups: 1 });
-  await client.catalog.createQueue('jobs');
-  let master_port = 0;
-  const sender = connectThrough(t, cluster, async (_method, forward, { port }) => {
-    const reply = await forward();
-    if (reply.result === RetCode.OK) master_port = port;
-    return reply;
+  test.serial(`a receive that waits in a ${long_poll} through a failover is served by the new master`, async (t) => {
+    const { cluster, client } = await startQueues(t, { replicas: 3, groups: 1 });
+    await client.catalog.createQueue('jobs', { partitions });
+    let master_port = 0;
+    const sender = connectThrough(t, cluster, async (_method, forward, { port }) => {
+      const reply = await forward();
+      if (reply.result === RetCode.OK) master_port = port;
+      return reply;
+    });
+    // The message becomes ready without any request to the new master, because its lease expires.
+    await sendAll(sender, 'jobs', message('a'));
+    const held = receiptsOf(await sender.receive('jobs'));
+    const waiting = connectWorker(t, cluster).receive('jobs', LONG);
+    const master = cluster.addresses.findIndex(({ port }) => port === master_port);
+    for (const replica of partitions === 1 ? [master] : [0, 1, 2]) await untilWatches(1, cluster, replica);
+    await sender.leases.extend('jobs', held, { lease_ms: 500 });
+    await cluster.store(master).halt();
+    t.like(await waiting, [{ attempt: 2 }]);
   });
-  // The message becomes ready without any request to the new master, because its lease expires.
-  await sendAll(sender, 'jobs', message('a'));
-  const held = receiptsOf(await sender.receive('jobs'));
-  const waiting = connectWorker(t, cluster).receive('jobs', LONG);
-  for (const replica of [0, 1, 2]) await untilWatches(1, cluster, replica);
-  await sender.leases.extend('jobs', held, { lease_ms: 500 });
-  await cluster.store(cluster.addresses.findIndex(({ port }) => port === master_port)).halt();
-  t.like(await waiting, [{ attempt: 2 }]);
-});
+}

@@ -72,6 +72,9 @@ async function validRequests() {
       sequences: [1],
     },
     Lease: { target, max: 1, per_key: 1, lease_ms: 1, request_id: 'r' },
+    Subscribe: { target, max: 1, per_key: 1, lease_ms: 1, request_id: 'r', wait_ms: 1, subscription_id: 's' },
+    Unsubscribe: { target, request_id: 'r', subscription_id: 's' },
+    Confirm: { target, leases: [1] },
     Watch: { target, queue_ids: [target.queue_id], wait_ms: 1 },
     Settle: { target, settlement: { action: 2, ids: [2], leases: [2], duration_ms: 1 } },
     ReplayGroup: { target, since_ms: 1 },
@@ -215,7 +218,9 @@ test.serial('the catalog stores only the overrides that a group lists', async (t
 test.serial('no method accepts a request without a target, or fails on corrupted bytes', async (t) => {
   const { requests } = await validRequests();
   for (const method of METHODS) t.is(await outcomeOf(method, {}), 'invalid_argument');
-  const methods = METHODS.filter((method) => !['ClosePartition', 'InstallPartition', 'Watch'].includes(method));
+  const methods = METHODS.filter(
+    (method) => !['ClosePartition', 'InstallPartition', 'Watch', 'Subscribe'].includes(method),
+  );
   const property = fc.asyncProperty(
     fc.constantFrom(...methods),
     fc.nat(),

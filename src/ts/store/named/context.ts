@@ -22,8 +22,8 @@ import type { PartitionResults } from './leases/feature.js';
 import type { Partition } from './leases/partition.js';
 import type { GroupPartitions } from './leases/state.js';
 import { MemoryBudget } from './memory/memory_budget.js';
-import { DeferredAcks } from './methods/deferred_acks.js';
 import { Workers } from './methods/workers.js';
+import { UnconfirmedLeases } from './subscriptions/unconfirmed_leases.js';
 
 /** The parts of a store that named queues use. The simulator supplies its own. */
 export interface NamedQueuesOptions {
@@ -96,19 +96,17 @@ export type CommandTarget = Pick<QueueTarget, 'queue_uid' | 'queue_id'> & { read
 export class QueueContext {
   readonly options: NamedQueuesOptions;
   readonly workers: Workers;
+  readonly unconfirmed = new UnconfirmedLeases(this);
   readonly memory = new MemoryBudget(this);
   /** Set when the store stops, to end the background work. */
   is_stopped = false;
   readonly #process_id: number;
   readonly #clocks = new Map<number, GroupClock>();
-  /** By Paxos group. */
-  readonly #acks: readonly DeferredAcks[];
 
   constructor(options: NamedQueuesOptions) {
     this.options = options;
     this.workers = new Workers(options.environment);
     this.#process_id = options.environment.random() % 2 ** 32;
-    this.#acks = Array.from({ length: options.log.groups }, () => new DeferredAcks(options.environment));
     for (let paxos_group = 0; paxos_group < options.log.groups; paxos_group += 1) this.resetClock(paxos_group);
   }
 
@@ -187,10 +185,9 @@ export class QueueContext {
   ): Promise<PartitionResults[Operation]> {
     const { queue_uid, queue_id, group_id } = target;
     const paxos_group = this.paxosGroupOf(target);
-    this.#acks[paxos_group]?.flush();
-    if (operation === 'send') this.#acks[paxos_group]?.noteSend();
     const has_lanes = this.options.log.featureLevel(paxos_group) >= JOBS_LEVEL;
     const stamp = { stamped_by: this.#process_id, has_lanes, ...this.now(paxos_group) };
+    if (operation === 'tick' || operation === 'lease') this.unconfirmed.releaseDue(paxos_group, stamp.clock_ms);
     const content = this.memory.limitLease({ queue_uid, queue_id, group_id, [operation]: fields });
     const command = encodePartitionCommand(stamp, content);
     if (!this.options.hasSpace(paxos_group)) this.#checkRoom(paxos_group, content, sizeOf(command));
@@ -209,13 +206,6 @@ export class QueueContext {
     if ((is_finishing || command.carry !== undefined) && admitReserve(paxos_group, bytes)) return;
     const problem = 'the disks of the store are full, and the remaining space is kept for purging and deleting';
     throw new QueueError('store_full', `${problem}: free some space, or purge a queue`);
-  }
-
-  /** Like `apply`, for an ack that no message waits for. It may be proposed a few milliseconds later. */
-  applyAck(target: CommandTarget, fields: Init<PartitionCommand['settle']>): Promise<PartitionResults['settle']> {
-    return new Promise((resolve) => {
-      this.#acks[this.paxosGroupOf(target)]?.add(() => resolve(this.apply(target, 'settle', fields)));
-    });
   }
 
   /** Replicates an encoded command of named queues, and resolves to its result. */

@@ -2,6 +2,7 @@
  * This folder serves named queues (docs/internals/named-queues.md). It turns requests into the commands of leases/ and
  * catalog/, and does the background work of a master. Nothing here is replicated. This file assembles the parts.
  */
+import { LEASE_WAIT_MS_MAX, RECEIVE_WAIT_MS_MAX } from '../../protocol/queues/limits.js';
 import { QueueConnection } from '../../store_client/queues/connection.js';
 import { KeyMethods } from '../keys/key_methods.js';
 import { PubCopier } from '../pub_bridge/pub_copier.js';
@@ -27,6 +28,7 @@ import { RecordReader } from './record_reader.js';
 import { ScheduleService } from './schedules/service.js';
 import type { Handlers } from './service.js';
 import { sourceMethods } from './sources/source_methods.js';
+import { Subscriptions } from './subscriptions/subscriptions.js';
 
 /** How often a replica that holds named queues looks for Paxos groups whose master it has become. */
 const MASTERSHIP_POLL_MS = 100;
@@ -70,7 +72,8 @@ export class NamedQueues implements PartitionListener {
     const reader = new RecordReader(context);
     const rates = new RateLimits(context, connection);
     const watches = new Watches(context, rates);
-    const leasing = new Leasing(context, reader, rates, watches);
+    const subscriptions = new Subscriptions(context, watches);
+    const leasing = new Leasing(context, reader, rates, watches, subscriptions);
     this.context = context;
     this.watches = watches;
     this.connection = connection;
@@ -84,7 +87,10 @@ export class NamedQueues implements PartitionListener {
     this.#schedules = new ScheduleService(context, connection);
     this.handlers = {
       Send: (target, request) => send(context, watches, target, request),
-      Lease: (target, request, caller) => leasing.lease(target, request, caller),
+      Lease: (target, request, caller) => leasing.lease(target, request, caller, LEASE_WAIT_MS_MAX),
+      Subscribe: (target, request, caller) => leasing.lease(target, request, caller, RECEIVE_WAIT_MS_MAX),
+      Unsubscribe: (target, request) => subscriptions.unsubscribe(target, request),
+      Confirm: (target, request) => subscriptions.confirm(target, request),
       Settle: (target, request) => leasing.settle(target, request),
       Watch: (target, request, caller) => watches.watch(target, request, caller),
       GetTotals: () => ledTotals(context, watches),
@@ -195,11 +201,12 @@ export class NamedQueues implements PartitionListener {
     if (is_sweep) this.#next_sweep_ms = environment.monotonic_ms() + SWEEP_MS;
     this.#cancelPoll = environment.after(used.length > 0 ? MASTERSHIP_POLL_MS : SWEEP_MS, () => this.#poll());
     try {
-      const gained = this.#updateMastership(paxos_groups);
+      const changed = this.#updateMastership(paxos_groups);
+      const gained = changed.filter((paxos_group) => this.#led.has(paxos_group));
       for (const paxos_group of gained) this.#idle_sweeps.set(paxos_group, 0);
       this.#sweep(used.filter((paxos_group) => is_sweep || gained.includes(paxos_group)));
       // A change is hidden from the watches if it happens while this replica briefly is not master.
-      if (is_sweep || gained.length > 0) this.watches.recheck();
+      if (is_sweep || changed.length > 0) this.watches.recheck();
       if (!is_sweep) return;
       this.#catalog.sweep();
       this.context.memory.sweep();
@@ -210,7 +217,7 @@ export class NamedQueues implements PartitionListener {
     }
   }
 
-  /** Returns the Paxos groups whose master this replica has become since the last poll. */
+  /** Returns the Paxos groups whose leadership this replica has gained or lost since the last poll. */
   #updateMastership(paxos_groups: readonly number[]): number[] {
     const changed = paxos_groups.filter(
       (paxos_group) => this.context.leads(paxos_group) !== this.#led.has(paxos_group),
@@ -218,8 +225,9 @@ export class NamedQueues implements PartitionListener {
     for (const paxos_group of changed) {
       if (!this.#led.delete(paxos_group)) this.#led.add(paxos_group);
       this.#rates.mastershipChanged(paxos_group, this.#led.has(paxos_group));
+      this.context.unconfirmed.forget(paxos_group);
     }
-    return changed.filter((paxos_group) => this.#led.has(paxos_group));
+    return changed;
   }
 
   #sweep(paxos_groups: readonly number[]): void {

@@ -67,7 +67,7 @@ export class QueueService {
       return answer;
     } finally {
       // The latency of a watch is its waiting time, which says nothing about the store.
-      const is_watch = method === 'Watch' || method === 'WatchKeys';
+      const is_watch = method === 'Subscribe' || method === 'Watch' || method === 'WatchKeys';
       this.#onAnswered(method, result, is_watch ? 0 : performance.now() - began_ms);
     }
   }

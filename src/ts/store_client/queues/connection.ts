@@ -64,6 +64,11 @@ export interface PartitionCallOptions extends CallOptions {
    * @default `timeout_ms`
    */
   readonly patience_ms?: number | undefined;
+  /**
+   * Makes one attempt, which may take all of `timeout_ms`.
+   * @default false
+   */
+  readonly is_long_poll?: boolean;
 }
 
 /** A partition of a queue, and a group if the method concerns one. */
@@ -135,7 +140,8 @@ export class QueueConnection {
     fields: ArgumentsOf<Method>,
     options: PartitionCallOptions = {},
   ): Promise<ResponseOf<Method>> {
-    const attempt_ms = UNREPEATABLE_METHODS.has(method) ? LONG_ATTEMPT_MS : ATTEMPT_MS;
+    const usual_ms = UNREPEATABLE_METHODS.has(method) ? LONG_ATTEMPT_MS : ATTEMPT_MS;
+    const attempt_ms = options.is_long_poll === true ? Number.POSITIVE_INFINITY : usual_ms;
     return this.#call(method, this.targetOf(partition), fields, options, attempt_ms).catch((error: unknown) => {
       if (!hasReason(error, 'queue_not_found')) throw error;
       // The store keeps only the id of a deleted queue, so its message cannot name the queue.
@@ -302,7 +308,12 @@ export class QueueConnection {
       }
       const is_safe = is_repeatable || !outcome_unknown;
       const give_up_ms = outcome_unknown ? until_ms : Math.min(until_ms, patient_until_ms);
-      if (!is_transient || !is_safe || this.environment.monotonic_ms() + wait_ms >= give_up_ms) {
+      if (
+        !is_transient ||
+        !is_safe ||
+        options.is_long_poll === true ||
+        this.environment.monotonic_ms() + wait_ms >= give_up_ms
+      ) {
         throw new QueueError(outcome.reason, outcome.message, outcome_unknown, outcome.field);
       }
       await sleep(this.environment, wait_ms);
@@ -332,6 +343,9 @@ export class QueueConnection {
         signal,
         timeout_ms,
       });
+      if (method === 'Subscribe' && reply.result === RetCode.SYS) {
+        return new QueueError('upgrade_required', `store ${store_id} has no subscriptions`);
+      }
       return reply.result === RetCode.OK ? reply.body : failureOf(reply, store_id);
     } catch (error) {
       if (!(error instanceof PhxError) || error.code === 'ABORTED' || error.code === 'CLOSED') throw error;

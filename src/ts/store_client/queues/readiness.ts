@@ -1,8 +1,8 @@
 import { setMaxListeners } from 'node:events';
 import { sleep } from '../../common/environment.js';
 import { PhxError } from '../../errors.js';
-import { type Addr, decode, encode } from '../../protocol/messages.js';
-import { LEASE_WAIT_MS_MAX } from '../../protocol/queues/limits.js';
+import { type Addr, decode, encode, type WatchResponse } from '../../protocol/messages.js';
+import { DEFAULT_PRIORITY } from '../../protocol/queues/limits.js';
 import { RetCode } from '../../protocol/ret_code.js';
 import type { RpcClient } from '../../rpc/client/client.js';
 import type { GroupOfQueue } from './catalog_client.js';
@@ -26,12 +26,19 @@ export interface Wait {
   readonly signal: AbortSignal | undefined;
 }
 
+/** What a partition has reported. */
+export interface Ready {
+  readonly available: number;
+  readonly next_priority: number;
+}
+
 interface Waiter extends Wait {
   readonly wake: (index: number | null) => void;
 }
 
 /**
- * Tells the receives of one group which partition to lease from, longest-waiting first. While any of them waits, every
+ * Tells the receives of one group which partition to lease from, longest-waiting first. It prefers the highest
+ * priority, and otherwise lets the partitions take turns. While any receive waits, every
  * replica of the queue's stores holds one watch for all of them.
  */
 export class Readiness {
@@ -39,16 +46,12 @@ export class Readiness {
   readonly #rpc: Pick<RpcClient, 'call'>;
   readonly #target: GroupOfQueue;
   /** The messages that each partition is believed to have, by index. The partition whose turn is next comes first. */
-  readonly #available = new Map<number, number>();
+  readonly #available = new Map<number, Ready>();
   readonly #waiters: Waiter[] = [];
   /** The replicas that hold a watch, as "ip:port". */
   readonly #watching = new Set<string>();
   readonly #closing = new AbortController();
   #refresh_at_ms = 0;
-  /** The replica whose watch last reported messages, which is probably the master. */
-  #reporter = '';
-  /** A group is busy for a moment after a receive got its messages within the time that a Lease request can wait. */
-  #busy_until_ms = 0;
 
   constructor(connection: QueueConnection, rpc: Pick<RpcClient, 'call'>, target: GroupOfQueue) {
     this.#connection = connection;
@@ -61,30 +64,6 @@ export class Readiness {
   /** Whether no receive waits and no watch is in progress. */
   get is_idle(): boolean {
     return this.#waiters.length === 0 && this.#watching.size === 0;
-  }
-
-  /** Whether `next` would resolve without waiting. */
-  get has_messages(): boolean {
-    return this.#available.size > 0;
-  }
-
-  /**
-   * Whether a new receive should wait in a Lease request instead of calling `next`. That saves a round trip and a
-   * commit if a message arrives in time. Only one receive gets this answer until the next call of `received`.
-   */
-  claimLeaseWait(): boolean {
-    const is_busy = this.#connection.environment.monotonic_ms() < this.#busy_until_ms;
-    if (!is_busy || this.has_messages || this.#target.queue.partitions.length > 1) return false;
-    // The master would wake an earlier watch first, even if no receive waits for it any more.
-    if (this.#waiters.length > 0 || this.#watching.has(this.#reporter)) return false;
-    this.#busy_until_ms = 0;
-    return true;
-  }
-
-  /** Records that a receive has got messages. */
-  received({ since_ms }: Wait): void {
-    const now_ms = this.#connection.environment.monotonic_ms();
-    this.#busy_until_ms = now_ms - since_ms <= LEASE_WAIT_MS_MAX ? now_ms + LEASE_WAIT_MS_MAX : 0;
   }
 
   /** Resolves to the index of a partition that probably has messages, or to null if the wait ends first. */
@@ -108,9 +87,9 @@ export class Readiness {
     });
   }
 
-  /** Records how many messages a partition has reported. */
-  report(index: number, available: number): void {
-    if (available > 0) this.#available.set(index, available);
+  /** Records what a partition has reported. */
+  report(index: number, { available, next_priority }: Ready): void {
+    if (available > 0) this.#available.set(index, { available, next_priority });
     else this.#available.delete(index);
     this.#dispatch();
   }
@@ -123,23 +102,24 @@ export class Readiness {
 
   #dispatch(): void {
     for (let waiter = this.#waiters[0]; waiter !== undefined; waiter = this.#waiters[0]) {
-      const [first] = this.#available;
+      const first = mostUrgent(this.#available);
       if (first === undefined) {
         this.#watchAll();
         return;
       }
       if (this.#isRefreshDue()) this.#watchAll();
-      const [index, available] = first;
+      const [index, { available, next_priority }] = first;
       this.#available.delete(index);
-      if (available > waiter.max) this.#available.set(index, available - waiter.max);
+      if (available > waiter.max) this.#available.set(index, { available: available - waiter.max, next_priority });
       waiter.wake(index);
     }
   }
 
-  /** Without a refresh, a partition that always has messages would hide the others from the receives. */
+  /** Without a refresh, a partition that always has messages, or more urgent ones, would hide the others from the receives. */
   #isRefreshDue(): boolean {
-    const has_others = this.#available.size < this.#target.queue.partitions.length;
-    return has_others && this.#connection.environment.monotonic_ms() >= this.#refresh_at_ms;
+    if (this.#connection.environment.monotonic_ms() < this.#refresh_at_ms) return false;
+    const priorities = new Set(Array.from(this.#available.values(), ({ next_priority }) => next_priority));
+    return this.#available.size < this.#target.queue.partitions.length || priorities.size > 1;
   }
 
   #watchAll(): void {
@@ -157,20 +137,18 @@ export class Readiness {
   async #watch(addr: Addr, indexes: readonly number[]): Promise<void> {
     const key = `${addr.ip}:${addr.port}`;
     this.#watching.add(key);
-    const available = await this.#call(addr, indexes);
-    if (available === null && !this.#connection.is_closed) await sleep(this.#connection.environment, RETRY_MS);
+    const reply = await this.#call(addr, indexes);
+    if (reply === null && !this.#connection.is_closed) await sleep(this.#connection.environment, RETRY_MS);
     this.#watching.delete(key);
     for (const [at, index] of indexes.entries()) {
-      const count = available?.[at] ?? 0;
-      if (count === 0) continue;
-      this.#available.set(index, count);
-      this.#reporter = key;
+      const [available = 0, next_priority = DEFAULT_PRIORITY] = [reply?.available[at], reply?.priorities[at]];
+      if (available > 0) this.#available.set(index, { available, next_priority });
     }
     this.#dispatch();
   }
 
   /** Resolves to null if the watch fails. A receive learns the reason when it leases at the end of its wait. */
-  async #call(addr: Addr, indexes: readonly number[]): Promise<readonly number[] | null> {
+  async #call(addr: Addr, indexes: readonly number[]): Promise<WatchResponse | null> {
     const { queue, group_id } = this.#target;
     const now_ms = this.#connection.environment.monotonic_ms();
     const request = encode('WatchRequest', {
@@ -182,10 +160,18 @@ export class Readiness {
     try {
       const options = { timeout_ms: WATCH_MS + WATCH_GRACE_MS, signal: this.#closing.signal };
       const { result, body } = await this.#rpc.call(addr, 'store', 'Watch', request, options);
-      return result === RetCode.OK ? decode('WatchResponse', body).available : null;
+      return result === RetCode.OK ? decode('WatchResponse', body) : null;
     } catch (error) {
       if (error instanceof PhxError) return null;
       throw error;
     }
   }
+}
+
+/** Returns the first of the partitions that have reported the highest priority. */
+export function mostUrgent(partitions: ReadonlyMap<number, Ready>): [index: number, ready: Ready] | undefined {
+  let best: [number, Ready] | undefined;
+  for (const entry of partitions)
+    if (best === undefined || entry[1].next_priority > best[1].next_priority) best = entry;
+  return best;
 }

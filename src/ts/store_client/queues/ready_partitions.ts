@@ -3,14 +3,18 @@ import { setMaxListeners } from 'node:events';
 import { PhxError } from '../../errors.js';
 import type { GroupOfQueue } from './catalog_client.js';
 import type { CallOptions, QueueConnection } from './connection.js';
+import { mostUrgent, type Ready } from './readiness.js';
 
 /** While a partition has not answered, the others are asked this often. */
 const ASK_AGAIN_MS = 200;
+/** How long a partition that has messages waits for the answers of the others, which may have more urgent ones. */
+const COMPARE_MS = 50;
 
 /**
- * Yields the indexes of the partitions that report messages, in the order of their answers. It asks a random partition
- * first, which usually suffices for a busy queue, and then all others at once. It ends when each has answered once, and
- * then throws the error of one that failed. Asking leases nothing, so the caller may stop at any time.
+ * Yields the indexes of the partitions that report messages, highest priority first, and otherwise in turn from a random
+ * one. A pub has no priorities and may have thousands of partitions, so there it asks one partition before the others.
+ * It ends when each has answered once, and then throws the error of one that failed. Asking leases nothing, so the
+ * caller may stop at any time.
  */
 export async function* readyPartitions(
   connection: QueueConnection,
@@ -21,7 +25,7 @@ export async function* readyPartitions(
   const first = environment.random() % queue.partitions.length;
   const unanswered = new Set(queue.partitions.keys());
   const asking = new Set<number>();
-  const ready = new Set<number>();
+  const ready = new Map<number, Ready>();
   const failures = new Map<number, unknown>();
   const ending = new AbortController();
   setMaxListeners(0, ending.signal);
@@ -32,8 +36,8 @@ export async function* readyPartitions(
     asking.add(index);
     try {
       const options = { timeout_ms, signal: ending.signal };
-      const { available } = await connection.callPartition('Lease', { queue, index, group_id }, { max: 0 }, options);
-      if (available > 0) ready.add(index);
+      const reply = await connection.callPartition('Lease', { queue, index, group_id }, { max: 0 }, options);
+      if (reply.available > 0) ready.set(index, reply);
     } catch (error) {
       failures.set(index, error);
     }
@@ -42,10 +46,10 @@ export async function* readyPartitions(
     wake();
   }
 
-  /** Resolves after the next answer, or after `ASK_AGAIN_MS`. */
-  function nextAnswer(): Promise<void> {
+  /** Resolves after the next answer, or after `wait_ms`. */
+  function nextAnswer(wait_ms: number): Promise<void> {
     return new Promise((resolve) => {
-      const cancelTimer = environment.after(ASK_AGAIN_MS, resolve);
+      const cancelTimer = environment.after(wait_ms, resolve);
       wake = () => {
         cancelTimer();
         resolve();
@@ -54,13 +58,18 @@ export async function* readyPartitions(
   }
 
   try {
-    void ask(first);
+    const count = queue.pub_id === 0 ? queue.partitions.length : 1;
+    for (let step = 0; step < count; step += 1) void ask((first + step) % queue.partitions.length);
+    const compare_until_ms = environment.monotonic_ms() + COMPARE_MS;
+    while (asking.size > 0 && environment.monotonic_ms() < compare_until_ms - 1) {
+      await nextAnswer(compare_until_ms - environment.monotonic_ms());
+    }
     for (let ask_at_ms = 0; unanswered.size > 0 || ready.size > 0; ) {
-      if (ready.size === 0) await nextAnswer();
+      if (ready.size === 0 && asking.size > 0) await nextAnswer(ASK_AGAIN_MS);
       if (signal?.aborted === true) throw new PhxError('ABORTED', 'the receive was aborted');
-      for (const index of ready) {
-        ready.delete(index);
-        yield index;
+      for (let best = mostUrgent(ready); best !== undefined; best = mostUrgent(ready)) {
+        ready.delete(best[0]);
+        yield best[0];
       }
       if (unanswered.size === 0 || environment.monotonic_ms() < ask_at_ms) continue;
       for (const index of ask_at_ms === 0 ? [...unanswered] : queue.partitions.keys()) void ask(index);

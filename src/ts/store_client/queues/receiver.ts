@@ -1,5 +1,5 @@
 import { PhxError } from '../../errors.js';
-import { decode, type QueueEntry, type QueueMessage } from '../../protocol/messages.js';
+import { decode, type LeaseResponse, type QueueEntry, type QueueMessage } from '../../protocol/messages.js';
 import { checkInteger, hasReason } from '../../protocol/queues/errors.js';
 import {
   formatMessageId,
@@ -7,13 +7,7 @@ import {
   messageIdFormatter,
   receiptFormatter,
 } from '../../protocol/queues/ids.js';
-import {
-  BATCH_MESSAGES_MAX,
-  checkKey,
-  LEASE_MS_MAX,
-  LEASE_WAIT_MS_MAX,
-  RECEIVE_WAIT_MS_MAX,
-} from '../../protocol/queues/limits.js';
+import { BATCH_MESSAGES_MAX, checkKey, LEASE_MS_MAX, RECEIVE_WAIT_MS_MAX } from '../../protocol/queues/limits.js';
 import { type ArgumentsOf, SettleAction } from '../../protocol/queues/methods.js';
 import { DEFAULT_GROUP } from '../../protocol/queues/settings.js';
 import type { RpcClient } from '../../rpc/client/client.js';
@@ -21,6 +15,7 @@ import type { CatalogClient, GroupOfQueue } from './catalog_client.js';
 import type { CallOptions, PartitionCallOptions, QueueConnection } from './connection.js';
 import { Readiness, type Wait } from './readiness.js';
 import { readyPartitions } from './ready_partitions.js';
+import { ignoreFailure, Subscriber } from './subscriber.js';
 import { type WorkerName, WorkerReporter } from './worker_reporter.js';
 
 /** Options of a receive. */
@@ -59,6 +54,19 @@ export interface ReceiveOptions extends CallOptions {
    * @default not counted
    */
   readonly worker?: WorkerName;
+  /**
+   * Is told about the leases before they are returned, and takes over the duty to confirm them.
+   * @default the client confirms them
+   */
+  readonly onLeases?: ((leases: NewLeases) => void) | undefined;
+}
+
+/** The leases of one receive. */
+export interface NewLeases {
+  /** They began no earlier than this, by the monotonic clock. */
+  readonly since_ms: number;
+  /** If set, call it once the worker has the messages. Otherwise the expiry of the leases counts no attempt. */
+  readonly confirm: (() => void) | undefined;
 }
 
 /** The content of a stored message, and the id by which applications know it. */
@@ -84,10 +92,11 @@ export interface ReceivedMessage extends Message {
 
 type Request = ArgumentsOf<'Lease'>;
 
-/** The decoded reply to a Lease request. */
+/** The reply of a partition, and when its request was sent. */
 interface Leased {
-  readonly messages: ReceivedMessage[];
-  readonly available: number;
+  readonly index: number;
+  readonly reply: LeaseResponse;
+  readonly sent_ms: number;
 }
 
 /**
@@ -99,30 +108,33 @@ const EMPTY_LEASES_MAX = 21;
 const PATIENCE_MS = 200;
 /** How long a repeated receive waits for a partition that may hold its leases. This outlasts a failover. */
 const LOOK_UP_MS = 10_000;
-/** The most Lease requests that wait at a time. Each holds one of the connections that all other calls share. */
-const WAITING_LEASES_MAX = 32;
-const NOTHING: Leased = { messages: [], available: 0 };
+/** The same for an aborted receive, whose caller should not have to wait. */
+const ABORTED_LOOK_UP_MS = 1_000;
 /** The number of `Readiness` objects from which idle ones are discarded. */
 const READINESS_CLEANUP_MIN = 64;
 
-/** Receives messages from the partitions of named queues. */
+/**
+ * Receives messages. A receive that waits for a queue with one partition subscribes at its master. With several
+ * partitions, or a master of an older release, it waits for watches to report a partition, and leases from that one.
+ */
 export class Receiver {
   readonly #connection: QueueConnection;
   readonly #catalog: CatalogClient;
   readonly #watch_rpc: Pick<RpcClient, 'call'>;
   readonly #readiness = new Map<string, Readiness>();
+  readonly #subscriber: Subscriber;
   readonly #worker_reporter: WorkerReporter;
   #cleanup_at = READINESS_CLEANUP_MIN;
   readonly #id: string;
   /** The number of receives so far. */
   #count = 0;
-  #waiting_leases = 0;
 
   constructor(connection: QueueConnection, catalog: CatalogClient, watch_rpc: Pick<RpcClient, 'call'>) {
     const { environment } = connection;
     this.#connection = connection;
     this.#catalog = catalog;
     this.#watch_rpc = watch_rpc;
+    this.#subscriber = new Subscriber(connection);
     this.#worker_reporter = new WorkerReporter(connection);
     this.#id = `${environment.random().toString(36)}.${environment.random().toString(36)}`;
   }
@@ -138,25 +150,21 @@ export class Receiver {
     const { worker } = options;
     checkKey('worker', worker?.name ?? '');
     this.#count += 1;
-    const request = { max, per_key, lease_ms, request_id: request_id || `${this.#id}.${this.#count}` };
+    const subscription_id = `${this.#id}.${this.#count}`;
+    const request = {
+      max,
+      per_key,
+      lease_ms,
+      request_id: request_id || subscription_id,
+      subscription_id,
+      confirms: true,
+    };
     const since_ms = this.#connection.environment.monotonic_ms();
     const wait = { max, since_ms, until_ms: since_ms + wait_ms, signal };
-    const may_be_repeated = request_id !== '' && options.repeated !== false;
     return this.#catalog.withGroup(name, group, options, async (target) => {
       const receives = worker === undefined ? undefined : this.#worker_reporter.enter(target, worker);
       try {
-        // A lease from the only partition finds the earlier leases by itself, so a look-up is needed only before a wait.
-        const leases_at_once = wait_ms === 0 || this.#readinessOf(target).has_messages;
-        if (may_be_repeated && !(target.queue.partitions.length === 1 && leases_at_once)) {
-          const earlier = await this.#findEarlier(target, request, options);
-          if (earlier.length > 0) return earlier;
-        }
-        let messages = wait_ms > LEASE_WAIT_MS_MAX ? await this.#leaseIfBusy(target, request, options) : [];
-        if (messages.length === 0 && wait_ms > 0) messages = await this.#leaseWhenReady(target, request, wait, options);
-        // This finds the messages that a short wait has missed, and reports a failure that the watches have hidden.
-        if (messages.length === 0) return await this.#leaseFromAny(target, request, options);
-        this.#readinessOf(target).received(wait);
-        return messages;
+        return await this.#accept(target, await this.#obtain(target, request, wait, options), options);
       } finally {
         if (receives !== undefined) receives.active -= 1;
       }
@@ -166,43 +174,53 @@ export class Receiver {
   /** Ends all waits, watches and reports. */
   close(): void {
     for (const readiness of this.#readiness.values()) readiness.close();
+    this.#subscriber.close();
     this.#worker_reporter.close();
   }
 
-  /** Returns the leases of an earlier request with the same id, which may have leased from any partition. */
-  async #findEarlier(target: GroupOfQueue, request: Request, options: CallOptions): Promise<ReceivedMessage[]> {
-    const { partitions } = target.queue;
-    const lookUp = (index: number, limits: CallOptions): Promise<Leased> =>
-      this.#lease(target, index, { ...request, max: 0 }, limits);
-    if (partitions.length === 1) return (await lookUp(0, options)).messages;
-    const { signal, timeout_ms = LOOK_UP_MS } = options;
-    const limits = { signal, timeout_ms: Math.min(timeout_ms, LOOK_UP_MS) };
-    const replies = await Promise.all(
-      Array.from(partitions.keys(), (index) =>
-        lookUp(index, limits).catch((error: unknown) =>
-          hasReason(error, 'unavailable') ? NOTHING : Promise.reject(error),
-        ),
-      ),
+  /** Resolves to a reply that has messages, or to undefined. */
+  async #obtain(
+    target: GroupOfQueue,
+    request: Request,
+    wait: Wait,
+    options: ReceiveOptions,
+  ): Promise<Leased | undefined> {
+    const { queue, group_id } = target;
+    const [has_one_partition, waits] = [queue.partitions.length === 1, wait.until_ms > wait.since_ms];
+    // A lease from the only partition finds the earlier leases by itself.
+    let must_look_up = Boolean(options.request_id) && options.repeated !== false && (waits || !has_one_partition);
+    if (has_one_partition && waits) {
+      const { reply, sent_ms, is_in_doubt } = await this.#subscriber.subscribe(
+        { queue, index: 0, group_id },
+        request,
+        wait,
+      );
+      if (reply !== null) return reply.messages.length > 0 ? { index: 0, reply, sent_ms } : undefined;
+      if (wait.signal?.aborted === true) {
+        const limits = { timeout_ms: ABORTED_LOOK_UP_MS };
+        return is_in_doubt ? this.#findEarlier(target, request, limits).catch(ignoreFailure) : undefined;
+      }
+      must_look_up ||= is_in_doubt;
+    }
+    return (
+      (must_look_up ? await this.#findEarlier(target, request, options) : undefined) ??
+      (waits ? await this.#leaseWhenReady(target, request, wait, options) : undefined) ??
+      // This also finds the messages that a short wait has missed, and reports a failure that the watches have hidden.
+      (await this.#leaseFromAny(target, request, options))
     );
-    return replies.find(({ messages }) => messages.length > 0)?.messages ?? [];
   }
 
-  /** Waits briefly at the master of the only partition, if the group's messages follow each other closely. */
-  async #leaseIfBusy(target: GroupOfQueue, request: Request, options: CallOptions): Promise<ReceivedMessage[]> {
-    if (this.#waiting_leases >= WAITING_LEASES_MAX || !this.#readinessOf(target).claimLeaseWait()) return [];
-    const limits = { signal: options.signal, timeout_ms: options.timeout_ms, patience_ms: 0 };
-    this.#waiting_leases += 1;
-    try {
-      const { messages, available } = await this.#lease(target, 0, { wait_ms: LEASE_WAIT_MS_MAX, ...request }, limits);
-      this.#readinessOf(target).report(0, available);
-      return messages;
-    } catch (error) {
-      // A watch finds the next master sooner than retries would.
-      if (hasReason(error, 'unavailable', 'overloaded') && !error.outcome_unknown) return [];
-      throw error;
-    } finally {
-      this.#waiting_leases -= 1;
-    }
+  /** Finds the leases of an earlier request with the same id, which may have leased from any partition. */
+  async #findEarlier(target: GroupOfQueue, request: Request, options: CallOptions): Promise<Leased | undefined> {
+    const { partitions } = target.queue;
+    const { signal, timeout_ms = LOOK_UP_MS } = options;
+    const limits = partitions.length === 1 ? options : { signal, timeout_ms: Math.min(timeout_ms, LOOK_UP_MS) };
+    const lookUps = Array.from(partitions.keys(), (index) =>
+      this.#lease(target, index, { ...request, max: 0 }, limits).catch((error: unknown) =>
+        partitions.length > 1 && hasReason(error, 'unavailable') ? undefined : Promise.reject(error),
+      ),
+    );
+    return (await Promise.all(lookUps)).find((leased) => leased !== undefined && leased.reply.messages.length > 0);
   }
 
   /** Leases from the partitions that the watches report, until one has messages or the wait ends. */
@@ -211,59 +229,77 @@ export class Receiver {
     request: Request,
     wait: Wait,
     options: CallOptions,
-  ): Promise<ReceivedMessage[]> {
+  ): Promise<Leased | undefined> {
     const { signal, timeout_ms } = options;
     const has_others = target.queue.partitions.length > 1;
     const limits = { signal, timeout_ms, patience_ms: has_others ? PATIENCE_MS : undefined };
     for (;;) {
       const index = await this.#readinessOf(target).next(wait);
-      if (index === null) return [];
-      const { messages, available } = await this.#lease(target, index, request, limits).catch((error: unknown) => {
-        this.#readinessOf(target).report(index, 0);
+      if (index === null) return undefined;
+      const waited_ms = Math.floor(this.#connection.environment.monotonic_ms() - wait.since_ms);
+      const leased = await this.#lease(target, index, { waited_ms, ...request }, limits).catch((error: unknown) => {
+        this.#readinessOf(target).report(index, { available: 0, next_priority: 0 });
         // A watch reports the partition again once it has a master.
-        if (has_others && hasReason(error, 'unavailable', 'overloaded') && !error.outcome_unknown) return NOTHING;
+        if (has_others && hasReason(error, 'unavailable', 'overloaded') && !error.outcome_unknown) return undefined;
         throw error;
       });
-      this.#readinessOf(target).report(index, available);
-      if (messages.length > 0) return messages;
+      if (leased === undefined) continue;
+      this.#readinessOf(target).report(index, leased.reply);
+      if (leased.reply.messages.length > 0) return leased;
     }
   }
 
   /** Leases from any partition that has messages now. */
-  async #leaseFromAny(target: GroupOfQueue, request: Request, options: CallOptions): Promise<ReceivedMessage[]> {
+  async #leaseFromAny(target: GroupOfQueue, request: Request, options: CallOptions): Promise<Leased | undefined> {
     const indexes = target.queue.partitions.length === 1 ? [0] : readyPartitions(this.#connection, target, options);
     for await (const index of indexes) {
       for (let left = EMPTY_LEASES_MAX; left > 0; left -= 1) {
-        const { messages, available } = await this.#lease(target, index, request, options);
-        if (messages.length > 0) return messages;
-        if (available === 0) break;
+        const leased = await this.#lease(target, index, request, options);
+        if (leased.reply.messages.length > 0) return leased;
+        if (leased.reply.available === 0) break;
       }
     }
-    return [];
+    return undefined;
   }
 
   /** An abort waits for a call that may have leased messages, because they would stay leased until they expire. */
-  async #lease(target: GroupOfQueue, index: number, request: Request, options: PartitionCallOptions): Promise<Leased> {
+  async #lease(
+    { queue, group_id }: GroupOfQueue,
+    index: number,
+    request: Request,
+    options: PartitionCallOptions,
+  ): Promise<Leased> {
     const { signal, timeout_ms, patience_ms } = options;
-    const { queue, group_id } = target;
+    const limits = { timeout_ms, patience_ms, signal, needs_outcome: true };
+    const sent_ms = this.#connection.environment.monotonic_ms();
+    const reply = await this.#connection.callPartition('Lease', { queue, index, group_id }, request, limits);
+    return { index, reply, sent_ms };
+  }
+
+  /** Decodes and confirms the leased messages, or releases them if the receive has been aborted. */
+  async #accept(
+    { queue, group_id }: GroupOfQueue,
+    leased: Leased | undefined,
+    options: ReceiveOptions,
+  ): Promise<ReceivedMessage[]> {
+    const { signal, timeout_ms, request_id, onLeases } = options;
+    if (leased === undefined) return signal?.aborted === true ? Promise.reject(aborted()) : [];
+    const { index, reply, sent_ms } = leased;
+    const { messages, lease_ms } = reply;
     const partition = { queue, index, group_id };
-    const call_options = { timeout_ms, patience_ms, signal, needs_outcome: true };
-    const { messages, available, lease_ms } = await this.#connection.callPartition(
-      'Lease',
-      partition,
-      request,
-      call_options,
-    );
-    if (signal?.aborted === true && messages.length > 0) {
-      const [ids, leases] = [messages.map(({ id }) => id), messages.map(({ lease }) => lease)];
+    const leases = messages.map(({ lease }) => lease);
+    if (signal?.aborted === true) {
       // The caller may have repeated its own id elsewhere. Only this call knows an id that the receiver has made.
-      const unless_repeated = request.request_id?.startsWith(`${this.#id}.`) ? undefined : true;
-      const settlement = { action: SettleAction.RELEASE, ids, leases, unless_repeated };
+      const unless_repeated = request_id ? true : undefined;
+      const settlement = { action: SettleAction.RELEASE, ids: messages.map(({ id }) => id), leases, unless_repeated };
       await this.#connection.callPartition('Settle', partition, { settlement }, { timeout_ms });
+      throw aborted();
     }
-    if (signal?.aborted === true) throw new PhxError('ABORTED', 'the receive was aborted');
+    const confirm = reply.needs_confirmation ? () => this.#subscriber.confirm(partition, leases) : undefined;
+    if (onLeases === undefined) confirm?.();
+    else onLeases({ since_ms: sent_ms + reply.waited_ms, confirm });
     const [idOf, receiptOf] = [messageIdFormatter(queue, index), receiptFormatter(queue, group_id, index)];
-    const received = messages.map(({ id, lease, attempt, isolate, first_received_at_ms, message }): ReceivedMessage => {
+    return messages.map(({ id, lease, attempt, isolate, first_received_at_ms, message }): ReceivedMessage => {
       // This repeats `toMessage`, because spreading its result would copy each message property by property.
       const { body, key, headers, dedup_id, sent_at_ms, origin, buffer_type, priority, tenant } = decode(
         'QueueMessage',
@@ -275,7 +311,6 @@ export class Receiver {
         receipt: receiptOf(id, lease), lease_ms, attempt, isolate, first_received_at_ms,
       };
     });
-    return { messages: received, available };
   }
 
   #readinessOf(target: GroupOfQueue): Readiness {
@@ -291,6 +326,10 @@ export class Receiver {
     this.#readiness.set(key, readiness);
     return readiness;
   }
+}
+
+function aborted(): PhxError {
+  return new PhxError('ABORTED', 'the receive was aborted');
 }
 
 /** Decodes the record of a message. */

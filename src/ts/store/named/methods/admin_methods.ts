@@ -39,6 +39,9 @@ type AdminMethod = Exclude<
   | WaitingSendMethod
   | 'Send'
   | 'Lease'
+  | 'Subscribe'
+  | 'Unsubscribe'
+  | 'Confirm'
   | 'Watch'
   | 'Settle'
   | 'TakeRate'

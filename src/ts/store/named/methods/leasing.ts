@@ -14,7 +14,6 @@ import {
   checkBatch,
   checkKey,
   LEASE_MS_MAX,
-  LEASE_WAIT_MS_MAX,
   REASON_BYTES_MAX,
 } from '../../../protocol/queues/limits.js';
 import { SettleAction } from '../../../protocol/queues/methods.js';
@@ -25,6 +24,7 @@ import { hasJobsLevel } from '../jobs_level.js';
 import { digestOf, digestText } from '../leases/digests.js';
 import type { LeaseGrant } from '../leases/grant.js';
 import type { RecordReader } from '../record_reader.js';
+import type { Served, Subscriptions } from '../subscriptions/subscriptions.js';
 import { currentLeases } from './current_leases.js';
 import type { RateLimits } from './rate_limits.js';
 import { reserveReply } from './reply_room.js';
@@ -36,31 +36,49 @@ const DEFAULT_REASON = Buffer.from('the worker rejected the message');
 /** Maximum number of unfinished or failed leases of rate-limited groups that a replica remembers. */
 const RATE_LIMITED_ATTEMPTS_MAX = 10_000;
 
-/** The Lease and Settle methods. Both answer only after their command is durable. */
+/** The Lease, Subscribe and Settle methods. They answer only after their command is durable. */
 export class Leasing {
   readonly #context: QueueContext;
   readonly #reader: RecordReader;
   readonly #rates: RateLimits;
   readonly #watches: Watches;
+  readonly #subscriptions: Subscriptions;
   /** The leases of rate-limited groups that are in progress or have failed, by partition and request id. */
   readonly #rate_limited = new Map<string, Promise<unknown>>();
 
-  constructor(context: QueueContext, reader: RecordReader, rates: RateLimits, watches: Watches) {
+  constructor(
+    context: QueueContext,
+    reader: RecordReader,
+    rates: RateLimits,
+    watches: Watches,
+    subscriptions: Subscriptions,
+  ) {
     this.#context = context;
     this.#reader = reader;
     this.#rates = rates;
     this.#watches = watches;
+    this.#subscriptions = subscriptions;
   }
 
-  async lease(target: QueueTarget, request: LeaseRequest, caller: RpcCaller): Promise<Init<LeaseResponse>> {
+  /** Lease and Subscribe differ only in `wait_ms_max`. */
+  async lease(
+    target: QueueTarget,
+    request: LeaseRequest,
+    caller: RpcCaller,
+    wait_ms_max: number,
+  ): Promise<Init<LeaseResponse>> {
     checkInteger('max', request.max, 0, BATCH_MESSAGES_MAX);
     checkInteger('per_key', request.per_key, 0, BATCH_MESSAGES_MAX);
     checkInteger('lease_ms', request.lease_ms, 0, LEASE_MS_MAX);
     checkKey('request_id', request.request_id);
-    checkInteger('wait_ms', request.wait_ms, 0, LEASE_WAIT_MS_MAX);
-    const is_woken =
-      this.#mustWait(target, request) && (await this.#watches.waitToLease(target, request.wait_ms, caller));
-    const grants = await this.#grant(target, request, is_woken).finally(() => this.#watches.leaseFinished(target));
+    checkInteger('wait_ms', request.wait_ms, 0, wait_ms_max);
+    checkInteger('waited_ms', request.waited_ms, 0);
+    checkKey('subscription_id', request.subscription_id);
+    const { grants, waited_ms } = await this.#serve(target, request, caller);
+    const lease_ms = request.lease_ms || this.#context.find(target)?.groups.get(target.group_id)?.settings.lease_ms;
+    // A worker that has not waited was alive a moment ago.
+    const may_have_vanished = request.confirms && request.waited_ms + waited_ms >= 1;
+    const needs_confirmation = may_have_vanished && this.#context.unconfirmed.add(target, grants, lease_ms ?? 0);
     const bytes = grants.reduce((sum, { length }) => sum + length, 0);
     const reading = reserveReply(caller, target, bytes).then(() => this.#reader.read(target.queue_id, grants));
     const records = await reading.catch((error: unknown) => {
@@ -70,8 +88,8 @@ export class Leasing {
     const messages = grants.map(({ id, lease, attempt, isolate, first_received_at_ms }, index) => {
       return { id, lease, attempt, isolate, first_received_at_ms, message: records[index] };
     });
-    const lease_ms = request.lease_ms || this.#context.find(target)?.groups.get(target.group_id)?.settings.lease_ms;
-    return { messages, available: this.#watches.available(target), lease_ms };
+    const [available, next_priority] = [this.#watches.available(target), this.#watches.nextPriority(target)];
+    return { messages, available, lease_ms, waited_ms: Math.floor(waited_ms), needs_confirmation, next_priority };
   }
 
   async settle(target: QueueTarget, request: SettleRequest): Promise<Init<SettleResponse>> {
@@ -90,7 +108,8 @@ export class Leasing {
       else checkInteger('lease_ms', duration_ms, 1, LEASE_MS_MAX);
     }
     checkInteger('the size of the reason', settlement.reason.length, 0, REASON_BYTES_MAX);
-    const group = this.#context.partition(target).group(target.group_id);
+    const partition = this.#context.partition(target);
+    const group = partition.group(target.group_id);
     if (ids.length === 0) return { applied: [] };
     const leases = currentLeases(group, settlement);
     const reason = settlement.reason.length > 0 ? settlement.reason : DEFAULT_REASON;
@@ -112,9 +131,12 @@ export class Leasing {
           },
         };
     if (request.sends.length > 0) return proposeAckWithSends(this.#context, target, command.settlement, request);
-    const is_drained = group.backlog_count + group.unsettled.ready.size + group.unsettled.blocked.size === 0;
-    if (action === SettleAction.ACK && is_drained) return { applied: await this.#context.applyAck(target, command) };
-    const applied = await this.#context.apply(target, 'settle', command);
+    this.#context.unconfirmed.confirm(target, leases);
+    const applying = this.#context.apply(target, 'settle', command);
+    // An ack may free the keys, or the tenants' slots, for which other messages wait.
+    const has_waiting = group.backlog_count + group.unsettled.ready.size + group.unsettled.blocked.size > 0;
+    if (action === SettleAction.ACK && has_waiting) this.#watches.expect(partition, group, ids.length);
+    const applied = await applying;
     return action === SettleAction.EXTEND
       ? { applied, deadlines: this.#laterDeadlines(target, { ...settlement, leases }) }
       : { applied };
@@ -135,19 +157,25 @@ export class Leasing {
     return deadlines.some((deadline) => deadline > 0) ? deadlines : [];
   }
 
-  /** A rate-limited group must take its tokens before it leases, which needs the messages to be stored. */
-  #mustWait(target: QueueTarget, { max, wait_ms }: LeaseRequest): boolean {
-    if (wait_ms === 0 || max === 0) return false;
-    const { settings } = this.#context.partition(target).group(target.group_id);
-    return settings.rate_per_s === 0 && this.#watches.available(target) === 0;
+  async #serve(target: QueueTarget, request: LeaseRequest, caller: RpcCaller): Promise<Served> {
+    if (request.wait_ms > 0 && request.max > 0) {
+      return this.#subscriptions.serve(target, request, caller, (max) => this.#grant(target, request, max, max > 0));
+    }
+    const granting = this.#grant(target, request, request.max, false);
+    return { grants: await granting.finally(() => this.#watches.leaseFinished(target)), waited_ms: 0 };
   }
 
   /**
    * Proposes a lease only if it can have an effect, so that polling an empty queue writes nothing. `is_woken` means
-   * that a send may precede the lease in the log, although its messages are not available yet.
+   * that an earlier command in the log may make messages ready, although they are not available yet.
    */
-  async #grant(target: QueueTarget, request: LeaseRequest, is_woken: boolean): Promise<readonly LeaseGrant[]> {
-    const { max, per_key, lease_ms, request_id } = request;
+  async #grant(
+    target: QueueTarget,
+    request: LeaseRequest,
+    max: number,
+    is_woken: boolean,
+  ): Promise<readonly LeaseGrant[]> {
+    const { per_key, lease_ms, request_id } = request;
     const partition = this.#context.partition(target);
     const group = partition.group(target.group_id);
     const request_digest = request_id === '' ? new Uint8Array(0) : digestOf(request_id);

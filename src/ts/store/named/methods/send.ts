@@ -70,7 +70,8 @@ export async function send(
   };
   try {
     const onProposed = (): void => {
-      if (prepared.some(({ due_ms }) => due_ms === 0)) watches.sendProposed(partition);
+      const due = prepared.reduce((count, { due_ms }) => count + Number(due_ms === 0), 0);
+      if (due > 0) watches.sendProposed(partition, due);
     };
     return await proposeSend(context, partition, command, onProposed);
   } catch (error) {
