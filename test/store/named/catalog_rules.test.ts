@@ -58,6 +58,7 @@ test('refuses a lease group on a pub with too many queues', (t) => {
     group_id: 0,
     name: 'g',
     starts_at_latest: false,
+    push: undefined,
     paused: false,
     overrides: undefined,
     uses_cursors: false,

@@ -135,7 +135,9 @@ function printable(message: object): object {
     if (typeof value === 'bigint') return String(value);
     return typeof value === 'object' && value !== null ? printable(value) : value;
   };
-  return Object.fromEntries(Object.entries(message).map(([name, value]) => [name, convert(value)]));
+  return Object.fromEntries(
+    Object.entries(message).map(([name, value]) => [name, name === 'credentials' ? undefined : convert(value)]),
+  );
 }
 
 /** Decodes a consumer group's reconciliation data up to a cursor. `a` and `b` are the digest of its items. */

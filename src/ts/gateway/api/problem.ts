@@ -13,6 +13,7 @@ const QUEUE_STATUS: Readonly<Record<QueueErrorReason, number>> = {
   schedule_not_found: 404,
   queue_exists: 409,
   queue_in_use: 409,
+  group_pushes: 409,
   defined_in_files: 409,
   lease_lost: 409,
   sequence_settled: 409,

@@ -27,6 +27,12 @@ export const DEFAULT_SETTINGS: Readonly<QueueSettings> = {
   keep_results: false,
 };
 
+/**
+ * The retries of a group that pushes, which replace the queue's. They last about three days, because the queue's would
+ * make dead letters during every deployment of the receiver. Replicas apply them, so they must never change.
+ */
+const PUSH_RETRIES = { max_attempts: 100, backoff_min_ms: 1_000, backoff_max_ms: 3_600_000 };
+
 /** The tag that holds a queue's SQS attributes. AWS reserves the prefix `aws:`, so no SQS client has such a tag. */
 export const SQS_TAG = 'aws:sqs';
 
@@ -122,6 +128,7 @@ export function checkOverrides(overrides: Partial<QueueSettings>): void {
  * value, because a release without that level refuses its name.
  */
 export function jobsSettingOf({ settings, groups }: QueueEntry): string | undefined {
+  if (groups.some(({ push }) => push !== undefined)) return 'push delivery';
   const isOverridden = (field: string): boolean => groups.some(({ overrides }) => overrides?.fields.includes(field));
   return JOBS_SETTINGS.find((field) => Boolean(settings?.[field]) || isOverridden(field));
 }
@@ -141,7 +148,7 @@ export function fromPatch(patch: SettingsPatch | undefined): Partial<QueueSettin
 
 /** The settings of a queue, with those that `group` overrides replaced. */
 export function settingsOf(queue: QueueEntry, group?: GroupEntry): QueueSettings {
-  return { ...DEFAULT_SETTINGS, ...queue.settings, ...fromPatch(group?.overrides) };
+  return { ...DEFAULT_SETTINGS, ...queue.settings, ...(group?.push && PUSH_RETRIES), ...fromPatch(group?.overrides) };
 }
 
 function checkFields(fields: readonly string[], allowed: readonly string[]): void {

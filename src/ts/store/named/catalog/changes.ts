@@ -144,13 +144,15 @@ const NEW_GROUP: GroupEntry = {
   paused: false,
   overrides: undefined,
   uses_cursors: false,
+  push: undefined,
 };
 
 function updated(entry: QueueEntry, changes: Partial<QueueEntry>): QueueEntry {
   return { ...entry, ...changes, state: entry.state === EntryState.CREATING ? entry.state : EntryState.UPDATING };
 }
 
-function withGroup(entry: QueueEntry, group: GroupEntry): QueueEntry {
+/** Replaces a group of a queue with a new version of it. */
+export function withGroup(entry: QueueEntry, group: GroupEntry): QueueEntry {
   return updated(entry, { groups: entry.groups.map((each) => (each.group_id === group.group_id ? group : each)) });
 }
 

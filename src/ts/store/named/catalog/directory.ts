@@ -1,5 +1,6 @@
 import type { GroupEntry, QueueEntry } from '../../../protocol/messages.js';
 import { EntryState } from '../../../protocol/queues/methods.js';
+import { withoutCredentials } from '../../../protocol/queues/push.js';
 import { DEFAULT_SETTINGS, pubIdOfName } from '../../../protocol/queues/settings.js';
 import type { PubView } from '../../config/queue_view.js';
 import type { Catalog } from './state.js';
@@ -47,10 +48,10 @@ export class Directory {
     return this.#pubs.find((pub) => pub.pub_id === pub_id);
   }
 
-  /** Adds to the entry of a pub its name and its cursor groups from the files. */
+  /** Removes the credentials of push, and adds to the entry of a pub its name and its cursor groups from the files. */
   describe(entry: QueueEntry): QueueEntry {
     const pub = this.pubOf(entry);
-    if (pub === undefined) return entry;
+    if (pub === undefined) return withoutCredentials(entry);
     const has_name = this.#pubNamed(pub.name) === pub && this.catalog.get(pub.name) === undefined;
     const groups = [...pub.consumer_group_ids.map(cursorGroup), ...entry.groups];
     const settings = { ...DEFAULT_SETTINGS, partitions: entry.partitions.length };
@@ -66,7 +67,15 @@ export class Directory {
 
 function cursorGroup(group_id: number): GroupEntry {
   const name = `group-${group_id}`;
-  return { group_id, name, starts_at_latest: false, paused: false, overrides: undefined, uses_cursors: true };
+  return {
+    group_id,
+    name,
+    starts_at_latest: false,
+    paused: false,
+    overrides: undefined,
+    uses_cursors: true,
+    push: undefined,
+  };
 }
 
 function entryOfPub({ pub_id, partitions }: PubView): QueueEntry {

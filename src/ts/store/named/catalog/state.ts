@@ -7,6 +7,7 @@
  */
 import { type CatalogCommand, decode, encode, type QueueEntry } from '../../../protocol/messages.js';
 import { EntryState } from '../../../protocol/queues/methods.js';
+import { withoutCredentials } from '../../../protocol/queues/push.js';
 import { settingsOf } from '../../../protocol/queues/settings.js';
 import { SectionReader, SectionWriter } from '../../shared/sections.js';
 import { KeyTable } from './key_table.js';
@@ -107,5 +108,5 @@ export class Catalog {
 /** The entry as its partitions get it. Each keeps it in its replicated state, so it holds only what they need. */
 export function installedEntry(queue: QueueEntry): QueueEntry {
   const settings = { ...settingsOf(queue), tags: [] };
-  return { ...queue, state: EntryState.READY, settings, partitions: queue.partitions.slice(0, 1) };
+  return { ...withoutCredentials(queue), state: EntryState.READY, settings, partitions: queue.partitions.slice(0, 1) };
 }

@@ -3,6 +3,7 @@ import { JOBS_LEVEL } from '../../../paxos/features/levels.js';
 import type { GroupEntry, GroupRequest, QueueEntry, QueueResponse, QueueTarget } from '../../../protocol/messages.js';
 import { checkArgument, checkInteger, QueueError } from '../../../protocol/queues/errors.js';
 import { BATCH_MESSAGES_MAX } from '../../../protocol/queues/limits.js';
+import { withoutCredentials } from '../../../protocol/queues/push.js';
 import { fromPatch, jobsSettingOf } from '../../../protocol/queues/settings.js';
 import {
   type CatalogMaster,
@@ -81,7 +82,7 @@ export function catalogMethods(context: QueueContext, master: CatalogMaster): Pi
       const directory = master.directory();
       const queue = directory.show(name) ?? (include_creating ? directory.find(name) : undefined);
       if (queue === undefined) throw queueNotFound(name);
-      return { queue };
+      return { queue: withoutCredentials(queue) };
     },
     async UpdateQueue({ queue_uid }, { name, settings, if_version, change }) {
       const decide = (directory: Directory): QueueEntry => {

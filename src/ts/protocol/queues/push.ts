@@ -1,0 +1,114 @@
+/** The limits and checks of push delivery that stores and gateways share. */
+import type { GroupEntry, Init, PushSettings, QueueEntry } from '../messages.js';
+import { checkArgument, checkInteger, QueueError } from './errors.js';
+
+/** Maximum number of groups that push, in a cluster. A gateway's reports on all of them fit into one request. */
+export const PUSH_GROUPS_MAX = 1_000;
+/** The most characters of an error in a `PushReport`. */
+export const REPORTED_ERROR_LENGTH_MAX = 80;
+/** Maximum number of requests that one group has in flight. */
+export const PUSH_CONCURRENCY_MAX = 256;
+/** The longest time that a receiver may take for a request. */
+export const PUSH_TIMEOUT_MS_MAX = 15 * 60_000;
+/** How long a replaced secret still signs, by default. */
+export const ROTATION_MS = 24 * 3_600_000;
+/** The longest time for which a replaced secret still signs. */
+export const ROTATION_MS_MAX = 30 * ROTATION_MS;
+/** How long a gateway's claim on a group lasts unless the gateway renews it. */
+export const PUSH_CLAIM_MS = 5_000;
+/** The start of every secret. The rest is the signing key in base64. */
+export const SECRET_PREFIX = 'whsec_';
+
+const URL_BYTES_MAX = 2_048;
+const HEADERS_MAX = 20;
+/** The most bytes in the names and values of a group's custom headers. */
+export const PUSH_HEADERS_BYTES_MAX = 4_096;
+/** The range that the Standard Webhooks specification gives. */
+const SIGNING_KEY_BYTES = { min: 24, max: 64 };
+const BASE64 = /^[A-Za-z0-9+/]*={0,2}$/;
+const HEADER_NAME = /^[\w!#$%&'*+.^`|~-]+$/;
+const HEADER_VALUE = /^[\t -~]*$/;
+/** The headers that frame a request, and those that the gateway sets. */
+const RESERVED_HEADERS = [
+  /^(?:host|content-length|transfer-encoding|connection|keep-alive|upgrade|expect|te|trailer)$/i,
+  /^(?:webhook-(?:id|timestamp|signature)|phxqueue-.*)$/i,
+];
+
+/** Throws `invalid_argument` unless the settings are valid. No error repeats a URL, a secret or a header. */
+export function checkPushSettings({
+  url = '',
+  concurrency = 0,
+  timeout_ms = 0,
+  credentials,
+}: Init<PushSettings>): void {
+  checkArgument(Buffer.byteLength(url) <= URL_BYTES_MAX, `url may have at most ${URL_BYTES_MAX} bytes`, 'url');
+  const parsed = URL.canParse(url) ? new URL(url) : null;
+  const is_http = parsed !== null && ['http:', 'https:'].includes(parsed.protocol) && parsed.port !== '0';
+  checkArgument(is_http, 'url must be an http or https URL, such as https://example.com/hook', 'url');
+  const has_user = parsed.username !== '' || parsed.password !== '';
+  checkArgument(!has_user, 'url must not contain a user or password: set an Authorization header instead', 'url');
+  checkInteger('concurrency', concurrency, 1, PUSH_CONCURRENCY_MAX);
+  checkInteger('timeout_ms', timeout_ms, 1, PUSH_TIMEOUT_MS_MAX);
+  const { secret = '', headers = [] } = credentials ?? {};
+  if (secret !== '') checkSecret(secret);
+  const check = (is_valid: boolean, rule: string): void => checkArgument(is_valid, `headers ${rule}`, 'headers');
+  let bytes = 0;
+  for (const { name = '', value = '' } of headers) {
+    check(HEADER_NAME.test(name), 'must have valid HTTP header names');
+    check(HEADER_VALUE.test(value), 'must have values of printable ASCII characters');
+    const is_reserved = RESERVED_HEADERS.some((pattern) => pattern.test(name));
+    check(!is_reserved, 'must not include Host, the headers that frame a request, or those that push sets');
+    bytes += name.length + value.length;
+  }
+  check(new Set(headers.map(({ name }) => name?.toLowerCase())).size === headers.length, 'must not repeat a name');
+  const fits = headers.length <= HEADERS_MAX && bytes <= PUSH_HEADERS_BYTES_MAX;
+  check(fits, `may have at most ${HEADERS_MAX} entries with ${PUSH_HEADERS_BYTES_MAX} bytes in all`);
+}
+
+/** Throws `invalid_argument` unless a text is a Standard Webhooks secret. */
+export function checkSecret(secret: string): void {
+  const { min, max } = SIGNING_KEY_BYTES;
+  const { length } = signingKeyOf(secret);
+  checkArgument(
+    secret.startsWith(SECRET_PREFIX) &&
+      BASE64.test(secret.slice(SECRET_PREFIX.length)) &&
+      length >= min &&
+      length <= max,
+    `secret must be "${SECRET_PREFIX}" followed by ${min} to ${max} random bytes in base64: leave it out to get one`,
+    'secret',
+  );
+}
+
+/** The HMAC key in a secret. */
+export function signingKeyOf(secret: string): Buffer {
+  return Buffer.from(secret.slice(SECRET_PREFIX.length), 'base64');
+}
+
+/**
+ * Throws `group_pushes` unless a receiver may lease from a group. A worker has the revision 0, and a gateway that
+ * pushes has that of its settings, so a gateway also gets no message for an outdated URL or secret.
+ */
+export function checkReceiver({ name, push }: GroupEntry, push_revision: number): void {
+  if (push_revision === (push?.revision ?? 0)) return;
+  throw new QueueError(
+    'group_pushes',
+    push_revision === 0
+      ? `group "${name}" pushes its messages to a URL: remove its push settings, or receive from another group`
+      : `the push settings of group "${name}" have changed`,
+  );
+}
+
+/** Returns a queue without the secrets and custom headers of its groups. */
+export function withoutCredentials(queue: QueueEntry): QueueEntry {
+  if (queue.groups.every(({ push }) => push === undefined)) return queue;
+  const groups = queue.groups.map((group) => ({
+    ...group,
+    push: group.push && { ...group.push, credentials: undefined },
+  }));
+  return { ...queue, groups };
+}
+
+/** Identifies a group among all groups of a cluster. */
+export function groupKey(queue_uid: number, group_id: number): string {
+  return `${queue_uid}/${group_id}`;
+}
