@@ -7,6 +7,7 @@ import type { Row } from './common/row.js';
 import { measureIdle } from './queues/idle.js';
 import { measureBlocked, measureDue, measureTenants } from './queues/isolation.js';
 import { measureDead, measureDelayed, measureLeases } from './queues/memory.js';
+import { measureSchedules } from './queues/schedules.js';
 import { measureBacklog, measureCycle } from './queues/throughput.js';
 
 const PARTS = {
@@ -19,6 +20,7 @@ const PARTS = {
   leases: measureLeases,
   delayed: measureDelayed,
   dead: measureDead,
+  schedules: measureSchedules,
 };
 
 await runSubject(
@@ -26,8 +28,8 @@ await runSubject(
     subject: 'queues',
     about:
       'Measures named queues. The parts leases, delayed and dead use a store with one replica, and the others use ' +
-      'three.\nThose three and idle use --groups and --seconds, and blocked uses --seconds. The comparisons and cycle use ' +
-      '--rounds and --profile.',
+      'three.\nThose three and idle use --groups and --seconds, and blocked and schedules use --seconds. ' +
+      'The comparisons and cycle use --rounds and --profile.',
     options: {
       engine: 'native',
       only: Object.keys(PARTS).join(','),

@@ -194,6 +194,13 @@ export const GOALS: readonly Goal[] = [
   ...['1,000 idle queues', '1,000 idle queues with workers'].map((name) => {
     return { name, subject: 'queues', case: name, at_most: { cpu_percent: 5, store_rss_mib: 150 } };
   }),
+  {
+    name: 'CPU use of idle schedules',
+    subject: 'queues',
+    case: '10,000 idle schedules',
+    at_most: { added_cpu_percent: 1 },
+  },
+  { name: 'punctual runs', subject: 'queues', case: '100 runs in each second', at_most: { p99_ms: 100 } },
   { name: 'memory of leases in flight', subject: 'queues', case: '100,000 leases', at_most: { added_rss_mib: 50 } },
   ...['1,000,000 delayed messages', '1,000,000 dead letters'].map((name) => {
     const at_most = { store_rss_mib: 300, peak_rss_mib: 300, restart_peak_rss_mib: 300 };

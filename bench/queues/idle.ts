@@ -59,7 +59,12 @@ export function measureIdle(options: Options, engine: Engine): Promise<Row[]> {
 }
 
 /** Returns the highest CPU use and the highest memory among the replicas. */
-async function measureRest(cluster: LocalCluster, engine: Engine, name: string, duration_ms: number): Promise<Row> {
+export async function measureRest(
+  cluster: LocalCluster,
+  engine: Engine,
+  name: string,
+  duration_ms: number,
+): Promise<Row> {
   const sample = () => Promise.all(cluster.stores.map(({ pid }) => usageOf(pid)));
   const [before, began_ms] = [await sample(), performance.now()];
   await delay(duration_ms);

@@ -75,3 +75,11 @@ fullTest('the queues benchmark measures the memory of leases, delayed messages a
     for (const key of ['store_rss_mib', 'peak_rss_mib', 'restart_rss_mib']) t.true((metricOf(row, key) ?? 0) > 0, key);
   }
 });
+
+fullTest('the queues benchmark measures idle schedules and the delay of runs', (t) => {
+  const rows = run(t, 'schedules', {
+    '100 idle schedules': '10,000 idle schedules',
+    '1 runs in each second': '100 runs in each second',
+  });
+  t.true((rows.at(-1)?.details?.['runs'] ?? 0) > 0);
+});

@@ -201,4 +201,28 @@ export const MUTANTS: readonly Mutant[] = [
       },
     ],
   },
+  {
+    name: 'a run is sent by one command, and its schedule advanced by the next',
+    violation: /run sent twice:/,
+    seeds: { sim_queues: 1 },
+    changes: [
+      {
+        file: 'store/named/schedules/run_sender.js',
+        from: 'await this.#send(partition, schedule, command);',
+        to: `await this.#send(partition, schedule, { ...command, next_ms: due_ms, run: { ...run, missed: 0 } });
+          await this.#context.apply(targetOf(partition), 'schedule', { ...command, run: { due_ms, missed } });`,
+      },
+    ],
+  },
+  {
+    name: 'a run applies although its schedule has advanced',
+    test_file: 'test/store/named/schedules/runs.test.js',
+    changes: [{ file: 'store/named/schedules/apply.js', from: 'run.due_ms !== schedule.next_ms', to: 'false' }],
+  },
+  {
+    name: 'a run that a full queue refuses is not counted',
+    violation: /runs not accounted for:/,
+    seeds: { sim_queues: 1 },
+    changes: [{ file: 'store/named/schedules/run_sender.js', from: 'missed + 1', to: 'missed' }],
+  },
 ];

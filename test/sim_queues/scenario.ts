@@ -23,6 +23,7 @@ import { adjustPlan } from './plan.js';
 import { drawQueues } from './queues.js';
 import { ReplicaCheck } from './replica_check.js';
 import { SimRpc } from './rpc.js';
+import { ScheduledQueue } from './schedules.js';
 import { produce } from './senders.js';
 import { drawServerSettings, Server, type ServerSettings } from './server.js';
 
@@ -50,6 +51,7 @@ class QueueApplication implements Application {
   readonly #settings: ServerSettings;
   readonly #replicas: ReplicaCheck;
   readonly #lanes: LaneRules;
+  readonly #scheduled: ScheduledQueue;
   readonly #drain = new Drain();
   #is_prepared: boolean;
 
@@ -61,12 +63,14 @@ class QueueApplication implements Application {
     this.#settings = drawServerSettings(world.random);
     this.#replicas = new ReplicaCheck(world);
     this.#lanes = new LaneRules(this.#history);
+    this.#scheduled = new ScheduledQueue(this.#history);
     this.#is_prepared = world.random.chance(EARLY_FAULTS_CHANCE);
   }
 
   start(): void {
     const clients = this.#clients;
     const consumers = this.#world.random.integer(3, 5);
+    this.#scheduled.start(clients);
     clients.run('setup', async (client) => {
       await createQueues(client);
       this.#is_prepared = true;
@@ -98,6 +102,7 @@ class QueueApplication implements Application {
 
   applied(replica: Replica, group: number, instance: number, commands: readonly Command[]): void {
     this.#replicas.applied(replica, group, instance, commands);
+    this.#scheduled.applied(replica, group);
   }
 
   heal(): void {
@@ -108,14 +113,16 @@ class QueueApplication implements Application {
     }
     this.#clients.killAll();
     this.#clients.run('drain', (client) => this.#drain.run(client));
+    this.#clients.run('schedule drain', (client) => this.#scheduled.drain(client));
   }
 
   unfinished(): string | null {
-    return this.#drain.unfinished ?? this.#replicas.unfinished();
+    return this.#drain.unfinished ?? this.#scheduled.unfinished ?? this.#replicas.unfinished();
   }
 
   finish(has_converged: boolean): void {
     this.#lanes.finish();
+    this.#scheduled.finish();
     const broken = brokenRules(this.#history, this.#drain.unfinished === null ? this.#drain.survivors : null);
     if (broken.length > 0) throw new Violation(this.#world.timeline.now_ms, broken.join('; '));
     if (has_converged) this.#replicas.finish();
