@@ -14,6 +14,7 @@ export { type BatchMessage, SendBatchError, type SendOptions } from './sdk/sendi
 export type { SentMessage } from './sdk/sending/send_request.js';
 export type { Source, SourceInfo, SourceSendOptions, SourceSendResult } from './sdk/sending/source.js';
 export type {
+  DeadLetterOptions,
   DeadLetterSelection,
   GroupInfo,
   GroupSettings,
@@ -26,6 +27,15 @@ export type {
   QueueSettings,
   TenantInfo,
 } from './sdk/settings.js';
+export type {
+  DedupSelector,
+  FailedAttempt,
+  GroupStatus,
+  MessageStatus,
+  RescheduleOptions,
+  ResultOptions,
+  StatusDetails,
+} from './sdk/status.js';
 export type { TlsOptions } from './sdk/transport/connector.js';
-export type { Message, MessageOrigin, NackOptions, StoredMessage } from './sdk/working/message.js';
+export type { AckOptions, Message, MessageOrigin, NackOptions, StoredMessage } from './sdk/working/message.js';
 export type { CloseOptions, LeaseOptions, MessageHandler, Worker, WorkOptions } from './sdk/working/worker_options.js';

@@ -25,8 +25,14 @@ export const HEADER_OVERHEAD_BYTES = 8;
 export const BATCH_MESSAGES_MAX = 1_000;
 /** Maximum size of the messages in one request or reply. A reply always has space for one message. */
 export const BATCH_BYTES_MAX = 8 * MIB;
-/** Maximum size of the error text of a nack. */
+/** Maximum size of the error of a failed attempt, with its stack. */
+export const ERROR_BYTES_MAX = 8 * KIB;
+/** Maximum size of the `reason` of a dead letter. Below feature level 3, no more of an error is stored. */
 export const REASON_BYTES_MAX = KIB;
+/** Maximum size of the result of a message. */
+export const RESULT_BYTES_MAX = 64 * KIB;
+/** Maximum size of the progress that a worker reports. */
+export const PROGRESS_BYTES_MAX = KIB;
 /** Maximum number of messages that one ack sends. */
 export const ACK_SENDS_MAX = 100;
 /** What may wait in one partition for other partitions. Replicas apply these limits, so a change needs a feature level. */

@@ -5,6 +5,9 @@ import { inspect, types } from 'node:util';
 const ERRORS_MAX = 8;
 /** The most bytes of a description of several errors. A dead letter keeps no more. */
 const CHAIN_BYTES_MAX = 1024;
+/** A line of a stack, and the most lines of one error, which leaves room for its causes. */
+const FRAME = /^ {4}at .*$/gm;
+const FRAMES_MAX = 20;
 const CAUSE = '; caused by ';
 const UNREADABLE = 'a value that cannot be described';
 const BRIEF = { depth: 0, breakLength: Number.POSITIVE_INFINITY, maxStringLength: 100, maxArrayLength: 10 } as const;
@@ -42,6 +45,23 @@ export function describeError(error: unknown): string {
     // A getter or a proxy has thrown. The parts so far still help.
   }
   return parts.length > 1 ? joinWithin(parts, CHAIN_BYTES_MAX) : (parts[0] ?? UNREADABLE);
+}
+
+/** The stacks of a thrown value and of its causes, each below the first line of its error. Empty if it has none. */
+export function describeStacks(error: unknown): string {
+  const stacks: string[] = [];
+  const seen = new Set<unknown>();
+  try {
+    for (let value = error; isError(value) && !seen.has(value) && seen.size < ERRORS_MAX; value = value.cause) {
+      seen.add(value);
+      const frames = String(value.stack).match(FRAME)?.slice(0, FRAMES_MAX);
+      const [heading = ''] = String(value).slice(0, BRIEF.maxStringLength).split('\n');
+      if (frames !== undefined) stacks.push([heading, ...frames].join('\n'));
+    }
+  } catch {
+    // A getter or a proxy has thrown. The stacks so far still help.
+  }
+  return stacks.join('\nCaused by ');
 }
 
 /** `instanceof` misses an error from another realm, such as that of a Jest test. */

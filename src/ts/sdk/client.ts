@@ -95,17 +95,20 @@ export class Client {
    * Creates a queue unless it exists, so every process may call this when it starts. If a given setting differs from the
    * existing queue's, `ifExists` decides; by default the call rejects with `queue_exists`.
    */
-  async createQueue<Input = unknown, Body = Input>(
+  async createQueue<Input = unknown, Body = Input, Result = unknown>(
     name: string,
     options: CreateQueueOptions & BodyOptions<Input, Body> = {},
-  ): Promise<Queue<Input, Body>> {
+  ): Promise<Queue<Input, Body, Result>> {
     const { codec, schema, ...settings } = options;
     await createQueue(this.#session, name, settings);
     return this.queue(name, { codec, schema });
   }
 
   /** Returns the object for a queue that exists. It makes no request. */
-  queue<Input = unknown, Body = Input>(name: string, options: BodyOptions<Input, Body> = {}): Queue<Input, Body> {
+  queue<Input = unknown, Body = Input, Result = unknown>(
+    name: string,
+    options: BodyOptions<Input, Body> = {},
+  ): Queue<Input, Body, Result> {
     QUEUE_CHECK.check(options);
     return new Queue(this.#session, name, options);
   }

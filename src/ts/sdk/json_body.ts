@@ -10,19 +10,22 @@ const TRACES_OF_LOSS = /\{\}|null/;
  */
 const CONTAINERS = ['Promise', 'Set', 'Map', 'ArrayBuffer'];
 
-/** Returns the JSON text of a body. Throws a TypeError that names the part that JSON cannot represent. */
-export function toJsonBody(value: unknown): string {
-  if (ArrayBuffer.isView(value)) throw new TypeError('bytes are not JSON: open the queue with { codec: bytesCodec }');
+/** Returns the JSON text of a body, or of what `name` says. Throws a TypeError that names what JSON cannot represent. */
+export function toJsonBody(value: unknown, name = 'body'): string {
+  if (ArrayBuffer.isView(value)) {
+    const remedy = name === 'body' ? 'open the queue with { codec: bytesCodec }' : 'convert them to base64';
+    throw new TypeError(`bytes are not JSON: ${remedy}`);
+  }
   const text: string | undefined = JSON.stringify(value);
   if (text === undefined) throw new TypeError(`JSON has no value of type ${typeof value}`);
-  if (TRACES_OF_LOSS.test(text)) checkContent(value, []);
+  if (TRACES_OF_LOSS.test(text)) checkContent(value, [name]);
   return text;
 }
 
 function checkContent(given: unknown, path: string[]): void {
-  const value = hasToJson(given) ? given.toJSON(path.at(-1) ?? '') : given;
+  const value = hasToJson(given) ? given.toJSON(path.slice(1).at(-1) ?? '') : given;
   if ((typeof value === 'number' && !Number.isFinite(value)) || (value === null && types.isDate(given))) {
-    warnOnce('null in a body', `${nameOf(path)} is ${given}, which JSON stores as null`);
+    warnOnce('null in a body', `${path.join('.')} is ${given}, which JSON stores as null`);
   }
   if (typeof value !== 'object' || value === null || types.isTypedArray(value) || types.isBoxedPrimitive(value)) return;
   const keys = Object.keys(value);
@@ -30,8 +33,8 @@ function checkContent(given: unknown, path: string[]): void {
   const kind = keys.length === 0 ? Object.prototype.toString.call(value).slice('[object '.length, -1) : 'Object';
   if (kind !== 'Object' && kind !== 'Array') {
     const remedy = kind === 'Promise' ? 'await it' : 'convert it to an array, an object or a string, or use a codec';
-    const problem = `${nameOf(path)} has the type ${kind}, which JSON stores as {}: ${remedy}`;
-    if (path.length === 0 || CONTAINERS.includes(kind)) throw new TypeError(problem);
+    const problem = `${path.join('.')} has the type ${kind}, which JSON stores as {}: ${remedy}`;
+    if (path.length === 1 || CONTAINERS.includes(kind)) throw new TypeError(problem);
     warnOnce('empty object in a body', problem);
   }
   for (const key of keys) {
@@ -43,8 +46,4 @@ function checkContent(given: unknown, path: string[]): void {
 
 function hasToJson(value: unknown): value is { toJSON: (key: string) => unknown } {
   return typeof value === 'object' && value !== null && 'toJSON' in value && typeof value.toJSON === 'function';
-}
-
-function nameOf(path: readonly string[]): string {
-  return ['body', ...path].join('.');
 }

@@ -1,12 +1,8 @@
 /** The limits of the HTTP API that the SDK checks itself. */
-import { REASON_BYTES_MAX } from '../common/api_limits.js';
 import { describeValue } from '../common/describe.js';
 import { argumentError } from './errors.js';
 
 export * from '../common/api_limits.js';
-
-/** The most characters of a nack's reason that are worth sending, because a dead letter keeps only 1 KiB. */
-export const REASON_LENGTH_MAX = REASON_BYTES_MAX;
 
 /** How long a `close` whose `timeoutMs` has passed still waits for the server to confirm releases and sends. */
 export const CLOSE_GRACE_MS = 3_000;

@@ -15,8 +15,25 @@ import { type BatchMessage, type SendDestination, type SendOptions, sendMany, se
 import type { SentMessage } from './sending/send_request.js';
 import { Source, type SourceInfo } from './sending/source.js';
 import type { Session } from './session.js';
-import type { DeadLetterSelection, ListedMessage, PeekOptions, QueueInfo, QueueSettings } from './settings.js';
-import { type MessageJson, pathOf, toCamelCase, toSnakeCase } from './wire.js';
+import type {
+  DeadLetterOptions,
+  DeadLetterSelection,
+  ListedMessage,
+  PeekOptions,
+  QueueInfo,
+  QueueSettings,
+} from './settings.js';
+import {
+  awaitResult,
+  type DedupSelector,
+  type FoundJson,
+  locateMessage,
+  type MessageStatus,
+  type RescheduleOptions,
+  type ResultOptions,
+  toGroupStatus,
+} from './status.js';
+import { formatInstant, type MessageJson, pathOf, type StatusJson, toCamelCase, toSnakeCase } from './wire.js';
 import { Message, StoredMessage } from './working/message.js';
 import { QueueWorker } from './working/worker.js';
 import type { LeaseOptions, MessageHandler, Worker, WorkOptions } from './working/worker_options.js';
@@ -41,7 +58,7 @@ export interface ReceiveOptions extends LeaseOptions {
 }
 
 interface Page {
-  readonly messages: (MessageJson & Pick<ListedMessage, 'group' | 'state' | 'attempts' | 'reason'>)[];
+  readonly messages: (MessageJson & StatusJson & Pick<ListedMessage, 'state'>)[];
   readonly next: string | null;
 }
 
@@ -51,8 +68,11 @@ const WORK_NAMES: NamesOf<WorkOptions> = { concurrency: true, timeoutMs: true, o
 const RECEIVE_CHECK = new NameCheck('receive option', RECEIVE_NAMES);
 const WORK_CHECK = new NameCheck('work option', WORK_NAMES);
 
-/** A queue whose handlers get bodies of type `Body`. Senders pass an `Input`, which differs only if a schema transforms. */
-export class Queue<Input = unknown, Body = Input> {
+/**
+ * A queue whose handlers get bodies of type `Body`. Senders pass an `Input`, which differs only if a schema transforms.
+ * With the setting `keepResults`, handlers return a `Result`.
+ */
+export class Queue<Input = unknown, Body = Input, Result = unknown> {
   readonly name: string;
   readonly #session: Session;
   readonly #path: string;
@@ -106,7 +126,7 @@ export class Queue<Input = unknown, Body = Input> {
    * Starts a worker that calls `handler` for each message, and extends the lease meanwhile. A handler that returns
    * acknowledges its message. One that throws is retried, unless it throws a `NonRetryableError`.
    */
-  work(handler: MessageHandler<Body>, options: WorkOptions<Body> = {}): Worker {
+  work(handler: MessageHandler<Body, Result>, options: WorkOptions<Body> = {}): Worker {
     if (typeof handler !== 'function') throw argumentError('the first argument of work() must be the handler');
     WORK_CHECK.check(options);
     checkLeaseOptions(options);
@@ -126,6 +146,32 @@ export class Queue<Input = unknown, Body = Input> {
     const leases = await this.#session.receive(this.name, { group, max, wait_ms, lease_ms, per_key }, signal);
     const from = { queue: this.name, group };
     return Promise.all(leases.map(async (lease) => new Message(lease, from, await this.#format.decode(lease.json))));
+  }
+
+  /** Reads a message and its status in each group. It rejects with `message_not_found` once the history has dropped it. */
+  async get(message: string | DedupSelector): Promise<MessageStatus<Body, Result>> {
+    const [path, query] = locateMessage(this.name, message);
+    const json = await this.#session.request<FoundJson>('GET', path, { query });
+    const groups = json.groups.map(toGroupStatus<Result>);
+    return Object.assign(new StoredMessage(json, await this.#format.decode(json)), { groups });
+  }
+
+  /**
+   * Waits until a group has acknowledged a message, and resolves to the handler's return value. That is undefined unless
+   * the queue has `keepResults`. It rejects with `message_failed`, `message_not_found`, `result_omitted` or `timeout`.
+   */
+  result(message: string | DedupSelector, options: ResultOptions = {}): Promise<Result> {
+    return awaitResult(this.#session, this.name, message, options);
+  }
+
+  /** Moves the time of a delayed or retrying message. `{ delayMs: 0 }` runs it now. Other messages give `conflict`. */
+  async reschedule(id: string, options: RescheduleOptions): Promise<void> {
+    const { deliverAt, ...rest }: { deliverAt?: Date | number; group?: string | undefined } = options ?? {};
+    const body = {
+      deliver_at: deliverAt === undefined ? undefined : formatInstant('deliverAt', deliverAt),
+      ...toSnakeCase(rest),
+    };
+    await this.#session.request('POST', pathOf(this.name, 'messages', id, 'reschedule'), { body, repeatable: true });
   }
 
   /** Reads the queue's settings, groups and counts. */
@@ -159,11 +205,11 @@ export class Queue<Input = unknown, Body = Input> {
   }
 
   /** Lists the dead letters of one group, or by default of all groups. */
-  deadLetters(options: Pick<PeekOptions, 'group'> = {}): AsyncGenerator<ListedMessage<Body>, void> {
+  deadLetters(options: DeadLetterOptions = {}): AsyncGenerator<ListedMessage<Body>, void> {
     return this.#list('dead-letters', { ...options });
   }
 
-  /** Delivers dead letters again, with their attempts reset. Resolves to their number. */
+  /** Delivers dead letters again with their attempts reset, also from the `deadLetterQueue`. Resolves to their number. */
   redriveDeadLetters(selection: DeadLetterSelection): Promise<number> {
     return this.#removeDeadLetters('redrive', selection);
   }
@@ -239,13 +285,8 @@ export class Queue<Input = unknown, Body = Input> {
     do {
       const page = await this.#session.request<Page>('GET', `${this.#path}/${route}`, { query: { after, ...filter } });
       for (const json of page.messages) {
-        const { group, state, attempts, reason } = json;
-        yield Object.assign(new StoredMessage(json, await this.#format.decode(json)), {
-          group,
-          state,
-          attempts,
-          reason,
-        });
+        const status = { ...toGroupStatus(json), state: json.state, reason: json.reason };
+        yield Object.assign(new StoredMessage(json, await this.#format.decode(json)), status);
       }
       after = page.next ?? undefined;
     } while (after !== undefined);

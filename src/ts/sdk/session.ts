@@ -1,5 +1,6 @@
 /** The state that all queues and workers of one client share. */
 import { randomUUID } from 'node:crypto';
+import { hostname } from 'node:os';
 import type { Logger } from '../common/logger.js';
 import { now, startTimeLimit, startTimer, stopTimer } from './clock.js';
 import { abortError, closedError, PhxQueueError } from './errors.js';
@@ -14,15 +15,18 @@ import type { CloseOptions, Worker } from './working/worker_options.js';
 /** The number of links from which the idle ones are forgotten. */
 const LINKS_CLEANUP_MIN = 256;
 
+/** Keeps a worker's name within the limit of the API. */
+const HOST_LENGTH_MAX = 64;
+
 /** The leases that one call of `receive` has returned. */
 interface Received {
   readonly queue: string;
   readonly leases: readonly Lease[];
 }
 
-/** Returns a name under which a receiver counts among its group's `workers`. */
+/** Returns a name under which a receiver counts among its group's `workers`, and by which an operator can find it. */
 export function newWorkerName(): string {
-  return randomUUID();
+  return `${hostname().slice(0, HOST_LENGTH_MAX)}:${process.pid}:${randomUUID().slice(0, 8)}`;
 }
 
 /** Owns a client's connections, and closes its parts in an order that loses nothing. */
@@ -37,7 +41,7 @@ export class Session {
   #links_cleanup_at = LINKS_CLEANUP_MIN;
   readonly #name = newWorkerName();
   readonly #changes = new ConditionVariable();
-  /** The calls of `receive` in progress, with their queues. */
+  /** The calls of `receive` and `poll` in progress, with their queues. */
   readonly #receives = new Map<AbortController, string>();
   /** The leases that `receive` has returned, which `close` releases unless they have ended. */
   #received: Received[] = [];
@@ -87,6 +91,19 @@ export class Session {
       throw new PhxQueueError('bad_reply', problem, { outcomeUnknown: method !== 'GET' });
     } finally {
       this.#requests -= 1;
+      this.#changes.notify();
+    }
+  }
+
+  /** Makes a long poll that `close` ends through `controller`, instead of waiting for it. */
+  async poll<Reply>(queue: string, path: string, options: RequestOptions, controller: AbortController): Promise<Reply> {
+    this.#receives.set(controller, queue);
+    try {
+      return await this.request('GET', path, { signal: controller.signal, ...options });
+    } catch (error) {
+      throw this.#is_closed && controller.signal.aborted ? closedError() : error;
+    } finally {
+      this.#receives.delete(controller);
       this.#changes.notify();
     }
   }

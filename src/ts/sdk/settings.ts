@@ -1,4 +1,5 @@
 /** The settings and counts of queues and groups. docs/reference/queues.md has their ranges. */
+import type { StatusDetails } from './status.js';
 import type { StoredMessage } from './working/message.js';
 
 /** The settings of a queue that a group may override. */
@@ -48,7 +49,7 @@ export interface QueueSettings extends GroupSettings {
    */
   readonly dedupWindowMs: number;
   /**
-   * How long a message stays available for a replay.
+   * How long a message stays available for a replay, with its status and result. It counts from when it became ready.
    * @default 86400000 (24 hours)
    */
   readonly historyMs: number;
@@ -116,6 +117,8 @@ export interface GroupInfo extends GroupSettings {
   readonly workers?: number;
   readonly received?: number;
   readonly acknowledged?: number;
+  /** The attempts that were rejected or whose leases expired. */
+  readonly failed?: number;
   readonly deadLettered?: number;
   readonly expired?: number;
   readonly discarded?: number;
@@ -129,6 +132,9 @@ export interface QueueInfo extends QueueSettings {
   readonly createdAt?: Date;
   readonly updatedAt?: Date;
   readonly sent?: number;
+  /** The size of the history, and when its oldest message became ready. Older settled messages have no status. */
+  readonly historyBytes?: number;
+  readonly historySince?: Date;
   readonly bytes?: number;
   /** The messages of this queue's acks and schedules that have not reached their queues yet. */
   readonly waitingSends?: number;
@@ -151,7 +157,7 @@ export type PurgeFilter =
   | { readonly tenant?: string; readonly key: string };
 
 /** A message in a listing, with its state in one group. */
-export interface ListedMessage<Body = unknown> extends StoredMessage<Body> {
+export interface ListedMessage<Body = unknown> extends StoredMessage<Body>, StatusDetails {
   readonly group: string;
   readonly state: 'ready' | 'in_flight' | 'delayed' | 'dead';
   readonly attempts: number;
@@ -167,10 +173,21 @@ export interface PeekOptions {
   readonly state?: 'ready' | 'in_flight' | 'delayed' | undefined;
   /** Selects the messages with this key. */
   readonly key?: string | undefined;
+  /** Selects the messages of this tenant. Without it, `key` selects among the messages that have none. */
+  readonly tenant?: string | undefined;
 }
 
-/** Selects dead letters by id, or all of them. Without `group` it applies to every group. */
-export type DeadLetterSelection = { readonly group?: string } & (
+/** Options of `Queue.deadLetters`. */
+export interface DeadLetterOptions {
+  /** @default all groups */
+  readonly group?: string | undefined;
+  /** Selects the dead letters whose last error, without its stack, contains this text. */
+  readonly reason?: string | undefined;
+}
+
+/** Selects dead letters by id, by a text that their last error contains, or all of them. Without `group` it applies to every group. */
+export type DeadLetterSelection = { readonly group?: string; readonly reason?: string } & (
   | { readonly ids: readonly string[] }
   | { readonly all: true }
+  | { readonly reason: string }
 );

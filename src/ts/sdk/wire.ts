@@ -24,6 +24,25 @@ export interface ReceivedJson extends MessageJson {
   readonly receipt: string;
   readonly attempt: number;
   readonly isolate: boolean;
+  readonly keep_results?: boolean;
+}
+
+/** The status of a message in one group. */
+export interface StatusJson {
+  readonly group: string;
+  readonly state: 'ready' | 'in_flight' | 'delayed' | 'dead' | 'settled';
+  readonly attempts: number;
+  readonly reason?: string;
+  readonly outcome?: 'acknowledged' | 'dead_lettered' | 'expired' | 'purged' | 'skipped' | 'unknown';
+  readonly waiting_for?: 'delay' | 'retry' | 'key' | 'tenant' | 'rate' | 'pause' | 'worker';
+  readonly due_at?: string;
+  readonly errors?: readonly { readonly attempt: number; readonly at: string; readonly reason: string }[];
+  readonly errors_omitted?: boolean;
+  readonly worker?: string;
+  readonly progress?: string;
+  readonly result?: string;
+  readonly result_base64?: string;
+  readonly result_omitted?: 'too_large' | 'not_encodable' | 'no_space';
 }
 
 /** The outcome for one message or receipt of a request. */
@@ -70,7 +89,11 @@ export function toSnakeCase(options: object): object {
 export function toCamelCase<Result>(json: object): Result {
   const entries = Object.entries(json).map(([name, value]) => [
     name.replace(/_(.)/g, (_, letter: string) => letter.toUpperCase()),
-    name.endsWith('_at') ? new Date(value) : name === 'groups' ? value.map(toCamelCase) : value,
+    name.endsWith('_at') || name === 'history_since'
+      ? new Date(value)
+      : name === 'groups'
+        ? value.map(toCamelCase)
+        : value,
   ]);
   return Object.fromEntries(entries) as Result;
 }

@@ -20,8 +20,9 @@ const RULES: Readonly<Record<string, string>> = {
   any: 'createQueue getQueue getGroup',
   send: 'sendMessages sendRaw listSources getSource deleteSource',
   receive: 'receive ack nack extend release',
-  read: 'listMessages getMessage listDeadLetters',
-  monitor: 'getQueueStats getCluster reconcileCluster listMembers listStores listTenants listSchedules getSchedule',
+  read: 'listMessages getMessage getMessageByDedupId listDeadLetters',
+  monitor:
+    'getQueueStats listWorkers getCluster reconcileCluster listMembers listStores listTenants listSchedules getSchedule',
 };
 
 const QUEUE = 'orders';

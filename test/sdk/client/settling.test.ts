@@ -1,6 +1,7 @@
 // AVA fails this file if a call that a handler does not await causes an unhandled rejection.
 import { setImmediate as turn } from 'node:timers/promises';
 import test from 'ava';
+import { withoutStack } from '../../../src/ts/common/error_text.js';
 import type { Message, NackOptions } from '../../../src/ts/index.js';
 import { Transport } from '../../../src/ts/sdk/transport/transport.js';
 import { Settler } from '../../../src/ts/sdk/working/settler.js';
@@ -70,7 +71,9 @@ test('a nack with invalid options fails the attempt with the valid ones, awaited
     await worker.close();
     t.deepEqual(server.actions.sort(), ['nack awaited', 'nack ignored']);
     t.deepEqual(server.errors.sort(), ['invalid_argument awaited', 'invalid_argument ignored']);
-    for (const { path, body } of server.seen) if (path.endsWith('/nack')) t.like(body, fields);
+    for (const { path, body } of server.seen) {
+      if (path.endsWith('/nack')) t.like({ ...body, reason: withoutStack(body.reason) }, fields);
+    }
   }
 });
 
@@ -79,7 +82,7 @@ test('a nack takes an error as its reason, and null as its options', async (t) =
   server.offer('q', { id: 'a' }, { id: 'b' });
   const [a, b] = await server.client.queue('q').receive({ max: 2, waitMs: 60_000 });
   await a?.nack({ reason: new Error('outer', { cause: 'inner' }) as never });
-  t.is(server.seen.at(-1)?.body.reason, 'Error: outer; caused by inner');
+  t.regex(server.seen.at(-1)?.body.reason, /^Error: outer; caused by inner\n\nStack trace:\nError: outer\n {4}at /);
   await b?.nack(null as never);
   t.deepEqual(server.actions, ['nack a', 'nack b']);
 });

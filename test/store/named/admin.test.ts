@@ -63,7 +63,8 @@ test('stats, lists and lookups agree on the state of every message, and lease no
       'delayed: delayed delayed',
     ],
   );
-  t.deepEqual(found[1]?.groups[0], { group: 'default', state: 'dead', attempts: 1, reason: 'card declined' });
+  const dead = { group: 'default', state: 'dead', attempts: 1, reason: 'card declined' };
+  t.like(found[1]?.groups[0], { details: { outcome: 'dead_lettered' }, ...dead });
   t.like(await admin.stats(name), {
     sent: 6,
     groups: [

@@ -1,33 +1,40 @@
 /** The routes that show and remove messages and dead letters without leasing them. */
+import type { QueueEntry } from '../../protocol/messages.js';
 import { QueueError } from '../../protocol/queues/errors.js';
-import { BATCH_BYTES_MAX, BATCH_MESSAGES_MAX } from '../../protocol/queues/limits.js';
+import {
+  BATCH_BYTES_MAX,
+  BATCH_MESSAGES_MAX,
+  REASON_BYTES_MAX,
+  RECEIVE_WAIT_MS_MAX,
+} from '../../protocol/queues/limits.js';
 import { LISTED_STATES } from '../../protocol/queues/methods.js';
-import { DEFAULT_GROUP } from '../../protocol/queues/settings.js';
-import type { DeadLetterSelection, MessagePage, MessageStatus } from '../../store_client/queues/admin_client.js';
+import { DEFAULT_GROUP, settingsOf } from '../../protocol/queues/settings.js';
+import { type ListOptions, type MessagePage, sizeOfPage } from '../../store_client/queues/message_pages.js';
 import type { QueueClient } from '../../store_client/queues/queue_client.js';
+import type { MessageSelector } from '../../store_client/queues/status_client.js';
 import { beginChange } from './change.js';
 import { requireRight } from './dispatch.js';
-import { Count, Name, Next, PAGE_QUERY, QueueParams, shortText } from './fields.js';
+import { Count, duration, instant, Name, Next, PAGE_QUERY, parseInstant, QueueParams, shortText } from './fields.js';
 import { requireGroup } from './group_rights.js';
 import { decompressFitting, MESSAGE_FIELDS, messageJson } from './message_json.js';
-import { invalidField } from './problem.js';
-import { type Caller, type Route, route } from './route.js';
+import { ApiError, invalidField } from './problem.js';
+import { type Call, type Caller, type Route, route } from './route.js';
 import { type Static, Type } from './schema.js';
+import { Status, statusJson } from './status_json.js';
 
 const PAGE_SIZE = 100;
 const READ = { right: 'read', on_queue: true, by_group: true } as const;
 const ADMIN = { right: 'admin', on_queue: true } as const;
 
-const Status = Type.Object({
-  group: Type.String({ description: 'Empty if the queue has no group.' }),
-  state: Type.Enum([...LISTED_STATES, 'settled']),
-  attempts: Count,
-  reason: Type.Optional(Type.String({ description: 'The last error of a dead letter.' })),
-});
 /** The schema of a page of messages. */
 export const Page = Type.Object({
   messages: Type.Array(Type.Object({ ...MESSAGE_FIELDS, ...Status.properties }, { title: 'ListedMessage' })),
   next: Next,
+});
+const Reason = Type.String({
+  minLength: 1,
+  maxLength: REASON_BYTES_MAX,
+  description: 'Selects the dead letters whose last error, without its stack, contains this text.',
 });
 const MessageParams = Type.Object({ queue: Name, id: Type.String() });
 
@@ -42,7 +49,8 @@ const listMessages = route({
     ...Type.AllOptional({
       group: Name,
       state: Type.Enum(LISTED_STATES, { default: 'ready' }),
-      key: shortText('Selects the messages with this key.'),
+      key: shortText('Selects the messages with this key. Without `tenant`, they have no tenant.'),
+      tenant: shortText('Selects the messages of this tenant.'),
     }),
     ...PAGE_QUERY,
   }),
@@ -55,20 +63,78 @@ const listMessages = route({
   },
 });
 
+/** The schema of a message with its status in each group. */
+export const MessageWithStatus = Type.Object({ ...MESSAGE_FIELDS, groups: Type.Array(Status) });
+const WAIT_QUERY = Type.AllOptional({
+  group: Type.String({ ...Name, description: 'The group that `wait_ms` waits for. The default is "default".' }),
+  wait_ms: Type.Integer({
+    minimum: 0,
+    maximum: RECEIVE_WAIT_MS_MAX,
+    default: 0,
+    description: 'How long to wait until the group has an `outcome`. After that, the reply has the status as it is.',
+  }),
+});
+
 const getMessage = route({
   method: 'GET',
   url: '/v1/queues/:queue/messages/:id',
   name: 'getMessage',
-  summary: 'Show a message and its state in each group',
+  summary: 'Show a message and its status in each group, or wait for its outcome',
   access: READ,
   params: MessageParams,
-  replies: { 200: Type.Object({ ...MESSAGE_FIELDS, groups: Type.Array(Status) }) },
-  async handle({ client, caller, params }) {
-    const stored = await client.admin.findMessage(params.queue, params.id);
-    const [message = stored] = decompressFitting([stored]);
-    const groups = message.groups.filter(({ group }) => caller.may('read', params.queue, group));
-    if (groups.length === 0) requireRight(caller, 'read', params.queue);
-    return { ...messageJson(message), groups: groups.map(statusJson) };
+  query: Type.Object(WAIT_QUERY),
+  replies: { 200: MessageWithStatus },
+  handle: (call) => showMessage(call, call.params.id),
+});
+
+const getMessageByDedupId = route({
+  method: 'GET',
+  url: '/v1/queues/:queue/messages/by-dedup-id',
+  name: 'getMessageByDedupId',
+  summary: 'Show the message that was sent with a `dedup_id` within the deduplication window',
+  access: READ,
+  params: QueueParams,
+  query: Type.Object({
+    dedup_id: shortText('The `dedup_id` of the message.'),
+    ...Type.AllOptional({
+      key: shortText('The key of the message, if it has one.'),
+      tenant: shortText('The tenant of the message, if it has one.'),
+    }),
+    ...WAIT_QUERY,
+  }),
+  replies: { 200: MessageWithStatus },
+  handle: (call) => showMessage(call, call.query),
+});
+
+const rescheduleMessage = route({
+  method: 'POST',
+  url: '/v1/queues/:queue/messages/:id/reschedule',
+  name: 'rescheduleMessage',
+  summary: 'Run a delayed or retrying message now, or move its time',
+  access: ADMIN,
+  params: MessageParams,
+  body: Type.Object(
+    Type.AllOptional({
+      delay_ms: duration('The new wait, from now. 0 makes the message ready at once.'),
+      deliver_at: instant('The new time, instead of `delay_ms`.'),
+      group: Type.String({ ...Name, description: 'The group whose retry moves. The default is every group.' }),
+    }),
+    { description: 'The delay with which a message was sent always moves for all groups.' },
+  ),
+  replies: { 200: Type.Object({ count: Type.Integer({ description: 'The number of waits that have moved.' }) }) },
+  async handle(call) {
+    const { delay_ms, deliver_at, group } = call.body;
+    if ((delay_ms === undefined) === (deliver_at === undefined)) {
+      throw invalidField(
+        'delay_ms',
+        deliver_at === undefined ? 'or deliver_at is required' : 'must not be set with deliver_at',
+      );
+    }
+    const time = deliver_at === undefined ? { delay_ms } : { deliver_at_ms: parseInstant(deliver_at, 'deliver_at') };
+    const { queue, id } = call.params;
+    const count = await call.client.status.reschedule(queue, id, { group, ...time }, await beginChange(call));
+    if (count > 0) return { count };
+    throw new ApiError('conflict', 'the message waits neither for a delay nor for a retry: see its status');
   },
 });
 
@@ -90,12 +156,25 @@ const listDeadLetters = route({
   summary: 'List the dead letters of one group, or of all groups',
   access: READ,
   params: QueueParams,
-  query: Type.Object({ group: Type.Optional(Name), ...PAGE_QUERY }),
+  query: Type.Object({ ...Type.AllOptional({ group: Name, reason: Reason }), ...PAGE_QUERY }),
   replies: { 200: Page },
   async handle({ client, caller, params: { queue }, query }) {
     if (query.group === undefined) return pageJson(await deadLettersOfAllGroups(client, caller, queue, query));
     requireGroup(caller, 'read', queue, query.group);
     return pageJson(await client.admin.listMessages(queue, { state: 'dead', ...query }));
+  },
+});
+
+const listWorkers = route({
+  method: 'GET',
+  url: '/v1/queues/:queue/groups/:group/workers',
+  name: 'listWorkers',
+  summary: 'List up to 1,000 of the workers that have received from a group in the last 30 s, sorted by name',
+  access: { right: 'monitor', on_queue: true },
+  params: Type.Object({ queue: Name, group: Name }),
+  replies: { 200: Type.Object({ workers: Type.Array(Type.Object({ name: Type.String() })) }) },
+  async handle({ client, params: { queue, group } }) {
+    return { workers: (await client.status.listWorkers(queue, group)).map((name) => ({ name })) };
   },
 });
 
@@ -111,23 +190,31 @@ function removalRoute(action: 'redrive' | 'drop', summary: string): Route {
       Type.AllOptional({
         ids: Type.Array(Type.String(), { maxItems: BATCH_MESSAGES_MAX }),
         all: Type.Boolean({ description: 'Selects all dead letters, instead of `ids`.' }),
+        reason: Reason,
         group: Name,
       }),
       { description: 'Without `group`, the request applies to every group.' },
     ),
     replies: { 200: Type.Object({ count: Count }) },
     async handle(call) {
-      const { client } = call;
-      const { queue } = call.params;
-      const { ids, all = false, group } = call.body;
-      if (all === (ids !== undefined))
-        throw invalidField('ids', all ? 'must not be set with all' : 'or all is required');
-      const selection: DeadLetterSelection = ids === undefined ? { all: true } : { ids };
+      const { client, caller } = call;
+      const { ids, all = false, reason, group } = call.body;
+      if (all && ids !== undefined) throw invalidField('ids', 'must not be set with all');
+      if (!all && ids === undefined && reason === undefined) throw invalidField('ids', 'or all or reason is required');
       const options = await beginChange(call);
+      const queue = await client.catalog.getQueue(call.params.queue);
+      const groups = group === undefined ? leaseGroups(queue) : [group];
+      const { dead_letter_queue } = settingsOf(queue);
+      if (action === 'redrive' && dead_letter_queue !== '' && (await client.admin.hasJobsLevel(queue))) {
+        requireRight(caller, 'admin', dead_letter_queue);
+        return { count: await client.status.returnDeadLetters(queue, groups, { ids, reason }, options) };
+      }
       let count = 0;
       try {
-        for (const each of group === undefined ? await leaseGroups(client, queue) : [group]) {
-          count += await client.admin[action](queue, each, selection, options);
+        for (const each of groups) {
+          count += await (reason === undefined
+            ? client.admin[action](call.params.queue, each, ids === undefined ? { all: true } : { ids }, options)
+            : client.status.removeMatching(action, queue, each, { ids, reason }, options));
         }
       } catch (error) {
         throw count > 0 && error instanceof QueueError ? new QueueError(error.reason, error.message, true) : error;
@@ -141,14 +228,31 @@ function removalRoute(action: 'redrive' | 'drop', summary: string): Route {
 export const MESSAGE_ROUTES: readonly Route[] = [
   listMessages,
   getMessage,
+  getMessageByDedupId,
+  rescheduleMessage,
   cancelMessage,
   listDeadLetters,
-  removalRoute('redrive', 'Deliver dead letters again, with their attempts reset'),
+  listWorkers,
+  removalRoute('redrive', 'Deliver dead letters again with their attempts reset, also from the `dead_letter_queue`'),
   removalRoute('drop', 'Delete dead letters'),
 ];
 
-async function leaseGroups(client: QueueClient, queue: string): Promise<string[]> {
-  const { groups } = await client.catalog.getQueue(queue);
+async function showMessage(
+  { client, caller, params: { queue }, query, exchange }: Call<{ queue: string }, { group?: string; wait_ms?: number }>,
+  which: MessageSelector,
+): Promise<Static<typeof MessageWithStatus>> {
+  const { group = DEFAULT_GROUP, wait_ms = 0 } = query;
+  if (query.group !== undefined || wait_ms > 0) requireGroup(caller, 'read', queue, group);
+  const stored = await (wait_ms === 0
+    ? client.status.find(queue, which)
+    : client.status.awaitOutcome(queue, which, { group, wait_ms, signal: exchange.signal }));
+  const groups = stored.groups.filter((each) => caller.may('read', queue, each.group));
+  if (groups.length === 0) requireRight(caller, 'read', queue);
+  const [message = stored] = decompressFitting([stored]);
+  return { ...messageJson(message), groups: groups.map(statusJson) };
+}
+
+function leaseGroups({ groups }: QueueEntry): string[] {
   return groups.flatMap(({ name, uses_cursors }) => (uses_cursors ? [] : [name])).sort();
 }
 
@@ -157,23 +261,24 @@ async function deadLettersOfAllGroups(
   client: QueueClient,
   caller: Caller,
   queue: string,
-  { after = '', limit = PAGE_SIZE }: { readonly after?: string; readonly limit?: number },
+  { after = '', limit = PAGE_SIZE, reason }: Pick<ListOptions, 'after' | 'limit' | 'reason'>,
 ): Promise<MessagePage> {
   const [first_group = '', position] = after.split('~');
   if (after !== '' && position === undefined) throw invalidField('after', 'must be the next of an earlier page');
   const messages: MessagePage['messages'] = [];
   let bytes = 0;
-  for (const group of await leaseGroups(client, queue)) {
+  for (const group of leaseGroups(await client.catalog.getQueue(queue))) {
     if (group < first_group || !caller.may('read', queue, group)) continue;
     if (messages.length === limit) return { messages, next: `${group}~` };
     const start = group === first_group ? (position ?? '') : '';
     const page = await client.admin.listMessages(queue, {
       group,
       state: 'dead',
+      reason,
       after: start,
       limit: limit - messages.length,
     });
-    bytes += page.messages.reduce((total, { body }) => total + body.length, 0);
+    bytes += sizeOfPage(page);
     if (messages.length > 0 && bytes > BATCH_BYTES_MAX) return { messages, next: `${group}~` };
     messages.push(...page.messages);
     if (page.next !== '') return { messages, next: `${group}~${page.next}` };
@@ -186,8 +291,4 @@ function pageJson({ messages, next }: MessagePage): Static<typeof Page> {
   const plain = decompressFitting(messages);
   const listed = messages.map((message, at) => ({ ...messageJson(plain[at] ?? message), ...statusJson(message) }));
   return { messages: listed, next: next || null };
-}
-
-function statusJson({ group, state, attempts, reason }: MessageStatus): Static<typeof Status> {
-  return { group, state, attempts, ...(state === 'dead' && { reason }) };
 }

@@ -46,10 +46,11 @@ export async function buildOpenApi(routes: readonly Route[]): Promise<object> {
   await app.ready();
   const document = app.swagger();
   await app.close();
-  for (const { method, url, body } of routes) {
+  for (const { method, url, body, needs_body } of routes) {
     const operation = Reflect.get(document.paths?.[url.replace(/:(\w+)/g, '{$1}')] ?? {}, method.toLowerCase());
     // The plugin marks every body as required, but the API reads a missing body as an empty object.
-    if (operation?.requestBody !== undefined) operation.requestBody.required = (body?.required.length ?? 0) > 0;
+    if (operation?.requestBody !== undefined)
+      operation.requestBody.required = needs_body === true || (body?.required.length ?? 0) > 0;
   }
   return document;
 }

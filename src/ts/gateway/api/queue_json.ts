@@ -35,7 +35,7 @@ export const QUEUE_SETTINGS = {
   partitions: Type.Integer({ minimum: 1, maximum: PARTITIONS_MAX, description: 'Fixed at creation.' }),
   ...GROUP_SETTINGS,
   dedup_window_ms: duration('How long the queue remembers a `dedup_id`.'),
-  history_ms: duration('How long a message stays available for a replay.'),
+  history_ms: duration('How long a message and its status stay available, counted from when it became ready.'),
   max_bytes: Type.Nullable(Type.Integer({ minimum: 0, description: 'A queue of this size refuses sends.' })),
   delay_ms: duration('The delay of a message that sets none.'),
   retention_ms: Type.Nullable(duration('Unconsumed messages of this age expire.')),
@@ -63,6 +63,7 @@ export const GROUP_FIELDS = {
     workers: Count,
     received: Count,
     acknowledged: Count,
+    failed: Type.Integer({ description: 'The attempts that were rejected or whose leases expired.' }),
     dead_lettered: Count,
     expired: Count,
     discarded: Count,
@@ -88,6 +89,8 @@ export const Queue = Type.Object(
       created_at: instant('When the queue was created.'),
       updated_at: instant('When its settings or groups last changed.'),
       sent: Count,
+      history_bytes: Type.Integer({ description: 'The size of the history, with its errors and results.' }),
+      history_since: instant('When the oldest message of the history became ready. It is missing if there is none.'),
       bytes: Count,
       waiting_sends: Type.Integer({
         description: 'The messages of acks and schedules that have not reached their queues.',
@@ -154,6 +157,8 @@ export function queueJson(queue: QueueEntry, counts: Counts): Static<typeof Queu
       ? { counts_error: problemOf(counts) }
       : counts && {
           sent: counts.sent,
+          history_bytes: counts.history_bytes,
+          ...(counts.history_since_ms > 0 && { history_since: formatInstant(counts.history_since_ms) }),
           bytes: counts.bytes,
           waiting_sends: counts.waiting_sends,
           oldest_waiting_send_age_ms: counts.oldest_waiting_send_age_ms,

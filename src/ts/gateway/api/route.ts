@@ -75,6 +75,11 @@ interface RouteFields {
    * @default false
    */
   readonly has_raw_body?: boolean;
+  /**
+   * Marks a body as required although none of its fields is, because it needs one of several.
+   * @default false
+   */
+  readonly needs_body?: boolean;
   /** @default 256 KiB */
   readonly body_bytes_max?: number;
   /** The schema of each reply other than a problem document, by status; null for a reply without a body. */

@@ -223,7 +223,8 @@ function deliverAtMs({ deliver_at, delay_ms }: Static<typeof NewMessage>, path: 
 }
 
 /** Node.js skips invalid characters when it decodes, which would silently change the bytes. */
-function fromBase64(text: string, field: string): Buffer {
+/** Decodes a field. Throws ApiError unless it is padded base64. */
+export function fromBase64(text: string, field: string): Buffer {
   const bytes = Buffer.from(text, 'base64');
   if (bytes.toString('base64') !== text) throw invalidField(field, 'must be padded base64 without white space');
   return bytes;

@@ -11,7 +11,8 @@ import { endOfTurn } from '../waiting.js';
 import type { MessageJson } from '../wire.js';
 import { expiryError } from './lease.js';
 import type { Held, LeaseKeeper } from './lease_keeper.js';
-import { Message, toReason } from './message.js';
+import { Message } from './message.js';
+import { resultFields, toReason } from './outcome.js';
 import { hasTimeInTurn } from './time_slice.js';
 import type { MessageHandler, WorkOptions } from './worker_options.js';
 
@@ -80,13 +81,14 @@ export class HandlerRunner<Body> {
     try {
       if (decoded.error !== undefined) throw decoded.error;
       this.#keeper.start(held);
-      const result = scope.runInAsyncScope(this.#call, this, message);
+      let result = scope.runInAsyncScope(this.#call, this, message);
       // A handler that has already returned needs no promises, which are a large part of a message's cost.
       if (result !== undefined) {
         this.#is_async ||= typeof result === 'object';
-        await untilInterrupted(held, result);
+        result = await untilInterrupted(held, result);
       }
-      void lease.finish('ack');
+      const is_kept = lease.json.keep_results === true && lease.settlement === undefined;
+      void lease.finish('ack', is_kept ? resultFields(result, (error) => this.report(error, delivery)) : undefined);
     } catch (error) {
       if (isAbandoned(held, error)) {
         void lease.finish('release');

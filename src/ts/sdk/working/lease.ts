@@ -1,5 +1,6 @@
 import { now } from '../clock.js';
 import { PhxQueueError } from '../errors.js';
+import { LEASE_MS_MAX } from '../limits.js';
 import type { ReceivedJson } from '../wire.js';
 import type { Settler } from './settler.js';
 
@@ -34,6 +35,8 @@ export class Lease {
   readonly #settlers: Settlers;
   /** The latest extension. Concurrent ones could reach the store in either order. */
   #extension: Promise<void> | undefined;
+  /** The progress that waits for an earlier extension to end. */
+  #progress: { text: string; readonly sent: Promise<void> } | undefined;
   #settled: Promise<void> | undefined;
   /** The latest settlement that has failed. */
   #failed: { readonly action: Settlement; readonly fields: object | undefined } | undefined;
@@ -118,14 +121,33 @@ export class Lease {
     });
   }
 
+  /** Reports progress with an extension. A later text replaces one that has not been sent yet. */
+  report(text: string): Promise<void> {
+    const send = async (): Promise<void> => {
+      // This lets the caller store the text first.
+      await undefined;
+      const progress = this.#progress?.text;
+      this.#progress = undefined;
+      if (this.settlement !== undefined) return;
+      const lease_ms = Math.min(LEASE_MS_MAX, Math.max(this.lease_ms, Math.ceil(this.until_ms - now())));
+      await this.#setDeadline(lease_ms, progress).catch((error: unknown) => {
+        // A report that crosses the message's own settlement is no longer needed.
+        if (this.settlement === undefined) throw error;
+      });
+    };
+    this.#progress ??= { text, sent: this.#afterExtensions(send) };
+    this.#progress.text = text;
+    return this.#progress.sent;
+  }
+
   #afterExtensions(extend: () => Promise<void>): Promise<void> {
     this.#extension = this.#extension?.then(extend, extend) ?? extend();
     return this.#extension;
   }
 
-  async #setDeadline(lease_ms: number): Promise<void> {
+  async #setDeadline(lease_ms: number, progress?: string): Promise<void> {
     const until_ms = now() + lease_ms;
-    await this.#settlers.extend.add(this.json.receipt, { lease_ms }, (error) => this.#noteLoss(error));
+    await this.#settlers.extend.add(this.json.receipt, { lease_ms, progress }, (error) => this.#noteLoss(error));
     this.until_ms = until_ms;
     this.certain_until_ms = until_ms;
   }

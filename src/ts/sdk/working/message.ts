@@ -1,11 +1,12 @@
 /** The messages that applications see. */
 import { DEFAULT_PRIORITY } from '../../common/api_limits.js';
-import { describeError, describeValue } from '../../common/describe.js';
+import { describeValue } from '../../common/describe.js';
 import { bytesOf, type DecodedBody } from '../body.js';
 import { argumentError } from '../errors.js';
-import { checkRange, DELAY_MS_MAX, LEASE_MS_MAX, REASON_LENGTH_MAX } from '../limits.js';
+import { checkRange, DELAY_MS_MAX, LEASE_MS_MAX } from '../limits.js';
 import { type MessageJson, toCamelCase } from '../wire.js';
 import type { Lease } from './lease.js';
+import { resultFields, toProgress, toReason } from './outcome.js';
 
 /** Where a message failed before it moved to a dead-letter queue. */
 export interface MessageOrigin {
@@ -17,6 +18,12 @@ export interface MessageOrigin {
   readonly sentAt: Date;
 }
 
+/** Options of `Message.ack`. */
+export interface AckOptions {
+  /** Stored as JSON, whether or not the queue has `keepResults`. If it cannot be stored, the status says why. */
+  readonly result?: unknown;
+}
+
 /** Options of `Message.nack`. */
 export interface NackOptions {
   /**
@@ -24,7 +31,7 @@ export interface NackOptions {
    * @default the group's backoff
    */
   readonly delayMs?: number | undefined;
-  /** The error, which a dead letter keeps. It is cut to 1 KiB. */
+  /** The error, which the message's status keeps. It is cut to 8 KiB. */
   readonly reason?: string | undefined;
   /**
    * Makes the message a dead letter without its remaining attempts.
@@ -129,8 +136,8 @@ export class Message<Body = unknown> extends StoredMessage<Body> {
   }
 
   /** Reports that the message is handled. It rejects after any call of `nack` or `release`, even a failed one. */
-  ack(): Promise<void> {
-    return this.#watch(this.#lease.settle('ack'));
+  ack(options?: AckOptions): Promise<void> {
+    return this.#watch(this.#lease.settle('ack', resultFields(options?.result, this.#onFailure)));
   }
 
   /** Reports a failure. The message is retried, or becomes a dead letter after its last attempt. */
@@ -149,6 +156,31 @@ export class Message<Body = unknown> extends StoredMessage<Body> {
   /** Gives the message back without counting an attempt. */
   release(): Promise<void> {
     return this.#watch(this.#lease.settle('release'));
+  }
+
+  /** Like `release`, but the message and the later ones of its key wait for `delayMs`. */
+  postpone(delayMs: number): Promise<void> {
+    return this.#watch(this.#postpone(delayMs));
+  }
+
+  /** Reports how far the handler has got, as a value of up to 1 KiB of JSON, and extends the lease. */
+  progress(value: unknown): Promise<void> {
+    return this.#watch(this.#progress(value));
+  }
+
+  async #postpone(delayMs: number): Promise<void> {
+    try {
+      checkRange('delayMs', delayMs ?? Number.NaN, 0, DELAY_MS_MAX);
+    } catch (error) {
+      // The message is not handled, and a plain release would deliver it again at once, for ever.
+      this.#lease.noteFailure('nack', { reason: toReason(error) });
+      throw error;
+    }
+    return this.#lease.settle('release', { delay_ms: delayMs });
+  }
+
+  async #progress(value: unknown): Promise<void> {
+    return this.#lease.report(toProgress(value));
   }
 
   async #nack(options: NackOptions | null): Promise<void> {
@@ -179,13 +211,6 @@ export class Message<Body = unknown> extends StoredMessage<Body> {
     if (this.#onFailure !== undefined) call.catch(this.#onFailure);
     return call;
   }
-}
-
-/** Converts a text or a thrown value to the reason of a nack. */
-export function toReason(error: unknown): string {
-  const reason = typeof error === 'string' ? error : describeError(error);
-  // The cut must not leave half of a surrogate pair.
-  return reason.slice(0, REASON_LENGTH_MAX).replace(/\p{Surrogate}$/u, '');
 }
 
 function thrower(error: Error): () => never {

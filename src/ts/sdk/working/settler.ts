@@ -10,9 +10,14 @@ import { resultsOf } from '../wire.js';
 
 /** The most requests in progress. Receipts that arrive meanwhile form the next request. */
 const REQUESTS_MAX = 4;
+/** The size of the `acks` of a request that has more than one. It is below the default limit of nginx. */
+const ACKS_BYTES_MAX = 512 * 1024;
 
 interface Pending {
   readonly receipt: string;
+  /** The fields that an ack has besides its receipt, and their size as JSON. */
+  readonly own_fields: object | undefined;
+  readonly bytes: number;
   readonly resolve: () => void;
   readonly reject: (error: PhxQueueError) => void;
   readonly onFailure: (error: PhxQueueError) => void;
@@ -43,17 +48,23 @@ export class Settler {
   }
 
   /**
-   * Resolves once the action is durable. `fields` are the request's other fields. `onFailure` runs before a rejection,
+   * Resolves once the action is durable. `fields` are the request's other fields, or an ack's own. `onFailure` runs before a rejection,
    * which spares each message the promise of a `catch`.
    */
   add(receipt: string, fields: object | undefined, onFailure: (error: PhxQueueError) => void): Promise<void> {
-    const key = fields === undefined ? '' : JSON.stringify(fields);
-    const batch = this.#waiting.get(key) ?? { fields, pending: [], until_ms: 0 };
+    const text = fields === undefined ? '' : JSON.stringify(fields);
+    const own_fields = fields !== undefined && this.#path.endsWith('/ack') ? fields : undefined;
+    const [key, bytes] = own_fields === undefined ? [text, 0] : ['acks', Buffer.byteLength(text)];
+    const batch = this.#waiting.get(key) ?? {
+      fields: own_fields === undefined ? fields : undefined,
+      pending: [],
+      until_ms: 0,
+    };
     batch.until_ms = now() + this.#transport.timeout_ms;
     this.#waiting.set(key, batch);
     this.#schedule();
     return new Promise((resolve, reject) =>
-      batch.pending.push({ receipt, resolve, reject, onFailure, is_unknown: false }),
+      batch.pending.push({ receipt, own_fields, bytes, resolve, reject, onFailure, is_unknown: false }),
     );
   }
 
@@ -65,7 +76,7 @@ export class Settler {
   #flush(): void {
     for (const [key, batch] of this.#waiting) {
       if (this.#requests === REQUESTS_MAX) break;
-      void this.#send(batch, batch.pending.splice(0, BATCH_MESSAGES_MAX));
+      void this.#send(batch, batch.pending.splice(0, requestLength(batch.pending)));
       // The rest of a large batch goes to the back, so that it cannot starve the others.
       this.#waiting.delete(key);
       if (batch.pending.length > 0) this.#waiting.set(key, batch);
@@ -79,7 +90,10 @@ export class Settler {
     let open = all;
     try {
       while (open.length > 0) {
-        const body = { receipts: open.map(({ receipt }) => receipt), ...fields };
+        const body =
+          open[0]?.own_fields === undefined
+            ? { receipts: open.map(({ receipt }) => receipt), ...fields }
+            : { acks: open.map(({ receipt, own_fields }) => ({ receipt, ...own_fields })) };
         const options = { body, repeatable: true, timeoutMs: until_ms - now() };
         const results = resultsOf(await this.#transport.request('POST', this.#path, options), open.length, 'ok');
         const pause_ms = backoff.next();
@@ -100,6 +114,17 @@ export class Settler {
     this.#requests -= 1;
     this.#schedule();
   }
+}
+
+/** How many of the waiting receipts fit into one request. */
+function requestLength(pending: readonly Pending[]): number {
+  let [length, bytes] = [0, 0];
+  for (const each of pending) {
+    bytes += each.bytes;
+    if (length === BATCH_MESSAGES_MAX || (length > 0 && bytes > ACKS_BYTES_MAX)) break;
+    length += 1;
+  }
+  return length;
 }
 
 function fail({ onFailure, reject, is_unknown }: Pending, cause: PhxQueueError): void {

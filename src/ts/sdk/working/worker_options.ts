@@ -1,8 +1,16 @@
 /** The public types of workers. */
 import type { Message } from './message.js';
 
-/** Handles one message. Returning acknowledges the message, and throwing fails the attempt. */
-export type MessageHandler<Body = unknown> = (message: Message<Body>) => unknown;
+// biome-ignore lint/suspicious/noConfusingVoidType: a handler that postpones its message returns what that call returns
+type Returned<Result> = Result | void;
+
+/**
+ * Handles one message. Returning acknowledges the message, and throwing fails the attempt. If the queue has
+ * `keepResults`, the return value is stored as JSON.
+ */
+export type MessageHandler<Body = unknown, Result = unknown> = (
+  message: Message<Body>,
+) => Returned<Result> | PromiseLike<Returned<Result>>;
 
 /** The options that `Queue.work` and `Queue.receive` share. */
 export interface LeaseOptions {

@@ -23,6 +23,7 @@ import type { Partition } from './leases/partition.js';
 import type { GroupPartitions } from './leases/state.js';
 import { MemoryBudget } from './memory/memory_budget.js';
 import { Workers } from './methods/workers.js';
+import { Holders } from './results/holders.js';
 import { UnconfirmedLeases } from './subscriptions/unconfirmed_leases.js';
 
 /** The parts of a store that named queues use. The simulator supplies its own. */
@@ -96,6 +97,7 @@ export type CommandTarget = Pick<QueueTarget, 'queue_uid' | 'queue_id'> & { read
 export class QueueContext {
   readonly options: NamedQueuesOptions;
   readonly workers: Workers;
+  readonly holders = new Holders();
   readonly unconfirmed = new UnconfirmedLeases(this);
   readonly memory = new MemoryBudget(this);
   /** Set when the store stops, to end the background work. */

@@ -27,6 +27,7 @@ const QUEUE_METRICS: readonly (readonly [Kind, string, QueueField, string])[] = 
     'expired',
     'Messages that outlived retention_ms in a queue without groups',
   ],
+  ['gauge', 'history_bytes', 'history_bytes', 'Size of the history of a named queue, with its errors and results'],
   ['gauge', 'waiting_sends', 'waiting_sends', 'Messages that wait in a named queue to be moved to their target queues'],
   [
     'gauge',
@@ -44,6 +45,12 @@ const GROUP_METRICS: readonly (readonly [Kind, string, keyof PartitionCounts['gr
   ['gauge', 'oldest_ready_age_seconds', 'oldest_ready_age_ms', 'Time since the oldest ready message became ready'],
   ['counter', 'received_total', 'received', 'Leases granted to a lease group'],
   ['counter', 'acknowledged_total', 'acknowledged', 'Messages that a lease group acknowledged'],
+  [
+    'counter',
+    'failed_attempts_total',
+    'failed',
+    'Attempts of a lease group that were rejected or whose leases expired',
+  ],
   ['counter', 'dead_lettered_total', 'dead_lettered', 'Messages of a lease group that became dead letters'],
   ['counter', 'expired_total', 'expired', 'Messages that outlived retention_ms before a lease group settled them'],
   ['counter', 'discarded_total', 'discarded', 'Messages of a lease group that were purged or cancelled'],
@@ -61,7 +68,7 @@ const SCHEDULE_METRICS: readonly (readonly [Kind, string, 'count' | 'sent_runs' 
 ];
 
 /** Registers the metrics. */
-export function observeNamedQueues(metrics: ReplicaMetrics, { context, watches }: NamedQueues): void {
+export function observeNamedQueues(metrics: ReplicaMetrics, { context, status, watches }: NamedQueues): void {
   const paxos_groups = Array.from({ length: context.options.log.groups }, (_, paxos_group) => paxos_group);
   let snapshot: (readonly [Partition, PartitionCounts])[] | null = null;
   // A scrape reads all metrics in one synchronous step, so the counts are computed once for all of them.
@@ -121,6 +128,8 @@ export function observeNamedQueues(metrics: ReplicaMetrics, { context, watches }
     for (const paxos_group of paxos_groups) set(context.state(paxos_group).state_bytes, String(paxos_group));
   });
   observeMemory(metrics, context.memory);
+  const waits_help = 'Callers that wait for the outcome of a message';
+  metrics.gauge('phxqueue_store_outcome_waits', waits_help, [], (set) => set(status.waits.count));
   const watch_help = 'Watch and Lease requests that wait for messages of named queues';
   metrics.gauge('phxqueue_store_watches', watch_help, [], (set) => set(watches.count));
 }

@@ -25,6 +25,8 @@ import { send } from './methods/send.js';
 import { ledTotals } from './methods/totals.js';
 import { Watches } from './methods/watches.js';
 import { RecordReader } from './record_reader.js';
+import { sendReturned } from './results/returner.js';
+import { StatusMethods } from './results/status_methods.js';
 import { ScheduleService } from './schedules/service.js';
 import type { Handlers } from './service.js';
 import { sourceMethods } from './sources/source_methods.js';
@@ -45,6 +47,7 @@ export class NamedQueues implements PartitionListener {
   readonly handlers: Handlers;
   readonly watches: Watches;
   readonly connection: QueueConnection;
+  readonly status: StatusMethods;
   readonly #keys: KeyMethods;
   readonly #rates: RateLimits;
   readonly #catalog: CatalogMaster;
@@ -77,6 +80,7 @@ export class NamedQueues implements PartitionListener {
     this.context = context;
     this.watches = watches;
     this.connection = connection;
+    this.status = new StatusMethods(context, connection, reader, rates);
     this.#rates = rates;
     this.#catalog = new CatalogMaster(context, connection);
     this.#keys = new KeyMethods(context, this.#catalog);
@@ -86,7 +90,8 @@ export class NamedQueues implements PartitionListener {
     this.#copier = new PubCopier(context);
     this.#schedules = new ScheduleService(context, connection);
     this.handlers = {
-      Send: (target, request) => send(context, watches, target, request),
+      Send: (target, request) =>
+        request.is_return ? sendReturned(context, target, request) : send(context, watches, target, request),
       Lease: (target, request, caller) => leasing.lease(target, request, caller, LEASE_WAIT_MS_MAX),
       Subscribe: (target, request, caller) => leasing.lease(target, request, caller, RECEIVE_WAIT_MS_MAX),
       Unsubscribe: (target, request) => subscriptions.unsubscribe(target, request),
@@ -100,6 +105,7 @@ export class NamedQueues implements PartitionListener {
       },
       ...catalogMethods(context, this.#catalog),
       ...this.#keys.handlers,
+      ...this.status.handlers,
       ...adminMethods(context, reader),
       ...sourceMethods(context),
       ...this.#schedules.handlers,
@@ -112,6 +118,7 @@ export class NamedQueues implements PartitionListener {
 
   applied(paxos_group: number, stamped_by: number, queue_uid: number, queue_id: number): void {
     this.context.commandApplied(paxos_group, stamped_by);
+    this.status.waits.applied(queue_uid);
     this.#idle_sweeps.set(paxos_group, 0);
     const partition = this.context.state(paxos_group).find(queue_uid, queue_id);
     this.context.memory.accounts.applied(queue_uid, partition);
@@ -120,6 +127,7 @@ export class NamedQueues implements PartitionListener {
 
   restored(paxos_group: number): void {
     this.context.resetClock(paxos_group);
+    this.status.waits.sweep(paxos_group);
     this.context.memory.accounts.restored(paxos_group);
     this.#idle_sweeps.set(paxos_group, 0);
     for (const partition of this.context.state(paxos_group).values()) this.#unreconciled.add(partition);
@@ -152,6 +160,7 @@ export class NamedQueues implements PartitionListener {
   /** Answers all watches, so that a shutdown need not wait for them. */
   endWatches(): void {
     this.watches.close();
+    this.status.waits.close();
     this.#keys.close();
   }
 
@@ -207,7 +216,9 @@ export class NamedQueues implements PartitionListener {
       this.#sweep(used.filter((paxos_group) => is_sweep || gained.includes(paxos_group)));
       // A change is hidden from the watches if it happens while this replica briefly is not master.
       if (is_sweep || changed.length > 0) this.watches.recheck();
+      this.status.waits.sweep();
       if (!is_sweep) return;
+      this.context.holders.sweep();
       this.#catalog.sweep();
       this.context.memory.sweep();
       this.#reconcile(this.#unreconciled);
@@ -240,6 +251,7 @@ export class NamedQueues implements PartitionListener {
     this.#ticker.sweep(due.filter((paxos_group) => this.#led.has(paxos_group)));
     const led = paxos_groups.filter((paxos_group) => this.#led.has(paxos_group));
     for (const partition of led.flatMap((paxos_group) => [...this.context.state(paxos_group).values()])) {
+      this.status.returner.check(partition);
       this.#forwarder.check(partition);
       this.#copier.check(partition);
       this.#schedules.check(partition);

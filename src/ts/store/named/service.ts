@@ -1,4 +1,4 @@
-import { BATCH_BYTES_MAX, BODY_BYTES_MAX } from '../../common/api_limits.js';
+import { BATCH_BYTES_MAX } from '../../common/api_limits.js';
 import { FairBudget } from '../../common/fair_budget.js';
 import { decode, encode, type Init, type QueueTarget } from '../../protocol/messages.js';
 import { LateAttemptError } from '../../protocol/queues/change_stamp.js';
@@ -21,7 +21,6 @@ const SMALL_SEND_BYTES_MAX = 64 * 1024;
 const REPLY_BYTES_MAX: Partial<Record<QueueMethod, number>> = {
   ListMessages: BATCH_BYTES_MAX,
   ListWaitingSends: BATCH_BYTES_MAX,
-  FindMessage: BODY_BYTES_MAX,
 };
 
 /** The handler of each method. It gets the checked target of the request, and throws QueueError or RefusalError. */
@@ -67,7 +66,8 @@ export class QueueService {
       return answer;
     } finally {
       // The latency of a watch is its waiting time, which says nothing about the store.
-      const is_watch = method === 'Subscribe' || method === 'Watch' || method === 'WatchKeys';
+      const is_watch =
+        method === 'Subscribe' || method === 'Watch' || method === 'WatchKeys' || method === 'AwaitMessage';
       this.#onAnswered(method, result, is_watch ? 0 : performance.now() - began_ms);
     }
   }

@@ -81,6 +81,7 @@ export class PubCopier {
         copied_through,
         attempt: undefined,
         durable_source: undefined,
+        returned: undefined,
         schedule: undefined,
       };
       await proposeSend(this.#context, partition, command);

@@ -1,16 +1,16 @@
 import type { ListTenantsResponse, QueueEntry } from '../../protocol/messages.js';
 import { checkArgument, checkInteger, hasReason, QueueError } from '../../protocol/queues/errors.js';
-import { type MessageAddress, parseMessageId } from '../../protocol/queues/ids.js';
+import { parseMessageId } from '../../protocol/queues/ids.js';
 import { checkBatch } from '../../protocol/queues/limits.js';
 import { compareTenants, type TenantRank } from '../../protocol/queues/methods.js';
 import { DEFAULT_GROUP } from '../../protocol/queues/settings.js';
 import type { CatalogClient, GroupOfQueue } from './catalog_client.js';
 import type { CallOptions, QueueConnection } from './connection.js';
 import { eachPartition } from './each_partition.js';
-import { type ListOptions, type MessagePage, type MessageStatus, readPage, statusOf } from './message_pages.js';
+import { type ListOptions, type MessagePage, readPage } from './message_pages.js';
 import { partitionOfKey } from './partitioning.js';
 import { type QueueStats, readStats } from './queue_stats.js';
-import { type Message, toMessage } from './receiver.js';
+import { type FoundMessage, requireId, type StatusClient } from './status_client.js';
 
 export type { ListOptions, MessagePage, MessageStatus } from './message_pages.js';
 export type { GroupCounts, QueueStats } from './queue_stats.js';
@@ -37,10 +37,12 @@ export interface TenantPage {
 export class AdminClient {
   readonly #connection: QueueConnection;
   readonly #catalog: CatalogClient;
+  readonly #status: StatusClient;
 
-  constructor(connection: QueueConnection, catalog: CatalogClient) {
+  constructor(connection: QueueConnection, catalog: CatalogClient, status: StatusClient) {
     this.#connection = connection;
     this.#catalog = catalog;
+    this.#status = status;
   }
 
   /** Reads the current settings and counts of a queue. */
@@ -145,16 +147,8 @@ export class AdminClient {
   }
 
   /** Reads a message and its state in each lease group. */
-  findMessage(name: string, id: string, options?: CallOptions): Promise<Message & { groups: MessageStatus[] }> {
-    return this.#catalog.withQueue(name, options, async (queue) => {
-      const address = requireId(queue, id);
-      const partition = { queue, index: address.index };
-      const { messages } = await this.#connection.callPartition('FindMessage', partition, { id: address.id }, options);
-      const is_stale = messages.some(({ group_id }) => group_id > queue.last_group_id);
-      const current = is_stale ? await this.#catalog.getQueue(name, options) : queue;
-      const groups = messages.map((stored) => statusOf(current, stored));
-      return { groups, ...toMessage(queue, address, messages[0]?.message ?? new Uint8Array(0)) };
-    });
+  findMessage(name: string, id: string, options?: CallOptions): Promise<FoundMessage> {
+    return this.#status.find(name, id, options);
   }
 
   /** Removes a message for all lease groups, in whatever state it is. */
@@ -238,10 +232,4 @@ export class AdminClient {
 /** Marks the failure of an operation of which other steps may have taken effect. */
 function partlyDone(error: unknown): unknown {
   return error instanceof QueueError ? new QueueError(error.reason, error.message, true) : error;
-}
-
-function requireId(queue: QueueEntry, id: string): MessageAddress {
-  const address = queue.queue_uid === 0 ? null : parseMessageId(queue, id);
-  if (address === null) throw new QueueError('message_not_found', `this is not the id of a message of "${queue.name}"`);
-  return address;
 }

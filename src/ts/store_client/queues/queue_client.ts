@@ -17,6 +17,7 @@ import { ScheduleClient } from './schedule_client.js';
 import { type OutgoingMessage, PartitionSender, type SendOptions, type SendResult } from './sender.js';
 import { Settler } from './settler.js';
 import { SourceClient } from './source_client.js';
+import { StatusClient } from './status_client.js';
 import { WaitingSendClient } from './waiting_send_client.js';
 
 /** Without a link, each watch occupies a connection, so watches get their own, larger pool. */
@@ -30,6 +31,7 @@ const CHECK_MS: ReadonlyMap<string, number> = new Map([
   ...[...READ_METHODS, 'Send', 'Lease', 'Settle'].map((method): [string, number] => [method, 500]),
   // An idle gateway has many watches, and the other replicas hold the same ones.
   ['Watch', 3_000],
+  ['AwaitMessage', 3_000],
 ]);
 
 /** Options of {@link QueueClient}. */
@@ -55,6 +57,8 @@ export class QueueClient {
   readonly leases: Settler;
   /** Counts, lists, replays and removes messages and dead letters. */
   readonly admin: AdminClient;
+  /** Shows what has happened to messages, waits for their outcomes, and runs failed ones again. */
+  readonly status: StatusClient;
   /** Sends for durable sources, and shows and deletes them. */
   readonly sources: SourceClient;
   /** Lists and drops the messages that wait in one queue for another. */
@@ -82,12 +86,18 @@ export class QueueClient {
     this.#connection = connection;
     this.catalog = new CatalogClient(connection);
     this.leases = new Settler(connection, this.catalog);
-    this.admin = new AdminClient(connection, this.catalog);
+    const watch_rpc = connect(WATCH_CONNECTIONS_MAX);
+    this.status = new StatusClient(
+      connection,
+      new QueueConnection({ rpc: watch_rpc, topology, environment }),
+      this.catalog,
+    );
+    this.admin = new AdminClient(connection, this.catalog, this.status);
     this.sources = new SourceClient(connection, this.catalog);
     this.waiting_sends = new WaitingSendClient(connection, this.catalog);
     this.schedules = new ScheduleClient(connection, this.catalog);
     this.#sender = new PartitionSender(connection, this.catalog);
-    this.#receiver = new Receiver(connection, this.catalog, connect(WATCH_CONNECTIONS_MAX));
+    this.#receiver = new Receiver(connection, this.catalog, watch_rpc);
   }
 
   /** Sends messages, and resolves to the outcome of each once it is durable. */

@@ -20,6 +20,7 @@ const SUMMED = [
   'workers',
   'received',
   'acknowledged',
+  'failed',
   'dead_lettered',
   'expired',
   'discarded',
@@ -39,12 +40,15 @@ export async function readStats(
   const groups = queue.groups.map((group) => groupCounts(group, group.uses_cursors ? of_cursors : of_leases));
   const sent = sum(queue.pub_id === 0 ? of_leases : of_cursors, 'sent');
   const oldest_waiting_send_age_ms = Math.max(0, ...of_leases.map((part) => part.oldest_waiting_send_age_ms));
+  const history_starts = of_leases.flatMap(({ history_since_ms }) => history_since_ms || []);
   return {
     queue,
     groups,
     sent,
     bytes: sum(of_leases, 'bytes'),
     expired: sum(of_leases, 'expired'),
+    history_bytes: sum(of_leases, 'history_bytes'),
+    history_since_ms: history_starts.length === 0 ? 0 : Math.min(...history_starts),
     waiting_sends: sum(of_leases, 'waiting_sends'),
     oldest_waiting_send_age_ms,
   };

@@ -87,6 +87,8 @@ export interface ReceivedMessage extends Message {
   readonly attempt: number;
   /** The message's last two leases expired, so the worker should run nothing beside it. */
   readonly isolate: boolean;
+  /** Whether the worker should store its handler's return value. */
+  readonly keep_results: boolean;
   readonly first_received_at_ms: number;
 }
 
@@ -152,6 +154,7 @@ export class Receiver {
     this.#count += 1;
     const subscription_id = `${this.#id}.${this.#count}`;
     const request = {
+      worker: worker?.name,
       max,
       per_key,
       lease_ms,
@@ -299,18 +302,20 @@ export class Receiver {
     if (onLeases === undefined) confirm?.();
     else onLeases({ since_ms: sent_ms + reply.waited_ms, confirm });
     const [idOf, receiptOf] = [messageIdFormatter(queue, index), receiptFormatter(queue, group_id, index)];
-    return messages.map(({ id, lease, attempt, isolate, first_received_at_ms, message }): ReceivedMessage => {
-      // This repeats `toMessage`, because spreading its result would copy each message property by property.
-      const { body, key, headers, dedup_id, sent_at_ms, origin, buffer_type, priority, tenant } = decode(
-        'QueueMessage',
-        message,
-      );
-      // biome-ignore format: one line for the message, and one for its lease
-      return {
+    return messages.map(
+      ({ id, lease, attempt, isolate, first_received_at_ms, keep_results, message }): ReceivedMessage => {
+        // This repeats `toMessage`, because spreading its result would copy each message property by property.
+        const { body, key, headers, dedup_id, sent_at_ms, origin, buffer_type, priority, tenant } = decode(
+          'QueueMessage',
+          message,
+        );
+        // biome-ignore format: one line for the message, and one for its lease
+        return {
         id: idOf(id), sequence_number: id, body, key, headers, dedup_id, sent_at_ms, origin, buffer_type, priority, tenant,
-        receipt: receiptOf(id, lease), lease_ms, attempt, isolate, first_received_at_ms,
+        receipt: receiptOf(id, lease), lease_ms, attempt, isolate, first_received_at_ms, keep_results,
       };
-    });
+      },
+    );
   }
 
   #readinessOf(target: GroupOfQueue): Readiness {

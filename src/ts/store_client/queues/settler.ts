@@ -1,9 +1,17 @@
+import { cutText, withoutStack } from '../../common/error_text.js';
 import { DELAY_MS_MAX } from '../../protocol/limits.js';
 import type { ForwardedMessage, Init, QueueEntry, Settlement, SettleResponse } from '../../protocol/messages.js';
-import { checkInteger, QueueError } from '../../protocol/queues/errors.js';
+import { checkArgument, checkInteger, QueueError } from '../../protocol/queues/errors.js';
 import { parseReceipt, type Receipt } from '../../protocol/queues/ids.js';
-import { checkBatch, LEASE_MS_MAX, REASON_BYTES_MAX } from '../../protocol/queues/limits.js';
-import { SettleAction } from '../../protocol/queues/methods.js';
+import {
+  checkBatch,
+  ERROR_BYTES_MAX,
+  LEASE_MS_MAX,
+  PROGRESS_BYTES_MAX,
+  REASON_BYTES_MAX,
+  RESULT_BYTES_MAX,
+} from '../../protocol/queues/limits.js';
+import { ResultNote, SettleAction } from '../../protocol/queues/methods.js';
 import { type AckSend, bindSends, noRoomError } from './ack_sends.js';
 import type { CatalogClient } from './catalog_client.js';
 import type { CallOptions, QueueConnection } from './connection.js';
@@ -17,8 +25,16 @@ export interface SettleOptions extends CallOptions {
   readonly any_lease?: boolean;
 }
 
+/** The result of a message, a `ResultNote` that says why the worker has left it out, or undefined if there is none. */
+export type AckResult = Uint8Array | number | undefined;
+
 /** Options of an ack. */
 export interface AckOptions extends SettleOptions {
+  /**
+   * For each receipt, its result. One that is too large is left out, and the status says so.
+   * @default none
+   */
+  readonly results?: readonly AckResult[] | undefined;
   /**
    * For each receipt, the messages that are sent if its ack applies.
    * @default none
@@ -33,7 +49,7 @@ export interface NackOptions extends SettleOptions {
    * @default the group's backoff
    */
   readonly delay_ms?: number;
-  /** The error, which a dead letter keeps. It is cut to 1 KiB. */
+  /** The error. It is cut to 8 KiB, or to 1 KiB below feature level 3. */
   readonly reason?: string;
   /**
    * Makes the messages dead letters without using their remaining attempts.
@@ -49,6 +65,8 @@ export interface ExtendOptions extends SettleOptions {
    * @default the group's setting
    */
   readonly lease_ms?: number;
+  /** How far the worker has got, which the status shows. */
+  readonly progress?: string;
   /**
    * Also renews a lease that has expired, unless its message has been leased again. The worker may also let the lease
    * run out on purpose, so earlier expiries no longer count towards isolating the message. Ignored below level 3.
@@ -60,6 +78,11 @@ export interface ExtendOptions extends SettleOptions {
 /** Options of a release. */
 export interface ReleaseOptions extends CallOptions {
   /**
+   * Postpones the messages, and with them the later messages of their keys.
+   * @default 0
+   */
+  readonly delay_ms?: number;
+  /**
    * Leaves the leases whose `request_id` has been repeated. Set it to release the messages of a reply that was lost,
    * because the reply to the repetition may have reached a worker.
    * @default false
@@ -69,6 +92,8 @@ export interface ReleaseOptions extends CallOptions {
 
 /** For each receipt, null if the action took effect, and otherwise the reason. */
 export type SettleResults = (QueueError | null)[];
+
+const NO_RESULT = new Uint8Array(0);
 
 type Action = Init<Omit<Settlement, 'ids' | 'leases' | 'deadlines'>>;
 
@@ -93,12 +118,10 @@ export class Settler {
   async nack(queue: string, receipts: readonly string[], options: NackOptions = {}): Promise<SettleResults> {
     const { delay_ms, reason = '', dead } = options;
     if (delay_ms !== undefined) checkInteger('delay_ms', delay_ms, 0, DELAY_MS_MAX);
-    const bytes = Buffer.alloc(REASON_BYTES_MAX);
-    // `write` never splits a character.
     const action = {
       action: SettleAction.NACK,
       duration_ms: delay_ms,
-      reason: bytes.subarray(0, bytes.write(reason)),
+      reason: Buffer.from(await this.#storableError(queue, reason, options)),
       dead,
       any_lease: options.any_lease,
     };
@@ -107,20 +130,38 @@ export class Settler {
 
   /** Moves the deadlines of leases. */
   async extend(queue: string, receipts: readonly string[], options: ExtendOptions = {}): Promise<SettleResults> {
-    const { lease_ms } = options;
+    const { lease_ms, progress = '' } = options;
+    const is_short = Buffer.byteLength(progress) <= PROGRESS_BYTES_MAX;
+    checkArgument(is_short, `progress must not exceed ${PROGRESS_BYTES_MAX} bytes`, 'progress');
     if (lease_ms !== undefined) checkInteger('lease_ms', lease_ms, 1, LEASE_MS_MAX);
     return this.#settle(
       queue,
       receipts,
-      { action: SettleAction.EXTEND, duration_ms: lease_ms, any_lease: options.any_lease, revives: options.revives },
+      {
+        action: SettleAction.EXTEND,
+        duration_ms: lease_ms,
+        progress,
+        any_lease: options.any_lease,
+        revives: options.revives,
+      },
       options,
     );
   }
 
   /** Gives messages back without counting an attempt. */
-  release(queue: string, receipts: readonly string[], options: ReleaseOptions = {}): Promise<SettleResults> {
-    const action = { action: SettleAction.RELEASE, unless_repeated: options.unless_repeated };
+  async release(queue: string, receipts: readonly string[], options: ReleaseOptions = {}): Promise<SettleResults> {
+    const { delay_ms = 0, unless_repeated } = options;
+    checkInteger('delay_ms', delay_ms, 0, DELAY_MS_MAX);
+    const action = { action: SettleAction.RELEASE, duration_ms: delay_ms || undefined, unless_repeated };
     return this.#settle(queue, receipts, action, options);
+  }
+
+  /** A store of release 0.2.0 refuses a long error. */
+  async #storableError(name: string, error: string, options: CallOptions): Promise<string> {
+    if (Buffer.byteLength(error) <= REASON_BYTES_MAX) return error;
+    const check = ({ partitions }: QueueEntry): Promise<boolean> => this.#connection.hasJobsLevel(options, partitions);
+    const keeps_errors = await this.#catalog.withQueue(name, options, check);
+    return keeps_errors ? cutText(error, ERROR_BYTES_MAX) : cutText(withoutStack(error), REASON_BYTES_MAX);
   }
 
   async #settle(name: string, texts: readonly string[], action: Action, options?: AckOptions): Promise<SettleResults> {
@@ -131,6 +172,14 @@ export class Settler {
       // The cached entry may be that of an earlier queue with the same name, or may lack a new group.
       queue = await this.#catalog.getQueue(name, options);
       receipts = parseReceipts(queue, texts);
+    }
+    const has_results = options?.results?.some((result) => result !== undefined) === true;
+    if (has_results || (action.action === SettleAction.RELEASE && action.duration_ms !== undefined)) {
+      await this.#connection.checkJobsLevel(
+        has_results ? 'a result' : 'postponing a message',
+        options,
+        queue.partitions,
+      );
     }
     const sends = options?.sends?.some(({ length }) => length > 0)
       ? await this.#bind(options.sends, options)
@@ -156,7 +205,13 @@ export class Settler {
       const own = part.map(([, receipt]) => receipt);
       const own_sends =
         sends && part.map(([position]) => sends[position]).map((each) => (Array.isArray(each) ? each : []));
-      const outcomes = await this.#call(queue, own, action, options, own_sends);
+      const own_action = has_results
+        ? withResults(
+            action,
+            part.map(([position]) => options?.results?.[position]),
+          )
+        : action;
+      const outcomes = await this.#call(queue, own, own_action, options, own_sends);
       for (const [at, [position]] of part.entries()) results[position] = outcomes[at] ?? null;
     });
     await Promise.all(calls);
@@ -209,6 +264,17 @@ function parseReceipts(queue: QueueEntry, texts: readonly string[]): (Receipt | 
     const receipt = parseReceipt(queue, text);
     return receipt !== null && receipt.group_id <= queue.last_group_id ? receipt : null;
   });
+}
+
+function withResults(action: Action, results: readonly AckResult[]): Action {
+  const notes = results.map((result = ResultNote.NONE) => {
+    if (typeof result === 'number') return result;
+    return result.length > RESULT_BYTES_MAX ? ResultNote.TOO_LARGE : ResultNote.STORED;
+  });
+  const stored = results.map((result, at) =>
+    typeof result === 'object' && notes[at] === ResultNote.STORED ? result : NO_RESULT,
+  );
+  return { notes, results: stored, ...action };
 }
 
 function leaseLost(): QueueError {

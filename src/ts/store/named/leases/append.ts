@@ -9,6 +9,7 @@ import type { CommandContext } from './command.js';
 import { digestText } from './digests.js';
 import { DEDUP_IDS_MAX, SEND_STATE_BYTES_MAX, STATE_BYTES_MAX } from './limits.js';
 import type { Partition } from './partition.js';
+import { storeReturned } from './returns.js';
 import { Steps } from './steps.js';
 
 /** The part of a Paxos group's state that a send needs besides its partition. */
@@ -43,7 +44,8 @@ export function appendMessages(
   const ids: number[] = [];
   for (const [index, message] of messages.entries()) {
     const original = originals[index];
-    if (original === undefined) ids.push(store(partition, message, is_copy ? message.sequence : undefined, now));
+    if (original === undefined && send.returned !== undefined) ids.push(storeReturned(partition, send, index, now));
+    else if (original === undefined) ids.push(store(partition, message, is_copy ? message.sequence : undefined, now));
     else ids.push(typeof original === 'number' ? original : (ids[original.index] ?? 0));
   }
   recordSequences(state, partition, send, ids, wall_ms);
@@ -60,7 +62,9 @@ export function repeatSend(
 ): void {
   partition.releaseDue(now);
   for (const [index, message] of send.messages.entries()) {
-    if (!duplicates[index]) store(partition, message, ids[index], now);
+    if (duplicates[index]) continue;
+    if (send.returned === undefined) store(partition, message, ids[index], now);
+    else storeReturned(partition, send, index, now);
   }
   recordSequences(state, partition, send, ids, now.wall_ms);
 }
@@ -149,7 +153,12 @@ export function checkSend(
   const share = settings.max_bytes / settings.partitions;
   // A forwarded message that could never fit would block all later ones, so it needs only a partition that is not full.
   const is_oversized = kind === 'forwarded' && send.messages.length === 1 && new_bytes > share;
-  if (settings.max_bytes > 0 && partition.unconsumed_bytes + (is_oversized ? 1 : new_bytes) > share) {
+  // Like any redrive, a return from a dead-letter queue may exceed the limit.
+  if (
+    settings.max_bytes > 0 &&
+    send.returned === undefined &&
+    partition.unconsumed_bytes + (is_oversized ? 1 : new_bytes) > share
+  ) {
     const remedy = 'consume or purge messages, or raise max_bytes';
     throw new QueueError(
       'queue_full',

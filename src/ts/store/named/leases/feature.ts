@@ -26,6 +26,7 @@ import { type Purged, purgeMatching } from './lanes/purge_matching.js';
 import type { LeaseGroup } from './lease_group.js';
 import { STEP_MESSAGES_MAX } from './limits.js';
 import type { Partition } from './partition.js';
+import { applyReturn } from './returns.js';
 import { endDueTimers, settleLeases } from './settle.js';
 import { GroupPartitions } from './state.js';
 import { Steps } from './steps.js';
@@ -47,6 +48,7 @@ export interface PartitionResults {
   /** The others give the number of affected messages. */
   readonly dead_letters: number;
   readonly reschedule: number;
+  readonly returns: number;
   readonly replay: number;
   readonly purge: number;
   readonly cancel: number;
@@ -133,7 +135,14 @@ function applyStamped(
       now.budget?.serve(partition);
       const { features } = paxos_group;
       const run = (): Result => state.change(partition, () => applyToPartition(features, partition, command, now));
-      const change = (command.replay ?? command.purge ?? command.dead_letters ?? command.drop_sends)?.change;
+      const change = (
+        command.replay ??
+        command.purge ??
+        command.reschedule ??
+        command.returns ??
+        command.dead_letters ??
+        command.drop_sends
+      )?.change;
       return change === undefined ? run() : features.changes.applyOnce(change, () => Number(run()));
     }
     startAtFloor(state.find(queue_uid, queue_id), paxos_group.features.counter_floor);
@@ -165,6 +174,7 @@ function applyToPartition(
     return partition.waiting_sends.removeThrough(forwarded.target, forwarded.through);
   if (drop_sends !== undefined) return partition.waiting_sends.drop(drop_sends);
   if (delete_source !== '') return Number(partition.durable_sources.sequences.delete(delete_source));
+  if (command.returns !== undefined) return applyReturn(partition, command.returns, now);
   if (reschedule !== undefined) {
     const groups = command.group_id === 0 ? partition.groups.values() : [partition.group(command.group_id)];
     return partition.reschedule(reschedule.id, reschedule.due_ms, groups, now);
@@ -209,11 +219,12 @@ function relocate(partition: Partition, { records }: CarryCommand, now: CommandC
 
 function removeDeadLetters(
   group: LeaseGroup,
-  { redrive, ids, before }: DeadLetterCommand,
+  { redrive, ids, positions, before }: DeadLetterCommand,
   now: CommandContext,
 ): number {
   // The loop adds the dead letters below `before`, so they are left out here.
   const selected = group.dead.withIds(ids).filter((ref) => ref.position >= before);
+  selected.push(...positions.flatMap((position) => group.dead.get(position) ?? []));
   const steps = now.steps();
   steps.take(selected.length);
   for (const ref of group.dead.from(0)) {

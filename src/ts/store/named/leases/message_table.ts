@@ -17,6 +17,7 @@ export const TableId = {
   REASONS: 6,
   SUMMARIES: 7,
   ERRORS: 8,
+  RETURNING: 50,
   WAITING_SENDS: 70,
 } as const;
 
@@ -216,6 +217,20 @@ export class MessageTable implements Relocatable {
   /** The references to a message. */
   withId(id: number): MessageRef[] {
     return this.withIds([id]);
+  }
+
+  /** The first reference to a message below a position. A message that was never delayed is found at once. */
+  firstWithId(id: number, before = Number.POSITIVE_INFINITY): MessageRef | undefined {
+    const usual = id < before ? this.get(id) : undefined;
+    if (usual?.id === id) return usual;
+    for (const chunk of this.#chunks) {
+      if (chunk.field(0, RefField.position) >= before) break;
+      if (id < chunk.id_min || id > chunk.id_max) continue;
+      for (let index = 0; index < chunk.count && chunk.field(index, RefField.position) < before; index += 1) {
+        if (chunk.field(index, RefField.id) === id) return chunk.at(index);
+      }
+    }
+    return undefined;
   }
 
   /**

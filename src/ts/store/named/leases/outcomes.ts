@@ -19,6 +19,8 @@ export const BULK_OUTCOMES = ['purged', 'expired', 'skipped', 'unknown'] as cons
 
 /** What a summary says about its message, in snapshot order. `open` means that the group has not settled it. */
 const ENDINGS = ['acknowledged', 'dead_lettered', 'expired', 'open'] as const;
+/** The field `lane` of a summary is the sum of its ending, its note times 16, and this bit if it lacks errors. */
+const ERRORS_OMITTED = 0x100;
 const ENDING_CODES = 16;
 const NO_RECORD: RecordLocation = { instance: Number.POSITIVE_INFINITY, offset: 0, length: 0, checksum: 0 };
 
@@ -26,6 +28,8 @@ const NO_RECORD: RecordLocation = { instance: Number.POSITIVE_INFINITY, offset: 
 export interface Summary extends Details {
   readonly ending: (typeof ENDINGS)[number];
   readonly attempts: number;
+  /** Whether the store had no space for some errors. */
+  readonly errors_omitted: boolean;
   /** The position of the partition's reference that the summary is about. A redriven message has several. */
   readonly position: number;
 }
@@ -49,7 +53,9 @@ export class Outcomes {
     skipped: new PositionSet(),
     unknown: new PositionSet(),
   };
-  /** The field `key_hash` holds the summary's position, and `lane` its ending and note. */
+  /** The number of attempts that have ever failed. */
+  failed_count = 0;
+  /** The field `key_hash` holds the summary's position. */
   readonly #summaries = new MessageTable();
   /** A message has at most one error in each table. The field `key_hash` numbers its errors from 1. */
   readonly #errors = Array.from({ length: ERRORS_KEPT }, () => new MessageTable());
@@ -74,8 +80,16 @@ export class Outcomes {
   summary(id: number): Summary | undefined {
     const row = this.#summaries.get(id);
     if (row === undefined) return undefined;
-    const [ending = 'open', note] = [ENDINGS[row.lane % ENDING_CODES], Math.floor(row.lane / ENDING_CODES)];
-    return { ending, note, attempts: row.attempts, position: row.key_hash, location: locationOf(row) };
+    const ending = ENDINGS[row.lane % ENDING_CODES] ?? 'open';
+    const note = Math.floor((row.lane % ERRORS_OMITTED) / ENDING_CODES);
+    return {
+      ending,
+      note,
+      errors_omitted: row.lane >= ERRORS_OMITTED,
+      attempts: row.attempts,
+      position: row.key_hash,
+      location: locationOf(row),
+    };
   }
 
   /** The last failed attempts of a message, oldest first. */
@@ -86,7 +100,8 @@ export class Outcomes {
 
   /** Records a failed attempt in place of the oldest one, or that its error was left out. */
   fail(ref: MessageRef, wall_ms: number, { location, note }: Details): void {
-    if (note !== ResultNote.NONE) this.summarize(ref, 'open', { location: null, note });
+    this.failed_count += 1;
+    if (note !== ResultNote.NONE) this.summarize(ref, 'open', NO_DETAILS, true);
     else {
       const earlier = Math.max(0, ...this.#errorsOf(ref.id).map(({ key_hash }) => key_hash));
       this.#errors[earlier % ERRORS_KEPT]?.put(rowOf(ref, earlier + 1, wall_ms, location, 0));
@@ -94,10 +109,9 @@ export class Outcomes {
   }
 
   /** Replaces the summary of a message. It keeps the note that an error was left out. */
-  summarize(ref: MessageRef, ending: Summary['ending'], { location, note }: Details): void {
-    const earlier = this.summary(ref.id);
-    const kept_note = note || (earlier?.ending === 'open' ? earlier.note : ResultNote.NONE);
-    this.#summaries.put(rowOf(ref, ref.position, 0, location, kept_note * ENDING_CODES + ENDINGS.indexOf(ending)));
+  summarize(ref: MessageRef, ending: Summary['ending'], { location, note }: Details, omits_error = false): void {
+    const omitted = omits_error || this.summary(ref.id)?.errors_omitted === true ? ERRORS_OMITTED : 0;
+    this.#summaries.put(rowOf(ref, ref.position, 0, location, omitted + note * ENDING_CODES + ENDINGS.indexOf(ending)));
   }
 
   /** Records an ack. */
@@ -137,13 +151,16 @@ export class Outcomes {
     for (const [index, table] of this.#errors.entries()) yield [TableId.ERRORS + index, table];
   }
 
-  /** Writes the four sets, the summaries and the five tables of errors. */
+  /** Writes `failed_count u64`, the four sets, the summaries and the five tables of errors. */
   encode(writer: SectionWriter): void {
+    writer.reserve(8);
+    writer.u64(this.failed_count);
     for (const part of this.#parts()) part.encode(writer);
   }
 
   /** Throws LOG_CORRUPT. */
   decode(reader: SectionReader): void {
+    this.failed_count = reader.u64();
     for (const part of this.#parts()) part.decode(reader);
   }
 

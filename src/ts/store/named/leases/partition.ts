@@ -50,6 +50,8 @@ export class Partition implements MessageSource {
   /** Null at feature level 2. */
   shared: SharedBacklog | null = null;
   readonly delayed = new DelayedMessages();
+  /** The messages that are on their way back to the queue whose dead letters they are (returns.ts). */
+  readonly returning = new MessageTable();
   readonly dedup = new DedupWindow();
   /** By id, in the order of the catalog. */
   readonly groups = new Map<number, LeaseGroup>();
@@ -87,6 +89,7 @@ export class Partition implements MessageSource {
     let bytes =
       partition + this.messages.state_bytes + this.delayed.table.state_bytes + (this.shared?.state_bytes ?? 0);
     for (const group of this.groups.values()) bytes += group.state_bytes;
+    bytes += this.returning.state_bytes;
     bytes += this.durable_sources.state_bytes + this.waiting_sends.state_bytes + (this.schedules?.state_bytes ?? 0);
     return bytes + (this.dedup.count + this.sources.size) * dedup_id;
   }
@@ -262,6 +265,7 @@ export class Partition implements MessageSource {
   *tables(): Generator<NamedTable> {
     yield { table: TableId.MESSAGES, group_id: 0, refs: this.messages };
     yield { table: TableId.DELAYED, group_id: 0, refs: this.delayed.table };
+    if (this.returning.count > 0) yield { table: TableId.RETURNING, group_id: 0, refs: this.returning };
     if (this.waiting_sends.count > 0) yield { table: TableId.WAITING_SENDS, group_id: 0, refs: this.waiting_sends };
     for (const [group_id, group] of this.groups)
       for (const [table, refs] of group.tables()) yield { table, group_id, refs };
@@ -285,7 +289,8 @@ export class Partition implements MessageSource {
     }
     for (const part of [this.messages, this.delayed.table, this.dedup, this.shared, ...this.groups.values()])
       part?.encode(writer);
-    if (this.shared !== null) for (const part of [this.durable_sources, this.waiting_sends]) part.encode(writer);
+    if (this.shared !== null)
+      for (const part of [this.durable_sources, this.waiting_sends, this.returning]) part.encode(writer);
     if (this.shared !== null) Schedules.encode(this.schedules, writer);
   }
 
@@ -303,7 +308,8 @@ export class Partition implements MessageSource {
     }
     const { messages, delayed, dedup, shared, groups } = partition;
     for (const part of [messages, delayed, dedup, shared, ...groups.values()]) part?.decode(reader);
-    if (has_lanes) for (const part of [partition.durable_sources, partition.waiting_sends]) part.decode(reader);
+    if (has_lanes)
+      for (const part of [partition.durable_sources, partition.waiting_sends, partition.returning]) part.decode(reader);
     if (has_lanes) partition.schedules = Schedules.decode(reader);
     return partition;
   }

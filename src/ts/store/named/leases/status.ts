@@ -27,16 +27,41 @@ export interface MessageStatus {
   readonly due_ms?: number;
   /** The last failed attempts, oldest first. */
   readonly failures: readonly Failure[];
-  /** A `ResultNote` about the result, or about errors that were left out. */
+  /** Whether the store had no space for some errors. */
+  readonly errors_omitted: boolean;
+  /** The last error of a dead letter, unless its last lease expired. */
+  readonly reason?: RecordLocation | undefined;
+  /** A `ResultNote` about the result. */
   readonly note: number;
   readonly result: RecordLocation | null;
 }
 
-type Progress = Omit<MessageStatus, 'failures' | 'note' | 'result'>;
+/** A status, and the group that it is for. A queue without groups has one status, which is for no group. */
+export interface GroupStatus {
+  readonly group: LeaseGroup | undefined;
+  readonly status: MessageStatus;
+}
 
-/** Looks up a message. This scans the parts of the tables that may have its id. */
-export function copiesOf({ delayed, messages }: Partition, id: number): MessageCopies {
-  return { delayed: delayed.table.withId(id)[0], shared: messages.withId(id) };
+type Progress = Omit<MessageStatus, 'failures' | 'errors_omitted' | 'note' | 'result'>;
+
+/**
+ * The status of a message in each group, or nothing if the partition does not have the message. This scans the parts of
+ * the tables that may have its id.
+ */
+export function statusesOf(partition: Partition, id: number, now: Times): GroupStatus[] {
+  const copies = { delayed: partition.delayed.table.firstWithId(id), shared: partition.messages.withId(id) };
+  const groups = partition.groups.size === 0 ? [undefined] : [...partition.groups.values()];
+  const statuses = groups.map((group) => statusOf(partition, group, id, copies, group?.dead.withId(id).at(-1), now));
+  const any = statuses.find((status) => status !== undefined);
+  if (any === undefined) return [];
+  // Only another group's dead letter is left of the message, so this group's outcome has left the history.
+  const forgotten = withDetails(undefined, { state: 'settled', ref: { ...any.ref, attempts: 0 }, outcome: 'unknown' });
+  return groups.map((group, at) => ({ group, status: statuses[at] ?? forgotten }));
+}
+
+/** The status of one of a group's dead letters, whatever has happened to a replay of its message. */
+export function statusOfDeadLetter(group: LeaseGroup | undefined, dead: MessageRef): MessageStatus {
+  return withDetails(group, deadStatus(group, dead), dead);
 }
 
 /**
@@ -51,18 +76,32 @@ export function statusOf(
   dead: MessageRef | undefined,
   now: Times,
 ): MessageStatus | undefined {
-  const progress = unsettledStatus(partition, group, id, copies, now) ?? settledStatus(group, id, copies.shared, dead);
-  if (progress === undefined) return undefined;
+  const unsettled = unsettledStatus(partition, group, id, copies, now);
+  if (unsettled !== undefined) return withDetails(group, unsettled);
+  const settled = settledStatus(group, id, copies.shared);
+  if (dead === undefined) return settled && withDetails(group, settled);
+  // A replay leaves the dead letter in its list, but can give the message another outcome.
+  const is_replayed =
+    settled?.outcome === 'acknowledged' || settled?.outcome === 'purged' || settled?.outcome === 'expired';
+  return withDetails(group, { ...deadStatus(group, dead), ...(is_replayed && { outcome: settled.outcome }) }, dead);
+}
+
+function deadStatus(group: LeaseGroup | undefined, dead: MessageRef): Progress {
+  return { state: 'dead', ref: dead, outcome: 'dead_lettered', reason: group?.reasons.get(dead.position) };
+}
+
+function withDetails(group: LeaseGroup | undefined, progress: Progress, dead?: MessageRef): MessageStatus {
+  const { id } = progress.ref;
   const outcomes = group instanceof LaneGroup ? group.outcomes : undefined;
   const summary = outcomes?.summary(id);
-  const is_current = summary?.ending === (progress.outcome ?? 'open');
+  const has_result = summary?.ending === 'acknowledged' && progress.outcome === 'acknowledged';
   const failures = outcomes?.failures(id) ?? [];
   if (dead !== undefined && failures.length === 0) {
     // A dead letter outlasts the history, and then has only its last error.
-    failures.push({ attempt: dead.attempts, at_ms: dead.time_ms, location: group?.reasons.get(dead.position) ?? null });
+    failures.push({ attempt: dead.attempts, at_ms: dead.time_ms, location: progress.reason ?? null });
   }
-  const [note, result] = is_current ? [summary.note, summary.location] : [ResultNote.NONE, null];
-  return { failures, note, result, ...progress };
+  const [note, result] = has_result ? [summary.note, summary.location] : [ResultNote.NONE, null];
+  return { failures, errors_omitted: summary?.errors_omitted ?? false, note, result, ...progress };
 }
 
 function unsettledStatus(
@@ -104,13 +143,7 @@ function readyReason(
     : 'worker';
 }
 
-function settledStatus(
-  group: LeaseGroup | undefined,
-  id: number,
-  shared: readonly MessageRef[],
-  dead: MessageRef | undefined,
-): Progress | undefined {
-  if (dead !== undefined) return { state: 'dead', ref: dead, outcome: 'dead_lettered' };
+function settledStatus(group: LeaseGroup | undefined, id: number, shared: readonly MessageRef[]): Progress | undefined {
   const [first] = shared;
   if (first === undefined) return undefined;
   const settled = (outcome: NonNullable<Progress['outcome']>, attempts: number): Progress => ({
@@ -120,10 +153,11 @@ function settledStatus(
   });
   if (!(group instanceof LaneGroup)) return settled('unknown', 0);
   const { outcomes } = group;
-  const failed = outcomes.failures(id).at(-1)?.attempt ?? 0;
+  const summary = outcomes.summary(id);
+  // An open summary has the attempts of a message that was in flight when it was purged or expired.
+  const failed = (summary?.ending === 'open' && summary.attempts) || (outcomes.failures(id).at(-1)?.attempt ?? 0);
   const bulk = BULK_OUTCOMES.find((outcome) => outcomes.bulk[outcome].has(first.position));
   if (bulk !== undefined) return settled(bulk, failed);
-  const summary = outcomes.summary(id);
   // A redriven message keeps its open summary if it is purged.
   if (summary?.ending === 'open') return settled('purged', failed);
   if (summary !== undefined) return settled(summary.ending, summary.attempts);

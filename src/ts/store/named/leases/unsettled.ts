@@ -44,6 +44,11 @@ export class DeliveryHeap {
     return row === undefined ? undefined : new Delivery(this.#rows, row);
   }
 
+  /** In no particular order. */
+  *values(): Generator<Delivery> {
+    for (const row of this.#heap.values()) yield new Delivery(this.#rows, row);
+  }
+
   add(row: number): void {
     this.#heap.add(row);
   }

@@ -22,10 +22,11 @@ import type { QueueContext } from '../context.js';
 import type { WaitingSendMethod } from '../forwarding/waiting_send_methods.js';
 import { checkJobsLevel } from '../jobs_level.js';
 import type { RecordReader } from '../record_reader.js';
+import { messageNotFound } from '../results/reports.js';
+import type { StatusMethod } from '../results/status_methods.js';
 import type { ScheduleMethod } from '../schedules/service.js';
 import type { Handlers } from '../service.js';
 import type { SourceMethod } from '../sources/source_methods.js';
-import { findMessage, listMessages, messageNotFound } from './browse.js';
 import type { CatalogMethod } from './catalog_methods.js';
 import { cursorStats, partitionStats } from './stats.js';
 import { listTenants, purgeMatching } from './tenants.js';
@@ -34,6 +35,7 @@ type AdminMethod = Exclude<
   keyof Handlers,
   | CatalogMethod
   | KeyMethod
+  | StatusMethod
   | ScheduleMethod
   | SourceMethod
   | WaitingSendMethod
@@ -90,8 +92,6 @@ export function adminMethods(context: QueueContext, reader: RecordReader): Pick<
       if (count === 0) throw messageNotFound(partition);
       return { count };
     },
-    FindMessage: (target, { id }) => findMessage(context, reader, target, id),
-    ListMessages: (target, request) => listMessages(context, reader, target, request),
     ReportWorkers(target, { workers }) {
       context.partition(target).group(target.group_id);
       context.workers.report(target, workers);

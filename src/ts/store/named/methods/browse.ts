@@ -1,19 +1,24 @@
-/** The ListMessages and FindMessage methods, which show messages without leasing them. */
+/** The ListMessages method, which shows messages without leasing them. */
+import { assert } from '../../../errors.js';
 import type { Init, ListMessagesRequest, MessagesResponse, QueueTarget } from '../../../protocol/messages.js';
-import { checkArgument, checkInteger, QueueError } from '../../../protocol/queues/errors.js';
+import { checkArgument, checkInteger } from '../../../protocol/queues/errors.js';
 import { BATCH_BYTES_MAX, BATCH_MESSAGES_MAX, checkKey } from '../../../protocol/queues/limits.js';
 import { LISTED_STATES, type MessageState } from '../../../protocol/queues/methods.js';
 import type { QueueContext } from '../context.js';
+import type { Times } from '../leases/command.js';
 import { Delivery, DeliveryState } from '../leases/delivery.js';
-import { keyHash } from '../leases/digests.js';
+import { scopedKeyHash, tenantHash, tenantOf } from '../leases/lanes/lane.js';
 import type { LeaseGroup } from '../leases/lease_group.js';
 import { type MessageRef, movedRef } from '../leases/message_ref.js';
 import type { Partition } from '../leases/partition.js';
+import { type MessageStatus, statusOf, statusOfDeadLetter } from '../leases/status.js';
 import type { RecordReader } from '../record_reader.js';
+import { searchDeadLetters } from '../results/dead_letter_search.js';
+import { LEASE_EXPIRED, type Report, type Reporter, textsOf } from '../results/reports.js';
+import { reasonOf } from '../results/settlement.js';
 
 /** Maximum number of messages that one request examines in each table, so that a search by key stays short. */
 const SCANNED_MAX = 200_000;
-const LEASE_EXPIRED = 'the lease expired';
 
 const STATE_OF_DELIVERY: Readonly<Record<DeliveryState, MessageState>> = {
   [DeliveryState.WAITING]: 'ready',
@@ -32,22 +37,50 @@ export interface Found {
 export async function listMessages(
   context: QueueContext,
   reader: RecordReader,
+  reporter: Reporter,
   target: QueueTarget,
   request: ListMessagesRequest,
 ): Promise<Init<MessagesResponse>> {
-  const { after, limit, key } = request;
+  const { after, limit, reason } = request;
   const state = LISTED_STATES.find((each) => each === request.state);
   checkArgument(state !== undefined, `state must be one of ${LISTED_STATES.join(', ')}`);
+  checkArgument(reason === '' || state === 'dead', 'only dead letters can be selected by their error', 'reason');
   checkInteger('limit', limit, 1, BATCH_MESSAGES_MAX);
   checkInteger('after', after, 0);
-  checkKey('key', key);
+  checkKey('key', request.key);
+  checkKey('tenant', request.tenant);
   const partition = context.partition(target);
   const group = target.group_id === 0 ? undefined : partition.group(target.group_id);
-  const key_hash = keyHash(key, partition.queue.nonce);
+  const search = { from: after + 1, before: Number.POSITIVE_INFINITY, reason };
+  let [matches, end] =
+    reason === '' || group === undefined
+      ? select(partition, sourcesOf(partition, group, state, after + 1), request)
+      : await searchDeadLetters(reader, target, group, search);
+  const now = context.now(context.paxosGroupOf(target));
+  const page: Report[] = [];
+  let bytes = 0;
+  for (const ref of matches) {
+    const status = state === 'dead' ? statusOfDeadLetter(group, ref) : listedStatus(partition, group, ref, state, now);
+    bytes += textsOf(status).reduce((sum, { length }) => sum + length, ref.length);
+    if (page.length === limit || (page.length > 0 && bytes > BATCH_BYTES_MAX)) end = Math.min(end, ref.position);
+    if (ref.position >= end) break;
+    // A dead letter may have been removed while the search read the errors.
+    if (state !== 'dead' || group?.dead.has(ref.position) === true) page.push(reporter.report(group, status));
+  }
+  const messages = await reporter.read(target, page, page.length);
+  return { messages, next: end === Number.POSITIVE_INFINITY ? 0 : end - 1 };
+}
+
+/** Returns the first matching messages of some lists in order, and the position up to which the result is complete. */
+function select(
+  { queue: { nonce } }: Partition,
+  sources: readonly Iterable<MessageRef | Delivery>[],
+  { state, key, tenant, limit }: ListMessagesRequest,
+): [matches: MessageRef[], end: number] {
+  const [key_hash, tenant_hash] = [scopedKeyHash(key, tenant, nonce), tenantHash(tenant, nonce)];
   const matches: MessageRef[] = [];
-  // The page is complete only up to the lowest position at which the scan of a table stopped.
   let end = Number.POSITIVE_INFINITY;
-  for (const source of sourcesOf(partition, group, state, after + 1)) {
+  for (const source of sources) {
     let [scanned, matched] = [0, 0];
     for (const each of source) {
       if (matched === limit || scanned === SCANNED_MAX) {
@@ -58,60 +91,27 @@ export async function listMessages(
       if (each instanceof Delivery && STATE_OF_DELIVERY[each.state] !== state) continue;
       const ref = each instanceof Delivery ? each.ref : each;
       if (key_hash !== 0 && ref.key_hash !== key_hash) continue;
+      if (tenant_hash !== 0 && tenantOf(ref.lane) !== tenant_hash) continue;
       matched += 1;
       matches.push(ref);
     }
   }
-  const page: Found[] = [];
-  let bytes = 0;
-  for (const ref of matches.sort((one, other) => one.position - other.position)) {
-    bytes += ref.length;
-    if (page.length === limit || (page.length > 0 && bytes > BATCH_BYTES_MAX)) end = Math.min(end, ref.position);
-    if (ref.position >= end) break;
-    page.push({ ref, state, group });
-  }
-  const messages = await describe(reader, partition, page, page.length);
-  return { messages, next: end === Number.POSITIVE_INFINITY ? 0 : end - 1 };
+  return [matches.sort((one, other) => one.position - other.position), end];
 }
 
-/** Handles a FindMessage request. The reply has the message's state in each group. */
-export async function findMessage(
-  context: QueueContext,
-  reader: RecordReader,
-  target: QueueTarget,
-  id: number,
-): Promise<Init<MessagesResponse>> {
-  const partition = context.partition(target);
-  const [delayed] = partition.delayed.table.withId(id);
-  const shared = partition.messages.withId(id);
-  const groups = partition.groups.size === 0 ? [undefined] : [...partition.groups.values()];
-  const states = groups.map((group) => ({ group, ...stateIn(partition, group, id, delayed, shared) }));
-  const any = shared[0] ?? states.find(({ ref }) => ref !== undefined)?.ref;
-  if (any === undefined) throw messageNotFound(partition);
-  const found = states.map(({ group, state, ref = movedRef(any, 0, 0) }) => ({ group, state, ref }));
-  return { messages: await describe(reader, partition, found, 1) };
-}
-
-/** The error for an id that a partition does not have. */
-export function messageNotFound({ queue }: Partition): QueueError {
-  return new QueueError('message_not_found', `queue "${queue.name}" does not have this message, or no longer has it`);
-}
-
-function stateIn(
+function listedStatus(
   partition: Partition,
   group: LeaseGroup | undefined,
-  id: number,
-  delayed: MessageRef | undefined,
-  shared: readonly MessageRef[],
-): { state: MessageState; ref?: MessageRef } {
-  if (delayed !== undefined) return { state: 'delayed', ref: delayed };
-  const delivery = group?.unsettled.get(id);
-  if (delivery !== undefined) return { state: STATE_OF_DELIVERY[delivery.state], ref: delivery.ref };
-  const [waiting] =
-    group?.backlogWith(id, shared) ?? shared.filter(({ position }) => position >= partition.history_end);
-  if (waiting !== undefined) return { state: 'ready', ref: waiting };
-  const dead = group?.dead.withId(id).at(-1);
-  return dead === undefined ? { state: 'settled' } : { state: 'dead', ref: dead };
+  ref: MessageRef,
+  state: MessageState,
+  now: Times,
+): MessageStatus {
+  const is_delayed = state === 'delayed' && partition.delayed.table.has(ref.position);
+  const copies = { delayed: is_delayed ? ref : undefined, shared: [ref] };
+  const status = statusOf(partition, group, ref.id, copies, undefined, now);
+  assert(status !== undefined, 'a listed message has a status');
+  // A message that was both redriven and replayed has a second copy, which waits for the first.
+  return status.state === state ? status : { ...status, state, ref, waiting_for: 'worker', due_ms: 0 };
 }
 
 /** The lists that may hold messages in a state, each in ascending order from a position on. */
@@ -150,6 +150,6 @@ export async function describe(
   const reasons = records.splice(bodies.length);
   return copies.map(({ ref: { id, attempts }, reason, group_id, state }, index) => {
     const text = reason === undefined ? LEASE_EXPIRED : Buffer.from(reasons.shift() ?? []).toString();
-    return { id, group_id, state, attempts, reason: state === 'dead' ? text : '', message: records[index] };
+    return { id, group_id, state, attempts, reason: state === 'dead' ? reasonOf(text) : '', message: records[index] };
   });
 }

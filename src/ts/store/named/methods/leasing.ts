@@ -9,13 +9,7 @@ import type {
   SettleResponse,
 } from '../../../protocol/messages.js';
 import { checkArgument, checkInteger, QueueError } from '../../../protocol/queues/errors.js';
-import {
-  BATCH_MESSAGES_MAX,
-  checkBatch,
-  checkKey,
-  LEASE_MS_MAX,
-  REASON_BYTES_MAX,
-} from '../../../protocol/queues/limits.js';
+import { BATCH_MESSAGES_MAX, checkBatch, checkKey, LEASE_MS_MAX } from '../../../protocol/queues/limits.js';
 import { SettleAction } from '../../../protocol/queues/methods.js';
 import type { RpcCaller } from '../../../rpc/server/connection.js';
 import type { QueueContext } from '../context.js';
@@ -24,14 +18,12 @@ import { hasJobsLevel } from '../jobs_level.js';
 import { digestOf, digestText } from '../leases/digests.js';
 import type { LeaseGrant } from '../leases/grant.js';
 import type { RecordReader } from '../record_reader.js';
+import { detailsOf } from '../results/settlement.js';
 import type { Served, Subscriptions } from '../subscriptions/subscriptions.js';
 import { currentLeases } from './current_leases.js';
 import type { RateLimits } from './rate_limits.js';
 import { reserveReply } from './reply_room.js';
 import type { Watches } from './watches.js';
-
-/** Distinguishes a dead letter that was rejected from one whose last lease expired, which has no stored reason. */
-const DEFAULT_REASON = Buffer.from('the worker rejected the message');
 
 /** Maximum number of unfinished or failed leases of rate-limited groups that a replica remembers. */
 const RATE_LIMITED_ATTEMPTS_MAX = 10_000;
@@ -71,11 +63,14 @@ export class Leasing {
     checkInteger('per_key', request.per_key, 0, BATCH_MESSAGES_MAX);
     checkInteger('lease_ms', request.lease_ms, 0, LEASE_MS_MAX);
     checkKey('request_id', request.request_id);
+    checkKey('worker', request.worker);
     checkInteger('wait_ms', request.wait_ms, 0, wait_ms_max);
     checkInteger('waited_ms', request.waited_ms, 0);
     checkKey('subscription_id', request.subscription_id);
     const { grants, waited_ms } = await this.#serve(target, request, caller);
-    const lease_ms = request.lease_ms || this.#context.find(target)?.groups.get(target.group_id)?.settings.lease_ms;
+    const group = this.#context.find(target)?.groups.get(target.group_id);
+    this.#context.holders.granted(group, grants, request.worker);
+    const lease_ms = request.lease_ms || group?.settings.lease_ms;
     // A worker that has not waited was alive a moment ago.
     const may_have_vanished = request.confirms && request.waited_ms + waited_ms >= 1;
     const needs_confirmation = may_have_vanished && this.#context.unconfirmed.add(target, grants, lease_ms ?? 0);
@@ -85,8 +80,9 @@ export class Leasing {
       // The leases exist, and repeating the request returns them.
       throw error instanceof QueueError ? new QueueError(error.reason, error.message, true) : error;
     });
+    const keep_results = group?.settings.keep_results;
     const messages = grants.map(({ id, lease, attempt, isolate, first_received_at_ms }, index) => {
-      return { id, lease, attempt, isolate, first_received_at_ms, message: records[index] };
+      return { id, lease, attempt, isolate, first_received_at_ms, keep_results, message: records[index] };
     });
     const [available, next_priority] = [this.#watches.available(target), this.#watches.nextPriority(target)];
     return { messages, available, lease_ms, waited_ms: Math.floor(waited_ms), needs_confirmation, next_priority };
@@ -104,19 +100,18 @@ export class Leasing {
     for (const deadline of deadlines) checkInteger('each deadline', deadline, 0);
     const is_nack = action === SettleAction.NACK;
     if (duration_ms !== -1) {
-      if (is_nack) checkInteger('delay_ms', duration_ms, 0, DELAY_MS_MAX);
+      if (is_nack || action === SettleAction.RELEASE) checkInteger('delay_ms', duration_ms, 0, DELAY_MS_MAX);
       else checkInteger('lease_ms', duration_ms, 1, LEASE_MS_MAX);
     }
-    checkInteger('the size of the reason', settlement.reason.length, 0, REASON_BYTES_MAX);
     const partition = this.#context.partition(target);
     const group = partition.group(target.group_id);
+    const details = detailsOf(this.#context, target, settlement);
     if (ids.length === 0) return { applied: [] };
     const leases = currentLeases(group, settlement);
-    const reason = settlement.reason.length > 0 ? settlement.reason : DEFAULT_REASON;
     const lease_ms = duration_ms === -1 ? undefined : duration_ms;
     const command = is_nack
       ? {
-          settlement: { action, ids, leases, duration_ms, reason, dead },
+          settlement: { action, ids, leases, duration_ms, dead, ...details },
           jitter_seed: this.#context.options.environment.random() % 2 ** 32,
         }
       : {
@@ -128,6 +123,7 @@ export class Leasing {
             duration_ms: lease_ms,
             unless_repeated: unless_repeated || undefined,
             revives: settlement.revives && hasJobsLevel(this.#context, this.#context.paxosGroupOf(target)),
+            ...details,
           },
         };
     if (request.sends.length > 0) return proposeAckWithSends(this.#context, target, command.settlement, request);
@@ -137,6 +133,11 @@ export class Leasing {
     const has_waiting = group.backlog_count + group.unsettled.ready.size + group.unsettled.blocked.size > 0;
     if (action === SettleAction.ACK && has_waiting) this.#watches.expect(partition, group, ids.length);
     const applied = await applying;
+    if (action === SettleAction.EXTEND && settlement.progress !== '') {
+      for (const [at, id] of ids.entries()) {
+        if (applied[at]) this.#context.holders.reported(group, id, leases[at] ?? 0, settlement.progress);
+      }
+    }
     return action === SettleAction.EXTEND
       ? { applied, deadlines: this.#laterDeadlines(target, { ...settlement, leases }) }
       : { applied };

@@ -67,6 +67,7 @@ export async function send(
     attempt,
     durable_source,
     schedule: undefined,
+    returned: undefined,
   };
   try {
     const onProposed = (): void => {

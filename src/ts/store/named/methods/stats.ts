@@ -1,6 +1,8 @@
 /** The counts of partitions and groups. All of them are kept up to date, so reading them scans no messages. */
 import type { GroupStats, Init, PartitionStats } from '../../../protocol/messages.js';
 import type { QueueState } from '../../state/state_machine.js';
+import { historyBytes, oldestInHistory } from '../leases/history.js';
+import { LaneGroup } from '../leases/lanes/lane_group.js';
 import type { LeaseGroup } from '../leases/lease_group.js';
 import type { Partition } from '../leases/partition.js';
 
@@ -15,7 +17,17 @@ export function partitionStats(partition: Partition, wall_ms: number): Partition
   const { sent, unconsumed_bytes: bytes, expired } = partition;
   const groups = Array.from(partition.groups.values(), (group) => groupStats(partition, group, wall_ms));
   const { count: waiting_sends, oldest_ms } = partition.waiting_sends;
-  return { sent, bytes, expired, groups, waiting_sends, oldest_waiting_send_age_ms: Math.max(0, wall_ms - oldest_ms) };
+  const [history_bytes, history_since_ms] = [historyBytes(partition), oldestInHistory(partition)?.time_ms ?? 0];
+  return {
+    sent,
+    bytes,
+    expired,
+    groups,
+    history_bytes,
+    history_since_ms,
+    waiting_sends,
+    oldest_waiting_send_age_ms: Math.max(0, wall_ms - oldest_ms),
+  };
 }
 
 /** The counts of a pub's queue for its cursor groups, which have only a backlog. */
@@ -42,6 +54,7 @@ export function groupStats(partition: Partition, group: LeaseGroup, wall_ms: num
     oldest_ready_age_ms: Math.max(0, wall_ms - Math.min(...ready_times)),
     received: group.leases.issued,
     acknowledged,
+    failed: group instanceof LaneGroup ? group.outcomes.failed_count : 0,
     dead_lettered,
     expired,
     discarded,

@@ -1,6 +1,6 @@
 import type { Environment } from '../../../common/environment.js';
 import type { QueueTarget } from '../../../protocol/messages.js';
-import { checkBatch, checkKey } from '../../../protocol/queues/limits.js';
+import { BATCH_MESSAGES_MAX, checkBatch, checkKey } from '../../../protocol/queues/limits.js';
 
 /** How long a worker counts after a client has reported it. */
 const WORKER_KEEP_MS = 30_000;
@@ -39,6 +39,17 @@ export class Workers {
   count(target: GroupKey): number {
     this.#expire();
     return this.#counts.get(textOf(target)) ?? 0;
+  }
+
+  /** The first 1,000 names of the workers of a group. */
+  names(target: GroupKey): string[] {
+    this.#expire();
+    const prefix = `${textOf(target)}/`;
+    const keys = [...this.#entries.keys()].filter((key) => key.startsWith(prefix));
+    return keys
+      .sort()
+      .slice(0, BATCH_MESSAGES_MAX)
+      .map((key) => key.slice(prefix.length));
   }
 
   #expire(): void {

@@ -25,6 +25,11 @@ export class Heap<Item> {
     return this.#items[0];
   }
 
+  /** In no particular order. */
+  values(): Iterable<Item> {
+    return this.#items.values();
+  }
+
   add(item: Item): void {
     this.#place(item, this.size);
   }

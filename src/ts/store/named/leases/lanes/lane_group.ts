@@ -189,7 +189,10 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
 
   purge(): number {
     const count = this.ledger.open_count;
-    for (const delivery of this.unsettled.leased()) this.endLease(delivery);
+    for (const delivery of this.unsettled.leased()) {
+      this.#keepAttempts(delivery);
+      this.endLease(delivery);
+    }
     this.ledger.settleAll(this.#waiting_sum.merge(this.unsettled.sum), 'discarded');
     const purged = this.dropAll();
     this.outcomes.bulk.purged.addAll(purged.deleteAll(this.#shared.redriven));
@@ -220,7 +223,10 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
   /** Removes a message that the group holds. The earlier messages of its key must be gone or unsettled. */
   discard(ref: MessageRef, outcome: Outcome): void {
     const delivery = this.taken.has(ref.position) ? this.unsettled.get(ref.id) : undefined;
-    if (delivery !== undefined) this.settle(delivery, outcome);
+    if (delivery !== undefined) {
+      this.#keepAttempts(delivery);
+      this.settle(delivery, outcome);
+    }
     if (this.waiting.has(ref.position)) {
       this.#leaveBacklog(ref);
       this.ledger.settle(ref, outcome);
@@ -254,10 +260,12 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
   }
 
   /** Forgets what happened to a message that has left the table. Returns the log space that this frees. */
-  forget({ position, id }: MessageRef): number {
+  forget({ position, id }: MessageRef, is_redriven: boolean): number {
     const { outcomes } = this;
     outcomes.clearBulk(position);
     if (!outcomes.has_rows || this.unsettled.get(id) !== undefined) return 0;
+    // Another group may still hold the original, which then needs this group's outcome.
+    if (is_redriven && this.source.messages.firstWithId(id, position) !== undefined) return 0;
     const other = outcomes.summary(id)?.position ?? position;
     return other !== position && this.source.messages.has(other) ? 0 : outcomes.forget(id);
   }
@@ -303,8 +311,9 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
   }
 
   protected redrive(ref: MessageRef): void {
-    const earlier = this.outcomes.summary(ref.id);
-    if (earlier !== undefined) this.outcomes.clearBulk(earlier.position);
+    const has_bulk = BULK_OUTCOMES.some((outcome) => this.outcomes.bulk[outcome].count > 0);
+    const original = has_bulk ? this.source.messages.firstWithId(ref.id) : undefined;
+    if (original !== undefined) this.outcomes.clearBulk(original.position);
     this.outcomes.summarize(ref, 'open', NO_DETAILS);
     this.#shared.redriven.add(ref.position);
     this.#shared.append(ref, [this]);
@@ -416,6 +425,11 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
     while (next !== 0 && !this.waiting.has(next)) next = chains.next(next);
     if (next >= this.#unscheduled_from) next = 0;
     if (!this.unsettled.setSuccessor(key_hash, next) && next !== 0) this.unblocked(next);
+  }
+
+  /** A bulk outcome has no number of attempts, and no error tells of the attempt that is in flight. */
+  #keepAttempts(delivery: Delivery): void {
+    if (delivery.state === DeliveryState.IN_FLIGHT) this.outcomes.summarize(delivery.ref, 'open', NO_DETAILS);
   }
 
   /** Records how a message has left the group. */

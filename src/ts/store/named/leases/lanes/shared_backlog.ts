@@ -102,10 +102,10 @@ export class SharedBacklog {
     const { position, lane } = ref;
     this.release(ref);
     this.#messages.remove(position);
-    if (this.redriven.count > 0) this.redriven.delete(position);
+    const is_redriven = this.redriven.count > 0 && this.redriven.delete(position);
     if (lane !== 0) this.lanes.removed(lane, position);
     let bytes = 0;
-    for (const group of this.groups) bytes += group.forget(ref);
+    for (const group of this.groups) bytes += group.forget(ref, is_redriven);
     return bytes;
   }
 

@@ -1,0 +1,17 @@
+/** The form of the text of a failed attempt. The SDK writes it, and stores read it. */
+
+/** Separates the description of an error from its stack. */
+export const STACK_HEADING = '\n\nStack trace:\n';
+
+/** The description of an error, without the stack that the SDK has added. */
+export function withoutStack(text: string): string {
+  const at = text.indexOf(STACK_HEADING);
+  return at === -1 ? text : text.slice(0, at);
+}
+
+/** The longest beginning of a text that fits into `bytes_max` bytes of UTF-8. */
+export function cutText(text: string, bytes_max: number): string {
+  // A UTF-16 unit takes at most three bytes, so a short text needs no measuring.
+  if (3 * text.length <= bytes_max) return text;
+  return text.slice(0, new TextEncoder().encodeInto(text, new Uint8Array(bytes_max)).read);
+}

@@ -1,0 +1,194 @@
+/** What has happened to a message: its status in each group, and the wait for its result. */
+import { describeValue } from '../common/describe.js';
+import { withoutStack } from '../common/error_text.js';
+import { NameCheck, type NamesOf, timeoutOption } from '../common/option_check.js';
+import { now, startTimeLimit } from './clock.js';
+import { abortError, argumentError, asPhxQueueError, PhxQueueError } from './errors.js';
+import type { Session } from './session.js';
+import { onAbort, pause } from './waiting.js';
+import { type MessageJson, pathOf, type StatusJson } from './wire.js';
+import type { StoredMessage } from './working/message.js';
+
+/** The default of `ResultOptions.timeoutMs`. */
+const RESULT_TIMEOUT_MS = 30_000;
+/** The duration of a long poll. It is below the idle timeouts of common proxies. */
+const POLL_MS = 10_000;
+/** The least time between two long polls, in case a server or proxy ends them at once. */
+const POLL_MS_MIN = 50;
+
+/** A failed attempt. */
+export interface FailedAttempt {
+  readonly attempt: number;
+  readonly at: Date;
+  /** The error, with its causes and its stack. */
+  readonly reason: string;
+}
+
+/** The parts of a status that a message has only if they apply. */
+export interface StatusDetails {
+  /** Set once the group is done with the message. It is `unknown` if the message was settled below feature level 3. */
+  readonly outcome?: 'acknowledged' | 'dead_lettered' | 'expired' | 'purged' | 'skipped' | 'unknown';
+  /** Why no worker has the message yet. */
+  readonly waitingFor?: 'delay' | 'retry' | 'key' | 'tenant' | 'rate' | 'pause' | 'worker';
+  /** The end of the delay, the backoff or the lease. */
+  readonly dueAt?: Date;
+  /** The last five failed attempts, oldest first. */
+  readonly errors?: readonly FailedAttempt[];
+  /** Set if the server had no space for some errors. */
+  readonly errorsOmitted?: boolean;
+  /** The name of the worker that holds the lease. A failover loses it. */
+  readonly worker?: string;
+  /** The last value that the handler has passed to `message.progress`. A failover loses it. */
+  readonly progress?: unknown;
+}
+
+/** The status of a message in one group. */
+export interface GroupStatus<Result = unknown> extends StatusDetails {
+  readonly group: string;
+  readonly state: 'ready' | 'in_flight' | 'delayed' | 'dead' | 'settled';
+  readonly attempts: number;
+  /** The last error of a dead letter, without its stack. */
+  readonly reason?: string;
+  /** The handler's return value. A result that is not JSON, from a worker without this SDK, is a string or a Buffer. */
+  readonly result?: Result;
+  /** Why the handler's return value was not stored. */
+  readonly resultOmitted?: 'too_large' | 'not_encodable' | 'no_space';
+}
+
+/** A message with its status in each group that the API key may read. */
+export interface MessageStatus<Body = unknown, Result = unknown> extends StoredMessage<Body> {
+  readonly groups: readonly GroupStatus<Result>[];
+}
+
+/** Names a message by the options with which it was sent. This works within the queue's `dedupWindowMs`. */
+export interface DedupSelector {
+  readonly dedupId: string;
+  readonly key?: string | undefined;
+  readonly tenant?: string | undefined;
+}
+
+/** Options of `Queue.result`. */
+export interface ResultOptions {
+  /** @default 'default' */
+  readonly group?: string | undefined;
+  /**
+   * How long to wait; 0 means no limit.
+   * @default 30000
+   */
+  readonly timeoutMs?: number | undefined;
+  /** Stops the wait. The message stays in its queue. */
+  readonly signal?: AbortSignal | undefined;
+}
+
+/** The new time of `Queue.reschedule`. Without `group`, the retries of all groups move. */
+export type RescheduleOptions = { readonly group?: string | undefined } & (
+  | { readonly delayMs: number }
+  | { readonly deliverAt: Date | number }
+);
+
+/** The reply with a message and its status. */
+export interface FoundJson extends MessageJson {
+  readonly groups: readonly StatusJson[];
+}
+
+const SELECTOR_NAMES: NamesOf<DedupSelector> = { dedupId: true, key: true, tenant: true };
+const RESULT_NAMES: NamesOf<ResultOptions> = { group: true, timeoutMs: true, signal: true };
+const SELECTOR_CHECK = new NameCheck('message selector', SELECTOR_NAMES);
+const RESULT_CHECK = new NameCheck('result option', RESULT_NAMES);
+
+/** Returns the path and the query that name a message. */
+export function locateMessage(
+  queue: string,
+  which: string | DedupSelector,
+): [string, Record<string, string | undefined>] {
+  if (typeof which === 'string') return [pathOf(queue, 'messages', which), {}];
+  if (typeof which?.dedupId !== 'string') {
+    throw argumentError(`name the message by its id or by { dedupId }, not by ${describeValue(which)}`);
+  }
+  SELECTOR_CHECK.check(which);
+  return [pathOf(queue, 'messages', 'by-dedup-id'), { dedup_id: which.dedupId, key: which.key, tenant: which.tenant }];
+}
+
+/** Converts a status. */
+export function toGroupStatus<Result>(json: StatusJson): GroupStatus<Result> {
+  const { group, state, attempts, reason, outcome, waiting_for, due_at, errors, worker, progress, result } = json;
+  const { errors_omitted, result_base64, result_omitted } = json;
+  return {
+    group,
+    state,
+    attempts,
+    ...(reason !== undefined && { reason }),
+    ...(outcome !== undefined && { outcome }),
+    ...(waiting_for !== undefined && { waitingFor: waiting_for }),
+    ...(due_at !== undefined && { dueAt: new Date(due_at) }),
+    ...(errors !== undefined && { errors: errors.map((error) => ({ ...error, at: new Date(error.at) })) }),
+    ...(errors_omitted === true && { errorsOmitted: true }),
+    ...(worker !== undefined && { worker }),
+    ...(progress !== undefined && { progress: parseOrKeep(progress) }),
+    ...(result !== undefined && { result: parseOrKeep(result) as Result }),
+    ...(result_base64 !== undefined && { result: Buffer.from(result_base64, 'base64') as Result }),
+    ...(result_omitted !== undefined && { resultOmitted: result_omitted }),
+  };
+}
+
+/** See `Queue.result`. */
+export async function awaitResult<Result>(
+  session: Session,
+  queue: string,
+  which: string | DedupSelector,
+  options: ResultOptions,
+): Promise<Result> {
+  RESULT_CHECK.check(options);
+  const { group = 'default', signal } = options;
+  const timeout_ms = timeoutOption('timeoutMs', options.timeoutMs, RESULT_TIMEOUT_MS);
+  let [path, query] = locateMessage(queue, which);
+  if (signal?.aborted) throw abortError(signal);
+  const poll = new AbortController();
+  const problem = `group "${group}" has not finished the message within ${timeout_ms} ms: it stays in the queue`;
+  const cancelLimit = startTimeLimit(() => poll.abort(), timeout_ms);
+  const forgetSignal = signal && onAbort(signal, () => poll.abort());
+  try {
+    for (;;) {
+      const earliest_next_ms = now() + POLL_MS_MIN;
+      const request = { query: { group, wait_ms: POLL_MS, ...query }, waitMs: POLL_MS, timeoutMs: timeout_ms };
+      const { id, groups } = await session.poll<FoundJson>(queue, path, request, poll);
+      const status = groups?.find((each) => each.group === group);
+      if (status === undefined) throw new PhxQueueError('bad_reply', `the reply lacks the status of group "${group}"`);
+      if (status.outcome !== undefined) return resultOf(toGroupStatus(status));
+      // The deduplication window may end before the handler does.
+      [path, query] = locateMessage(queue, id);
+      await pause(earliest_next_ms - now(), poll.signal);
+    }
+  } catch (caught) {
+    const error = asPhxQueueError(caught);
+    if (signal?.aborted) throw abortError(signal);
+    if (error.code === 'aborted') throw new PhxQueueError('timeout', problem, { retryable: true });
+    if (error.code !== 'queue_not_found') throw error;
+    throw new PhxQueueError('message_not_found', error.message, { status: error.status, cause: error });
+  } finally {
+    cancelLimit();
+    forgetSignal?.();
+  }
+}
+
+function resultOf<Result>({ group, outcome, reason, errors, result, resultOmitted }: GroupStatus<Result>): Result {
+  if (outcome === 'acknowledged' && resultOmitted === undefined) return result as Result;
+  if (outcome === 'acknowledged' || outcome === 'unknown') {
+    const problem =
+      resultOmitted === undefined ? 'its outcome is no longer known' : `its result was not stored (${resultOmitted})`;
+    throw new PhxQueueError('result_omitted', `group "${group}" has settled the message, but ${problem}`);
+  }
+  const problem =
+    outcome === 'dead_lettered'
+      ? `has failed: ${reason ?? withoutStack(errors?.at(-1)?.reason ?? '')}`
+      : `was not handled (${outcome})`;
+  throw new PhxQueueError('message_failed', `in group "${group}", the message ${problem}`);
+}
+
+function parseOrKeep(text: string): unknown {
+  try {
+    return JSON.parse(text);
+  } catch {
+    return text;
+  }
+}

@@ -1,0 +1,260 @@
+import { sleep } from '../../common/environment.js';
+import type { MessagesResponse, QueueEntry, ScanProgress, ScanResponse } from '../../protocol/messages.js';
+import { checkInteger, hasReason, QueueError } from '../../protocol/queues/errors.js';
+import { type MessageAddress, parseMessageId } from '../../protocol/queues/ids.js';
+import { checkBatch, checkKey, RECEIVE_WAIT_MS_MAX } from '../../protocol/queues/limits.js';
+import type { ArgumentsOf } from '../../protocol/queues/methods.js';
+import { settingsOf } from '../../protocol/queues/settings.js';
+import type { CatalogClient } from './catalog_client.js';
+import type { CallOptions, QueueConnection } from './connection.js';
+import { eachPartition } from './each_partition.js';
+import { type MessageStatus, statusOf } from './message_pages.js';
+import { partitionOfKey } from './partitioning.js';
+import { readStats } from './queue_stats.js';
+import { type Message, toMessage } from './receiver.js';
+
+/** The pause before a wait asks again after a failure, and between checks whether dead letters have moved. */
+const PAUSE_MS = 100;
+/** How much longer than a wait its reply may take. */
+const REPLY_MS = 3_000;
+/** How long a redrive waits for the dead letters that are still on their way to the `dead_letter_queue`. */
+const MOVING_WAIT_MS = 3_000;
+
+/** Names a message: by its id, or by the `dedup_id`, key and tenant with which it was sent. */
+export type MessageSelector = string | { readonly dedup_id: string; readonly key?: string; readonly tenant?: string };
+
+/** A message and its status in each lease group. */
+export type FoundMessage = Message & { readonly groups: MessageStatus[] };
+
+/** Options of a wait for an outcome. */
+export interface WaitOptions extends CallOptions {
+  readonly group: string;
+  readonly wait_ms: number;
+}
+
+/** The new time of a message, and the group whose retry moves. Without a group, the retries of all groups move. */
+export interface NewTime {
+  readonly delay_ms?: number | undefined;
+  readonly deliver_at_ms?: number;
+  readonly group?: string | undefined;
+}
+
+/** Selects the dead letters that have one of these ids, and whose last error contains this text. */
+export interface DeadLetterFilter {
+  readonly ids?: readonly string[] | undefined;
+  readonly reason?: string | undefined;
+}
+
+/** Shows what has happened to messages, waits for their outcomes, and runs failed messages again. */
+export class StatusClient {
+  readonly #connection: QueueConnection;
+  readonly #waiting: QueueConnection;
+  readonly #catalog: CatalogClient;
+
+  /** Each wait occupies a connection, so `waiting` must not share its connections with other calls. */
+  constructor(connection: QueueConnection, waiting: QueueConnection, catalog: CatalogClient) {
+    this.#connection = connection;
+    this.#waiting = waiting;
+    this.#catalog = catalog;
+  }
+
+  /** Reads a message and its status in each lease group. */
+  find(name: string, which: MessageSelector, options?: CallOptions): Promise<FoundMessage> {
+    return this.#catalog.withQueue(name, options, (queue) => this.#find(queue, which, options));
+  }
+
+  /** Like `find`, but first waits until a group has an outcome for the message, or until `wait_ms` has passed. */
+  async awaitOutcome(name: string, which: MessageSelector, options: WaitOptions): Promise<FoundMessage> {
+    checkInteger('wait_ms', options.wait_ms, 1, RECEIVE_WAIT_MS_MAX);
+    const { environment } = this.#connection;
+    const until_ms = environment.monotonic_ms() + options.wait_ms;
+    return this.#catalog.withGroup(name, options.group, options, async ({ queue, group_id }) => {
+      const { index, fields } = locate(queue, which);
+      await this.#connection.checkJobsLevel(
+        'waiting for an outcome',
+        options,
+        queue.partitions.slice(index, index + 1),
+      );
+      for (let wait_ms = options.wait_ms; wait_ms > 0; wait_ms = Math.floor(until_ms - environment.monotonic_ms())) {
+        // The connection's own retries would each wait for the whole time again.
+        const limits = { signal: options.signal, timeout_ms: wait_ms + REPLY_MS, is_long_poll: true, patience_ms: 0 };
+        try {
+          const reply = await this.#waiting.callPartition(
+            'AwaitMessage',
+            { queue, index, group_id },
+            { wait_ms, ...fields },
+            limits,
+          );
+          const is_decided = reply.messages.some((each) => each.group_id === group_id && each.details?.outcome);
+          if (is_decided || environment.monotonic_ms() + PAUSE_MS >= until_ms)
+            return await this.#toFound(queue, index, reply, options);
+        } catch (error) {
+          if (!hasReason(error, 'unavailable') || this.#connection.is_closed) throw error;
+          await sleep(environment, PAUSE_MS);
+        }
+      }
+      return this.#find(queue, which, options);
+    });
+  }
+
+  /** Moves the end of a message's delay or of its waits for a retry. Resolves to the number of waits that have moved. */
+  reschedule(name: string, id: string, { group, ...time }: NewTime, options?: CallOptions): Promise<number> {
+    const run = async (queue: QueueEntry, group_id: number): Promise<number> => {
+      const { index, id: number } = requireId(queue, id);
+      await this.#connection.checkJobsLevel(
+        'rescheduling a message',
+        options,
+        queue.partitions.slice(index, index + 1),
+      );
+      const partition = { queue, index, group_id };
+      return (await this.#connection.callPartition('RescheduleMessage', partition, { id: number, ...time }, options))
+        .count;
+    };
+    return group === undefined
+      ? this.#catalog.withQueue(name, options, (queue) => run(queue, 0))
+      : this.#catalog.withGroup(name, group, options, ({ queue, group_id }) => run(queue, group_id));
+  }
+
+  /** Reads the names of a group's workers. */
+  listWorkers(name: string, group: string, options?: CallOptions): Promise<string[]> {
+    return this.#catalog.withGroup(name, group, options, async (target) => {
+      await this.#connection.checkJobsLevel('listing workers', options, target.queue.partitions.slice(0, 1));
+      return (await this.#connection.callPartition('ListWorkers', { index: 0, ...target }, {}, options)).workers;
+    });
+  }
+
+  /** Redrives or drops the dead letters of a group that match a filter. Resolves to their number. */
+  async removeMatching(
+    action: 'redrive' | 'drop',
+    { name, partitions }: QueueEntry,
+    group: string,
+    { ids: texts, reason }: DeadLetterFilter,
+    options?: CallOptions,
+  ): Promise<number> {
+    checkBatch(texts?.length ?? 0);
+    await this.#connection.checkJobsLevel('selecting dead letters by their error', options, partitions);
+    return this.#catalog.withGroup(name, group, options, (target) => {
+      const addresses = texts?.flatMap((text) => parseMessageId(target.queue, text) ?? []);
+      return scanPartitions(target.queue, async (index, progress) => {
+        const ids = addresses?.filter((address) => address.index === index).map(({ id }) => id);
+        if (ids?.length === 0) return { count: 0, progress: undefined };
+        const fields = { redrive: action === 'redrive', reason, ids, progress };
+        return this.#connection.callPartition('RemoveMatchingDead', { index, ...target }, fields, options);
+      });
+    });
+  }
+
+  /** Takes the dead letters of some groups back from the queue's `dead_letter_queue`. Resolves to their number. */
+  async returnDeadLetters(
+    origin: QueueEntry,
+    groups: readonly string[],
+    { ids, reason }: DeadLetterFilter,
+    options?: CallOptions,
+  ): Promise<number> {
+    checkBatch(ids?.length ?? 0);
+    for (const group of groups) await this.#catalog.withGroup(origin.name, group, options, async () => undefined);
+    if (ids?.length === 0) return 0;
+    const { dead_letter_queue } = settingsOf(origin);
+    const queue = await this.#catalog.getQueue(dead_letter_queue, options);
+    await this.#connection.checkJobsLevel('a redrive from a dead_letter_queue', options, queue.partitions);
+    const have_moved = await this.#awaitMoves(origin, groups, options);
+    // The store needs only what identifies the queue's messages.
+    const fields = { origin: { nonce: origin.nonce, partitions: origin.partitions }, groups, ids, reason };
+    const count = await scanPartitions(queue, (index, progress) =>
+      this.#connection.callPartition('ReturnMessages', { queue, index }, { progress, ...fields }, options),
+    );
+    if (count > 0 || have_moved) return count;
+    throw new QueueError(
+      'queue_in_use',
+      `the dead letters are still moving to queue "${dead_letter_queue}": check that it has space`,
+    );
+  }
+
+  /** Resolves to whether the dead letters that the groups had at the call have left them in time. */
+  async #awaitMoves(queue: QueueEntry, groups: readonly string[], options: CallOptions | undefined): Promise<boolean> {
+    const { environment } = this.#connection;
+    const until_ms = environment.monotonic_ms() + MOVING_WAIT_MS;
+    let wanted: number | undefined;
+    for (;;) {
+      const counts = (await readStats(this.#connection, queue, options)).groups.filter(({ name }) =>
+        groups.includes(name),
+      );
+      const sum = (field: 'dead' | 'dead_lettered'): number => counts.reduce((total, each) => total + each[field], 0);
+      wanted ??= sum('dead_lettered');
+      if (sum('dead') === 0 || sum('dead_lettered') - sum('dead') >= wanted) return true;
+      if (environment.monotonic_ms() >= until_ms) return false;
+      await sleep(environment, PAUSE_MS);
+    }
+  }
+
+  async #find(queue: QueueEntry, which: MessageSelector, options: CallOptions | undefined): Promise<FoundMessage> {
+    const { index, fields } = locate(queue, which);
+    if (typeof which !== 'string') {
+      await this.#connection.checkJobsLevel(
+        'finding a message by its dedup_id',
+        options,
+        queue.partitions.slice(index, index + 1),
+      );
+    }
+    return this.#toFound(
+      queue,
+      index,
+      await this.#connection.callPartition('FindMessage', { queue, index }, fields, options),
+      options,
+    );
+  }
+
+  async #toFound(
+    queue: QueueEntry,
+    index: number,
+    { messages }: MessagesResponse,
+    options?: CallOptions,
+  ): Promise<FoundMessage> {
+    const is_stale = messages.some(({ group_id }) => group_id > queue.last_group_id);
+    const current = is_stale ? await this.#catalog.getQueue(queue.name, options) : queue;
+    const { id = 0, message = new Uint8Array(0) } = messages[0] ?? {};
+    return { groups: messages.map((stored) => statusOf(current, stored)), ...toMessage(queue, { index, id }, message) };
+  }
+}
+
+/** Returns the address of a message id. Throws QueueError `message_not_found` unless the id is from this queue. */
+export function requireId(queue: QueueEntry, id: string): MessageAddress {
+  const address = queue.queue_uid === 0 ? null : parseMessageId(queue, id);
+  if (address === null) throw new QueueError('message_not_found', `this is not the id of a message of "${queue.name}"`);
+  return address;
+}
+
+/** The partition of a message, and the fields that name it there. */
+function locate(queue: QueueEntry, which: MessageSelector): { index: number; fields: ArgumentsOf<'FindMessage'> } {
+  if (typeof which === 'string') {
+    const { index, id } = requireId(queue, which);
+    return { index, fields: { id } };
+  }
+  const { dedup_id, key = '', tenant = '' } = which;
+  const fields = { dedup_id, key, tenant };
+  for (const [field, text] of Object.entries(fields)) checkKey(field, text);
+  if (queue.pub_id !== 0) throw new QueueError('defined_in_files', 'the items of a pub cannot be found by a dedup_id');
+  return { index: partitionOfKey(queue, tenant || key || dedup_id), fields };
+}
+
+/** Takes the steps of a search in every partition, and adds up their counts. */
+async function scanPartitions(
+  queue: QueueEntry,
+  step: (index: number, progress: ScanProgress | undefined) => Promise<ScanResponse>,
+): Promise<number> {
+  let total = 0;
+  try {
+    await eachPartition(queue, async (index) => {
+      let progress: ScanProgress | undefined;
+      do {
+        const reply = await step(index, progress);
+        total += reply.count;
+        progress = reply.progress;
+      } while (progress !== undefined);
+    });
+  } catch (error) {
+    const is_partly_done = total > 0 || queue.partitions.length > 1;
+    throw is_partly_done && error instanceof QueueError ? new QueueError(error.reason, error.message, true) : error;
+  }
+  return total;
+}
