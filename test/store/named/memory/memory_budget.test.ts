@@ -57,11 +57,21 @@ test('the dead letters of many groups stay bounded, and dropping them lets the w
   const { count } = await run(sendUntilFull(client, 'jobs'));
   const dead: number[] = [];
   for (const group of groups) dead.push(await run(settleAll(client, 'jobs', { group, nack: { dead: true } })));
-  // Each group may have a thousand dead letters in any case, which is much for such a small limit.
-  t.true(status().state_bytes < 1.5 * STATE_BYTES_MAX, `${status().state_bytes} bytes with ${dead} dead letters`);
+  t.true(status().state_bytes < 1.25 * STATE_BYTES_MAX, `${status().state_bytes} bytes with ${dead} dead letters`);
   for (const group of groups) await run(client.admin.drop('jobs', group, { all: true }));
   for (const [at, group] of groups.entries())
     t.is(await run(settleAll(client, 'jobs', { group })), count - (dead[at] ?? 0));
+});
+
+test('the retries of a queue with many partitions and groups stay bounded, and it can be drained', async (t) => {
+  const { clock, client, run, status } = start(t);
+  const groups = ['a', 'b', 'c', 'd', 'e', 'f', 'g', 'h'];
+  await run(client.catalog.createQueue('jobs', { partitions: 4, groups, max_attempts: 0 }));
+  await run(sendMany(client, 'jobs', 2_000, (at) => ({ key: `k${at}` })));
+  for (const group of groups) await run(settleAll(client, 'jobs', { group, nack: { delay_ms: 10_000 } }));
+  t.true(status().state_bytes < 1.25 * STATE_BYTES_MAX, `${status().state_bytes} bytes`);
+  await clock.advance(11_000);
+  t.is(await run(settleAll(client, 'jobs', { group: 'h' })), 2_000);
 });
 
 test('a small queue works on a node that is far above a lowered budget, and a purge ends that', async (t) => {

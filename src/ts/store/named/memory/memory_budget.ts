@@ -34,8 +34,11 @@ const RECOVERED: Multiples = { node: 3, paxos_group: 12 };
 const GUARANTEED_SHARE = 1 / 8;
 /** A Paxos group has room for a queue of this size until the replicas refuse all sends. */
 const SMALL_QUEUE_BYTES = MIB;
-/** Above this multiple of the limit, the leases of a full queue must not add any state that lasts. */
+/** Above this multiple of the limit, all groups of the node share one allowance for their leases. */
 const EXHAUSTED = 1.25;
+/** A group's least part of that allowance, and the memory of a message that waits for a retry, with its error. */
+const DRAINING_LEASES_MIN = 10;
+const RETRY_BYTES = 400;
 /** Indexes that no snapshot has make the state up to this many times larger in memory. */
 const INDEX_FACTOR = 4;
 /** The assumed memory of a message whose send has not been applied yet. */
@@ -184,14 +187,12 @@ export class MemoryBudget {
     const { total } = this.accounts;
     const bytes_max = this.#live_bytes_max;
     const is_exhausted = total.fixed_bytes + total.live_bytes > EXHAUSTED * bytes_max;
-    if (is_exhausted && dead.count >= DRAINING_LEASES_MAX && total.dead_bytes > (EXHAUSTED - 1) * bytes_max) return 0;
+    const share = Math.floor((bytes_max * GUARANTEED_SHARE) / (total.groups * RETRY_BYTES));
+    const allowance = Math.min(DRAINING_LEASES_MAX, is_exhausted ? Math.max(DRAINING_LEASES_MIN, share) : Infinity);
+    if (is_exhausted && dead.count >= allowance && total.dead_bytes > (EXHAUSTED - 1) * bytes_max) return 0;
     // A message of higher priority or of another tenant may take the place of a retry.
     const busy = unsettled.in_flight.size + (is_exhausted ? unsettled.backoff.size : 0);
-    return Math.max(
-      0,
-      DRAINING_LEASES_MAX - unsettled.count,
-      Math.min(unsettled.ready.size, DRAINING_LEASES_MAX - busy),
-    );
+    return Math.max(0, allowance - unsettled.count, Math.min(unsettled.ready.size, allowance - busy));
   }
 
   #fits(partition: Partition, multiples: Multiples, bytes: number): boolean {

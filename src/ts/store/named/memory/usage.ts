@@ -22,6 +22,8 @@ export class Usage {
   /** The parts of `live_bytes` that are on the JavaScript heap, and that belong to dead letters. */
   heap_bytes = 0;
   dead_bytes = 0;
+  /** The number of groups, counted once for each partition. */
+  groups = 0;
 
   get bytes(): number {
     return this.fixed_bytes + this.history_bytes + this.live_bytes;
@@ -34,6 +36,7 @@ export class Usage {
     this.live_bytes += sign * other.live_bytes;
     this.heap_bytes += sign * other.heap_bytes;
     this.dead_bytes += sign * other.dead_bytes;
+    this.groups += sign * other.groups;
   }
 }
 
@@ -65,6 +68,7 @@ export function usageOf(partition: Partition): Usage {
     usage.dead_bytes += Math.floor(bytes_each * dead.count);
   }
   const weights_bytes = STATE_WEIGHTS.partition + groups.size * STATE_WEIGHTS.group;
+  usage.groups = groups.size;
   usage.fixed_bytes = fixedBytes(groups.size);
   usage.history_bytes = Math.floor(history_bytes);
   usage.live_bytes = state_bytes - weights_bytes + links_bytes + (shared?.index_bytes ?? 0) - usage.history_bytes;
