@@ -2,11 +2,12 @@
 import { isDeepStrictEqual } from 'node:util';
 import type { QueueEntry } from '../../protocol/messages.js';
 import { hasReason } from '../../protocol/queues/errors.js';
-import { BATCH_MESSAGES_MAX, GROUPS_MAX } from '../../protocol/queues/limits.js';
+import { BATCH_MESSAGES_MAX, GROUPS_MAX, PARTITIONS_MAX } from '../../protocol/queues/limits.js';
 import { settingsOf } from '../../protocol/queues/settings.js';
 import type { NewQueueSettings } from '../../store_client/queues/catalog_client.js';
 import type { QueueClient } from '../../store_client/queues/queue_client.js';
 import { beginChange } from './change.js';
+import { StoreId } from './cluster_lists.js';
 import { requireRight } from './dispatch.js';
 import { Name, Next, PAGE_QUERY, QueueParams } from './fields.js';
 import { ApiError } from './problem.js';
@@ -58,13 +59,18 @@ const createQueue = route({
     Type.AllOptional({
       ...QUEUE_SETTINGS,
       groups: Type.Array(Name, { default: ['default'], description: `At most ${GROUPS_MAX} groups.` }),
+      stores: Type.Array(StoreId, {
+        minItems: 1,
+        maxItems: PARTITIONS_MAX,
+        description: 'The stores that share the partitions evenly. By default, all stores share them by weight.',
+      }),
     }),
   ),
   replies: { 200: Queue, 201: Queue },
   async handle(call) {
     const { client, caller, params, reply } = call;
-    const { groups, ...json } = call.body;
-    const settings = { ...settingsFromJson(json), ...(groups !== undefined && { groups }) };
+    const { groups, stores, ...json } = call.body;
+    const settings = { ...settingsFromJson(json), ...(groups !== undefined && { groups }), ...(stores && { stores }) };
     if (!caller.may('admin', params.queue)) return describe(client, await confirmQueue(call, params.queue, settings));
     if (json.dead_letter_queue) requireRight(caller, 'send', json.dead_letter_queue);
     const options = await beginChange(call);
@@ -159,7 +165,7 @@ async function confirmQueue({ client, caller }: Call, name: string, wanted: NewQ
     if (hasReason(error, 'queue_not_found')) requireRight(caller, 'admin', name);
     throw error;
   });
-  const { groups = [], ...settings } = wanted;
+  const { groups = [], stores, ...settings } = wanted;
   const actual = new Map(Object.entries(settingsOf(queue)));
   const unordered = (value: unknown): unknown =>
     Array.isArray(value) ? new Set(value.map((tag) => ({ ...tag }))) : value;
@@ -168,7 +174,8 @@ async function confirmQueue({ client, caller }: Call, name: string, wanted: NewQ
       ([field, value]) => !isDeepStrictEqual(unordered(value), unordered(actual.get(field))),
     ) ?? [];
   const has_groups = groups.every((group) => queue.groups.some((each) => each.name === group));
-  const field = different ?? (has_groups ? undefined : 'groups');
+  const is_placed = queue.partitions.every(({ store_id }) => stores?.includes(store_id) ?? true);
+  const field = different ?? (has_groups ? undefined : 'groups') ?? (is_placed ? undefined : 'stores');
   if (field === undefined) return queue;
   throw new ApiError('queue_exists', `queue "${name}" exists with another value of ${field}`, field);
 }

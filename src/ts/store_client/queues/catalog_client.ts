@@ -22,6 +22,8 @@ import type { CallOptions, QueueConnection } from './connection.js';
 export interface NewQueueSettings extends Partial<QueueSettings> {
   /** @default ['default'] */
   readonly groups?: readonly string[];
+  /** @default all stores, by their weights */
+  readonly stores?: readonly number[];
 }
 
 /** The settings that a group overrides, and where a new group starts. */
@@ -61,10 +63,12 @@ export class CatalogClient {
 
   /** Creates a queue. It succeeds if the queue exists and has the given settings and groups. */
   async createQueue(name: string, settings: NewQueueSettings = {}, options?: CallOptions): Promise<ChangedQueue> {
-    const { groups, ...values } = settings;
+    const { groups, stores, ...values } = settings;
     checkName('queue', name);
     checkSettings(values);
-    const request = { name, settings: await this.#patchOf(values, options), groups, has_groups: groups !== undefined };
+    if (stores !== undefined) await this.checkJobsLevel('naming the stores of a queue', options);
+    const patch = await this.#patchOf(values, options);
+    const request = { name, settings: patch, groups, has_groups: groups !== undefined, stores };
     return this.#remember(name, await this.#connection.callCatalog('CreateQueue', request, options));
   }
 

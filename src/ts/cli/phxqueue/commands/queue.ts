@@ -1,6 +1,7 @@
 /** `phxqueue queue`: creates, lists, shows, updates and deletes queues. */
 import { type Command, Option } from 'commander';
 import { UsageError } from '../../../common/command_line.js';
+import { splitList } from '../../../common/typed_values.js';
 import { formatBytes } from '../../table.js';
 import { type Api, queuePath, withApi } from '../api.js';
 import { addClientCommand, addCommand, type ClientOptions } from '../command.js';
@@ -21,6 +22,7 @@ type Group = Partial<Record<(typeof COUNTS)[number] | 'oldest_ready_age_ms' | 'w
 type Queue = {
   readonly name: string;
   readonly partitions: number;
+  readonly placement?: readonly number[];
   readonly tags: Readonly<Record<string, string>>;
   readonly groups: readonly Group[];
   readonly sent?: number;
@@ -30,6 +32,7 @@ type Queue = {
 
 interface SettingOptions extends ClientOptions {
   readonly partitions?: number;
+  readonly stores?: number[];
   readonly group?: string[];
   readonly groups?: boolean;
   readonly tag?: Record<string, string>;
@@ -54,6 +57,11 @@ export function register(program: Command): void {
   })
     .argument('<queue>', 'The name: 1 to 80 letters, digits, dots, underscores and hyphens.')
     .option('--partitions <count>', 'The number of partitions. It cannot change later. (default: 1)', integerParser(1))
+    .option(
+      '--stores <ids>',
+      'The stores of the partitions, separated by commas. (default: all, by weight)',
+      parseStores,
+    )
     .option('--group <group>', 'Create this group instead of `default`. May be repeated.', collect)
     .addOption(new Option('--no-groups', 'Create no group. The messages wait for a later one.').conflicts('group'));
   addSettings(create, withDefaults(QUEUE_SETTINGS))
@@ -98,10 +106,14 @@ export function register(program: Command): void {
     });
 }
 
+function parseStores(text: string): number[] {
+  return splitList(text).map((id) => integerParser(1)(id));
+}
+
 async function createQueue(name: string, options: SettingOptions, command: Command): Promise<void> {
-  const { partitions, tag: tags } = options;
+  const { partitions, stores, tag: tags } = options;
   const groups = options.groups === false ? [] : options.group;
-  const body = { partitions, groups, tags, ...givenSettings(command, QUEUE_SETTINGS) };
+  const body = { partitions, stores, groups, tags, ...givenSettings(command, QUEUE_SETTINGS) };
   const queue = await withApi(options, (api) => api.request<Queue>('PUT', queuePath(name), { body }));
   printResult(options, queue, () => print(`The queue ${name} is ready.`));
 }
@@ -129,10 +141,11 @@ async function listQueues(api: Api, options: ClientOptions): Promise<void> {
 }
 
 function printQueue(queue: Queue): void {
-  const { name, partitions, sent, bytes, tags } = queue;
+  const { name, partitions, placement = [], sent, bytes, tags } = queue;
   printFields([
     ['name', name],
     ['partitions', partitions],
+    ...(placement.some((store) => store !== 1) ? [['placement', placement.join(', ')] as const] : []),
     ['sent', sent],
     ['size', bytes === undefined ? null : formatBytes(bytes)],
     ...settingFields(queue, QUEUE_SETTINGS),

@@ -66,14 +66,13 @@ export function catalogMethods(context: QueueContext, master: CatalogMaster): Pi
     );
   };
   return {
-    async CreateQueue(_target, { name, settings, groups, has_groups, change }) {
+    async CreateQueue(_target, { name, settings, groups, has_groups, stores, change }) {
       const queue = { name, settings: fromPatch(settings), groups: has_groups ? groups : null };
-      const named: number[] = [];
       const decide = (directory: Directory): QueueEntry => {
         const existing = directory.find(name);
-        if (existing !== undefined) checkPlacement(existing, named);
+        if (existing !== undefined) checkPlacement(existing, stores);
         const { list } = machine.features(CATALOG_GROUP).store_list;
-        const shares = existing === undefined ? storesForQueue(list, view().stores, named) : [];
+        const shares = existing === undefined ? storesForQueue(list, view().stores, stores) : [];
         return checkLevel(context.memory.checkEntry(existing, changes.createQueue(directory, shares, queue)));
       };
       return reply(await master.change(name, decide, { stamp: change, name: `CreateQueue ${name}` }));
