@@ -27,6 +27,10 @@ tests:
           values: 5x30,
         }
       - {
+          series: 'phxqueue_queue_oldest_waiting_send_age_seconds{job="phxqueue", instance="db1", queue="a"}',
+          values: 1x30,
+        }
+      - {
           series: 'phxqueue_group_dead_lettered_total{job="phxqueue", instance="db1", queue="a", group="default"}',
           values: 2x30,
         }
@@ -69,6 +73,10 @@ tests:
           values: 700x30,
         }
       - {
+          series: 'phxqueue_queue_oldest_waiting_send_age_seconds{job="phxqueue", instance="db1", queue="a"}',
+          values: 400x30,
+        }
+      - {
           series: 'phxqueue_group_dead_lettered_total{job="phxqueue", instance="db1", queue="a", group="default"}',
           values: 0+1x30,
         }
@@ -100,6 +108,7 @@ tests:
           - { labels: '{alertname="PhxQueueReconciliationMismatch"}', value: 1 }
           - { labels: '{alertname="PhxQueueStateNearLimit"}', value: 1 }
           - { labels: '{alertname="PhxQueueMemoryFull"}', value: 1 }
+          - { labels: '{alertname="PhxQueueSendsWaiting"}', value: 1 }
           - { labels: '{alertname="PhxQueueMessagesWaiting"}', value: 1 }
           - { labels: '{alertname="PhxQueueDeadLetters"}', value: 1 }
           - { labels: '{alertname="PhxQueueMessagesExpired"}', value: 1 }

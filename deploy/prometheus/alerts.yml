@@ -126,6 +126,13 @@ groups:
         annotations:
           summary: "{{ $labels.queue }} has used up its share of the memory, and refuses sends."
           runbook: docs/operations/capacity.md#a-queue-has-used-up-its-memory
+      - alert: PhxQueueSendsWaiting
+        expr: max by (job, queue) (phxqueue_queue_oldest_waiting_send_age_seconds) > 300
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "Messages that {{ $labels.queue }} has sent have not reached their queues for 5 minutes."
+          runbook: docs/guide/follow-ups.md#when-sends-keep-waiting
       # The maximum comes before `increase`, which would count old events again on a node that catches up.
       - alert: PhxQueueDeadLetters
         expr: increase((max by (job, queue, group) (phxqueue_group_dead_lettered_total))[15m:1m]) > 0

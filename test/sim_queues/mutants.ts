@@ -147,7 +147,7 @@ export const MUTANTS: readonly Mutant[] = [
   {
     name: 'the forwarder removes waiting sends that were not in its batch',
     violation: /send of an ack lost:/,
-    seeds: { sim_queues: 1 },
+    seeds: { sim_queues: 2 },
     changes: [
       { file: 'store/named/forwarding/waiting_sends.js', from: 'refs.removeBefore(number + 1)', to: 'refs.clear()' },
     ],
@@ -155,7 +155,7 @@ export const MUTANTS: readonly Mutant[] = [
   {
     name: 'a target forgets which waiting sends it has stored',
     violation: /send of an ack stored twice:/,
-    seeds: { sim_queues: 1 },
+    seeds: { sim_queues: 2 },
     changes: [
       {
         file: 'store/named/leases/append.js',
@@ -167,7 +167,7 @@ export const MUTANTS: readonly Mutant[] = [
   {
     name: 'the master sends the messages of an ack whose lease has ended',
     violation: /send without its ack:/,
-    seeds: { sim_queues: 1 },
+    seeds: { sim_queues: 2 },
     changes: [
       { file: 'store/named/forwarding/waiting_send_methods.js', from: 'isOpen(index) && ', to: '' },
       {

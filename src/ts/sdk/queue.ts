@@ -11,6 +11,8 @@ import {
   scheduleRequest,
   toScheduleInfo,
 } from './schedules.js';
+import { toAckSend } from './sending/ack_send.js';
+import type { MessageOptions } from './sending/outgoing.js';
 import { type BatchMessage, type SendDestination, type SendOptions, sendMany, sendOne } from './sending/send_calls.js';
 import type { SentMessage } from './sending/send_request.js';
 import { Source, type SourceInfo } from './sending/source.js';
@@ -92,6 +94,13 @@ export class Queue<Input = unknown, Body = Input, Result = unknown> {
     return queue.#encode;
   }
 
+  /** @internal */
+  prepareAckSend(session: Session, body: Input, options: MessageOptions): object | Promise<object> {
+    // Another client may belong to another cluster, or have another API key.
+    if (session !== this.#session) throw argumentError('sendOnAck needs a queue of the same client as the message');
+    return toAckSend({ queue: this.name, url: session.url, encode: this.#encode }, body, options);
+  }
+
   /**
    * Sends a message, and resolves once a majority of the nodes has it on disk. Concurrent calls share requests, calls
    * with the same key keep their order, and retries create no duplicates.
@@ -144,7 +153,7 @@ export class Queue<Input = unknown, Body = Input, Result = unknown> {
     checkRange('max', max, 1, BATCH_MESSAGES_MAX);
     checkRange('waitMs', wait_ms, 0, RECEIVE_WAIT_MS_MAX);
     const leases = await this.#session.receive(this.name, { group, max, wait_ms, lease_ms, per_key }, signal);
-    const from = { queue: this.name, group };
+    const from = { session: this.#session, queue: this.name, group };
     return Promise.all(leases.map(async (lease) => new Message(lease, from, await this.#format.decode(lease.json))));
   }
 

@@ -143,6 +143,19 @@ test.serial('on a terminal, a queue is deleted only after a yes', async (t) => {
   t.is((await api.call('GET', `/v1/queues/${queue}`)).status, 404);
 });
 
+test.serial('waiting sends are counted, listed and dropped', async (t) => {
+  const [queue, target] = [await queueWith(['a']), await queueWith(['x'.repeat(100)])];
+  await api.call('PATCH', `/v1/queues/${target}`, { max_bytes: 50 });
+  const [{ receipt }] = (await api.call('POST', `/v1/queues/${queue}/receive`, {})).body.messages;
+  const send = ['first', 'second', 'third'].map((body) => ({ queue: target, body }));
+  await api.call('POST', `/v1/queues/${queue}/ack`, { acks: [{ receipt, send }] });
+  t.regex((await cli(`queue show ${queue}`)).stdout, /waiting sends +3/);
+  const listed = (await cli(`waiting-sends list ${queue}`)).stdout;
+  const [, id] = new RegExp(`(send-\\S+) +${target} .*second`).exec(listed) ?? [];
+  t.is((await cli(`waiting-sends drop ${queue} ${id}`)).stdout, 'Dropped 1 waiting send.\n');
+  t.deepEqual((await cli(`waiting-sends drop ${queue} --all --target ${target} --yes --json`)).json, [{ count: 2 }]);
+});
+
 test.serial('dead letters are shown, redriven and dropped by id', async (t) => {
   const queue = await queueWith(['a', 'b']);
   for (let count = 0; count < 2; count += 1) await failNextMessage(api.url, queue, 'default');

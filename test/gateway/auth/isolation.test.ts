@@ -26,6 +26,23 @@ test.serial('listings, statistics and metrics show only the permitted queues, an
   for (const reply of [first, second, stats, metrics]) t.notRegex(reply.text, /hidden|body in/);
 });
 
+test.serial('an ack needs the right to send on each of its targets, and changes nothing without it', async (t) => {
+  const api = await addKeyedGateway(t, await startStore(t));
+  const { receipt } = await api.fillQueue('mine');
+  for (const name of ['open', 'closed']) await api.admin(`PUT /v1/queues/${name}`, {});
+  const { secret } = await api.newKey({ receive: '*', send: 'open' });
+  const ack = (...queues: string[]) =>
+    api.call(secret, 'POST /v1/queues/mine/ack', {
+      acks: [{ receipt, send: queues.map((queue) => ({ queue, body: 'a' })) }],
+    });
+  for (const queue of ['closed', 'missing']) {
+    t.like(await ack('open', queue), { status: 403, body: { field: 'acks[0].send[1].queue' } });
+  }
+  t.like(await api.admin('GET /v1/queues/mine'), { waiting_sends: 0, groups: [{ in_flight: 1 }] });
+  t.deepEqual((await ack('open')).body, { results: [{ ok: true }] });
+  t.like((await api.admin('POST /v1/queues/open/receive', { wait_ms: 60_000 })).messages, [{ body: 'a' }]);
+});
+
 test.serial('a key cannot reach another queue through its own', async (t) => {
   const api = await addKeyedGateway(t, await startStore(t));
   await api.fillQueue('mine');

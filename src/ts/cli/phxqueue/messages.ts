@@ -33,8 +33,8 @@ export interface Progress {
 }
 
 /** A page of a listing. */
-export interface MessagePage {
-  readonly messages: readonly (Message & Progress)[];
+export interface MessagePage<Listed = Message & Progress> {
+  readonly messages: readonly Listed[];
   readonly next: string | null;
 }
 
@@ -73,17 +73,17 @@ export function preview(text: string): string {
 }
 
 /** Returns the first `limit` messages of a listing. The server may cut a page short, or leave it empty. */
-export async function listMessages(
+export async function listMessages<Listed = Message & Progress>(
   api: Api,
   path: string,
   query: Readonly<Record<string, string | undefined>>,
   { limit, after }: PagingOptions,
-): Promise<MessagePage> {
-  const messages: (Message & Progress)[] = [];
+): Promise<MessagePage<Listed>> {
+  const messages: Listed[] = [];
   let next = after ?? null;
   do {
     const paging = { after: next ?? undefined, limit: Math.min(limit - messages.length, BATCH_MESSAGES_MAX) };
-    const page: MessagePage = await api.request('GET', path, { query: { ...query, ...paging } });
+    const page: MessagePage<Listed> = await api.request('GET', path, { query: { ...query, ...paging } });
     messages.push(...page.messages);
     next = page.next;
   } while (next !== null && messages.length < limit);
@@ -91,7 +91,7 @@ export async function listMessages(
 }
 
 /** Says how to continue a listing that the limit has cut short. */
-export function noteNextPage({ next }: MessagePage): void {
+export function noteNextPage({ next }: MessagePage<unknown>): void {
   if (next !== null) printError(`There may be more. Raise --limit, or continue with --after ${printable(next)}`);
 }
 

@@ -19,6 +19,7 @@ const SECTIONS: Readonly<Record<string, readonly { register(program: Command): v
     await import('./commands/receive.js'),
     await import('./commands/peek.js'),
     await import('./commands/dead_letters.js'),
+    await import('./commands/waiting_sends.js'),
     await import('./commands/schedule.js'),
   ],
   'Operate a cluster:': [

@@ -10,6 +10,7 @@ import {
 import { DEFAULT_GROUP } from '../../protocol/queues/settings.js';
 import type { ReceivedMessage } from '../../store_client/queues/receiver.js';
 import type { AckResult, Settler } from '../../store_client/queues/settler.js';
+import { AckSends, readAckSends } from './ack_sends.js';
 import { duration, leaseMs, Name, QueueParams, shortText } from './fields.js';
 import { requireGroup, requireReceipts } from './group_rights.js';
 import { MESSAGE_FIELDS, messageJson } from './message_json.js';
@@ -95,6 +96,7 @@ const Ack = Type.Object(
       result: Type.String({ description: 'The result. One above 64 KiB is left out, and the status says so.' }),
       result_base64: Type.String({ description: 'The result as padded base64, instead of `result`.' }),
       result_omitted: Type.Enum(['too_large', 'not_encodable'], { description: 'Why the worker sends no result.' }),
+      send: AckSends,
     }),
   },
   { title: 'Ack' },
@@ -103,7 +105,7 @@ const Ack = Type.Object(
 const ack = route({
   url: '/v1/queues/:queue/ack',
   name: 'ack',
-  summary: 'Report that messages are handled, and store their results',
+  summary: 'Report that messages are handled, store their results, and send further messages',
   needs_body: true,
   body_bytes_max: SEND_JSON_BYTES_MAX,
   body: Type.Object(Type.AllOptional({ receipts, acks: Type.Array(Ack, { maxItems: BATCH_MESSAGES_MAX }) }), {
@@ -126,7 +128,7 @@ const ack = route({
       call,
       'ack',
       acks.map(({ receipt }) => receipt),
-      { results },
+      { results, sends: await readAckSends(call, acks) },
     );
   },
 });

@@ -13,6 +13,7 @@ import { expiryError } from './lease.js';
 import type { Held, LeaseKeeper } from './lease_keeper.js';
 import { Message } from './message.js';
 import { resultFields, toReason } from './outcome.js';
+import { ackWithSends } from './sending_ack.js';
 import { hasTimeInTurn } from './time_slice.js';
 import type { MessageHandler, WorkOptions } from './worker_options.js';
 
@@ -63,8 +64,9 @@ export class HandlerRunner<Body> {
     const scope = this.#context.runInAsyncScope(newScope);
     const decoding = scope.runInAsyncScope(this.#source.decode, undefined, lease.json);
     const decoded = decoding instanceof Promise ? await decoding : decoding;
-    const from = { queue: this.#source.queue, group: this.#options.group };
-    const message = new Message(lease, from, decoded, (error) => this.report(error, delivery));
+    const from = { session: this.#source.session, queue: this.#source.queue, group: this.#options.group };
+    const report = (error: unknown): void => this.report(error, delivery);
+    const message = new Message(lease, from, decoded, report);
     const delivery: Delivery<Body> = { message, scope, reported: undefined };
     // The previous handler may block the event loop after an await, which must happen before the lease is checked.
     if (this.#is_async) await endOfTurn();
@@ -88,7 +90,9 @@ export class HandlerRunner<Body> {
         result = await untilInterrupted(held, result);
       }
       const is_kept = lease.json.keep_results === true && lease.settlement === undefined;
-      void lease.finish('ack', is_kept ? resultFields(result, (error) => this.report(error, delivery)) : undefined);
+      const fields = is_kept ? resultFields(result, report) : undefined;
+      if (lease.sends === undefined || !lease.may_ack) void lease.finish('ack', fields);
+      else await untilInterrupted(held, ackWithSends(lease, fields, isWanted, report));
     } catch (error) {
       if (isAbandoned(held, error)) {
         void lease.finish('release');

@@ -1,5 +1,6 @@
+import { describeError } from '../../common/describe.js';
 import { now } from '../clock.js';
-import { PhxQueueError } from '../errors.js';
+import { argumentError, isTransient, PhxQueueError } from '../errors.js';
 import { LEASE_MS_MAX } from '../limits.js';
 import type { ReceivedJson } from '../wire.js';
 import type { Settler } from './settler.js';
@@ -40,6 +41,8 @@ export class Lease {
   #settled: Promise<void> | undefined;
   /** The latest settlement that has failed. */
   #failed: { readonly action: Settlement; readonly fields: object | undefined } | undefined;
+  /** Whether the latest ack has failed for certain because of its sends. The attempt can then still be failed. */
+  #are_sends_refused = false;
   #controller: AbortController | undefined;
 
   /** `asked_ms` is when the receive began, and `now_ms` is when its reply arrived. */
@@ -86,13 +89,19 @@ export class Lease {
       return Promise.reject(new PhxQueueError('lease_lost', problem));
     }
     this.settlement = action;
-    this.#settled = this.#settlers[action].add(this.json.receipt, fields, (error) => {
+    const onFailure = (error: PhxQueueError): void => {
       // A worker reports the failure of a settlement that its handler has not awaited.
       this.#settled?.catch(ignore);
       this.settlement = undefined;
       this.noteFailure(action, fields);
+      this.#are_sends_refused = sends !== undefined && !error.outcomeUnknown && !isTransient(error);
       this.#noteLoss(error);
-    });
+    };
+    const sends = action === 'ack' ? this.sends : undefined;
+    const add = (all_fields?: object): Promise<void> =>
+      this.#settlers[action].add(this.json.receipt, all_fields, onFailure);
+    this.#settled =
+      sends === undefined ? add(fields) : afterEncoding(sends, (send) => add({ ...fields, send }), onFailure);
     return this.#settled;
   }
 
@@ -104,7 +113,7 @@ export class Lease {
   /** Ends the lease with `action`, unless another settlement has started or has failed. A failed one is repeated. */
   finish(action: Settlement, fields?: object): Promise<void> {
     if (this.settlement !== undefined) return this.settle(this.settlement);
-    return this.#failed === undefined
+    return this.#failed === undefined || (this.#are_sends_refused && this.#failed.action === 'ack' && action !== 'ack')
       ? this.settle(action, fields)
       : this.settle(this.#failed.action, this.#failed.fields);
   }
@@ -161,6 +170,20 @@ export class Lease {
 /** The error for a lease whose time has run out on the client's clock. */
 export function expiryError(): PhxQueueError {
   return new PhxQueueError('lease_lost', 'the lease expired before the worker could extend it');
+}
+
+/** Calls `use` at once if no schema is still running, so that acks leave in the order of their calls. */
+function afterEncoding(
+  sends: readonly (object | Promise<object>)[],
+  use: (sends: readonly object[]) => Promise<void>,
+  onFailure: (error: PhxQueueError) => void,
+): Promise<void> {
+  if (!sends.some((send) => send instanceof Promise)) return use(sends);
+  return Promise.all(sends).then(use, (cause: unknown) => {
+    const error = cause instanceof PhxQueueError ? cause : argumentError(describeError(cause), cause);
+    onFailure(error);
+    throw error;
+  });
 }
 
 function ignore(): void {}

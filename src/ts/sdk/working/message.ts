@@ -2,8 +2,11 @@
 import { DEFAULT_PRIORITY } from '../../common/api_limits.js';
 import { describeValue } from '../../common/describe.js';
 import { bytesOf, type DecodedBody } from '../body.js';
-import { argumentError } from '../errors.js';
-import { checkRange, DELAY_MS_MAX, LEASE_MS_MAX } from '../limits.js';
+import { argumentError, PhxQueueError } from '../errors.js';
+import { ACK_SENDS_MAX, checkRange, DELAY_MS_MAX, LEASE_MS_MAX } from '../limits.js';
+import type { Queue } from '../queue.js';
+import type { MessageOptions } from '../sending/outgoing.js';
+import type { Session } from '../session.js';
 import { type MessageJson, toCamelCase } from '../wire.js';
 import type { Lease } from './lease.js';
 import { resultFields, toProgress, toReason } from './outcome.js';
@@ -104,12 +107,13 @@ export class Message<Body = unknown> extends StoredMessage<Body> {
   /** Whether the last two leases expired, so that the message may be one that crashes its worker. */
   readonly isolate: boolean;
   readonly #lease: Lease;
+  readonly #session: Session;
   readonly #onFailure: ((error: unknown) => void) | undefined;
 
   /** @internal */
   constructor(
     lease: Lease,
-    from: { readonly queue: string; readonly group: string | undefined },
+    from: { readonly session: Session; readonly queue: string; readonly group: string | undefined },
     decoded: DecodedBody<Body>,
     onFailure?: (error: unknown) => void,
   ) {
@@ -119,6 +123,7 @@ export class Message<Body = unknown> extends StoredMessage<Body> {
     this.attempt = lease.json.attempt;
     this.isolate = lease.json.isolate;
     this.#lease = lease;
+    this.#session = from.session;
     this.#onFailure = onFailure;
   }
 
@@ -138,6 +143,24 @@ export class Message<Body = unknown> extends StoredMessage<Body> {
   /** Reports that the message is handled. It rejects after any call of `nack` or `release`, even a failed one. */
   ack(options?: AckOptions): Promise<void> {
     return this.#watch(this.#lease.settle('ack', resultFields(options?.result, this.#onFailure)));
+  }
+
+  /**
+   * Adds a message for a queue of the same client to the ack. It is stored exactly once if the ack succeeds, and otherwise
+   * never. An ack may have 100 messages. An invalid message throws at once, unless an asynchronous schema refuses it,
+   * which fails the ack.
+   */
+  sendOnAck<Input, Output>(queue: Queue<Input, Output>, body: Input, options: MessageOptions = {}): void {
+    const lease = this.#lease;
+    if (typeof queue?.prepareAckSend !== 'function') {
+      throw argumentError(`sendOnAck needs a queue, such as client.queue(name), not ${describeValue(queue)}`);
+    }
+    if (lease.settlement !== undefined || !lease.may_ack) {
+      throw new PhxQueueError('lease_lost', 'call sendOnAck before the message is acknowledged or given back');
+    }
+    const sends = lease.sends ?? [];
+    if (sends.length === ACK_SENDS_MAX) throw argumentError(`an ack may send at most ${ACK_SENDS_MAX} messages`);
+    lease.sends = [...sends, queue.prepareAckSend(this.#session, body, options)];
   }
 
   /** Reports a failure. The message is retried, or becomes a dead letter after its last attempt. */

@@ -109,7 +109,12 @@ export class Settler {
       }
     } catch (caught) {
       const error = asPhxQueueError(caught);
-      for (const pending of open) fail(pending, error);
+      // One ack, such as one that may not send to a queue, must not fail the others of its request.
+      const culprit = open[Number(/^acks\[(\d+)]/.exec(error.field ?? '')?.[1])];
+      for (const pending of culprit === undefined ? open : [culprit]) fail(pending, error);
+      const others = culprit === undefined ? [] : open.filter((pending) => pending !== culprit);
+      for (const pending of others) pending.is_unknown ||= error.outcomeUnknown;
+      if (others.length > 0) void this.#send({ fields, until_ms, pending: [] }, others);
     }
     this.#requests -= 1;
     this.#schedule();

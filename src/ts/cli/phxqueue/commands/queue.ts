@@ -27,6 +27,7 @@ type Queue = {
   readonly groups: readonly Group[];
   readonly sent?: number;
   readonly bytes?: number;
+  readonly waiting_sends?: number;
   readonly counts_error?: { readonly detail: string };
 };
 
@@ -148,6 +149,7 @@ function printQueue(queue: Queue): void {
     ...(placement.some((store) => store !== 1) ? [['placement', placement.join(', ')] as const] : []),
     ['sent', sent],
     ['size', bytes === undefined ? null : formatBytes(bytes)],
+    ...(queue.waiting_sends ? [['waiting sends', queue.waiting_sends] as const] : []),
     ...settingFields(queue, QUEUE_SETTINGS),
     ...Object.entries(tags).map(([tag, value]) => ['tag', `${tag}=${value}`] as const),
   ]);

@@ -1,0 +1,33 @@
+/** Prepares a message that an ack will send. */
+import { NameCheck } from '../../common/option_check.js';
+import type { EncodedBody } from '../body.js';
+import { queue_events } from '../events.js';
+import { type MessageOptions, toOutgoing } from './outgoing.js';
+import { MESSAGE_NAMES, type SendDestination } from './send_calls.js';
+
+const OPTIONS_CHECK = new NameCheck('sendOnAck option', MESSAGE_NAMES);
+/** The message gets its id only in its queue, which the sender never learns. */
+const OUTCOME = Promise.resolve({ id: '', duplicate: false });
+
+/** Returns an element of `send` for the HTTP API, or a promise of it if the queue's schema is asynchronous. */
+export function toAckSend<Input>(
+  { queue, url, encode }: Omit<SendDestination<Input>, 'sender'>,
+  body: Input,
+  given: MessageOptions,
+): object | Promise<object> {
+  OPTIONS_CHECK.check(given);
+  // The copy keeps later changes of the options out of a message whose schema is still running.
+  const options = { ...given };
+  if (queue_events.send.active) {
+    const headers = { ...given.headers };
+    queue_events.send.publish({ queue, url, key: given.key, headers, outcome: OUTCOME });
+    options.headers = headers;
+  }
+  const finish = (encoded: EncodedBody): object => ({ queue, ...toOutgoing(encoded, options).json });
+  const encoded = encode(body);
+  if (!(encoded instanceof Promise)) return finish(encoded);
+  const finishing = encoded.then(finish);
+  // The ack reports the failure. There may be no ack.
+  finishing.catch(() => undefined);
+  return finishing;
+}
