@@ -12,6 +12,8 @@ const ROOTS = [
   'SettleRequest',
   'SettleResponse',
   'PartitionCommand',
+  // A checkpoint encodes every schedule in one step.
+  'ScheduleEntry',
 ];
 const LENGTH_DELIMITED = 2;
 
