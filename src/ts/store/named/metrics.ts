@@ -123,6 +123,16 @@ export function observeNamedQueues(metrics: ReplicaMetrics, { context, status, w
       ),
     );
   }
+  const tenants_help = 'Tenants that have messages in a lease group';
+  register('gauge', 'phxqueue_group_tenants', tenants_help, ['queue', 'group'], () =>
+    allStats().flatMap(([{ queue, shared }]) =>
+      (shared?.groups ?? []).map(({ entry, scheduler }) => ({
+        series: `${queue.name} ${entry.name}`,
+        owner: `${queue.queue_uid} ${entry.group_id}`,
+        value: scheduler.tenant_count,
+      })),
+    ),
+  );
   const state_help = 'Estimated size of the state of named queues in a Paxos group; sends are refused at 448 MiB';
   metrics.gauge('phxqueue_store_queue_state_bytes', state_help, ['group'], (set) => {
     for (const paxos_group of paxos_groups) set(context.state(paxos_group).state_bytes, String(paxos_group));

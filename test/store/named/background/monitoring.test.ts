@@ -9,7 +9,9 @@ import { message, receiptsOf, receiveAll, sendAll, startQueues } from '../fixtur
 test.serial('the metrics add up the partitions of each queue and group, and end with the queue', async (t) => {
   const { cluster, client } = await startQueues(t);
   await client.catalog.createQueue('jobs', { partitions: 2, groups: ['default', 'audit'], lease_ms: 3_600_000 });
-  const messages = Array.from({ length: 10 }, (_, index) => message('a', { key: `k${index}` }));
+  const messages = Array.from({ length: 10 }, (_, index) =>
+    message('a', { key: `k${index}`, tenant: `t${index % 3}` }),
+  );
   const [, ...ids] = await sendAll(client, 'jobs', message('later', { delay_ms: 3_600_000 }), ...messages);
   await client.admin.cancelMessage('jobs', ids[0] ?? '');
   const receipts = receiptsOf(await receiveAll(client, 'jobs', 7));
@@ -28,6 +30,7 @@ test.serial('the metrics add up the partitions of each queue and group, and end 
     queue_unconsumed_bytes: (await client.admin.stats('jobs')).bytes,
     queue_expired_without_group_total: 0,
     'group_ready audit': 9,
+    'group_tenants audit': 3,
     'group_ready default': 2,
     'group_in_flight default': 1,
     'group_delayed default': 1,

@@ -68,6 +68,12 @@ export class Scheduler {
     return tenant === undefined ? NONE : this.allowedAt(tenant);
   }
 
+  /** The number of tenants that have unsettled or waiting messages. */
+  get tenant_count(): number {
+    this.#place();
+    return this.#tenants.size - this.#idle.size - Number(this.#tenants.has(0));
+  }
+
   /** The tenants, including some that have no messages any more. */
   tenants(): Iterable<Readonly<Tenant>> {
     return this.#tenants.values();
