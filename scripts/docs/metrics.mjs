@@ -10,6 +10,7 @@ import * as conf from '../../dist/src/ts/config/server/server_conf.js';
 import { Consumer } from '../../dist/src/ts/consumer/consumer.js';
 import { consumerMetrics } from '../../dist/src/ts/consumer/server/metrics.js';
 import { requestMetrics } from '../../dist/src/ts/gateway/process/request_metrics.js';
+import { PushMetrics } from '../../dist/src/ts/gateway/push/push_metrics.js';
 import { startLockServer } from '../../dist/src/ts/lock/lock_server.js';
 import { tlsMetrics } from '../../dist/src/ts/ops/tls_metrics.js';
 import { outboxMetrics } from '../../dist/src/ts/postgres/metrics.js';
@@ -65,6 +66,7 @@ const PROGRAMS = {
   Store: serverMetrics(startStore, conf.loadStoreConf, 'etc/store_server.0.conf'),
   Gateway: (registry) => {
     requestMetrics(registry);
+    new PushMetrics(registry);
     tlsMetrics(registry, 'gateway', {});
     return () => undefined;
   },

@@ -7,6 +7,7 @@ export type { CreateQueueOptions } from './sdk/create_queue.js';
 export { NonRetryableError, PhxQueueError } from './sdk/errors.js';
 export { type HandleEvent, queue_events, type SendEvent } from './sdk/events.js';
 export type { Group } from './sdk/group.js';
+export type { PushInfo, PushOptions } from './sdk/push.js';
 export type { Queue, ReceiveOptions } from './sdk/queue.js';
 export type { ScheduleInfo, ScheduleOptions } from './sdk/schedules.js';
 export type { MessageOptions } from './sdk/sending/outgoing.js';

@@ -1,4 +1,5 @@
-import { argumentError } from './errors.js';
+import { argumentError, PhxQueueError } from './errors.js';
+import type { PushInfo, PushOptions } from './push.js';
 import type { Session } from './session.js';
 import type { GroupInfo, NewGroupSettings, PurgeFilter, TenantInfo } from './settings.js';
 import { formatInstant, pathOf, toCamelCase, toSnakeCase } from './wire.js';
@@ -68,6 +69,34 @@ export class Group {
   async replay(since: Date | number): Promise<number> {
     const body = { since: formatInstant('since', since) };
     return (await this.#session.request<{ count: number }>('POST', `${this.#path}/replay`, { body })).count;
+  }
+
+  /**
+   * Makes the server deliver the group's messages to a URL, as signed POST requests, or replaces the push settings.
+   * Workers cannot receive from the group meanwhile.
+   */
+  async push(options: PushOptions): Promise<PushInfo> {
+    if (typeof options?.url !== 'string' && !(options?.url instanceof URL)) {
+      throw argumentError("push needs options with a URL, such as { url: 'https://example.com/hook' }");
+    }
+    // As JSON, a Headers or a Map would be empty.
+    if (Symbol.iterator in Object(options.headers)) throw argumentError('headers must be a plain object');
+    return toCamelCase(await this.#session.request('PUT', `${this.#path}/push`, { body: toSnakeCase(options) }));
+  }
+
+  /** Reads the push settings and the state of the receiver. Resolves to null if the group does not push. */
+  async pushInfo(): Promise<PushInfo | null> {
+    try {
+      return toCamelCase(await this.#session.request('GET', `${this.#path}/push`));
+    } catch (error) {
+      if (error instanceof PhxQueueError && error.code === 'not_found') return null;
+      throw error;
+    }
+  }
+
+  /** Ends the push and forgets its secret. The group keeps its messages, and workers can receive them. */
+  async stopPush(): Promise<void> {
+    await this.#session.request('DELETE', `${this.#path}/push`);
   }
 
   /** Deletes the group with its leases and dead letters. */

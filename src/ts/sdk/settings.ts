@@ -109,6 +109,8 @@ export interface NewGroupSettings extends Partial<GroupSettings> {
 export interface GroupInfo extends GroupSettings {
   readonly name: string;
   readonly paused: boolean;
+  /** True while the group pushes its messages to a URL. */
+  readonly pushes?: boolean;
   readonly ready?: number;
   readonly inFlight?: number;
   readonly delayed?: number;

@@ -82,6 +82,10 @@ export class ServeNode {
         tls: settings.api_tls,
         peer_tls: settings.tls,
         limits: settings.limits,
+        push: {
+          allow: settings.push_allow,
+          own_ports: settings.peer_listen === null ? [] : [settings.peer_listen.port],
+        },
         ...settings.listen,
       };
       this.#gateway = startGatewayThread(api_settings, {

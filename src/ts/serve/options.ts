@@ -15,6 +15,7 @@ import { PhxError } from '../errors.js';
 import type { KeyOptions } from '../gateway/auth/first_key.js';
 import { type ApiProtection, protectApi } from '../gateway/auth/protect_api.js';
 import { checkExposure, checkKeysProtect } from '../gateway/process/exposure.js';
+import { checkAllowList } from '../gateway/push/address_filter.js';
 import { REPLICAS_MAX } from '../paxos/core/member_ids.js';
 import { canonicalNodeAddress } from '../protocol/member_list.js';
 import { isSiteName, SITE_RULE } from '../protocol/store_list.js';
@@ -54,6 +55,11 @@ export interface NodeOptions extends ApiProtection, TlsChoices {
    * @default the limit of the container, or else the memory of the machine
    */
   readonly memory_bytes?: number | undefined;
+  /**
+   * The private address ranges and host names to which the node may push.
+   * @default none
+   */
+  readonly push_allow?: readonly string[] | undefined;
   /** @default 'auto' */
   readonly engine?: EngineChoice | undefined;
   /** @default no logging */
@@ -82,6 +88,7 @@ export interface NodeSettings extends Pick<NodeOptions, 'registry' | 'memory_byt
   readonly site: string;
   readonly engine: EngineChoice;
   readonly insecure: boolean;
+  readonly push_allow: readonly string[];
   readonly keys: KeyOptions;
   /** They are checked again if the data folder turns out to record a peer address. */
   readonly tls_choices: TlsChoices;
@@ -109,6 +116,8 @@ export function settingsOf(options: NodeOptions): NodeSettings {
   if (peer_listen?.port === 0) refuse('--peer-listen needs a port other than 0');
   const site = options.site ?? '';
   if (site !== '' && !isSiteName(site)) refuse(`--site ${SITE_RULE}`);
+  const { push_allow = [] } = options;
+  checkAllowList(push_allow);
   const { tls, api_tls } = tlsSettingsOf(options, self !== null);
   const api_port = { host: listen.host, has_tls: refusesPlainText(api_tls), data: resolve(data) };
   const keys = protectApi({ ...options, ...api_port }, '--tls-cert, --behind-tls-proxy or --insecure');
@@ -124,6 +133,7 @@ export function settingsOf(options: NodeOptions): NodeSettings {
     site,
     engine,
     insecure,
+    push_allow,
     keys,
     tls: servingHosts(tls, hosts),
     api_tls: servingHosts(api_tls, hosts),

@@ -38,7 +38,9 @@ if (IS_FULL && spawnSync('schemathesis', ['--version']).status !== 0) {
     t.teardown(() => gateway.close());
 
     const flags = `--checks ${CHECKS} --max-examples ${EXAMPLES_MAX} --phases coverage,fuzzing --seed 1 --no-shrink`;
-    const run = new Run('schemathesis', ['run', `${gateway.url}/v1/openapi.json`, ...flags.split(' ')], {
+    // The server would connect to a generated URL.
+    const excluded = ['--exclude-operation-id', 'putPush'];
+    const run = new Run('schemathesis', ['run', `${gateway.url}/v1/openapi.json`, ...excluded, ...flags.split(' ')], {
       cwd: scratchFolder(t),
       env: {
         SCHEMATHESIS_HOOKS: resolve('test/gateway/api/schemathesis_hooks.py'),

@@ -22,7 +22,7 @@ const RULES: Readonly<Record<string, string>> = {
   receive: 'receive ack nack extend release',
   read: 'listMessages getMessage getMessageByDedupId listDeadLetters',
   monitor:
-    'getQueueStats listWorkers getCluster reconcileCluster listMembers listStores listTenants listSchedules getSchedule',
+    'getQueueStats getPush listWorkers getCluster reconcileCluster listMembers listStores listTenants listSchedules getSchedule',
 };
 
 const QUEUE = 'orders';

@@ -9,8 +9,8 @@ const SEND_ONE = `await emails.send({ to: 'reader@example.com' });`;
 /** Defines what a block takes from earlier blocks and from the reader's application, and ends its workers. */
 function complete({ language, code }: Snippet, webhook_url: string): string {
   if (language === 'sh') return code;
-  const group = code.includes("group: 'audit'") ? 'audit' : 'default';
-  const has_worker = code.includes('emails.work(');
+  const group = /group(?:: |\()'(audit|hooks)'/.exec(code)?.[1] ?? 'default';
+  const has_worker = code.includes('emails.work(') || code.includes('hooks.push(');
   return `
     globalThis.connect = (await import('phxqueue/client')).connect;
     globalThis.client = await globalThis.connect('http://127.0.0.1:7400', { timeoutMs: 0 });

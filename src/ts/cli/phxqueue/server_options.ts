@@ -1,6 +1,7 @@
 /** The options that the commands which run a server have in common. */
 import { type Command, InvalidArgumentError, Option } from 'commander';
 import { UsageError } from '../../common/command_line.js';
+import { splitList } from '../../common/typed_values.js';
 import type { LogOptions } from '../../serve/foreground.js';
 import { parseDurationOption } from './values.js';
 
@@ -27,6 +28,15 @@ export function keepAliveOption(): Option {
     if (keep_alive_ms >= KEEP_ALIVE_MS_MIN && keep_alive_ms <= KEEP_ALIVE_MS_MAX) return keep_alive_ms;
     throw new InvalidArgumentError('Write a duration from 1s to 1d.');
   });
+}
+
+/** Returns the option `--push-allow`, whose value is a list. */
+export function pushAllowOption(): Option {
+  const description = 'The private address ranges and host names that groups may push to, separated by commas.';
+  return new Option('--push-allow <list>', description).argParser((text, earlier: readonly string[] = []) => [
+    ...earlier,
+    ...splitList(text),
+  ]);
 }
 
 /** Adds `options` and the logging flags to a command. Each of them can also be set by a `PHXQUEUE_*` variable. */

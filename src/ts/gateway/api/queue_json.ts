@@ -53,6 +53,7 @@ export const GROUP_FIELDS = {
   name: Type.String(),
   consumes_by: Type.Enum(['lease', 'cursor'], { description: 'A group from the configuration files uses cursors.' }),
   paused: Type.Boolean(),
+  pushes: Type.Optional(Type.Boolean({ description: 'True while the group pushes its messages to a URL.' })),
   ...GROUP_SETTINGS,
   ...Type.AllOptional({
     ready: Count,
@@ -174,6 +175,7 @@ export function groupJson(queue: QueueEntry, group: GroupEntry, counts: Counts):
     name,
     consumes_by: uses_cursors ? 'cursor' : 'lease',
     paused,
+    ...(group.push !== undefined && { pushes: true }),
     ...groupSettingsJson(settingsOf(queue, group)),
     ...(counts instanceof QueueError
       ? { counts_error: problemOf(counts) }

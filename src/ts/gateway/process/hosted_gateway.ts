@@ -1,4 +1,4 @@
-/** Starts the complete gateway: the queue API, plus the cluster routes, the statistics and the probes. */
+/** Starts the complete gateway: the queue API, plus push, the cluster routes, the statistics and the probes. */
 import { Registry } from 'prom-client';
 import type { Logger } from '../../common/logger.js';
 import { errorStack } from '../../errors.js';
@@ -13,6 +13,8 @@ import { sharedCall } from '../cluster/shared_call.js';
 import { statsRoutes } from '../cluster/stats_routes.js';
 import { readCluster } from '../cluster/status.js';
 import { type Gateway, type GatewayOptions, type GatewayPlugin, startGateway } from '../gateway.js';
+import { pushRoutes } from '../push/push_routes.js';
+import { type PushOptions, PushService } from '../push/push_service.js';
 import { consoleFiles } from './console_files.js';
 import { type ProbeSources, probeRoutes } from './probe_routes.js';
 import { requestMetrics } from './request_metrics.js';
@@ -21,7 +23,10 @@ import { requestMetrics } from './request_metrics.js';
 const STATUS_REUSE_MS = 500;
 
 /** The options of a gateway that can be sent to a thread. */
-export type GatewaySettings = Omit<GatewayOptions, 'topology' | 'logger' | 'routes' | 'plugins' | 'pubs'>;
+export type GatewaySettings = Omit<GatewayOptions, 'topology' | 'logger' | 'routes' | 'plugins' | 'pubs'> & {
+  /** @default only public addresses, and loopback without API keys */
+  readonly push?: PushOptions | undefined;
+};
 
 /** What the hosting process supplies. Without `ready`, the gateway is ready while all masters are known. */
 export interface GatewayHost extends Partial<ProbeSources>, Pick<GatewayOptions, 'topology' | 'pubs'> {
@@ -37,11 +42,12 @@ export interface HostedGateway extends Gateway {
 /** Resolves once the gateway listens. Rejects with PhxError CONFIG if it cannot. */
 export async function startHostedGateway(settings: GatewaySettings, host: GatewayHost): Promise<HostedGateway> {
   const { topology, pubs, logger } = host;
+  const registry = new Registry();
+  const push = new PushService(settings.push ?? {}, registry);
   const client = new RpcClient({ tls: settings.peer_tls });
   const stores = { client, topology };
   const sampler = new Sampler(stores);
   const readStatus = sharedCall(STATUS_REUSE_MS, () => readCluster(stores));
-  const registry = new Registry();
   tlsMetrics(registry, 'gateway', { tls: settings.peer_tls, api_tls: settings.tls });
   const isAvailable = async (): Promise<Condition> => {
     const { health, stores } = await readStatus();
@@ -74,9 +80,15 @@ export async function startHostedGateway(settings: GatewaySettings, host: Gatewa
     topology,
     pubs,
     logger,
-    routes: [...clusterRoutes(stores, readStatus), ...statsRoutes(sampler), ...probeRoutes(probes)],
-    plugins: [loadLastKeys, requestMetrics(registry), consoleFiles()],
+    routes: [
+      ...pushRoutes(push),
+      ...clusterRoutes(stores, readStatus),
+      ...statsRoutes(sampler),
+      ...probeRoutes(probes),
+    ],
+    plugins: [loadLastKeys, push.plugin, requestMetrics(registry), consoleFiles()],
   });
+  push.start(gateway);
   const timer = setInterval(() => {
     sampler.sample().catch((error: unknown) => logger.error({ error: errorStack(error) }, 'cannot sample the queues'));
   }, SAMPLE_MS);
@@ -85,6 +97,7 @@ export async function startHostedGateway(settings: GatewaySettings, host: Gatewa
     ready: isReady,
     async close() {
       clearInterval(timer);
+      await push.close();
       await gateway.close();
       await last_keys?.update();
       await client.close();

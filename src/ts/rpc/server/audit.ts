@@ -69,6 +69,10 @@ const AUDITED: Readonly<Record<string, Describe>> = {
   PutGroup: ofGroup,
   PauseGroup: ofGroup,
   DeleteGroup: ofGroup,
+  SetPush: (body) => {
+    const { queue, group, push } = decode('SetPushRequest', body);
+    return { queue, group, pushes: push !== undefined };
+  },
   ReplayGroup: ofPartition,
   PurgeGroup: ofPartition,
   PurgeMatching: ofPartition,

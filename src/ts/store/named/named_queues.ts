@@ -24,6 +24,7 @@ import { RateLimits } from './methods/rate_limits.js';
 import { send } from './methods/send.js';
 import { ledTotals } from './methods/totals.js';
 import { Watches } from './methods/watches.js';
+import { PushMethods } from './push/push_methods.js';
 import { RecordReader } from './record_reader.js';
 import { sendReturned } from './results/returner.js';
 import { StatusMethods } from './results/status_methods.js';
@@ -105,6 +106,7 @@ export class NamedQueues implements PartitionListener {
       },
       ...catalogMethods(context, this.#catalog),
       ...this.#keys.handlers,
+      ...new PushMethods(context, this.#catalog).handlers,
       ...this.status.handlers,
       ...adminMethods(context, reader),
       ...sourceMethods(context),

@@ -1,6 +1,7 @@
 import type {
   GroupEntry,
   Init,
+  PushResponse,
   QueueEntry,
   QueueResponse,
   QueueSettings,
@@ -8,6 +9,7 @@ import type {
 } from '../../protocol/messages.js';
 import { checkArgument, checkInteger, hasReason, QueueError } from '../../protocol/queues/errors.js';
 import { BATCH_MESSAGES_MAX } from '../../protocol/queues/limits.js';
+import type { ArgumentsOf } from '../../protocol/queues/methods.js';
 import {
   checkName,
   checkOverrides,
@@ -49,7 +51,13 @@ const PUB_CACHE_MS = 5_000;
 const CACHED_QUEUES_MAX = 10_000;
 const PAGE_SIZE = 100;
 /** The failures that a stale entry can cause. `wrong_store` arises if the whole cluster has been replaced. */
-const STALE_REASONS = ['queue_not_found', 'group_not_found', 'message_not_found', 'wrong_store'] as const;
+const STALE_REASONS = [
+  'queue_not_found',
+  'group_not_found',
+  'message_not_found',
+  'wrong_store',
+  'group_pushes',
+] as const;
 
 /** Reads and changes the catalog of queues and groups, and caches the entries that other operations need. */
 export class CatalogClient {
@@ -146,6 +154,21 @@ export class CatalogClient {
     checkName('queue', queue);
     const request = { queue, group: { name, paused } };
     return this.#remember(queue, await this.#connection.callCatalog('PauseGroup', request, options)).queue;
+  }
+
+  /** Replaces the push settings of a group, or removes them if the request has none. */
+  async setPush(
+    request: ArgumentsOf<'SetPush'> & { readonly queue: string },
+    options?: CallOptions,
+  ): Promise<PushResponse> {
+    const reply = await this.#connection.callCatalog('SetPush', request, options);
+    this.#cache.delete(request.queue);
+    return reply;
+  }
+
+  /** Reads a group with its push settings, and the last report of the gateway that serves it. */
+  getPush(queue: string, name: string, options?: CallOptions): Promise<PushResponse> {
+    return this.#connection.callCatalog('GetPush', { queue, group: { name } }, options);
   }
 
   /** Deletes a group with its leases and dead letters. */

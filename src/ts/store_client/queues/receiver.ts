@@ -9,6 +9,7 @@ import {
 } from '../../protocol/queues/ids.js';
 import { BATCH_MESSAGES_MAX, checkKey, LEASE_MS_MAX, RECEIVE_WAIT_MS_MAX } from '../../protocol/queues/limits.js';
 import { type ArgumentsOf, SettleAction } from '../../protocol/queues/methods.js';
+import { checkReceiver } from '../../protocol/queues/push.js';
 import { DEFAULT_GROUP } from '../../protocol/queues/settings.js';
 import type { RpcClient } from '../../rpc/client/client.js';
 import type { CatalogClient, GroupOfQueue } from './catalog_client.js';
@@ -54,6 +55,11 @@ export interface ReceiveOptions extends CallOptions {
    * @default not counted
    */
   readonly worker?: WorkerName;
+  /**
+   * The `revision` of the group's push settings. While a group pushes, only a receive with it gets messages.
+   * @default 0, for a worker
+   */
+  readonly push_revision?: number;
   /**
    * Is told about the leases before they are returned, and takes over the duty to confirm them.
    * @default the client confirms them
@@ -149,7 +155,7 @@ export class Receiver {
     checkInteger('wait_ms', wait_ms, 0, RECEIVE_WAIT_MS_MAX);
     if (lease_ms !== undefined) checkInteger('lease_ms', lease_ms, 1, LEASE_MS_MAX);
     checkKey('request_id', request_id);
-    const { worker } = options;
+    const { worker, push_revision = 0 } = options;
     checkKey('worker', worker?.name ?? '');
     this.#count += 1;
     const subscription_id = `${this.#id}.${this.#count}`;
@@ -160,11 +166,15 @@ export class Receiver {
       lease_ms,
       request_id: request_id || subscription_id,
       subscription_id,
-      confirms: true,
+      push_revision,
+      // The release of an unconfirmed lease would change the `webhook-id` of a message that may have been pushed.
+      confirms: push_revision === 0,
     };
     const since_ms = this.#connection.environment.monotonic_ms();
     const wait = { max, since_ms, until_ms: since_ms + wait_ms, signal };
     return this.#catalog.withGroup(name, group, options, async (target) => {
+      // The store checks this too, but only when it is asked for a lease, which a waiting receive does last.
+      for (const each of target.queue.groups) if (each.name === group) checkReceiver(each, push_revision);
       const receives = worker === undefined ? undefined : this.#worker_reporter.enter(target, worker);
       try {
         return await this.#accept(target, await this.#obtain(target, request, wait, options), options);

@@ -9,13 +9,14 @@ import type { GatewaySettings } from '../../../gateway/process/hosted_gateway.js
 import type { StoreSource } from '../../../gateway/process/standalone.js';
 import { addCommand, DEFAULT_URL } from '../command.js';
 import { type KeyFlags, keyOptions, protectionOf } from '../key_options.js';
-import { addServerOptions, keepAliveOption, type LogFlags } from '../server_options.js';
+import { addServerOptions, keepAliveOption, type LogFlags, pushAllowOption } from '../server_options.js';
 import { type TlsFlags, tlsChoices, tlsOptions } from '../tls_flags.js';
 import { addAlternatives } from '../variables.js';
 
 interface Flags extends LogFlags, KeyFlags, TlsFlags {
   readonly listen: string;
   readonly keepAlive?: number;
+  readonly pushAllow?: readonly string[];
   readonly peers?: string;
   readonly config?: string;
   readonly topic?: string;
@@ -40,6 +41,7 @@ export function register(program: Command): void {
     new Option('--config <file>', 'The global configuration file of a deployment from files.'),
     new Option('--topic <name>', 'The topic to serve, if that file has several.'),
     ...keyOptions(),
+    pushAllowOption(),
     new Option('--insecure', 'Allow plain HTTP beyond loopback, and API keys in front of stores without TLS.'),
     ...tlsOptions(),
   ];
@@ -67,9 +69,10 @@ function sourceOf({ config, topic, ...flags }: Flags): StoreSource {
   return { peers: peers.map((peer) => addressOf('--peers', peer, 1)) };
 }
 
-async function settingsOf({ listen, insecure, keepAlive, ...flags }: Flags): Promise<GatewaySettings> {
+async function settingsOf({ listen, insecure, keepAlive, pushAllow = [], ...flags }: Flags): Promise<GatewaySettings> {
   const { protectApi } = await import('../../../gateway/auth/protect_api.js');
   const { checkKeysProtect } = await import('../../../gateway/process/exposure.js');
+  const { checkAllowList } = await import('../../../gateway/push/address_filter.js');
   const { host, port } = addressOf('--listen', listen, 0);
   try {
     const { tls, api_tls } = tlsSettingsOf(tlsChoices(flags), true);
@@ -78,7 +81,8 @@ async function settingsOf({ listen, insecure, keepAlive, ...flags }: Flags): Pro
     const remedy = "a gateway's --tls-cert with --tls-mode require, or --insecure";
     checkKeysProtect(keys, { insecure: insecure === true, tls }, remedy);
     const limits = keepAlive === undefined ? {} : { keep_alive_ms: keepAlive };
-    return { host, port, keys, limits, tls: servingHosts(api_tls, [host]), peer_tls: tls };
+    checkAllowList(pushAllow);
+    return { host, port, keys, limits, push: { allow: pushAllow }, tls: servingHosts(api_tls, [host]), peer_tls: tls };
   } catch (error) {
     throw error instanceof PhxError ? new UsageError(error.message) : error;
   }

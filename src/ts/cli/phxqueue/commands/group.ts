@@ -8,6 +8,7 @@ import { type ConfirmOptions, confirm, yesOption } from '../confirm.js';
 import { print, printResult, printTable, withElapsedTime } from '../output.js';
 import { addSettings, GROUP_SETTINGS, givenSettings } from '../settings.js';
 import { integerParser, parseDurationOption, parseTime } from '../values.js';
+import { addPushCommands } from './push.js';
 
 interface TenantJson {
   readonly name: string;
@@ -128,6 +129,8 @@ export function register(program: Command): void {
       const rows = reply.tenants.map(({ name, ready, in_flight, delayed }) => [name, ready, in_flight, delayed]);
       printResult(options, reply, () => printTable(['TENANT', 'READY', 'IN FLIGHT', 'DELAYED'], rows, 1));
     });
+
+  addPushCommands(parent);
 }
 
 function post(

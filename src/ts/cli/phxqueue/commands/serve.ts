@@ -8,7 +8,7 @@ import { PhxError } from '../../../errors.js';
 import type { NodeOptions } from '../../../serve/options.js';
 import { addCommand, DEFAULT_URL } from '../command.js';
 import { type KeyFlags, keyOptions, protectionOf } from '../key_options.js';
-import { addServerOptions, keepAliveOption, type LogFlags } from '../server_options.js';
+import { addServerOptions, keepAliveOption, type LogFlags, pushAllowOption } from '../server_options.js';
 import { type TlsFlags, tlsChoices, tlsOptions } from '../tls_flags.js';
 import { parseBytes } from '../values.js';
 import { addAlternatives, parseDataFolder } from '../variables.js';
@@ -23,6 +23,7 @@ interface Flags extends LogFlags, KeyFlags, TlsFlags, Pick<NodeOptions, 'data' |
   readonly join?: string;
   readonly site?: string;
   readonly keepAlive?: number;
+  readonly pushAllow?: readonly string[];
   readonly memory?: number;
 }
 
@@ -57,6 +58,7 @@ export function register(program: Command): void {
       "The memory that the node may use. Near it, the largest queues refuse sends. (default: the container's limit, or the machine's memory)",
     ).argParser(parseMemory),
     ...keyOptions(),
+    pushAllowOption(),
     new Option('--insecure', 'Allow unencrypted ports beyond loopback, and API keys beside a peer port without TLS.'),
     new Option('--engine <name>', 'The log engine. auto uses native (Rust) if it is built, and portable otherwise.')
       .choices(['auto', 'native', 'portable'])
@@ -80,6 +82,7 @@ async function run({ self, peerListen, peers, join, logLevel, logFormat, ...rest
     peers: peers ? splitList(peers) : undefined,
     join: join ? splitList(join) : undefined,
     keep_alive_ms: rest.keepAlive,
+    push_allow: rest.pushAllow,
     memory_bytes: rest.memory,
     ...protectionOf(rest),
     ...tlsChoices(rest),

@@ -21,6 +21,7 @@ import { countOf } from '../changes/records.js';
 import type { QueueContext } from '../context.js';
 import type { WaitingSendMethod } from '../forwarding/waiting_send_methods.js';
 import { checkJobsLevel } from '../jobs_level.js';
+import type { PushMethod } from '../push/push_methods.js';
 import type { RecordReader } from '../record_reader.js';
 import { messageNotFound } from '../results/reports.js';
 import type { StatusMethod } from '../results/status_methods.js';
@@ -35,6 +36,7 @@ type AdminMethod = Exclude<
   keyof Handlers,
   | CatalogMethod
   | KeyMethod
+  | PushMethod
   | StatusMethod
   | ScheduleMethod
   | SourceMethod

@@ -11,6 +11,7 @@ import type {
 import { checkArgument, checkInteger, QueueError } from '../../../protocol/queues/errors.js';
 import { BATCH_MESSAGES_MAX, checkBatch, checkKey, LEASE_MS_MAX } from '../../../protocol/queues/limits.js';
 import { SettleAction } from '../../../protocol/queues/methods.js';
+import { checkReceiver } from '../../../protocol/queues/push.js';
 import type { RpcCaller } from '../../../rpc/server/connection.js';
 import type { QueueContext } from '../context.js';
 import { proposeAckWithSends } from '../forwarding/waiting_send_methods.js';
@@ -183,6 +184,7 @@ export class Leasing {
     const propose = (count: number): Promise<readonly LeaseGrant[]> =>
       this.#context.apply(target, 'lease', { max: count, per_key, lease_ms, request_digest });
     if (group.unsettled.leasedBy(digestText(request_digest)).length > 0) return propose(0);
+    if (request.max > 0) checkReceiver(group.entry, request.push_revision);
     const wanted = Math.min(max, this.#watches.available(target));
     const is_limited = group.settings.rate_per_s > 0;
     // The command ends the leases and backoffs that are due, so a receive need not wait for the next tick.

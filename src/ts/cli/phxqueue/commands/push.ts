@@ -1,0 +1,120 @@
+/** `phxqueue group push`: manages the push settings of a group. */
+import { readFile } from 'node:fs/promises';
+import { type Command, Option } from 'commander';
+import { UsageError } from '../../../common/command_line.js';
+import { formatDuration } from '../../../common/duration.js';
+import { errorMessage } from '../../../errors.js';
+import type { PushJson } from '../../../gateway/push/push_routes.js';
+import { queuePath, withApi } from '../api.js';
+import { addClientCommand, addCommand, type ClientOptions, type CommandHelp } from '../command.js';
+import { print, printFields, printResult } from '../output.js';
+import { collect, integerParser, parseDurationOption } from '../values.js';
+
+interface SetFlags extends ClientOptions {
+  readonly secretFile?: string;
+  readonly rotateSecret?: boolean;
+  readonly rotation?: number;
+  readonly header?: readonly string[];
+  readonly headersFile?: string;
+  readonly concurrency?: number;
+  readonly timeout?: number;
+}
+
+/** Adds `push` and its subcommands to `group`. */
+export function addPushCommands(group_command: Command): void {
+  const parent = addCommand(group_command, 'push', {
+    summary: "Deliver a group's messages to a URL, as signed POST requests.",
+    examples: [
+      'phxqueue group push set orders billing https://example.com/hook',
+      'phxqueue group push show orders billing',
+    ],
+  });
+  const add = (name: string, help: CommandHelp): Command =>
+    addClientCommand(parent, name, help).argument('<queue>', 'The queue.').argument('<group>', 'The group.');
+
+  add('set', {
+    summary: 'Make a group push, or replace its push settings.',
+    details: `Workers cannot receive from the group while it pushes. A group that has no secret gets a random one, which
+      is printed once. The other settings return to their defaults unless they are given again.`,
+    examples: [
+      'phxqueue group push set orders billing https://example.com/hook --concurrency 50',
+      'phxqueue group push set orders billing https://example.com/hook --rotate-secret',
+    ],
+  })
+    .argument('<receiver>', 'The http or https URL that gets the messages.')
+    .option('--secret-file <file>', 'Read the signing secret (whsec_…) from a file.')
+    .addOption(new Option('--rotate-secret', 'Replace the secret with a random one.').conflicts('secretFile'))
+    .option('--rotation <duration>', 'How long a replaced secret still signs. (default: 1d)', parseDurationOption)
+    .option('--header <name=value>', 'Add a header to each request. Repeatable. `ps` shows this flag.', collect)
+    .option('--headers-file <file>', 'Read headers from a file, one name=value per line.')
+    .option('--concurrency <n>', 'The most requests in flight. (default: 10)', integerParser(1))
+    .option('--timeout <duration>', 'How long the receiver may take. (default: 30s)', parseDurationOption)
+    .action(async (queue: string, group: string, url: string, flags: SetFlags) => {
+      const body = { url, ...(await settingsOf(flags)) };
+      const reply = await withApi(flags, (api) => api.request<PushJson>('PUT', pushPath(queue, group), { body }));
+      printResult(flags, reply, () => {
+        print(`The group ${group} of ${queue} pushes to ${reply.url}.`);
+        if (reply.secret !== undefined) print(`Its secret is shown only this once: ${reply.secret}`);
+      });
+    });
+
+  add('show', {
+    summary: "Show a group's push settings and the state of its receiver.",
+    examples: ['phxqueue group push show orders billing'],
+  }).action(async (queue: string, group: string, options: ClientOptions) => {
+    const reply = await withApi(options, (api) => api.request<PushJson>('GET', pushPath(queue, group)));
+    printResult(options, reply, () =>
+      printFields([
+        ['URL', reply.url],
+        ['State', reply.state],
+        ['Concurrency', reply.concurrency],
+        ['Timeout', formatDuration(reply.timeout_ms)],
+        ['Custom headers', reply.header_count],
+        ['Rotation ends', reply.rotation_ends_at],
+        ['Last success', reply.last_success_at],
+        ['Last failure', reply.last_failure_at],
+        ['Last error', reply.last_error],
+        ['Consecutive failures', reply.consecutive_failures],
+      ]),
+    );
+  });
+
+  add('remove', {
+    summary: 'Stop pushing, and forget the secret. The group keeps its messages for workers.',
+    examples: ['phxqueue group push remove orders billing'],
+  }).action(async (queue: string, group: string, options: ClientOptions) => {
+    await withApi(options, (api) => api.request('DELETE', pushPath(queue, group)));
+    printResult(options, { name: group, pushes: false }, () => print(`The group ${group} of ${queue} does not push.`));
+  });
+}
+
+function pushPath(queue: string, group: string): string {
+  return queuePath(queue, 'groups', group, 'push');
+}
+
+async function settingsOf(flags: SetFlags): Promise<object> {
+  const { secretFile, headersFile, header = [] } = flags;
+  const lines = headersFile === undefined ? [] : (await readText('--headers-file', headersFile)).split(/\r?\n/);
+  const pairs = [...lines.filter((line) => line.trim() !== ''), ...header].map((pair) => {
+    const at = pair.indexOf('=');
+    // The error leaves the text out, because it may be a credential.
+    if (at < 1) throw new UsageError('write each header as name=value');
+    return [pair.slice(0, at).trim(), pair.slice(at + 1).trim()];
+  });
+  return {
+    secret: secretFile === undefined ? undefined : await readText('--secret-file', secretFile),
+    rotate_secret: flags.rotateSecret,
+    rotation_ms: flags.rotation,
+    headers: Object.fromEntries(pairs),
+    concurrency: flags.concurrency,
+    timeout_ms: flags.timeout,
+  };
+}
+
+async function readText(flag: string, file: string): Promise<string> {
+  try {
+    return (await readFile(file, 'utf8')).trim();
+  } catch (error) {
+    throw new UsageError(`${flag}: ${errorMessage(error)}`);
+  }
+}

@@ -1,0 +1,130 @@
+import { hasReason } from '../../protocol/queues/errors.js';
+import { BATCH_MESSAGES_MAX } from '../../protocol/queues/limits.js';
+import type { QueueClient } from '../../store_client/queues/queue_client.js';
+import type { ReceivedMessage } from '../../store_client/queues/receiver.js';
+import type { NackOptions } from '../../store_client/queues/settler.js';
+
+/** The duration of a lease. It is short and renewed, so that the messages of a gateway that dies return soon. */
+export const PUSH_LEASE_MS = 10_000;
+/** A lease is renewed once this much of it has passed. */
+const RENEW_AFTER_MS = 2_000;
+/** The most messages and bytes that one group holds, and that all groups of a gateway hold. */
+const GROUP_LIMITS = { messages: BATCH_MESSAGES_MAX, bytes: 16 * 1024 * 1024 };
+const GATEWAY_LIMITS = { messages: 4_096, bytes: 64 * 1024 * 1024 };
+/** A settlement that takes longer is given up, and its message is delivered again. */
+const SETTLE_OPTIONS = { timeout_ms: PUSH_LEASE_MS };
+
+/** The number and size of leased messages. */
+export interface Load {
+  messages: number;
+  bytes: number;
+}
+
+/** A leased message. */
+export interface Held {
+  readonly message: ReceivedMessage;
+  /** When the lease was granted or last renewed, on the monotonic clock. */
+  renewed_ms: number;
+  /** Set while the message's request is in flight. */
+  request: { cancel(why: string): void } | null;
+}
+
+/** The leases of one group that pushes: renews them, settles them, and limits their number and size. */
+export class HeldLeases {
+  readonly #client: QueueClient;
+  readonly #queue: string;
+  readonly #gateway_load: Load;
+  readonly #onSettled: (elapsed_ms: number) => void;
+  readonly #held = new Set<Held>();
+  #bytes = 0;
+  #acks: Held[] = [];
+
+  /** All groups of a gateway share `gateway_load`. `onSettled` gets the duration of each settlement. */
+  constructor(client: QueueClient, queue: string, gateway_load: Load, onSettled: (elapsed_ms: number) => void) {
+    this.#client = client;
+    this.#queue = queue;
+    this.#gateway_load = gateway_load;
+    this.#onSettled = onSettled;
+  }
+
+  get count(): number {
+    return this.#held.size;
+  }
+
+  /** How many more messages the group may lease. It may always hold one, so that no other group can stop it. */
+  get room(): number {
+    const { messages, bytes } = this.#gateway_load;
+    const is_full = this.#bytes >= GROUP_LIMITS.bytes || bytes >= GATEWAY_LIMITS.bytes;
+    const room = is_full ? 0 : Math.min(GROUP_LIMITS.messages - this.count, GATEWAY_LIMITS.messages - messages);
+    return Math.max(room, this.count === 0 ? 1 : 0);
+  }
+
+  add(messages: readonly ReceivedMessage[]): Held[] {
+    const renewed_ms = performance.now();
+    return messages.map((message) => {
+      const held = { message, renewed_ms, request: null };
+      this.#held.add(held);
+      this.#count(held, 1);
+      return held;
+    });
+  }
+
+  /** The acks of one turn of the event loop share a call. */
+  ack(held: Held): void {
+    if (this.#acks.push(held) > 1) return;
+    setImmediate(() => {
+      const acks = this.#acks;
+      this.#acks = [];
+      this.#settle(acks, (receipts) => this.#client.leases.ack(this.#queue, receipts, SETTLE_OPTIONS));
+    });
+  }
+
+  nack(held: Held, options: NackOptions): void {
+    this.#settle([held], (receipts) =>
+      this.#client.leases.nack(this.#queue, receipts, { ...SETTLE_OPTIONS, ...options }),
+    );
+  }
+
+  /** Gives messages back without counting an attempt. */
+  release(list: readonly Held[]): void {
+    if (list.length === 0) return;
+    this.#settle(list, (receipts) => this.#client.leases.release(this.#queue, receipts, SETTLE_OPTIONS));
+  }
+
+  /** Extends the older leases of the requests in flight, and cancels a request whose lease is lost. */
+  async renew(): Promise<void> {
+    const now_ms = performance.now();
+    const due = [...this.#held].filter((held) => held.request !== null && now_ms - held.renewed_ms >= RENEW_AFTER_MS);
+    if (due.length === 0) return;
+    for (const held of due) held.renewed_ms = now_ms;
+    const receipts = due.map(({ message }) => message.receipt);
+    const options = { lease_ms: PUSH_LEASE_MS, timeout_ms: RENEW_AFTER_MS };
+    const results = await this.#client.leases.extend(this.#queue, receipts, options).catch(() => []);
+    for (const [index, held] of due.entries()) {
+      if (hasReason(results[index], 'lease_lost', 'group_not_found', 'queue_not_found')) {
+        held.request?.cancel('the lease of the message ended before the reply');
+      }
+    }
+  }
+
+  /** Cancels all requests in flight. */
+  cancelRequests(why: string): void {
+    for (const { request } of this.#held) request?.cancel(why);
+  }
+
+  /** A failure needs no handling: the lease expires, and the message is delivered again. */
+  #settle(list: readonly Held[], call: (receipts: string[]) => Promise<unknown>): void {
+    const began_ms = performance.now();
+    const forget = (): void => {
+      for (const held of list) if (this.#held.delete(held)) this.#count(held, -1);
+      this.#onSettled(performance.now() - began_ms);
+    };
+    call(list.map(({ message }) => message.receipt)).then(forget, forget);
+  }
+
+  #count({ message }: Held, sign: 1 | -1): void {
+    this.#bytes += sign * message.body.length;
+    this.#gateway_load.bytes += sign * message.body.length;
+    this.#gateway_load.messages += sign;
+  }
+}

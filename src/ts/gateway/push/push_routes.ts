@@ -1,0 +1,152 @@
+/** The routes that manage the push settings of a group. */
+import { randomBytes } from 'node:crypto';
+import type { PushResponse } from '../../protocol/messages.js';
+import {
+  checkPushSettings,
+  PUSH_CONCURRENCY_MAX,
+  PUSH_TIMEOUT_MS_MAX,
+  ROTATION_MS_MAX,
+  SECRET_PREFIX,
+} from '../../protocol/queues/push.js';
+import { beginChange } from '../api/change.js';
+import { Count, formatInstant, instant, Name } from '../api/fields.js';
+import { ApiError, invalidField } from '../api/problem.js';
+import { type Route, route } from '../api/route.js';
+import { type Static, Type } from '../api/schema.js';
+import type { PushService } from './push_service.js';
+
+const PATH = '/v1/queues/:queue/groups/:group/push';
+const ADMIN = { right: 'admin', on_queue: true } as const;
+const DEFAULTS = { concurrency: 10, timeout_ms: 30_000 };
+const RANDOM_SECRET_BYTES = 32;
+const GroupParams = Type.Object({ queue: Name, group: Name });
+
+const PushBody = Type.Object({
+  url: Type.String({ description: 'The http or https URL that gets each message as a POST request.' }),
+  ...Type.AllOptional({
+    secret: Type.String({
+      description:
+        '`whsec_` and 24 to 64 bytes in base64. Without it, the group keeps its secret, or gets a random one.',
+    }),
+    rotate_secret: Type.Boolean({ default: false, description: "Replaces the group's secret with a random one." }),
+    rotation_ms: Type.Integer({
+      minimum: 0,
+      maximum: ROTATION_MS_MAX,
+      description:
+        'How long a replaced secret still signs; one day by default. It can also shorten a running rotation.',
+    }),
+    headers: Type.Record(Type.String(), { description: 'Further headers of each request. No reply shows them.' }),
+    concurrency: Type.Integer({
+      minimum: 1,
+      maximum: PUSH_CONCURRENCY_MAX,
+      default: DEFAULTS.concurrency,
+      description: 'The most requests in flight.',
+    }),
+    timeout_ms: Type.Integer({
+      minimum: 1,
+      maximum: PUSH_TIMEOUT_MS_MAX,
+      default: DEFAULTS.timeout_ms,
+      description: 'A request without a reply after this time has failed.',
+    }),
+  }),
+});
+
+const Push = Type.Object(
+  {
+    url: Type.String(),
+    concurrency: Count,
+    timeout_ms: Count,
+    header_count: Count,
+    state: Type.Enum(['starting', 'active', 'down', 'paused'], {
+      description:
+        '`starting` until a gateway has reported on these settings, and `down` while it probes the receiver.',
+    }),
+    consecutive_failures: Count,
+    ...Type.AllOptional({
+      secret: Type.String({ description: 'Only in the reply to the request for which the server made the secret.' }),
+      rotation_ends_at: instant('Until then, requests are also signed with the previous secret.'),
+      last_success_at: instant('When the receiver last acknowledged a message.'),
+      last_failure_at: instant('When a request last failed.'),
+      last_error: Type.String({ description: 'The status of that request, or why it got no reply.' }),
+    }),
+  },
+  { title: 'Push', description: "A group's push settings, and what its present gateway knows about the receiver." },
+);
+
+/** The JSON form of a group's push settings and state. */
+export type PushJson = Static<typeof Push>;
+
+/** Builds the routes of push delivery. */
+export function pushRoutes(service: PushService): Route[] {
+  const putPush = route({
+    method: 'PUT',
+    url: PATH,
+    name: 'putPush',
+    summary: "Push a group's messages to a URL, or replace its push settings",
+    access: ADMIN,
+    params: GroupParams,
+    body: PushBody,
+    replies: { 200: Push },
+    async handle(call) {
+      const { url, secret, rotate_secret, rotation_ms, headers = {}, ...limits } = call.body;
+      if (secret === '') throw invalidField('secret', 'must not be empty: leave it out to get one');
+      if (secret !== undefined && rotate_secret) throw invalidField('rotate_secret', 'cannot be combined with secret');
+      const credentials = { secret, headers: Object.entries(headers).map(([name, value]) => ({ name, value })) };
+      const push = { url, credentials, ...DEFAULTS, ...limits };
+      checkPushSettings(push);
+      const refusal = await service.refusalOf(new URL(url));
+      if (refusal !== null) throw invalidField('url', `is refused: ${refusal}`);
+      const random_secret = SECRET_PREFIX + randomBytes(RANDOM_SECRET_BYTES).toString('base64');
+      const request = { ...call.params, push, random_secret, rotate_secret, rotation_ms };
+      const reply = await call.client.catalog.setPush(request, await beginChange(call));
+      service.refresh();
+      call.reply.header('cache-control', 'no-store');
+      return pushJson(call.params, reply);
+    },
+  });
+  const getPush = route({
+    method: 'GET',
+    url: PATH,
+    name: 'getPush',
+    summary: 'Show the push settings of a group and the state of its receiver',
+    access: { right: 'monitor', on_queue: true },
+    params: GroupParams,
+    replies: { 200: Push },
+    handle: async ({ client, params }) => pushJson(params, await client.catalog.getPush(params.queue, params.group)),
+  });
+  const deletePush = route({
+    method: 'DELETE',
+    url: PATH,
+    name: 'deletePush',
+    summary: "Stop pushing a group's messages, so that workers can receive them",
+    access: ADMIN,
+    params: GroupParams,
+    replies: { 204: null },
+    async handle(call) {
+      await call.client.catalog.setPush(call.params, await beginChange(call));
+      service.refresh();
+    },
+  });
+  return [putPush, getPush, deletePush];
+}
+
+function pushJson(names: Static<typeof GroupParams>, { group, report, secret }: PushResponse): PushJson {
+  if (group?.push === undefined) {
+    throw new ApiError('not_found', `group "${names.group}" of queue "${names.queue}" does not push`);
+  }
+  const { url, concurrency, timeout_ms, header_count, rotation_ends_ms } = group.push;
+  const { consecutive_failures = 0, last_success_ms = 0, last_failure_ms = 0, last_error = '' } = report ?? {};
+  const running = report?.is_down ? 'down' : 'active';
+  return {
+    url,
+    concurrency,
+    timeout_ms,
+    header_count,
+    state: group.paused ? 'paused' : report === undefined ? 'starting' : running,
+    consecutive_failures,
+    ...(secret !== '' && { secret }),
+    ...(rotation_ends_ms > Date.now() && { rotation_ends_at: formatInstant(rotation_ends_ms) }),
+    ...(last_success_ms > 0 && { last_success_at: formatInstant(last_success_ms) }),
+    ...(last_failure_ms > 0 && { last_failure_at: formatInstant(last_failure_ms), last_error }),
+  };
+}

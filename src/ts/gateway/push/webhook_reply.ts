@@ -1,0 +1,120 @@
+/** Reads the reply to a pushed request, within limits on its time and size. */
+import type { IncomingHttpHeaders } from 'node:http';
+import type { Dispatcher } from 'undici';
+import { errorMessage } from '../../errors.js';
+import { PUSH_HEADERS_BYTES_MAX } from '../../protocol/queues/push.js';
+
+/** The longest wait that a `Retry-After` header can ask for. */
+export const RETRY_AFTER_MS_MAX = 3_600_000;
+/** A longer body is not read to its end, which costs the connection. */
+const BODY_BYTES_MAX = 64 * 1024;
+/** How long the body may take after the status. The status alone decides the outcome. */
+const BODY_MS_MAX = 1_000;
+/** How much of the body an error repeats. */
+const EXCERPT_LENGTH_MAX = 256;
+/** A header value that begins within the excerpt must be read to its end, so that it can be recognised and hidden. */
+const KEPT_BYTES_MAX = 4 * EXCERPT_LENGTH_MAX + PUSH_HEADERS_BYTES_MAX;
+
+/** The end of a request. */
+export interface WebhookReply {
+  /** 0 if no reply arrived. */
+  readonly status: number;
+  /** The status, or why no reply arrived. */
+  readonly summary: string;
+  /** The start of the body, unless the status is a success. */
+  readonly body: string;
+  /** The wait that the receiver has asked for, within its limit; 0 means none. */
+  readonly retry_after_ms: number;
+}
+
+/** The reply of a request that has failed before a status arrived. */
+export function noReply(summary: string): WebhookReply {
+  return { status: 0, summary, body: '', retry_after_ms: 0 };
+}
+
+/** Whether a status acknowledges the message. */
+export function isSuccess(status: number): boolean {
+  return status >= 200 && status < 300;
+}
+
+/** Converts a `Retry-After` header, which has seconds or a date, to a bounded wait. Anything else gives 0. */
+export function parseRetryAfter(text: string, now_ms: number): number {
+  const wait_ms = /^\d+$/.test(text) ? Number(text) * 1_000 : text.endsWith(' GMT') ? Date.parse(text) - now_ms : 0;
+  return wait_ms > 0 ? Math.min(Math.ceil(wait_ms), RETRY_AFTER_MS_MAX) : 0;
+}
+
+/** Describes a failed request for the status of its message. Some receivers echo a request, so `hidden` is blanked. */
+export function failureReason({ summary, body }: WebhookReply, hidden: readonly string[]): string {
+  const blanked = hidden.reduce((text, value) => text.replaceAll(value, '*'.repeat(value.length)), body);
+  const excerpt = blanked
+    .slice(0, EXCERPT_LENGTH_MAX)
+    .replace(/[\s\p{Cc}]+/gu, ' ')
+    .trim();
+  return excerpt === '' ? summary : `${summary}: ${excerpt}`;
+}
+
+/** The undici handler of one request. It calls `onEnd` exactly once. */
+export class ReplyReader implements Dispatcher.DispatchHandler {
+  readonly #onEnd: (reply: WebhookReply) => void;
+  readonly #timer: NodeJS.Timeout;
+  #body_timer: NodeJS.Timeout | undefined;
+  #controller: Dispatcher.DispatchController | undefined;
+  #status = 0;
+  #retry_after_ms = 0;
+  readonly #chunks: Buffer[] = [];
+  #bytes = 0;
+  #has_ended = false;
+
+  constructor(timeout_ms: number, onEnd: (reply: WebhookReply) => void) {
+    this.#onEnd = onEnd;
+    this.#timer = setTimeout(() => this.cancel(`no reply within ${timeout_ms} ms`), timeout_ms);
+  }
+
+  /** Ends the request, and closes its connection. A status that has arrived still counts. */
+  cancel(why: string): void {
+    if (this.#has_ended) return;
+    this.#end(why);
+    this.#controller?.abort(new Error(why));
+  }
+
+  onRequestStart(controller: Dispatcher.DispatchController): void {
+    this.#controller = controller;
+    if (this.#has_ended) controller.abort(new Error('the request ended before it had a connection'));
+  }
+
+  onResponseStart(_controller: Dispatcher.DispatchController, status: number, headers: IncomingHttpHeaders): void {
+    if (status < 200 || this.#has_ended) return;
+    this.#status = status;
+    if (!isSuccess(status)) this.#retry_after_ms = parseRetryAfter(String(headers['retry-after']).trim(), Date.now());
+    if (status === 204 || headers['content-length'] === '0') return;
+    this.#body_timer = setTimeout(() => this.cancel('the reply is too slow'), BODY_MS_MAX);
+  }
+
+  onResponseData(_controller: Dispatcher.DispatchController, chunk: Buffer): void {
+    if (!isSuccess(this.#status) && this.#bytes < KEPT_BYTES_MAX) {
+      this.#chunks.push(Buffer.from(chunk.subarray(0, KEPT_BYTES_MAX - this.#bytes)));
+    }
+    this.#bytes += chunk.length;
+    if (this.#bytes > BODY_BYTES_MAX) this.cancel('the reply is too long');
+  }
+
+  onResponseEnd(): void {
+    this.#end('the reply has no status');
+  }
+
+  onResponseError(_controller: Dispatcher.DispatchController, error: Error): void {
+    // Node.js reports the failures of several addresses as one error without a message.
+    this.#end(errorMessage(error instanceof AggregateError ? error.errors[0] : error));
+  }
+
+  #end(why: string): void {
+    if (this.#has_ended) return;
+    this.#has_ended = true;
+    clearTimeout(this.#timer);
+    clearTimeout(this.#body_timer);
+    const status = this.#status;
+    const body = this.#chunks.length === 0 ? '' : Buffer.concat(this.#chunks).toString();
+    const retry_after_ms = this.#retry_after_ms;
+    this.#onEnd(status === 0 ? noReply(why) : { status, summary: `HTTP ${status}`, body, retry_after_ms });
+  }
+}

@@ -1,0 +1,60 @@
+/** The headers and the signatures of a pushed request, as the Standard Webhooks specification defines them. */
+import { createHmac, createSecretKey, type KeyObject } from 'node:crypto';
+import { packageVersion } from '../../common/version.js';
+import type { PushAssignment, PushSettings } from '../../protocol/messages.js';
+import { signingKeyOf } from '../../protocol/queues/push.js';
+import type { ReceivedMessage } from '../../store_client/queues/receiver.js';
+
+/** The parts of a message that a request depends on. */
+export type PushedMessage = Pick<ReceivedMessage, 'id' | 'key' | 'body' | 'attempt' | 'first_received_at_ms'>;
+
+/** Builds the headers for the messages of one group. */
+export class WebhookHeaders {
+  readonly #group_id: number;
+  /** Names and values in turn. */
+  readonly #constant: readonly string[];
+  readonly #keys: readonly { readonly key: KeyObject; readonly until_ms: number }[];
+
+  constructor(
+    { queue, group, group_id }: Pick<PushAssignment, 'queue' | 'group' | 'group_id'>,
+    { credentials, rotation_ends_ms }: PushSettings,
+  ) {
+    const { secret = '', previous_secret = '', headers = [] } = credentials ?? {};
+    const constant = new Map([
+      ['content-type', 'application/json'],
+      ['user-agent', `phxqueue/${packageVersion()}`],
+      ...headers.map(({ name, value }): [string, string] => [name.toLowerCase(), value]),
+      ['phxqueue-queue', queue],
+      ['phxqueue-group', group],
+    ]);
+    const keyOf = (text: string): KeyObject => createSecretKey(signingKeyOf(text));
+    this.#group_id = group_id;
+    this.#constant = [...constant].flat();
+    this.#keys = [
+      { key: keyOf(secret), until_ms: Number.POSITIVE_INFINITY },
+      ...(previous_secret === '' ? [] : [{ key: keyOf(previous_secret), until_ms: rotation_ends_ms }]),
+    ];
+  }
+
+  /** Returns the names and values, in turn, for a request that is sent at `now_ms`. */
+  of({ id, key, body, attempt, first_received_at_ms }: PushedMessage, now_ms: number): string[] {
+    // The time of the first delivery stays through retries, and a replay or a redrive resets it.
+    const webhook_id = `msg_${id}_${this.#group_id}_${first_received_at_ms.toString(36)}`;
+    const timestamp = String(Math.floor(now_ms / 1_000));
+    const signed = `${webhook_id}.${timestamp}.`;
+    const signatures = this.#keys
+      .filter(({ until_ms }) => now_ms < until_ms)
+      .map((each) => `v1,${createHmac('sha256', each.key).update(signed).update(body).digest('base64')}`);
+    // biome-ignore format: one line for each header
+    const headers = [
+      'webhook-id', webhook_id,
+      'webhook-timestamp', timestamp,
+      'webhook-signature', signatures.join(' '),
+      'phxqueue-message-id', id,
+      'phxqueue-attempt', String(attempt),
+      ...this.#constant,
+    ];
+    if (key !== '') headers.push('phxqueue-key', encodeURIComponent(key));
+    return headers;
+  }
+}
