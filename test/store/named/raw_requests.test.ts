@@ -208,6 +208,26 @@ test.serial('the store checks the limits of a send itself', async (t) => {
   t.like(await store.client.admin.stats(name), { sent: 4 });
 });
 
+test.serial('the store checks the messages of an ack and the numbers of a source itself', async (t) => {
+  const { name, target } = await validRequests();
+  const valid = { queue_uid: target.queue_uid, queue: name, record: encode('QueueMessage', message('a')) };
+  const ack = (send: object, fields: object = {}) => {
+    const settlement = { action: 1, ids: [2], leases: [2] };
+    return outcomeOf('Settle', { target, settlement, send_counts: [1], sends: [{ ...valid, ...send }], ...fields });
+  };
+  const invalid = [{ key: 'k'.repeat(257) }, { priority: 10 }, { deliver_at_ms: 2 ** 50 }];
+  for (const fields of invalid) t.is(await ack({ record: encode('QueueMessage', fields) }), 'invalid_argument');
+  for (const send of [{ queue: '' }, { queue_uid: 0 }, { partition: 64 }]) t.is(await ack(send), 'invalid_argument');
+  for (const send_counts of [[], [2], [1, 0]]) t.is(await ack({}, { send_counts }), 'invalid_argument');
+  t.is(await ack({}, { settlement: { action: 2, ids: [2], leases: [2] } }), 'invalid_argument');
+  t.is(await ack({}, { sends: Array(100_001).fill({ queue: 'q' }) }), 'request_too_large');
+  for (const source of [{ id: '' }, { last_sequence: 4 }, { previous_sequence: 5 }, { last_sequence: 2 ** 63 }]) {
+    const durable_source = { id: 's', last_sequence: 5, ...source };
+    t.is(await outcomeOf('Send', { target, messages: [{}], sequences: [5], durable_source }), 'invalid_argument');
+  }
+  t.like(await store.client.admin.stats(name), { sent: 4, waiting_sends: 0, groups: [{ acknowledged: 0 }] });
+});
+
 test.serial('refuses a request with too many elements before it decodes them', async (t) => {
   // Each request ends in a truncated field, so an attempt to decode it would give BAD_REQUEST.
   const repeat = (element: number[], count: number) => Buffer.alloc(element.length * count, Buffer.from(element));

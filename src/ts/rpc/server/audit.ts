@@ -78,6 +78,7 @@ const AUDITED: Readonly<Record<string, Describe>> = {
   PurgeMatching: ofPartition,
   RedriveMessages: ofPartition,
   DropMessages: ofPartition,
+  DropWaitingSends: ofPartition,
   CancelMessage: ofPartition,
   RescheduleMessage: ofPartition,
   RemoveMatchingDead: ofPartition,
