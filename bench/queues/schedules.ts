@@ -14,23 +14,28 @@ const RUNNING_SCHEDULES = 100;
 const QUEUE = 'scheduled';
 /** The number of Paxos groups of `phxqueue serve`. */
 const PAXOS_GROUPS = 16;
+/** The stores first rest for this multiple of `--seconds`, in which they spread the masters over the replicas. */
+const SETTLE_FACTOR = 3;
 
-/** Measures a store without and with idle schedules, and then adds schedules that all run in every second. */
+/** Measures a store with idle schedules, then with more that all run in every second, and then without any. */
 export function measureSchedules(options: Options, engine: Engine): Promise<Row[]> {
   const [count, duration_ms] = [scaled(options, IDLE_SCHEDULES), options.number('seconds') * 1_000];
   const name = `${whole(count)} idle schedules`;
   progress(`queues: ${engine}, ${name}`);
   return withStore({ engine, groups: PAXOS_GROUPS }, async (store) => {
     await store.client.catalog.createQueue(QUEUE, {}, CALL);
-    await delay(duration_ms);
-    const without = await measureRest(store.cluster, engine, name, duration_ms);
     await declare(store, 'idle', count, (number) => {
       return { cron: `${number % 60} 0 29 2 *`, timezone: 'Europe/Berlin', every_ms: 0 };
     });
-    await delay(duration_ms);
+    await delay(SETTLE_FACTOR * duration_ms);
     const idle = await measureRest(store.cluster, engine, name, duration_ms);
-    const added_cpu_percent = (idle.details?.['cpu_percent'] ?? 0) - (without.details?.['cpu_percent'] ?? 0);
     const running = await measureRuns(store, engine, scaled(options, RUNNING_SCHEDULES), duration_ms);
+    // The baseline comes last, because a new store uses more CPU time, which would hide that of the schedules.
+    await store.client.catalog.deleteQueue(QUEUE, CALL);
+    await store.client.catalog.createQueue(QUEUE, {}, CALL);
+    await delay(duration_ms);
+    const without = await measureRest(store.cluster, engine, name, duration_ms);
+    const added_cpu_percent = (idle.details?.['cpu_percent'] ?? 0) - (without.details?.['cpu_percent'] ?? 0);
     return [{ ...idle, details: { ...idle.details, added_cpu_percent } }, running];
   });
 }

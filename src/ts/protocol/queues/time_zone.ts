@@ -51,7 +51,7 @@ export class TimeZone {
     return high;
   }
 
-  /** The latest local time that the clocks have shown by an instant. It stands still while they repeat an hour. */
+  /** The latest local time that the clocks have shown by an instant. It is constant while they repeat an hour. */
   latestLocalTime(at_ms: number): number {
     const local_ms = at_ms + this.offsetAt(at_ms);
     const change_ms = this.changeBetween(at_ms - DAY_MS, at_ms);
