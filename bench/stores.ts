@@ -1,29 +1,34 @@
 /**
  * `npm run bench -- stores`: the CPU time per message of a cluster with 1, 2 and 4 stores. Each cluster gets the same
- * load from the SDK. The figures are CPU times of threads, so they mean something even if the stores share cores.
+ * load on 16 queues. The figures are CPU times of threads, so they mean something even if the stores share cores.
  */
 import { readFile, writeFile } from 'node:fs/promises';
 import { parseArgs } from 'node:util';
 import { ServeCluster, type ServeProcess } from '../harness/serve_cluster.js';
 import { addStore, startFirstNode } from '../harness/serve_stores.js';
 import { textCodec } from '../src/ts/sdk/body.js';
-import { type Client, connect } from '../src/ts/sdk/client.js';
+import { connect } from '../src/ts/sdk/client.js';
+import { watchPeerTopology } from '../src/ts/gateway/process/peer_topology.js';
+import { SILENT_LOGGER } from '../src/ts/common/logger.js';
+import { rpcAddressOf } from '../src/ts/store_client/operator/member_list.js';
+import { QueueClient } from '../src/ts/store_client/queues/queue_client.js';
+import { assert } from '../src/ts/errors.js';
 import { withCleanup } from './common/cleanup.js';
 import { endProgress, fixed, printTable, progress } from './common/output.js';
 import { usageOf } from './common/usage.js';
 
-const USAGE = `usage: npm run bench -- stores [--stores N,N,...] [--nodes N] [--messages N] [--batch N] [--json FILE]
+const USAGE = `usage: npm run bench -- stores [--stores N,N,...] [--nodes N] [--messages N] [--batch N] [--sdk] [--json FILE]
 
   --stores N,N,...   the numbers of stores (1,2,4)
   --nodes N          the nodes of each store: 1, 3 or 5 (1)
-  --messages N       the messages to send, receive and acknowledge, after as many for the warm-up (100000)
-  --batch N          the messages in each request (1000)
+  --messages N       the messages to send, receive and acknowledge, after as many for the warm-up (500000)
+  --batch N          the messages in each request (100)
+  --sdk              use the SDK and the nodes' gateways, instead of calling the stores as a gateway does
   --json FILE        write the results as JSON`;
 
-const PARTITIONS = 16;
-const KEYS = 10_000;
+const QUEUES = Array.from({ length: 16 }, (_, index) => `bench-${index}`);
+const TIMEOUT_MS = 120_000;
 const BODY = 'x'.repeat(100);
-const CALLERS = 4;
 
 /** The costs of one message, from its send to its ack. */
 export interface StoresRow {
@@ -37,14 +42,17 @@ export interface StoresRow {
   /** The CPU time of all other threads of the nodes: gateways, log writers, compilers and garbage collectors. */
   readonly other_threads_us: number;
   readonly largest_rss_mib: number;
+  /** The longer a run takes, the more the figures include of the CPU time that an idle store uses. */
+  readonly seconds: number;
 }
 
 const { values } = parseArgs({
   options: {
     stores: { type: 'string', default: '1,2,4' },
     nodes: { type: 'string', default: '1' },
-    messages: { type: 'string', default: '100000' },
-    batch: { type: 'string', default: '1000' },
+    messages: { type: 'string', default: '500000' },
+    batch: { type: 'string', default: '100' },
+    sdk: { type: 'boolean', default: false },
     json: { type: 'string' },
     help: { type: 'boolean', default: false },
   },
@@ -58,24 +66,56 @@ async function sample({ pid }: ServeProcess): Promise<{ thread_us: number; proce
   return { thread_us: Number(running_ns) / 1e3, process_us: cpu_s * 1e6, rss_bytes };
 }
 
-/** Each caller sends a batch, and then receives and acknowledges as many messages. */
-async function cycle(clients: readonly Client[]): Promise<void> {
-  let next = 0;
-  const call = async (client: Client): Promise<void> => {
-    const queue = client.queue('bench', { codec: textCodec });
-    while (next < messages) {
-      const first = next;
-      const count = Math.min(batch, messages - first);
-      next += count;
-      await queue.sendBatch(Array.from({ length: count }, (_, at) => ({ body: BODY, key: `${(first + at) % KEYS}` })));
-      for (let left = count; left > 0; ) {
-        const received = await queue.receive({ max: left, waitMs: 1_000 });
+/** A client of the cluster. `cycle` sends one message on each key, and then receives and acknowledges them all. */
+interface Load {
+  cycle(queue: string, keys: readonly string[]): Promise<void>;
+  close(): Promise<unknown>;
+}
+
+async function sdkLoad(cluster: ServeCluster): Promise<Load> {
+  const clients = await Promise.all(cluster.urls.map((url) => connect(url, { timeoutMs: TIMEOUT_MS })));
+  return {
+    async cycle(name, keys) {
+      const queue = clients[QUEUES.indexOf(name) % clients.length]?.queue(name, { codec: textCodec });
+      await queue?.sendBatch(keys.map((key) => ({ body: BODY, key })));
+      for (let left = keys.length; left > 0; ) {
+        const received = (await queue?.receive({ max: left })) ?? [];
+        assert(received.length > 0, 'the messages that were sent can be received');
         await Promise.all(received.map((message) => message.ack()));
         left -= received.length;
       }
+    },
+    close: () => Promise.all(clients.map((client) => client.close())),
+  };
+}
+
+async function directLoad(cluster: ServeCluster): Promise<Load> {
+  const { ip: host, port } = rpcAddressOf(cluster.node(0).address);
+  const peers = await watchPeerTopology([{ host, port }], SILENT_LOGGER);
+  const client = new QueueClient({ topology: peers.topology });
+  const [body, options] = [Buffer.from(BODY), { timeout_ms: TIMEOUT_MS }];
+  return {
+    async cycle(queue, keys) {
+      await client.send(queue, keys.map((key) => ({ body, key })), options);
+      for (let left = keys.length; left > 0; ) {
+        const receipts = (await client.receive(queue, { max: left, ...options })).map(({ receipt }) => receipt);
+        assert(receipts.length > 0, 'the messages that were sent can be received');
+        for (const error of await client.leases.ack(queue, receipts, options)) if (error) throw error;
+        left -= receipts.length;
+      }
+    },
+    close: () => Promise.all([client.close(), peers.close()]),
+  };
+}
+
+/** Each queue has one caller, and gets the same share of the messages. */
+async function runLoad(load: Load): Promise<void> {
+  const call = async (queue: string): Promise<void> => {
+    for (let left = Math.ceil(messages / QUEUES.length); left > 0; left -= batch) {
+      await load.cycle(queue, Array.from({ length: Math.min(batch, left) }, (_, at) => `key-${left - at}`));
     }
   };
-  await Promise.all(clients.map(call));
+  await Promise.all(QUEUES.map(call));
 }
 
 async function measure(stores: number): Promise<Omit<StoresRow, 'of_first'>> {
@@ -83,14 +123,15 @@ async function measure(stores: number): Promise<Omit<StoresRow, 'of_first'>> {
   const run = async (): Promise<Omit<StoresRow, 'of_first'>> => {
     if (nodes === 1) await startFirstNode(cluster);
     for (let store = 2; store <= stores; store += 1) await addStore(cluster, nodes);
-    const urls = Array.from({ length: CALLERS }, (_, caller) => cluster.node(caller % cluster.nodes.length).url);
-    const clients = await Promise.all(urls.map((url) => connect(url, { timeoutMs: 120_000 })));
-    await clients[0]?.createQueue('bench', { partitions: PARTITIONS });
-    await cycle(clients);
-    const before = await Promise.all(cluster.nodes.map(sample));
-    await cycle(clients);
-    const after = await Promise.all(cluster.nodes.map(sample));
-    await Promise.all(clients.map((client) => client.close()));
+    const admin = await connect(cluster.url, { timeoutMs: TIMEOUT_MS });
+    for (const [index, queue] of QUEUES.entries()) await admin.createQueue(queue, { stores: [1 + (index % stores)] });
+    await admin.close();
+    const load = await (values.sdk ? sdkLoad : directLoad)(cluster);
+    await runLoad(load);
+    const [before, began_ms] = [await Promise.all(cluster.nodes.map(sample)), performance.now()];
+    await runLoad(load);
+    const [after, ended_ms] = [await Promise.all(cluster.nodes.map(sample)), performance.now()];
+    await load.close();
     const used = (field: 'thread_us' | 'process_us'): number[] =>
       after.map((node, index) => (node[field] - (before[index]?.[field] ?? 0)) / messages);
     const sum = (list: readonly number[]): number => list.reduce((total, each) => total + each, 0);
@@ -100,6 +141,7 @@ async function measure(stores: number): Promise<Omit<StoresRow, 'of_first'>> {
       store_threads_us: sum(used('thread_us')),
       other_threads_us: sum(used('process_us')) - sum(used('thread_us')),
       largest_rss_mib: Math.max(...after.map(({ rss_bytes }) => rss_bytes)) / 2 ** 20,
+      seconds: (ended_ms - began_ms) / 1_000,
     };
   };
   return withCleanup(() => cluster.close(), run);
@@ -122,6 +164,7 @@ else {
       'all store threads',
       'other threads',
       'RSS MiB',
+      'seconds',
     ],
     rows.map((row) => [
       String(row.stores),
@@ -129,6 +172,7 @@ else {
         fixed(each, 2),
       ),
       fixed(row.largest_rss_mib, 0),
+      fixed(row.seconds, 0),
     ]),
   );
   if (values.json !== undefined)

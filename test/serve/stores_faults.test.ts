@@ -1,0 +1,283 @@
+/** Crashes nodes and loses disks in clusters with several stores. */
+import { cp, readFile, rm } from 'node:fs/promises';
+import { join } from 'node:path';
+import type { ExecutionContext } from 'ava';
+import type { SiteLossReport } from '../../bench/site_loss.js';
+import { freePorts } from '../../harness/free_ports.js';
+import type { ServeCluster, ServeProcess } from '../../harness/serve_cluster.js';
+import { addStore, listNewStore, startFirstNode, startJoining } from '../../harness/serve_stores.js';
+import type { ClusterJson } from '../../src/ts/gateway/cluster/schemas.js';
+import { newSecret } from '../../src/ts/protocol/queues/keys.js';
+import { connect } from '../../src/ts/sdk/client.js';
+import { PHXQUEUE, Run, scratchFolder } from '../cli/phxqueue/fixture.js';
+import { releaseBuild } from '../compat/release_build.js';
+import { testWith } from '../deploy/fixture.js';
+import { makeCertificates } from '../support/certificates.js';
+import { fullTest, IS_FULL } from '../support/tiers.js';
+import { assertEventually, TEST_TIMEOUT_MS, until } from '../support/waiting.js';
+import { Orders, request, startCluster } from './fixture.js';
+import { cli, place, untilStores, writeFolder } from './stores_fixture.js';
+
+const BOTH = { stores: [1, 2] };
+const NAMESPACES = 'unshare -rn sh -c "ip link add one type veth peer name two && nsenter -V"';
+
+async function startTwoStores(t: ExecutionContext): Promise<[ServeCluster, ServeProcess, ServeProcess]> {
+  t.timeout(3 * TEST_TIMEOUT_MS);
+  const cluster = await startCluster(t, { nodes: 0 });
+  await startFirstNode(cluster);
+  await addStore(cluster);
+  return [cluster, cluster.node(0), cluster.node(1)];
+}
+
+const killAll = (nodes: readonly ServeProcess[]): Promise<unknown> => Promise.all(nodes.map((node) => node.kill()));
+const restartAll = (nodes: readonly ServeProcess[]): Promise<unknown> =>
+  Promise.all(nodes.map((node) => node.start().ready()));
+
+fullTest(
+  'a store of three is added under load, nodes of both stores are killed, and a backup restores whole',
+  async (t) => {
+    t.timeout(5 * TEST_TIMEOUT_MS);
+    const cluster = await startCluster(t, { nodes: 3 });
+    const before = await Orders.create(cluster, 'before');
+    before.startLoad(t);
+    await addStore(cluster, 3);
+    const across = await Orders.create(cluster, 'across');
+    t.deepEqual(await place(cluster.node(4), 'across', {}), [1, 1, 2, 2]);
+    across.startLoad(t);
+    for (let index = 0; index < 3; index += 1) {
+      const victims = [cluster.node(index), cluster.node(3 + index)];
+      await killAll(victims);
+      // One node of the new store also loses its disk.
+      if (index === 1) await rm(cluster.node(4).data, { recursive: true });
+      const goal = (across.sent['a']?.length ?? 0) + 3;
+      await until('sends continue', () => (across.sent['a']?.length ?? 0) >= goal);
+      await restartAll(victims);
+      await untilStores(cluster.nodes, [1, 2]);
+    }
+    await Promise.all([before.stopLoad(), across.stopLoad()]);
+    const backup = join(cluster.folder, 'backup');
+    await cli(cluster.node(5), 'backup', 'create', backup).succeeded();
+    for (const orders of [before, across]) t.deepEqual(await orders.drain(), orders.sent);
+    t.like(await request(cluster.nodes, 'GET', '/v1/cluster/reconcile'), { verdict: 'clean' });
+
+    await killAll(cluster.nodes);
+    const [first, second] = [await cluster.newNode(), await cluster.newNode()];
+    await t.throwsAsync(writeFolder(first, 'backup', 'restore', backup), { message: /stores 1, 2: .* --store ID/ });
+    const { cluster_id } = await writeFolder(first, 'backup', 'restore', backup, '--store', '1');
+    await writeFolder(second, 'backup', 'restore', backup, '--store', '2', '--cluster-id', cluster_id);
+    await Promise.all([first.start([]).ready(), startJoining(second, first).ready()]);
+    await across.send();
+    for (const orders of [before, across]) t.deepEqual(await orders.drain(), orders.sent);
+  },
+);
+
+fullTest('an addition and a removal of a store finish after kill -9 of all nodes at each step', async (t) => {
+  t.timeout(5 * TEST_TIMEOUT_MS);
+  const cluster = await startCluster(t, { nodes: 0 });
+  const first = await startFirstNode(cluster);
+  for (const step of [/"listening"/, /"ready"/]) {
+    const { id, nodes } = await listNewStore(cluster);
+    await first.kill();
+    const node = startJoining(nodes[0] as ServeProcess, first);
+    await node.logged(/waiting for a node of an existing cluster/);
+    first.start();
+    await until(
+      'the node has its record',
+      () => readFile(join(node.data, 'cluster.json')).then(Boolean, () => false),
+      5,
+    );
+    await node.logged(step);
+    await killAll([first, node]);
+    await restartAll([first, node]);
+    const orders = await Orders.create({ nodes: [first] }, `orders-${id}`, { stores: [id] });
+    t.deepEqual(await orders.drain(), orders.sent);
+
+    await request([first], 'DELETE', `/v1/queues/orders-${id}`);
+    // The node misses its removal, and starts again while the first store is down.
+    await node.kill();
+    await request([first], 'DELETE', `/v1/cluster/stores/${id}`);
+    await first.kill();
+    await node.start().logged(/"listening"/);
+    await first.start().ready();
+    await node.exited();
+    t.regex(node.output.join('\n'), /was removed from the cluster/);
+    await untilStores([first], [1]);
+  }
+});
+
+fullTest('empty folders start neither a second cluster nor a second copy of a store', async (t) => {
+  t.timeout(3 * TEST_TIMEOUT_MS);
+  const cluster = await startCluster(t, { nodes: 0 });
+  const first = await startFirstNode(cluster);
+  const nodes = await addStore(cluster, 3);
+  await first.kill();
+  await cp(first.data, `${first.data}.kept`, { recursive: true, filter: (path) => !path.endsWith('.sock') });
+  await rm(first.data, { recursive: true });
+  await first.start().logged(/only node of store 1, but its data folder is empty/);
+  await first.kill();
+  await rm(first.data, { recursive: true });
+  await cp(`${first.data}.kept`, first.data, { recursive: true });
+  await first.start().ready();
+
+  await killAll(nodes);
+  for (const node of nodes) await rm(node.data, { recursive: true });
+  for (const node of nodes) node.start();
+  const reasons = async (): Promise<unknown> =>
+    (await request<ClusterJson>([first], 'GET', '/v1/cluster')).nodes.slice(1).map(({ reason }) => reason);
+  await assertEventually(t, reasons, Array(3).fill('waiting for a replica of the existing cluster'));
+  await assertEventually(
+    t,
+    async () => new Set(await place(first, `q${Date.now()}`, { partitions: 2 }).catch(() => [])),
+    new Set([1]),
+  );
+});
+
+fullTest('a lost store is restored alone, and catches up with newer queues', async (t) => {
+  const [cluster, first, second] = await startTwoStores(t);
+  const orders = await Orders.create({ nodes: [first] }, 'orders', BOTH);
+  const backup = join(cluster.folder, 'backup');
+  await cli(first, 'backup', 'create', backup).succeeded();
+  await place(first, 'newer', { partitions: 4, ...BOTH });
+  await second.kill();
+  const restored = await cluster.newNode();
+  await writeFolder(restored, 'backup', 'restore', backup, '--store', '2', '--rejoin');
+  await startJoining(restored, first).ready();
+  await untilStores([first], [1, 2]);
+  for (const each of [orders, await Orders.create({ nodes: [first] }, 'newer', { lease_ms: 30_000 })]) {
+    await each.send();
+    t.deepEqual(await each.drain(), each.sent);
+  }
+  t.is(await second.start().exited(), 1);
+  t.regex(second.output.join('\n'), /store 2 was replaced by a restore or a recovery/);
+});
+
+fullTest('each store is recovered from its folder while the other one runs', async (t) => {
+  const [cluster, first, second] = await startTwoStores(t);
+  const orders = await Orders.create(cluster, 'orders', BOTH);
+  let running = second;
+  for (const lost of [first, second]) {
+    await lost.kill();
+    const recovered = await cluster.newNode();
+    await writeFolder(recovered, 'recover', lost.data);
+    await startJoining(recovered, running).ready();
+    await untilStores([running], [1, 2]);
+    await orders.send();
+    running = recovered;
+  }
+  t.deepEqual(await orders.drain(), orders.sent);
+});
+
+fullTest('a store that is lost for good can be removed once its queues are deleted', async (t) => {
+  const [, first, second] = await startTwoStores(t);
+  await place(first, 'orders', { partitions: 2 });
+  await second.kill();
+  // The deletion cannot reach the lost store, so the request never succeeds.
+  const deleting = new AbortController();
+  fetch(`${first.url}/v1/queues/orders`, { method: 'DELETE', signal: deleting.signal }).catch(() => undefined);
+  await until(
+    'the store is removed',
+    () =>
+      request([first], 'DELETE', '/v1/cluster/stores/2').then(
+        () => true,
+        () => false,
+      ),
+    200,
+  );
+  deleting.abort();
+  t.deepEqual(await place(first, 'orders', { partitions: 2 }), [1, 1]);
+});
+
+fullTest('a later store keeps serving its known queues when the first store fails', async (t) => {
+  const [, first, second] = await startTwoStores(t);
+  const orders = await Orders.create({ nodes: [second] }, 'orders', { stores: [2] });
+  await first.kill();
+  await orders.send();
+  const { messages } = await request<{ messages: object[] }>([second], 'POST', '/v1/queues/orders/receive', { max: 9 });
+  t.true(messages.length > 0);
+  t.regex((await request<ClusterJson>([second], 'GET', '/v1/cluster')).health.reason, /^Store 1: /);
+  t.like(await request([second], 'GET', '/v1/cluster/stores'), { stores: [{ partitions: null }, { id: 2 }] });
+});
+
+fullTest('with TLS and keys, a gateway learns of a new store and serves its queues', async (t) => {
+  t.timeout(3 * TEST_TIMEOUT_MS);
+  const secret = newSecret();
+  const cluster = await startCluster(t, { nodes: 0, env: { PHXQUEUE_ADMIN_KEY: secret } });
+  const { ca_file, ...certificates } = await makeCertificates(cluster.folder);
+  const tls = (role: 'node' | 'gateway'): string[] => {
+    const { cert_file, key_file } = certificates[role];
+    return ['--tls-cert', cert_file, '--tls-key', key_file, '--tls-ca', ca_file];
+  };
+  const first = await startFirstNode(cluster, ...tls('node'));
+  const listen = `127.0.0.1:${await freePorts(1)}`;
+  const gateway = new Run(PHXQUEUE, ['gateway', '--peers', first.address, '--listen', listen, ...tls('gateway')]);
+  t.teardown(() => void gateway.child.kill('SIGKILL'));
+  await gateway.prints('"msg":"ready"');
+  const second = startJoining(await cluster.newNode(), first, ...tls('node'));
+  const access = ['--url', `https://${listen}`, '--ca-file', ca_file, '--api-key', secret];
+  await new Run(PHXQUEUE, ['cluster', 'stores', 'add', second.address, '--wait', ...access]).succeeded();
+
+  const options = { tls: { ca: await readFile(ca_file) }, timeoutMs: TEST_TIMEOUT_MS };
+  const sender = await connect(`https://${listen}`, { apiKey: secret, ...options });
+  await (await sender.createQueue('orders', { stores: [2] })).send('first');
+  await second.ready();
+  const receiver = await connect(`https://${second.listen}`, { apiKey: secret, ...options });
+  t.teardown(() => Promise.all([sender.close(), receiver.close({ timeoutMs: 1 })]).then(() => undefined));
+  t.like(await receiver.queue('orders').receive({ waitMs: 60_000 }), [{ body: 'first' }]);
+  const refused = connect(`https://${second.listen}`, options).then((client) => client.listQueues());
+  await t.throwsAsync(refused, { code: 'unauthorized' });
+});
+
+fullTest('a cluster of release 0.2.0 is upgraded and then gains a second store', async (t) => {
+  t.timeout(20 * 60_000);
+  const program = join(await releaseBuild('0.2.0'), 'bin', 'phxqueue');
+  const cluster = await startCluster(t, { nodes: 0 });
+  for (let made = 0; made < 3; made += 1) (await cluster.newNode()).program = program;
+  const old = [...cluster.nodes];
+  const peers = old.map(({ address }) => address).join();
+  await Promise.all(old.map((node) => node.start(['--peers', peers, '--self', node.address]).ready()));
+  const before = await Orders.create(cluster, 'before');
+  before.startLoad(t);
+  for (const node of old) {
+    await node.stop();
+    node.program = PHXQUEUE;
+    await node.start().ready();
+    const adding = request([node], 'POST', '/v1/cluster/stores', { addresses: ['127.0.0.1:1'] });
+    await t.throwsAsync(adding, { code: 'upgrade_required', message: /phxqueue cluster upgrade/ });
+    await t.throwsAsync(place(node, 'placed', { stores: [1] }), { code: 'upgrade_required' });
+  }
+  await until(
+    'the level is raised',
+    async () => (await cli(cluster.node(0), 'cluster', 'upgrade').ended()).status === 0,
+  );
+  await addStore(cluster);
+  const across = await Orders.create(cluster, 'across', BOTH);
+  for (const orders of [before, across]) t.deepEqual(await orders.drain(), orders.sent);
+});
+
+fullTest('leaders move to the preferred site, and the status warns of a majority there', async (t) => {
+  t.timeout(3 * TEST_TIMEOUT_MS);
+  const cluster = await startCluster(t, { nodes: 0 });
+  const nodes = [await cluster.newNode(), await cluster.newNode(), await cluster.newNode()];
+  const peers = nodes.map(({ address }) => address).join();
+  const siteOf = (node: ServeProcess): string => (node === nodes[2] ? 'west' : 'east');
+  await Promise.all(
+    nodes.map((node) => node.start(['--peers', peers, '--self', node.address, '--site', siteOf(node)]).ready()),
+  );
+  await cli(cluster.node(0), 'cluster', 'stores', 'update', '1', '--preferred-site', 'west').succeeded();
+  const status = (): Promise<ClusterJson> => request(nodes.slice(1), 'GET', '/v1/cluster');
+  await assertEventually(t, async () => (await status()).nodes.find(({ site }) => site === 'west')?.leads, 16);
+  await cluster.node(0).kill();
+  await until('the node is missed', async () => (await status()).health.status === 'degraded', 200);
+  t.regex(String((await status()).warnings), /^Site east holds a majority of store 1 \(2 of 3 nodes\)/);
+});
+
+const namespaceTest = IS_FULL ? testWith.bind(null, NAMESPACES) : fullTest;
+
+namespaceTest('the loss of any one of three sites loses nothing', async (t) => {
+  t.timeout(5 * TEST_TIMEOUT_MS);
+  const json = join(scratchFolder(t), 'report.json');
+  await new Run(process.execPath, ['dist/bench/site_loss.js', '--json', json]).succeeded();
+  const { losses, acknowledged, wrong_keys }: SiteLossReport = JSON.parse(await readFile(json, 'utf8'));
+  t.deepEqual([losses.length, wrong_keys], [3, 0]);
+  t.true(acknowledged > 0);
+});
