@@ -4,8 +4,8 @@ import pg from 'pg';
 import { assert } from '../../src/ts/errors.js';
 import type { Message, Queue } from '../../src/ts/index.js';
 import { type InboxHandler, inbox } from '../../src/ts/postgres.js';
-import { gate, newName, open, SETTINGS } from '../sdk/client/fixture.js';
-import { TEST_TIMEOUT_MS, until } from '../support/waiting.js';
+import { gate, newName, open, readyBodies, SETTINGS } from '../sdk/client/fixture.js';
+import { assertEventually, TEST_TIMEOUT_MS, until } from '../support/waiting.js';
 import { countRows, installedPool, postgresTest } from './fixture.js';
 
 async function book({ body, group }: Message<number>, tx: pg.PoolClient): Promise<void> {
@@ -29,6 +29,7 @@ export function inboxCases(url: string): void {
 
   postgresTest('the inbox commits once per message and group, also when two deliveries overlap', async (t) => {
     const { pool, queue } = await setUp(t, ['billing', 'shipping']);
+    await queue.update({ keepResults: true });
     await queue.send(1);
     const [started, finish] = [gate(), gate()];
     const handler = inbox.once(pool, async (message: Message<number>, tx) => {
@@ -50,6 +51,27 @@ export function inboxCases(url: string): void {
     t.deepEqual(rows, [{ group_name: 'billing' }, { group_name: 'shipping' }]);
   });
 
+  postgresTest(
+    'a worker that dies between its commit and its ack loses neither follow-ups nor its result',
+    async (t) => {
+      const { pool, client, queue } = await setUp(t);
+      const emails = await client.createQueue<string>(newName());
+      await queue.update({ keepResults: true });
+      const handler = inbox.once(pool, async (message: Message<number>, tx) => {
+        await book(message, tx);
+        message.sendOnAck(emails, `attempt ${message.attempt}`);
+        return { attempt: message.attempt };
+      });
+      const { id } = await queue.send(1);
+      const [lost] = await queue.receive({ leaseMs: 1 });
+      await handler(lost as Message<number>);
+      queue.work(handler);
+      t.deepEqual(await queue.result(id, { timeoutMs: TEST_TIMEOUT_MS }), { attempt: 1 });
+      await assertEventually(t, () => readyBodies(emails), ['attempt 1']);
+      t.is(await countRows(pool, 'bookings'), 1);
+    },
+  );
+
   postgresTest('a handler that fails in any way commits nothing, and is called again', async (t) => {
     const { pool, queue } = await setUp(t);
     const [late_write, errors] = [gate<() => Promise<void>>(), [] as unknown[]];
@@ -63,6 +85,7 @@ export function inboxCases(url: string): void {
       (message) => message.ack(),
       (message) => message.nack(),
       (message) => void message.release(),
+      (message) => message.postpone(1),
     ];
     const handler = inbox.once(pool, async (message: Message<number>, tx) => {
       await book(message, tx);

@@ -6,7 +6,9 @@ import { now } from '../sdk/clock.js';
 import { argumentError, PhxQueueError } from '../sdk/errors.js';
 import { checkRange } from '../sdk/limits.js';
 import { onAbort } from '../sdk/waiting.js';
+import type { Lease } from '../sdk/working/lease.js';
 import { Message } from '../sdk/working/message.js';
+import { resultFields } from '../sdk/working/outcome.js';
 import { checkPool, ignoreError, KEEP_MS_MAX, type Queryable, rethrowWithRemedy, selectRows } from './database.js';
 import { CHUNK_ROWS_MAX } from './relay_functions.js';
 import { install, OUTBOX_ID_HEADER } from './schema.js';
@@ -59,10 +61,10 @@ export interface Inbox {
  */
 export const inbox: Inbox = { install, once };
 
-/** What a handler has added to its ack. The worker may die between the commit and the ack. */
-interface StoredAck<Result> {
-  readonly result?: Result | undefined;
-  readonly sends?: object[] | undefined;
+/** What a handler has added to its ack, as the HTTP API takes it. The worker may die between the commit and the ack. */
+interface StoredAck {
+  readonly result?: string;
+  readonly sends?: Awaited<NonNullable<Lease['sends']>[number]>[];
 }
 
 const INBOX_NAMES: NamesOf<InboxOptions> = { keepMs: true };
@@ -140,14 +142,14 @@ async function transact<Body, Result>(
   // This waits for the transaction of another delivery of the same message.
   const { rowCount } = await tx.query(CLAIM, [...row, keep_ms]).catch(rethrowWithRemedy);
   if (rowCount === 0) {
-    const [found] = await selectRows<{ ack: StoredAck<Result> | null }>(
+    const [found] = await selectRows<{ ack: StoredAck | null }>(
       tx,
       `select ack from phxqueue.inbox where ${ROW}`,
       row,
     );
     await tx.query('rollback');
     if (found?.ack?.sends !== undefined) lease.sends = found.ack.sends;
-    return found?.ack?.result as Result;
+    return found?.ack?.result && JSON.parse(found.ack.result);
   }
   const result = await callHandler(handler, message, tx);
   // A handler that has given its message back expects to be called again.
@@ -155,7 +157,8 @@ async function transact<Body, Result>(
     await tx.query('rollback');
     return result;
   }
-  const ack = JSON.stringify({ result, sends: lease.sends && (await Promise.all(lease.sends)) });
+  const sends = lease.sends && (await Promise.all(lease.sends));
+  const ack = JSON.stringify({ sends, ...(lease.json.keep_results && resultFields(result)) });
   if (ack !== '{}') await tx.query(`update phxqueue.inbox set ack = $4 where ${ROW}`, [...row, ack]);
   // PostgreSQL answers the commit of a failed transaction with a rollback, and no error.
   if ((await tx.query('commit')).command === 'COMMIT') return result;

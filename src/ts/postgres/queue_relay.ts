@@ -105,6 +105,7 @@ export class QueueRelay {
     if (problem !== null) report(new PhxQueueError('no_longer_kept', problem), this.name, 'outbox rows are lost');
   }
 
+  /** Resolves to whether another batch should follow at once. */
   async #sendBatch(): Promise<boolean> {
     const known = [this.#current?.id, this.#current?.numbered_through];
     const batch = await this.#call<Batch | null>('next_batch', this.#context.id, this.name, ...known, this.#rows_max);
@@ -114,8 +115,12 @@ export class QueueRelay {
     const error = await this.#post(batch);
     if (error === undefined) {
       await this.#call('confirm', source, previous, first + messages.length - 1);
+      const is_full = messages.length === this.#rows_max;
       this.#rows_max = Math.min(2 * this.#rows_max, BATCH_MESSAGES_MAX);
-    } else if (messages.length > 1 && (isAboutRows(error) || error.code.endsWith('_full'))) {
+      // A notification or a poll finds new rows, but not those that were numbered earlier.
+      return is_full || numbered_through === null;
+    }
+    if (messages.length > 1 && (isAboutRows(error) || error.code.endsWith('_full'))) {
       // Halving finds the row at fault, or the part for which the queue has room.
       this.#rows_max = Math.ceil(messages.length / 2);
     } else if (isAboutRows(error)) {

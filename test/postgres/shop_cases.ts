@@ -1,0 +1,59 @@
+/** Follows the guide through examples/shop. shop_campaign.test.ts runs the shop under faults. */
+import { readFileSync } from 'node:fs';
+import { freePorts } from '../../harness/free_ports.js';
+import { startShop } from '../../harness/shop.js';
+import { snippetsOf } from '../guide/snippets.js';
+import { open } from '../sdk/client/fixture.js';
+import { assertEventually, until } from '../support/waiting.js';
+import { newDatabase, postgresTest } from './fixture.js';
+
+function withoutIndentation(code: string): string {
+  return code.replace(/^ +/gm, '');
+}
+
+/** Declares the tests. `url` is that of the PhxQueue server. */
+export function shopCases(url: string): void {
+  postgresTest(
+    'the shop charges, mails and ships an order, explains a declined one, and sends its report',
+    async (t) => {
+      const [[port = 0], postgres_url] = [await freePorts(1), await newDatabase()];
+      const lines: string[] = [];
+      const programs = startShop({ postgres_url, queue_urls: [url], port, onLine: (_, line) => lines.push(line) });
+      t.teardown(async () => {
+        if (!t.passed) console.error(lines.join('\n'));
+        await Promise.all(Object.values(programs).map((program) => program.stop()));
+      });
+      const printed = (text: string) =>
+        until(`the shop prints ${text}`, () => lines.some((line) => line.includes(text)));
+      const call = async (path: string, order?: object): Promise<string> => {
+        const response = await fetch(
+          `http://127.0.0.1:${port}${path}`,
+          order && { method: 'POST', body: JSON.stringify(order) },
+        );
+        return (await response.text()).trim();
+      };
+      await printed('listening');
+      const order = { id: '1001', customer: 'c-42', product: 'tea' };
+      t.regex(await call('/orders', order), /^accepted/);
+      t.is(await call('/orders', order), 'already accepted');
+      t.is(await call('/orders', { ...order, id: '1002', product: 'cake' }), 'no such product');
+      await call('/orders', { ...order, id: '1003', product: 'piano' });
+      await assertEventually(t, () => call('/orders/1001'), 'paid 350 cents, shipped');
+      await assertEventually(t, () => call('/orders/1003'), 'not paid: NonRetryableError: the card was declined');
+      await printed('e-mail to c-42: We have charged 350 cents for order 1001.');
+      const client = await open(t, url);
+      t.is((await client.queue('orders').info()).sent, 2);
+      await until('the schedule exists', async () => (await client.queue('reports').schedules()).length > 0);
+      await client.queue('reports').runSchedule('nightly');
+      await printed('e-mail to accounting: The shop has booked 350 cents');
+    },
+  );
+
+  postgresTest('the code in the guide to payments is that of the shop', async (t) => {
+    const files = ['shop', 'web', 'workers'].map((name) => readFileSync(`examples/shop/${name}.ts`, 'utf8'));
+    const excerpts = snippetsOf('docs/guide/payments.md').filter(({ language }) => language === 'ts');
+    t.true(excerpts.length > 3);
+    for (const { code } of excerpts)
+      t.true(withoutIndentation(files.join('')).includes(withoutIndentation(code)), code);
+  });
+}
