@@ -6,13 +6,13 @@ import { readFile, writeFile } from 'node:fs/promises';
 import { parseArgs } from 'node:util';
 import { ServeCluster, type ServeProcess } from '../harness/serve_cluster.js';
 import { addStore, startFirstNode } from '../harness/serve_stores.js';
+import { SILENT_LOGGER } from '../src/ts/common/logger.js';
+import { assert } from '../src/ts/errors.js';
+import { watchPeerTopology } from '../src/ts/gateway/process/peer_topology.js';
 import { textCodec } from '../src/ts/sdk/body.js';
 import { connect } from '../src/ts/sdk/client.js';
-import { watchPeerTopology } from '../src/ts/gateway/process/peer_topology.js';
-import { SILENT_LOGGER } from '../src/ts/common/logger.js';
 import { rpcAddressOf } from '../src/ts/store_client/operator/member_list.js';
 import { QueueClient } from '../src/ts/store_client/queues/queue_client.js';
-import { assert } from '../src/ts/errors.js';
 import { withCleanup } from './common/cleanup.js';
 import { endProgress, fixed, printTable, progress } from './common/output.js';
 import { usageOf } from './common/usage.js';
@@ -96,7 +96,11 @@ async function directLoad(cluster: ServeCluster): Promise<Load> {
   const [body, options] = [Buffer.from(BODY), { timeout_ms: TIMEOUT_MS }];
   return {
     async cycle(queue, keys) {
-      await client.send(queue, keys.map((key) => ({ body, key })), options);
+      await client.send(
+        queue,
+        keys.map((key) => ({ body, key })),
+        options,
+      );
       for (let left = keys.length; left > 0; ) {
         const receipts = (await client.receive(queue, { max: left, ...options })).map(({ receipt }) => receipt);
         assert(receipts.length > 0, 'the messages that were sent can be received');
@@ -112,7 +116,10 @@ async function directLoad(cluster: ServeCluster): Promise<Load> {
 async function runLoad(load: Load): Promise<void> {
   const call = async (queue: string): Promise<void> => {
     for (let left = Math.ceil(messages / QUEUES.length); left > 0; left -= batch) {
-      await load.cycle(queue, Array.from({ length: Math.min(batch, left) }, (_, at) => `key-${left - at}`));
+      await load.cycle(
+        queue,
+        Array.from({ length: Math.min(batch, left) }, (_, at) => `key-${left - at}`),
+      );
     }
   };
   await Promise.all(QUEUES.map(call));

@@ -27,9 +27,11 @@ export interface SnippetOptions {
   readonly prepare?: (snippet: Snippet) => string | undefined;
 }
 
-/** Lists the guides in the manual's order, other than those whose examples are for other clients. */
+/** Lists the guides in the manual's order, other than those whose examples are for other clients or come from the shop. */
 export function sdkGuides(): string[] {
-  const links = linksOf(readFileSync('docs/README.md', 'utf8')).filter((link) => /^guide\/(?!cli|sqs)/.test(link));
+  const links = linksOf(readFileSync('docs/README.md', 'utf8')).filter((link) =>
+    /^guide\/(?!cli|sqs|payments)/.test(link),
+  );
   return [...new Set(links)].map((link) => `docs/${link}`);
 }
 

@@ -106,8 +106,8 @@ test.serial('a change of members goes to the store that has the address', async 
 test.serial('a failed store stops only its own partitions, and an empty folder does not replace it', async (t) => {
   const orders = await Orders.create({ nodes: [first] }, 'kept', { stores: [1, 2] });
   await second.kill();
-  const early = await Orders.create({ nodes: [first] }, 'early');
-  t.deepEqual(await early.drain(), early.sent);
+  const unaffected = await Orders.create({ nodes: [first] }, 'unaffected', { stores: [1] });
+  t.deepEqual(await unaffected.drain(), unaffected.sent);
   t.regex((await request<ClusterJson>([first], 'GET', '/v1/cluster')).health.reason, /^Store 2: /);
   t.is((await fetch(`${first.url}/readyz`)).status, 200);
 

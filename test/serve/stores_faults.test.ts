@@ -273,7 +273,7 @@ fullTest('leaders move to the preferred site, and the status warns of a majority
 
 const namespaceTest = IS_FULL ? testWith.bind(null, NAMESPACES) : fullTest;
 
-namespaceTest('the loss of any one of three sites loses nothing', async (t) => {
+namespaceTest('the loss of any one of three sites loses nothing', async (t: ExecutionContext) => {
   t.timeout(5 * TEST_TIMEOUT_MS);
   const json = join(scratchFolder(t), 'report.json');
   await new Run(process.execPath, ['dist/bench/site_loss.js', '--json', json]).succeeded();

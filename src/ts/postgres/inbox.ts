@@ -142,11 +142,7 @@ async function transact<Body, Result>(
   // This waits for the transaction of another delivery of the same message.
   const { rowCount } = await tx.query(CLAIM, [...row, keep_ms]).catch(rethrowWithRemedy);
   if (rowCount === 0) {
-    const [found] = await selectRows<{ ack: StoredAck | null }>(
-      tx,
-      `select ack from phxqueue.inbox where ${ROW}`,
-      row,
-    );
+    const [found] = await selectRows<{ ack: StoredAck | null }>(tx, `select ack from phxqueue.inbox where ${ROW}`, row);
     await tx.query('rollback');
     if (found?.ack?.sends !== undefined) lease.sends = found.ack.sends;
     return found?.ack?.result && JSON.parse(found.ack.result);

@@ -1,6 +1,6 @@
 /**
  * The stores of a cluster that `phxqueue serve` runs, and the RPC method `ChangeStores`, whose request and reply are
- * JSON. docs/internals/stores.md has the reasons.
+ * JSON.
  */
 import type { ChangeRefusal, RememberedChanges } from './member_list.js';
 import type { ChangeStamp } from './messages.js';

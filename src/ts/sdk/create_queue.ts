@@ -16,7 +16,8 @@ const RESTARTS_MAX = 28;
 export interface CreateQueueOptions extends NewQueueSettings {
   /**
    * What to do if the queue exists and differs from the given settings. `fail` rejects with `queue_exists`. `keep` uses
-   * the queue as it is. `update` changes the given settings and adds the missing groups, but cannot change `partitions`.
+   * the queue as it is. `update` changes the given settings and adds the missing groups, but cannot change `partitions`
+   * or `stores`.
    * @default 'fail'
    */
   readonly ifExists?: 'fail' | 'keep' | 'update' | undefined;
@@ -48,7 +49,11 @@ export async function createQueue(session: Session, name: string, options: Creat
   }
 }
 
-async function update(session: Session, name: string, { groups = [], ...settings }: NewQueueSettings): Promise<void> {
+async function update(
+  session: Session,
+  name: string,
+  { groups = [], stores: _fixed, ...settings }: NewQueueSettings,
+): Promise<void> {
   const request = { body: toSnakeCase(settings) };
   const queue = await session.request<{ groups: { name: string }[] }>('PATCH', pathOf(name), request);
   // Creating a group that exists would remove the settings that it overrides.

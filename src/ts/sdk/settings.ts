@@ -94,6 +94,11 @@ export interface NewQueueSettings extends Partial<QueueSettings> {
    * @default ['default']
    */
   readonly groups?: readonly string[];
+  /**
+   * The ids of the stores that get the queue's partitions. They cannot be changed later.
+   * @default all stores, by weight
+   */
+  readonly stores?: readonly number[];
 }
 
 /** The settings of a new group. Those that it omits follow the queue's. */

@@ -1,4 +1,4 @@
-/** Keeps a running node's cluster map current, by exchanging it with other nodes (docs/internals/stores.md). */
+/** Keeps a running node's cluster map current, by exchanging it with other nodes. */
 import { randomInt } from 'node:crypto';
 import {
   type ClusterMap,

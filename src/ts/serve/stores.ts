@@ -1,4 +1,4 @@
-/** The part of a node of the first store in changing the store list (docs/internals/stores.md). */
+/** The part of a node of the first store in changing the store list. */
 import { setTimeout as delay } from 'node:timers/promises';
 import { isDeepStrictEqual } from 'node:util';
 import { PhxError } from '../errors.js';

@@ -11,12 +11,15 @@ const NO_LIMIT = { timeoutMs: 0 };
 test("a caller gets the handler's return value, and sees its progress meanwhile", async (t) => {
   const jobs = await (await open(t, url)).createQueue<number, number, { total: number }>(newName(), KEEPING);
   const finish = gate();
-  jobs.work(async (message) => {
-    for (const done of range(100)) void message.progress({ done });
-    await finish.opened;
-    void message.progress('a report that crosses the ack is no error');
-    return { total: 2 * message.body };
-  }, { onError: (error) => t.fail(String(error)) });
+  jobs.work(
+    async (message) => {
+      for (const done of range(100)) void message.progress({ done });
+      await finish.opened;
+      void message.progress('a report that crosses the ack is no error');
+      return { total: 2 * message.body };
+    },
+    { onError: (error) => t.fail(String(error)) },
+  );
   const { id } = await jobs.send(21, { dedupId: 'once', tenant: 'acme' });
   const result = jobs.result({ dedupId: 'once', tenant: 'acme' }, NO_LIMIT);
   await assertEventually(t, async () => (await jobs.get(id)).groups[0]?.progress, { done: 99 });
@@ -25,7 +28,9 @@ test("a caller gets the handler's return value, and sees its progress meanwhile"
   t.is((await result).total, 42);
   const status = await jobs.get({ dedupId: 'once', tenant: 'acme' });
   t.like(status, { id, body: 21 });
-  t.deepEqual(status.groups, [{ group: 'default', state: 'settled', attempts: 1, outcome: 'acknowledged', result: { total: 42 } }]);
+  t.deepEqual(status.groups, [
+    { group: 'default', state: 'settled', attempts: 1, outcome: 'acknowledged', result: { total: 42 } },
+  ]);
 });
 
 test('a return value is stored only with keepResults, but an explicit one always', async (t) => {
@@ -49,7 +54,10 @@ test('a return value that cannot be stored does not repeat the job', async (t) =
     const resultOmitted = at === 0 ? 'too_large' : 'not_encodable';
     t.like((await jobs.get(id)).groups, [{ outcome: 'acknowledged', attempts: 1, resultOmitted }]);
   }
-  t.deepEqual(codes, values.map(() => 'result_omitted'));
+  t.deepEqual(
+    codes,
+    values.map(() => 'result_omitted'),
+  );
 });
 
 test('many large results that end together are all stored', async (t) => {
@@ -62,9 +70,12 @@ test('many large results that end together are all stored', async (t) => {
 
 test('a failure reaches the caller, and its status has the causes and the stack', async (t) => {
   const jobs = await (await open(t, url)).createQueue(newName(), KEEPING);
-  jobs.work(function chargeCard() {
-    throw new NonRetryableError('declined', { cause: new RangeError('limit reached') });
-  }, { onError: () => undefined });
+  jobs.work(
+    function chargeCard() {
+      throw new NonRetryableError('declined', { cause: new RangeError('limit reached') });
+    },
+    { onError: () => undefined },
+  );
   const { id } = await jobs.send('job');
   const reason = 'NonRetryableError: declined; caused by RangeError: limit reached';
   await t.throwsAsync(jobs.result(id, NO_LIMIT), { code: 'message_failed', message: new RegExp(`${reason}$`) });
@@ -76,19 +87,28 @@ test('a failure reaches the caller, and its status has the causes and the stack'
 });
 
 test('a handler postpones its message without using an attempt, and an invalid delay fails the attempt', async (t) => {
-  const jobs = await (await open(t, url)).createQueue<string, string, number>(newName(), { maxAttempts: 1, ...KEEPING });
+  const jobs = await (await open(t, url)).createQueue<string, string, number>(newName(), {
+    maxAttempts: 1,
+    ...KEEPING,
+  });
   let is_early = true;
-  jobs.work((message) => {
-    if (message.body === 'invalid') return void message.postpone('soon' as never);
-    return is_early ? message.postpone(HOUR_MS) : message.attempt;
-  }, { onError: () => undefined });
+  jobs.work(
+    (message) => {
+      if (message.body === 'invalid') return void message.postpone('soon' as never);
+      return is_early ? message.postpone(HOUR_MS) : message.attempt;
+    },
+    { onError: () => undefined },
+  );
   const { id } = await jobs.send('valid');
   await assertEventually(t, async () => (await jobs.get(id)).groups[0]?.waitingFor, 'delay');
   is_early = false;
   await jobs.reschedule(id, { deliverAt: new Date(0) });
   t.is(await jobs.result(id, NO_LIMIT), 1);
   await t.throwsAsync(jobs.reschedule(id, { delayMs: 0 }), { code: 'conflict' });
-  await t.throwsAsync(jobs.result((await jobs.send('invalid')).id, NO_LIMIT), { code: 'message_failed', message: /delayMs must be/ });
+  await t.throwsAsync(jobs.result((await jobs.send('invalid')).id, NO_LIMIT), {
+    code: 'message_failed',
+    message: /delayMs must be/,
+  });
 });
 
 test('a wait ends at its time limit, at its signal, with its queue, and with its client', async (t) => {
@@ -106,7 +126,8 @@ test('a wait ends at its time limit, at its signal, with its queue, and with its
   await deleted.delete();
   await Promise.all(ends);
   await t.throwsAsync(jobs.result(id, { group: 'missing' }), { code: 'group_not_found' });
-  for (const misuse of [other, undefined, 7]) await t.throwsAsync(jobs.get(misuse as never), { code: 'invalid_argument' });
+  for (const misuse of [other, undefined, 7])
+    await t.throwsAsync(jobs.get(misuse as never), { code: 'invalid_argument' });
   await client.close();
   await closed;
 });

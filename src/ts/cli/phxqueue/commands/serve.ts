@@ -55,7 +55,8 @@ export function register(program: Command): void {
     new Option('--site <name>', 'The data centre or availability zone in which this node runs.'),
     new Option(
       '--memory <size>',
-      "The memory that the node may use. Near it, the largest queues refuse sends. (default: the container's limit, or the machine's memory)",
+      'The memory that the node may use. Near it, the largest queues refuse sends. ' +
+        "(default: the container's limit, or the machine's memory)",
     ).argParser(parseMemory),
     ...keyOptions(),
     pushAllowOption(),
