@@ -101,6 +101,8 @@ const RANGES = {
   delay_ms: [0, DELAY_MS_MAX],
   retention_ms: [0, DELAY_MS_MAX],
   rate_per_s: [0.001, 1_000_000_000],
+  tenant_concurrency: [0, 1_000_000],
+  tenant_rate_per_s: [0.001, 1_000_000_000],
 };
 
 for (const [field, [min = 0, max = 0]] of Object.entries(RANGES)) {

@@ -98,7 +98,7 @@ export function checkSettings(settings: Partial<QueueSettings>): void {
     if (value !== undefined) checkInteger(field, value, min, max);
   }
   for (const field of ['rate_per_s', 'tenant_rate_per_s'] as const) {
-    const rate = settings[field] ?? 0;
+    const { [field]: rate = 0 } = settings;
     checkArgument(
       rate === 0 || (rate >= RATE_PER_S_MIN && rate <= RATE_PER_S_MAX),
       `${field} must be 0 (unlimited) or from ${RATE_PER_S_MIN} to ${RATE_PER_S_MAX}, but is ${rate}`,

@@ -15,7 +15,7 @@ const CLOCK_REPLICATION_MS = 5_000;
 /** The sweep sets the timers that lie further ahead. */
 const TIMER_MS_MAX = 10_000;
 /** A sweep repeats its tick while a partition's history exceeds its share by more than this. */
-const HISTORY_MARGIN_BYTES = 8 * 1024 * 1024;
+const HISTORY_MARGIN_BYTES = 1024 * 1024;
 
 /** The work that one periodic check of a Paxos group has found. */
 interface Sweep {

@@ -17,7 +17,7 @@ import { refusal } from '../../../replica/leadership/mastership.js';
 import { type QueueContext, RefusalError, targetOf } from '../context.js';
 import { checkJobsLevel, hasJobsLevel } from '../jobs_level.js';
 import { checkSend } from '../leases/append.js';
-import { digestOf } from '../leases/digests.js';
+import { digestOf, digestText } from '../leases/digests.js';
 import { laneOf, scopedKeyHash, tenantHash } from '../leases/lanes/lane.js';
 import type { Partition } from '../leases/partition.js';
 import { checkDurableSource } from '../sources/source_methods.js';
@@ -167,12 +167,22 @@ export function prepareNew(
   const prepared = prepare(partition, stored, sequence);
   const delay_ms = message.delay_ms < 0 ? settings.delay_ms : message.delay_ms;
   prepared.due_ms = deliver_at_ms || (delay_ms === 0 ? 0 : wall_ms + delay_ms);
-  if (dedup_id !== '') prepared.dedup_digest = dedupDigest(partition, message);
+  if (dedup_id !== '')
+    prepared.dedup_digest = formerDigest(partition, message, wall_ms) ?? dedupDigest(partition, message);
   if (message.origin !== undefined && partition.shared !== null) {
     checkKey('schedule', message.origin.schedule);
     prepared.schedule = message.origin.schedule;
   }
   return prepared;
+}
+
+/** The digest of a message's `former_dedup_id`, if the partition still remembers a message with that id. */
+function formerDigest(partition: Partition, message: QueueMessage, wall_ms: number): Uint8Array | undefined {
+  const { former_dedup_id: dedup_id, key, tenant } = message;
+  if (dedup_id === '') return undefined;
+  const digest = dedupDigest(partition, { dedup_id, key, tenant });
+  const original = partition.dedup.find(digestText(digest), wall_ms - partition.settings.dedup_window_ms);
+  return original === undefined ? undefined : digest;
 }
 
 function checkSequences(request: SendRequest): void {
