@@ -44,7 +44,7 @@ export class Group {
    * to their number.
    */
   async purge(filter?: PurgeFilter): Promise<number> {
-    // A filter whose variable is unset by mistake must not discard the messages of everybody.
+    // A filter whose variable is unset by mistake must not discard the messages of all tenants.
     const fields = ['tenant', 'key'] as const;
     const is_filter = typeof filter === 'object' && filter !== null;
     const is_valid = is_filter

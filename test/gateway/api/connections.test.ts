@@ -63,7 +63,8 @@ test('an oversized request is refused before it has arrived', async (t) => {
   const texts = [
     postText(`${queue.path}/send`, '', MIB + 1),
     postText(`${queue.path}/messages`, '', 32 * MIB + 1),
-    postText(`${queue.path}/ack`, '', MIB),
+    postText(`${queue.path}/ack`, '', 32 * MIB + 1),
+    postText(`${queue.path}/nack`, '', MIB),
     `${chunked}${(2 * MIB).toString(16)}\r\n${'x'.repeat(MIB + 1)}`,
   ];
   for (const text of texts) t.like(await replyOf(await connect(text)), { status: 413, code: 'request_too_large' });

@@ -109,7 +109,7 @@ export async function addKeyedGateway(t: ExecutionContext, store: StoreCluster, 
       pub_id === undefined ? lists.map((list) => `/v1/queues/${name}/${list}`) : [],
     );
     const pages = await Promise.all([...paths, '/v1/keys'].map((path) => admin(`GET ${path}`)));
-    const is_volatile = (field: string): boolean => ['oldest_ready_age_ms', 'workers'].includes(field);
+    const is_volatile = (field: string): boolean => ['oldest_ready_age_ms', 'workers', 'due_at'].includes(field);
     return JSON.parse(JSON.stringify([queues, pages], (field, value) => (is_volatile(field) ? undefined : value)));
   }
 

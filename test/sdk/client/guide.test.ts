@@ -34,7 +34,7 @@ test('every code block of the guides runs', async (t) => {
   const outputOf = (title: string) => results.find(({ heading }) => heading === title)?.stdout ?? '';
   t.is(results.length, PAGES.flatMap(snippetsOf).length);
   // The command line notes an empty listing on standard error.
-  const quiet = results.filter(({ code }) => !code.includes('phxqueue peek'));
+  const quiet = results.filter(({ code }) => !/phxqueue (?:peek|waiting-sends list)/.test(code));
   t.is(quiet.map(({ stderr }) => stderr).join(''), '');
   t.regex(outputOf('The Node.js SDK'), /to ada@example.com/);
   t.regex(outputOf('Run workers'), /to eve@example.com/);

@@ -17,7 +17,7 @@ import { type Message, toMessage } from './receiver.js';
 const PAUSE_MS = 100;
 /** How much longer than a wait its reply may take. */
 const REPLY_MS = 3_000;
-/** How long a redrive waits for the dead letters that are still on their way to the `dead_letter_queue`. */
+/** How long a redrive waits for the dead letters that are still moving to the `dead_letter_queue`. */
 const MOVING_WAIT_MS = 3_000;
 
 /** Names a message: by its id, or by the `dedup_id`, key and tenant with which it was sent. */

@@ -25,7 +25,7 @@ const CONFIRM_MS = 20;
 
 /** How a subscription has ended. */
 export interface Subscribed {
-  /** Null if the receive must go on with watches and Lease requests. */
+  /** Null if the receive must continue with watches and Lease requests. */
   readonly reply: LeaseResponse | null;
   /** When the request was sent that got the reply, by the monotonic clock. */
   readonly sent_ms: number;

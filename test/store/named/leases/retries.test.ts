@@ -142,6 +142,7 @@ test.serial('searches the dead letters once for all ids of a command', (t) => {
   const count = 3_000;
   queue.send(Array.from({ length: count }, (_, index) => ({ body: 'a', delay_ms: 1 + (index % 100) })));
   queue.advance(100);
+  while (queue.partition.delayed.table.count > 0) queue.tick();
   queue.nack(queue.receive({ max: count }), { dead: true });
   const { field } = RefChunk.prototype;
   t.teardown(() => Object.assign(RefChunk.prototype, { field }));

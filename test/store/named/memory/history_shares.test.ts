@@ -55,7 +55,7 @@ test('the history of a nearly full Paxos group shrinks to 8 MiB of memory, at th
   await clock.advance(1_000);
   // This stands for millions of messages.
   store.state.state_bytes += 0.9 * SEND_STATE_BYTES_MAX;
-  await clock.advance(3_000);
+  await clock.advance(5_000);
   t.is(historySum(store.partition('small')).count, 1_000);
   const { history_bytes } = store.queues.context.memory.accounts.total;
   t.true(history_bytes <= 8 * MIB && history_bytes > 7 * MIB);

@@ -50,7 +50,7 @@ export class Partition implements MessageSource {
   /** Null at feature level 2. */
   shared: SharedBacklog | null = null;
   readonly delayed = new DelayedMessages();
-  /** The messages that are on their way back to the queue whose dead letters they are (returns.ts). */
+  /** The messages that are being returned to the queue whose dead letters they are (returns.ts). */
   readonly returning = new MessageTable();
   readonly dedup = new DedupWindow();
   /** By id, in the order of the catalog. */

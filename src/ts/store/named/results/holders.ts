@@ -21,7 +21,7 @@ interface Progress {
   readonly text: string;
 }
 
-/** Who holds each lease, and what the holder has last reported. Only the master's memory has this, so a failover loses it. */
+/** The worker that holds each lease, and its last report. Only the master's memory has this, so a failover loses it. */
 export class Holders {
   /** In ascending order. */
   readonly #ranges = new WeakMap<LeaseGroup, Range[]>();

@@ -96,7 +96,7 @@ export class OutcomeWaits {
     }
   }
 
-  /** Sends away the callers of partitions that this replica no longer serves, and forgets what nobody waits for. */
+  /** Sends away the callers of partitions that this replica no longer serves, and forgets what no caller waits for. */
   sweep(restored_paxos_group?: number): void {
     const now_ms = this.#context.options.environment.monotonic_ms();
     for (const groups of this.#queues.values()) {

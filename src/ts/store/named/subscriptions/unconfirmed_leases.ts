@@ -100,7 +100,7 @@ export class UnconfirmedLeases {
   }
 }
 
-/** Handles the failure of a release that nobody has asked for. The leases then expire. */
+/** Handles the failure of a release that no caller has asked for. The leases then expire. */
 export function ignoreRefusal(error: unknown): void {
   if (!(error instanceof PhxError)) throw error;
 }
