@@ -57,7 +57,7 @@ export const SEND_ACTIONS: Readonly<Record<string, Action>> = { SendMessage, Sen
 async function send({ context, queues, name, request }: SqsCall, entries: readonly NewMessage[]): Promise<Outcome[]> {
   const queue = await queues.recent(name);
   const has_groups = !isFifo(name) && entries.some(({ MessageGroupId }) => MessageGroupId !== undefined);
-  // A tenant selects the partition, so with several partitions a large group would lose the others.
+  // All messages of a tenant go to one partition, so a queue with several keeps spreading a group over all of them.
   const has_tenants =
     has_groups &&
     queue.entry.pub_id === 0 &&

@@ -93,7 +93,7 @@ async function fixRange(
   return admitForGroup(context, target, change, 'purge matching').earlier?.before ?? before;
 }
 
-/** Keeps the best `count` in a heap, because sorting 100,000 tenants would hold up the other queues. */
+/** The `count` largest tenants after `after`. It uses a heap, because sorting 100,000 would hold up the other queues. */
 function largestTenants({ scheduler }: LaneGroup, after: TenantCounts | undefined, count: number): Readonly<Tenant>[] {
   const worst_first = new Heap<Readonly<Tenant>>({
     isBefore: (one, other) => compareTenants(one, other) > 0,
