@@ -1,6 +1,6 @@
 /** Single HTTP requests to one server. */
 import type { Dispatcher } from 'undici';
-// This is undici's pool alone, because its index would install a global dispatcher. See scripts/build_undici.mjs.
+// This is undici's pool alone, because its index would install a global dispatcher. See scripts/build_sdk_libraries.mjs.
 import Pool from '#undici';
 import { epochMs, startTimeLimit, startTimer } from '../clock.js';
 import { abortError, argumentError, PhxQueueError } from '../errors.js';

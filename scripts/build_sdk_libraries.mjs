@@ -1,0 +1,44 @@
+// Builds the forms of undici's pool and of the WebSocket client that the SDK imports as `#undici` and `#ws`. The packages
+// themselves do not do, for two reasons. Their `require` calls fail in an application's ES module bundle. And they use
+// the global timers, so every request hangs while an application's tests use fake ones.
+import { readFileSync } from 'node:fs';
+import { createRequire } from 'node:module';
+import { dirname, join } from 'node:path';
+import { fileURLToPath } from 'node:url';
+import { build } from 'esbuild';
+
+const { resolve } = createRequire(import.meta.url);
+
+/** These names hide the global ones from a library's code. */
+const PRELUDE = `import * as node_timers from 'node:timers';
+const require = (name) => process.getBuiltinModule(name);
+const { setTimeout, clearTimeout, setImmediate, clearImmediate } = node_timers;
+const queueMicrotask = (callback) => void Promise.resolve().then(callback);`;
+
+/** Writes the files to which package.json maps `#undici` and `#ws`. */
+export async function buildSdkLibraries() {
+  await Promise.all([bundle('undici', 'lib/dispatcher/pool.js'), bundle('ws', 'lib/websocket.js')]);
+}
+
+async function bundle(name, entry) {
+  const { imports } = JSON.parse(readFileSync(new URL('../package.json', import.meta.url), 'utf8'));
+  const folder = dirname(resolve(`${name}/package.json`));
+  const license = readFileSync(join(folder, 'LICENSE'), 'utf8');
+  await build({
+    entryPoints: [join(folder, entry)],
+    outfile: fileURLToPath(new URL(`../${imports[`#${name}`]}`, import.meta.url)),
+    bundle: true,
+    platform: 'node',
+    format: 'esm',
+    target: 'node20',
+    // ws would otherwise look for two optional addons.
+    define: { 'process.env.WS_NO_BUFFER_UTIL': 'true', 'process.env.WS_NO_UTF_8_VALIDATE': 'true' },
+    // Without white space the file has no comments, which would name paths of the machine that built it.
+    minifyWhitespace: true,
+    minifyIdentifiers: true,
+    banner: { js: `/*! ${name}\n${license}*/\n${PRELUDE}` },
+    logLevel: 'error',
+  });
+}
+
+if (process.argv[1] === fileURLToPath(import.meta.url)) await buildSdkLibraries();
