@@ -5,23 +5,26 @@ import { join, relative } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { build } from 'esbuild';
 
-const root = fileURLToPath(new URL('..', import.meta.url));
-const OUTPUT = join(root, 'dist', 'src', 'commonjs');
-
 /** Gives each module the URL of its own file, from which it finds child programs and the addon. */
-const moduleUrls = {
+const moduleUrls = (output) => ({
   name: 'module-urls',
   setup({ onLoad }) {
     onLoad({ filter: /\.js$/ }, ({ path }) => {
-      const file = `require('node:path').join(__dirname, ${JSON.stringify(relative(OUTPUT, path))})`;
+      const file = `require('node:path').join(__dirname, ${JSON.stringify(relative(output, path))})`;
       const url = `require('node:url').pathToFileURL(${file}).href`;
       return { contents: readFileSync(path, 'utf8').replaceAll('import.meta.url', url) };
     });
   },
-};
+});
 
-/** Writes dist/src/commonjs/ from the compiled code. */
-export async function buildCommonJs() {
+/** A second copy of the declarations would make the classes of `import` and `require` incompatible types. */
+const declarations = (path) => `// @ts-ignore: under "module": "node16", TypeScript objects, but still finds the types.
+export * from '${path}';
+`;
+
+/** Writes dist/src/commonjs/ from the compiled code of the package in `root`, by default this one. */
+export async function buildCommonJs(root = fileURLToPath(new URL('..', import.meta.url))) {
+  const output = join(root, 'dist', 'src', 'commonjs');
   const manifest = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8'));
   const entries = Object.entries(manifest.exports).filter(([, files]) => files.require);
   // An entry point runs its modules only when it is required.
@@ -29,17 +32,18 @@ export async function buildCommonJs() {
   await build({
     stdin: { contents: loaders.join('\n'), resolveDir: root },
     absWorkingDir: root,
-    outfile: join(OUTPUT, 'bundle.cjs'),
+    outfile: join(output, 'bundle.cjs'),
     bundle: true,
     platform: 'node',
     format: 'cjs',
     target: 'node20',
     supported: { 'dynamic-import': false },
     external: Object.keys({ ...manifest.dependencies, ...manifest.peerDependencies }),
-    plugins: [moduleUrls],
+    plugins: [moduleUrls(output)],
     logLevel: 'error',
   });
   for (const [name, files] of entries) {
     writeFileSync(join(root, files.require), `module.exports = require('./bundle.cjs')['${name}']();\n`);
+    writeFileSync(join(root, files.types.require), declarations(relative(output, join(root, files.default))));
   }
 }

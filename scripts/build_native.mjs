@@ -10,9 +10,6 @@ const root = fileURLToPath(new URL('..', import.meta.url));
 const native = join(root, 'native');
 const RUST_MINIMUM = [1, 88];
 const SOURCES = ['Cargo.toml', 'Cargo.lock', 'crates/wal/Cargo.toml', 'crates/wal/build.rs', 'crates/wal/src'];
-/** On a platform without an addon, the loader fails with MODULE_NOT_FOUND. */
-const LOADER =
-  "module.exports = require(['./phxqueue-wal.', process.platform, '-', process.arch, '.node'].join(''));\n";
 /** The file in native/ that holds the hash of the addon's sources. */
 const STAMP = 'built_from';
 
@@ -49,8 +46,7 @@ function compile(stamp, log) {
   log('Building the native log engine ...');
   const args = ['rustc', '--locked', '--release', '--lib', '--package', 'phxqueue-wal'];
   // On musl, Rust links the C library statically by default, which rules out a shared library.
-  const is_musl = /^host: .*musl/m.test(run('rustc', ['-vV']).stdout);
-  const flags = is_musl ? ['--', '-C', 'target-feature=-crt-static'] : [];
+  const flags = isMusl() ? ['--', '-C', 'target-feature=-crt-static'] : [];
   const { status, stdout, stderr } = run('cargo', [...args, '--message-format=json-render-diagnostics', ...flags]);
   if (status !== 0) return `its build failed: ${firstError(stderr ?? '')}`;
   const messages = stdout.split('\n').flatMap((line) => (line.startsWith('{') ? JSON.parse(line) : []));
@@ -86,14 +82,20 @@ function builtStamp() {
  * that a running process keeps its mapping of the old one.
  */
 export function installAddon(library, stamp) {
-  const name = `phxqueue-wal.${process.platform}-${process.arch}.node`;
+  const name = addonFile(`${process.platform}-${process.arch}${isMusl() ? '-musl' : ''}`);
   mkdirSync(native, { recursive: true });
   copyFileSync(library, join(native, `${name}.new`));
   renameSync(join(native, `${name}.new`), join(native, name));
-  writeFileSync(join(native, 'index.js'), LOADER);
-  // The package is ESM; the loader is CommonJS.
-  writeFileSync(join(native, 'package.json'), '{ "type": "commonjs" }\n');
   writeFileSync(join(native, STAMP), stamp);
+}
+
+/** Returns the name of a platform's addon in native/. `addonPlatform` in src/ts/wal/native_binding.ts chooses one. */
+export function addonFile(platform) {
+  return `phxqueue-wal.${platform}.node`;
+}
+
+function isMusl() {
+  return /^host: .*musl/m.test(run('rustc', ['-vV']).stdout);
 }
 
 function firstError(output) {

@@ -3,6 +3,7 @@
  * their code at the start of the message: `LOG_LOCKED: ...`.
  */
 
+import { readFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { errorMessage, PhxError } from '../errors.js';
 import type * as Addon from './generated/addon.js';
@@ -53,12 +54,30 @@ export function nativeInUse(): NativeBinding | null {
   return loaded !== null && 'binding' in loaded ? loaded.binding : null;
 }
 
+/**
+ * Names the platform of the addon that this process needs, such as `linux-x64` or `linux-x64-musl`. The C library is
+ * the one that the process has mapped, because a system can have both glibc and musl.
+ */
+export function addonPlatform(memory_map: string = readMemoryMap()): string {
+  const is_musl = /(?:\/ld-musl-[^/\s]+|-musl\/libc\.so)(?: \(deleted\))?$/m.test(memory_map);
+  return `${process.platform}-${process.arch}${is_musl ? '-musl' : ''}`;
+}
+
+function readMemoryMap(): string {
+  try {
+    return readFileSync('/proc/self/maps', 'latin1');
+  } catch {
+    return '';
+  }
+}
+
 function load(): Loaded {
+  const platform = addonPlatform();
   let addon: unknown;
   try {
-    addon = createRequire(import.meta.url)('#native');
+    addon = createRequire(import.meta.url)(`#native/${platform}`);
   } catch (error) {
-    return { reason: describeLoadError(error) };
+    return { reason: describeLoadError(error, platform) };
   }
   if (isBinding(addon)) return { binding: addon };
   return { reason: 'the native addon was built for another version; rebuild it with npm run build' };
@@ -70,9 +89,10 @@ function isBinding(addon: unknown): addon is NativeBinding {
   return ['openLog', 'scanAddRequestBody', 'crc32', 'giveMemoryBack', 'beginCollection'].every((name) => name in addon);
 }
 
-function describeLoadError(error: unknown): string {
+function describeLoadError(error: unknown, platform: string): string {
   const missing = error instanceof Error && 'code' in error && error.code === 'MODULE_NOT_FOUND';
-  if (missing) return 'the native addon is not built (install Rust 1.88 or newer and run npm run build)';
+  if (missing)
+    return `the native addon is not built for ${platform} (install Rust 1.88 or newer and run npm run build)`;
   return `the native addon cannot be loaded: ${errorMessage(error).split('\n')[0] ?? ''}`;
 }
 

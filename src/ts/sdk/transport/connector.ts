@@ -1,7 +1,6 @@
 /** Opens the connections to one server, and explains why that fails. */
 import { connect as connectTcp, isIP, type Socket } from 'node:net';
 import { type ConnectionOptions, connect as connectTls } from 'node:tls';
-import type { buildConnector } from 'undici';
 import { startTimeLimit } from '../clock.js';
 
 const CONNECT_MS_MAX = 10_000;
@@ -13,6 +12,12 @@ export type TlsOptions = Pick<
   ConnectionOptions,
   'ca' | 'cert' | 'key' | 'pfx' | 'passphrase' | 'servername' | 'rejectUnauthorized' | 'checkServerIdentity'
 >;
+
+/** The type of undici's connectors. It is repeated here, so that the SDK's declarations need no other package. */
+type Connect = (
+  address: { readonly protocol: string; readonly hostname: string; readonly port: string },
+  callback: (...outcome: [error: null, socket: Socket] | [error: Error, socket: null]) => void,
+) => void;
 
 /** What went wrong with a connection, and what the user can do about it. */
 export interface Diagnosis {
@@ -76,7 +81,7 @@ export class Connector {
   }
 
   /** The `connect` option of undici's pool. */
-  readonly connect: buildConnector.connector = ({ protocol, hostname, port }, callback) => {
+  readonly connect: Connect = ({ protocol, hostname, port }, callback) => {
     const is_tls = protocol === 'https:';
     const address = { host: hostname, port: Number(port) || (is_tls ? 443 : 80), highWaterMark: 64 * 1024 };
     const socket = is_tls ? this.#connectTls(address) : connectTcp(address);

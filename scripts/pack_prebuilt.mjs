@@ -1,0 +1,80 @@
+// `npm run pack:prebuilt [-- --platform NAME ...]`: writes a tarball of phxqueue with an addon for each Linux platform.
+// @napi-rs/cli links the addons with Zig, which can target an older C library than this machine's.
+import { spawnSync } from 'node:child_process';
+import { copyFileSync, existsSync, mkdirSync, rmSync } from 'node:fs';
+import { homedir } from 'node:os';
+import { join } from 'node:path';
+import { fileURLToPath } from 'node:url';
+import { napiBuild, writeLicenses } from './build_napi.mjs';
+import { addonFile, missingToolchain } from './build_native.mjs';
+import { install } from './install.mjs';
+import { draftFolder, fail, output, pack, packFlags } from './packing.mjs';
+
+const root = fileURLToPath(new URL('..', import.meta.url));
+const OUTPUT = join(root, 'target', 'prebuilt');
+/** The Rust target of each platform. The suffix is the oldest glibc, which is also the oldest that Node.js 20 runs on. */
+const TARGETS = {
+  'linux-x64': 'x86_64-unknown-linux-gnu.2.28',
+  'linux-x64-musl': 'x86_64-unknown-linux-musl',
+  'linux-arm64': 'aarch64-unknown-linux-gnu.2.28',
+};
+
+/** Returns the options with which cargo gets the target's standard library. It compiles one that is not installed. */
+function standardLibrary(target) {
+  const triple = target.replace(/\..*/, '');
+  const libraries = join(output('rustc', ['--print', 'sysroot']).trim(), 'lib', 'rustlib');
+  if (existsSync(join(libraries, triple))) return { cargo_flags: [], env: {} };
+  if (!existsSync(join(libraries, 'src'))) fail(`Rust lacks the target ${triple}; run: rustup target add ${triple}`);
+  return { cargo_flags: ['-Zbuild-std=std,panic_abort'], env: { RUSTC_BOOTSTRAP: '1' } };
+}
+
+/** Returns the licence files of the code that Zig links into an addon. */
+function zigLicenses() {
+  const [, lib = ''] = /lib_dir"?[ :=]+"([^"]+)"/.exec(output('zig', ['env'])) ?? [];
+  const files = { "Zig's compiler runtime": '../LICENSE', libunwind: 'libunwind/LICENSE.TXT' };
+  return Object.entries(files).flatMap(([name, file]) =>
+    existsSync(join(lib, file)) ? [[name, join(lib, file)]] : [],
+  );
+}
+
+const { platform: platforms = Object.keys(TARGETS), destination } = packFlags({
+  platform: { type: 'string', multiple: true },
+});
+for (const platform of platforms) {
+  if (!Object.hasOwn(TARGETS, platform)) fail(`--platform must be one of ${Object.keys(TARGETS).join(', ')}`);
+}
+const reason = missingToolchain();
+if (reason !== null) fail(`cannot build the addons: ${reason}`);
+for (const [tool, flag] of Object.entries({ zig: 'version', 'cargo-zigbuild': '--version' })) {
+  if (spawnSync(tool, [flag]).status !== 0) fail(`cannot build the addons: ${tool} is not on the PATH`);
+}
+const builds = platforms.map((platform) => ({ platform, ...standardLibrary(TARGETS[platform]) }));
+
+install(root, { extra: ['@napi-rs/cli'], tests: false });
+output(process.execPath, [join('scripts', 'prepare.mjs')]);
+// The addons go into a copy of the package, so that the checkout keeps the one that it has built for itself.
+const draft = draftFolder();
+output('tar', ['-xzf', pack(root, draft), '-C', draft]);
+const native = join(draft, 'package', 'native');
+rmSync(native, { recursive: true, force: true });
+mkdirSync(native);
+
+for (const { platform, cargo_flags, env } of builds) {
+  console.error(`Building the addon for ${platform} ...`);
+  const folder = join(OUTPUT, platform);
+  napiBuild(folder, {
+    napi_flags: ['--cross-compile', '--target', TARGETS[platform], '--target-dir', join(OUTPUT, 'cargo')],
+    cargo_flags,
+    env: {
+      // Debug information would be most of the tarball. The names of functions stay, for backtraces.
+      CARGO_PROFILE_RELEASE_DEBUG: '0',
+      CARGO_PROFILE_RELEASE_STRIP: 'debuginfo',
+      // Panic messages name source files, and should not name the home folder of whoever packed them.
+      RUSTFLAGS: `--remap-path-prefix=${homedir()}=~`,
+      ...env,
+    },
+  });
+  copyFileSync(join(folder, 'index.node'), join(native, addonFile(platform)));
+}
+writeLicenses(native, zigLicenses());
+console.log(pack(join(draft, 'package'), destination));

@@ -1,0 +1,47 @@
+// The steps that the scripts which write tarballs share.
+import { spawnSync } from 'node:child_process';
+import { mkdirSync, mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join, resolve } from 'node:path';
+import { fileURLToPath } from 'node:url';
+import { parseArgs } from 'node:util';
+
+const root = fileURLToPath(new URL('..', import.meta.url));
+
+/** Prints a message and ends the process. */
+export function fail(message) {
+  console.error(message);
+  process.exit(1);
+}
+
+/** Runs a program, by default in the repository's root, and returns its output. Ends the process if it fails. */
+export function output(command, args, options = {}) {
+  const defaults = { cwd: root, encoding: 'utf8', maxBuffer: 64 * 1024 * 1024, stdio: ['ignore', 'pipe', 'inherit'] };
+  const { status, stdout, error } = spawnSync(command, args, { ...defaults, ...options });
+  if (status !== 0) fail(`${command} ${args[0]} failed: ${error?.message ?? 'see above'}`);
+  return stdout;
+}
+
+/** Parses a pack script's flags: its own `options`, and `--pack-destination`, which is the root by default. */
+export function packFlags(options = {}) {
+  try {
+    const { values } = parseArgs({ options: { 'pack-destination': { type: 'string' }, ...options } });
+    return { ...values, destination: resolve(root, values['pack-destination'] ?? '.') };
+  } catch (error) {
+    return fail(error.message);
+  }
+}
+
+/** Returns a new folder that is deleted when the process ends. */
+export function draftFolder() {
+  const folder = mkdtempSync(join(tmpdir(), 'phxqueue-pack-'));
+  process.once('exit', () => rmSync(folder, { recursive: true, force: true }));
+  return folder;
+}
+
+/** Packs a folder as it is, and returns the tarball's path. */
+export function pack(folder, destination) {
+  mkdirSync(destination, { recursive: true });
+  const args = ['pack', '--ignore-scripts', '--loglevel=error', '--pack-destination', destination];
+  return join(destination, output('npm', args, { cwd: folder }).trim().split('\n').at(-1));
+}
