@@ -21,7 +21,7 @@ import { adminMethods } from './methods/admin_methods.js';
 import { catalogMethods } from './methods/catalog_methods.js';
 import { Leasing } from './methods/leasing.js';
 import { RateLimits } from './methods/rate_limits.js';
-import { send } from './methods/send.js';
+import { sendMethod } from './methods/send.js';
 import { ledTotals } from './methods/totals.js';
 import { Watches } from './methods/watches.js';
 import { PushMethods } from './push/push_methods.js';
@@ -78,6 +78,7 @@ export class NamedQueues implements PartitionListener {
     const watches = new Watches(context, rates);
     const subscriptions = new Subscriptions(context, watches);
     const leasing = new Leasing(context, reader, rates, watches, subscriptions);
+    const send = sendMethod(context, watches);
     this.context = context;
     this.watches = watches;
     this.connection = connection;
@@ -91,8 +92,7 @@ export class NamedQueues implements PartitionListener {
     this.#copier = new PubCopier(context);
     this.#schedules = new ScheduleService(context, connection);
     this.handlers = {
-      Send: (target, request) =>
-        request.is_return ? sendReturned(context, target, request) : send(context, watches, target, request),
+      Send: (target, request) => (request.is_return ? sendReturned(context, target, request) : send(target, request)),
       Lease: (target, request, caller) => leasing.lease(target, request, caller, LEASE_WAIT_MS_MAX),
       Subscribe: (target, request, caller) => leasing.lease(target, request, caller, RECEIVE_WAIT_MS_MAX),
       Unsubscribe: (target, request) => subscriptions.unsubscribe(target, request),

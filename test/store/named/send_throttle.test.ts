@@ -1,0 +1,49 @@
+import test from 'ava';
+import { hasReason } from '../../../src/ts/protocol/queues/errors.js';
+import { SEND_WORK_MAX, SendThrottle } from '../../../src/ts/store/named/methods/send_throttle.js';
+import { startVirtual } from './background/virtual_store.js';
+import { message, sendAll } from './fixture.js';
+
+test('large sends to a queue with many groups are proposed one at a time, and another queue does not wait', async (t) => {
+  const { client, store, run } = startVirtual(t);
+  for (const name of ['wide', 'other']) await run(client.catalog.createQueue(name));
+  for (let group = 1; group < 32; group += 1) await run(client.catalog.putGroup('wide', `group${group}`, {}));
+  const sentTo = (name: string): number => store.partition(name).sent;
+  const applied_before: number[] = [];
+  store.log.intercept = (operation) => operation === 'send' && applied_before.push(sentTo('wide'));
+  const batch = Array.from({ length: 500 }, () => message('m', { tenant: 'large' }));
+  const sends = [1, 2, 3].map(() => sendAll(client, 'wide', ...batch));
+  await run(Promise.all([...sends, sendAll(client, 'other', message('small'))]));
+  t.deepEqual(applied_before, [0, 0, 500, 1_000]);
+  t.deepEqual([sentTo('wide'), sentTo('other')], [1_500, 1]);
+});
+
+test('waiting queues take turns, and the sends of a queue keep their order', async (t) => {
+  const throttle = new SendThrottle();
+  const order: string[] = [];
+  const send = async (queue_uid: number, name: string, work = SEND_WORK_MAX): Promise<void> => {
+    await throttle.begin(queue_uid, work);
+    order.push(name);
+    throttle.end(queue_uid, work);
+  };
+  await Promise.all([send(1, 'a1'), send(1, 'a2'), send(1, 'a3'), send(1, 'a4', 1), send(2, 'b1'), send(3, 'c1', 1)]);
+  t.deepEqual(order, ['a1', 'c1', 'a2', 'b1', 'a3', 'a4']);
+});
+
+test('a large send does not wait for the small sends of other queues', (t) => {
+  const throttle = new SendThrottle();
+  t.is(throttle.begin(1, 10), null);
+  t.is(throttle.begin(2, 2 * SEND_WORK_MAX), null);
+});
+
+test('a queue with too many waiting sends is refused, and others are not', (t) => {
+  const throttle = new SendThrottle();
+  for (let count = 0; count <= 10; count += 1) void throttle.begin(1, SEND_WORK_MAX);
+  t.true(
+    hasReason(
+      t.throws(() => throttle.begin(1, 1)),
+      'overloaded',
+    ),
+  );
+  t.notThrows(() => throttle.begin(2, SEND_WORK_MAX));
+});
