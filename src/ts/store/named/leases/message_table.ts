@@ -84,7 +84,8 @@ export class MessageTable implements Relocatable {
     assert(this.last_position < ref.position, 'positions increase');
     let chunk = this.#chunks.at(-1);
     if (chunk === undefined || chunk.count === CHUNK_REFS_MAX) {
-      chunk = new RefChunk();
+      // A table that has filled a chunk will probably fill the next. Growing that one would leave holes in the heap.
+      chunk = chunk === undefined ? new RefChunk() : new RefChunk(CHUNK_REFS_MAX);
       this.#chunks.push(chunk);
     }
     chunk.insert(chunk.count, ref);

@@ -19,24 +19,28 @@ export class RefChunk {
   /** All ids of the chunk lie within these bounds. */
   id_min = Number.POSITIVE_INFINITY;
   id_max = 0;
-  #refs: DataView = new DataView(new ArrayBuffer(CAPACITY_MIN * REF_BYTES));
+  #refs: DataView;
   #lanes: DataView | null = null;
   #links: DataView | null = null;
   /** The number of links that are not 0. */
   #link_count = 0;
   /** The row of the buffers that holds the first reference. */
   #start = 0;
-  #capacity = CAPACITY_MIN;
+  #capacity: number;
   /** Whether a snapshot refers to the references and lanes, which must then be copied before they change. */
   #is_shared = false;
   /** The cached result of `first_instance`. */
   #first_instance: number | null = null;
 
+  constructor(capacity = CAPACITY_MIN) {
+    this.#capacity = capacity;
+    this.#refs = new DataView(new ArrayBuffer(capacity * REF_BYTES));
+  }
+
   /** Builds a chunk from a copy of encoded references. `lanes` is empty, or has the lane of each. */
   static decode(refs: Uint8Array, lanes: Uint8Array): RefChunk {
-    const chunk = new RefChunk();
-    chunk.#capacity = refs.length / REF_BYTES;
-    chunk.#refs = new DataView(new Uint8Array(refs).buffer);
+    const chunk = new RefChunk(refs.length / REF_BYTES);
+    new Uint8Array(chunk.#refs.buffer).set(refs);
     if (Buffer.compare(lanes, NO_LANES.subarray(0, lanes.length)) !== 0) {
       chunk.#lanes = new DataView(new Uint8Array(lanes).buffer);
     }
