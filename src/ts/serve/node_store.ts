@@ -119,7 +119,7 @@ export async function startNodeStore(options: NodeStoreOptions): Promise<NodeSto
     store_id,
     openSource: (onChange) => {
       reconfigure = onChange;
-      return new ListedConfig(view, own);
+      return new ListedConfig(view, own, settings.history_bytes);
     },
     methods: { ...members.methods, ...stores.methods },
     status: () => ({ site: settings.site, sites: Object.fromEntries(members.sites) }),

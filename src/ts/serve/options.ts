@@ -56,6 +56,11 @@ export interface NodeOptions extends ApiProtection, TlsChoices {
    */
   readonly memory_bytes?: number | undefined;
   /**
+   * The disk space for the settled messages of all queues, with their errors and results.
+   * @default 256 MiB
+   */
+  readonly history_bytes?: number | undefined;
+  /**
    * The private address ranges and host names to which the node may push.
    * @default none
    */
@@ -75,7 +80,7 @@ export interface ListenAddress {
 }
 
 /** Checked options. The addresses of nodes are canonical, and `peers` is sorted. */
-export interface NodeSettings extends Pick<NodeOptions, 'registry' | 'memory_bytes'>, ServerTls {
+export interface NodeSettings extends Pick<NodeOptions, 'registry' | 'memory_bytes' | 'history_bytes'>, ServerTls {
   readonly data: string;
   readonly listen: ListenAddress;
   /** The limits of the gateway that differ from its defaults. */
@@ -116,7 +121,10 @@ export function settingsOf(options: NodeOptions): NodeSettings {
   if (peer_listen?.port === 0) refuse('--peer-listen needs a port other than 0');
   const site = options.site ?? '';
   if (site !== '' && !isSiteName(site)) refuse(`--site ${SITE_RULE}`);
-  const { push_allow = [] } = options;
+  const { push_allow = [], history_bytes } = options;
+  if (history_bytes !== undefined && !(Number.isSafeInteger(history_bytes) && history_bytes >= 0)) {
+    refuse('--history-bytes must be a whole number of bytes');
+  }
   checkAllowList(push_allow);
   const { tls, api_tls } = tlsSettingsOf(options, self !== null);
   const api_port = { host: listen.host, has_tls: refusesPlainText(api_tls), data: resolve(data) };
@@ -141,6 +149,7 @@ export function settingsOf(options: NodeOptions): NodeSettings {
     logger,
     registry,
     memory_bytes: options.memory_bytes,
+    history_bytes,
   };
   checkPorts(settings, self);
   return settings;

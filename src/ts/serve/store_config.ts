@@ -74,9 +74,13 @@ export class ListedConfig implements ConfigSource {
   readonly #own: RpcAddress;
 
   /** `own` is the address of this node's store, which is a Unix socket if the node has no peer address. */
-  constructor(view: () => ClusterView, own: RpcAddress) {
+  constructor(view: () => ClusterView, own: RpcAddress, history_bytes?: number) {
     const at = { file: 'phxqueue serve', key: '' };
-    const file = TOPIC_CONFIG.read({ topic: { topic_id: SERVE_IDS.topic_id } }, { report: SILENT_REPORTER, ...at });
+    const topic = {
+      topic_id: SERVE_IDS.topic_id,
+      ...(history_bytes !== undefined && { store_hold_bytes: history_bytes }),
+    };
+    const file = TOPIC_CONFIG.read({ topic }, { report: SILENT_REPORTER, ...at });
     this.#topic = new TopicConfig(file, at, SILENT_REPORTER);
     this.#view = view;
     this.#own = own;

@@ -152,6 +152,16 @@ test('postponing a message holds up its key, and counts no attempt', async (t) =
   t.like(await queue.receive(), [{ id, attempt: 1 }]);
 });
 
+test('a late ack counts the attempt that was taken back when an earlier message of its key expired', async (t) => {
+  const queue = await newQueue(api);
+  const [first, second] = await queue.send({ key: 'k' }, { key: 'k' });
+  const messages = await queue.receive(2, { per_key: 2 });
+  await queue.settle('extend', [messages[0]], { lease_ms: 100 });
+  await assertEventually(t, async () => (await queue.status(second)).attempts, 0);
+  await queue.ok('POST', 'ack', { acks: messages.map(({ receipt }) => ({ receipt, result: 'late' })) });
+  for (const id of [first, second]) t.like(await queue.status(id), { outcome: 'acknowledged', attempts: 1 });
+});
+
 test('a message can be found by its dedup_id, with its key and tenant', async (t) => {
   const queue = await newQueue(api, { partitions: 4 });
   const scopes = [{}, { key: 'k' }, { tenant: 'a' }, { tenant: 'b', key: 'k' }];

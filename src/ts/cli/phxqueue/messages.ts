@@ -2,7 +2,8 @@
 
 import { isUtf8 } from 'node:buffer';
 import type { Command } from 'commander';
-import { BATCH_MESSAGES_MAX } from '../../common/api_limits.js';
+import { BATCH_MESSAGES_MAX, DEFAULT_PRIORITY } from '../../common/api_limits.js';
+import type { StatusJson } from '../../sdk/wire.js';
 import { type Api, queuePath } from './api.js';
 import type { ClientOptions } from './command.js';
 import { type Cell, print, printable, printError, printFields, printResult } from './output.js';
@@ -18,18 +19,21 @@ export interface Message {
   readonly body?: string;
   readonly body_base64?: string;
   readonly key?: string;
+  readonly priority?: number;
+  readonly tenant?: string;
+  readonly dedup_id?: string;
   readonly headers: Readonly<Record<string, string>>;
   readonly headers_base64?: Readonly<Record<string, string>>;
   readonly sent_at: string;
-  readonly origin?: Omit<Progress, 'state'> & { readonly queue: string };
+  readonly origin?: Pick<Progress, 'group' | 'attempts' | 'reason'> & { readonly queue: string };
 }
 
 /** How far one group has got with a message. */
-export interface Progress {
-  readonly group: string;
-  readonly state: string;
-  readonly attempts: number;
-  readonly reason?: string;
+export type Progress = StatusJson;
+
+/** A message with its status in each group. */
+export interface MessageWithStatus extends Message {
+  readonly groups: readonly Progress[];
 }
 
 /** A page of a listing. */
@@ -95,9 +99,28 @@ export function noteNextPage({ next }: MessagePage<unknown>): void {
   if (next !== null) printError(`There may be more. Raise --limit, or continue with --after ${printable(next)}`);
 }
 
-/** Prints one message in full, with its state in every group. */
+/** Returns the table of a listing. It has columns for tenants and priorities only if some message needs them. */
+export function withLanes(
+  messages: readonly Message[],
+  header: readonly string[],
+  rows: readonly (readonly Cell[])[],
+): [header: readonly string[], rows: readonly (readonly Cell[])[]] {
+  if (!messages.some(hasLane)) return [header, rows];
+  const insert = <Item>(row: readonly Item[], ...cells: Item[]): Item[] =>
+    row.toSpliced(header.indexOf('KEY'), 0, ...cells);
+  return [
+    insert(header, 'PRIORITY', 'TENANT'),
+    rows.map((row, at) => insert(row, messages[at]?.priority, messages[at]?.tenant)),
+  ];
+}
+
+/** Fetches and prints one message in full. */
 export async function showMessage(api: Api, queue: string, id: string, options: ClientOptions): Promise<void> {
-  const message = await api.request<Message & { groups: Progress[] }>('GET', queuePath(queue, 'messages', id));
+  printMessage(await api.request('GET', queuePath(queue, 'messages', id)), options);
+}
+
+/** Prints one message in full, with its status in every group. */
+export function printMessage(message: MessageWithStatus, options: ClientOptions): void {
   const { key, sent_at, headers, headers_base64 = {}, origin, groups } = message;
   printResult(options, message, () => {
     const fields: [string, Cell][] = [
@@ -105,16 +128,43 @@ export async function showMessage(api: Api, queue: string, id: string, options: 
       ['key', key],
       ['sent', sent_at],
     ];
+    if (hasLane(message)) fields.push(['priority', message.priority], ['tenant', message.tenant]);
+    if (message.dedup_id !== undefined) fields.push(['dedup id', message.dedup_id]);
     for (const [name, value] of Object.entries(headers)) fields.push(['header', `${name}=${value}`]);
     for (const [name, value] of Object.entries(headers_base64)) fields.push(['header', `${name}=base64:${value}`]);
     if (origin !== undefined)
       fields.push(['origin', `queue ${origin.queue}, group ${origin.group}, ${failures(origin)}`]);
-    for (const each of groups) fields.push(['group', `${each.group}: ${each.state}, ${failures(each)}`]);
+    for (const each of groups) {
+      fields.push(['group', `${each.group}: ${each.state}, ${failures(each)}`], ...statusFields(each));
+    }
     printFields(fields);
     print(`\n${bodyText(message).split('\n').map(printable).join('\n')}`);
   });
 }
 
+function hasLane({ priority = DEFAULT_PRIORITY, tenant }: Message): boolean {
+  return priority !== DEFAULT_PRIORITY || tenant !== undefined;
+}
+
 function failures({ attempts, reason }: Pick<Progress, 'attempts' | 'reason'>): string {
   return `attempts: ${attempts}${reason ? `, reason: ${reason}` : ''}`;
+}
+
+/** The indented lines below a group. Each line of an error or a result gets a line of its own. */
+function statusFields(status: Progress): [string, Cell][] {
+  const { errors = [], result, result_base64, result_omitted } = status;
+  const fields: [string, string | undefined][] = [
+    ['outcome', status.outcome?.replace('_', ' ')],
+    ['waits for', status.waiting_for],
+    [status.state === 'in_flight' ? 'lease ends' : 'due', status.due_at],
+    ['worker', status.worker],
+    ['progress', status.progress],
+    ['errors', status.errors_omitted ? 'some were not stored, because the store had no space' : undefined],
+    ...errors.map(({ attempt, at, reason }): [string, string] => [`attempt ${attempt}`, `${at} ${reason}`]),
+    ['result', result ?? (result_base64 && `base64:${result_base64}`)],
+    ['no result', result_omitted?.replace('_', ' ')],
+  ];
+  return fields.flatMap(([name, text]) =>
+    (text?.split(/\n+/) ?? []).map((line, at): [string, Cell] => [at === 0 ? `  ${name}` : '', line]),
+  );
 }

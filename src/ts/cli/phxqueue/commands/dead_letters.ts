@@ -15,15 +15,19 @@ import {
   type PagingOptions,
   preview,
   showMessage,
+  withLanes,
 } from '../messages.js';
 import { print, printError, printResult, printTable, withElapsedTime } from '../output.js';
 
 /** A redrive or drop of millions of dead letters is one request. */
 const ALL_MS_MAX = 3_600_000;
 
+const REASON_HELP = 'Select only the dead letters whose last error contains this text.';
+
 interface Selection extends ClientOptions, ConfirmOptions {
   readonly group?: string;
   readonly all?: boolean;
+  readonly reason?: string;
 }
 
 /** Adds `dead-letters` and its subcommands. */
@@ -38,12 +42,15 @@ export function register(program: Command): void {
     add(name, help)
       .argument('[ids...]', 'The ids of the messages.')
       .option('--all', 'Select all dead letters.')
+      .option('--reason <text>', REASON_HELP)
       .option('--group <group>', 'Select only in this group instead of all groups.');
 
   const list = add('list', {
     summary: 'List dead letters with the reason of their last failure.',
     examples: ['phxqueue dead-letters list emails', 'phxqueue dead-letters list orders --group billing --json'],
-  }).option('--group <group>', 'List only this group instead of all groups.');
+  })
+    .option('--group <group>', 'List only this group instead of all groups.')
+    .option('--reason <text>', REASON_HELP);
   addPaging(list).action((queue: string, options: Selection & PagingOptions) =>
     withApi(options, (api) => listDeadLetters(api, queue, options)),
   );
@@ -56,8 +63,9 @@ export function register(program: Command): void {
 
   addSelecting('redrive', {
     summary: 'Deliver dead letters again.',
-    details: "Each goes to the end of its own group's backlog, with its attempts reset.",
-    examples: ['phxqueue dead-letters redrive emails "$id"', 'phxqueue dead-letters redrive emails --all'],
+    details: `Each goes to the end of its own group's backlog, with its attempts reset. If the queue has a
+      --dead-letter-queue, they come back from there, unless a worker there holds or has acknowledged them.`,
+    examples: ['phxqueue dead-letters redrive emails "$id"', 'phxqueue dead-letters redrive emails --reason timeout'],
   }).action(async (queue: string, ids: string[], options: Selection) => {
     checkSelection(ids, options);
     await apply(queuePath(queue, 'dead-letters', 'redrive'), ids, options, 'Redrove');
@@ -71,30 +79,39 @@ export function register(program: Command): void {
     .action(async (queue: string, ids: string[], options: Selection) => {
       checkSelection(ids, options);
       const owner = options.group === undefined ? queue : `the group ${options.group} of ${queue}`;
-      if (options.all) await confirm(options, `Delete all dead letters of ${owner}?`);
+      const filter = options.reason === undefined ? '' : ` whose error contains "${options.reason}"`;
+      if (ids.length === 0) await confirm(options, `Delete all dead letters of ${owner}${filter}?`);
       await apply(queuePath(queue, 'dead-letters', 'drop'), ids, options, 'Dropped');
     });
 }
 
 async function listDeadLetters(api: Api, queue: string, options: Selection & PagingOptions): Promise<void> {
-  const page = await listMessages(api, queuePath(queue, 'dead-letters'), { group: options.group }, options);
+  const page = await listMessages(
+    api,
+    queuePath(queue, 'dead-letters'),
+    { group: options.group, reason: options.reason },
+    options,
+  );
   printResult(options, page, () => {
     const rows = page.messages.map((message) => {
       const { id, group, key, attempts, reason } = message;
       return [id, group, key, attempts, reason ? preview(reason) : null, preview(bodyText(message))];
     });
-    if (rows.length === 0) printError('There are no dead letters.');
-    else printTable(['ID', 'GROUP', 'KEY', 'ATTEMPTS', 'REASON', 'BODY'], rows);
+    if (rows.length === 0) printError(`There are no ${options.reason === undefined ? '' : 'such '}dead letters.`);
+    else printTable(...withLanes(page.messages, ['ID', 'GROUP', 'KEY', 'ATTEMPTS', 'REASON', 'BODY'], rows));
     noteNextPage(page);
   });
 }
 
-function checkSelection(ids: readonly string[], { all = false }: Selection): void {
-  if (all === ids.length > 0) throw new UsageError('give either the ids of dead letters or --all');
+function checkSelection(ids: readonly string[], { all = false, reason }: Selection): void {
+  if (ids.length > 0 ? all : !all && reason === undefined) {
+    throw new UsageError('give either the ids of dead letters or --all, or select by --reason');
+  }
 }
 
 async function apply(path: string, ids: readonly string[], options: Selection, verb: string): Promise<void> {
-  const { group, all } = options;
+  const { group, reason } = options;
+  const all = ids.length === 0;
   const selections: object[] = all ? [{ all }] : [];
   for (let start = 0; start < ids.length; start += BATCH_MESSAGES_MAX) {
     selections.push({ ids: ids.slice(start, start + BATCH_MESSAGES_MAX) });
@@ -103,7 +120,7 @@ async function apply(path: string, ids: readonly string[], options: Selection, v
   await withApi(options, (api) =>
     withElapsedTime('Waiting for the server', async () => {
       for (const selection of selections) {
-        const request = { body: { group, ...selection }, waitMs: all ? ALL_MS_MAX : 0 };
+        const request = { body: { group, reason, ...selection }, waitMs: all ? ALL_MS_MAX : 0 };
         count += (await api.request<{ count: number }>('POST', path, request)).count;
       }
     }),

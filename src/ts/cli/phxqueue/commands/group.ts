@@ -5,7 +5,7 @@ import { formatCount } from '../../table.js';
 import { queuePath, withApi } from '../api.js';
 import { addClientCommand, addCommand, type ClientOptions, type CommandHelp } from '../command.js';
 import { type ConfirmOptions, confirm, yesOption } from '../confirm.js';
-import { print, printResult, printTable, withElapsedTime } from '../output.js';
+import { print, printable, printError, printResult, printTable, withElapsedTime } from '../output.js';
 import { addSettings, GROUP_SETTINGS, givenSettings } from '../settings.js';
 import { integerParser, parseDurationOption, parseTime } from '../values.js';
 import { addPushCommands } from './push.js';
@@ -129,6 +129,18 @@ export function register(program: Command): void {
       const rows = reply.tenants.map(({ name, ready, in_flight, delayed }) => [name, ready, in_flight, delayed]);
       printResult(options, reply, () => printTable(['TENANT', 'READY', 'IN FLIGHT', 'DELAYED'], rows, 1));
     });
+
+  add('workers', {
+    summary: 'List the workers that have received from a group in the last 30 seconds.',
+    examples: ['phxqueue group workers orders billing'],
+  }).action(async (queue: string, group: string, options: ClientOptions) => {
+    const path = queuePath(queue, 'groups', group, 'workers');
+    const reply = await withApi(options, (api) => api.request<{ workers: { name: string }[] }>('GET', path));
+    printResult(options, reply, () => {
+      if (reply.workers.length === 0) printError(`The group ${group} of ${queue} has no worker.`);
+      for (const { name } of reply.workers) print(printable(name));
+    });
+  });
 
   addPushCommands(parent);
 }

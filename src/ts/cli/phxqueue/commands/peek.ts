@@ -10,6 +10,7 @@ import {
   type PagingOptions,
   preview,
   showMessage,
+  withLanes,
 } from '../messages.js';
 import { printError, printResult, printTable } from '../output.js';
 
@@ -17,6 +18,7 @@ interface PeekOptions extends ClientOptions, PagingOptions {
   readonly group?: string;
   readonly state: string;
   readonly key?: string;
+  readonly tenant?: string;
   readonly id?: string;
 }
 
@@ -33,8 +35,11 @@ export function register(program: Command): void {
         .choices(['ready', 'in_flight', 'delayed'])
         .default('ready', 'ready'),
     )
-    .option('--key <key>', 'Show only the messages with this key.')
-    .addOption(new Option('--id <id>', 'Show one message in full.').conflicts(['group', 'state', 'key', 'after']));
+    .option('--key <key>', 'Show only the messages with this key. Without --tenant, among those that have none.')
+    .option('--tenant <tenant>', 'Show only the messages of this tenant.')
+    .addOption(
+      new Option('--id <id>', 'Show one message in full.').conflicts(['group', 'state', 'key', 'tenant', 'after']),
+    );
   addPaging(command).action((queue: string, options: PeekOptions) =>
     withApi(options, (api) =>
       options.id === undefined ? peek(api, queue, options) : showMessage(api, queue, options.id, options),
@@ -43,12 +48,12 @@ export function register(program: Command): void {
 }
 
 async function peek(api: Api, queue: string, options: PeekOptions): Promise<void> {
-  const { group, state, key } = options;
-  const page = await listMessages(api, queuePath(queue, 'messages'), { group, state, key }, options);
+  const { group, state, key, tenant } = options;
+  const page = await listMessages(api, queuePath(queue, 'messages'), { group, state, key, tenant }, options);
   printResult(options, page, () => {
     const rows = page.messages.map((each) => [each.id, each.sent_at, each.key, each.attempts, preview(bodyText(each))]);
     if (rows.length === 0) printError(`No such message is ${state.replace('_', ' ')}. --state shows the others.`);
-    else printTable(['ID', 'SENT', 'KEY', 'ATTEMPTS', 'BODY'], rows);
+    else printTable(...withLanes(page.messages, ['ID', 'SENT', 'KEY', 'ATTEMPTS', 'BODY'], rows));
     noteNextPage(page);
   });
 }

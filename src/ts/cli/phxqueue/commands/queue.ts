@@ -27,6 +27,8 @@ type Queue = {
   readonly groups: readonly Group[];
   readonly sent?: number;
   readonly bytes?: number;
+  readonly history_bytes?: number;
+  readonly history_since?: string;
   readonly waiting_sends?: number;
   readonly counts_error?: { readonly detail: string };
 };
@@ -142,13 +144,15 @@ async function listQueues(api: Api, options: ClientOptions): Promise<void> {
 }
 
 function printQueue(queue: Queue): void {
-  const { name, partitions, placement = [], sent, bytes, tags } = queue;
+  const { name, partitions, placement = [], sent, bytes, history_bytes, tags } = queue;
   printFields([
     ['name', name],
     ['partitions', partitions],
     ...(placement.some((store) => store !== 1) ? [['placement', placement.join(', ')] as const] : []),
     ['sent', sent],
     ['size', bytes === undefined ? null : formatBytes(bytes)],
+    ['history size', history_bytes === undefined ? null : formatBytes(history_bytes)],
+    ['history since', queue.history_since],
     ...(queue.waiting_sends ? [['waiting sends', queue.waiting_sends] as const] : []),
     ...settingFields(queue, QUEUE_SETTINGS),
     ...Object.entries(tags).map(([tag, value]) => ['tag', `${tag}=${value}`] as const),

@@ -25,6 +25,7 @@ interface Flags extends LogFlags, KeyFlags, TlsFlags, Pick<NodeOptions, 'data' |
   readonly keepAlive?: number;
   readonly pushAllow?: readonly string[];
   readonly memory?: number;
+  readonly historyBytes?: number;
 }
 
 /** Adds the command. */
@@ -58,6 +59,11 @@ export function register(program: Command): void {
       'The memory that the node may use. Near it, the largest queues refuse sends. ' +
         "(default: the container's limit, or the machine's memory)",
     ).argParser(parseMemory),
+    new Option(
+      '--history-bytes <size>',
+      'The disk space for the settled messages of all queues, with their errors and results. ' +
+        'Give every node the same value. (default: 256MiB)',
+    ).argParser(parseBytes),
     ...keyOptions(),
     pushAllowOption(),
     new Option('--insecure', 'Allow unencrypted ports beyond loopback, and API keys beside a peer port without TLS.'),
@@ -85,6 +91,7 @@ async function run({ self, peerListen, peers, join, logLevel, logFormat, ...rest
     keep_alive_ms: rest.keepAlive,
     push_allow: rest.pushAllow,
     memory_bytes: rest.memory,
+    history_bytes: rest.historyBytes,
     ...protectionOf(rest),
     ...tlsChoices(rest),
     ...rest,

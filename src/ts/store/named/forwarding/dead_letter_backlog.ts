@@ -4,8 +4,9 @@ import { formatMessageId } from '../../../protocol/queues/ids.js';
 import { partitionOfKey } from '../../../store_client/queues/partitioning.js';
 import { type QueueContext, targetOf } from '../context.js';
 import type { Partition } from '../leases/partition.js';
-import { describe, type Found } from '../methods/browse.js';
 import type { RecordReader } from '../record_reader.js';
+import { readLastErrors } from '../results/dead_letter_search.js';
+import { reasonOf } from '../results/settlement.js';
 import type { Backlog } from './backlog.js';
 
 /** The name under which a `dead_letter_queue` remembers how far a group has forwarded. */
@@ -28,10 +29,13 @@ export function deadLetterBacklog(
     queue,
     refs: group.dead,
     async read(refs, target) {
-      const batch = refs.map((ref): Found => ({ ref, state: 'dead', group }));
+      const [records, errors] = await Promise.all([
+        reader.read(partition.queue_id, refs),
+        readLastErrors(reader, partition, group, refs),
+      ]);
       const sends = new Map<number, { source: string; messages: Init<QueueMessage>[]; sequences: number[] }>();
-      for (const [at, stored] of (await describe(reader, partition, batch, batch.length)).entries()) {
-        const { id = 0, reason, attempts, message = new Uint8Array(0) } = stored;
+      for (const [at, { id, attempts }] of refs.entries()) {
+        const [message = new Uint8Array(0), reason] = [records[at], reasonOf(errors[at] ?? '')];
         const { body, key, headers, buffer_type, sent_at_ms, priority, tenant } = decode('QueueMessage', message);
         const origin = {
           queue: partition.queue.name,

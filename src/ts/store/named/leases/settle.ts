@@ -33,6 +33,9 @@ export function settleLeases(
     if (delivery?.lease !== lease || lease === 0) return group.leases.endingOf(lease) === action;
     if (action === SettleAction.ACK) {
       if (!isAcknowledgeable(delivery) || admitAck?.(index, delivery) === false) return false;
+      // A late ack shows that a withdrawn attempt has run after all. Only level 3 keeps the number.
+      const was_withdrawn = delivery.state === DeliveryState.WAITING && delivery.expiries === 0;
+      if (was_withdrawn && now.budget !== null) delivery.attempts += 1;
       group.settle(delivery, 'acknowledged', resultOf(settlement, index, now));
       return true;
     }

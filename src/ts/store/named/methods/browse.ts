@@ -9,13 +9,12 @@ import type { Times } from '../leases/command.js';
 import { Delivery, DeliveryState } from '../leases/delivery.js';
 import { scopedKeyHash, tenantHash, tenantOf } from '../leases/lanes/lane.js';
 import type { LeaseGroup } from '../leases/lease_group.js';
-import { type MessageRef, movedRef } from '../leases/message_ref.js';
+import type { MessageRef } from '../leases/message_ref.js';
 import type { Partition } from '../leases/partition.js';
 import { type MessageStatus, statusOf, statusOfDeadLetter } from '../leases/status.js';
 import type { RecordReader } from '../record_reader.js';
 import { searchDeadLetters } from '../results/dead_letter_search.js';
-import { LEASE_EXPIRED, type Report, type Reporter, textsOf } from '../results/reports.js';
-import { reasonOf } from '../results/settlement.js';
+import { type Report, type Reporter, textsOf } from '../results/reports.js';
 
 /** Maximum number of messages that one request examines in each table, so that a search by key stays short. */
 const SCANNED_MAX = 200_000;
@@ -25,13 +24,6 @@ const STATE_OF_DELIVERY: Readonly<Record<DeliveryState, MessageState>> = {
   [DeliveryState.IN_FLIGHT]: 'in_flight',
   [DeliveryState.BACKOFF]: 'delayed',
 };
-
-/** A message and its state in one group, or in none if the queue has no group. */
-export interface Found {
-  readonly ref: MessageRef;
-  readonly state: MessageState;
-  readonly group: LeaseGroup | undefined;
-}
 
 /** Handles a ListMessages request. Pages are in the order of the messages' positions. */
 export async function listMessages(
@@ -126,30 +118,4 @@ function sourcesOf(
   if (state === 'in_flight') return [unsettled];
   if (state === 'delayed') return [unsettled, partition.delayed.table.from(from)];
   return [unsettled, ...(group?.backlogFrom(from) ?? [partition.messages.from(Math.max(from, partition.history_end))])];
-}
-
-/**
- * Describes messages for a reply. Reads the reasons of the dead letters, and the records of the first `with_record`
- * messages.
- */
-export async function describe(
-  reader: RecordReader,
-  { queue_id }: Partition,
-  found: readonly Found[],
-  with_record: number,
-): Promise<Init<MessagesResponse['messages']>> {
-  // Deliveries change while the records are read, so everything is copied first.
-  const copies = found.map(({ ref, state, group }) => ({
-    ref: movedRef(ref, ref.position, ref.time_ms, ref.attempts),
-    reason: state === 'dead' ? group?.reasons.get(ref.position) : undefined,
-    group_id: group?.entry.group_id ?? 0,
-    state,
-  }));
-  const bodies = copies.slice(0, with_record).map(({ ref }) => ref);
-  const records = await reader.read(queue_id, [...bodies, ...copies.flatMap(({ reason }) => reason ?? [])]);
-  const reasons = records.splice(bodies.length);
-  return copies.map(({ ref: { id, attempts }, reason, group_id, state }, index) => {
-    const text = reason === undefined ? LEASE_EXPIRED : Buffer.from(reasons.shift() ?? []).toString();
-    return { id, group_id, state, attempts, reason: state === 'dead' ? reasonOf(text) : '', message: records[index] };
-  });
 }

@@ -24,7 +24,7 @@ interface Search {
  */
 export async function searchDeadLetters(
   reader: RecordReader,
-  { queue_id }: QueueTarget,
+  target: QueueTarget,
   group: LeaseGroup,
   { from, before, reason }: Search,
 ): Promise<[matches: MessageRef[], next: number]> {
@@ -35,13 +35,21 @@ export async function searchDeadLetters(
     if (ref.position >= next) break;
     examined.push(ref);
   }
-  const stored = examined.flatMap(({ position }) => group.reasons.get(position) ?? []);
+  const errors = await readLastErrors(reader, target, group, examined);
+  return [examined.filter((_, at) => withoutStack(errors[at] ?? '').includes(reason)), next];
+}
+
+/** Reads the last error of each of some dead letters. */
+export async function readLastErrors(
+  reader: RecordReader,
+  { queue_id }: Pick<QueueTarget, 'queue_id'>,
+  group: LeaseGroup,
+  dead: readonly MessageRef[],
+): Promise<string[]> {
+  const stored = dead.flatMap(({ position }) => group.reasons.get(position) ?? []);
   const records = await reader.read(queue_id, stored);
   const errors = new Map(stored.map(({ position }, at) => [position, Buffer.from(records[at] ?? []).toString()]));
-  return [
-    examined.filter(({ position }) => withoutStack(errors.get(position) ?? LEASE_EXPIRED).includes(reason)),
-    next,
-  ];
+  return dead.map(({ position }) => errors.get(position) ?? LEASE_EXPIRED);
 }
 
 /** Handles a RemoveMatchingDead request. */

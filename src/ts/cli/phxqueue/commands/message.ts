@@ -1,0 +1,132 @@
+/** `phxqueue message`: shows what has happened to one message, waits for its outcome, and moves its time. */
+import { type Command, Option } from 'commander';
+import { UsageError } from '../../../common/command_line.js';
+import { withoutStack } from '../../../common/error_text.js';
+import { type Api, queuePath, withApi } from '../api.js';
+import { addClientCommand, addCommand, type ClientOptions, type CommandHelp } from '../command.js';
+import { type MessageWithStatus, printMessage } from '../messages.js';
+import { print, printError, printResult, write } from '../output.js';
+import { parseDurationOption, parseTime } from '../values.js';
+
+/** The duration of a long poll. It is below the idle timeouts of common proxies. */
+const POLL_MS = 10_000;
+
+interface Selection extends ClientOptions {
+  readonly dedupId?: string;
+  readonly key?: string;
+  readonly tenant?: string;
+}
+
+interface WaitOptions extends Selection {
+  readonly group: string;
+  readonly timeout?: number;
+}
+
+interface RescheduleOptions extends Selection {
+  readonly group?: string;
+  readonly now?: boolean;
+  readonly delay?: number;
+  readonly at?: string;
+}
+
+/** Adds `message` and its subcommands. */
+export function register(program: Command): void {
+  const parent = addCommand(program, 'message', {
+    summary: 'Show the status of one message, wait for its result, or move its time.',
+    examples: ['phxqueue message show refunds --dedup-id refund-17', 'phxqueue message wait reports "$id"'],
+  });
+  const add = (name: string, help: CommandHelp): Command =>
+    addClientCommand(parent, name, help)
+      .argument('<queue>', 'The queue.')
+      .argument('[id]', 'The id of the message.')
+      .option('--dedup-id <id>', "Find the message by this instead of its id, within the queue's --dedup-window.")
+      .option('--key <key>', 'With --dedup-id: the key of the message, if it has one.')
+      .option('--tenant <tenant>', 'With --dedup-id: the tenant of the message, if it has one.');
+
+  add('show', {
+    summary: 'Show a message with its status, errors and result in each group.',
+    examples: ['phxqueue message show refunds "$id"', 'phxqueue message show refunds --dedup-id refund-17 --json'],
+  }).action((queue: string, id: string | undefined, options: Selection) =>
+    withApi(options, async (api) => printMessage(await find(api, queue, id, options), options)),
+  );
+
+  add('wait', {
+    summary: 'Wait until a group is done with a message, and print its result.',
+    details: 'The exit status is 0 only if the group has acknowledged the message.',
+    examples: [
+      'phxqueue message wait reports "$id"',
+      'phxqueue message wait orders "$id" --group billing --timeout 5m',
+    ],
+  })
+    .option('--group <group>', 'The group to wait for.', 'default')
+    .option('--timeout <duration>', 'Give up after this time. (default: no limit)', parseDurationOption)
+    .action((queue: string, id: string | undefined, options: WaitOptions) =>
+      withApi(options, (api) => wait(api, queue, id, options)),
+    );
+
+  add('reschedule', {
+    summary: 'Run a delayed or retrying message now, or move its time.',
+    examples: [
+      'phxqueue message reschedule refunds "$id" --now',
+      'phxqueue message reschedule refunds "$id" --delay 2h',
+    ],
+  })
+    .addOption(new Option('--now', 'Make the message ready at once.').conflicts(['delay', 'at']))
+    .option('--delay <duration>', 'Make it ready after this time.', parseDurationOption)
+    .addOption(
+      new Option('--at <time>', 'Make it ready at this RFC 3339 time.').argParser(parseTime).conflicts('delay'),
+    )
+    .option('--group <group>', 'Move only the retry of this group instead of those of all groups.')
+    .action(reschedule);
+}
+
+function find(
+  api: Api,
+  queue: string,
+  id: string | undefined,
+  { dedupId: dedup_id, key, tenant }: Selection,
+  waiting?: { readonly group: string; readonly wait_ms: number },
+): Promise<MessageWithStatus> {
+  if ((id === undefined) === (dedup_id === undefined))
+    throw new UsageError('give either the id of a message or --dedup-id');
+  if (id !== undefined && (key ?? tenant) !== undefined) throw new UsageError('--key and --tenant need --dedup-id');
+  const request = { query: { dedup_id, key, tenant, ...waiting }, waitMs: waiting?.wait_ms };
+  return api.request('GET', queuePath(queue, 'messages', id ?? 'by-dedup-id'), request);
+}
+
+async function wait(api: Api, queue: string, id: string | undefined, options: WaitOptions): Promise<void> {
+  const { group, timeout = Number.POSITIVE_INFINITY } = options;
+  const until_ms = performance.now() + timeout;
+  const waiting = () => ({ group, wait_ms: Math.max(1, Math.min(POLL_MS, Math.ceil(until_ms - performance.now()))) });
+  const statusIn = ({ groups }: MessageWithStatus) => groups.find((each) => each.group === group);
+  let message = await find(api, queue, id, options, waiting());
+  while (statusIn(message)?.outcome === undefined && performance.now() < until_ms) {
+    // The deduplication window may end before the handler does, so later requests use the id.
+    message = await find(api, queue, message.id, { url: options.url }, waiting());
+  }
+  const { outcome, state, errors, result, result_base64, result_omitted } = statusIn(message) ?? {};
+  printResult(options, message, () => {
+    if (result !== undefined) print(result);
+    else if (result_omitted !== undefined)
+      printError(`The result was not stored: ${result_omitted.replace('_', ' ')}.`);
+    else if (outcome === 'acknowledged' && result_base64 === undefined) printError('Acknowledged, without a result.');
+  });
+  if (result_base64 !== undefined && !options.json) {
+    await write(process.stdout.isTTY ? `base64:${result_base64}\n` : Buffer.from(result_base64, 'base64'));
+  }
+  if (outcome === undefined) throw new Error(`the time is up, and the message is still ${state?.replace('_', ' ')}`);
+  if (outcome === 'dead_lettered')
+    throw new Error(`the message has failed: ${withoutStack(errors?.at(-1)?.reason ?? '')}`);
+  if (outcome !== 'acknowledged') throw new Error(`the outcome of the message is "${outcome}"`);
+}
+
+async function reschedule(queue: string, id: string | undefined, options: RescheduleOptions): Promise<void> {
+  const { group, now, delay, at } = options;
+  if ((now ?? delay ?? at) === undefined) throw new UsageError('give --now, --delay or --at');
+  const body = { group, delay_ms: now ? 0 : delay, deliver_at: at };
+  const reply = await withApi(options, async (api) => {
+    const message = await find(api, queue, id, options);
+    return api.request('POST', queuePath(queue, 'messages', message.id, 'reschedule'), { body, repeatable: true });
+  });
+  printResult(options, reply, () => print(now ? 'The message is ready.' : 'Moved the time of the message.'));
+}
