@@ -6,15 +6,20 @@ import { startFirstNode, startJoining } from '../../harness/serve_stores.js';
 import type { Members } from '../../src/ts/gateway/api/member_routes.js';
 import type { Stores } from '../../src/ts/gateway/api/store_routes.js';
 import type { ClusterJson, ReconciliationJson, UpgradeJson } from '../../src/ts/gateway/cluster/schemas.js';
+import { RpcClient } from '../../src/ts/rpc/client/client.js';
 import { connect } from '../../src/ts/sdk/client.js';
+import { askMember } from '../../src/ts/store_client/operator/member_list.js';
 import { assertEventually, TEST_TIMEOUT_MS, until } from '../support/waiting.js';
 import { Orders, type Received, request } from './fixture.js';
-import { cli, place } from './stores_fixture.js';
+import { cli, place, untilStores } from './stores_fixture.js';
 
 const STORES = '/v1/cluster/stores';
 let cluster: ServeCluster;
 let first: ServeProcess;
 let second: ServeProcess;
+
+const healthAt = async (node: ServeProcess): Promise<unknown> =>
+  (await request<ClusterJson>([node], 'GET', '/v1/cluster')).health;
 
 test.before(async () => {
   cluster = await ServeCluster.start({ nodes: 0 });
@@ -32,9 +37,11 @@ test.serial('a store gets no partition until its node has joined', async (t) => 
     code: 'invalid_argument',
     message: /no active store 2/,
   });
-  t.like(await request([first], 'GET', '/v1/cluster'), { health: { status: 'healthy' } });
+  await assertEventually(t, () => healthAt(first), { status: 'healthy', reason: 'The node is ready.' });
 
   await startJoining(second, first).ready();
+  await untilStores([first], [1, 2]);
+  await untilStores([second], [1, 2]);
   const { stores } = await request<Stores>([second], 'GET', STORES);
   t.like(stores, [
     { id: 1, state: 'active', weight: 100, partitions: 4, members: [{ address: first.address, site: 'east' }] },
@@ -74,8 +81,7 @@ test.serial('each node serves the partitions of both stores, and dead letters cr
 });
 
 test.serial('status, metrics, members, reconciliation and upgrades cover both stores', async (t) => {
-  const health = async (): Promise<unknown> => (await request<ClusterJson>([second], 'GET', '/v1/cluster')).health;
-  await assertEventually(t, health, { status: 'healthy', reason: 'All 2 nodes are ready.' });
+  await assertEventually(t, () => healthAt(second), { status: 'healthy', reason: 'All 2 nodes are ready.' });
   const { nodes, warnings } = await request<ClusterJson>([second], 'GET', '/v1/cluster');
   t.like(nodes, [
     { store_id: 1, site: 'east' },
@@ -92,10 +98,14 @@ test.serial('status, metrics, members, reconciliation and upgrades cover both st
 });
 
 test.serial('a change of members goes to the store that has the address', async (t) => {
+  const rpc = new RpcClient();
+  t.teardown(() => rpc.close());
   const { address } = await cluster.newNode();
   await request([first], 'POST', '/v1/cluster/members', { address, store: 2 });
   const removed = await request<Members>([first], 'DELETE', `/v1/cluster/members/${address}`);
   t.like(removed, { store: 2, version: 2 });
+  const relayed = await askMember(rpc, first.address, {}, TEST_TIMEOUT_MS);
+  t.like(relayed?.map?.member_lists, [{ version: 0 }, { version: 2 }], 'the node that relayed the change knows it');
   await t.throwsAsync(request([first], 'POST', '/v1/cluster/members', { address: second.address }), {
     code: 'conflict',
     message: /already a node of store 2/,
@@ -105,10 +115,12 @@ test.serial('a change of members goes to the store that has the address', async 
 
 test.serial('a failed store stops only its own partitions, and an empty folder does not replace it', async (t) => {
   const orders = await Orders.create({ nodes: [first] }, 'kept', { stores: [1, 2] });
+  // A node that is listed but has never started holds no copy of the store.
+  await request([first], 'POST', '/v1/cluster/members', { address: (await cluster.newNode()).address, store: 2 });
   await second.kill();
   const unaffected = await Orders.create({ nodes: [first] }, 'unaffected', { stores: [1] });
   t.deepEqual(await unaffected.drain(), unaffected.sent);
-  t.regex((await request<ClusterJson>([first], 'GET', '/v1/cluster')).health.reason, /^Store 2: /);
+  await assertEventually(t, () => healthAt(first), { status: 'unavailable', reason: 'Store 2: No node answers.' });
   t.is((await fetch(`${first.url}/readyz`)).status, 200);
 
   await rename(second.data, `${second.data}.kept`);

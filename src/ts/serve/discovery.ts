@@ -155,7 +155,9 @@ async function findPlace(options: DiscoveryOptions, self: string, known: Cluster
   if (is_new && !is_current) {
     return void onWaiting(`waiting for store ${CATALOG_STORE} to confirm that store ${store_id} is new`, false);
   }
-  if (is_new || list.members.length > 1) return { id: member.id, list, map };
+  // A node that has only been added has no copy of the data.
+  const has_copy = list.members.some(({ id, state }) => id !== member.id && state !== 'added');
+  if (is_new || has_copy) return { id: member.id, list, map };
   const last_resort = store_id === CATALOG_STORE ? '' : ', or delete its queues and remove the store';
   const remedy = `give the node its data folder, restore the store from a backup with --rejoin${last_resort}`;
   return void onWaiting(`this is the only node of store ${store_id}, but its data folder is empty: ${remedy}`, true);

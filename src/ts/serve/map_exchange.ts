@@ -118,8 +118,12 @@ export class MapExchange {
         .catch(this.#options.onFatal)
         .finally(() => this.#calling.delete(address));
     }
+    this.#updateDownStores();
+  }
+
+  #updateDownStores(): void {
     const down_stores = this.#store_id === CATALOG_STORE ? this.#findDownStores() : [];
-    if (String(down_stores) === String(this.down_stores)) return;
+    if (this.#is_closed || String(down_stores) === String(this.down_stores)) return;
     this.down_stores = down_stores;
     this.#options.onDownStores();
   }
@@ -150,6 +154,8 @@ export class MapExchange {
     const failing_since_ms = reply?.reason === '' ? null : (this.#contacts.get(address)?.failing_since_ms ?? now_ms);
     const is_down = failing_since_ms !== null && now_ms - failing_since_ms >= DOWN_AFTER_MS;
     this.#contacts.set(address, { reply, failing_since_ms, is_down });
+    // The same reply can activate a new store, which must then get its share of the next queue.
+    this.#updateDownStores();
   }
 
   #findDownStores(): number[] {

@@ -1,7 +1,14 @@
 /** Reads and changes the member lists and the store list of a `phxqueue serve` cluster, for their routes. */
 import { setTimeout as delay } from 'node:timers/promises';
 import { PROCESS_ENVIRONMENT } from '../../common/environment.js';
-import { type ClusterMap, digestOfMap, mapsOfReply, mergeMaps, replicaSetOf } from '../../protocol/cluster_map.js';
+import {
+  type ClusterMap,
+  digestOfMap,
+  isWorthSharing,
+  mapsOfReply,
+  mergeMaps,
+  replicaSetOf,
+} from '../../protocol/cluster_map.js';
 import {
   type ChangeRefusal,
   encodeJson,
@@ -50,8 +57,11 @@ export class ClusterLists {
   /** The newest map that any node knew when the request began. */
   readonly map: ClusterMap;
   readonly #topology: Context['topology'];
+  /** The nodes that answered then. */
+  readonly #running: readonly RpcAddress[];
 
-  private constructor(rpc: RpcClient, map: ClusterMap, topology: Context['topology']) {
+  private constructor(rpc: RpcClient, map: ClusterMap, running: readonly RpcAddress[], topology: Context['topology']) {
+    this.#running = running;
     this.rpc = rpc;
     this.map = map;
     this.#topology = topology;
@@ -62,7 +72,9 @@ export class ClusterLists {
     const rpc = new RpcClient({ tls: peer_tls });
     try {
       const addresses = topology().stores.flatMap(({ addrs }) => addrs);
-      return await work(new ClusterLists(rpc, await readMap(rpc, addresses), topology));
+      const replies = await Promise.all(addresses.map((address) => askMember(rpc, address, {}, LIST_TIMEOUT_MS)));
+      const running = addresses.filter((_, index) => replies[index] !== null);
+      return await work(new ClusterLists(rpc, await mapOfReplies(rpc, addresses, replies), running, topology));
     } finally {
       await rpc.close();
     }
@@ -92,6 +104,17 @@ export class ClusterLists {
       };
     });
     return Promise.all(members);
+  }
+
+  /**
+   * Tells the running nodes about a change, so that they know it before the client does. A node that misses the call
+   * learns the change from its next exchange of maps.
+   */
+  async announce(changed: Partial<ClusterMap>): Promise<void> {
+    const map = mergeMaps(this.map, { ...this.map, ...changed });
+    if (!isWorthSharing(map)) return;
+    const request = { digest: digestOfMap(map), map };
+    await Promise.all(this.#running.map((address) => askMember(this.rpc, address, request, LIST_TIMEOUT_MS)));
   }
 
   /** Tries the nodes of a store in turn, because only the master of its Paxos group 0 accepts a change. */
@@ -125,8 +148,11 @@ export class ClusterLists {
   }
 }
 
-async function readMap(rpc: RpcClient, addresses: readonly RpcAddress[]): Promise<ClusterMap> {
-  const replies = await Promise.all(addresses.map((address) => askMember(rpc, address, {}, LIST_TIMEOUT_MS)));
+async function mapOfReplies(
+  rpc: RpcClient,
+  addresses: readonly RpcAddress[],
+  replies: readonly (MemberListReply | null)[],
+): Promise<ClusterMap> {
   const [first, ...others] = replies.flatMap(mapsOfReply);
   if (first !== undefined) return mergeMaps(first, ...others);
   if (replies.some((reply) => reply !== null))

@@ -78,7 +78,9 @@ async function change(call: Omit<Call, 'params' | 'body'>, wanted: MemberChange,
   return ClusterLists.use(call, async (lists) => {
     const id = store_id ?? findStore(lists.map, wanted, options.change.id);
     requireList(lists.map, id);
-    return describe(lists, (await lists.change<{ list: MemberList }>(id, 'ChangeMembers', wanted, options)).list);
+    const { list } = await lists.change<{ list: MemberList }>(id, 'ChangeMembers', wanted, options);
+    await lists.announce({ member_lists: [list] });
+    return describe(lists, list);
   });
 }
 

@@ -121,7 +121,9 @@ async function change<Reply>(
   return ClusterLists.use(call, async (lists) => {
     // A node of an older release would only say that it lacks the method.
     await call.client.catalog.checkJobsLevel('a change of the stores', options);
-    return reply(lists, await lists.change<CurrentStores>(CATALOG_STORE, 'ChangeStores', wanted, options));
+    const current = await lists.change<CurrentStores>(CATALOG_STORE, 'ChangeStores', wanted, options);
+    await lists.announce({ store_list: current.store_list });
+    return reply(lists, current);
   });
 }
 
