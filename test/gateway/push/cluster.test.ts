@@ -120,6 +120,8 @@ fullTest(
     const [COUNT, KEYS] = [20_000, 200];
     /** By key: the highest number that the receiver has acknowledged. */
     const accepted = new Map<string, number>();
+    /** By message id: the `webhook-id` of its first request. */
+    const webhook_ids = new Map<string, string>();
     const problems: string[] = [];
     let [requests, done] = [0, 0];
     let secret: string | undefined;
@@ -127,6 +129,9 @@ fullTest(
       const [key = '', number] = [request.headers['phxqueue-key'], Number(request.text)];
       const last = accepted.get(key) ?? 0;
       if (!isSignedWith(secret, request)) problems.push(`${key} ${number} has a wrong signature`);
+      const { 'phxqueue-message-id': id = '', 'webhook-id': webhook_id = '' } = request.headers;
+      if ((webhook_ids.get(id) ?? webhook_id) !== webhook_id) problems.push(`${key} ${number} has a new webhook-id`);
+      webhook_ids.set(id, webhook_id);
       // The last message comes again if its ack was lost.
       if (number !== last && number !== last + 1) problems.push(`${key} ${number} follows ${last}`);
       requests += 1;

@@ -150,6 +150,17 @@ test('a dead letter has the status and the start of the reply, and nothing shows
     t.false(shown.includes(text.toLowerCase()), text);
 });
 
+test('an error hides a credential that the receiver has escaped, and a secret without its prefix', async (t) => {
+  const [secret, token] = [randomSecret(), 'ab/cd+ef"gh='];
+  const json = JSON.stringify(token).slice(1, -1);
+  const echoes = [json, json.replace('/', '\\/'), encodeURIComponent(token), secret.slice('whsec_'.length)];
+  const { url } = await startReceiver(t, (_request, response) => void response.writeHead(401).end(echoes.join(' ')));
+  const { name, queue, group } = await pushingQueue({ url, secret, headers: { 'x-token': token } }, { maxAttempts: 1 });
+  await queue.send(1);
+  await assertEventually(t, async () => (await group.info()).dead, 1);
+  t.regex((await call(`GET /v1/queues/${name}/dead-letters`)).body.messages[0].reason, /^HTTP 401:(?: \*+){4}$/);
+});
+
 test('follows no redirect, and ends a request that hangs or whose reply never ends', async (t) => {
   const elsewhere = await startReceiver(t);
   let closed = 0;

@@ -4,13 +4,11 @@ import { isIP, type LookupFunction } from 'node:net';
 import Pool from 'undici/lib/dispatcher/pool.js';
 import type { PushAssignment, PushSettings } from '../../protocol/messages.js';
 import type { AddressFilter } from './address_filter.js';
-import { ReplyReader, type WebhookReply } from './webhook_reply.js';
+import { hiddenTextsOf, ReplyReader, type WebhookReply } from './webhook_reply.js';
 import { type PushedMessage, WebhookHeaders } from './webhook_request.js';
 
 const CONNECT_MS_MAX = 10_000;
 const REPLY_HEADERS_BYTES_MAX = 16 * 1024;
-/** A shorter part of a header value is no credential, and hiding it would garble replies. */
-const HIDDEN_LENGTH_MIN = 4;
 
 /** Resolves a host name to all of its addresses. */
 export type Resolve = (host: string, callback: (error: Error | null, addresses: LookupAddress[]) => void) => void;
@@ -42,7 +40,7 @@ export function filteredLookup(filter: AddressFilter, port: number, resolve = SY
 export class WebhookClient {
   readonly settings: PushSettings;
   readonly filter: AddressFilter;
-  /** The texts that no error may repeat: the secrets, and the custom headers' values and their words. Longest first. */
+  /** The texts that no error may repeat. */
   readonly hidden: readonly string[];
   readonly #path: string;
   readonly #headers: WebhookHeaders;
@@ -53,12 +51,9 @@ export class WebhookClient {
   constructor(assignment: PushAssignment, settings: PushSettings, filter: AddressFilter) {
     const url = new URL(settings.url);
     const { host, port } = destinationOf(url);
-    const { secret = '', previous_secret = '', headers = [] } = settings.credentials ?? {};
     this.settings = settings;
     this.filter = filter;
-    this.hidden = [secret, previous_secret, ...headers.flatMap(({ value }) => [value, ...value.split(/[\s,;]+/)])]
-      .filter((text) => text.length >= HIDDEN_LENGTH_MIN)
-      .sort((one, other) => other.length - one.length);
+    this.hidden = hiddenTextsOf(settings);
     this.#path = url.pathname + url.search;
     this.#headers = new WebhookHeaders(assignment, settings);
     this.#refusal = isIP(host) === 0 ? null : filter.refusal(host, host, port);

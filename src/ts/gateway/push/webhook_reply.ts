@@ -2,7 +2,8 @@
 import type { IncomingHttpHeaders } from 'node:http';
 import type { Dispatcher } from 'undici';
 import { errorMessage } from '../../errors.js';
-import { PUSH_HEADERS_BYTES_MAX } from '../../protocol/queues/push.js';
+import type { PushSettings } from '../../protocol/messages.js';
+import { PUSH_HEADERS_BYTES_MAX, SECRET_PREFIX } from '../../protocol/queues/push.js';
 
 /** The longest wait that a `Retry-After` header can ask for. */
 export const RETRY_AFTER_MS_MAX = 3_600_000;
@@ -12,8 +13,10 @@ const BODY_BYTES_MAX = 64 * 1024;
 const BODY_MS_MAX = 1_000;
 /** How much of the body an error repeats. */
 const EXCERPT_LENGTH_MAX = 256;
-/** A header value that begins within the excerpt must be read to its end, so that it can be recognised and hidden. */
-const KEPT_BYTES_MAX = 4 * EXCERPT_LENGTH_MAX + PUSH_HEADERS_BYTES_MAX;
+/** A header value that begins within the excerpt must be read to its end to be hidden. Escapes can triple its length. */
+const KEPT_BYTES_MAX = 4 * EXCERPT_LENGTH_MAX + 3 * PUSH_HEADERS_BYTES_MAX;
+/** A shorter part of a header value is no credential, and hiding it would garble replies. */
+const HIDDEN_LENGTH_MIN = 4;
 
 /** The end of a request. */
 export interface WebhookReply {
@@ -41,6 +44,20 @@ export function isSuccess(status: number): boolean {
 export function parseRetryAfter(text: string, now_ms: number): number {
   const wait_ms = /^\d+$/.test(text) ? Number(text) * 1_000 : text.endsWith(' GMT') ? Date.parse(text) - now_ms : 0;
   return wait_ms > 0 ? Math.min(Math.ceil(wait_ms), RETRY_AFTER_MS_MAX) : 0;
+}
+
+/** The secrets, the custom headers' values and their words, each also as JSON and URLs escape it. Longest first. */
+export function hiddenTextsOf({ credentials }: PushSettings): string[] {
+  const { secret = '', previous_secret = '', headers = [] } = credentials ?? {};
+  const keys = [secret, previous_secret].map((text) => text.slice(SECRET_PREFIX.length));
+  const texts = [...keys, ...headers.flatMap(({ value }) => [value, ...value.split(/[\s,;]+/)])];
+  const spellings = texts
+    .filter((text) => text.length >= HIDDEN_LENGTH_MIN)
+    .flatMap((text) => {
+      const json = JSON.stringify(text).slice(1, -1);
+      return [text, json, json.replaceAll('/', '\\/'), encodeURIComponent(text)];
+    });
+  return [...new Set(spellings)].sort((one, other) => other.length - one.length);
 }
 
 /** Describes a failed request for the status of its message. Some receivers echo a request, so `hidden` is blanked. */
