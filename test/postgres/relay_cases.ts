@@ -127,13 +127,15 @@ export function relayCases(url: string): void {
     await sendNumbers(pool, queue.name, 1, 20);
     await outbox.send(pool, queue, 'x'.repeat(150_000), { key: '1' });
     await sendNumbers(pool, queue.name, 21, 30);
-    for (const message of ['{"body": "1", "a\\u0000": 1}', 'null']) await pool.query(insert, [queue.name, message]);
+    const nested = '['.repeat(20) + ']'.repeat(20);
+    for (const message of ['{"body": "1", "a\\u0000": 1}', 'null', nested])
+      await pool.query(insert, [queue.name, message]);
     await sendNumbers(pool, queue.name, 31, 40);
     await outbox.send(pool, queue, 0, { deliverAt: Date.now() + 400 * 24 * HOUR_MS });
     const { codes } = startRelay(t, pool, client);
     await untilRelayed(pool);
     await assertNumbers(t, queue, 40);
-    const expected = ['message_too_large', ...Array(3).fill('invalid_argument')];
+    const expected = ['message_too_large', 'invalid_argument', 'invalid_argument', 'invalid_json', 'invalid_argument'];
     await assertEventually(t, () => codes, expected);
     const failed = await outbox.failed(pool, { queue: queue.name });
     t.deepEqual(
@@ -142,9 +144,9 @@ export function relayCases(url: string): void {
     );
     t.regex(failed[0]?.error ?? '', /raise max_bytes/);
     await queue.update({ maxBytes: 1_000_000 });
-    t.is(await outbox.retry(pool, queue.name), 4);
+    t.is(await outbox.retry(pool, queue.name), 5);
     await untilRelayed(pool);
-    t.like(await outbox.status(pool), [{ failed: 3 }]);
+    t.like(await outbox.status(pool), [{ failed: 4 }]);
     t.is((await readyBodies(queue)).length, 41);
   });
 
@@ -245,6 +247,32 @@ export function relayCases(url: string): void {
       t.true(codes.includes('no_longer_kept'));
       t.like(await outbox.failed(pool), [{ code: 'no_longer_kept', message: null }]);
       t.is(await outbox.retry(pool, queue.name), 0);
+    },
+  );
+
+  postgresTest(
+    'the relay reports deleted rows that the cluster lacks, also if their source has no row left',
+    async (t) => {
+      const { pool, client, queue } = await setUp(t);
+      const { relay } = startRelay(t, pool, client);
+      await sendNumbers(pool, queue.name, 1, 5);
+      await untilRelayed(pool);
+      // A restart of PostgreSQL changes the epoch, so the next rows get a second source.
+      await pool.query("update phxqueue.sources set epoch = ''");
+      await sendNumbers(pool, queue.name, 6, 7);
+      await untilRelayed(pool);
+      await relay.close();
+      await pool.query("update phxqueue.sent set sent_at = now() - interval '8 days' where id <= 5");
+      const { relay: next } = startRelay(t, pool, client);
+      await assertEventually(t, () => countRows(pool, 'phxqueue.sent'), 2);
+      // The relay sends this row only after it has deleted the sources that it no longer needs.
+      await sendNumbers(pool, queue.name, 8, 8);
+      await untilRelayed(pool);
+      await next.close();
+      for (const { id } of await queue.sources()) await queue.source(id).delete();
+      startRelay(t, pool, client);
+      await assertEventually(t, () => readyBodies(queue), [1, 2, 3, 4, 5, 6, 7, 8, 6, 7, 8]);
+      t.like(await outbox.failed(pool), [{ code: 'no_longer_kept' }]);
     },
   );
 

@@ -156,7 +156,6 @@ export class QueueRelay {
     return count > 0 || this.#has_old_rows;
   }
 
-  /** The newest source of a queue stays, because its marks reveal a restore even when no row is left. */
   async #deleteOldRows(has_queue: boolean): Promise<void> {
     const { database, session, keep_ms, signal } = this.#context;
     this.#has_old_rows = await this.#call<boolean>('delete_sent', this.name, keep_ms);
@@ -176,7 +175,9 @@ export class QueueRelay {
 
 /** Whether the cluster will always refuse one of the messages, as opposed to the request around them. */
 function isAboutRows({ code, status, field }: PhxQueueError): boolean {
-  return code === 'message_too_large' || status === 413 || (status === 400 && field?.startsWith('messages') === true);
+  // `invalid_json` means a row that is nested too deeply.
+  if (code === 'message_too_large' || code === 'invalid_json' || status === 413) return true;
+  return status === 400 && field?.startsWith('messages') === true;
 }
 
 /** An error may quote a message, and PostgreSQL's text cannot hold this character. */

@@ -109,8 +109,8 @@ create function phxqueue.rewind(source_number integer, through bigint) returns t
   with s as (update phxqueue.sources set sent_through = least(sent_through, through) where number = source_number returning *)
   insert into phxqueue.failed (id, queue, created_at, code, error)
   select 0, queue, now(), 'no_longer_kept', format(
-    'queue "%s" lacks up to %s messages that it had confirmed, and the outbox has already deleted their rows',
-    queue, deleted_through - through)
+    'queue "%s" lacks up to %s messages that it had confirmed%s, and the outbox has already deleted their rows',
+    queue, deleted_through - through, case when through = 0 then ', and perhaps earlier ones' end)
   from s where deleted_through > through returning error
 $$;
 
@@ -164,11 +164,14 @@ begin
   return false;
 end $$;
 
--- Deletes the sources of a queue that have no rows left, except the one to keep, and returns their ids.
-create function phxqueue.delete_sources(name text, keeps_newest boolean) returns setof text language sql ${BY_INDEX} as $$
+-- Deletes the sources of a queue that have no rows left, and returns their ids. While the queue exists, two stay: the
+-- newest, and the newest that has deleted rows, whose mark reveals a restore of the cluster to before those rows.
+create function phxqueue.delete_sources(name text, has_queue boolean) returns setof text language sql ${BY_INDEX} as $$
   delete from phxqueue.sources s
   where queue = name and (select max(sequence) from phxqueue.sent where source = s.number) is null
-    and not (keeps_newest and number = (select max(number) from phxqueue.sources where queue = name))
+    and (not has_queue or exists (
+      select from phxqueue.sources later
+      where later.queue = name and later.number > s.number and (later.deleted_through > 0 or s.deleted_through = 0)))
   returning id
 $$;
 `;
