@@ -18,7 +18,7 @@ import { QueueClient } from '../store_client/queues/queue_client.js';
 import { addRoutes } from './api/dispatch.js';
 import { refuseConnection, sendError, unknownRoute } from './api/error_replies.js';
 import { type PubFiles, PubSender } from './api/pub_sender.js';
-import type { GatewayContext, Route } from './api/route.js';
+import type { Authenticate, GatewayContext, Route } from './api/route.js';
 import { ROUTES } from './api/routes.js';
 import { Traffic } from './api/traffic.js';
 import { VALIDATOR_OPTIONS } from './api/validation.js';
@@ -29,6 +29,7 @@ import type { KeyOptions } from './auth/first_key.js';
 import { keyRoutes } from './auth/key_routes.js';
 import { checkRouteRule } from './auth/route_rules.js';
 import { sqsEndpoint } from './sqs/endpoint.js';
+import { ApiRequest, acceptStreams, streamRoute } from './stream/route.js';
 
 /** The default limits of a gateway. */
 export const GATEWAY_LIMITS = {
@@ -106,6 +107,7 @@ export async function startGateway(options: GatewayOptions): Promise<Gateway> {
   const required = options.keys?.required === true || !isLoopback(host);
   const keys = new ClusterKeys({ ...options.keys, required, rpc: key_rpc, topology, logger });
   const auth = new Auth(keys, logger);
+  const authenticate: Authenticate = (reply) => auth.authenticate(reply, context);
   const context: GatewayContext = {
     client: new QueueClient({ topology, tls: peer_tls }),
     peer_tls,
@@ -113,11 +115,14 @@ export async function startGateway(options: GatewayOptions): Promise<Gateway> {
     logger,
     pubs: new PubSender(options.pubs, logger, peer_tls),
     traffic: new Traffic(limits.in_flight_bytes_max),
-    routes: [...ROUTES, ...keyRoutes(keys), ...(options.routes ?? [])].map((route) => auth.guard(route)),
+    routes: [...ROUTES, streamRoute(authenticate), ...keyRoutes(keys), ...(options.routes ?? [])].map((route) =>
+      auth.guard(route),
+    ),
   };
   const app = createApp((listener) => createHttpServer(listener, limits), logger);
   const { server } = app;
   if (tls !== undefined) acceptTls(server, tls);
+  acceptStreams(app, server);
   const sockets = new Set<Socket>();
   server.on('connection', (socket) => {
     sockets.add(socket);
@@ -140,7 +145,7 @@ export async function startGateway(options: GatewayOptions): Promise<Gateway> {
 
   try {
     for (const plugin of [...(options.plugins ?? []), sqsEndpoint]) await plugin(app, context, auth);
-    await app.register(async (scope) => addRoutes(scope, context, (reply) => auth.authenticate(reply, context)));
+    await app.register(async (scope) => addRoutes(scope, context, authenticate));
     await app.ready();
     const port = await listen(server, options);
     server.on('error', (error) => logger.warn({ error }, 'cannot accept an API connection'));
@@ -176,7 +181,7 @@ function createHttpServer(listener: RequestListener, limits: typeof GATEWAY_LIMI
     keepAliveTimeout: limits.keep_alive_ms,
     connectionsCheckingInterval: Math.ceil(limits.headers_timeout_ms / 4),
   };
-  const server = createServer(timeouts, listener);
+  const server = createServer({ IncomingMessage: ApiRequest, ...timeouts }, listener);
   server.maxConnections = limits.connections_max;
   server.timeout = limits.silence_timeout_ms;
   return server;

@@ -1,12 +1,14 @@
 /** The SDK: a client of the HTTP API. It imports nothing of the server. docs/guide/sdk.md is its guide. */
+import { describeValue } from '../common/describe.js';
 import { type Logger, lineLogger } from '../common/logger.js';
 import { NameCheck, type NamesOf, timeoutOption } from '../common/option_check.js';
 import type { BodyOptions } from './body.js';
 import { type CreateQueueOptions, createQueue } from './create_queue.js';
-import { PhxQueueError } from './errors.js';
+import { argumentError, PhxQueueError } from './errors.js';
 import { Queue } from './queue.js';
 import { Session } from './session.js';
 import type { QueueInfo } from './settings.js';
+import { TRANSPORTS } from './stream/opener.js';
 import type { TlsOptions } from './transport/connector.js';
 import { FAILOVER_MS, TIMEOUT_MS, Transport } from './transport/transport.js';
 import { toCamelCase } from './wire.js';
@@ -33,6 +35,12 @@ export interface ConnectOptions {
    * @default 5000
    */
   readonly failoverMs?: number | undefined;
+  /**
+   * How messages are sent, received and settled. `auto` uses a WebSocket, or HTTP while a proxy or an older server
+   * refuses that. `stream` fails instead, and `http` never tries. Other calls and large requests always use HTTP.
+   * @default 'auto'
+   */
+  readonly transport?: 'auto' | 'stream' | 'http' | undefined;
 }
 
 const CONNECT_NAMES: NamesOf<ConnectOptions> = {
@@ -41,6 +49,7 @@ const CONNECT_NAMES: NamesOf<ConnectOptions> = {
   logger: true,
   timeoutMs: true,
   failoverMs: true,
+  transport: true,
 };
 const CONNECT_CHECK = new NameCheck('connect option', CONNECT_NAMES);
 const QUEUE_CHECK = new NameCheck('queue option', { codec: true, schema: true });
@@ -62,10 +71,13 @@ export async function connect(
   options: ConnectOptions = {},
 ): Promise<Client> {
   CONNECT_CHECK.check(options);
-  const { apiKey, tls, logger = STDERR_LOGGER } = options;
+  const { apiKey, tls, logger = STDERR_LOGGER, transport: name = 'auto' } = options;
+  if (!TRANSPORTS.includes(name)) {
+    throw argumentError(`transport must be one of ${TRANSPORTS.join(', ')}, not ${describeValue(name)}`);
+  }
   const timeoutMs = timeoutOption('timeoutMs', options.timeoutMs, TIMEOUT_MS);
   const failoverMs = timeoutOption('failoverMs', options.failoverMs, FAILOVER_MS);
-  const transport = new Transport(urls, { apiKey, tls, logger, timeoutMs, failoverMs });
+  const transport = new Transport(urls, { apiKey, tls, logger, timeoutMs, failoverMs, transport: name });
   try {
     const request = { query: { limit: 1, counts: false }, failFast: true };
     const reply = await transport.request<{ queues?: unknown } | undefined>('GET', '/v1/queues', request);

@@ -47,15 +47,18 @@ export class QueueLink {
     };
   }
 
-  /** Leases messages. If the signal fires, it rejects with `aborted`, and no message loses an attempt. */
-  async receive(request: ReceiveRequest, signal: AbortSignal): Promise<Lease[]> {
+  /**
+   * Leases messages. If the signal fires, it rejects with `aborted`, and no message loses an attempt. On a stream, a
+   * subscription waits beyond `wait_ms`.
+   */
+  async receive(request: ReceiveRequest, signal: AbortSignal, is_subscription = false): Promise<Lease[]> {
     const body = { request_id: randomUUID(), ...request };
     const first = { repeated: false, ...body };
     const onRepeat = (wait_ms: number): ReceiveRequest => ({ ...body, wait_ms });
-    const options = { body: first, onRepeat, repeatable: true, waitMs: request.wait_ms, signal };
-    const asked_ms = now();
+    const receiving = { is_subscription, held_ms: 0, leased_ms: now() };
+    const options = { body: first, onRepeat, repeatable: true, waitMs: request.wait_ms, signal, receiving };
     try {
-      return this.#toLeases(await this.#transport.request('POST', this.#receive_path, options), asked_ms);
+      return this.#toLeases(await this.#transport.request('POST', this.#receive_path, options), receiving.leased_ms);
     } catch (error) {
       if (!signal.aborted) throw error;
       if (asPhxQueueError(error).outcomeUnknown) await this.#releaseUnseen(body);

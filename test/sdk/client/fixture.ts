@@ -8,6 +8,9 @@ import { TEST_TIMEOUT_MS } from '../../support/waiting.js';
 /** Settings with which only a test makes a lease expire, and retries do not wait. */
 export const SETTINGS = { leaseMs: 10 * TEST_TIMEOUT_MS, backoffMinMs: 0, backoffMaxMs: 0 };
 
+/** Clients use the stream unless `PHXQUEUE_TEST_TRANSPORT` is `http`. */
+const transport = process.env['PHXQUEUE_TEST_TRANSPORT'] === 'http' ? 'http' : 'auto';
+
 let names = 0;
 
 /** Starts the file's server, and returns its URL. */
@@ -20,7 +23,7 @@ export async function sharedServer(): Promise<string> {
 /** Connects a client that the test closes when it ends. */
 export async function open(t: ExecutionContext, urls: string | string[], options?: ConnectOptions): Promise<Client> {
   const patient = { timeoutMs: TEST_TIMEOUT_MS, failoverMs: TEST_TIMEOUT_MS, logger: SILENT_LOGGER };
-  const client = await connect(urls, { ...patient, ...options });
+  const client = await connect(urls, { transport, ...patient, ...options });
   t.teardown(() => client.close({ timeoutMs: 0 }));
   return client;
 }

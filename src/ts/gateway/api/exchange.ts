@@ -1,6 +1,5 @@
-import type { IncomingMessage, ServerResponse } from 'node:http';
-import type { Socket } from 'node:net';
 import type { FairBudget } from '../../common/fair_budget.js';
+import type { NewLeases } from '../../store_client/queues/receiver.js';
 import { ApiError, overloaded } from './problem.js';
 import type { Traffic } from './traffic.js';
 
@@ -10,18 +9,20 @@ const REQUEST_OVERHEAD_BYTES = 8 * 1024;
 const SMALL_BYTES_MAX = 16 * 1024;
 /** How long a send waits for earlier sends to finish before it is refused. */
 const SEND_WAIT_MS_MAX = 10_000;
-const NO_BYTES = Buffer.alloc(0);
 
-/** One request and its reply. It is in flight until the handler has ended and the reply is written or lost. */
-export class Exchange {
+/**
+ * One request and its reply, over HTTP or on a stream. It is in flight until the handler has ended and the reply is
+ * written or lost.
+ */
+export abstract class Exchange {
   /** The queue against whose share the exchange counts, or '' for none. Set it before the body is read. */
   queue = '';
   /** Whether the body may hold messages. Other bodies need no share, so senders cannot hold up acknowledgements. */
   may_send = false;
+  /** Set if the client confirms its leases itself. See `ReceiveOptions.onLeases`. */
+  readonly onLeases: ((leases: NewLeases) => void) | undefined;
   readonly #traffic: Traffic;
-  readonly #request: IncomingMessage;
-  readonly #response: ServerResponse;
-  readonly #socket: Socket;
+  readonly #only_reads: boolean;
   #bytes = 0;
   /** The bytes that the exchange holds in the budgets of `Traffic`. */
   #body_bytes = 0;
@@ -30,19 +31,14 @@ export class Exchange {
   /** The number of things that keep the exchange in flight: the handler, the response and a running `undo`. */
   #holds = 2;
   #is_closed = false;
-  #is_delivered = false;
   #is_interrupted = false;
   #interruption: AbortController | undefined;
   #undo: (() => Promise<unknown>) | undefined;
 
-  constructor(traffic: Traffic, request: IncomingMessage, response: ServerResponse) {
+  constructor(traffic: Traffic, only_reads: boolean) {
     this.#traffic = traffic;
-    this.#request = request;
-    this.#response = response;
-    this.#socket = request.socket;
+    this.#only_reads = only_reads;
     this.count(REQUEST_OVERHEAD_BYTES);
-    if (this.#socket.destroyed) this.#close();
-    else traffic.watch(this.#socket, response, () => this.#close());
   }
 
   /** Fires when the client hangs up or the gateway closes. */
@@ -93,7 +89,7 @@ export class Exchange {
   countReply(bytes: number): void {
     const { replies } = this.#traffic;
     if (bytes > SMALL_BYTES_MAX) {
-      const is_refusable = this.#request.method === 'GET' || this.#undo !== undefined;
+      const is_refusable = this.#only_reads || this.#undo !== undefined;
       if (is_refusable && !replies.hasRoom(this.queue)) this.#refuseReply();
       replies.hold(this.queue, bytes);
       this.#reply_bytes += bytes;
@@ -101,47 +97,12 @@ export class Exchange {
     this.count(bytes);
   }
 
-  /** Reads the request's body. Rejects with ApiError, after which Node.js discards the rest of the body. */
-  readBody(bytes_max: number): Promise<Buffer> {
-    const request = this.#request;
-    const { 'content-length': declared = '0', 'transfer-encoding': chunked } = request.headers;
-    if (declared === '0' && chunked === undefined) return Promise.resolve(NO_BYTES);
-    return new Promise((resolve, reject) => {
-      const chunks: Buffer[] = [];
-      let length = 0;
-      const onData = (chunk: Buffer): void => {
-        try {
-          length += chunk.length;
-          checkLength(length, bytes_max);
-          this.countBody(chunk.length);
-          chunks.push(chunk);
-        } catch (error) {
-          request.off('data', onData);
-          chunks.length = 0;
-          reject(error);
-        }
-      };
-      const onClose = (): void => {
-        if (!request.readableEnded) reject(new ApiError('invalid_request', 'the body of the request is incomplete'));
-      };
-      checkLength(Number(declared), bytes_max);
-      if (request.destroyed) onClose();
-      request.on('data', onData);
-      request.on('end', () => {
-        resolve((chunks.length === 1 ? chunks[0] : undefined) ?? Buffer.concat(chunks));
-        chunks.length = 0;
-      });
-      request.on('close', onClose);
-    });
-  }
+  /** Reads the request's body. Rejects with ApiError. */
+  abstract readBody(bytes_max: number): Promise<Buffer>;
 
   /** Calls `undo` if the connection breaks before the whole reply has been passed to the operating system. */
   ifUndelivered(undo: () => Promise<unknown>): void {
     this.#undo = undo;
-    // Node.js also emits this event after a failed write.
-    this.#response.prependListener('finish', () => {
-      this.#is_delivered = !this.#socket.destroyed && this.#socket.errored === null;
-    });
     if (this.#is_closed) this.#runUndo();
   }
 
@@ -155,6 +116,20 @@ export class Exchange {
   count(bytes: number): void {
     this.#bytes += bytes;
     this.#traffic.add(bytes);
+  }
+
+  /** Reports that the reply has been passed to the operating system, or that its connection has broken. */
+  close(is_delivered: boolean): void {
+    if (this.#is_closed) return;
+    this.#is_closed = true;
+    if (!is_delivered) this.#runUndo();
+    this.#release();
+  }
+
+  /** Throws ApiError if a body is too large. */
+  protected checkLength(bytes: number, bytes_max: number): void {
+    if (bytes <= bytes_max) return;
+    throw new ApiError('request_too_large', `the body of this request may have at most ${bytes_max} bytes`);
   }
 
   #growBody(bytes: number): void {
@@ -186,14 +161,6 @@ export class Exchange {
     throw overloaded();
   }
 
-  #close(): void {
-    if (this.#is_closed) return;
-    this.#is_closed = true;
-    if (!this.#response.writableEnded) this.interrupt();
-    if (!this.#is_delivered) this.#runUndo();
-    this.#release();
-  }
-
   #runUndo(): void {
     if (this.#undo === undefined) return;
     this.#holds += 1;
@@ -209,9 +176,4 @@ export class Exchange {
     if (this.#reply_bytes > 0) this.#traffic.replies.release(this.queue, this.#reply_bytes);
     this.#traffic.remove(this, this.#bytes);
   }
-}
-
-function checkLength(bytes: number, bytes_max: number): void {
-  if (bytes <= bytes_max) return;
-  throw new ApiError('request_too_large', `the body of this request may have at most ${bytes_max} bytes`);
 }

@@ -13,7 +13,7 @@ export async function receiveMessages(
   options: ReceiveOptions,
 ): Promise<readonly ReceivedMessage[]> {
   exchange.checkReplyShare();
-  const leased = await client.receive(queue, options).catch(noneIfAborted);
+  const leased = await client.receive(queue, { onLeases: exchange.onLeases, ...options }).catch(noneIfAborted);
   if (leased.length === 0) return leased;
   const messages = decompressFitting(leased);
   // The exchange keeps only the receipts, because a slow client may take minutes to read its reply.

@@ -2,7 +2,8 @@
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import type { Socket } from 'node:net';
 import { FairBudget } from '../../common/fair_budget.js';
-import { Exchange } from './exchange.js';
+import type { Exchange } from './exchange.js';
+import { HttpExchange } from './http_exchange.js';
 import { overloaded } from './problem.js';
 
 /**
@@ -22,6 +23,10 @@ export class Traffic {
   readonly large_sends = new FairBudget<string>(LARGE_SEND_LIMITS);
   /** For `Exchange`: the other sends, which never wait for large ones. */
   readonly small_sends = new FairBudget<string>(SMALL_SEND_LIMITS);
+  /** The number of open streams. */
+  streams = 0;
+  /** Is told about each reply on a stream, which the hooks of Fastify do not see. */
+  onStreamReply: (route: string, status: number, elapsed_ms: number) => void = () => undefined;
   readonly #bytes_max: number;
   readonly #exchanges = new Set<Exchange>();
   /** The pipelined requests of each connection. Node.js does not close their responses when the connection breaks. */
@@ -53,7 +58,11 @@ export class Traffic {
 
   /** Starts to track a request. The caller must call `end` on the result once it has handled the request. */
   begin(request: IncomingMessage, response: ServerResponse): Exchange {
-    const exchange = new Exchange(this, request, response);
+    return this.track(new HttpExchange(this, request, response));
+  }
+
+  /** Like `begin`, for a call on a stream. */
+  track<Each extends Exchange>(exchange: Each): Each {
     this.#exchanges.add(exchange);
     return exchange;
   }
@@ -85,7 +94,7 @@ export class Traffic {
     if (this.#exchanges.size === 0) this.#onDrained?.();
   }
 
-  /** For `Exchange`: calls `onClose` when a response has been written or its connection has broken. */
+  /** For `HttpExchange`: calls `onClose` when a response has been written or its connection has broken. */
   watch(socket: Socket, response: ServerResponse, onClose: () => void): void {
     response.on('close', onClose);
     if (response.socket !== null) return;

@@ -1,6 +1,7 @@
 /** The gateway's own Prometheus metrics. Their labels come from the route table, so a caller cannot add a series. */
 import type { FastifyInstance } from 'fastify';
-import { Counter, Histogram, type Registry } from 'prom-client';
+import { Counter, Gauge, Histogram, type Registry } from 'prom-client';
+import type { Traffic } from '../api/traffic.js';
 
 declare module 'fastify' {
   interface FastifyContextConfig {
@@ -12,10 +13,12 @@ declare module 'fastify' {
 const BUCKETS_S = [0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 1, 5, 30];
 
 /** Registers the metrics, and returns the Fastify plugin that feeds them. */
-export function requestMetrics(registry: Registry): (app: FastifyInstance) => void {
+export function requestMetrics(
+  registry: Registry,
+): (app: FastifyInstance, context: { readonly traffic: Traffic }) => void {
   const requests = new Counter({
     name: 'phxqueue_api_requests_total',
-    help: 'Answered HTTP API requests, by the operationId of their route and their status',
+    help: 'Answered HTTP API requests and calls on streams, by the operationId of their route and their status',
     labelNames: ['route', 'status'],
     registers: [registry],
   });
@@ -26,12 +29,23 @@ export function requestMetrics(registry: Registry): (app: FastifyInstance) => vo
     buckets: BUCKETS_S,
     registers: [registry],
   });
-  return (app) => {
+  let observed: Traffic | undefined;
+  const streams: Gauge = new Gauge({
+    name: 'phxqueue_api_streams',
+    help: 'Open WebSocket streams',
+    collect: () => streams.set(observed?.streams ?? 0),
+    registers: [registry],
+  });
+  const record = (route: string, status: number, elapsed_ms: number): void => {
+    requests.inc({ route, status });
+    durations.observe({ route }, elapsed_ms / 1_000);
+  };
+  return (app, { traffic }) => {
+    observed = traffic;
+    traffic.onStreamReply = record;
     app.addHook('onResponse', (request, reply, done) => {
       const { config } = request.routeOptions;
-      const route = config.route?.name ?? config.metrics_name ?? 'other';
-      requests.inc({ route, status: reply.statusCode });
-      durations.observe({ route }, reply.elapsedTime / 1_000);
+      record(config.route?.name ?? config.metrics_name ?? 'other', reply.statusCode, reply.elapsedTime);
       done();
     });
   };

@@ -1,19 +1,36 @@
-/** Single HTTP requests to one server. */
+/** Single requests to one server, over HTTP or its stream. */
 import type { Dispatcher } from 'undici';
 // This is undici's pool alone, because its index would install a global dispatcher. See scripts/build_sdk_libraries.mjs.
 import Pool from '#undici';
+import { STREAM_HEADER } from '../../common/stream_frames.js';
 import { epochMs, startTimeLimit, startTimer } from '../clock.js';
 import { abortError, argumentError, PhxQueueError } from '../errors.js';
+import { StreamOpener, type TransportName } from '../stream/opener.js';
 import { onAbort } from '../waiting.js';
 import { Connector, diagnose, type TlsOptions } from './connector.js';
-import { badReply, type ReplyHead, readReply } from './reply.js';
+import { badReply, REPLY_BYTES_MAX, type ReplyHead, readReply } from './reply.js';
 
-/** The largest reply: 8 MiB of messages, if JSON escapes every byte, and their other fields. */
-const REPLY_BYTES_MAX = 64 * 1024 * 1024;
 /** An idle connection is closed after this time, or earlier if the server announces a shorter one. */
 const IDLE_MS_MAX = 30_000;
 /** A request that any running server answers at once. */
 const PROBE = { method: 'GET', path: '/healthz', body: undefined, signal: undefined };
+
+/** What a receive and the stream that carries it tell each other. All times are by `now()`. */
+export interface Receiving {
+  /** Whether the receive may wait for messages without a time limit. */
+  readonly is_subscription: boolean;
+  /** How long such waits had lasted when their streams broke. */
+  held_ms: number;
+  /** The leases of the reply began no earlier than this. */
+  leased_ms: number;
+}
+
+/** How an `Endpoint` connects. */
+export interface EndpointOptions {
+  readonly tls: TlsOptions | undefined;
+  readonly transport: TransportName;
+  readonly failover_ms: number;
+}
 
 /** One attempt of a request. */
 export interface Attempt {
@@ -25,6 +42,7 @@ export interface Attempt {
   readonly signal: AbortSignal | undefined;
   /** For a long poll: the attempt fails early if the server leaves a probe unanswered for this long. */
   readonly probe_ms?: number | undefined;
+  readonly receiving?: Receiving | undefined;
 }
 
 /** One server and the connections to it. Idle connections do not keep the process alive. */
@@ -34,19 +52,22 @@ export class Endpoint {
   readonly #base_path: string;
   readonly #pool: Dispatcher;
   readonly #connector: Connector;
+  readonly #streams: StreamOpener | undefined;
   /** The functions that fail the long polls in progress. */
   readonly #polls = new Set<(problem: string) => void>();
   #is_probing = false;
   /** How far the server's clock is ahead of `epochMs`, as of its last reply to a change. */
   #clock_offset_ms = 0;
 
-  constructor(text: string, tls: TlsOptions | undefined) {
+  constructor(text: string, { tls, transport, failover_ms }: EndpointOptions) {
     const { origin, pathname } = parseUrl(text);
     this.#connector = new Connector(tls);
     this.#base_path = pathname.replace(/\/+$/, '');
     this.url = origin + this.#base_path;
     const limits = { headersTimeout: 0, bodyTimeout: 0, keepAliveMaxTimeout: IDLE_MS_MAX };
     this.#pool = new Pool(origin, { connect: this.#connector.connect, ...limits });
+    const target = { url: this.url, connector: this.#connector, is_required: transport === 'stream', failover_ms };
+    this.#streams = transport === 'http' ? undefined : new StreamOpener(target);
   }
 
   /** An estimate of the server's time, in milliseconds since 1970. */
@@ -55,7 +76,11 @@ export class Endpoint {
   }
 
   /** Resolves to the reply: parsed if it is JSON, undefined if it is empty, and otherwise as text. */
-  send({ method, path, headers, body, timeout_ms, signal, probe_ms }: Attempt): Promise<unknown> {
+  send(attempt: Attempt): Promise<unknown> {
+    return this.#streams?.send(attempt, (each) => this.#overHttp(each)) ?? this.#overHttp(attempt);
+  }
+
+  #overHttp({ method, path, headers, body, timeout_ms, signal, probe_ms }: Attempt): Promise<unknown> {
     return new Promise((resolve, reject) => {
       /** Set when undici starts to write the request. A request that fails earlier was certainly not sent. */
       let started: Dispatcher.DispatchController | undefined;
@@ -96,6 +121,7 @@ export class Endpoint {
         },
         onResponseStart: (_, status, reply_headers) => {
           head = { url: this.url, method, status, headers: reply_headers };
+          if (this.#streams !== undefined && STREAM_HEADER in reply_headers) this.#streams.is_offered = true;
           this.#clock_offset_ms = Number(reply_headers['phxqueue-time']) - epochMs() || this.#clock_offset_ms;
         },
         onResponseData: (_, chunk) => {
@@ -117,6 +143,7 @@ export class Endpoint {
 
   /** Closes all connections, which fails the requests in progress. */
   close(): void {
+    this.#streams?.close();
     this.#pool.destroy(() => undefined);
     this.#connector.close();
   }

@@ -2,6 +2,8 @@
 import type { IncomingHttpHeaders } from 'node:http';
 import { fromProblem, PhxQueueError, type Problem } from '../errors.js';
 
+/** The largest reply: 8 MiB of messages, if JSON escapes every byte, and their other fields. */
+export const REPLY_BYTES_MAX = 64 * 1024 * 1024;
 /** The statuses with which a proxy reports that the server behind it is busy or away. 52x are Cloudflare's. */
 const PROXY_STATUSES: ReadonlySet<number> = new Set([408, 429, 502, 503, 504, 520, 521, 522, 523, 524]);
 /** The most characters of a proxy's JSON that an error quotes. */

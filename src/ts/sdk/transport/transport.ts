@@ -5,9 +5,10 @@ import { type Logger, SILENT_LOGGER } from '../../common/logger.js';
 import { TIMER_MS_MAX } from '../../common/timers.js';
 import { now, STALL_MS_MIN } from '../clock.js';
 import { abortError, argumentError, closedError, isTransient, PhxQueueError, withOutcome } from '../errors.js';
+import type { TransportName } from '../stream/opener.js';
 import { pause } from '../waiting.js';
 import { diagnose, isTlsFailure, type TlsOptions } from './connector.js';
-import { Endpoint } from './endpoint.js';
+import { Endpoint, type Receiving } from './endpoint.js';
 
 /** The pauses between retries, once every server has been tried. */
 export const RETRY_BACKOFF: BackoffLimits = { first_ms: 50, longest_ms: 1_000 };
@@ -24,6 +25,8 @@ export interface TransportOptions {
   readonly logger?: Logger | undefined;
   readonly timeoutMs?: number | undefined;
   readonly failoverMs?: number | undefined;
+  /** The default here is `http`. */
+  readonly transport?: TransportName | undefined;
 }
 
 /** Options of one request. */
@@ -42,6 +45,7 @@ export interface RequestOptions {
   readonly timeoutMs?: number | undefined;
   /** How long the server may hold a long poll. Both time limits grow by this much. */
   readonly waitMs?: number | undefined;
+  readonly receiving?: Receiving | undefined;
   /** Whether the request may be sent again after an unknown outcome. By default GET, PUT and PATCH may. */
   readonly repeatable?: boolean | undefined;
   /** Gives up as soon as every server has failed to answer, instead of waiting for one to come back. */
@@ -65,7 +69,8 @@ export class Transport {
   constructor(urls: string | URL | readonly (string | URL)[], options: TransportOptions = {}) {
     const { apiKey, tls, logger = SILENT_LOGGER, timeoutMs = TIMEOUT_MS, failoverMs = FAILOVER_MS } = options;
     const texts = [urls].flat().flatMap((url) => String(url).split(','));
-    this.#endpoints = texts.map((text) => new Endpoint(text.trim(), tls));
+    const settings = { tls, transport: options.transport ?? 'http', failover_ms: failoverMs };
+    this.#endpoints = texts.map((text) => new Endpoint(text.trim(), settings));
     const [first] = this.#endpoints;
     if (first === undefined) throw argumentError('the list of URLs is empty');
     if (apiKey && !/^[!-~]+$/.test(apiKey)) throw argumentError('the API key has a space or a special character');
@@ -83,14 +88,15 @@ export class Transport {
 
   /** Resolves to the reply, whose type the caller states. Rejects with a PhxQueueError. */
   async request<Reply>(method: string, path: string, options: RequestOptions = {}): Promise<Reply> {
-    const { signal, waitMs = 0, repeatable = REPEATABLE_METHODS.has(method) } = options;
+    const { signal, receiving, waitMs = 0, repeatable = REPEATABLE_METHODS.has(method) } = options;
     let body = toJson(options.body);
     const common = body === undefined ? this.#headers : { 'content-type': 'application/json', ...this.#headers };
     const target = path + formatQuery(options.query);
     const change_id = method === 'GET' ? undefined : randomUUID();
     const began_ms = now();
     const wait_until_ms = began_ms + waitMs;
-    const until_ms = wait_until_ms + (options.timeoutMs ?? this.timeout_ms);
+    const first_until_ms = wait_until_ms + (options.timeoutMs ?? this.timeout_ms);
+    let until_ms = first_until_ms;
     // Leaving a silent server helps only if there is another one.
     const probe_ms = waitMs > 0 && repeatable && this.#endpoints.length > 1 ? this.#failover_ms : undefined;
     const backoff = new Backoff(RETRY_BACKOFF);
@@ -111,12 +117,22 @@ export class Transport {
       const change = change_id && changeHeader(change_id, endpoint, timeout_ms, age_ms);
       const headers = change ? { 'phxqueue-change': change, ...common } : common;
       try {
-        const reply = await endpoint.send({ method, path: target, headers, body, timeout_ms, signal, probe_ms });
+        const reply = await endpoint.send({
+          method,
+          path: target,
+          headers,
+          body,
+          timeout_ms,
+          signal,
+          probe_ms,
+          receiving,
+        });
         if (this.#down.delete(endpoint)) this.#logger.info({ url: endpoint.url }, 'server answers again');
         return reply as Reply;
       } catch (error) {
         if (!(error instanceof PhxQueueError)) throw error;
         is_unknown ||= error.outcomeUnknown;
+        until_ms = first_until_ms + (receiving?.held_ms ?? 0);
         if (this.#closed.signal.aborted) throw closedError(is_unknown);
         if (!isTransient(error)) throw withOutcome(error, is_unknown);
         // An attempt that the deadline has cut short explains less than the failure before it.

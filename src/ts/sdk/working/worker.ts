@@ -14,7 +14,7 @@ import type { Lease } from './lease.js';
 import { type Held, LeaseKeeper } from './lease_keeper.js';
 import type { CloseOptions, MessageHandler, Worker, WorkOptions } from './worker_options.js';
 
-/** The duration of a long poll. It is below the idle timeouts of common proxies. */
+/** The duration of a long poll over HTTP. It is below the idle timeouts of common proxies. */
 const POLL_MS = 10_000;
 /** The least time between empty receives, in case a server or proxy ends long polls at once. */
 const EMPTY_POLL_MS_MIN = 50;
@@ -122,7 +122,7 @@ export class QueueWorker<Body> implements Worker, Isolated {
     this.#is_receiving = true;
     try {
       const earliest_next_ms = now() + EMPTY_POLL_MS_MIN;
-      const leases = await session.link(queue).receive(request, signal);
+      const leases = await session.link(queue).receive(request, signal, true);
       if (leases.length === 0) await pause(Math.max(0, earliest_next_ms - now()), signal);
       if (signal.aborted) await releaseAll(leases);
       else if (leases[0]?.json.isolate) await this.#isolate(leases);

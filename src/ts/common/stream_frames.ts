@@ -1,0 +1,137 @@
+/**
+ * The frames and limits of the WebSocket between the SDK and a gateway (proto/stream.proto). The codec is written out
+ * here, because protobufjs would be most of the SDK's size.
+ */
+
+/** The path of the WebSocket. */
+export const STREAM_PATH = '/v1/stream';
+/** The reply header with which a server offers the stream. */
+export const STREAM_HEADER = 'phxqueue-stream';
+/** The largest `json` of a call. A larger request needs HTTP, where it delays no other call. */
+export const STREAM_JSON_BYTES_MAX = 256 * 1024;
+/** The most calls in progress on one stream. */
+export const STREAM_CALLS_MAX = 1_024;
+/** The range of the query parameter `silence_ms`. */
+export const STREAM_SILENCE_MS = { min: 300, max: 60_000 } as const;
+
+/** The values of `Frame.kind`. */
+export const FrameKind = {
+  REPLY: 0,
+  SEND: 1,
+  RECEIVE: 2,
+  ACK: 3,
+  NACK: 4,
+  EXTEND: 5,
+  RELEASE: 6,
+  SUBSCRIBE: 7,
+  CANCEL: 8,
+  CONFIRM: 9,
+} as const;
+
+/** The last part of the path of the HTTP route that each kind of call runs, at the index of the kind. */
+export const STREAM_ROUTES: readonly string[] = [
+  '',
+  'messages',
+  'receive',
+  'ack',
+  'nack',
+  'extend',
+  'release',
+  'receive',
+];
+
+/** A decoded frame. proto/stream.proto explains the fields. */
+export interface Frame {
+  id: number;
+  kind: number;
+  queue: string;
+  json: Buffer;
+  status: number;
+  retry_after_ms: number;
+  needs_confirmation: boolean;
+  waited_ms: number;
+}
+
+const [VARINT, FIXED64, BYTES, FIXED32] = [0, 1, 2, 5];
+const Tag = {
+  id: 8,
+  kind: 16,
+  queue: 26,
+  json: 34,
+  status: 40,
+  retry_after_ms: 48,
+  needs_confirmation: 56,
+  waited_ms: 64,
+};
+const NO_BYTES = Buffer.alloc(0);
+/** Eight tags, each with a number of up to five bytes. */
+const OVERHEAD_BYTES_MAX = 8 * 6;
+const VARINT_BYTES_MAX = 10;
+
+/** Encodes a frame. Its numbers must be integers from 0 to 2^32 - 1, and `json` may be a text. */
+export function encodeFrame(frame: Partial<Omit<Frame, 'json'>> & { readonly json?: Buffer | string }): Buffer {
+  const { queue = '', json = '' } = frame;
+  const [queue_bytes, json_bytes] = [Buffer.byteLength(queue), Buffer.byteLength(json)];
+  const bytes = Buffer.allocUnsafe(OVERHEAD_BYTES_MAX + queue_bytes + json_bytes);
+  let at = 0;
+  const put = (tag: number, value = 0): void => {
+    if (value === 0) return;
+    bytes[at++] = tag;
+    let rest = value;
+    for (; rest > 0x7f; rest >>>= 7) bytes[at++] = rest | 0x80;
+    bytes[at++] = rest;
+  };
+  put(Tag.id, frame.id);
+  put(Tag.kind, frame.kind);
+  put(Tag.queue, queue_bytes);
+  at += bytes.write(queue, at);
+  put(Tag.json, json_bytes);
+  at += typeof json === 'string' ? bytes.write(json, at) : json.copy(bytes, at);
+  put(Tag.status, frame.status);
+  put(Tag.retry_after_ms, frame.retry_after_ms);
+  put(Tag.needs_confirmation, frame.needs_confirmation === true ? 1 : 0);
+  put(Tag.waited_ms, frame.waited_ms);
+  return bytes.subarray(0, at);
+}
+
+/** Decodes a frame, and skips unknown fields. Its `json` is a view of `bytes`. Returns null for malformed input. */
+export function decodeFrame(bytes: Buffer): Frame | null {
+  const frame = {
+    id: 0,
+    kind: 0,
+    queue: '',
+    json: NO_BYTES as Buffer,
+    status: 0,
+    retry_after_ms: 0,
+    needs_confirmation: false,
+    waited_ms: 0,
+  };
+  let at = 0;
+  /** Returns -1 for a number that is cut off or too long. */
+  const varint = (): number => {
+    let value = 0;
+    for (let count = 0; count < VARINT_BYTES_MAX && at < bytes.length; count += 1) {
+      const byte = bytes[at++] ?? 0;
+      value += (byte & 0x7f) * 2 ** (7 * count);
+      if (byte < 0x80) return value;
+    }
+    return -1;
+  };
+  while (at < bytes.length) {
+    const tag = varint();
+    const type = tag % 8;
+    const value = type === VARINT || type === BYTES ? varint() : type === FIXED64 ? 8 : type === FIXED32 ? 4 : -1;
+    const start = at;
+    if (type !== VARINT) at += value;
+    if (tag < 8 || value < 0 || at > bytes.length || (tag <= Tag.waited_ms && value >= 2 ** 32)) return null;
+    if (tag === Tag.id) frame.id = value;
+    else if (tag === Tag.kind) frame.kind = value;
+    else if (tag === Tag.queue) frame.queue = bytes.toString('utf8', start, at);
+    else if (tag === Tag.json) frame.json = bytes.subarray(start, at);
+    else if (tag === Tag.status) frame.status = value;
+    else if (tag === Tag.retry_after_ms) frame.retry_after_ms = value;
+    else if (tag === Tag.needs_confirmation) frame.needs_confirmation = value !== 0;
+    else if (tag === Tag.waited_ms) frame.waited_ms = value;
+  }
+  return frame;
+}

@@ -1,0 +1,105 @@
+/**
+ * This folder holds the stream: a WebSocket that carries many calls of the send, receive and settle routes at once
+ * (docs/reference/stream.md). This file opens it. The upgrade is a request of the route table that lasts as long as the
+ * stream, so it has the same checks of keys and origin, and is interrupted by a revocation or a shutdown.
+ */
+import { IncomingMessage, type Server, ServerResponse } from 'node:http';
+import type { Socket } from 'node:net';
+import type { FastifyInstance } from 'fastify';
+import { type WebSocket, WebSocketServer } from 'ws';
+import { STREAM_HEADER, STREAM_JSON_BYTES_MAX, STREAM_PATH, STREAM_SILENCE_MS } from '../../common/stream_frames.js';
+import { ApiError } from '../api/problem.js';
+import { type Authenticate, type Call, type Route, route } from '../api/route.js';
+import { Type } from '../api/schema.js';
+import { StreamCalls } from './calls.js';
+import { Stream } from './stream.js';
+
+/** The default of the query parameter `silence_ms`. */
+const SILENCE_MS = 5_000;
+/** The room for the other fields of a frame. */
+const FRAME_OVERHEAD_BYTES = 1024;
+
+/**
+ * The class of a gateway's requests. Once a server listens for upgrades, Node.js stops parsing at any request with an
+ * `Upgrade` header, such as the offer of HTTP/2 that Java's client makes. This class confines that to the stream.
+ */
+export class ApiRequest extends IncomingMessage {
+  declare offers_upgrade: boolean;
+
+  get upgrade(): boolean {
+    if (!this.offers_upgrade) return false;
+    return this.method === 'CONNECT' || (this.method === 'GET' && this.url?.split('?')[0] === STREAM_PATH);
+  }
+
+  set upgrade(value: boolean) {
+    this.offers_upgrade = value;
+  }
+}
+
+/** Passes the upgrades that a server receives to its routes, and offers the stream in their replies. */
+export function acceptStreams(app: FastifyInstance, server: Server): void {
+  app.addHook('onRequest', (request, reply, done) => {
+    if (request.url.startsWith('/v1/queues')) reply.header(STREAM_HEADER, '1');
+    done();
+  });
+  server.on('upgrade', (request: IncomingMessage, socket: Socket, head: Buffer) => {
+    socket.on('error', () => undefined).unshift(head);
+    // The socket is taken if the client has pipelined the upgrade behind a request that is still in progress.
+    if (Reflect.get(socket, '_httpMessage')) return void socket.destroy();
+    const response = new ServerResponse(request);
+    response.shouldKeepAlive = false;
+    response.on('finish', () => socket.destroySoon()).assignSocket(socket);
+    app.routing(request, response);
+  });
+}
+
+/** Returns the route that opens a stream. `authenticate` checks each call on it. */
+export function streamRoute(authenticate: Authenticate): Route {
+  const server = new WebSocketServer({
+    noServer: true,
+    clientTracking: false,
+    autoPong: false,
+    maxPayload: STREAM_JSON_BYTES_MAX + FRAME_OVERHEAD_BYTES,
+  });
+  return route({
+    method: 'GET',
+    url: STREAM_PATH,
+    name: 'openStream',
+    summary: 'Upgrade to a WebSocket that carries sends, receives and settlements',
+    access: { right: 'any', on_queue: false },
+    query: Type.Object({
+      silence_ms: Type.Optional(
+        Type.Integer({
+          minimum: STREAM_SILENCE_MS.min,
+          maximum: STREAM_SILENCE_MS.max,
+          default: SILENCE_MS,
+          description: 'A client that answers no ping loses its waiting receives within this time.',
+        }),
+      ),
+    }),
+    replies: { 101: null },
+    async handle(call) {
+      const socket = await upgrade(server, call);
+      if (socket !== null) {
+        await new Stream(socket, call, new StreamCalls(call, authenticate), call.query.silence_ms ?? SILENCE_MS).closed;
+      }
+      return call.reply;
+    },
+  });
+}
+
+/** Resolves to null if the client has hung up. Rejects with ApiError if the request is not a valid upgrade. */
+function upgrade(server: WebSocketServer, { request: { raw }, reply }: Call): Promise<WebSocket | null> {
+  return new Promise((resolve, reject) => {
+    const refuse = ({ message }: { readonly message: string }): void =>
+      reject(new ApiError('invalid_request', `${STREAM_PATH} needs a WebSocket client: ${message}`));
+    if (!(raw instanceof ApiRequest && raw.upgrade)) return refuse({ message: 'the request asks for no upgrade' });
+    // Without a `verifyClient`, the upgrade succeeds or fails before this call returns.
+    server.once('wsClientError', refuse).handleUpgrade(raw, raw.socket, Buffer.alloc(0), (socket) => {
+      reply.hijack();
+      resolve(socket);
+    });
+    server.off('wsClientError', refuse);
+    resolve(null);
+  });
+}

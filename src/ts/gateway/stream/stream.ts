@@ -1,0 +1,172 @@
+import type { Socket } from 'node:net';
+import type { WebSocket } from 'ws';
+import { decodeFrame, encodeFrame, FrameKind, STREAM_CALLS_MAX } from '../../common/stream_frames.js';
+import type { Call } from '../api/route.js';
+import { type StreamCalls, StreamExchange } from './calls.js';
+
+/** A stream ends after this long without input, or with a reply that its client does not read. */
+const STALLED_MS = 75_000;
+/** How long a client may take to answer the closing of its stream. */
+const CLOSE_MS = 1_000;
+/** An overloaded gateway ends a stream that holds more than this of an incomplete frame. */
+const PARTIAL_BYTES_MAX = 16 * 1024;
+/** The close codes of RFC 6455. */
+const CloseCode = { GOING_AWAY: 1001, INVALID_DATA: 1007, POLICY: 1008 } as const;
+
+/** The gateway's end of one stream. It reads the frames, writes the replies, and watches its client. */
+export class Stream {
+  /** Resolves once the connection has ended. */
+  readonly closed: Promise<void>;
+  readonly #web_socket: WebSocket;
+  readonly #socket: Socket;
+  readonly #upgrade: Call;
+  readonly #calls: StreamCalls;
+  /** A check runs three times within the client's `silence_ms`. */
+  readonly #check_ms: number;
+  /** The calls whose handlers run, by id. */
+  readonly #running = new Map<number, StreamExchange>();
+  /** The calls whose replies are not written yet. */
+  readonly #writing = new Set<StreamExchange>();
+  /** The functions that confirm the leases of a reply, by id, oldest first. */
+  readonly #unconfirmed = new Map<number, () => void>();
+  /** The number of checks since the last input, and since the output last made progress. */
+  #silent_checks = 0;
+  #stuck_checks = 0;
+  /** The bytes that have arrived since the last complete frame. */
+  #partial_bytes = 0;
+  #is_answering_ping = false;
+  #is_corked = false;
+
+  constructor(web_socket: WebSocket, upgrade: Call, calls: StreamCalls, silence_ms: number) {
+    const { traffic, exchange } = upgrade;
+    this.#web_socket = web_socket;
+    this.#socket = upgrade.request.socket;
+    this.#upgrade = upgrade;
+    this.#calls = calls;
+    this.#check_ms = silence_ms / 3;
+    const timer = setInterval(() => this.#check(), this.#check_ms);
+    traffic.streams += 1;
+    this.#socket.prependListener('data', (bytes: Buffer) => this.#onInput(bytes.length));
+    this.#socket.on('drain', () => web_socket.resume());
+    // A 'close' event follows every error.
+    web_socket.on('error', () => this.#close(CloseCode.INVALID_DATA, ''));
+    web_socket.on('message', (bytes: Buffer, is_binary) => this.#onMessage(bytes, is_binary));
+    web_socket.on('ping', (bytes) => this.#onPing(bytes)).on('pong', () => this.#setPartialBytes(0));
+    this.closed = new Promise((resolve) => {
+      web_socket.once('close', () => {
+        clearInterval(timer);
+        traffic.streams -= 1;
+        for (const call of this.#running.values()) call.interrupt();
+        for (const call of [...this.#running.values(), ...this.#writing]) call.close(false);
+        resolve();
+      });
+    });
+    exchange.signal.addEventListener('abort', () => this.#closeIfInterrupted());
+    this.#closeIfInterrupted();
+  }
+
+  #onInput(bytes: number): void {
+    this.#silent_checks = 0;
+    if (this.#partial_bytes > PARTIAL_BYTES_MAX && this.#upgrade.traffic.is_overloaded) this.#web_socket.terminate();
+    this.#setPartialBytes(this.#partial_bytes + bytes);
+  }
+
+  #setPartialBytes(bytes: number): void {
+    this.#upgrade.exchange.count(bytes - this.#partial_bytes);
+    this.#partial_bytes = bytes;
+  }
+
+  /** Only one pong waits to be written, so a client that reads nothing cannot pile them up. */
+  #onPing(bytes: Buffer): void {
+    this.#setPartialBytes(0);
+    if (this.#is_answering_ping) return;
+    this.#is_answering_ping = true;
+    this.#web_socket.pong(bytes, false, () => {
+      this.#is_answering_ping = false;
+    });
+  }
+
+  #onMessage(bytes: Buffer, is_binary: boolean): void {
+    this.#setPartialBytes(0);
+    if (this.#web_socket.readyState !== this.#web_socket.OPEN) return;
+    const frame = is_binary ? decodeFrame(bytes) : null;
+    if (frame === null) this.#close(CloseCode.INVALID_DATA, 'each message must be a binary Frame of stream.proto');
+    else if (frame.kind === FrameKind.CANCEL) this.#running.get(frame.id)?.interrupt();
+    else if (frame.kind === FrameKind.CONFIRM) {
+      this.#unconfirmed.get(frame.id)?.();
+      this.#unconfirmed.delete(frame.id);
+    } else if (this.#running.has(frame.id)) this.#close(CloseCode.POLICY, 'a call with this id is in progress');
+    else if (this.#running.size >= STREAM_CALLS_MAX) {
+      this.#close(CloseCode.POLICY, `a stream may have at most ${STREAM_CALLS_MAX} calls in progress`);
+    } else {
+      // A view would keep all of its read in memory, which the budgets do not count.
+      if (frame.kind === FrameKind.SUBSCRIBE || frame.kind === FrameKind.RECEIVE) frame.json = Buffer.from(frame.json);
+      void this.#serve(this.#upgrade.traffic.track(new StreamExchange(this.#upgrade.traffic, frame)));
+    }
+  }
+
+  async #serve(call: StreamExchange): Promise<void> {
+    const { id } = call.frame;
+    this.#running.set(id, call);
+    const { status, json } = await this.#calls.answer(call);
+    const { leases, retry_after_ms, arrived_ms } = call;
+    this.#running.delete(id);
+    if (leases?.confirm !== undefined) {
+      this.#unconfirmed.set(id, leases.confirm);
+      const [oldest] = this.#unconfirmed.size > STREAM_CALLS_MAX ? this.#unconfirmed.keys() : [];
+      if (oldest !== undefined) this.#unconfirmed.delete(oldest);
+    }
+    const waited_ms = Math.min(Math.max(0, Math.floor((leases?.since_ms ?? 0) - arrived_ms)), 2 ** 32 - 1);
+    const needs_confirmation = leases?.confirm !== undefined;
+    this.#write(call, encodeFrame({ id, json, status, retry_after_ms, needs_confirmation, waited_ms }));
+    call.end();
+  }
+
+  /** The replies that are ready together share a write. */
+  #write(call: StreamExchange, bytes: Buffer): void {
+    if (!this.#is_corked) {
+      this.#is_corked = true;
+      this.#socket.cork();
+      process.nextTick(this.#uncork);
+    }
+    this.#writing.add(call);
+    this.#web_socket.send(bytes, (error) => {
+      this.#stuck_checks = 0;
+      this.#writing.delete(call);
+      call.close(!error && !this.#socket.destroyed);
+      this.#closeIfInterrupted();
+    });
+  }
+
+  /** A client that does not read its replies can start no further calls. */
+  readonly #uncork = (): void => {
+    this.#is_corked = false;
+    this.#socket.uncork();
+    if (this.#socket.writableNeedDrain) this.#web_socket.pause();
+  };
+
+  /** It counts checks instead of time, so that a stall of this process is not a silence of the client. */
+  #check(): void {
+    this.#silent_checks += 1;
+    this.#stuck_checks = this.#writing.size === 0 ? 0 : this.#stuck_checks + 1;
+    if (Math.max(this.#silent_checks, this.#stuck_checks) * this.#check_ms > STALLED_MS) this.#web_socket.terminate();
+    if (this.#silent_checks < 2) return;
+    const receives = [...this.#running.values()].filter(({ is_receive }) => is_receive);
+    // The connection stays open, because the client may only be busy.
+    if (this.#silent_checks > 2) for (const call of receives) call.interrupt();
+    else if (receives.length > 0) this.#web_socket.ping();
+  }
+
+  /** After a revocation or at a shutdown, the calls in progress get their replies first. */
+  #closeIfInterrupted(): void {
+    if (!this.#upgrade.exchange.signal.aborted || this.#running.size + this.#writing.size > 0) return;
+    if (this.#upgrade.traffic.is_closing) this.#close(CloseCode.GOING_AWAY, 'the server is shutting down');
+    else this.#close(CloseCode.POLICY, 'the API key is no longer valid, or cannot be checked');
+  }
+
+  #close(code: number, reason: string): void {
+    if (this.#socket.destroyed) return;
+    this.#web_socket.close(code, reason);
+    setTimeout(() => this.#web_socket.terminate(), CLOSE_MS).unref();
+  }
+}

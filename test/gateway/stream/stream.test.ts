@@ -1,0 +1,172 @@
+/** The protocol of /v1/stream, as a client in another language would use it. */
+import test from 'ava';
+import {
+  encodeFrame,
+  FrameKind,
+  STREAM_CALLS_MAX,
+  STREAM_JSON_BYTES_MAX,
+} from '../../../src/ts/common/stream_frames.js';
+import { fullTest } from '../../support/tiers.js';
+import { until } from '../../support/waiting.js';
+import { ADMIN, addKeyedGateway, send, startStore } from '../auth/fixture.js';
+import { addGateway, shareGateway } from '../fixture.js';
+import { openStream } from './fixture.js';
+
+const api = shareGateway();
+const ONE = { messages: [{ body: 'a' }] };
+const bearer = (secret: string) => ({ headers: { authorization: `Bearer ${secret}` } });
+const untilWaiting = (count: number) =>
+  until(`${count} receives wait`, async () => (await api.cluster.metric(0, 'phxqueue_store_watches')) === count);
+const countsOf = async (queue: string) => (await api.call('GET', `/v1/queues/${queue}`)).body.groups[0];
+
+test.serial('a subscription gets a message that the same stream sends, and settles it', async (t) => {
+  const [queue, stream] = [await api.newQueue(), await openStream(t, api.url)];
+  const subscribed = stream.call('SUBSCRIBE', queue, { max: 5 });
+  await untilWaiting(1);
+  const sent = await stream.call('SEND', queue, ONE);
+  const { status, body } = await subscribed;
+  t.like({ status, ...body }, { status: 200, messages: [{ id: sent.body.results[0].id, body: 'a', attempt: 1 }] });
+  const receipts = [body.messages[0].receipt];
+  for (const kind of ['EXTEND', 'ACK'] as const) {
+    t.deepEqual((await stream.call(kind, queue, { receipts })).body, { results: [{ ok: true }] });
+  }
+});
+
+test.serial('a bad call gets the problem document of its route, and the stream goes on', async (t) => {
+  const [queue, stream] = [await api.newQueue(), await openStream(t, api.url)];
+  t.like(await stream.call('SEND', 'missing', ONE), { status: 404, body: { code: 'queue_not_found' } });
+  t.like(await stream.call('SEND', '../keys', ONE), { status: 400, body: { field: 'queue' } });
+  t.like(await stream.call('SEND', queue, '{'), { status: 400, body: { code: 'invalid_json' } });
+  t.like(await stream.call('SUBSCRIBE', queue, { maxx: 1 }), { status: 400, body: { field: 'maxx' } });
+  for (const kind of [0, 99])
+    t.like(await stream.call(kind, queue), { status: 404, body: { code: 'route_not_found' } });
+  t.like(await stream.call('SEND', queue, ONE), { status: 200 });
+});
+
+test.serial(
+  'a cancelled subscription replies without messages, and a closed stream ends its subscriptions',
+  async (t) => {
+    const [queue, stream] = [await api.newQueue(), await openStream(t, api.url)];
+    const cancelled = stream.call('SUBSCRIBE', queue);
+    void stream.call('SUBSCRIBE', queue);
+    await untilWaiting(2);
+    stream.tell('CANCEL', 1);
+    t.like(await cancelled, { status: 200, body: { messages: [] } });
+    stream.socket.terminate();
+    await untilWaiting(0);
+  },
+);
+
+test.serial('a lease that expires unconfirmed counts no attempt, and a confirmed one does', async (t) => {
+  const [queue, stream] = [await api.newQueue(), await openStream(t, api.url)];
+  const subscribed = stream.call('SUBSCRIBE', queue, { lease_ms: 500 });
+  await untilWaiting(1);
+  await stream.call('SEND', queue, ONE);
+  t.like(await subscribed, { needs_confirmation: true });
+  const again = await stream.call('SUBSCRIBE', queue, { lease_ms: 3_000 });
+  t.like(again.body, { messages: [{ attempt: 1 }] });
+  stream.tell('CONFIRM', again.id);
+  t.like((await stream.call('SUBSCRIBE', queue)).body, { messages: [{ attempt: 2 }] });
+});
+
+test.serial('a client that answers no ping loses its credit, and one that answers keeps it', async (t) => {
+  const queue = await api.newQueue();
+  const [live, deaf] = [
+    await openStream(t, api.url),
+    await openStream(t, api.url, { autoPong: false }, '?silence_ms=300'),
+  ];
+  const subscribed = live.call('SUBSCRIBE', queue);
+  t.like((await deaf.call('SUBSCRIBE', queue)).body, { messages: [] });
+  await deaf.call('SEND', queue, ONE);
+  t.like((await subscribed).body, { messages: [{ attempt: 1 }] });
+});
+
+test.serial('a client that breaks the protocol is disconnected with a close code', async (t) => {
+  const queue = await api.newQueue();
+  const subscribe = (id: number) => encodeFrame({ id, kind: FrameKind.SUBSCRIBE, queue });
+  const cases: [code: number, messages: (Buffer | string)[]][] = [
+    [1007, ['text']],
+    [1007, [Buffer.of(0xff)]],
+    [1009, [Buffer.alloc(2 * STREAM_JSON_BYTES_MAX)]],
+    [1008, [subscribe(1), subscribe(1)]],
+  ];
+  for (const [code, messages] of cases) {
+    const { socket, closed } = await openStream(t, api.url);
+    for (const message of messages) socket.send(message);
+    // The close frame is lost if the server resets a connection that still has unread input.
+    t.true([code, 1006].includes(await closed));
+  }
+});
+
+fullTest('a stream with too many calls in progress is closed', async (t) => {
+  const [queue, stream] = [await api.newQueue(), await openStream(t, api.url)];
+  for (let count = 0; count <= STREAM_CALLS_MAX; count += 1) void stream.call('SUBSCRIBE', queue);
+  t.is(await stream.closed, 1008);
+  await api.call('DELETE', `/v1/queues/${queue}`);
+});
+
+test.serial(
+  'a client that reads nothing gets only a bounded part of a backlog, and another queue keeps working',
+  async (t) => {
+    const { url, call, newQueue } = await addGateway(t, api.cluster, {
+      limits: { in_flight_bytes_max: 8 * 1024 * 1024 },
+    });
+    const [queue, other, stream] = [await newQueue(), await newQueue(), await openStream(t, url)];
+    const messages = Array.from({ length: 4 }, () => ({ body: 'x'.repeat(256 * 1024) }));
+    for (let batch = 0; batch < 32; batch += 1) await call('POST', `/v1/queues/${queue}/messages`, { messages });
+    stream.socket.pause();
+    for (let round = 0; round < 64; round += 1) {
+      for (const _ of messages) void stream.call('RECEIVE', queue);
+      t.like(await call('POST', `/v1/queues/${other}/messages`, ONE), { status: 200 });
+    }
+    t.true((await countsOf(queue)).ready > 64, 'the kernel and the gateway hold less than half of the 32 MiB');
+    const held = (await countsOf(queue)).in_flight;
+    stream.socket.terminate();
+    await until('the unwritten replies are released', async () => (await countsOf(queue)).in_flight < held);
+  },
+);
+
+test.serial('only a WebSocket from the same origin is upgraded, and other upgrades are ignored', async (t) => {
+  await t.throwsAsync(openStream(t, api.url, { origin: 'https://elsewhere.test' }), { message: /403/ });
+  await t.throwsAsync(openStream(t, api.url, {}, '?silence_ms=1'), { message: /400/ });
+  await t.notThrowsAsync(openStream(t, api.url, { origin: api.url }));
+  const h2c = { connection: 'upgrade', upgrade: 'h2c' };
+  for (const headers of [{}, h2c])
+    t.like(await send(api.url, 'GET /v1/stream', headers), { body: { code: 'invalid_request' } });
+  t.like(await send(api.url, `POST /v1/queues/${await api.newQueue()}/messages`, h2c, ONE), { status: 200 });
+});
+
+test.serial('a gateway that closes answers its subscriptions, and then closes its streams', async (t) => {
+  const { gateway, newQueue } = await addGateway(t, api.cluster);
+  const [queue, stream, idle] = [await newQueue(), await openStream(t, gateway.url), await openStream(t, gateway.url)];
+  await untilWaiting(0);
+  const subscribed = stream.call('SUBSCRIBE', queue);
+  await untilWaiting(1);
+  await gateway.close();
+  t.like((await subscribed).body, { messages: [] });
+  t.deepEqual([await stream.closed, await idle.closed], [1001, 1001]);
+});
+
+test.serial("a stream has its key's rights and rate limit, and ends when the key is revoked", async (t) => {
+  const { gateway, admin, newKey, call } = await addKeyedGateway(t, await startStore(t));
+  for (const name of ['mine', 'other']) await admin(`PUT /v1/queues/${name}`, {});
+  await t.throwsAsync(openStream(t, gateway.url), { message: /401/ });
+  const key = await newKey({ receive: 'mine' });
+  const [stream, idle] = [
+    await openStream(t, gateway.url, bearer(key.secret)),
+    await openStream(t, gateway.url, bearer(key.secret)),
+  ];
+  const subscribed = stream.call('SUBSCRIBE', 'mine');
+  t.like(await stream.call('SEND', 'mine', ONE), { status: 403 });
+  t.like(await stream.call('RECEIVE', 'other'), { status: 403 });
+  const metrics = (await call(ADMIN, 'GET /metrics')).text;
+  t.regex(metrics, /^phxqueue_api_streams 2$/m);
+  t.regex(metrics, /^phxqueue_api_requests_total\{route="sendMessages",status="403"\} 1$/m);
+  await admin(`DELETE /v1/keys/${key.id}`);
+  t.like(await subscribed, { status: 401 });
+  t.deepEqual([await stream.closed, await idle.closed], [1008, 1008]);
+
+  const slow = await openStream(t, gateway.url, bearer((await newKey({ send: '*' }, { rate_per_s: 1 })).secret));
+  const replies = await Promise.all(Array.from({ length: 200 }, () => slow.call('SEND', 'mine', ONE)));
+  t.like(replies.at(-1), { status: 429, body: { code: 'rate_limited' }, retry_after_ms: 1_000 });
+});

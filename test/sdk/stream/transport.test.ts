@@ -1,0 +1,141 @@
+/** The SDK on its stream, against a gateway and a store in this process. The tests are serial, because some count commits. */
+import { readFileSync } from 'node:fs';
+import test from 'ava';
+import { type ConnectOptions, textCodec } from '../../../src/ts/index.js';
+import { scratchFolder } from '../../cli/phxqueue/fixture.js';
+import { addGateway, shareGateway } from '../../gateway/fixture.js';
+import { makeCertificates } from '../../support/certificates.js';
+import { until } from '../../support/waiting.js';
+import { gate, newName, open, range, SETTINGS } from '../client/fixture.js';
+import { tcpProxy } from './tcp_proxy.js';
+
+const api = shareGateway({ groups: 1 });
+const [AUTO, STREAM] = [{ transport: 'auto' }, { transport: 'stream' }] as const;
+const PING = 9;
+const untilWaiting = (count: number) =>
+  until(`${count} receives wait`, async () => (await api.cluster.metric(0, 'phxqueue_store_watches')) === count);
+const commits = () => api.cluster.metric(0, 'phxqueue_paxos_applied_instance');
+
+test.beforeEach(() => untilWaiting(0));
+
+test.serial('sends, receives and settlements use one stream, and a large send uses HTTP', async (t) => {
+  const proxy = await tcpProxy(t, api.url);
+  const queue = await (await open(t, proxy.url, STREAM)).createQueue(newName(), { codec: textCodec, ...SETTINGS });
+  proxy.requests.length = 0;
+  await queue.send('small');
+  await queue.send('x'.repeat(300_000));
+  const [small, large] = await queue.receive({ max: 2 });
+  await Promise.all([small?.ack(), large?.extend(), large?.nack()]).catch(() => undefined);
+  t.deepEqual([small?.body, large?.body.length], ['small', 300_000]);
+  t.deepEqual(proxy.requests, ['GET stream', 'POST messages']);
+});
+
+test.serial('a handler starts after one commit, and its ack takes one more', async (t) => {
+  const queue = await (await open(t, api.url, STREAM)).createQueue(newName(), SETTINGS);
+  const counts: number[] = [];
+  // Now and then the master commits a command of its own, so the test looks for one undisturbed delivery.
+  for (let round = 0; round < 5 && counts.join() !== '1,2'; round += 1) {
+    const handled = gate<number>();
+    const worker = queue.work(async () => handled.open(await commits()));
+    await untilWaiting(1);
+    const before = await commits();
+    await queue.send('job');
+    const at_start = await handled.opened;
+    await worker.close();
+    counts.splice(0, 2, at_start - before, (await commits()) - before);
+  }
+  t.deepEqual(counts, [1, 2]);
+});
+
+for (const key of [undefined, 'one key']) {
+  test.serial(
+    `a worker with one slot drains a backlog ${key ? 'of one key' : 'without keys'} with one commit per message`,
+    async (t) => {
+      const queue = await (await open(t, api.url, STREAM)).createQueue<number>(newName(), SETTINGS);
+      await Promise.all(range(100).map((body) => queue.send(body, { key })));
+      const [before, done] = [await commits(), gate()];
+      const worker = queue.work(async ({ body }) => void (body === 99 && done.open()));
+      await done.opened;
+      await worker.close();
+      // The first lease has no ack to join, and the master may commit a few commands of its own.
+      t.true((await commits()) - before <= 105, `${(await commits()) - before} commits`);
+    },
+  );
+}
+
+test.serial('an idle worker sends only heartbeats', async (t) => {
+  const proxy = await tcpProxy(t, api.url);
+  const queue = await (await open(t, proxy.url, { failoverMs: 4_000, ...STREAM })).createQueue(newName(), SETTINGS);
+  queue.work(() => undefined);
+  await untilWaiting(1);
+  proxy.opcodes.length = 0;
+  proxy.requests.length = 0;
+  await until('two heartbeats have passed', () => proxy.opcodes.filter((opcode) => opcode === PING).length >= 2);
+  t.deepEqual([proxy.opcodes.filter((opcode) => opcode < PING), proxy.requests], [[], []]);
+});
+
+for (const fault of ['cut', 'blackhole'] as const) {
+  test.serial(`a stream that suffers a ${fault} costs no attempt and repeats no running job`, async (t) => {
+    const proxy = await tcpProxy(t, api.url);
+    const queue = await (await open(t, proxy.url, { failoverMs: 1_000, ...STREAM })).createQueue<string>(
+      newName(),
+      SETTINGS,
+    );
+    const direct = (await open(t, api.url)).queue<string>(queue.name);
+    const [seen, finish] = [[] as string[], gate()];
+    const worker = queue.work(
+      async ({ body, attempt }) => {
+        seen.push(`${body} ${attempt}`);
+        await finish.opened;
+      },
+      { concurrency: 2 },
+    );
+    await direct.send('running');
+    await until('the first job runs', () => seen.length === 1);
+    await untilWaiting(1);
+    proxy[fault]();
+    await direct.send('next');
+    await until('the second job runs', () => seen.length === 2);
+    finish.open();
+    await worker.close();
+    t.deepEqual(seen, ['running 1', 'next 1']);
+    t.like((await api.call('GET', `/v1/queues/${queue.name}`)).body.groups, [{ ready: 0, in_flight: 0 }]);
+  });
+}
+
+for (const rule of ['refuse', 'hang', 'swallow'] as const) {
+  test.serial(`the client uses HTTP behind a proxy whose rule for upgrades is "${rule}"`, async (t) => {
+    const proxy = await tcpProxy(t, api.url, rule);
+    const queue = await (await open(t, proxy.url, AUTO)).createQueue(newName(), SETTINGS);
+    await queue.send('job');
+    t.like(await queue.receive(), [{ body: 'job' }]);
+    await until('the client has tried the stream', () => proxy.requests.includes('GET stream'));
+    t.deepEqual(
+      proxy.requests.filter((line) => line.startsWith('POST')),
+      ['POST messages', 'POST receive'],
+    );
+  });
+}
+
+test.serial(
+  'the transport "stream" reports a refusal, "http" tries no upgrade, and another value is refused',
+  async (t) => {
+    const proxy = await tcpProxy(t, api.url, 'refuse');
+    const queue = await (await open(t, proxy.url, { transport: 'http' })).createQueue(newName());
+    await queue.send('job');
+    t.false(proxy.requests.includes('GET stream'));
+    const strict = (await open(t, proxy.url, STREAM)).queue(queue.name);
+    await t.throwsAsync(strict.send('job'), { code: 'bad_reply', message: /refused the stream with HTTP 403/ });
+    await t.throwsAsync(open(t, api.url, { transport: 'ws' } as unknown as ConnectOptions), {
+      code: 'invalid_argument',
+    });
+  },
+);
+
+test.serial('the stream works over TLS', async (t) => {
+  const { ca_file, gateway } = await makeCertificates(scratchFolder(t));
+  const { url } = await addGateway(t, api.cluster, { tls: { ...gateway, mode: 'require' } });
+  const queue = await (await open(t, url, { tls: { ca: readFileSync(ca_file) }, ...STREAM })).createQueue(newName());
+  await queue.send('job');
+  t.like(await queue.receive(), [{ body: 'job' }]);
+});
