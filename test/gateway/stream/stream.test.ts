@@ -170,3 +170,20 @@ test.serial("a stream has its key's rights and rate limit, and ends when the key
   const replies = await Promise.all(Array.from({ length: 200 }, () => slow.call('SEND', 'mine', ONE)));
   t.like(replies.at(-1), { status: 429, body: { code: 'rate_limited' }, retry_after_ms: 1_000 });
 });
+
+test.serial('a grant for one group reaches no other group through a stream', async (t) => {
+  const { gateway, admin, newKey } = await addKeyedGateway(t, await startStore(t));
+  await admin('PUT /v1/queues/orders', { groups: ['default', 'billing'], lease_ms: 3_600_000 });
+  await admin('POST /v1/queues/orders/messages', ONE);
+  const { secret } = await newKey({}, { grants: [{ right: 'receive', queues: 'orders', group: 'billing' }] });
+  const stream = await openStream(t, gateway.url, bearer(secret));
+  for (const kind of ['SUBSCRIBE', 'RECEIVE'] as const) t.like(await stream.call(kind, 'orders'), { status: 403 });
+  const foreign = { receipts: [(await admin('POST /v1/queues/orders/receive', {})).messages[0].receipt] };
+  for (const kind of ['ACK', 'NACK', 'EXTEND', 'RELEASE'] as const) {
+    t.like(await stream.call(kind, 'orders', foreign), { status: 403 });
+  }
+  const [{ receipt }] = (await stream.call('SUBSCRIBE', 'orders', { group: 'billing' })).body.messages;
+  const sending = { acks: [{ receipt, send: [{ queue: 'orders', body: 'b' }] }] };
+  t.like(await stream.call('ACK', 'orders', sending), { status: 403 });
+  t.deepEqual((await stream.call('ACK', 'orders', { receipts: [receipt] })).body, { results: [{ ok: true }] });
+});

@@ -1,20 +1,32 @@
 /** The SDK on its stream, against a gateway and a store in this process. The tests are serial, because some count commits. */
 import { readFileSync } from 'node:fs';
-import test from 'ava';
+import test, { type ExecutionContext } from 'ava';
 import { type ConnectOptions, textCodec } from '../../../src/ts/index.js';
-import { scratchFolder } from '../../cli/phxqueue/fixture.js';
+import { Run, scratchFolder } from '../../cli/phxqueue/fixture.js';
 import { addGateway, shareGateway } from '../../gateway/fixture.js';
 import { makeCertificates } from '../../support/certificates.js';
 import { until } from '../../support/waiting.js';
-import { gate, newName, open, range, SETTINGS } from '../client/fixture.js';
+import { proxy as httpProxy } from '../client/fake_server.js';
+import { gate, newName, open, range, readyBodies, SETTINGS } from '../client/fixture.js';
 import { tcpProxy } from './tcp_proxy.js';
 
 const api = shareGateway({ groups: 1 });
 const [AUTO, STREAM] = [{ transport: 'auto' }, { transport: 'stream' }] as const;
 const PING = 9;
+const CLIENT = JSON.stringify(new URL('../../../src/ts/client.js', import.meta.url));
 const untilWaiting = (count: number) =>
   until(`${count} receives wait`, async () => (await api.cluster.metric(0, 'phxqueue_store_watches')) === count);
 const commits = () => api.cluster.metric(0, 'phxqueue_paxos_applied_instance');
+
+/** Runs a program that has the `queue` on a stream. */
+function runProgram(t: ExecutionContext, name: string, failoverMs: number, code: string): Run {
+  const options = JSON.stringify({ failoverMs, timeoutMs: 0, ...STREAM });
+  const program = `const client = await (await import(${CLIENT})).connect('${api.url}', ${options});
+    const queue = client.queue('${name}'); ${code}`;
+  const run = new Run(process.execPath, ['--input-type=module', '--eval', program]);
+  t.teardown(() => void run.child.kill('SIGKILL'));
+  return run;
+}
 
 test.beforeEach(() => untilWaiting(0));
 
@@ -138,4 +150,47 @@ test.serial('the stream works over TLS', async (t) => {
   const queue = await (await open(t, url, { tls: { ca: readFileSync(ca_file) }, ...STREAM })).createQueue(newName());
   await queue.send('job');
   t.like(await queue.receive(), [{ body: 'job' }]);
+});
+
+test.serial('the client tries no upgrade at a server that does not offer the stream', async (t) => {
+  // This proxy drops the headers of replies.
+  const older = await httpProxy(t, api.url, (_, forward) => forward());
+  const queue = await (await open(t, older.url, AUTO)).createQueue(newName(), SETTINGS);
+  await queue.send('job');
+  t.like(await queue.receive(), [{ body: 'job' }]);
+  t.false(older.seen.some(({ path }) => path.startsWith('/v1/stream')));
+});
+
+test.serial('a script that only sends exits without closing its client', async (t) => {
+  const queue = await (await open(t, api.url)).createQueue(newName());
+  await runProgram(t, queue.name, 600_000, `await queue.send('a'); void queue.send('b');`).succeeded();
+  t.deepEqual(await readyBodies(queue), ['a', 'b']);
+});
+
+test.serial('a frozen worker loses its credit, and works again once it continues', async (t) => {
+  const queue = await (await open(t, api.url)).createQueue(newName(), SETTINGS);
+  const work = 'queue.work(({ body, attempt }) => { console.log(body, attempt); void client.close(); });';
+  const worker = runProgram(t, queue.name, 600, work);
+  await untilWaiting(1);
+  worker.child.kill('SIGSTOP');
+  await untilWaiting(0);
+  await queue.send('job');
+  worker.child.kill('SIGCONT');
+  t.is((await worker.succeeded()).stdout, 'job 1\n');
+});
+
+test.serial('a worker holds no more messages than it has slots, and one that joins late gets the next', async (t) => {
+  const queue = await (await open(t, api.url, STREAM)).createQueue<number>(newName(), SETTINGS);
+  const [held, finish] = [[[], []] as number[][], gate()];
+  const start = (worker: number, concurrency: number) =>
+    queue.work(({ body }) => finish.opened.then(void held[worker]?.push(body)), { concurrency });
+  await queue.sendBatch(range(10).map((body) => ({ body })));
+  const first = start(0, 3);
+  await until('the first worker is full', () => held.flat().length === 3);
+  const late = start(1, 2);
+  await until('the late worker is full', () => held.flat().length === 5);
+  t.deepEqual(held, [range(3), [3, 4]]);
+  t.like(await queue.group().info(), { inFlight: 5, ready: 5 });
+  finish.open();
+  await Promise.all([first.close(), late.close()]);
 });

@@ -8,6 +8,8 @@ import { type StreamCalls, StreamExchange } from './calls.js';
 const STALLED_MS = 75_000;
 /** How long a client may take to answer the closing of its stream. */
 const CLOSE_MS = 1_000;
+/** How long the calls in progress may take once the stream's key is no longer valid. */
+const REVOKED_MS = 5_000;
 /** An overloaded gateway ends a stream that holds more than this of an incomplete frame. */
 const PARTIAL_BYTES_MAX = 16 * 1024;
 /** The close codes of RFC 6455. */
@@ -36,6 +38,7 @@ export class Stream {
   #partial_bytes = 0;
   #is_answering_ping = false;
   #is_corked = false;
+  #is_interrupted = false;
 
   constructor(web_socket: WebSocket, upgrade: Call, calls: StreamCalls, silence_ms: number) {
     const { traffic, exchange } = upgrade;
@@ -61,8 +64,8 @@ export class Stream {
         resolve();
       });
     });
-    exchange.signal.addEventListener('abort', () => this.#closeIfInterrupted());
-    this.#closeIfInterrupted();
+    if (exchange.signal.aborted) this.#onInterrupted();
+    else exchange.signal.addEventListener('abort', () => this.#onInterrupted());
   }
 
   #onInput(bytes: number): void {
@@ -157,9 +160,18 @@ export class Stream {
     else if (receives.length > 0) this.#web_socket.ping();
   }
 
-  /** After a revocation or at a shutdown, the calls in progress get their replies first. */
+  /** The calls in progress get their replies first. Without a valid key, further calls cannot postpone the end. */
+  #onInterrupted(): void {
+    this.#is_interrupted = true;
+    if (!this.#upgrade.traffic.is_closing) setTimeout(() => this.#closeAsInterrupted(), REVOKED_MS).unref();
+    this.#closeIfInterrupted();
+  }
+
   #closeIfInterrupted(): void {
-    if (!this.#upgrade.exchange.signal.aborted || this.#running.size + this.#writing.size > 0) return;
+    if (this.#is_interrupted && this.#running.size + this.#writing.size === 0) this.#closeAsInterrupted();
+  }
+
+  #closeAsInterrupted(): void {
     if (this.#upgrade.traffic.is_closing) this.#close(CloseCode.GOING_AWAY, 'the server is shutting down');
     else this.#close(CloseCode.POLICY, 'the API key is no longer valid, or cannot be checked');
   }

@@ -80,6 +80,7 @@ export class Stream {
       while (this.#calls.has(this.#last_id));
       const [id, sent_ms] = [this.#last_id, now()];
       const finish = (): void => {
+        if (kind === FrameKind.SUBSCRIBE && receiving !== undefined) receiving.held_ms += now() - sent_ms;
         this.#calls.set(id, null);
         this.#waiting -= 1;
         if (this.#waiting === 0) this.#socket.unref();
@@ -91,10 +92,8 @@ export class Stream {
         this.#write({ id, kind: FrameKind.CANCEL });
         reject(error);
       };
-      const onLoss = (code: string, problem: string): void => {
-        if (kind === FrameKind.SUBSCRIBE && receiving !== undefined) receiving.held_ms += now() - sent_ms;
+      const onLoss = (code: string, problem: string): void =>
         abandon(new PhxQueueError(code, `${this.#url} (${problem})`, { retryable: true, outcomeUnknown: true }));
-      };
       const onReply = ({ status, json, retry_after_ms, needs_confirmation, waited_ms }: Frame): void => {
         finish();
         if (needs_confirmation) {

@@ -19,7 +19,7 @@ const PROBE = { method: 'GET', path: '/healthz', body: undefined, signal: undefi
 export interface Receiving {
   /** Whether the receive may wait for messages without a time limit. */
   readonly is_subscription: boolean;
-  /** How long such waits had lasted when their streams broke. */
+  /** How long such waits have lasted. That time does not count against the time limit of the retries. */
   held_ms: number;
   /** The leases of the reply began no earlier than this. */
   leased_ms: number;
