@@ -59,6 +59,7 @@ const SUBFOLDERS: Readonly<Record<string, string>> = {
   'gateway/push': 'api',
   'gateway/process': 'push api cluster auth',
   'gateway/sqs': 'api auth',
+  'gateway/stream': 'api',
   'paxos/features': 'core',
   'paxos/checkpoint': 'core',
   'paxos/storage': 'core checkpoint',

@@ -15,7 +15,7 @@ import { ADMIN, addKeyedGateway, type KeyedApi, send, startStore } from './fixtu
  */
 const RULES: Readonly<Record<string, string>> = {
   public: 'getHealth getReadiness',
-  'any on some queue': 'listQueues whoami getOpenApi',
+  'any on some queue': 'listQueues whoami getOpenApi openStream',
   'monitor on some queue': 'getStats getMetrics',
   any: 'createQueue getQueue getGroup',
   send: 'sendMessages sendRaw listSources getSource deleteSource',

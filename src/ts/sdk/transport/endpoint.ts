@@ -5,10 +5,10 @@ import Pool from '#undici';
 import { STREAM_HEADER } from '../../common/stream_frames.js';
 import { epochMs, startTimeLimit, startTimer } from '../clock.js';
 import { abortError, argumentError, PhxQueueError } from '../errors.js';
-import { StreamOpener, type TransportName } from '../stream/opener.js';
 import { onAbort } from '../waiting.js';
 import { Connector, diagnose, type TlsOptions } from './connector.js';
 import { badReply, REPLY_BYTES_MAX, type ReplyHead, readReply } from './reply.js';
+import { StreamOpener, type TransportName } from './stream_opener.js';
 
 /** An idle connection is closed after this time, or earlier if the server announces a shorter one. */
 const IDLE_MS_MAX = 30_000;

@@ -5,10 +5,10 @@ import { type Logger, SILENT_LOGGER } from '../../common/logger.js';
 import { TIMER_MS_MAX } from '../../common/timers.js';
 import { now, STALL_MS_MIN } from '../clock.js';
 import { abortError, argumentError, closedError, isTransient, PhxQueueError, withOutcome } from '../errors.js';
-import type { TransportName } from '../stream/opener.js';
 import { pause } from '../waiting.js';
 import { diagnose, isTlsFailure, type TlsOptions } from './connector.js';
 import { Endpoint, type Receiving } from './endpoint.js';
+import type { TransportName } from './stream_opener.js';
 
 /** The pauses between retries, once every server has been tried. */
 export const RETRY_BACKOFF: BackoffLimits = { first_ms: 50, longest_ms: 1_000 };

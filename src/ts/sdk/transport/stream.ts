@@ -1,15 +1,15 @@
 /**
- * This folder holds the SDK's end of the stream, a WebSocket that carries its sends, receives and settlements
- * (docs/reference/stream.md). A call on it has the same body and reply as over HTTP. This file is one open stream.
+ * The SDK's end of one stream, a WebSocket that carries its sends, receives and settlements
+ * (docs/reference/stream.md). A call on it has the same body and reply as over HTTP.
  */
 import type { Socket } from 'node:net';
 import type { WebSocket } from 'ws';
 import { decodeFrame, encodeFrame, type Frame, FrameKind, STREAM_CALLS_MAX } from '../../common/stream_frames.js';
 import { now, startTimeLimit, startTimer, stopTimer } from '../clock.js';
 import { abortError, PhxQueueError } from '../errors.js';
-import type { Attempt } from '../transport/endpoint.js';
-import { readReply } from '../transport/reply.js';
 import { onAbort, oncePerTurn } from '../waiting.js';
+import type { Attempt } from './endpoint.js';
+import { readReply } from './reply.js';
 
 /** A stream checks its server this many times within `failoverMs`. */
 const CHECKS = 4;

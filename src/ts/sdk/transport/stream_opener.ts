@@ -12,10 +12,10 @@ import {
 } from '../../common/stream_frames.js';
 import { now, startTimeLimit } from '../clock.js';
 import { abortError, PhxQueueError } from '../errors.js';
-import { type Connector, diagnose } from '../transport/connector.js';
-import type { Attempt } from '../transport/endpoint.js';
-import { REPLY_BYTES_MAX, readReply } from '../transport/reply.js';
 import { onAbort } from '../waiting.js';
+import { type Connector, diagnose } from './connector.js';
+import type { Attempt } from './endpoint.js';
+import { REPLY_BYTES_MAX, readReply } from './reply.js';
 import { Stream, type StreamCall } from './stream.js';
 
 /** The values of the option `transport`. */
