@@ -48,7 +48,7 @@ browserTest('an admin creates a restricted key, which is offered only its action
     ['', 'payouts', []],
     ['queues/orders', 'Workers', []],
     ['queues/orders/dead-letters', 'out of stock', ['Refresh']],
-    [`queues/orders/messages/${messages[0].id}`, 'Delivery', ['JSON', 'Text', 'Hex', 'Copy']],
+    [`queues/orders/messages/${messages[0].id}`, 'Attempt 1 failed', ['JSON', 'Text', 'Hex', 'Copy']],
     ['queues/orders/settings', 'Lease', []],
     ['queues/payouts/messages', 'no right to read', ['Send a message']],
     ['keys', 'no right to see', []],

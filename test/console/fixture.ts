@@ -9,6 +9,11 @@ import { ServeCluster, type ServeClusterOptions } from '../../harness/serve_clus
 import { IS_FULL } from '../support/tiers.js';
 import { TEST_TIMEOUT_MS, until } from '../support/waiting.js';
 
+/** Longer than any test. */
+export const HOUR_MS = 3_600_000;
+/** The options of a tab in the dark scheme at the width of a phone. */
+export const PHONE = { colorScheme: 'dark', viewport: { width: 360, height: 740 } } as const;
+
 const AXE = readFileSync(createRequire(import.meta.url).resolve('axe-core/axe.min.js'), 'utf8');
 
 /** Records each confirmation, because a slow test could miss the few seconds for which it is shown. */
@@ -45,6 +50,38 @@ export async function serve(t: ExecutionContext, options?: ServeClusterOptions):
   const cluster = await ServeCluster.start(options);
   t.teardown(() => cluster.close());
   return cluster;
+}
+
+/** One node for all tests of a file. Its `url` is set once the tests run. */
+export function sharedNode(options: ServeClusterOptions = {}) {
+  let cluster: ServeCluster | undefined;
+  test.before(async () => {
+    if (CHROMIUM !== undefined) cluster = await ServeCluster.start(options);
+  });
+  test.after.always(() => cluster?.close());
+  const url = (): string => cluster?.url ?? '';
+  const api: ReturnType<typeof apiAt> = (...args) => apiAt(url(), options.env?.['PHXQUEUE_ADMIN_KEY'])(...args);
+
+  /** Creates a queue whose leases outlast a test, and sends messages to it. Resolves to their ids. */
+  async function fill(queue: string, messages: object[], settings: object = {}): Promise<string[]> {
+    await api('PUT', `queues/${queue}`, { lease_ms: HOUR_MS, ...settings });
+    const { results } = await api('POST', `queues/${queue}/messages`, { messages });
+    return results.map(({ id }: { id: string }) => id);
+  }
+
+  /** Receives all ready messages of a group, and settles them as `action` with `fields`. Resolves to the messages. */
+  async function handle(queue: string, action: 'ack' | 'nack', fields: object = {}, group = 'default') {
+    const { messages } = await api('POST', `queues/${queue}/receive`, {
+      group,
+      max: 100,
+      wait_ms: 60_000,
+      worker: 'w',
+    });
+    const receipts = messages.map(({ receipt }: { receipt: string }) => receipt);
+    await api('POST', `queues/${queue}/${action}`, { receipts, ...fields });
+    return messages;
+  }
+  return { url, api, fill, handle };
 }
 
 /** A browser tab with the console. */
@@ -95,6 +132,16 @@ export class Tab {
   /** The first row of a table that has a text. */
   row(table: string, text: string | RegExp): Locator {
     return this.rows(table).filter({ hasText: text }).first();
+  }
+
+  /** The card with a title. */
+  card(title: string): Locator {
+    return this.page.getByRole('region', { name: title, exact: true });
+  }
+
+  /** Waits until the view of a message shows this status for a group. */
+  seesStatus(label: string, group = 'default'): Promise<void> {
+    return this.card(`Group ${group}`).getByRole('heading').getByText(label, { exact: true }).waitFor();
   }
 
   press(name: string, within: Locator | Page = this.page): Promise<void> {

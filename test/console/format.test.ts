@@ -1,7 +1,8 @@
 import test from 'ava';
 import { formatDuration } from '../../src/ts/common/duration.js';
 import { bytesOf, formatHex, formatJson } from '../../src/ts/console/body_format.js';
-import { formatAge, parseDurationField } from '../../src/ts/console/format.js';
+import { formatAge, nodeName, parseDurationField, parseError } from '../../src/ts/console/format.js';
+import { toReason } from '../../src/ts/sdk/working/outcome.js';
 import { fc } from '../support/seeded.js';
 
 const indent = (text: string): string | undefined =>
@@ -38,4 +39,16 @@ test('a formatted duration reads back exactly, and a number without a unit is re
   }
   t.throws(() => parseDurationField('30', 'Lease'), { message: /^Lease must be a duration/ });
   t.deepEqual([999, 59_999, 90_000, 90_000_000].map(formatAge), ['<1s', '59s', '1m 30s', '1d 1h']);
+});
+
+test('an error of the SDK is split into its message, its causes and its stack', (t) => {
+  const error = new Error('charge failed', { cause: new TypeError('fetch failed', { cause: 'no route' }) });
+  const { stack, ...parts } = parseError(toReason(error));
+  t.deepEqual(parts, { message: 'Error: charge failed', causes: ['TypeError: fetch failed', 'no route'] });
+  t.regex(stack, /^Error: charge failed\n {4}at /);
+  t.deepEqual(parseError('timeout'), { message: 'timeout', causes: [], stack: '' });
+});
+
+test('a node is named by its address, unless that is the path of a socket', (t) => {
+  t.deepEqual(['a:7401', '[::1]:7401', '/data/rpc.sock'].map(nodeName), ['a:7401', '[::1]:7401', 'This node']);
 });

@@ -1,43 +1,18 @@
 /** Uses the views of queues and messages in Chromium, against one `phxqueue serve`. */
 import { exec } from 'node:child_process';
 import { promisify } from 'node:util';
-import test from 'ava';
-import { CHROMIUM } from '../../harness/browser.js';
-import { ServeCluster } from '../../harness/serve_cluster.js';
 import { FIFO, newQueue, sqsClient } from '../gateway/sqs/fixture.js';
 import { assertEventually } from '../support/waiting.js';
-import { apiAt, browserTest, Tab } from './fixture.js';
+import { browserTest, HOUR_MS, PHONE, sharedNode, Tab } from './fixture.js';
 
-const HOUR_MS = 3_600_000;
 const MARKUP = '<img src=x onerror="document.title=1"><b id="injected">';
 
-let cluster: ServeCluster | undefined;
-let url = '';
-const api: ReturnType<typeof apiAt> = (...args) => apiAt(url)(...args);
-test.before(async () => {
-  if (CHROMIUM === undefined) return;
-  cluster = await ServeCluster.start();
-  url = cluster.url;
-});
-test.after.always(() => cluster?.close());
+const { url, api, fill, handle } = sharedNode();
 
 const numbered = (length: number) => Array.from({ length }, (_, at) => ({ key: `order-${at}.`, body: `body ${at}` }));
 
-async function fill(queue: string, messages: object[], settings: object = {}): Promise<void> {
-  await api('PUT', `queues/${queue}`, { lease_ms: HOUR_MS, ...settings });
-  await api('POST', `queues/${queue}/messages`, { messages });
-}
-
-/** Receives all ready messages of a group, and settles them as `action` with `fields`. Resolves to the messages. */
-async function handle(queue: string, action: 'ack' | 'nack', fields: object = {}, group = 'default') {
-  const { messages } = await api('POST', `queues/${queue}/receive`, { group, max: 100, wait_ms: 60_000, worker: 'w' });
-  const receipts = messages.map(({ receipt }: { receipt: string }) => receipt);
-  await api('POST', `queues/${queue}/${action}`, { receipts, ...fields });
-  return messages;
-}
-
 browserTest('an empty server shows commands that send the first message', async (t) => {
-  const tab = await Tab.open(t, url);
+  const tab = await Tab.open(t, url());
   await tab.sees('The node is ready.');
   await tab.sees('Send your first message');
   t.deepEqual(await tab.audit(), []);
@@ -53,18 +28,18 @@ browserTest('an empty server shows commands that send the first message', async 
 });
 
 browserTest('shows a message that SQS has sent, with its attributes', async (t) => {
-  const sqs = sqsClient(url);
+  const sqs = sqsClient(url());
   const { QueueUrl, name } = await newQueue(sqs, FIFO);
   const MessageAttributes = { source: { DataType: 'String', StringValue: 'the shop' } };
   const message = { QueueUrl, MessageBody: 'from SQS', MessageGroupId: 'order-7', MessageAttributes };
   const { MessageId } = await sqs.sendMessage(message);
-  const tab = await Tab.open(t, url, `queues/${name}/messages/${MessageId}`);
+  const tab = await Tab.open(t, url(), `queues/${name}/messages/${MessageId}`);
   for (const text of ['from SQS', 'order-7', 'the shop']) await tab.sees(text);
   t.deepEqual(tab.problems, []);
 });
 
 browserTest('a message is sent, fails, is found by its key, is redriven, and is then handled', async (t) => {
-  const tab = await Tab.open(t, url);
+  const tab = await Tab.open(t, url());
   await tab.press('New queue');
   await tab.submit('Create', { Name: 'payments' });
   await tab.row('Groups', 'default').waitFor();
@@ -87,21 +62,21 @@ browserTest('a message is sent, fails, is found by its key, is redriven, and is 
     .row('Messages', /order-42.*Dead/)
     .getByRole('link')
     .click();
-  await tab.row('Delivery', 'card declined').waitFor();
+  await tab.card('Group default').getByText('card declined').waitFor();
   t.is(await tab.page.locator('pre').textContent(), '{\n  "id": 9007199254740993,\n  "amount": 10.50\n}');
   await tab.press('Hex');
   await tab.sees('7b 22 69 64 22 3a');
   await tab.press('Redrive');
-  await tab.row('Delivery', 'Ready').waitFor();
+  await tab.seesStatus('Ready');
   t.like((await handle('payments', 'ack')).at(-1), { id: failed[0].id, attempt: 1 });
-  await tab.row('Delivery', 'Settled').waitFor();
+  await tab.seesStatus('Acknowledged');
 
   await tab.follow('Messages');
   await tab.page.getByLabel('Find by').selectOption('ID');
   await tab.page.getByLabel('Key or ID').fill(failed[0].id);
   await tab.press('Find');
   await tab.page.reload();
-  await tab.row('Delivery', 'Settled').waitFor();
+  await tab.seesStatus('Acknowledged');
   t.deepEqual(tab.problems, []);
 });
 
@@ -112,7 +87,7 @@ browserTest(
     for (const group of ['audit', 'default']) await handle('refunds', 'nack', { dead: true, reason: 'timeout' }, group);
     const counts = async () =>
       (await api('GET', 'queues/refunds')).groups.flatMap(({ ready, dead }: never) => [ready, dead]);
-    const tab = await Tab.open(t, url, 'queues/refunds/dead-letters');
+    const tab = await Tab.open(t, url(), 'queues/refunds/dead-letters');
     await tab.sees('25 of 60 dead letters');
     await tab
       .row('Dead letters', /order-0\.body 0timeoutaudit1/)
@@ -156,7 +131,7 @@ browserTest(
 browserTest('a queue is paused, purged, replayed, changed and deleted, and destruction needs its name', async (t) => {
   await fill('emails', numbered(3));
   const group = () => api('GET', 'queues/emails/groups/default');
-  const tab = await Tab.open(t, url, 'queues/emails');
+  const tab = await Tab.open(t, url(), 'queues/emails');
   await tab.press('Pause');
   await tab.row('Groups', 'Paused').waitFor();
   t.like(await group(), { paused: true });
@@ -190,7 +165,7 @@ browserTest('a queue is paused, purged, replayed, changed and deleted, and destr
 
 browserTest('the keyboard alone sends a message, and the focus returns from the dialog', async (t) => {
   await api('PUT', 'queues/typed');
-  const tab = await Tab.open(t, url, 'queues/typed');
+  const tab = await Tab.open(t, url(), 'queues/typed');
   const { keyboard } = tab.page;
   const focused = (): Promise<string> => tab.page.evaluate('document.activeElement.textContent');
   await tab.row('Groups', 'default').waitFor();
@@ -210,7 +185,7 @@ browserTest('the list of queues is filtered and sorted, and flags a backlog with
   await fill('sorted-few', numbered(1));
   await fill('sorted-many', numbered(9));
   await api('PUT', 'queues/sorted-idle');
-  const tab = await Tab.open(t, url);
+  const tab = await Tab.open(t, url());
   await tab.row('Queues', 'sorted-idle').waitFor();
   await tab.page.getByLabel('Filter by name').pressSequentially('SORTED');
   await tab.sees(/^3 queues$/);
@@ -233,6 +208,7 @@ browserTest('every view shows markup as text, and passes axe-core in light, in d
   const views = [
     ['', 'Acked/s'],
     ['queues/marked', 'Messages per second'],
+    ['queues/marked/groups/default', 'Workers'],
     ['queues/marked/messages', MARKUP],
     [`queues/marked/messages/${id}`, MARKUP],
     ['queues/marked/dead-letters', MARKUP],
@@ -240,9 +216,8 @@ browserTest('every view shows markup as text, and passes axe-core in light, in d
     ['cluster', 'No node has found'],
     ['keys', 'Keys are off'],
   ] as const;
-  const phone = { colorScheme: 'dark', viewport: { width: 360, height: 740 } } as const;
-  for (const options of [{ colorScheme: 'light' } as const, phone]) {
-    const tab = await Tab.open(t, url, 'nowhere', options);
+  for (const options of [{ colorScheme: 'light' } as const, PHONE]) {
+    const tab = await Tab.open(t, url(), 'nowhere', options);
     for (const [path, text] of views) {
       await tab.visit('nowhere');
       await tab.sees('Page not found');
@@ -264,7 +239,7 @@ browserTest('every view escapes control characters and direction marks, but sear
   const message = { body: JSON.stringify({ [text]: text }), key: text, dedup_id: text, headers: { [text]: text } };
   await fill('reversed', [message], { tags: { [text]: text } });
   const [{ id }] = await handle('reversed', 'nack', { dead: true, reason: `${text}\nsecond line` });
-  const tab = await Tab.open(t, url, 'nowhere');
+  const tab = await Tab.open(t, url(), 'nowhere');
   const search = `messages?key=${encodeURIComponent(text)}`;
   for (const path of ['settings', 'dead-letters', search, `messages/${id}`]) {
     await tab.visit('nowhere');
@@ -281,7 +256,7 @@ browserTest('every view escapes control characters and direction marks, but sear
 browserTest('a dead letter that is redriven or dropped is no longer selected', async (t) => {
   await fill('again', numbered(3));
   await handle('again', 'nack', { dead: true });
-  const tab = await Tab.open(t, url, 'queues/again/dead-letters');
+  const tab = await Tab.open(t, url(), 'queues/again/dead-letters');
   const row = tab.row('Dead letters', 'order-0.');
   let failures = 0;
   // The list loads only after the message has failed again, so the row never disappears.
@@ -316,7 +291,7 @@ browserTest('a dead letter that is redriven or dropped is no longer selected', a
 });
 
 browserTest('the browser refuses an inline script', async (t) => {
-  const { page } = await Tab.open(t, url);
+  const { page } = await Tab.open(t, url());
   const inject = `document.head.append(Object.assign(document.createElement('script'), { text: 'window.ran = true' }))`;
   await page.evaluate(inject);
   t.is(await page.evaluate('window.ran'), undefined);

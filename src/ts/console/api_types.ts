@@ -48,7 +48,16 @@ export interface Queue extends Settings {
   readonly created_at?: string;
   readonly sent?: number;
   readonly bytes?: number;
+  readonly history_bytes?: number;
+  readonly history_since?: string;
   readonly counts_error?: { readonly detail: string };
+}
+
+/** An attempt that was rejected, or whose lease expired. */
+export interface FailedAttempt {
+  readonly attempt: number;
+  readonly at: string;
+  readonly reason: string;
 }
 
 /** The state of a message in one group. The group is empty if the queue has none. */
@@ -57,6 +66,16 @@ export interface MessageStatus {
   readonly state: 'ready' | 'in_flight' | 'delayed' | 'dead' | 'settled';
   readonly attempts: number;
   readonly reason?: string;
+  readonly outcome?: 'acknowledged' | 'dead_lettered' | 'expired' | 'purged' | 'skipped' | 'unknown';
+  readonly waiting_for?: 'delay' | 'retry' | 'key' | 'tenant' | 'rate' | 'pause' | 'worker';
+  readonly due_at?: string;
+  readonly errors?: readonly FailedAttempt[];
+  readonly errors_omitted?: boolean;
+  readonly worker?: string;
+  readonly progress?: string;
+  readonly result?: string;
+  readonly result_base64?: string;
+  readonly result_omitted?: 'too_large' | 'not_encodable' | 'no_space';
 }
 
 /** A stored message. It has either `body` or `body_base64`. */
@@ -68,8 +87,10 @@ export interface Message {
   readonly body?: string;
   readonly body_base64?: string;
   readonly key?: string;
+  readonly tenant?: string;
+  readonly priority: number;
   readonly dedup_id?: string;
-  readonly origin?: Readonly<Record<'queue' | 'group' | 'reason', string>> & { readonly attempts: number };
+  readonly origin?: Readonly<Record<'queue' | 'group' | 'id' | 'reason', string>> & { readonly attempts: number };
 }
 
 /** A message in a listing. */
@@ -83,8 +104,10 @@ export interface MessagePage {
 
 /** A right on the queues that match a name, a prefix followed by `*`, or `*`. */
 export interface Grant {
-  readonly right: 'send' | 'receive' | 'monitor' | 'admin';
+  readonly right: 'send' | 'receive' | 'read' | 'monitor' | 'admin';
   readonly queues: string;
+  /** Limits `read` or `receive` to one group. */
+  readonly group?: string;
 }
 
 /** An API key, without its secret. */

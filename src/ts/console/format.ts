@@ -1,5 +1,7 @@
 /** Formats numbers, times and messages for people. */
+
 import { parseDuration, TIME_UNITS } from '../common/duration.js';
+import { STACK_HEADING, withoutStack } from '../common/error_text.js';
 
 /** Stands for a value that is unknown or does not apply. */
 export const NONE = '–';
@@ -54,4 +56,22 @@ export function formatTime(instant: string | number): string {
 /** Turns a message of the server into a sentence. */
 export function sentence(text: string): string {
   return text.charAt(0).toUpperCase() + text.slice(1) + (text.endsWith('.') ? '' : '.');
+}
+
+/** How far an instant is from now: "in 1m 30s" or "2h 5m ago". */
+export function formatDistance(instant: string): string {
+  const ahead_ms = Date.parse(instant) - Date.now();
+  return ahead_ms > 0 ? `in ${formatAge(ahead_ms)}` : `${formatAge(-ahead_ms)} ago`;
+}
+
+/** The name of a node. A single node has no peer port, and reports the path of a local socket as its address. */
+export function nodeName(address: string): string {
+  return /:\d+$/.test(address) ? address : 'This node';
+}
+
+/** Splits the error of an attempt, as the Node SDK writes it. Any other text is all message. */
+export function parseError(text: string): { message: string; causes: string[]; stack: string } {
+  const description = withoutStack(text);
+  const [message = '', ...causes] = description.split('; caused by ');
+  return { message, causes, stack: text.slice(description.length + STACK_HEADING.length) };
 }

@@ -1,5 +1,5 @@
 /** The API key of this browser tab, and what it may do. The server enforces the rights; the console only hides actions. */
-import type { Grant, Identity } from './api_types.js';
+import type { Grant, Identity, Queue } from './api_types.js';
 import { SharedState } from './shared_state.js';
 
 const STORAGE_NAME = 'phxqueue.api_key';
@@ -38,11 +38,27 @@ export function grants(): readonly Grant[] {
   return session.value.state === 'signed_in' ? session.value.grants : [];
 }
 
-/** Whether the key has a right on a queue, on all queues of a pattern, or by default on all queues. */
-export function may(right: Grant['right'], queue = '*'): boolean {
+/**
+ * Whether the key has a right on a queue, on all queues of a pattern, or by default on all queues. Without `group`, the
+ * right must cover all groups.
+ */
+export function may(right: Grant['right'], queue = '*', group?: string): boolean {
   const covers = (pattern: string): boolean =>
     pattern.endsWith('*') ? queue.startsWith(pattern.slice(0, -1)) : queue === pattern;
-  return grants().some((grant) => (grant.right === right || grant.right === 'admin') && covers(grant.queues));
+  const implying = [right, 'admin', ...(right === 'read' ? ['receive'] : [])];
+  return grants().some(
+    (grant) => implying.includes(grant.right) && covers(grant.queues) && (grant.group ?? group) === group,
+  );
+}
+
+/** Whether the key may read the messages of at least one group of a queue. */
+export function mayReadSome(queue: string): boolean {
+  return grants().some(({ group }) => may('read', queue, group));
+}
+
+/** The groups of a queue whose messages the console can show to this key. */
+export function readableGroups({ name, groups }: Queue): Queue['groups'] {
+  return groups.filter((group) => group.consumes_by === 'lease' && may('read', name, group.name));
 }
 
 /** Whether the key has a right on at least one queue. */

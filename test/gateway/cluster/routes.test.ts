@@ -122,14 +122,16 @@ test.serial('a sample has the traffic and the backlog of each queue, and costs o
     methods.filter((method) => method !== 'PHXEcho'),
     ['GetTotals'],
   );
-  await sendAll(client, 'busy', ...['a', 'b', 'c'].map((key) => message(key, { key })));
+  await sendAll(client, 'busy', ...['a', 'b', 'c', 'd'].map((key) => message(key, { key })));
   await client.leases.ack('busy', receiptsOf(await receiveAll(client, 'busy', 1)));
+  await client.leases.nack('busy', receiptsOf(await receiveAll(client, 'busy', 1)), { dead: true });
   await until('the counts', async () => {
-    const { ready, in_flight } = (await sampler.snapshot()).total;
-    return ready === 2 && in_flight === 0;
+    const { ready, dead } = (await sampler.snapshot()).total;
+    return ready === 2 && dead === 1;
   });
   await sampler.sample();
-  const { sent_per_s, acknowledged_per_s, backlog } = sampler.history.read(['busy']);
+  const { sent_per_s, acknowledged_per_s, failed_per_s, backlog } = sampler.history.read(['busy']);
+  t.deepEqual(failed_per_s, acknowledged_per_s);
   t.deepEqual(backlog, [0, 2]);
   t.true((sent_per_s[1] ?? 0) > (acknowledged_per_s[1] ?? 0) && (acknowledged_per_s[1] ?? 0) > 0);
   t.deepEqual(sampler.history.read(['idle']).sent_per_s, [0, 0]);

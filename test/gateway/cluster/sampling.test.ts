@@ -14,11 +14,11 @@ function partition(queue: string, queue_uid: number, sent: number, stats: Partia
 test('traffic excludes what came before the first report, and includes all of a new queue', (t) => {
   const counts = new Counts();
   counts.update(1, 0, [partition('old', 1, 500, { acknowledged: 400 })]);
-  counts.update(1, 0, [partition('old', 1, 510, { acknowledged: 403 }), partition('new', 2, 5)]);
+  counts.update(1, 0, [partition('old', 1, 510, { acknowledged: 403, failed: 2 }), partition('new', 2, 5)]);
   const { total, queues } = counts.takeTraffic();
-  t.deepEqual(total, { sent: 15, acknowledged: 3 });
-  t.deepEqual(queues.get('new'), { sent: 5, acknowledged: 0 });
-  t.deepEqual(counts.takeTraffic().total, { sent: 0, acknowledged: 0 });
+  t.deepEqual(total, { sent: 15, acknowledged: 3, failed: 2 });
+  t.deepEqual(queues.get('new'), { sent: 5, acknowledged: 0, failed: 0 });
+  t.deepEqual(counts.takeTraffic().total, { sent: 0, acknowledged: 0, failed: 0 });
 });
 
 test('neither a deleted queue nor a silent master distorts the traffic', (t) => {

@@ -12,7 +12,7 @@ const WINDOW_S_MIN = 120;
 
 interface Line {
   readonly label: string;
-  readonly field: 'sent_per_s' | 'acknowledged_per_s' | 'backlog';
+  readonly field: 'sent_per_s' | 'acknowledged_per_s' | 'failed_per_s' | 'backlog';
   /** The name of a class and of a CSS variable. */
   readonly colour: string;
 }
@@ -20,11 +20,14 @@ interface Line {
 const TRAFFIC: readonly Line[] = [
   { label: 'Sent', field: 'sent_per_s', colour: 'line-sent' },
   { label: 'Acknowledged', field: 'acknowledged_per_s', colour: 'line-acknowledged' },
+  { label: 'Failed', field: 'failed_per_s', colour: 'line-failed' },
 ];
 const BACKLOG: readonly Line[] = [{ label: 'Ready', field: 'backlog', colour: 'line-backlog' }];
 
 /** Both charts, side by side. */
 export function Charts({ history }: { history: HistoryJson }): JSX.Element {
+  // Behind a load balancer, a node of release 0.2.0 may have answered.
+  history.failed_per_s ??= history.backlog.map(() => null);
   return (
     <div class="columns">
       <Chart title="Messages per second" lines={TRAFFIC} history={history} />
@@ -65,7 +68,7 @@ function Chart({
       chart.destroy();
     };
   }, [lines]);
-  useEffect(() => plot.current?.setData([times, ...lines.map(({ field }) => history[field])]), [history]);
+  useEffect(() => plot.current?.setData([times, ...lines.toReversed().map(({ field }) => history[field])]), [history]);
 
   const pointed_s = pointed === null ? undefined : times[pointed];
   const legend = (
@@ -132,7 +135,8 @@ function optionsOf(frame: HTMLElement, lines: readonly Line[], onPoint: (at: num
     ],
     series: [
       {},
-      ...lines.map(({ colour }) => ({
+      // The first line is drawn last, so that a red line does not cover the others where all are 0.
+      ...lines.toReversed().map(({ colour }) => ({
         width: 1.75,
         points: { show: false },
         stroke: () => colourOf(colour),

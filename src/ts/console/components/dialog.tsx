@@ -1,6 +1,7 @@
 /** Modal dialogs. The browser's own dialog element traps the focus, closes on Escape and returns the focus. */
 import type { ComponentChildren, JSX } from 'preact';
 import { useLayoutEffect, useRef, useState } from 'preact/hooks';
+import { formatTime } from '../format.js';
 import { reloadAll } from '../resource.js';
 import { SharedState, useShared } from '../shared_state.js';
 import { announce, Notice } from './feedback.js';
@@ -128,6 +129,30 @@ export function Field(
       <input {...VERBATIM} {...input} />
       {hint && <small>{hint}</small>}
     </label>
+  );
+}
+
+/** An input for a time in the browser's time zone. `new Date` reads its text. */
+export function TimeField({
+  label,
+  name,
+  initial,
+}: {
+  label: string;
+  name: string;
+  initial: string | number;
+}): JSX.Element {
+  const hint = `In your time zone, ${Intl.DateTimeFormat().resolvedOptions().timeZone}.`;
+  return (
+    <Field
+      label={label}
+      name={name}
+      type="datetime-local"
+      step={1}
+      defaultValue={formatTime(initial)}
+      required
+      hint={hint}
+    />
   );
 }
 

@@ -6,6 +6,8 @@ import { type Resource, reloadAll } from '../resource.js';
 import { SharedState, useShared } from '../shared_state.js';
 
 const TOAST_MS = 6_000;
+/** The errors of a feature that this cluster or queue lacks. Trying again does not help. */
+const UNAVAILABLE_CODES = ['upgrade_required', 'defined_in_files'];
 
 /** The meaning of a colour. */
 export type Tone = 'good' | 'warning' | 'bad' | 'info' | 'neutral';
@@ -44,6 +46,9 @@ export function Loaded<Data>(props: {
   const { data, error } = props.resource;
   if (error instanceof RequestError && error.code.endsWith('_not_found')) {
     return <Empty title="Not found">{error.message}</Empty>;
+  }
+  if (error instanceof RequestError && UNAVAILABLE_CODES.includes(error.code)) {
+    return <Empty title="Not available here">{error.message}</Empty>;
   }
   return (
     <>

@@ -33,11 +33,19 @@ export function PageTitle(props: {
 }
 
 /** A framed section with a heading. */
-export function Card(props: { title: string; actions?: ComponentChildren; children: ComponentChildren }): JSX.Element {
+export function Card(props: {
+  title: string;
+  badge?: ComponentChildren;
+  actions?: ComponentChildren;
+  children: ComponentChildren;
+}): JSX.Element {
   return (
-    <section class="card">
+    <section class="card" aria-label={props.title}>
       <div class="card-title">
-        <h2>{props.title}</h2>
+        <h2>
+          {props.title}
+          {props.badge}
+        </h2>
         <div class="actions">{props.actions}</div>
       </div>
       {props.children}
@@ -65,16 +73,21 @@ export function Tabs({ label, tabs, current }: { label: string; tabs: readonly T
   );
 }
 
-/** A list of names and values. */
-export function Facts({ facts }: { facts: readonly (readonly [string, ComponentChildren])[] }): JSX.Element {
+/** A name and its value. */
+export type Fact = readonly [string, ComponentChildren];
+
+/** A list of names and values. A fact that is `false` is left out. */
+export function Facts({ facts }: { facts: readonly (Fact | false)[] }): JSX.Element {
   return (
     <dl class="facts">
-      {facts.map(([name, value], at) => (
-        <div key={at}>
-          <dt>{name}</dt>
-          <dd>{value}</dd>
-        </div>
-      ))}
+      {facts
+        .filter((fact) => fact !== false)
+        .map(([name, value], at) => (
+          <div key={at}>
+            <dt>{name}</dt>
+            <dd>{value}</dd>
+          </div>
+        ))}
     </dl>
   );
 }

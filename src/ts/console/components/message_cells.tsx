@@ -1,27 +1,11 @@
 /** The parts of a message that the lists of messages and of dead letters both show. */
 import type { JSX } from 'preact';
 import { queuePath } from '../api.js';
-import type { Message, MessageStatus } from '../api_types.js';
-import { formatTime } from '../format.js';
+import type { Message } from '../api_types.js';
+import { formatDistance, formatTime } from '../format.js';
 import { linkTo } from '../router.js';
-import { Badge, type Tone } from './feedback.js';
 
 const PREVIEW_CHARACTERS_MAX = 300;
-
-/** The label and the colour of each state. */
-export const STATES: Readonly<Record<MessageStatus['state'], readonly [string, Tone]>> = {
-  ready: ['Ready', 'neutral'],
-  in_flight: ['In flight', 'info'],
-  delayed: ['Delayed', 'warning'],
-  dead: ['Dead', 'bad'],
-  settled: ['Settled', 'good'],
-};
-
-/** The state of a message. */
-export function StateBadge({ state }: Pick<MessageStatus, 'state'>): JSX.Element {
-  const [label, tone] = STATES[state];
-  return <Badge tone={tone}>{label}</Badge>;
-}
 
 /** A link to a message, named by its key or else by its id, above the beginning of its body. */
 export function MessageSummary({ queue, message }: { queue: string; message: Message }): JSX.Element {
@@ -40,5 +24,14 @@ export function Time({ instant }: { instant: string }): JSX.Element {
     <time dateTime={instant} title={instant}>
       {formatTime(instant)}
     </time>
+  );
+}
+
+/** A time, followed by its distance from now. */
+export function TimeFromNow({ instant }: { instant: string }): JSX.Element {
+  return (
+    <>
+      <Time instant={instant} /> <span class="faint">({formatDistance(instant)})</span>
+    </>
   );
 }

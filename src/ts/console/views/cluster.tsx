@@ -5,7 +5,7 @@ import { Badge, Empty, Loaded } from '../components/feedback.js';
 import { Card, Facts, PageTitle } from '../components/layout.js';
 import { type Column, Count, Table } from '../components/table.js';
 import { Health, Verdict } from '../components/verdict.js';
-import { formatBytes, NONE, plural, sentence } from '../format.js';
+import { formatBytes, NONE, nodeName, plural, sentence } from '../format.js';
 import { useGet } from '../resource.js';
 
 /** Each request asks every node for its report, which changes slowly. */
@@ -51,7 +51,7 @@ export function ClusterView(): JSX.Element {
 
 function nodeColumns(has_several_stores: boolean): (Column<NodeJson> | false)[] {
   return [
-    { label: 'Node', kind: 'title', cell: ({ address }) => <strong>{address}</strong> },
+    { label: 'Node', kind: 'title', cell: ({ address }) => <strong>{nodeName(address)}</strong> },
     has_several_stores && { label: 'Store', cell: ({ store_id }) => store_id },
     { label: 'State', cell: ({ state }) => <Badge tone={NODE_STATES[state][0]}>{NODE_STATES[state][1]}</Badge> },
     { label: 'Role', cell: ({ role }) => ROLES[role] },
@@ -66,7 +66,7 @@ function nodeColumns(has_several_stores: boolean): (Column<NodeJson> | false)[] 
 /** Texts that are too long for a table's cell, each with the address of its node. */
 function Notes({ notes }: { notes: readonly (readonly [string, string])[] }): JSX.Element | null {
   if (notes.length === 0) return null;
-  return <Facts facts={notes.map(([address, text]) => [address, sentence(text)])} />;
+  return <Facts facts={notes.map(([address, text]) => [nodeName(address), sentence(text)])} />;
 }
 
 function Disk({ disk }: Pick<NodeJson, 'disk'>): JSX.Element {
@@ -82,14 +82,16 @@ function Disk({ disk }: Pick<NodeJson, 'disk'>): JSX.Element {
 
 function Masters(props: { store: StoreJson; nodes: readonly NodeJson[]; is_only: boolean }): JSX.Element {
   const { store_id, masters, feature_level, feature_level_max } = props.store;
-  const addressOf = (master: number): string =>
-    props.nodes.find((node) => node.store_id === store_id && node.replica === master)?.address ?? `Node ${master}`;
+  const nameOf = (master: number): string => {
+    const node = props.nodes.find((each) => each.store_id === store_id && each.replica === master);
+    return node === undefined ? `Node ${master}` : nodeName(node.address);
+  };
   const facts = [...new Set(masters)]
     .sort((a, b) => (a ?? -1) - (b ?? -1))
     .map((master) => {
       const groups = masters.flatMap((each, group) => (each === master ? [group] : []));
       return [
-        master === null ? 'No master' : addressOf(master),
+        master === null ? 'No master' : nameOf(master),
         `Paxos group${groups.length === 1 ? '' : 's'} ${groups.join(', ')}`,
       ] as const;
     });
@@ -109,7 +111,7 @@ function Masters(props: { store: StoreJson; nodes: readonly NodeJson[]; is_only:
 function Reconciliation(): JSX.Element {
   const resource = useGet<ReconciliationJson>('cluster/reconcile', { poll_ms: RECONCILIATION_POLL_MS });
   const columns: Column<ReconciliationJson['nodes'][number]>[] = [
-    { label: 'Node', kind: 'title', cell: ({ address }) => <strong>{address}</strong> },
+    { label: 'Node', kind: 'title', cell: ({ address }) => <strong>{nodeName(address)}</strong> },
     { label: 'Verdict', cell: ({ verdict }) => <Badge tone={VERDICTS[verdict][0]}>{VERDICTS[verdict][1]}</Badge> },
     { label: 'Rounds of checks', kind: 'number', cell: ({ rounds }) => <Count value={rounds} /> },
     { label: 'Differences', kind: 'number', cell: ({ mismatches }) => <Count value={mismatches} /> },

@@ -1,11 +1,11 @@
 /** Lists the dead letters of a queue, and redrives or drops them. */
 import type { JSX } from 'preact';
 import { useLayoutEffect, useState } from 'preact/hooks';
-import { queuePath, request, withQuery } from '../api.js';
+import { queuePath, withQuery } from '../api.js';
 import type { ListedMessage, Queue } from '../api_types.js';
 import { sumCounts } from '../components/counts.js';
-import { DialogButton, FormDialog } from '../components/dialog.js';
-import { act, Empty, Loaded } from '../components/feedback.js';
+import { onSubmit, VERBATIM } from '../components/dialog.js';
+import { Empty, Loaded } from '../components/feedback.js';
 import { Card } from '../components/layout.js';
 import { MessageSummary, Time } from '../components/message_cells.js';
 import { type Column, Count, Pager, Table, usePageLinks } from '../components/table.js';
@@ -13,21 +13,19 @@ import { formatNumber, plural } from '../format.js';
 import { searchMessages } from '../message_search.js';
 import { reloadAll, useResource } from '../resource.js';
 import { go, linkTo, linkWith, place } from '../router.js';
-import { may } from '../session.js';
-
-/** A message can be dead in several groups, so a dead letter is named by both. */
-type Letter = Pick<ListedMessage, 'id' | 'group'>;
-/** The body of a request to redrive or drop. Without `group`, it applies to all groups. */
-type Selection = { readonly group: string | undefined } & ({ readonly ids: string[] } | { readonly all: true });
+import { may, readableGroups } from '../session.js';
+import { AllActions, DeadLetterActions, type Letter, mayRedrive } from './dead_letter_actions.js';
+import { DeadLetterErrors } from './dead_letter_errors.js';
 
 const keyOf = ({ group, id }: Letter): string => `${group} ${id}`;
 
 /** The Dead letters tab. */
-export function DeadLetters({ queue: { name: queue, groups, dead_letter_queue } }: { queue: Queue }): JSX.Element {
-  const { group, from } = place.value.query;
-  const lease_groups = groups.filter(({ consumes_by }) => consumes_by === 'lease');
+export function DeadLetters({ queue: entry }: { queue: Queue }): JSX.Element {
+  const { name: queue, dead_letter_queue } = entry;
+  const { group, reason, from } = place.value.query;
+  const lease_groups = readableGroups(entry);
   const { dead = 0 } = sumCounts(lease_groups.filter(({ name }) => group === undefined || name === group));
-  const path = withQuery(queuePath(queue, 'dead-letters'), { group });
+  const path = withQuery(queuePath(queue, 'dead-letters'), { group, reason });
   // The list does not poll, so that no row moves under the pointer. It loads again when the first dead letter appears.
   const page = useResource(`${path} ${from} ${dead > 0}`, () => searchMessages([path], from), { poll_ms: null });
   const links = usePageLinks(page.data?.next);
@@ -67,7 +65,7 @@ export function DeadLetters({ queue: { name: queue, groups, dead_letter_queue } 
       ),
     },
     { label: 'Message', kind: 'title', cell: (row) => <MessageSummary queue={queue} message={row} /> },
-    { label: 'Last error', kind: 'wide', cell: ({ reason }) => <div class="reason brief">{reason}</div> },
+    { label: 'Last error', kind: 'wide', cell: (row) => <div class="reason brief">{row.reason}</div> },
     lease_groups.length > 1 && { label: 'Group', cell: (row) => row.group },
     { label: 'Attempts', kind: 'number', cell: ({ attempts }) => <Count value={attempts} /> },
     { label: 'Sent', cell: ({ sent_at }) => <Time instant={sent_at} /> },
@@ -77,8 +75,22 @@ export function DeadLetters({ queue: { name: queue, groups, dead_letter_queue } 
       cell: (row) => <DeadLetterActions queue={queue} letters={[row]} onDone={untick} />,
     },
   ];
+  const place_name =
+    (links.previous ?? links.next) !== null ? ' on this page' : dead_letter_queue === null ? '' : ' in this queue';
+  const can_redrive_all = rows.length > 0 ? is_admin : dead_letter_queue !== null && mayRedrive(entry);
   const actions = (
     <>
+      <form key={reason} onSubmit={onSubmit((field) => go(linkWith({ reason: field('reason'), from: undefined })))}>
+        <input
+          type="search"
+          name="reason"
+          aria-label="Error contains"
+          placeholder="Error contains"
+          defaultValue={reason}
+          {...VERBATIM}
+        />
+      </form>
+      {reason !== undefined && <a href={linkWith({ reason: undefined, from: undefined })}>Show all errors</a>}
       {lease_groups.length > 1 && (
         <select
           aria-label="Group"
@@ -96,105 +108,42 @@ export function DeadLetters({ queue: { name: queue, groups, dead_letter_queue } 
       <button type="button" onClick={reloadAll}>
         Refresh
       </button>
-      {selected.length > 0 && <DeadLetterActions queue={queue} letters={selected} onDone={untick} is_selection />}
-      {selected.length === 0 && is_admin && rows.length > 0 && <AllActions queue={queue} group={group} />}
+      {selected.length > 0 && <DeadLetterActions queue={queue} letters={selected} onDone={untick} kind="selection" />}
+      {selected.length === 0 && can_redrive_all && (
+        <AllActions queue={queue} filter={{ group, reason }} can_drop={rows.length > 0} />
+      )}
     </>
-  );
-  return (
-    <Card title="Dead letters" actions={actions}>
-      <Loaded resource={page}>
-        {() => (
-          <>
-            {rows.length > 0 ? (
-              <Table label="Dead letters" columns={columns} rows={rows} keyOf={keyOf} />
-            ) : (
-              <Empty
-                title={(links.previous ?? links.next) === null ? 'No dead letters' : 'No dead letters on this page'}
-              >
-                A message becomes a dead letter when its last attempt fails.{' '}
-                {dead_letter_queue !== null && (
-                  <>
-                    This queue moves them to{' '}
-                    <a href={linkTo(queuePath(dead_letter_queue, 'messages'))}>{dead_letter_queue}</a>.
-                  </>
-                )}
-              </Empty>
-            )}
-            {(rows.length > 0 || (links.previous ?? links.next) !== null) && (
-              <Pager
-                summary={`${formatNumber(rows.length)} of ${plural(Math.max(dead, rows.length), 'dead letter')}`}
-                {...links}
-              />
-            )}
-          </>
-        )}
-      </Loaded>
-    </Card>
-  );
-}
-
-/** The buttons that redrive or drop one dead letter, or a selection of them. */
-export function DeadLetterActions(props: {
-  queue: string;
-  letters: readonly Letter[];
-  is_selection?: boolean;
-  /** Is told of the letters once they have been redriven or dropped. */
-  onDone?: (letters: readonly Letter[]) => void;
-}): JSX.Element {
-  const { queue, letters, is_selection = false, onDone } = props;
-  const selections = [...new Set(letters.map(({ group }) => group))].map((group) => ({
-    group,
-    ids: letters.filter((letter) => letter.group === group).map(({ id }) => id),
-  }));
-  const suffix = is_selection ? ` ${letters.length} selected` : '';
-  const run = async (action: 'redrive' | 'drop'): Promise<string> => {
-    const result = await apply(queue, action, selections);
-    onDone?.(letters);
-    return result;
-  };
-  const drop = <Drop queue={queue} what={plural(letters.length, 'dead letter')} submit={() => run('drop')} />;
-  return (
-    <div class="actions">
-      <button type="button" class={is_selection ? 'primary' : 'small'} onClick={act(() => run('redrive'))}>
-        Redrive{suffix}
-      </button>
-      <DialogButton class={is_selection ? undefined : 'small'} dialog={drop}>
-        Drop{suffix}
-      </DialogButton>
-    </div>
-  );
-}
-
-function AllActions({ queue, group }: { queue: string; group: string | undefined }): JSX.Element {
-  const selections: Selection[] = [{ group, all: true }];
-  const what = `all dead letters of ${group === undefined ? queue : `the group ${group}`}`;
-  const redrive = (
-    <FormDialog title={`Redrive ${what}`} verb="Redrive" submit={() => apply(queue, 'redrive', selections)}>
-      <p>Each message returns to the end of its group's backlog, with its attempts reset. This includes other pages.</p>
-    </FormDialog>
   );
   return (
     <>
-      <DialogButton dialog={redrive}>Redrive all</DialogButton>
-      <DialogButton dialog={<Drop queue={queue} what={what} submit={() => apply(queue, 'drop', selections)} />}>
-        Drop all
-      </DialogButton>
+      {reason === undefined && <DeadLetterErrors queue={entry} group={group} has_dead={dead > 0} />}
+      <Card title="Dead letters" actions={actions}>
+        <Loaded resource={page}>
+          {() => (
+            <>
+              {rows.length > 0 ? (
+                <Table label="Dead letters" columns={columns} rows={rows} keyOf={keyOf} />
+              ) : (
+                <Empty title={`No ${reason === undefined ? '' : 'matching '}dead letters${place_name}`}>
+                  A message becomes a dead letter when its last attempt fails.{' '}
+                  {dead_letter_queue !== null && (
+                    <>
+                      This queue moves them to{' '}
+                      <a href={linkTo(queuePath(dead_letter_queue, 'messages'))}>{dead_letter_queue}</a>.
+                    </>
+                  )}
+                </Empty>
+              )}
+              {(rows.length > 0 || (links.previous ?? links.next) !== null) && (
+                <Pager
+                  summary={`${formatNumber(rows.length)} of ${plural(Math.max(dead, rows.length), 'dead letter')}`}
+                  {...links}
+                />
+              )}
+            </>
+          )}
+        </Loaded>
+      </Card>
     </>
   );
-}
-
-function Drop({ queue, what, submit }: { queue: string; what: string; submit: () => Promise<string> }): JSX.Element {
-  return (
-    <FormDialog title={`Drop ${what}`} verb="Drop" confirm_name={queue} submit={submit}>
-      <p>A dropped dead letter is deleted, and cannot be redriven.</p>
-    </FormDialog>
-  );
-}
-
-async function apply(queue: string, action: 'redrive' | 'drop', selections: readonly Selection[]): Promise<string> {
-  let total = 0;
-  for (const selection of selections) {
-    total += (await request<{ count: number }>('POST', queuePath(queue, 'dead-letters', action), selection)).count;
-  }
-  return `${action === 'drop' ? 'Dropped' : 'Redrove'} ${plural(total, 'dead letter')}.`;
 }

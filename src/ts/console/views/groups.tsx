@@ -4,13 +4,13 @@ import { queuePath, request } from '../api.js';
 import type { Group, Queue, QueueStatsJson } from '../api_types.js';
 import { Charts } from '../components/charts.js';
 import { CountTiles, countColumns, sumCounts } from '../components/counts.js';
-import { DialogButton, Field, type FieldReader, FormDialog } from '../components/dialog.js';
+import { DialogButton, Field, type FieldReader, FormDialog, TimeField } from '../components/dialog.js';
 import { act, Badge, Empty, Loaded } from '../components/feedback.js';
 import { Card } from '../components/layout.js';
 import { type Column, Count, Table } from '../components/table.js';
-import { formatTime, plural } from '../format.js';
+import { plural } from '../format.js';
 import { useGet } from '../resource.js';
-import { linkTo } from '../router.js';
+import { go, linkTo } from '../router.js';
 import { may } from '../session.js';
 
 /** The time that the replay dialog proposes lies this far back. */
@@ -31,7 +31,11 @@ export function Groups({ queue: { name: queue, groups } }: { queue: Queue }): JS
       kind: 'title',
       cell: ({ name, paused, consumes_by }) => (
         <>
-          <strong>{name}</strong>
+          {consumes_by === 'lease' && may('monitor', queue) ? (
+            <a href={linkTo(queuePath(queue, 'groups', name))}>{name}</a>
+          ) : (
+            <strong>{name}</strong>
+          )}
           {consumes_by === 'cursor' && <Badge tone="neutral">By cursor</Badge>}
           {paused && <Badge tone="neutral">Paused</Badge>}
           {stats.data?.queue.unattended_groups.includes(name) && <Badge tone="warning">No worker</Badge>}
@@ -44,7 +48,7 @@ export function Groups({ queue: { name: queue, groups } }: { queue: Queue }): JS
       cell: ({ workers, consumes_by }) => <Count value={consumes_by === 'lease' ? workers : undefined} />,
     },
     ...countColumns<Group>(({ name }) =>
-      may('receive', queue) ? linkTo(queuePath(queue, 'dead-letters'), { group: name }) : null,
+      may('read', queue, name) ? linkTo(queuePath(queue, 'dead-letters'), { group: name }) : null,
     ),
     is_admin &&
       groups.some(({ consumes_by }) => consumes_by === 'lease') && {
@@ -73,7 +77,8 @@ export function Groups({ queue: { name: queue, groups } }: { queue: Queue }): JS
   );
 }
 
-function GroupActions({ queue, group }: GroupProps): JSX.Element {
+/** The buttons that pause, replay, purge and delete a group. */
+export function GroupActions({ queue, group }: GroupProps): JSX.Element {
   const { name, paused } = group;
   const toggle = async (): Promise<string> => {
     await request('POST', queuePath(queue, 'groups', name, paused ? 'resume' : 'pause'));
@@ -107,15 +112,7 @@ function Replay({ queue, group: { name } }: GroupProps): JSX.Element {
   return (
     <FormDialog title={`Replay the group ${name}`} verb="Replay" confirm_name={queue} submit={submit}>
       <p>The group's workers receive again every message since this time that is still in the queue's history.</p>
-      <Field
-        label="Since"
-        name="since"
-        type="datetime-local"
-        step={1}
-        defaultValue={formatTime(Date.now() - REPLAY_DEFAULT_MS)}
-        required
-        hint={`In your time zone, ${Intl.DateTimeFormat().resolvedOptions().timeZone}.`}
-      />
+      <TimeField label="Since" name="since" initial={Date.now() - REPLAY_DEFAULT_MS} />
     </FormDialog>
   );
 }
@@ -135,6 +132,7 @@ function Purge({ queue, group: { name } }: GroupProps): JSX.Element {
 function DeleteGroup({ queue, group: { name } }: GroupProps): JSX.Element {
   const submit = async (): Promise<string> => {
     await request('DELETE', queuePath(queue, 'groups', name));
+    go(linkTo(queuePath(queue)), { replace: true });
     return `Deleted the group ${name}.`;
   };
   return (

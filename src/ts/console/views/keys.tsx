@@ -19,7 +19,7 @@ const KEY_STATES = {
   expired: ['warning', 'Expired'],
   revoked: ['neutral', 'Revoked'],
 } as const;
-const RIGHTS = ['send', 'receive', 'monitor', 'admin'];
+const RIGHTS = ['send', 'receive', 'read', 'monitor', 'admin'];
 
 const ownKey = (): Key | null => (session.value.state === 'signed_in' ? session.value.key : null);
 
@@ -42,9 +42,14 @@ const COLUMNS: readonly Column<Key>[] = [
     kind: 'wide',
     cell: ({ grants, rate_per_s }) => (
       <>
-        {grants.map(({ right, queues }) => (
-          <div key={`${right} ${queues}`}>
+        {grants.map(({ right, queues, group }) => (
+          <div key={`${right} ${queues} ${group}`}>
             {right} on {queues === '*' ? 'all queues' : <code>{queues}</code>}
+            {group !== undefined && (
+              <>
+                , group <code>{group}</code>
+              </>
+            )}
           </div>
         ))}
         {rate_per_s !== null && <small>At most {rate_per_s} requests per second</small>}
@@ -116,7 +121,11 @@ function NewKey(): JSX.Element {
     const lifetime_ms = field('lifetime') === '' ? null : parseDurationField(field('lifetime'), 'The lifetime');
     const { name, secret } = await request<Key & { secret: string }>('POST', 'keys', {
       name: field('name'),
-      grants: rows.map((row) => ({ right: field(`right-${row}`), queues: field(`queues-${row}`).trim() })),
+      grants: rows.map((row) => ({
+        right: field(`right-${row}`),
+        queues: field(`queues-${row}`).trim(),
+        group: field(`group-${row}`).trim() || undefined,
+      })),
       ...(lifetime_ms !== null && { expires_at: new Date(Date.now() + lifetime_ms).toISOString() }),
       ...(field('rate') !== '' && { rate_per_s: Number(field('rate')) }),
     });
@@ -128,23 +137,15 @@ function NewKey(): JSX.Element {
       <fieldset class="field">
         <legend>Rights</legend>
         {rows.map((row) => (
-          <div key={row} class="grant">
-            <select name={`right-${row}`} aria-label="Right">
-              {RIGHTS.map((right) => (
-                <option key={right} value={right}>
-                  {right}
-                </option>
-              ))}
-            </select>
-            <input name={`queues-${row}`} aria-label="Queues" placeholder="Queues" required {...VERBATIM} />
-            {rows.length > 1 && (
-              <button type="button" onClick={() => setRows(rows.filter((each) => each !== row))}>
-                Remove
-              </button>
-            )}
-          </div>
+          <GrantInputs
+            key={row}
+            row={row}
+            onRemove={rows.length > 1 ? () => setRows(rows.filter((each) => each !== row)) : null}
+          />
         ))}
-        <small>Name one queue, a prefix such as orders-*, or * for all.</small>
+        <small>
+          Name one queue, a prefix such as orders-*, or * for all. The right read shows messages, but cannot take them.
+        </small>
         <div>
           <button type="button" class="small" onClick={() => setRows([...rows, Math.max(...rows) + 1])}>
             Add a right
@@ -156,6 +157,35 @@ function NewKey(): JSX.Element {
         <Field label="Requests per second" name="rate" type="number" step="any" min={0} placeholder="Unlimited" />
       </div>
     </FormDialog>
+  );
+}
+
+function GrantInputs({ row, onRemove }: { row: number; onRemove: (() => void) | null }): JSX.Element {
+  const [right, setRight] = useState('send');
+  return (
+    <div class="grant">
+      <select
+        name={`right-${row}`}
+        aria-label="Right"
+        value={right}
+        onChange={(event) => setRight(event.currentTarget.value)}
+      >
+        {RIGHTS.map((each) => (
+          <option key={each} value={each}>
+            {each}
+          </option>
+        ))}
+      </select>
+      <input name={`queues-${row}`} aria-label="Queues" placeholder="Queues" required {...VERBATIM} />
+      {(right === 'read' || right === 'receive') && (
+        <input name={`group-${row}`} aria-label="Group" placeholder="All groups" {...VERBATIM} />
+      )}
+      {onRemove !== null && (
+        <button type="button" onClick={onRemove}>
+          Remove
+        </button>
+      )}
+    </div>
   );
 }
 

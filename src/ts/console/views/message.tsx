@@ -1,64 +1,46 @@
-/** One message: its state in each group, its properties and its body. */
+/** One message: its properties, its timeline in each group, and its body. */
 import type { JSX } from 'preact';
 import { queuePath, request } from '../api.js';
-import type { Message, MessageStatus } from '../api_types.js';
-import { DialogButton, FormDialog } from '../components/dialog.js';
-import { Loaded } from '../components/feedback.js';
-import { Card, Facts } from '../components/layout.js';
+import type { Message, MessageStatus, Queue } from '../api_types.js';
+import { DialogButton, type FieldReader, FormDialog, TimeField } from '../components/dialog.js';
+import { act, Loaded } from '../components/feedback.js';
+import { Card, type Fact, Facts } from '../components/layout.js';
 import { MessageBody } from '../components/message_body.js';
-import { StateBadge, Time } from '../components/message_cells.js';
-import { type Column, Count, Table } from '../components/table.js';
+import { Time } from '../components/message_cells.js';
+import { StatusBadge } from '../components/status.js';
+import { Timeline } from '../components/timeline.js';
 import { NONE, plural } from '../format.js';
 import { useGet } from '../resource.js';
 import { go, linkTo } from '../router.js';
-import { may } from '../session.js';
-import { DeadLetterActions } from './dead_letters.js';
+import { may, mayReadSome } from '../session.js';
+import { DeadLetterActions, mayRedrive } from './dead_letter_actions.js';
 
 /** The view of a message. It polls, so the user can watch a redriven message being handled. */
-export function MessageView({ queue, id }: { queue: string; id: string }): JSX.Element {
-  const resource = useGet<Message & { groups: MessageStatus[] }>(queuePath(queue, 'messages', id));
-  const is_admin = may('admin', queue);
-  const has_dead = resource.data?.groups.some(({ state }) => state === 'dead') ?? false;
-  const columns: (Column<MessageStatus> | false)[] = [
-    { label: 'Group', kind: 'title', cell: ({ group }) => <strong>{group || 'No group'}</strong> },
-    { label: 'State', cell: ({ state }) => <StateBadge state={state} /> },
-    {
-      label: 'Attempts',
-      kind: 'number',
-      cell: ({ state, attempts }) => <Count value={state === 'settled' ? undefined : attempts} />,
-    },
-    has_dead && {
-      label: 'Last error',
-      kind: 'wide',
-      cell: ({ reason }) => reason && <div class="reason">{reason}</div>,
-    },
-    has_dead &&
-      is_admin && {
-        label: 'Actions',
-        kind: 'actions',
-        cell: ({ state, group }) => state === 'dead' && <DeadLetterActions queue={queue} letters={[{ id, group }]} />,
-      },
-  ];
+export function MessageView({ queue, id }: { queue: Queue; id: string }): JSX.Element {
+  const { name } = queue;
+  const resource = useGet<Message & { groups: MessageStatus[] }>(queuePath(name, 'messages', id));
+  const remove = may('admin', name) && resource.data?.groups.some(({ state }) => state !== 'settled') && (
+    <DialogButton class="small" dialog={<DeleteMessage queue={name} id={id} />}>
+      Delete the message
+    </DialogButton>
+  );
   return (
     <Loaded resource={resource}>
       {(message) => (
         <>
-          <Card
-            title="Message"
-            actions={
-              is_admin &&
-              message.groups.some(({ state }) => state !== 'settled') && (
-                <DialogButton class="small" dialog={<DeleteMessage queue={queue} id={id} />}>
-                  Delete the message
-                </DialogButton>
-              )
-            }
-          >
-            <Facts facts={factsOf(queue, message)} />
+          <Card title="Message" actions={remove}>
+            <Facts facts={factsOf(name, message)} />
           </Card>
-          <Card title="Delivery">
-            <Table label="Delivery" columns={columns} rows={message.groups} keyOf={({ group }) => group} />
-          </Card>
+          {message.groups.map((status) => (
+            <Card
+              key={status.group}
+              title={status.group === '' ? 'No group' : `Group ${status.group}`}
+              badge={<StatusBadge status={status} />}
+              actions={may('admin', name) && <StatusActions queue={queue} id={id} status={status} />}
+            >
+              <Timeline sent_at={message.sent_at} status={status} />
+            </Card>
+          ))}
           <MessageBody message={message} />
           <HeaderList message={message} />
         </>
@@ -67,21 +49,65 @@ export function MessageView({ queue, id }: { queue: string; id: string }): JSX.E
   );
 }
 
-function factsOf(queue: string, { id, key, sent_at, dedup_id, origin }: Message): [string, JSX.Element | string][] {
-  const facts: [string, JSX.Element | string][] = [
-    ['ID', <code>{id}</code>],
-    ['Key', key === undefined ? NONE : <a href={linkTo(queuePath(queue, 'messages'), { key })}>{key}</a>],
-    ['Sent', <Time instant={sent_at} />],
-  ];
-  if (dedup_id !== undefined) facts.push(['Deduplication ID', <code>{dedup_id}</code>]);
-  if (origin !== undefined) {
-    facts.push([
-      'Failed in',
-      `Queue ${origin.queue}, group ${origin.group}, after ${plural(origin.attempts, 'attempt')}`,
-    ]);
-    facts.push(['Last error', <div class="reason">{origin.reason}</div>]);
+function StatusActions({ queue, id, status }: { queue: Queue; id: string; status: MessageStatus }): JSX.Element | null {
+  const { state, outcome, group, due_at } = status;
+  const has_moved = outcome === 'dead_lettered' && queue.dead_letter_queue !== null;
+  if (state === 'dead' || (has_moved && mayRedrive(queue))) {
+    return <DeadLetterActions queue={queue.name} letters={[{ id, group }]} can_drop={state === 'dead'} />;
   }
-  return facts;
+  if (state !== 'delayed') return null;
+  const reschedule = async (time: object, confirmation: string): Promise<string> => {
+    await request('POST', queuePath(queue.name, 'messages', id, 'reschedule'), { ...time, group: group || undefined });
+    return confirmation;
+  };
+  const move = (field: FieldReader): Promise<string> =>
+    reschedule({ deliver_at: new Date(field('time')).toISOString() }, 'Moved the time of the message.');
+  const dialog = (
+    <FormDialog title="Move the time of the message" verb="Move" submit={move}>
+      <p>A retry moves for this group only. The delay with which a message was sent moves for all groups.</p>
+      <TimeField label="New time" name="time" initial={due_at ?? Date.now()} />
+    </FormDialog>
+  );
+  return (
+    <>
+      <button type="button" class="small" onClick={act(() => reschedule({ delay_ms: 0 }, 'The message is due now.'))}>
+        Run now
+      </button>
+      <DialogButton class="small" dialog={dialog}>
+        Move the time
+      </DialogButton>
+    </>
+  );
+}
+
+function factsOf(queue: string, { id, key, tenant, priority, sent_at, dedup_id, origin }: Message): (Fact | false)[] {
+  const list = queuePath(queue, 'messages');
+  return [
+    ['ID', <code>{id}</code>],
+    ['Key', key === undefined ? NONE : <a href={linkTo(list, { key, tenant })}>{key}</a>],
+    tenant !== undefined && ['Tenant', <a href={linkTo(list, { tenant })}>{tenant}</a>],
+    ['Priority', priority ?? NONE],
+    ['Sent', <Time instant={sent_at} />],
+    dedup_id !== undefined && ['Deduplication ID', <code>{dedup_id}</code>],
+    origin !== undefined && ['Failed in', <Origin origin={origin} holder={queue} />],
+    origin !== undefined && ['Last error', <div class="reason">{origin.reason}</div>],
+  ];
+}
+
+/** The original message may have left its queue's history, so the way back is also offered here. */
+function Origin({ origin, holder }: { origin: NonNullable<Message['origin']>; holder: string }): JSX.Element {
+  const { queue, group, id, attempts } = origin;
+  return (
+    <div class="actions">
+      <span>
+        Queue {mayReadSome(queue) ? <a href={linkTo(queuePath(queue, 'messages', id))}>{queue}</a> : queue}, group{' '}
+        {group}, after {plural(attempts, 'attempt')}
+      </span>
+      {may('admin', queue) && may('admin', holder) && (
+        <DeadLetterActions queue={queue} letters={[{ id, group }]} can_drop={false} />
+      )}
+    </div>
+  );
 }
 
 function HeaderList({ message: { headers, headers_base64 = {} } }: { message: Message }): JSX.Element | null {

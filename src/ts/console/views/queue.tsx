@@ -6,10 +6,11 @@ import { sumCounts } from '../components/counts.js';
 import { DialogButton, Field, type FieldReader, FormDialog } from '../components/dialog.js';
 import { Empty, Loaded, Notice } from '../components/feedback.js';
 import { PageTitle, Tabs } from '../components/layout.js';
-import { formatBytes, parseDurationField, plural, sentence } from '../format.js';
+import { formatBytes, formatTime, parseDurationField, plural, sentence } from '../format.js';
 import { useGet } from '../resource.js';
-import { may } from '../session.js';
+import { may, mayReadSome, readableGroups } from '../session.js';
 import { DeadLetters } from './dead_letters.js';
+import { GroupView } from './group.js';
 import { Groups } from './groups.js';
 import { MessageView } from './message.js';
 import { Messages } from './messages.js';
@@ -21,10 +22,14 @@ export function QueueView({ name, tab, id }: { name: string; tab: string; id: st
   const { data: queue } = resource;
   const tabs = [
     { label: 'Summary', path: queuePath(name) },
-    ...(may('receive', name)
+    ...(mayReadSome(name)
       ? [
           { label: 'Messages', path: queuePath(name, 'messages') },
-          { label: 'Dead letters', path: queuePath(name, 'dead-letters'), count: sumCounts(queue?.groups ?? []).dead },
+          {
+            label: 'Dead letters',
+            path: queuePath(name, 'dead-letters'),
+            count: sumCounts(queue ? readableGroups(queue) : []).dead,
+          },
         ]
       : []),
     { label: 'Settings', path: queuePath(name, 'settings') },
@@ -39,7 +44,11 @@ export function QueueView({ name, tab, id }: { name: string; tab: string; id: st
         )}
       </PageTitle>
       {(queue !== undefined || resource.error === undefined) && (
-        <Tabs label="Queue" tabs={tabs} current={tab === '' ? queuePath(name) : queuePath(name, tab)} />
+        <Tabs
+          label="Queue"
+          tabs={tabs}
+          current={tab === '' || tab === 'groups' ? queuePath(name) : queuePath(name, tab)}
+        />
       )}
       <Loaded resource={resource}>
         {(loaded) => (
@@ -57,9 +66,10 @@ export function QueueView({ name, tab, id }: { name: string; tab: string; id: st
 
 function TabContent({ queue, tab, id }: { queue: Queue; tab: string; id: string | undefined }): JSX.Element {
   if (tab === '') return <Groups queue={queue} />;
+  if (tab === 'groups' && id !== undefined) return <GroupView key={id} queue={queue} name={id} />;
   if (tab === 'settings') return <SettingsView queue={queue} />;
   if (tab !== 'messages' && tab !== 'dead-letters') return <Empty title="The console has no page at this address" />;
-  if (!may('receive', queue.name)) return <Empty title="Your key has no right to read the messages of this queue" />;
+  if (!mayReadSome(queue.name)) return <Empty title="Your key has no right to read the messages of this queue" />;
   if (queue.pub_id !== undefined && queue.groups.every(({ consumes_by }) => consumes_by === 'cursor')) {
     return (
       <div class="card">
@@ -71,16 +81,17 @@ function TabContent({ queue, tab, id }: { queue: Queue; tab: string; id: string 
     );
   }
   if (tab === 'dead-letters') return <DeadLetters queue={queue} />;
-  return id === undefined ? <Messages queue={queue} /> : <MessageView key={id} queue={queue.name} id={id} />;
+  return id === undefined ? <Messages queue={queue} /> : <MessageView key={id} queue={queue} id={id} />;
 }
 
-function describe({ pub_id, partitions, groups, sent, bytes }: Queue): string {
+function describe({ pub_id, partitions, groups, sent, bytes, history_since }: Queue): string {
   const facts = [
     pub_id !== undefined && 'From the configuration files',
     plural(partitions, 'partition'),
     plural(groups.length, 'group'),
     sent !== undefined && `${plural(sent, 'message')} sent`,
     bytes && `${formatBytes(bytes)} waiting`,
+    history_since && `history since ${formatTime(history_since)}`,
   ];
   return facts.filter(Boolean).join(' · ');
 }

@@ -12,7 +12,7 @@ import { type Column, Count, Pager, Table, usePageLinks } from '../components/ta
 import { formatNumber, plural } from '../format.js';
 import { useGet } from '../resource.js';
 import { go, linkTo, linkWith, place } from '../router.js';
-import { may } from '../session.js';
+import { mayReadSome } from '../session.js';
 
 const PAGE_SIZE = 25;
 
@@ -30,7 +30,7 @@ const NAME: Column<Row> = {
   ),
 };
 const COUNT_COLUMNS = countColumns<Row>(({ name }) =>
-  may('receive', name) ? linkTo(queuePath(name, 'dead-letters')) : null,
+  mayReadSome(name) ? linkTo(queuePath(name, 'dead-letters')) : null,
 );
 
 /** The parameters of `GET /v1/stats` for the current URL. */
@@ -52,13 +52,14 @@ export function QueueList({ stats: { queues, matches } }: { stats: StatsJson }):
       sorted: field !== sort ? undefined : order === 'asc' ? 'ascending' : 'descending',
     };
   };
-  const rate = (label: string, field: 'sent_per_s' | 'acknowledged_per_s'): Column<QueueSummaryJson> =>
+  const rate = (label: string, field: 'sent_per_s' | 'acknowledged_per_s' | 'failed_per_s'): Column<QueueSummaryJson> =>
     sortable({ label, kind: 'number', cell: (queue) => <Count value={queue[field]} /> }, field);
   const columns = [
     sortable(NAME, 'name'),
     ...COUNT_COLUMNS.map((column) => sortable(column, column.field)),
     rate('Sent/s', 'sent_per_s'),
     rate('Acked/s', 'acknowledged_per_s'),
+    rate('Failed/s', 'failed_per_s'),
   ];
   const filters = (
     <>

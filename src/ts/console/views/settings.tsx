@@ -7,8 +7,8 @@ import type { Group, Queue, Settings } from '../api_types.js';
 import { DialogButton, Field, type FieldReader, FormDialog } from '../components/dialog.js';
 import { Notice } from '../components/feedback.js';
 import { Card, Facts } from '../components/layout.js';
-import { Time } from '../components/message_cells.js';
-import { parseDurationField } from '../format.js';
+import { Time, TimeFromNow } from '../components/message_cells.js';
+import { formatBytes, parseDurationField } from '../format.js';
 import { go, linkTo } from '../router.js';
 import { may } from '../session.js';
 
@@ -36,7 +36,7 @@ const SETTINGS: readonly Setting[] = [
   ...GROUP_SETTINGS,
   { name: 'delay_ms', label: 'Default delay', meaning: 'The delay of a message that sets none.' },
   { name: 'dedup_window_ms', label: 'Deduplication window', meaning: 'How long a deduplication ID counts.' },
-  { name: 'history_ms', label: 'History', meaning: 'How long a message can be replayed.' },
+  { name: 'history_ms', label: 'History', meaning: 'How long a message and its status stay available.' },
   { name: 'retention_ms', label: 'Retention', meaning: 'Older unconsumed messages expire.', is_optional: true },
   { name: 'max_bytes', label: 'Maximum bytes', meaning: 'A queue of this size refuses sends.', is_optional: true },
   {
@@ -49,7 +49,7 @@ const SETTINGS: readonly Setting[] = [
 
 /** The Settings tab. */
 export function SettingsView({ queue }: { queue: Queue }): JSX.Element {
-  const { name, pub_id, partitions, created_at, tags, groups } = queue;
+  const { name, pub_id, partitions, created_at, tags, groups, history_since, history_bytes = 0 } = queue;
   const can_change = may('admin', name) && pub_id === undefined;
   const actions = can_change && (
     <>
@@ -72,6 +72,14 @@ export function SettingsView({ queue }: { queue: Queue }): JSX.Element {
     ]),
     ...Object.entries(tags).map(([tag, value]): [string, string] => [`Tag ${tag}`, value]),
   ];
+  if (history_since !== undefined) {
+    facts.push([
+      'History reaches back to',
+      <>
+        <TimeFromNow instant={history_since} />, and takes {formatBytes(history_bytes)}
+      </>,
+    ]);
+  }
   if (created_at !== undefined) facts.push(['Created', <Time instant={created_at} />]);
   return (
     <>

@@ -9,10 +9,11 @@ const SUMMED = ['ready', 'in_flight', 'delayed', 'dead'] as const;
 /** The messages in each state, summed over groups. */
 export type StateCounts = Record<(typeof SUMMED)[number] | 'oldest_ready_age_ms', number>;
 
-/** The messages that were sent and acknowledged in some period. */
+/** The messages that were sent and acknowledged in some period, and the attempts that failed. */
 export interface Traffic {
   sent: number;
   acknowledged: number;
+  failed: number;
 }
 
 /** The current counts of a queue. */
@@ -45,7 +46,7 @@ export class Counts {
   readonly #reports = new Map<string, Report>();
   /** The keys of the reports that have arrived since the previous summary. */
   readonly #fresh = new Set<string>();
-  #traffic = { total: { sent: 0, acknowledged: 0 }, queues: new Map<string, Traffic>() };
+  #traffic = { total: noTraffic(), queues: new Map<string, Traffic>() };
   /** By queue and group name: the groups whose messages wait for a worker. */
   #waiting = new Map<string, { readonly progress: number; readonly since_ms: number }>();
 
@@ -58,7 +59,7 @@ export class Counts {
     const count = (queue: string, id: string, field: keyof Traffic, value: number): void => {
       const growth = before === undefined ? 0 : value - (before.get(id) ?? 0);
       if (growth > 0) {
-        entryOf(queues, queue, () => ({ sent: 0, acknowledged: 0 }))[field] += growth;
+        entryOf(queues, queue, noTraffic)[field] += growth;
         if (!counters.has(id)) total[field] += growth;
       }
       counters.set(id, value);
@@ -66,8 +67,10 @@ export class Counts {
     for (const { queue, queue_uid, queue_id, sent, groups } of partitions) {
       const id = `${queue_uid} ${queue_id}`;
       count(queue, id, 'sent', sent);
-      for (const { stats } of groups)
+      for (const { stats } of groups) {
         count(queue, `${id} ${stats?.group_id}`, 'acknowledged', stats?.acknowledged ?? 0);
+        count(queue, `${id} ${stats?.group_id} failed`, 'failed', stats?.failed ?? 0);
+      }
     }
     this.#reports.set(key, { store_id, partitions, counters });
     this.#fresh.add(key);
@@ -81,7 +84,7 @@ export class Counts {
   /** Returns the traffic since the previous call. Idle queues are missing. */
   takeTraffic(): { readonly total: Traffic; readonly queues: ReadonlyMap<string, Traffic> } {
     const traffic = this.#traffic;
-    this.#traffic = { total: { sent: 0, acknowledged: 0 }, queues: new Map() };
+    this.#traffic = { total: noTraffic(), queues: new Map() };
     return traffic;
   }
 
@@ -152,6 +155,10 @@ export function noCounts(): StateCounts {
 export function addCounts(sum: StateCounts, part: Pick<GroupStats, keyof StateCounts>): void {
   for (const field of SUMMED) sum[field] += part[field];
   sum.oldest_ready_age_ms = Math.max(sum.oldest_ready_age_ms, part.oldest_ready_age_ms);
+}
+
+function noTraffic(): Traffic {
+  return { sent: 0, acknowledged: 0, failed: 0 };
 }
 
 function entryOf<Value>(map: Map<string, Value>, key: string, create: () => Value): Value {

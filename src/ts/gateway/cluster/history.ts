@@ -5,16 +5,16 @@ export const SAMPLE_MS = 5_000;
 /** The number of samples in an hour. */
 export const SAMPLES_MAX = 720;
 
-const FIELDS = ['sent_per_s', 'acknowledged_per_s', 'backlog'] as const;
+const FIELDS = ['sent_per_s', 'acknowledged_per_s', 'backlog', 'failed_per_s'] as const;
 
 /** The values at one time. */
 export type Sample = Readonly<Record<(typeof FIELDS)[number], number>>;
 
 /** A sample without traffic or backlog. */
-export const IDLE: Sample = { sent_per_s: 0, acknowledged_per_s: 0, backlog: 0 };
+export const IDLE: Sample = { sent_per_s: 0, acknowledged_per_s: 0, backlog: 0, failed_per_s: 0 };
 
 /**
- * The samples of the last hour, of all queues together and of each one. A queue costs 8.4 KiB while it has had traffic
+ * The samples of the last hour, of all queues together and of each one. A queue costs 11.3 KiB while it has had traffic
  * or a backlog in that hour, and nothing otherwise.
  */
 export class History {
@@ -50,7 +50,7 @@ export class History {
   read(names?: readonly string[]): HistoryJson {
     const rings = names === undefined ? [this.#total] : names.flatMap((name) => this.#queues.get(name)?.ring ?? []);
     const length = Math.min(this.#count, SAMPLES_MAX);
-    const [sent_per_s = [], acknowledged_per_s = [], backlog = []] = FIELDS.map((_, field) =>
+    const [sent_per_s = [], acknowledged_per_s = [], backlog = [], failed_per_s = []] = FIELDS.map((_, field) =>
       Array.from({ length }, (_value, index) => {
         const at = offsetOf(this.#count - length + index) + field;
         if (Number.isNaN(this.#total[at])) return null;
@@ -63,6 +63,7 @@ export class History {
       sent_per_s,
       acknowledged_per_s,
       backlog,
+      failed_per_s,
     };
   }
 }

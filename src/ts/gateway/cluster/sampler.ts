@@ -35,7 +35,7 @@ export class Sampler {
   /** Reads the current counts. */
   async snapshot(): Promise<Snapshot> {
     const { complete, total, queues } = await this.#read();
-    const rates = ({ sent_per_s, acknowledged_per_s }: Sample = IDLE) => ({ sent_per_s, acknowledged_per_s });
+    const rates = ({ backlog: _backlog, ...sample }: Sample = IDLE) => sample;
     return {
       complete,
       total: { ...total, ...rates(this.#last.total) },
@@ -52,6 +52,7 @@ export class Sampler {
       sent_per_s: roundRate((moved?.sent ?? 0) / elapsed_s),
       acknowledged_per_s: roundRate((moved?.acknowledged ?? 0) / elapsed_s),
       backlog: ready,
+      failed_per_s: roundRate((moved?.failed ?? 0) / elapsed_s),
     });
     if (has_master) this.#sampled_ms = read_ms;
     this.#last = {

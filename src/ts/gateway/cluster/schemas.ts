@@ -93,6 +93,7 @@ export const HISTORY = Type.Object({
   interval_ms: Type.Integer(),
   sent_per_s: series('Oldest first. A sample is null if no master answered.'),
   acknowledged_per_s: series('Summed over the groups.'),
+  failed_per_s: series('The attempts that were rejected or whose leases expired, summed over the groups.'),
   backlog: series('The ready messages, summed over the groups.'),
 });
 
@@ -104,6 +105,7 @@ const COUNTS = {
   oldest_ready_age_ms: Type.Integer(),
   sent_per_s: Type.Number(),
   acknowledged_per_s: Type.Number(),
+  failed_per_s: Type.Number(),
 };
 
 /** The current counts of a queue, summed over its groups. */

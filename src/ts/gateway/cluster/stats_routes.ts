@@ -31,6 +31,7 @@ const STATS_QUERY = Type.Object({
       'oldest_ready_age_ms',
       'sent_per_s',
       'acknowledged_per_s',
+      'failed_per_s',
     ]),
   ),
   order: Type.Optional(Type.Enum(['asc', 'desc'])),
@@ -99,7 +100,12 @@ function compare(a: string | number, b: string | number): number {
 function sumOf(queues: readonly QueueSummaryJson[]): Snapshot['total'] {
   const counts = noCounts();
   for (const queue of queues) addCounts(counts, queue);
-  const rate = (field: 'sent_per_s' | 'acknowledged_per_s'): number =>
+  const rate = (field: 'sent_per_s' | 'acknowledged_per_s' | 'failed_per_s'): number =>
     roundRate(queues.reduce((sum, queue) => sum + queue[field], 0));
-  return { ...counts, sent_per_s: rate('sent_per_s'), acknowledged_per_s: rate('acknowledged_per_s') };
+  return {
+    ...counts,
+    sent_per_s: rate('sent_per_s'),
+    acknowledged_per_s: rate('acknowledged_per_s'),
+    failed_per_s: rate('failed_per_s'),
+  };
 }

@@ -1,0 +1,47 @@
+/** Puts the status of a message in one group into words and colours. */
+import type { JSX } from 'preact';
+import type { MessageStatus } from '../api_types.js';
+import { Badge, type Tone } from './feedback.js';
+
+type Wording = readonly [label: string, tone: Tone, explanation: string];
+
+const OUTCOMES: Readonly<Record<NonNullable<MessageStatus['outcome']>, Wording>> = {
+  acknowledged: ['Acknowledged', 'good', 'A worker has handled the message.'],
+  dead_lettered: ['Failed', 'bad', 'The message became a dead letter, which has since been moved or dropped.'],
+  expired: ['Expired', 'warning', "The queue's retention ended before a worker acknowledged the message."],
+  purged: ['Purged', 'neutral', 'The message was purged or deleted before a worker acknowledged it.'],
+  skipped: ['Skipped', 'neutral', 'The group started after this message.'],
+  unknown: ['Outcome unknown', 'neutral', 'The group is done with the message, but has no record of how it ended.'],
+};
+const WAITS: Readonly<Record<NonNullable<MessageStatus['waiting_for']>, Wording>> = {
+  delay: ['Scheduled', 'info', 'The message waits for its time.'],
+  retry: ['Retrying', 'warning', 'The message waits for its next attempt.'],
+  key: ['Blocked by key', 'warning', 'The message waits for an earlier message with the same key.'],
+  tenant: ['Blocked by tenant', 'warning', 'Its tenant has reached the limit of its concurrency or its rate.'],
+  rate: ['Blocked by rate', 'warning', 'The group has reached its rate limit.'],
+  pause: ['Blocked by pause', 'warning', 'The group is paused.'],
+  worker: ['Ready', 'neutral', 'The message waits for a worker.'],
+};
+const STATES: Readonly<Record<MessageStatus['state'], Wording>> = {
+  ready: WAITS.worker,
+  in_flight: ['In flight', 'info', 'A worker holds the message.'],
+  delayed: ['Delayed', 'warning', 'The message waits for its time or for its next attempt.'],
+  dead: ['Dead', 'bad', 'The message is a dead letter. No worker receives it until it is redriven.'],
+  settled: OUTCOMES.unknown,
+};
+
+/** The label, the colour and the explanation of a status. Only an acknowledged message is green. */
+export function wordingOf({ state, outcome, waiting_for }: MessageStatus): Wording {
+  if (state === 'dead' && outcome !== undefined && outcome !== 'dead_lettered') {
+    const replay = OUTCOMES[outcome][0].toLowerCase();
+    return ['Dead', 'bad', `The message is a dead letter, although a replay of it has been ${replay}.`];
+  }
+  if (state === 'settled' && outcome !== undefined) return OUTCOMES[outcome];
+  return waiting_for === undefined ? STATES[state] : WAITS[waiting_for];
+}
+
+/** The status of a message as a coloured label. */
+export function StatusBadge({ status }: { status: MessageStatus }): JSX.Element {
+  const [label, tone] = wordingOf(status);
+  return <Badge tone={tone}>{label}</Badge>;
+}

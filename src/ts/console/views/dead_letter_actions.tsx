@@ -1,0 +1,112 @@
+/** The buttons that redrive or drop dead letters. */
+import type { JSX } from 'preact';
+import { queuePath, request } from '../api.js';
+import type { ListedMessage, Queue } from '../api_types.js';
+import { DialogButton, FormDialog } from '../components/dialog.js';
+import { act } from '../components/feedback.js';
+import { formatNumber, plural } from '../format.js';
+import { may } from '../session.js';
+
+/** A message can be dead in several groups, so a dead letter is named by both. */
+export type Letter = Pick<ListedMessage, 'id' | 'group'>;
+
+/** Selects the dead letters of a group or of all groups, and those whose last error contains `reason`. */
+export interface LetterFilter {
+  readonly group?: string | undefined;
+  readonly reason?: string | undefined;
+}
+
+type Selection = LetterFilter & ({ readonly ids: string[] } | { readonly all: true });
+
+/** Whether the key may redrive the dead letters of a queue, which may have moved to another queue. */
+export function mayRedrive({ name, dead_letter_queue }: Queue): boolean {
+  return may('admin', name) && may('admin', dead_letter_queue ?? name);
+}
+
+/** The buttons for some dead letters. */
+export function DeadLetterActions(props: {
+  queue: string;
+  letters: readonly Letter[];
+  /** `selection` has large buttons. Both it and `batch` name the number of letters. */
+  kind?: 'single' | 'batch' | 'selection';
+  /** False for letters that have moved to a dead-letter queue. */
+  can_drop?: boolean;
+  /** Is told of the letters once they have been redriven or dropped. */
+  onDone?: (letters: readonly Letter[]) => void;
+}): JSX.Element {
+  const { queue, letters, kind = 'single', can_drop = true, onDone } = props;
+  const selections = [...new Set(letters.map(({ group }) => group))].map((group) => ({
+    group,
+    ids: letters.filter((letter) => letter.group === group).map(({ id }) => id),
+  }));
+  const is_selection = kind === 'selection';
+  const suffix = kind === 'single' ? '' : ` ${formatNumber(letters.length)}${is_selection ? ' selected' : ''}`;
+  const run = async (action: 'redrive' | 'drop'): Promise<string> => {
+    const result = await apply(queue, action, selections);
+    onDone?.(letters);
+    return result;
+  };
+  const drop = <Drop queue={queue} what={plural(letters.length, 'dead letter')} submit={() => run('drop')} />;
+  return (
+    <div class="actions">
+      <button type="button" class={is_selection ? 'primary' : 'small'} onClick={act(() => run('redrive'))}>
+        Redrive{suffix}
+      </button>
+      {can_drop && (
+        <DialogButton class={is_selection ? undefined : 'small'} dialog={drop}>
+          Drop{suffix}
+        </DialogButton>
+      )}
+    </div>
+  );
+}
+
+/** The buttons for all dead letters that a filter selects. */
+export function AllActions(props: { queue: string; filter: LetterFilter; can_drop: boolean }): JSX.Element {
+  const { queue, filter, can_drop } = props;
+  const { group, reason } = filter;
+  const selections: Selection[] = [{ ...filter, all: true }];
+  const owner = group === undefined ? queue : `the group ${group}`;
+  const what = `all ${reason === undefined ? '' : 'matching '}dead letters of ${owner}`;
+  const scope = reason !== undefined && <p>This applies to every dead letter whose last error contains “{reason}”.</p>;
+  const redrive = (
+    <FormDialog title={`Redrive ${what}`} verb="Redrive" submit={() => apply(queue, 'redrive', selections)}>
+      <p>Each message returns to the end of its group's backlog, with its attempts reset. This includes other pages.</p>
+      {scope}
+    </FormDialog>
+  );
+  const drop = (
+    <Drop queue={queue} what={what} submit={() => apply(queue, 'drop', selections)}>
+      {scope}
+    </Drop>
+  );
+  const label = reason === undefined ? 'all' : 'all matching';
+  return (
+    <>
+      <DialogButton dialog={redrive}>Redrive {label}</DialogButton>
+      {can_drop && <DialogButton dialog={drop}>Drop {label}</DialogButton>}
+    </>
+  );
+}
+
+function Drop(props: {
+  queue: string;
+  what: string;
+  submit: () => Promise<string>;
+  children?: JSX.Element | false;
+}): JSX.Element {
+  return (
+    <FormDialog title={`Drop ${props.what}`} verb="Drop" confirm_name={props.queue} submit={props.submit}>
+      <p>A dropped dead letter is deleted, and cannot be redriven.</p>
+      {props.children}
+    </FormDialog>
+  );
+}
+
+async function apply(queue: string, action: 'redrive' | 'drop', selections: readonly Selection[]): Promise<string> {
+  let total = 0;
+  for (const selection of selections) {
+    total += (await request<{ count: number }>('POST', queuePath(queue, 'dead-letters', action), selection)).count;
+  }
+  return `${action === 'drop' ? 'Dropped' : 'Redrove'} ${plural(total, 'dead letter')}.`;
+}

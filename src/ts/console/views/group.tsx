@@ -1,0 +1,54 @@
+/** One group of a queue: its counts and its workers. */
+import type { JSX } from 'preact';
+import { queuePath } from '../api.js';
+import type { Queue } from '../api_types.js';
+import { CountTiles } from '../components/counts.js';
+import { Badge, Empty, Loaded } from '../components/feedback.js';
+import { Card } from '../components/layout.js';
+import { useGet } from '../resource.js';
+import { may } from '../session.js';
+import { GroupActions } from './groups.js';
+
+/** The view of a group that consumes by lease. */
+export function GroupView({ queue: { name: queue, groups }, name }: { queue: Queue; name: string }): JSX.Element {
+  const group = groups.find((each) => each.name === name && each.consumes_by === 'lease');
+  if (group === undefined)
+    return <Empty title="Not found">The queue has no group {name} that consumes by lease.</Empty>;
+  if (!may('monitor', queue)) return <Empty title="Your key has no right to monitor this queue" />;
+  return (
+    <>
+      <div class="page-title">
+        <h2>
+          Group {name}
+          {group.paused && <Badge tone="neutral">Paused</Badge>}
+        </h2>
+        {may('admin', queue) && <GroupActions queue={queue} group={group} />}
+      </div>
+      <CountTiles counts={group} />
+      <Workers queue={queue} group={name} />
+    </>
+  );
+}
+
+function Workers({ queue, group }: { queue: string; group: string }): JSX.Element {
+  const resource = useGet<{ workers: { name: string }[] }>(queuePath(queue, 'groups', group, 'workers'));
+  return (
+    <Card title="Workers">
+      <Loaded resource={resource}>
+        {({ workers }) =>
+          workers.length === 0 ? (
+            <Empty title="No workers">No worker has asked for messages in the last 30 seconds.</Empty>
+          ) : (
+            <ul class="names">
+              {workers.map(({ name }) => (
+                <li key={name}>
+                  <code>{name}</code>
+                </li>
+              ))}
+            </ul>
+          )
+        }
+      </Loaded>
+    </Card>
+  );
+}

@@ -1,0 +1,65 @@
+/** The form that finds messages by key, tenant, id or deduplication id. */
+import type { JSX } from 'preact';
+import { useEffect, useState } from 'preact/hooks';
+import { queuePath } from '../api.js';
+import type { Queue } from '../api_types.js';
+import { type FieldReader, onSubmit, VERBATIM } from '../components/dialog.js';
+import { findByDedupId } from '../message_search.js';
+import { reloadAll } from '../resource.js';
+import { go, linkTo, linkWith, place } from '../router.js';
+
+/** A key or a tenant filters the list, and an id opens its message. `onError` gets the reason why none was found. */
+export function MessageFinder({ queue, onError }: { queue: Queue; onError: (text?: string) => void }): JSX.Element {
+  const { key = '', tenant = '' } = place.value.query;
+  const [by, setBy] = useState('key');
+  const [text, setText] = useState(key);
+  useEffect(() => setText(key), [key]);
+  const open = (id: string): void => go(linkTo(queuePath(queue.name, 'messages', id)));
+  const find = (field: FieldReader): void => {
+    onError();
+    if (by === 'key' || text.trim() === '') {
+      go(linkWith({ key: text, tenant: field('tenant'), from: undefined }));
+      reloadAll();
+    } else if (by === 'id') {
+      open(text.trim());
+    } else {
+      const asked = place.value;
+      findByDedupId(queue, { dedup_id: text, key: field('key'), tenant: field('tenant') }).then(
+        (id) => place.value === asked && open(id),
+        (error: Error) => onError(error.message),
+      );
+    }
+  };
+  return (
+    <form class="actions search" onSubmit={onSubmit(find)}>
+      <select aria-label="Find by" value={by} onChange={(event) => setBy(event.currentTarget.value)}>
+        <option value="key">Key</option>
+        <option value="id">ID</option>
+        <option value="dedup_id">Deduplication ID</option>
+      </select>
+      <input
+        type="search"
+        aria-label="Key or ID"
+        placeholder="Exact match"
+        value={text}
+        onInput={(event) => setText(event.currentTarget.value)}
+        {...VERBATIM}
+      />
+      {by === 'dedup_id' && queue.partitions > 1 && (
+        <input type="search" name="key" aria-label="Its key" placeholder="Key, if any" {...VERBATIM} />
+      )}
+      {by !== 'id' && (
+        <input
+          key={tenant}
+          type="search"
+          name="tenant"
+          aria-label="Tenant"
+          placeholder="Tenant, if any"
+          defaultValue={tenant}
+          {...VERBATIM}
+        />
+      )}
+      <button type="submit">Find</button>
+    </form>
+  );
+}
