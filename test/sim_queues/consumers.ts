@@ -6,6 +6,7 @@ import type { Client } from './clients.js';
 import { followUpsOf } from './follow_ups.js';
 import { type Delivery, describe, NEVER, type Receive, type Settlement } from './history.js';
 import { anyQueue } from './queues.js';
+import { errorOf, resultOf } from './statuses.js';
 
 const ACTIONS = ['ack', 'nack', 'extend', 'release'] as const;
 const LEASES_MS = [150, 400, 800];
@@ -82,7 +83,8 @@ export async function settle(
   });
   const receipts = deliveries.map(({ receipt }) => receipt);
   const sends = action === 'ack' ? deliveries.map((delivery) => followUpsOf(client, delivery)) : undefined;
-  const options = { sends, ...nack, ...(lease_ms === undefined ? {} : { lease_ms }), ...client.options() };
+  const details = { results: deliveries.map(resultOf), reason: errorOf(deliveries) };
+  const options = { sends, ...details, ...nack, ...(lease_ms === undefined ? {} : { lease_ms }), ...client.options() };
   const results = await client.attempt(queue, group, client.queues.leases[action](queue.name, receipts, options));
   for (const [index, { delivery, settlement }] of settlements.entries()) {
     const error = results?.[index];
@@ -156,9 +158,9 @@ async function handle(client: Client, deliveries: readonly Delivery[]): Promise<
 async function giveUp(client: Client, deliveries: readonly Delivery[]): Promise<void> {
   const { random } = client.world;
   if (deliveries.length === 0) return;
-  if (random.chance(0.2)) return settle(client, 'release', deliveries);
+  if (random.chance(0.2)) return settle(client, 'release', deliveries, { delay_ms: random.pick([0, 0, 300]) });
   const failed = random.chance(0.5) ? deliveries.length : 1;
   const delay = random.chance(0.2) ? { delay_ms: random.pick([0, 500]) } : {};
-  await settle(client, 'nack', deliveries.slice(0, failed), { reason: 'failed', dead: random.chance(0.15), ...delay });
+  await settle(client, 'nack', deliveries.slice(0, failed), { dead: random.chance(0.15), ...delay });
   await settle(client, random.pick(['ack', 'release']), deliveries.slice(failed));
 }

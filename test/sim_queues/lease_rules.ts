@@ -114,7 +114,7 @@ function checkAttempts(history: History, deliveries: readonly Delivery[]): void 
  * The time until which a lease was certainly live. It ends at its deadline or when a worker settles it, and is
  * withdrawn when a message ahead of it fails or expires.
  */
-function liveUntil(history: History, delivery: Delivery): number {
+export function liveUntil(history: History, delivery: Delivery): number {
   const fastest_rate = 1 + history.world.plan.faults.drift;
   const deadlineOf = ({ renewed_ms, lease_ms }: Delivery): number => renewed_ms + lease_ms / fastest_rate - ROUNDING_MS;
   const ends_ms = [deadlineOf(delivery)];

@@ -2,6 +2,8 @@
 import type { Mutant } from '../support/mutants.js';
 
 const SCHEDULER = 'store/named/leases/lanes/scheduler.js';
+const OUTCOMES = 'store/named/leases/outcomes.js';
+const RETURNS = 'store/named/leases/returns.js';
 
 export const MUTANTS: readonly Mutant[] = [
   {
@@ -200,6 +202,56 @@ export const MUTANTS: readonly Mutant[] = [
         to: 'for (const row of this.#rows.decode(reader)) if ((new Delivery(this.#rows, row).first_received_ms = 0) === 0)',
       },
     ],
+  },
+  {
+    name: 'a purged message counts as acknowledged',
+    violation: /false outcome:/,
+    seeds: { sim_queues: 1 },
+    changes: [
+      { file: 'store/named/leases/status.js', from: 'bulk[outcome].has(first.position)', to: 'bulk[outcome].has(0)' },
+    ],
+  },
+  {
+    name: 'an error is recorded under the next attempt',
+    violation: /false errors:/,
+    seeds: { sim_queues: 1 },
+    changes: [{ file: OUTCOMES, from: 'attempt: row.attempts,', to: 'attempt: row.attempts + 1,' }],
+  },
+  {
+    name: 'the result of a first attempt is not kept',
+    violation: /result lost or changed:/,
+    seeds: { sim_queues: 1 },
+    changes: [{ file: OUTCOMES, from: ' || result.note !== ResultNote.NONE', to: '' }],
+  },
+  {
+    name: "a message that leaves the history takes the next one's result with it",
+    violation: /result lost or changed:/,
+    seeds: { sim_queues: 1 },
+    changes: [{ file: OUTCOMES, from: 'table.remove(id);', to: 'table.remove(id); table.remove(id + 1);' }],
+  },
+  {
+    name: 'a queue forgets which dead letters have come back',
+    violation: /returned twice:/,
+    seeds: { sim_queues: 1 },
+    changes: [
+      {
+        file: 'store/named/leases/append.js',
+        from: 'partition.sources.get(send.source)',
+        to: '(send.returned ? undefined : partition.sources.get(send.source))',
+      },
+    ],
+  },
+  {
+    name: 'a dead letter that is returned also stays in the dead-letter queue',
+    violation: /returned twice:/,
+    seeds: { sim_queues: 1 },
+    changes: [{ file: RETURNS, from: 'partition.cancel(id);', to: 'if (id % 2 === 0) partition.cancel(id);' }],
+  },
+  {
+    name: 'a finished return also removes the returns that have not been sent',
+    violation: /lost on the way back:/,
+    seeds: { sim_queues: 1 },
+    changes: [{ file: RETURNS, from: ' && ref.position < command.sent_before', to: '' }],
   },
   {
     name: 'a run is sent by one command, and its schedule advanced by the next',

@@ -22,10 +22,12 @@ import { LaneRules } from './lane_rules.js';
 import { adjustPlan } from './plan.js';
 import { drawQueues } from './queues.js';
 import { ReplicaCheck } from './replica_check.js';
+import { ReturningQueue } from './returns.js';
 import { SimRpc } from './rpc.js';
 import { ScheduledQueue } from './schedules.js';
 import { produce } from './senders.js';
 import { drawServerSettings, Server, type ServerSettings } from './server.js';
+import { Statuses } from './statuses.js';
 
 /** The default length of the phase with faults. */
 export const FAULTS_S = 6;
@@ -52,6 +54,8 @@ class QueueApplication implements Application {
   readonly #replicas: ReplicaCheck;
   readonly #lanes: LaneRules;
   readonly #scheduled: ScheduledQueue;
+  readonly #returning: ReturningQueue;
+  readonly #statuses: Statuses;
   readonly #drain = new Drain();
   #is_prepared: boolean;
 
@@ -64,6 +68,8 @@ class QueueApplication implements Application {
     this.#replicas = new ReplicaCheck(world);
     this.#lanes = new LaneRules(this.#history);
     this.#scheduled = new ScheduledQueue(this.#history);
+    this.#returning = new ReturningQueue(this.#history);
+    this.#statuses = new Statuses(this.#history);
     this.#is_prepared = world.random.chance(EARLY_FAULTS_CHANCE);
   }
 
@@ -71,12 +77,14 @@ class QueueApplication implements Application {
     const clients = this.#clients;
     const consumers = this.#world.random.integer(3, 5);
     this.#scheduled.start(clients);
+    this.#returning.start(clients);
     clients.run('setup', async (client) => {
       await createQueues(client);
       this.#is_prepared = true;
       for (let count = 0; count < SENDERS; count += 1) clients.keepRunning('sender', produce);
       for (let count = 0; count < consumers; count += 1) clients.keepRunning('worker', consume);
       for (let count = 0; count < ADMINISTRATORS; count += 1) clients.keepRunning('admin', administer);
+      clients.keepRunning('observer', (each) => this.#statuses.observe(each));
     });
   }
 
@@ -112,17 +120,24 @@ class QueueApplication implements Application {
       machine.setWallClock(Math.max(0, WALL_START_MS + timeline.now_ms - machine.wall_ms()));
     }
     this.#clients.killAll();
-    this.#clients.run('drain', (client) => this.#drain.run(client));
+    this.#clients.run('drain', async (client) => {
+      await this.#drain.run(client);
+      await this.#statuses.observeAll(client);
+    });
+    this.#clients.run('returns drain', (client) => this.#returning.drain(client));
     this.#clients.run('schedule drain', (client) => this.#scheduled.drain(client));
   }
 
   unfinished(): string | null {
-    return this.#drain.unfinished ?? this.#scheduled.unfinished ?? this.#replicas.unfinished();
+    const parts = [this.#drain, this.#statuses, this.#scheduled, this.#returning];
+    return parts.find(({ unfinished }) => unfinished !== null)?.unfinished ?? this.#replicas.unfinished();
   }
 
   finish(has_converged: boolean): void {
     this.#lanes.finish();
     this.#scheduled.finish();
+    this.#returning.finish();
+    this.#statuses.finish();
     const broken = brokenRules(this.#history, this.#drain.unfinished === null ? this.#drain.survivors : null);
     if (broken.length > 0) throw new Violation(this.#world.timeline.now_ms, broken.join('; '));
     if (has_converged) this.#replicas.finish();
