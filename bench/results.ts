@@ -1,0 +1,37 @@
+/**
+ * `npm run bench -- results`: the memory of acknowledged messages and their results, and the cost of waiting for
+ * results. docs/internals/benchmarks.md describes the method.
+ */
+import { runSubject } from './common/report.js';
+import type { Row } from './common/row.js';
+import { measureMemory } from './results/memory.js';
+import { measureWaits } from './results/waits.js';
+
+const PARTS = { memory: measureMemory, waits: measureWaits };
+
+await runSubject(
+  {
+    subject: 'results',
+    about:
+      'Measures the memory of one serve node for each acknowledged message (--items, --checkout), and three nodes at ' +
+      'which\nmany callers wait for results (--concurrency, --seconds).',
+    options: {
+      engine: 'native',
+      only: Object.keys(PARTS).join(),
+      items: '1000000',
+      checkout: '',
+      concurrency: '5000',
+      seconds: '20',
+    },
+    parts: Object.keys(PARTS),
+  },
+  async (options) => {
+    const rows: Row[] = [];
+    for (const engine of options.engines) {
+      for (const [part, measure] of Object.entries(PARTS)) {
+        if (options.runs(part)) rows.push(...(await measure(options, engine)));
+      }
+    }
+    return rows;
+  },
+);

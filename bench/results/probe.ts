@@ -1,0 +1,16 @@
+/** A node loads this module with `--import`. On SIGUSR2, it prints the memory that its store's thread retains. */
+import { setFlagsFromString } from 'node:v8';
+import { runInNewContext } from 'node:vm';
+import { isMainThread } from 'node:worker_threads';
+
+if (isMainThread) {
+  setFlagsFromString('--expose-gc');
+  const collect: () => void = runInNewContext('gc');
+  process.on('SIGUSR2', () => {
+    // The second collection waits until the first has freed its buffers.
+    collect();
+    collect();
+    const { heapUsed, external, rss } = process.memoryUsage();
+    console.log(JSON.stringify({ retained_bytes: heapUsed + external, rss_bytes: rss }));
+  });
+}
