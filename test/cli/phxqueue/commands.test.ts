@@ -160,7 +160,8 @@ test.serial('dead letters are shown, redriven and dropped by id', async (t) => {
   const queue = await queueWith(['a', 'b']);
   for (let count = 0; count < 2; count += 1) await failNextMessage(api.url, queue, 'default');
   const [a, b] = (await cli(`dead-letters list ${queue} --json`)).json[0].messages;
-  t.regex((await cli(`dead-letters show ${queue} ${a.id}`)).stdout, /default: dead, .*card declined\n\na\n$/);
+  const shown = /default: dead, .*card declined\n +outcome +dead lettered\n +attempt 1 .*card declined\n\na\n$/;
+  t.regex((await cli(`dead-letters show ${queue} ${a.id}`)).stdout, shown);
   t.deepEqual((await cli(`dead-letters redrive ${queue} ${a.id} --json`)).json, [{ count: 1 }]);
   t.is((await start(`dead-letters drop ${queue} ${a.id}`).ended()).status, 1);
   t.is((await cli(`dead-letters drop ${queue} ${b.id}`)).stdout, 'Dropped 1 dead letter.\n');

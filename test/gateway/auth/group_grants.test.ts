@@ -1,6 +1,7 @@
 import test from 'ava';
 import { grantTerms, storedGrant } from '../../../src/ts/protocol/queues/keys.js';
 import { HOUR_MS } from '../fixture.js';
+import { untilWaiting } from '../status/fixture.js';
 import { ADMIN, addKeyedGateway, startStore } from './fixture.js';
 
 const Q = '/v1/queues/orders';
@@ -58,6 +59,44 @@ test('a grant for one group gives no access to the other groups', async (t) => {
   for (const grant of invalid) {
     const { body } = await api.call(ADMIN, 'POST /v1/keys', { name: 'invalid', grants: [grant] });
     t.like(body, { code: 'invalid_argument', field: 'grants' }, JSON.stringify(grant));
+  }
+});
+
+test('a grant for one group opens only the routes that show or settle messages, and its revocation ends a wait', async (t) => {
+  const api = await addKeyedGateway(t, await startStore(t));
+  await api.admin(`PUT ${Q}`, { groups: ['default', 'billing'] });
+  const { id } = (await api.admin(`POST ${Q}/messages`, { messages: [{ body: 'job', dedup_id: 'pay-1' }] })).results[0];
+  const { paths } = await api.admin('GET /v1/openapi.json');
+  const params: Record<string, string> = { queue: 'orders', group: 'billing', id };
+  const of_any_key = 'getHealth getReadiness getOpenApi whoami listQueues createQueue getQueue getGroup'.split(' ');
+  const reads = ['listMessages', 'getMessage', 'getMessageByDedupId', 'listDeadLetters'];
+  const opened = { read: reads, receive: [...reads, 'receive', 'ack', 'nack', 'extend', 'release', 'openStream'] };
+  for (const [right, names] of Object.entries(opened)) {
+    const key = await api.admin('POST /v1/keys', { name: right, grants: [{ right, queues: '*', group: 'billing' }] });
+    const admitted: string[] = [];
+    for (const [path, methods] of Object.entries<Record<string, { operationId: string }>>(paths)) {
+      for (const [method, { operationId }] of Object.entries(methods)) {
+        // The unknown parameter stops a permitted request after the access check.
+        const line = `${method.toUpperCase()} ${path.replace(/{(\w+)}/g, (_, name) => params[name] ?? 'x')}?unknown=1`;
+        if ((await api.call(key.secret, line)).status !== 403) admitted.push(operationId);
+      }
+    }
+    t.deepEqual(
+      admitted.filter((name) => ![...of_any_key, ...names].includes(name)),
+      [],
+    );
+    t.is((await api.call(key.secret, 'PUT /v1/queues/new', {})).status, 403);
+    for (const path of [`${id}?`, 'by-dedup-id?dedup_id=pay-1&']) {
+      t.like((await api.call(key.secret, `GET ${Q}/messages/${path}`)).body.groups, [{ group: 'billing' }, undefined]);
+      for (const query of ['wait_ms=1', 'group=default']) {
+        t.is((await api.call(key.secret, `GET ${Q}/messages/${path}${query}`)).status, 403);
+      }
+    }
+    const waiting = api.call(key.secret, `GET ${Q}/messages/${id}?group=billing&wait_ms=60000`);
+    await untilWaiting({ cluster: api.store }, 1);
+    await api.admin(`DELETE /v1/keys/${key.id}`);
+    t.like(await waiting, { status: 401 });
+    await untilWaiting({ cluster: api.store }, 0);
   }
 });
 

@@ -89,6 +89,17 @@ test('the rules cover all 23 actions', (t) => {
   t.is(ACTIONS.size, 23);
 });
 
+test('a grant for one group allows only the actions that every key may use', async (t) => {
+  const { name } = await newQueue(admin);
+  const grants = ['read', 'receive'].map((right) => ({ right, queues: name, group: 'default' }));
+  const { sqs } = await newKey({}, { grants });
+  for (const [needed, operations] of Object.entries(RULES)) {
+    for (const operation of operations) {
+      t.is((await perform(sqs, operation, name)) !== 'AccessDenied', needed === 'any', operation);
+    }
+  }
+});
+
 for (const right of RIGHTS) {
   test(`the right ${right} allows exactly its actions, and only on its queues`, async (t) => {
     const [own, foreign] = await Promise.all([newQueue(admin), newQueue(admin)]);

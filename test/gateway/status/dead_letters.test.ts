@@ -54,6 +54,7 @@ test('a redrive takes each message back from the dead_letter_queue once, to the 
   const other = await newQueue(api, { dead_letter_queue: target.name });
   await fail(other, ['foreign']);
   const ids = await fail(queue, new Array<string>(600).fill('timeout'), 'billing');
+  await assertEventually(t, async () => [await count(other, 'dead'), await count(queue, 'dead', 'billing')], [0, 0]);
   const replies = await Promise.all([1, 2, 3].map(() => queue.ok('POST', 'dead-letters/redrive', { all: true })));
   t.is(
     replies.reduce((sum, reply) => sum + reply.count, 0),
@@ -103,4 +104,15 @@ test('a returned message keeps its key, priority, tenant and dedup_id, and can f
     t.deepEqual(await queue.ok('POST', 'dead-letters/redrive', { reason }), { count: 1 });
   }
   t.like(await queue.status(id), { state: 'ready', errors: [{ reason: 'first' }, { reason: 'second' }] });
+});
+
+test('the copy of a dead letter names its dedup_id, which comes back after the history has dropped the message', async (t) => {
+  const target = await newQueue(api);
+  const queue = await newQueue(api, { dead_letter_queue: target.name, history_ms: 0 });
+  const [id] = await queue.send({ dedup_id: 'pay-1' });
+  await queue.settle('nack', await queue.receive(), { dead: true });
+  await assertEventually(t, async () => (await queue.call('GET', `messages/${id}`)).status, 404);
+  t.like((await target.ok('GET', 'messages')).messages, [{ dedup_id: undefined, origin: { id, dedup_id: 'pay-1' } }]);
+  t.deepEqual(await queue.ok('POST', 'dead-letters/redrive', { all: true }), { count: 1 });
+  t.like(await queue.receive(), [{ id, dedup_id: 'pay-1' }]);
 });

@@ -55,7 +55,7 @@ export async function newQueue(api: Api, settings: object = {}) {
 export type TestQueue = Awaited<ReturnType<typeof newQueue>>;
 
 /** Resolves once the first replica holds this many waits for an outcome. */
-export function untilWaiting({ cluster }: Api, count: number): Promise<unknown> {
+export function untilWaiting({ cluster }: Pick<Api, 'cluster'>, count: number): Promise<unknown> {
   return until(`${count} callers wait`, async () => {
     const page = await (await fetch(`http://127.0.0.1:${cluster.store(0).admin_port}/metrics`)).text();
     return Number(/^phxqueue_store_outcome_waits\S* (\d+)/m.exec(page)?.[1]) === count;

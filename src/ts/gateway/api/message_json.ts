@@ -31,6 +31,7 @@ export const MESSAGE_FIELDS = {
         reason: Type.String(),
         attempts: Count,
         sent_at: instant('When the original queue stored the message.'),
+        dedup_id: Type.Optional(Type.String()),
       },
       { description: 'Where the message failed before it moved to this dead-letter queue.' },
     ),
@@ -59,6 +60,7 @@ export function messageJson(message: Message): MessageJson {
   if (origin !== undefined) {
     const { queue, group, reason, attempts } = origin;
     json.origin = { queue, group, id: origin.id, reason, attempts, sent_at: formatInstant(origin.sent_at_ms) };
+    if (origin.dedup_id !== '') json.origin.dedup_id = origin.dedup_id;
   }
   return json;
 }

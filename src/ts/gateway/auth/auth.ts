@@ -7,7 +7,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import type { FastifyReply, FastifyRequest } from 'fastify';
 import type { Logger } from '../../common/logger.js';
 import { TokenBucket } from '../../common/token_bucket.js';
-import { assert } from '../../errors.js';
+import { assert, PhxError } from '../../errors.js';
 import type { KeyEntry } from '../../protocol/messages.js';
 import { digestOf, isSecret, keyIdOf, SOME_GROUP } from '../../protocol/queues/keys.js';
 import { pubIdOfName } from '../../protocol/queues/settings.js';
@@ -136,7 +136,10 @@ export class Auth {
       const result = await work();
       if (is_audited) this.#audit.acted(caller, null);
       return result;
-    } catch (error) {
+    } catch (caught) {
+      // A wait that a revocation has interrupted must not blame the server.
+      const is_interrupted = caught instanceof PhxError && caught.code === 'ABORTED';
+      const error = (is_interrupted ? this.#refusalOf(caller) : null) ?? caught;
       const problem = problemOf(error);
       if (!this.#audit.refused(caller, problem) && is_audited) this.#audit.acted(caller, problem);
       throw error;

@@ -19,6 +19,7 @@ export interface MessageOrigin {
   readonly reason: string;
   readonly attempts: number;
   readonly sentAt: Date;
+  readonly dedupId?: string;
 }
 
 /** Options of `Message.ack`. */

@@ -17,7 +17,7 @@ import { type Message, toMessage } from './receiver.js';
 const PAUSE_MS = 100;
 /** How much longer than a wait its reply may take. */
 const REPLY_MS = 3_000;
-/** How long a redrive waits for the dead letters that are still moving to the `dead_letter_queue`. */
+/** A redrive waits for the dead letters that are moving to the `dead_letter_queue`, until none has moved for this long. */
 const MOVING_WAIT_MS = 3_000;
 
 /** Names a message: by its id, or by the `dedup_id`, key and tenant with which it was sent. */
@@ -173,7 +173,7 @@ export class StatusClient {
   /** Resolves to whether the dead letters that the groups had at the call have left them in time. */
   async #awaitMoves(queue: QueueEntry, groups: readonly string[], options: CallOptions | undefined): Promise<boolean> {
     const { environment } = this.#connection;
-    const until_ms = environment.monotonic_ms() + MOVING_WAIT_MS;
+    let [moved, until_ms] = [-1, 0];
     let wanted: number | undefined;
     for (;;) {
       const counts = (await readStats(this.#connection, queue, options)).groups.filter(({ name }) =>
@@ -181,8 +181,10 @@ export class StatusClient {
       );
       const sum = (field: 'dead' | 'dead_lettered'): number => counts.reduce((total, each) => total + each[field], 0);
       wanted ??= sum('dead_lettered');
-      if (sum('dead') === 0 || sum('dead_lettered') - sum('dead') >= wanted) return true;
-      if (environment.monotonic_ms() >= until_ms) return false;
+      const gone = sum('dead_lettered') - sum('dead');
+      if (sum('dead') === 0 || gone >= wanted) return true;
+      if (gone > moved) [moved, until_ms] = [gone, environment.monotonic_ms() + MOVING_WAIT_MS];
+      else if (environment.monotonic_ms() >= until_ms) return false;
       await sleep(environment, PAUSE_MS);
     }
   }

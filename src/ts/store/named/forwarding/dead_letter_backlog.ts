@@ -36,7 +36,10 @@ export function deadLetterBacklog(
       const sends = new Map<number, { source: string; messages: Init<QueueMessage>[]; sequences: number[] }>();
       for (const [at, { id, attempts }] of refs.entries()) {
         const [message = new Uint8Array(0), reason] = [records[at], reasonOf(errors[at] ?? '')];
-        const { body, key, headers, buffer_type, sent_at_ms, priority, tenant } = decode('QueueMessage', message);
+        const { body, key, headers, dedup_id, buffer_type, sent_at_ms, priority, tenant } = decode(
+          'QueueMessage',
+          message,
+        );
         const origin = {
           queue: partition.queue.name,
           group: group.entry.name,
@@ -44,6 +47,7 @@ export function deadLetterBacklog(
           reason,
           attempts,
           sent_at_ms,
+          dedup_id: partition.shared === null ? '' : dedup_id,
         };
         // A repetition must reach the same partition, which is the one that can recognize it.
         const index = (tenant || key) === '' ? id % target.partitions.length : partitionOfKey(target, tenant || key);

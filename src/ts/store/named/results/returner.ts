@@ -170,11 +170,8 @@ export function sendReturned(context: QueueContext, target: QueueTarget, request
     if (group === undefined) throw new QueueError('unavailable', `the partition has no group "${origin.group}"`);
     returned.ids.push(address.id);
     returned.group_ids.push(group.group_id);
-    return prepare(
-      partition,
-      { body, key, headers, buffer_type, priority, tenant, sent_at_ms: origin.sent_at_ms },
-      sequence,
-    );
+    const original = { dedup_id: origin.dedup_id || undefined, sent_at_ms: origin.sent_at_ms };
+    return prepare(partition, { body, key, headers, buffer_type, priority, tenant, ...original }, sequence);
   });
   const unused = { attempt: undefined, durable_source: undefined, schedule: undefined };
   return proposeSend(context, partition, {
