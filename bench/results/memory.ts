@@ -32,7 +32,7 @@ type Memory = Readonly<Record<'retained_bytes' | 'rss_bytes', number>>;
 /** Measures this checkout without and with results, and before that the one of `--checkout`, if it is given. */
 export async function measureMemory(options: Options, engine: Engine): Promise<Row[]> {
   const checkout = options.text('checkout');
-  const own = { system: 'this checkout', program: PHXQUEUE, args: ['--history-bytes', '1TiB'] };
+  const own = { system: 'this checkout', program: PHXQUEUE, args: ['--history-bytes', '16GiB'] };
   const other =
     checkout === null ? [] : [{ system: 'other checkout', program: join(checkout, 'bin/phxqueue'), args: [] }];
   const rows: Row[] = [];
@@ -65,6 +65,7 @@ async function measure(options: Options, engine: Engine, { system, program, args
         retained_bytes_each: (after.retained_bytes - before.retained_bytes) / count,
         rss_bytes_each: (after.rss_bytes - before.rss_bytes) / count,
       };
+      progress(`results: ${details.retained_bytes_each.toFixed(1)} bytes for each message`);
       const about = { subject: 'results', engine, case: name, system, payload_bytes: BODY.length, concurrency: 1 };
       return { ...about, items_per_s: null, failed: 0, ...NO_LATENCIES, ...NO_COST, details };
     },

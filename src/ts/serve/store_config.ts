@@ -55,6 +55,15 @@ export function storeConf(settings: NodeSettings, list: MemberList, own: RpcAddr
   };
 }
 
+/** Returns the only topic of a node, which has the default settings apart from the limit on history. */
+export function topicConfig(history_bytes?: number): TopicConfig {
+  const at = { file: 'phxqueue serve', key: '' };
+  const file = TOPIC_CONFIG.read({ topic: { topic_id: SERVE_IDS.topic_id } }, { report: SILENT_REPORTER, ...at });
+  // The reader of configuration files accepts only sizes below 2 GiB.
+  const topic = { ...file.topic, store_hold_bytes: history_bytes ?? file.topic.store_hold_bytes };
+  return new TopicConfig({ ...file, topic }, at, SILENT_REPORTER);
+}
+
 /** What a node currently knows about its cluster. */
 export interface ClusterView {
   /** The newest member list that names the node. */
@@ -75,13 +84,7 @@ export class ListedConfig implements ConfigSource {
 
   /** `own` is the address of this node's store, which is a Unix socket if the node has no peer address. */
   constructor(view: () => ClusterView, own: RpcAddress, history_bytes?: number) {
-    const at = { file: 'phxqueue serve', key: '' };
-    const topic = {
-      topic_id: SERVE_IDS.topic_id,
-      ...(history_bytes !== undefined && { store_hold_bytes: history_bytes }),
-    };
-    const file = TOPIC_CONFIG.read({ topic }, { report: SILENT_REPORTER, ...at });
-    this.#topic = new TopicConfig(file, at, SILENT_REPORTER);
+    this.#topic = topicConfig(history_bytes);
     this.#view = view;
     this.#own = own;
   }

@@ -3,10 +3,16 @@ import { join } from 'node:path';
 import test from 'ava';
 import { SILENT_LOGGER } from '../../../src/ts/common/logger.js';
 import { connect } from '../../../src/ts/index.js';
+import { topicConfig } from '../../../src/ts/serve/store_config.js';
 import { assertEventually, untilFound } from '../../support/waiting.js';
 import { PHXQUEUE, Run, scratchFolder } from './fixture.js';
 
 const HOUR_MS = 3_600_000;
+
+test('the limit on history may be 0, or above 2 GiB', (t) => {
+  const limits = [undefined, 0, 2 ** 40].map((bytes) => topicConfig(bytes).topic.store_hold_bytes);
+  t.deepEqual(limits, [2 ** 28, 0, 2 ** 40]);
+});
 
 test('an operator finds a failed message, runs it again and gets its result, within the limit on history', async (t) => {
   const data = join(scratchFolder(t), 'data');
