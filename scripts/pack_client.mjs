@@ -4,7 +4,9 @@ import { cpSync, readFileSync, writeFileSync } from 'node:fs';
 import { isBuiltin } from 'node:module';
 import { dirname, join, normalize } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { draftFolder, fail, output, pack, packFlags } from './packing.mjs';
+import { build } from 'esbuild';
+import { buildCommonJs } from './build_commonjs.mjs';
+import { draftFolder, fail, pack, packFlags } from './packing.mjs';
 
 const root = fileURLToPath(new URL('..', import.meta.url));
 /** Each entry point of the client, and the entry point of phxqueue that it copies. */
@@ -13,11 +15,6 @@ const ENTRIES = { '.': './client', './opentelemetry': './opentelemetry' };
 const IMPORT = /(?:^(?:import|export) [^;]*?from |\bimport\()['"]([^'"]+)['"]/gm;
 
 const { destination } = packFlags();
-output(process.execPath, [join('scripts', 'prepare.mjs')]);
-// These modules import packages, so they can be loaded only after the installation.
-const { build } = await import('esbuild');
-const { buildCommonJs } = await import('./build_commonjs.mjs');
-
 const server = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8'));
 const exports = Object.fromEntries(Object.entries(ENTRIES).map(([name, source]) => [name, server.exports[source]]));
 /** The paths to copy. */

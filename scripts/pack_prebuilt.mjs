@@ -1,14 +1,14 @@
 // `npm run pack:prebuilt [-- --platform NAME ...]`: writes a tarball of phxqueue with an addon for each Linux platform.
 // @napi-rs/cli links the addons with Zig, which can target an older C library than this machine's.
-import { spawnSync } from 'node:child_process';
 import { copyFileSync, existsSync, mkdirSync, rmSync } from 'node:fs';
 import { homedir } from 'node:os';
-import { join } from 'node:path';
+import { delimiter, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { napiBuild, writeLicenses } from './build_napi.mjs';
 import { addonFile, missingToolchain } from './build_native.mjs';
 import { install } from './install.mjs';
 import { draftFolder, fail, output, pack, packFlags } from './packing.mjs';
+import { isOnPath, tool } from './tools.mjs';
 
 const root = fileURLToPath(new URL('..', import.meta.url));
 const OUTPUT = join(root, 'target', 'prebuilt');
@@ -19,13 +19,24 @@ const TARGETS = {
   'linux-arm64': 'aarch64-unknown-linux-gnu.2.28',
 };
 
-/** Returns the options with which cargo gets the target's standard library. It compiles one that is not installed. */
-function standardLibrary(target) {
-  const triple = target.replace(/\..*/, '');
-  const libraries = join(output('rustc', ['--print', 'sysroot']).trim(), 'lib', 'rustlib');
-  if (existsSync(join(libraries, triple))) return { cargo_flags: [], env: {} };
-  if (!existsSync(join(libraries, 'src'))) fail(`Rust lacks the target ${triple}; run: rustup target add ${triple}`);
-  return { cargo_flags: ['-Zbuild-std=std,panic_abort'], env: { RUSTC_BOOTSTRAP: '1' } };
+/** Has cargo compile the standard library, which a stable Rust allows only with this variable. */
+const FROM_SOURCE = { cargo_flags: ['-Zbuild-std=std,panic_abort'], env: { RUSTC_BOOTSTRAP: '1' } };
+
+const tripleOf = (platform) => TARGETS[platform].replace(/\..*/, '');
+const hasComponent = (name) => existsSync(join(output('rustc', ['--print', 'sysroot']).trim(), 'lib', 'rustlib', name));
+
+/** Puts a Rust that can build for the platforms on the PATH, and Zig. It prefers those that are already there. */
+function prepareToolchain(platforms) {
+  const use = (name, folders, remedy) => {
+    const folder = tool(name) ?? fail(`cannot build the addons: ${remedy}`);
+    process.env.PATH = [...folders.map((each) => join(folder, each)), process.env.PATH].join(delimiter);
+  };
+  const triples = platforms.map(tripleOf);
+  if (missingToolchain() !== null || !(triples.every(hasComponent) || hasComponent('src'))) {
+    use('rust', ['bin'], `install micromamba, or Rust 1.88 or newer with: rustup target add ${triples.join(' ')}`);
+  }
+  if (!['zig', 'cargo-zigbuild'].every(isOnPath))
+    use('zig', ['bin', 'ziglang'], 'install pip, or Zig and cargo-zigbuild');
 }
 
 /** Returns the licence files of the code that Zig links into an addon. */
@@ -43,15 +54,9 @@ const { platform: platforms = Object.keys(TARGETS), destination } = packFlags({
 for (const platform of platforms) {
   if (!Object.hasOwn(TARGETS, platform)) fail(`--platform must be one of ${Object.keys(TARGETS).join(', ')}`);
 }
-const reason = missingToolchain();
-if (reason !== null) fail(`cannot build the addons: ${reason}`);
-for (const [tool, flag] of Object.entries({ zig: 'version', 'cargo-zigbuild': '--version' })) {
-  if (spawnSync(tool, [flag]).status !== 0) fail(`cannot build the addons: ${tool} is not on the PATH`);
-}
-const builds = platforms.map((platform) => ({ platform, ...standardLibrary(TARGETS[platform]) }));
 
 install(root, { extra: ['@napi-rs/cli'], tests: false });
-output(process.execPath, [join('scripts', 'prepare.mjs')]);
+prepareToolchain(platforms);
 // The addons go into a copy of the package, so that the checkout keeps the one that it has built for itself.
 const draft = draftFolder();
 output('tar', ['-xzf', pack(root, draft), '-C', draft]);
@@ -59,9 +64,10 @@ const native = join(draft, 'package', 'native');
 rmSync(native, { recursive: true, force: true });
 mkdirSync(native);
 
-for (const { platform, cargo_flags, env } of builds) {
+for (const platform of platforms) {
   console.error(`Building the addon for ${platform} ...`);
   const folder = join(OUTPUT, platform);
+  const { cargo_flags, env } = hasComponent(tripleOf(platform)) ? {} : FROM_SOURCE;
   napiBuild(folder, {
     napi_flags: ['--cross-compile', '--target', TARGETS[platform], '--target-dir', join(OUTPUT, 'cargo')],
     cargo_flags,
@@ -69,8 +75,8 @@ for (const { platform, cargo_flags, env } of builds) {
       // Debug information would be most of the tarball. The names of functions stay, for backtraces.
       CARGO_PROFILE_RELEASE_DEBUG: '0',
       CARGO_PROFILE_RELEASE_STRIP: 'debuginfo',
-      // Panic messages name source files, and should not name the home folder of whoever packed them.
-      RUSTFLAGS: `--remap-path-prefix=${homedir()}=~`,
+      // Panic messages name source files, and should not name the folders of whoever packed them.
+      RUSTFLAGS: `--remap-path-prefix=${homedir()}=~ --remap-path-prefix=${root}=`,
       ...env,
     },
   });
