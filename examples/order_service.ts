@@ -1,4 +1,4 @@
-/** An order service. It accepts orders over HTTP and bills them in the background. worker.py ships them. */
+/** An order service. It accepts orders over HTTP and bills them in the background. Another worker ships them. */
 import { once } from 'node:events';
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';

@@ -6,6 +6,7 @@ import { fileURLToPath } from 'node:url';
 import { build } from './build.mjs';
 import { missingToolchain } from './build_native.mjs';
 import { install } from './install.mjs';
+import { installPython, PYTHON } from './python.mjs';
 
 const root = fileURLToPath(new URL('..', import.meta.url));
 const full = process.argv.includes('--full');
@@ -30,11 +31,16 @@ const UNIT_TESTS = [
   'scheduler/{balance,weights}',
 ].map((pattern) => `dist/test/${pattern}.test.js`);
 
+/** These tests use the stream, so the full tier runs them again over HTTP. */
+const SDK_TESTS = ['dist/test/sdk/client/*.test.js'];
+
 install(root);
+const python_missing = unit ? null : installPython();
 // The compiler leaves the output of renamed and deleted tests behind.
 rmSync(join(root, 'dist', 'test'), { recursive: true, force: true });
 await build();
-const results = unit ? [await ava(UNIT_TESTS)] : [await lint(), await ava(), await cargo()];
+const results = unit ? [await ava(UNIT_TESTS)] : [await lint(), await ava(), await python(), await cargo()];
+if (full) results.push(await ava(SDK_TESTS, { PHXQUEUE_TEST_TRANSPORT: 'http' }, 'The SDK over HTTP'));
 const sum = (kind) => results.reduce((total, result) => total + result[kind], 0);
 process.exitCode = sum('failed') === 0 ? 0 : 1;
 console.log(`${sum('passed')} passed, ${sum('failed')} failed`);
@@ -45,13 +51,35 @@ async function lint() {
   return status === 0 ? { passed: 1, failed: 0 } : { passed: 0, failed: 1 };
 }
 
-async function ava(files = []) {
-  console.log(`\n== TypeScript${full ? ', with the long campaigns' : ''}`);
-  const { status, output } = await run(process.execPath, [bin('ava', 'entrypoints', 'cli.mjs'), ...files], test_env);
+async function ava(files = [], env = {}, title = 'TypeScript') {
+  console.log(`\n== ${title}${full ? ', with the long campaigns' : ''}`);
+  const { status, output } = await run(process.execPath, [bin('ava', 'entrypoints', 'cli.mjs'), ...files], {
+    ...test_env,
+    ...env,
+  });
   const count = (mark) => output.match(new RegExp(`^ +${mark} `, 'gm'))?.length ?? 0;
   const failed = count('✘');
   // A crash or an import error fails the run without failing a test.
   return { passed: count('✔'), failed: status !== 0 && failed === 0 ? 1 : failed };
+}
+
+async function python() {
+  console.log('\n== Python');
+  if (python_missing !== null) {
+    console.log(`skipped ruff, mypy, pytest and the TypeScript tests that run the Python client: ${python_missing}`);
+    return { passed: 0, failed: 0 };
+  }
+  const client = join(root, 'clients', 'python');
+  const checks = [
+    await run(PYTHON, ['-m', 'ruff', 'check']),
+    await run(PYTHON, ['-m', 'ruff', 'format', '--check']),
+    await run(PYTHON, ['-m', 'mypy'], test_env, client),
+  ];
+  const { status, output } = await run(PYTHON, ['-m', 'pytest', '--quiet'], test_env, client);
+  const count = (kind) => Number(new RegExp(`(\\d+) ${kind}`).exec(output.trim().split('\n').at(-1))?.[1] ?? 0);
+  const failed_checks = checks.filter((check) => check.status !== 0).length;
+  const failed_tests = Math.max(count('failed') + count('error'), Number(status !== 0));
+  return { passed: checks.length - failed_checks + count('passed'), failed: failed_checks + failed_tests };
 }
 
 async function cargo() {
@@ -80,9 +108,9 @@ function bin(...parts) {
 }
 
 /** Runs a program, and both prints and returns its output. */
-function run(command, args, env = process.env) {
+function run(command, args, env = process.env, cwd = root) {
   return new Promise((resolve) => {
-    const child = spawn(command, args, { cwd: root, env, stdio: ['ignore', 'pipe', 'pipe'] });
+    const child = spawn(command, args, { cwd, env, stdio: ['ignore', 'pipe', 'pipe'] });
     let output = '';
     for (const stream of [child.stdout, child.stderr]) {
       stream.setEncoding('utf8').on('data', (text) => {

@@ -4,9 +4,10 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
 import { transform } from 'esbuild';
+import { HAS_PYTHON, PYTHON } from '../../harness/python.js';
 import { startServer } from '../../src/ts/testing.js';
 import { Run, scratchFolder } from '../cli/phxqueue/fixture.js';
-import { snippetsOf } from './snippets.js';
+import { pythonBlocksOf, snippetsOf } from './snippets.js';
 
 /** Starts a server, and returns functions that start programs against it. */
 async function setUp(t: ExecutionContext) {
@@ -58,12 +59,14 @@ test('the getting-started page retries a payment in order, and redrives its dead
   await worker.succeeded();
 });
 
-test('the order service bills an order once, and the Python worker ships it', async (t) => {
+const pythonTest = HAS_PYTHON ? test : test.skip;
+
+pythonTest('the order service bills an order once, and the Python worker ships it', async (t) => {
   const { start, node, shell } = await setUp(t);
   const service = node((await transform(readFileSync('examples/order_service.ts', 'utf8'), { loader: 'ts' })).code);
   await service.prints('\n');
   const url = service.stdout.trim().replace('listening on ', '');
-  const worker = start('python3', 'examples/worker.py');
+  const worker = start(PYTHON, '-u', '-c', ...pythonBlocksOf('examples/README.md'));
   const [order = ''] = blocksOf('examples/README.md').map((code) => code.replace('http://127.0.0.1:3000', url));
 
   t.is((await shell(order).succeeded()).stdout, 'accepted\n');
@@ -80,7 +83,8 @@ test('the order service bills an order once, and the Python worker ships it', as
   t.deepEqual(worker.stdout.match(/\d{4}/g), ['1001', '1002', '1003']);
   service.child.kill('SIGTERM');
   worker.child.kill('SIGINT');
-  await Promise.all([service.succeeded(), worker.succeeded()]);
+  await Promise.all([service.succeeded(), worker.ended()]);
+  t.regex(worker.stderr, /KeyboardInterrupt\n$/);
 });
 
 test('the order service passes the type checker', (t) => {

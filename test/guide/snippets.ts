@@ -30,7 +30,7 @@ export interface SnippetOptions {
 /** Lists the guides in the manual's order, other than those whose examples are for other clients or come from the shop. */
 export function sdkGuides(): string[] {
   const links = linksOf(readFileSync('docs/README.md', 'utf8')).filter((link) =>
-    /^guide\/(?!cli|sqs|payments)/.test(link),
+    /^guide\/(?!cli|python|sqs|payments)/.test(link),
   );
   return [...new Set(links)].map((link) => `docs/${link}`);
 }
@@ -45,6 +45,11 @@ export function snippetsOf(path: string): Snippet[] {
     if (['ts', 'js', 'sh'].includes(language)) snippets.push({ language, code, heading });
   }
   return snippets;
+}
+
+/** Lists the code of the `python` blocks of a page. */
+export function pythonBlocksOf(path: string): string[] {
+  return [...readFileSync(path, 'utf8').matchAll(/^```python\n(.*?)^```/gms)].map(([, code = '']) => code);
 }
 
 /**

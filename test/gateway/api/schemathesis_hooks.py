@@ -1,4 +1,5 @@
 """Hooks for schemathesis.test.ts: most requests go to a queue with messages, and no request waits."""
+
 import zlib
 
 import schemathesis
@@ -13,7 +14,8 @@ def before_call(context, case, kwargs):
         if parameters.get("queue") == "orders":
             parameters["queue"] = "other"
     elif is_valid and "queue" in parameters:
-        if zlib.crc32(repr((parameters, case.query, case.body)).encode()) % 4 != 0:
+        digest = zlib.crc32(repr((parameters, case.query, case.body)).encode())
+        if digest % 4 != 0:
             parameters["queue"] = "orders"
             if "group" in parameters:
                 parameters["group"] = "default"

@@ -1,4 +1,5 @@
 """A Celery application. As a program, it sends its tasks. Its worker prints a line for each attempt."""
+
 import os
 import time
 

@@ -1,4 +1,5 @@
 """Calls every operation through boto3, which takes its endpoint and keys from the environment."""
+
 import json
 import time
 

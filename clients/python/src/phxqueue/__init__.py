@@ -1,0 +1,32 @@
+"""The Python client of PhxQueue. Start with `connect`, or with `connect_async` in asyncio."""
+
+from ._bodies import BYTES, JSON, TEXT, BatchMessage, Codec, MessageOptions
+from ._client import AsyncClient, Client, ConnectOptions, connect, connect_async
+from ._errors import NonRetryableError, PhxQueueError
+from ._message import AsyncMessage, Message
+from ._queue import AsyncQueue, AsyncWorker, Queue, Worker
+from ._sender import SendBatchError, SentMessage
+
+__all__ = [
+    "BYTES",
+    "JSON",
+    "TEXT",
+    "AsyncClient",
+    "AsyncMessage",
+    "AsyncQueue",
+    "AsyncWorker",
+    "BatchMessage",
+    "Client",
+    "Codec",
+    "ConnectOptions",
+    "Message",
+    "MessageOptions",
+    "NonRetryableError",
+    "PhxQueueError",
+    "Queue",
+    "SendBatchError",
+    "SentMessage",
+    "Worker",
+    "connect",
+    "connect_async",
+]

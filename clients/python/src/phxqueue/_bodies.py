@@ -1,0 +1,141 @@
+"""Converts bodies and their options to the JSON of the HTTP API, and back."""
+
+import base64
+import json
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass
+from datetime import datetime, timezone
+from typing import TYPE_CHECKING, Any, Generic, TypedDict
+
+from . import _limits as limits
+from ._errors import PhxQueueError, argument_error
+
+if TYPE_CHECKING:
+    from typing_extensions import TypeVar
+
+    Body = TypeVar("Body", default=Any)
+else:
+    from typing import TypeVar
+
+    Body = TypeVar("Body")
+
+Json = dict[str, Any]
+
+_UNICODE_JSON = json.JSONEncoder(separators=(",", ":"), allow_nan=False, ensure_ascii=False)
+_ASCII_JSON = json.JSONEncoder(separators=(",", ":"), allow_nan=False)
+
+
+def to_json(value: object) -> bytes:
+    """Encodes a value as JSON that JavaScript can parse, which rules out NaN and Infinity."""
+    try:
+        return _UNICODE_JSON.encode(value).encode()
+    except UnicodeEncodeError:
+        # JSON can hold an unpaired surrogate only as an escape.
+        return _ASCII_JSON.encode(value).encode()
+
+
+@dataclass(frozen=True)
+class Codec(Generic[Body]):
+    """Converts between bodies and the bytes that the queue stores. Both functions may raise."""
+
+    encode: Callable[[Body], bytes]
+    decode: Callable[[bytes], Body]
+
+
+JSON: Codec[Any] = Codec(to_json, lambda data: json.loads(data.decode()))
+"""The default codec, which the Node.js SDK also uses."""
+TEXT: Codec[str] = Codec(str.encode, bytes.decode)
+"""The codec for bodies that are UTF-8 text."""
+BYTES: Codec[bytes] = Codec(lambda data: data, lambda data: data)
+"""The codec for bodies that are bytes."""
+
+
+class MessageOptions(TypedDict, total=False):
+    """The options of one message."""
+
+    key: str | None
+    """Messages with the same key are handled one at a time, in the order of the calls. It has 1 to 256 bytes."""
+    headers: Mapping[str, str] | None
+    """Metadata of up to 64 KiB."""
+    delay_ms: int | None
+    """Delays the delivery, by at most 366 days. The default is the queue's `delay_ms`."""
+    deliver_at: datetime | None
+    """Delays the delivery until this time, which needs a time zone."""
+    dedup_id: str | None
+    """The queue stores only the first message with this id within its `dedup_window_ms`."""
+    priority: int | None
+    """From 0 to 9, by default 4. A higher priority is delivered first, unless an earlier message has the same key."""
+    tenant: str | None
+    """The customer that the message belongs to. Tenants take turns, and each has its own keys and `dedup_id`s."""
+
+
+class BatchMessage(MessageOptions):
+    """One message of `send_batch`."""
+
+    body: Any
+
+
+def encode_message(codec: Codec[Body], body: Body, options: Mapping[str, Any]) -> Json:
+    """Checks a message before it joins a request, where an invalid one would fail the messages of other callers."""
+    message = _encode_body(codec, body)
+    for name, value in options.items():
+        if name not in MessageOptions.__optional_keys__:
+            raise TypeError(f"{name!r} is not an option of a message: use {', '.join(MessageOptions.__annotations__)}")
+        if value is not None:
+            message[name] = _encode_option(name, value)
+    if "delay_ms" in message and "deliver_at" in message:
+        raise argument_error("set either delay_ms or deliver_at")
+    return message
+
+
+def bytes_of(message: Json) -> bytes:
+    """Returns the stored bytes of a message's body."""
+    text: str | None = message.get("body")
+    return base64.b64decode(message["body_base64"]) if text is None else text.encode()
+
+
+def _encode_body(codec: Codec[Body], body: Body) -> Json:
+    try:
+        data = memoryview(codec.encode(body)).tobytes()
+    except Exception as cause:
+        remedy = ": open the queue with codec=phxqueue.BYTES" if isinstance(body, bytes | bytearray) else ""
+        raise PhxQueueError("invalid_body", f"the body cannot be encoded: {cause}{remedy}") from cause
+    _check_size("the body", len(data), limits.BODY_BYTES_MAX)
+    try:
+        return {"body": data.decode()}
+    except UnicodeDecodeError:
+        return {"body_base64": base64.b64encode(data).decode()}
+
+
+def _encode_option(name: str, value: object) -> object:
+    if name == "priority":
+        limits.check_range(name, value, 0, limits.PRIORITY_MAX)
+    elif name == "delay_ms":
+        limits.check_range(name, value, 0, limits.DELAY_MS_MAX)
+    elif name == "deliver_at":
+        if not isinstance(value, datetime) or value.utcoffset() is None:
+            raise argument_error(f"deliver_at must be a datetime with a time zone, not {value!r}")
+        return value.astimezone(timezone.utc).isoformat(timespec="milliseconds")
+    elif name == "headers":
+        if not isinstance(value, Mapping):
+            raise argument_error(f"headers must be a mapping, not {value!r}")
+        sizes = [_size("a header's name", header) + _size(f"the header {header!r}", value[header]) for header in value]
+        _check_size("the headers", sum(sizes) + len(sizes) * limits.HEADER_OVERHEAD_BYTES, limits.HEADERS_BYTES_MAX)
+        return dict(value)
+    elif not 1 <= (size := _size(name, value)) <= limits.KEY_BYTES_MAX:
+        raise argument_error(f"{name} must have 1 to {limits.KEY_BYTES_MAX} bytes, but has {size}")
+    return value
+
+
+def _size(name: str, text: object) -> int:
+    if not isinstance(text, str):
+        raise argument_error(f"{name} must be a string, not {text!r}")
+    try:
+        return len(text.encode())
+    except UnicodeEncodeError:
+        raise argument_error(f"{name} must be valid Unicode, but has an unpaired surrogate") from None
+
+
+def _check_size(part: str, size: int, size_max: int) -> None:
+    if size > size_max:
+        raise PhxQueueError("message_too_large", f"{part} of a message may have {size_max} bytes, but has {size}")

@@ -1,0 +1,88 @@
+"""Gives each operation a blocking form and an asyncio form, so that its logic and its signature exist once.
+
+An operation checks its arguments on the caller's thread, hands the work to the I/O thread, and returns a future.
+"""
+
+import asyncio
+import functools
+from collections.abc import Callable, Coroutine
+from concurrent.futures import Future
+from typing import Any, Concatenate, Generic, ParamSpec, TypeVar, overload
+
+from ._io import mailbox_of, wake
+
+Params = ParamSpec("Params")
+Result = TypeVar("Result")
+
+
+class Blocking:
+    """The base of the classes whose operations block."""
+
+
+class Awaiting:
+    """The base of the classes whose operations must be awaited."""
+
+
+def block_on(future: Future[Result]) -> Result:
+    """Waits for an operation. A KeyboardInterrupt withdraws it, if that is still possible."""
+    try:
+        return future.result()
+    except BaseException:
+        future.cancel()
+        raise
+
+
+async def wait_on(future: Future[Result]) -> Result:
+    """Waits for an operation. A cancellation withdraws it, if that is still possible."""
+    loop = asyncio.get_running_loop()
+    waiter: asyncio.Future[None] = loop.create_future()
+    post = mailbox_of(loop).post
+    future.add_done_callback(lambda _: post(wake, waiter))
+    try:
+        await waiter
+    except BaseException:
+        future.cancel()
+        raise
+    return future.result()
+
+
+class operation(Generic[Params, Result]):
+    """Decorates a method that returns a future. It blocks in a `Blocking`, and is a coroutine in an `Awaiting`."""
+
+    def __init__(self, start: Callable[Concatenate[Any, Params], Future[Result]]) -> None:
+        @functools.wraps(start)
+        def blocking(*args: Any, **kwargs: Any) -> Result:
+            return block_on(start(*args, **kwargs))
+
+        self._blocking = blocking
+        self._awaiting = functools.wraps(start)(self._to_async(start))
+
+    @staticmethod
+    def _to_async(start: Callable[..., Future[Any]]) -> Callable[..., Any]:
+        async def awaiting(*args: Any, **kwargs: Any) -> Any:
+            return await wait_on(start(*args, **kwargs))
+
+        return awaiting
+
+    @overload
+    def __get__(self, instance: Blocking, owner: type) -> Callable[Params, Result]: ...
+    @overload
+    def __get__(self, instance: Awaiting, owner: type) -> Callable[Params, Coroutine[Any, Any, Result]]: ...
+    @overload
+    def __get__(self, instance: None, owner: type) -> Callable[..., Any]: ...
+    def __get__(self, instance: object, owner: type) -> Any:
+        function: Any = self._awaiting if issubclass(owner, Awaiting) else self._blocking
+        return function if instance is None else function.__get__(instance, owner)
+
+
+class eager_operation(operation[Params, Result]):
+    """An operation that starts at its call. A handler that forgets to await a nack must not acknowledge its message."""
+
+    @staticmethod
+    def _to_async(start: Callable[..., Future[Any]]) -> Callable[..., Any]:
+        def awaiting(*args: Any, **kwargs: Any) -> Any:
+            waiting: Any = wait_on(start(*args, **kwargs))
+            waiting.__qualname__ = start.__qualname__
+            return waiting
+
+        return awaiting

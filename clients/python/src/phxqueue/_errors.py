@@ -1,0 +1,79 @@
+"""The errors of the client. docs/reference/errors.md lists their codes."""
+
+import logging
+from typing import Any
+
+logger = logging.getLogger("phxqueue")
+
+# These errors are retryable, but last until someone consumes messages, so the client reports them.
+FULL_CODES = frozenset({"queue_full", "dedup_table_full", "store_full"})
+
+
+class PhxQueueError(Exception):
+    """A failed call. Switch on its `code`; its text is for people."""
+
+    code: str
+    """A stable name for the failure, such as `queue_not_found`, `lease_lost` or `unreachable`."""
+    retryable: bool
+    """Whether the same call may succeed later."""
+    outcome_unknown: bool
+    """Whether the call may have taken effect. If this is false, the call changed nothing."""
+    status: int | None
+    """The HTTP status, if a server reported the failure."""
+    field: str | None
+    """The field of the request that the server refused, if it named one."""
+
+    def __init__(
+        self,
+        code: str,
+        detail: str,
+        *,
+        retryable: bool = False,
+        outcome_unknown: bool = False,
+        status: int | None = None,
+        field: str | None = None,
+    ) -> None:
+        # With these arguments the error can be copied, and pickled between processes.
+        super().__init__(code, detail)
+        self.code = code
+        self.detail = detail
+        self.retryable = retryable
+        self.outcome_unknown = outcome_unknown
+        self.status = status
+        self.field = field
+
+    def __str__(self) -> str:
+        return f"{self.code}: {self.detail}"
+
+
+class NonRetryableError(Exception):
+    """A handler raises this error to make its message a dead letter at once, without the remaining attempts."""
+
+
+def from_problem(problem: dict[str, Any]) -> PhxQueueError:
+    """Converts a problem document of the HTTP API."""
+    details = {name: problem[name] for name in ("retryable", "outcome_unknown", "status", "field") if name in problem}
+    return PhxQueueError(problem["code"], problem.get("detail", ""), **details)
+
+
+def is_transient(error: PhxQueueError) -> bool:
+    """Whether the client retries after this failure by itself."""
+    return error.retryable and error.code not in FULL_CODES
+
+
+def with_outcome(error: PhxQueueError, outcome_unknown: bool) -> PhxQueueError:
+    """Copies an error for one caller. The last attempt of a call does not know of the earlier ones."""
+    copy = PhxQueueError(error.code, error.detail)
+    vars(copy).update(vars(error), outcome_unknown=outcome_unknown)
+    copy.__cause__ = error.__cause__
+    return copy
+
+
+def closed_error(outcome_unknown: bool = False) -> PhxQueueError:
+    """The error for a call on a closed client."""
+    return PhxQueueError("closed", "the client is closed", outcome_unknown=outcome_unknown)
+
+
+def argument_error(detail: str) -> PhxQueueError:
+    """The error for an argument that the client refuses without asking a server."""
+    return PhxQueueError("invalid_argument", detail)

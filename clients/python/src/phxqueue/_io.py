@@ -1,0 +1,195 @@
+"""The I/O thread, on whose event loop all clients of a process make their requests and extend their leases.
+
+No handler runs on this thread, so a handler that blocks cannot stop an extension.
+"""
+
+import asyncio
+import contextlib
+import contextvars
+import functools
+import math
+import os
+import random
+import selectors
+import socket
+import threading
+import time
+from collections import deque
+from collections.abc import Callable, Coroutine, Iterator
+from concurrent.futures import Future, InvalidStateError
+from typing import Any, TypeVar
+
+from ._errors import closed_error
+
+Result = TypeVar("Result")
+
+# A timer that fires later than this shows that the process has stalled.
+_STALL_S_MIN = 0.1
+# How much longer a time limit lasts if it passed while the process was stalled.
+_STALL_GRACE_S = 2.0
+
+now = time.monotonic
+# The shared generator is the application's, which may have seeded it.
+_jitter = random.SystemRandom()
+
+
+class Mailbox:
+    """Passes calls from any thread to an event loop, in order. A burst of calls wakes the loop only once."""
+
+    def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
+        self._loop = loop
+        self._calls: deque[tuple[Callable[..., object], tuple[object, ...]]] = deque()
+        self._is_awake = False
+
+    def post(self, function: Callable[..., object], *args: object) -> bool:
+        """Schedules a call. Returns False if the loop is closed."""
+        self._calls.append((function, args))
+        try:
+            if not self._is_awake:
+                self._is_awake = True
+                self._loop.call_soon_threadsafe(self._deliver, context=contextvars.Context())
+        except RuntimeError:
+            self._calls.clear()
+        except BaseException:
+            # After a KeyboardInterrupt, the next call must wake the loop.
+            self._is_awake = False
+            raise
+        return not self._loop.is_closed()
+
+    def _deliver(self) -> None:
+        self._is_awake = False
+        for _ in range(len(self._calls)):
+            function, args = self._calls.popleft()
+            self._loop.call_soon(function, *args)
+
+
+mailbox_of = functools.lru_cache(maxsize=16)(Mailbox)
+"""Returns the mailbox of an application's event loop."""
+
+
+class _Loop(asyncio.SelectorEventLoop):
+    def __init__(self) -> None:
+        # A forked process would share an epoll object with its parent, and could remove the parent's sockets from it.
+        super().__init__(getattr(selectors, "PollSelector", selectors.SelectSelector)())
+
+    async def getaddrinfo(self, host: Any, port: Any, **options: Any) -> Any:
+        try:
+            return await super().getaddrinfo(host, port, **options)
+        except RuntimeError:
+            # Thread pools refuse work once the main thread has ended.
+            return socket.getaddrinfo(host, port, **options)
+
+
+class IoThread:
+    """The thread of one process. Only its methods `post` and `submit` may be called from other threads."""
+
+    def __init__(self) -> None:
+        self.pid = os.getpid()
+        self.loop = _Loop()
+        self.post = Mailbox(self.loop).post
+
+    def submit(self, start: Callable[[], "asyncio.Future[Result]"], *, cancellable: bool = False) -> Future[Result]:
+        """Calls `start` on this thread, and returns the outcome of the task that it returns."""
+        future: Future[Result] = Future()
+
+        def finish(task: "asyncio.Future[Result]") -> None:
+            error = closed_error() if task.cancelled() else task.exception()
+            complete(future, task.result() if error is None else None, error)
+
+        def begin() -> None:
+            try:
+                task = start()
+            except Exception as error:
+                return complete(future, None, error)
+            task.add_done_callback(finish)
+            if cancellable:
+                future.add_done_callback(lambda _: future.cancelled() and self.post(task.cancel))
+
+        self.post(begin)
+        return future
+
+
+_threads: dict[int, IoThread] = {}
+# An event loop refers to its tasks only weakly.
+_tasks: set["asyncio.Task[Any]"] = set()
+
+
+def io_thread() -> IoThread:
+    """Returns the I/O thread of this process. A forked process starts its own."""
+    thread = _threads.get(os.getpid())
+    if thread is None:
+        # A lock would not do, because a fork can copy it while it is held.
+        new = IoThread()
+        thread = _threads.setdefault(new.pid, new)
+        if thread is new:
+            threading.Thread(target=new.loop.run_forever, name="phxqueue-io", daemon=True).start()
+        else:
+            new.loop.close()
+    return thread
+
+
+if hasattr(os, "register_at_fork"):
+    # A child may get the id of an ancestor that has ended.
+    os.register_at_fork(after_in_child=_threads.clear)
+
+
+def spawn(coroutine: Coroutine[Any, Any, Result]) -> "asyncio.Task[Result]":
+    """Starts a task that runs to its end even if nobody awaits it."""
+    task = asyncio.create_task(coroutine)
+    _tasks.add(task)
+    task.add_done_callback(_tasks.discard)
+    return task
+
+
+def complete(future: Future[Any], result: object, error: BaseException | None = None) -> None:
+    """Passes an outcome to a caller, unless the caller has stopped waiting."""
+    with contextlib.suppress(InvalidStateError):
+        if error is None:
+            future.set_result(result)
+        else:
+            future.set_exception(error)
+
+
+def wake(waiter: "asyncio.Future[None]") -> None:
+    """Resolves a future, unless it is done."""
+    if not waiter.done():
+        waiter.set_result(None)
+
+
+async def any_done(limit_s: float, *futures: "asyncio.Future[Any]") -> bool:
+    """Waits at most `limit_s` for one of the futures, and returns whether one is done. It cancels none of them."""
+    due = now() + limit_s
+    timeout = None if limit_s == math.inf else limit_s
+    done, _ = await asyncio.wait(futures, timeout=timeout, return_when=asyncio.FIRST_COMPLETED)
+    if not done and limit_s > 0 and now() - due > _STALL_S_MIN:
+        # A process that was frozen runs its timers before it has read the replies that wait in its sockets.
+        done, _ = await asyncio.wait(futures, timeout=min(limit_s, _STALL_GRACE_S), return_when=asyncio.FIRST_COMPLETED)
+    return bool(done)
+
+
+class Changes:
+    """A condition variable for the tasks of the I/O thread."""
+
+    def __init__(self) -> None:
+        self._next: asyncio.Future[None] | None = None
+
+    def notify(self) -> None:
+        """Makes the waiting tasks check their conditions."""
+        if self._next is not None:
+            self._next.set_result(None)
+            self._next = None
+
+    async def until(self, holds: Callable[[], object], limit_s: float = math.inf) -> bool:
+        """Waits at most `limit_s` for a condition, and returns whether it holds."""
+        due = now() + limit_s
+        while not holds() and now() < due:
+            self._next = self._next or asyncio.get_running_loop().create_future()
+            await any_done(due - now(), self._next)
+        return bool(holds())
+
+
+def backoff(first_s: float = 0.05, longest_s: float = 1.0) -> Iterator[float]:
+    """Yields pauses that double, each with up to 50 % of jitter, so that clients do not retry together."""
+    while True:
+        yield first_s * _jitter.uniform(1, 1.5)
+        first_s = min(2 * first_s, longest_s)

@@ -1,0 +1,159 @@
+"""The client's view of one delivery."""
+
+import asyncio
+import math
+import threading
+from collections.abc import Callable
+
+from ._bodies import Json
+from ._errors import PhxQueueError, argument_error, is_transient
+from ._io import now, spawn
+from ._limits import ACK_SENDS_MAX, LEASE_MS_MAX
+from ._settler import Outcome, Settler
+
+# A lease is extended when this share of it is left, which leaves time for a failover.
+_DUE_SHARE = 2 / 3
+# A handler starts only with this share of its lease left. The default lease outlasts a long poll by more.
+_FRESH_SHARE = 1 / 4
+# The pause after a failed extension, as a share of the lease.
+_RETRY_SHARE = 1 / 6
+
+
+class Lease:
+    """Any thread may call `choose` and `add_send`. The other methods run on the I/O thread."""
+
+    def __init__(self, settler: Settler, path: str, json: Json, lease_ms: int, asked_at: float) -> None:
+        self.json = json
+        self.lease_ms = lease_ms
+        # The lease cannot expire before this time. A reply may have waited in the network for long.
+        self.until = asked_at + lease_ms / 1000
+        # The action that ends the lease, and its fields. The first choice wins.
+        self.choice: tuple[str, Json] | None = None
+        self.sends: list[Json] = []
+        # Why a handler should stop.
+        self.abort_reason: PhxQueueError | None = None
+        self.on_abort: list[Callable[[], object]] = []
+        self._settler = settler
+        self._path = path
+        self._lock = threading.Lock()
+        self._settling: Outcome | None = None
+        # Concurrent extensions could reach the server in either order.
+        self._extending = asyncio.Lock()
+        self._timer: asyncio.TimerHandle | None = None
+
+    def choose(self, action: str, fields: Json | None = None) -> str:
+        """Chooses how the lease ends, unless that is decided. Returns the action that has won."""
+        with self._lock:
+            if self.choice is None:
+                sends = {"send": self.sends} if action == "ack" and self.sends else {}
+                self.choice = (action, {**(fields or {}), **sends})
+            return self.choice[0]
+
+    def add_send(self, message: Json) -> None:
+        """Adds a message to the ack."""
+        with self._lock:
+            if self.choice is not None:
+                raise PhxQueueError("lease_lost", "call send_on_ack before the message is acknowledged or given back")
+            if len(self.sends) == ACK_SENDS_MAX:
+                raise argument_error(f"an ack may send at most {ACK_SENDS_MAX} messages")
+            self.sends.append(message)
+
+    async def settle(self) -> None:
+        """Carries out the choice, or repeats it after a failure. Nobody may cancel this."""
+        action, fields = self.choice or (self.choose("release"), {})
+        if self._settling is None:
+            self._settling = self._settler.add(f"{self._path}/{action}", self.json["receipt"], fields)
+        settling = self._settling
+        error = await settling
+        if error is None:
+            return
+        if self._settling is settling:
+            self._settling = None
+            # If only the sends of an ack are at fault, the attempt can still be failed.
+            if "send" in fields and not (error.outcome_unknown or is_transient(error) or error.code == "lease_lost"):
+                self.choice = None
+        raise error
+
+    async def extend(self, lease_ms: int) -> None:
+        """Moves the deadline. The timer of a lease that a worker keeps relies on its not getting shorter."""
+        async with self._extending:
+            await self._set_deadline(max(lease_ms, self.lease_ms) if self._timer else lease_ms)
+
+    async def report(self, progress: str) -> None:
+        """Reports progress with an extension."""
+        async with self._extending:
+            try:
+                left_ms = min(math.ceil((self.until - now()) * 1000), LEASE_MS_MAX)
+                await self._set_deadline(max(self.lease_ms, left_ms), progress=progress)
+            except PhxQueueError:
+                # A report that crosses the message's own settlement is no longer needed.
+                if self.choice is None:
+                    raise
+
+    def abort(self, reason: PhxQueueError) -> None:
+        """Tells the handler to stop."""
+        if self.abort_reason is None:
+            self.abort_reason = reason
+            for notify in list(self.on_abort):
+                notify()
+
+    async def keep(self) -> None:
+        """Extends the lease until `drop`. It returns once enough of the lease is left, or the lease is lost."""
+        if self._left_share() < _FRESH_SHARE:
+            await self._renew()
+        self._watch(0)
+        if self._left_share() <= 0:
+            self._expire()
+
+    def drop(self) -> None:
+        """Stops extending the lease."""
+        self.on_abort.clear()
+        if self._timer is not None:
+            self._timer.cancel()
+
+    def _left_share(self) -> float:
+        return (self.until - now()) * 1000 / self.lease_ms
+
+    def _watch(self, pause_share: float) -> None:
+        wait_s = max(pause_share, self._left_share() - _DUE_SHARE) * self.lease_ms / 1000
+        self._timer = asyncio.get_running_loop().call_later(wait_s, lambda: spawn(self._tick()))
+
+    async def _tick(self) -> None:
+        if not self._is_live():
+            return
+        renewal = spawn(self._renew())
+        while not renewal.done() and self._left_share() > 0:
+            await asyncio.wait([renewal], timeout=self.until - now())
+        if self._is_live() and self._left_share() <= 0:
+            self._expire()
+        if self._is_live():
+            self._watch(min(_RETRY_SHARE, self._left_share()))
+
+    def _is_live(self) -> bool:
+        return self.abort_reason is None and self._timer is not None and not self._timer.cancelled()
+
+    def _expire(self) -> None:
+        if self.choice is None:
+            self.abort(PhxQueueError("lease_lost", "the lease expired before the worker could extend it"))
+        else:
+            self.drop()
+
+    async def _renew(self) -> None:
+        async with self._extending:
+            try:
+                if self._left_share() < 1:
+                    await self._set_deadline(self.lease_ms)
+            except PhxQueueError:
+                # The failure shows when the lease is lost. Until then the timer tries again.
+                pass
+
+    async def _set_deadline(self, lease_ms: int, **fields: str) -> None:
+        until = now() + lease_ms / 1000
+        error = await self._settler.add(f"{self._path}/extend", self.json["receipt"], {"lease_ms": lease_ms, **fields})
+        if error is None:
+            self.until = until
+            return
+        # An extension that crosses the message's own ack also fails with `lease_lost`, which is no loss.
+        if error.code == "lease_lost" and self.choice is None:
+            self.abort(error)
+        raise error

@@ -1,0 +1,190 @@
+"""The messages that applications see."""
+
+from __future__ import annotations
+
+import base64
+import threading
+import traceback
+from concurrent.futures import Future
+from datetime import datetime
+from typing import TYPE_CHECKING, Generic, TypeVar
+
+from . import _limits as limits
+from ._bodies import Body, Codec, Json, MessageOptions, bytes_of, encode_message, to_json
+from ._calls import Awaiting, Blocking, eager_operation
+from ._errors import PhxQueueError, argument_error, logger
+from ._lease import Lease
+from ._session import Session
+
+if TYPE_CHECKING:
+    from typing_extensions import Unpack
+
+    from ._queue import BaseQueue
+
+Other = TypeVar("Other")
+
+# The server shows the text before this heading as the reason of a dead letter.
+STACK_HEADING = "\n\nStack trace:\n"
+
+
+class BaseMessage(Generic[Body]):
+    """One delivery of a message. Its methods end once the server has stored the action, or raise `lease_lost`."""
+
+    def __init__(self, queue: BaseQueue[Body], session: Session, group: str, lease: Lease) -> None:
+        json = lease.json
+        self.id: str = json["id"]
+        """Stays the same through delays, retries, redrives and replays."""
+        self.queue = queue.name
+        self.group = group
+        self.key: str | None = json.get("key")
+        self.tenant: str | None = json.get("tenant")
+        self.priority: int = json.get("priority", 4)
+        self.headers: dict[str, str] = json["headers"]
+        """The headers whose values are valid UTF-8. `binary_headers` has the others."""
+        self.attempt: int = json["attempt"]
+        """1 for the first delivery."""
+        self.isolate: bool = json["isolate"]
+        """Whether the last two leases expired, so that the message may be one that crashes its worker."""
+        self._client = queue._client
+        self._codec: Codec[Body] = queue._codec
+        self._session = session
+        self._lease = lease
+        self._decoded: tuple[Body] | None = None
+        self._aborted: threading.Event | None = None
+
+    def __repr__(self) -> str:
+        return f"<{type(self).__name__} {self.id} of {self.queue}, key={self.key!r}, attempt={self.attempt}>"
+
+    @property
+    def body(self) -> Body:
+        """The decoded body. Reading it raises `invalid_body` if the codec refuses it."""
+        if self._decoded is None:
+            try:
+                self._decoded = (self._codec.decode(self.data),)
+            except Exception as cause:
+                raise PhxQueueError("invalid_body", f"the queue's codec cannot decode the body: {cause}") from cause
+        return self._decoded[0]
+
+    @property
+    def data(self) -> bytes:
+        """The body, byte for byte as it was sent."""
+        return bytes_of(self._lease.json)
+
+    @property
+    def binary_headers(self) -> dict[str, bytes]:
+        """The headers whose values are not valid UTF-8."""
+        return {name: base64.b64decode(value) for name, value in self._lease.json.get("headers_base64", {}).items()}
+
+    @property
+    def sent_at(self) -> datetime:
+        """When the queue stored the message."""
+        return datetime.fromisoformat(self._lease.json["sent_at"].replace("Z", "+00:00"))
+
+    @property
+    def origin(self) -> Json | None:
+        """Where the message failed, if it has moved here because this is another queue's `dead_letter_queue`."""
+        return self._lease.json.get("origin")
+
+    @property
+    def aborted(self) -> threading.Event:
+        """Is set when the handler should stop: its lease is lost, its time is over, or `close` has stopped waiting."""
+        if self._aborted is None:
+            self._aborted = threading.Event()
+            self._lease.on_abort.append(self._aborted.set)
+            if self._lease.abort_reason is not None:
+                self._aborted.set()
+        return self._aborted
+
+    def send_on_ack(self, queue: BaseQueue[Other], body: Other, **options: Unpack[MessageOptions]) -> None:
+        """Adds a message to the ack. It is stored exactly once if the ack succeeds, and otherwise never."""
+        # Another client may belong to another cluster, or have another API key.
+        if getattr(queue, "_client", None) is not self._client:
+            raise argument_error(f"send_on_ack needs a queue of the same client as the message, not {queue!r}")
+        self._session.check_process()
+        self._lease.add_send({"queue": queue.name, **encode_message(queue._codec, body, options)})
+
+    @eager_operation
+    def ack(self, result: object = None) -> Future[None]:
+        """Reports that the message is handled. A result is stored as JSON, even if the queue has no `keep_results`."""
+        return self._settle("ack", result_fields(result))
+
+    @eager_operation
+    def nack(self, reason: object = None, *, delay_ms: int | None = None, dead: bool = False) -> Future[None]:
+        """Reports a failure. The message is retried after `delay_ms` or the group's backoff, unless it is `dead`."""
+        fields: Json = {"dead": bool(dead)} if reason is None else {"dead": bool(dead), "reason": to_reason(reason)}
+        if delay_ms is not None:
+            limits.check_range("delay_ms", delay_ms, 0, limits.DELAY_MS_MAX)
+            fields["delay_ms"] = delay_ms
+        return self._settle("nack", fields)
+
+    @eager_operation
+    def release(self) -> Future[None]:
+        """Gives the message back without counting an attempt."""
+        return self._settle("release", {})
+
+    @eager_operation
+    def postpone(self, delay_ms: int) -> Future[None]:
+        """Like `release`, but the message and the later ones of its key wait for `delay_ms`."""
+        limits.check_range("delay_ms", delay_ms, 0, limits.DELAY_MS_MAX)
+        return self._settle("release", {"delay_ms": delay_ms})
+
+    @eager_operation
+    def extend(self, lease_ms: int | None = None) -> Future[None]:
+        """Moves the end of the lease to `lease_ms` from now. The default is the lease's first duration."""
+        duration_ms = self._lease.lease_ms if lease_ms is None else lease_ms
+        limits.check_range("lease_ms", duration_ms, 1, limits.LEASE_MS_MAX)
+        return self._session.call(lambda: self._lease.extend(duration_ms))
+
+    @eager_operation
+    def progress(self, value: object) -> Future[None]:
+        """Reports how far the handler has got, as a value of up to 1 KiB of JSON, and extends the lease."""
+        text = to_json(value)
+        if len(text) > limits.PROGRESS_BYTES_MAX:
+            raise argument_error(f"the progress may have {limits.PROGRESS_BYTES_MAX} bytes, but has {len(text)}")
+        return self._session.call(lambda: self._lease.report(text.decode()))
+
+    def _settle(self, action: str, fields: Json) -> Future[None]:
+        self._session.check_process()
+        if (chosen := self._lease.choose(action, fields)) != action:
+            raise PhxQueueError("lease_lost", f"{chosen}() has already ended the lease")
+        return self._session.call(self._lease.settle)
+
+
+class Message(BaseMessage[Body], Blocking):
+    """One delivery of a message. Its methods block until the server has stored the action."""
+
+
+class AsyncMessage(BaseMessage[Body], Awaiting):
+    """One delivery of a message. Await its methods, except `send_on_ack`."""
+
+
+def result_fields(value: object) -> Json:
+    """The fields with which an ack stores a result. A value that cannot be stored must not repeat the job."""
+    if value is None:
+        return {}
+    try:
+        text = to_json(value)
+    except Exception as cause:
+        logger.warning("the message is acknowledged, but its result cannot be encoded: %s", cause)
+        return {"result_omitted": "not_encodable"}
+    if len(text) > limits.RESULT_BYTES_MAX:
+        logger.warning("the message is acknowledged, but its result exceeds %d bytes", limits.RESULT_BYTES_MAX)
+        return {"result_omitted": "too_large"}
+    return {"result": text.decode()}
+
+
+def to_reason(error: object) -> str:
+    """Converts a text or an exception to the reason of a nack."""
+    if not isinstance(error, BaseException):
+        return _cut(str(error), limits.ERROR_BYTES_MAX)
+    # A long text must not push out the traceback, whose end matters most.
+    half = limits.ERROR_BYTES_MAX // 2
+    summary = _cut("".join(traceback.format_exception_only(error)).strip(), half - len(STACK_HEADING))
+    if error.__traceback__ is None:
+        return summary
+    stack = "".join(_cut(part, half // 4) for part in traceback.format_exception(error))
+    return summary + STACK_HEADING + stack.encode()[-half:].decode(errors="ignore")
+
+
+def _cut(text: str, bytes_max: int) -> str:
+    return text.encode(errors="replace")[:bytes_max].decode(errors="ignore")

@@ -1,0 +1,359 @@
+"""Queues and their workers."""
+
+from __future__ import annotations
+
+import asyncio
+import base64
+import inspect
+import json
+from collections.abc import Callable, Iterable, Mapping
+from concurrent.futures import Future
+from typing import TYPE_CHECKING, Any, Generic, Literal, TypedDict, TypeVar
+from urllib.parse import urlencode
+
+from . import _limits as limits
+from ._bodies import BatchMessage, Body, Codec, Json, MessageOptions, encode_message
+from ._calls import Awaiting, Blocking, block_on, operation, wait_on
+from ._errors import PhxQueueError, argument_error, closed_error
+from ._io import any_done, now, spawn
+from ._limits import check_name, check_range, to_seconds
+from ._message import STACK_HEADING, AsyncMessage, BaseMessage, Message
+from ._runners import NOT_BLOCKING, LoopRunner, Runner, ThreadRunner
+from ._sender import SendCall, SentMessage
+from ._session import POLL_MS, POLL_S_MIN
+from ._transport import Transport
+from ._worker import Job, WorkerLoop, current_worker
+
+if TYPE_CHECKING:
+    from typing_extensions import Unpack
+
+    from ._client import BaseClient
+
+Delivery = TypeVar("Delivery", bound=BaseMessage[Any])
+
+_CONCURRENCY_MAX = 100_000
+_HANDLER_TIMEOUT_MS = 15 * 60_000
+
+
+class LeaseOptions(TypedDict, total=False):
+    """The options that `work` and `receive` share."""
+
+    group: str
+    """The default is `default`."""
+    lease_ms: int | None
+    """The time after which the message of a dead worker is delivered again. The default is the group's setting."""
+
+
+class WorkOptions(LeaseOptions, total=False):
+    """The options of `work`."""
+
+    concurrency: int
+    """The most messages that the worker handles at once. The default is 1."""
+    timeout_ms: float | None
+    """How long a handler may run before its attempt fails. The default is 15 minutes, and None means no limit."""
+    on_error: Callable[[BaseException, Any], object] | None
+    """Gets each failure and its message, or None for a failed receive. By default the logger `phxqueue` gets it."""
+
+
+class BaseWorker:
+    """A running `work`."""
+
+    def __init__(self, loop: WorkerLoop) -> None:
+        self._loop = loop
+
+    @operation
+    def join(self, timeout_ms: float | None = None) -> Future[bool]:
+        """Waits until the worker has been closed and has finished. Returns False if `timeout_ms` passes first."""
+        return self._loop.join(to_seconds("timeout_ms", timeout_ms, may_be_zero=True))
+
+    @operation
+    def close(self, timeout_ms: float | None = None) -> Future[None]:
+        """Stops receiving, and waits for the running handlers, unless one of them is the caller.
+
+        After `timeout_ms` it aborts the handlers and releases their messages, which takes at most 3 s more.
+        """
+        limit_s = to_seconds("timeout_ms", timeout_ms, may_be_zero=True)
+        if self._loop.session.is_inherited:
+            return finished()
+        closing = self._loop.close(limit_s)
+        return finished() if current_worker.get() is self._loop else closing
+
+
+class Worker(BaseWorker, Blocking):
+    """A running `Queue.work`."""
+
+
+class AsyncWorker(BaseWorker, Awaiting):
+    """A running `AsyncQueue.work`."""
+
+
+class BaseQueue(Generic[Body]):
+    """The operations of a queue. Settings, status and schedules are dictionaries in the form of the HTTP API."""
+
+    def __init__(self, client: BaseClient, name: str, codec: Codec[Body]) -> None:
+        if not isinstance(codec, Codec):
+            raise argument_error(f"codec must be a phxqueue.Codec, such as phxqueue.BYTES, not {codec!r}")
+        self.name = check_name(name)
+        self._client = client
+        self._codec = codec
+        self._path = f"/v1/queues/{self.name}"
+
+    def __repr__(self) -> str:
+        return f"<{type(self).__name__} {self.name}>"
+
+    @operation
+    def send(self, body: Body, **options: Unpack[MessageOptions]) -> Future[SentMessage]:
+        """Sends a message, and returns once a majority of the nodes has it on disk.
+
+        Concurrent calls share requests, calls keep their order, and retries create no duplicates.
+        """
+        call = SendCall([encode_message(self._codec, body, options)], is_batch=False)
+        return self._client._session.send(self._path, call)
+
+    @operation
+    def send_batch(self, messages: Iterable[BatchMessage]) -> Future[list[SentMessage]]:
+        """Sends any number of messages in order. An invalid message fails the call before anything is sent.
+
+        The batch is not a transaction: if only some messages fail, a `SendBatchError` has the outcome of each.
+        """
+        encoded = []
+        for message in messages:
+            if not isinstance(message, Mapping) or "body" not in message:
+                raise argument_error('each message of a batch must be a dictionary such as {"body": ..., "key": ...}')
+            options = {name: value for name, value in message.items() if name != "body"}
+            encoded.append(encode_message(self._codec, message["body"], options))
+        return self._client._session.send(self._path, SendCall(encoded, is_batch=True))
+
+    @operation
+    def get(
+        self, id: str | None = None, *, dedup_id: str | None = None, key: str | None = None, tenant: str | None = None
+    ) -> Future[Json]:
+        """Reads a message and its status in each group. Name it by its id, or by the options that it was sent with."""
+        return self._client._session.request("GET", self._locate(id, dedup_id, key, tenant))
+
+    @operation
+    def result(
+        self,
+        id: str | None = None,
+        *,
+        dedup_id: str | None = None,
+        key: str | None = None,
+        tenant: str | None = None,
+        group: str = "default",
+        timeout_ms: float | None = 30_000,
+    ) -> Future[Any]:
+        """Waits until a group has acknowledged a message, and returns the handler's value.
+
+        That value is None unless the queue has `keep_results`. The call raises `message_failed`, `message_not_found`,
+        `result_omitted` or `timeout`.
+        """
+        target, limit_s = self._locate(id, dedup_id, key, tenant), to_seconds("timeout_ms", timeout_ms)
+        session, group = self._client._session, check_name(group)
+
+        async def wait() -> Any:
+            polling = spawn(self._await_outcome(session.transport, target, group, now() + limit_s))
+            try:
+                if await any_done(limit_s, polling):
+                    return _result_of(polling.result())
+            finally:
+                polling.cancel()
+            problem = f'group "{group}" has not finished the message within {timeout_ms} ms: it stays in the queue'
+            raise PhxQueueError("timeout", problem, retryable=True)
+
+        return session.call(wait, is_poll=True)
+
+    @operation
+    def cancel(self, id: str) -> Future[Json]:
+        """Removes a message for all groups, in any state."""
+        return self._client._session.request("DELETE", f"{self._path}/messages/{check_name(id)}", repeatable=False)
+
+    @operation
+    def info(self) -> Future[Json]:
+        """Reads the queue's settings, groups and counts."""
+        return self._client._session.request("GET", self._path)
+
+    @operation
+    def update(self, /, **settings: Any) -> Future[Json]:
+        """Changes the given settings."""
+        return self._client._session.request("PATCH", self._path, settings)
+
+    @operation
+    def delete(self) -> Future[Json]:
+        """Deletes the queue with all of its messages."""
+        return self._client._session.request("DELETE", self._path, repeatable=False)
+
+    @operation
+    def schedule(
+        self,
+        name: str,
+        body: Body,
+        *,
+        cron: str | None = None,
+        timezone: str | None = None,
+        every_ms: int | None = None,
+        missed: Literal["latest", "all", "none"] | None = None,
+        overlap: Literal["queue", "skip"] | None = None,
+        key: str | None = None,
+        headers: Mapping[str, str] | None = None,
+        priority: int | None = None,
+        tenant: str | None = None,
+    ) -> Future[Json]:
+        """Creates or changes a schedule, which sends `body` at each run. It needs either `cron` or `every_ms`.
+
+        Every process may declare the same schedule at its start.
+        """
+        options = {"key": key, "headers": headers, "priority": priority, "tenant": tenant}
+        times = {"cron": cron, "timezone": timezone, "every_ms": every_ms, "missed": missed, "overlap": overlap}
+        request: Json = {field: value for field, value in times.items() if value is not None}
+        request["message"] = encode_message(self._codec, body, options)
+        return self._client._session.request("PUT", f"{self._path}/schedules/{check_name(name)}", request)
+
+    @operation
+    def unschedule(self, name: str) -> Future[Json]:
+        """Deletes a schedule. The messages of its earlier runs stay."""
+        return self._client._session.request("DELETE", f"{self._path}/schedules/{check_name(name)}")
+
+    @operation
+    def schedules(self) -> Future[list[Json]]:
+        """Lists the queue's schedules, sorted by name."""
+        return self._client._list(f"{self._path}/schedules", "schedules")
+
+    def _locate(self, id: str | None, dedup_id: str | None, key: str | None, tenant: str | None) -> str:
+        """Returns the URL of a message, up to and including its query."""
+        if (id is None) == (dedup_id is None):
+            raise argument_error("name the message either by its id or by its dedup_id")
+        if id is not None:
+            return f"{self._path}/messages/{check_name(id)}?"
+        query = {"dedup_id": dedup_id, "key": key, "tenant": tenant}
+        return f"{self._path}/messages/by-dedup-id?{urlencode({k: v for k, v in query.items() if v is not None})}&"
+
+    async def _await_outcome(self, transport: Transport, target: str, group: str, until: float) -> Json:
+        while True:
+            began, wait_s = now(), POLL_MS / 1000
+            try:
+                query = f"group={group}&wait_ms={POLL_MS}"
+                found = await transport.request("GET", target + query, wait_s=wait_s, until=until + wait_s)
+            except PhxQueueError as error:
+                if error.code == "queue_not_found":
+                    raise PhxQueueError("message_not_found", error.detail, status=error.status) from error
+                raise
+            groups: list[Json] = found.get("groups", [])
+            for status in groups:
+                if status["group"] == group and "outcome" in status:
+                    return status
+            # The deduplication window may end before the handler does.
+            target = self._locate(found.get("id"), None, None, None)
+            await asyncio.sleep(began + POLL_S_MIN - now())
+
+    def _receive(self, kind: type[Delivery], max: int, wait_ms: int, options: LeaseOptions) -> Future[list[Delivery]]:
+        group, lease_ms = _check_options(options, LeaseOptions)
+        check_range("max", max, 1, limits.BATCH_MESSAGES_MAX)
+        check_range("wait_ms", wait_ms, 0, limits.RECEIVE_WAIT_MS_MAX)
+        session, fields = self._client._session, {"group": group, "lease_ms": lease_ms, "max": max, "wait_ms": wait_ms}
+
+        async def receive() -> list[Delivery]:
+            return [kind(self, session, group, lease) for lease in await session.receive(self._path, fields)]
+
+        return session.call(receive, is_poll=True)
+
+    def _work(
+        self, kind: type[Delivery], handler: Callable[[Delivery], object], options: WorkOptions, runner: type[Runner]
+    ) -> WorkerLoop:
+        group, lease_ms = _check_options(options, WorkOptions)
+        concurrency, on_error = options.get("concurrency", 1), options.get("on_error")
+        check_range("concurrency", concurrency, 1, _CONCURRENCY_MAX)
+        timeout_s = to_seconds("timeout_ms", options.get("timeout_ms", _HANDLER_TIMEOUT_MS))
+        _check_function("the handler", handler, "message")
+        if on_error is not None:
+            _check_function("on_error", on_error, "error", "message")
+        session = self._client._session
+        if session.is_closing:
+            raise closed_error()
+        wrap = lambda lease: kind(self, session, group, lease)  # noqa: E731
+        return WorkerLoop(
+            session, Job(self._path, group, lease_ms, concurrency, timeout_s, wrap, handler, on_error), runner
+        )
+
+
+class Queue(BaseQueue[Body], Blocking):
+    """A queue whose methods block. Any number of threads may share it."""
+
+    def work(self, handler: Callable[[Message[Body]], object], **options: Unpack[WorkOptions]) -> Worker:
+        """Starts a worker that calls `handler` in a thread for each message, and extends the lease meanwhile.
+
+        A handler that returns acknowledges its message. One that raises is retried, unless with `NonRetryableError`.
+        """
+        if inspect.iscoroutinefunction(handler) or inspect.iscoroutinefunction(options.get("on_error")):
+            raise TypeError(NOT_BLOCKING)
+        return Worker(self._work(Message, handler, options, ThreadRunner))
+
+    def receive(self, max: int = 1, *, wait_ms: int = 0, **options: Unpack[LeaseOptions]) -> list[Message[Body]]:
+        """Leases up to `max` messages. The caller must settle or extend each one before its lease expires."""
+        return block_on(self._receive(Message, max, wait_ms, options))
+
+
+class AsyncQueue(BaseQueue[Body], Awaiting):
+    """A queue for asyncio. Await its methods, except `work`."""
+
+    def work(self, handler: Callable[[AsyncMessage[Body]], object], **options: Unpack[WorkOptions]) -> AsyncWorker:
+        """Starts a worker that runs `handler` as a task of this event loop for each message.
+
+        A handler that returns acknowledges its message. One that raises is retried, unless with `NonRetryableError`.
+        The worker cancels a handler that loses its lease or exceeds its time.
+        """
+        return AsyncWorker(self._work(AsyncMessage, handler, options, LoopRunner))
+
+    async def receive(
+        self, max: int = 1, *, wait_ms: int = 0, **options: Unpack[LeaseOptions]
+    ) -> list[AsyncMessage[Body]]:
+        """Leases up to `max` messages. The caller must settle or extend each one before its lease expires."""
+        return await wait_on(self._receive(AsyncMessage, max, wait_ms, options))
+
+
+def finished() -> Future[None]:
+    """Returns the future of an operation that has nothing to wait for."""
+    future: Future[None] = Future()
+    future.set_result(None)
+    return future
+
+
+def _check_options(options: LeaseOptions, known: type) -> tuple[str, int | None]:
+    for name in options:
+        if name not in known.__annotations__:
+            raise TypeError(f"{name!r} is not an option: use {', '.join(known.__annotations__)}")
+    if (lease_ms := options.get("lease_ms")) is not None:
+        check_range("lease_ms", lease_ms, 1, limits.LEASE_MS_MAX)
+    return check_name(options.get("group", "default")), lease_ms
+
+
+def _check_function(name: str, function: Callable[..., object], *parameters: str) -> None:
+    """A function that can never succeed would make every message a dead letter."""
+    if inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
+        raise TypeError(f"{name} is a generator, so it would never run")
+    try:
+        # A decorator may supply further arguments.
+        inspect.signature(function, follow_wrapped=False).bind(*parameters)
+    except TypeError as cause:
+        raise TypeError(f"{name} must be a function that takes ({', '.join(parameters)}): {cause}") from None
+    except ValueError:
+        # Some built-in functions have no signature.
+        pass
+
+
+def _result_of(status: Json) -> Any:
+    group, outcome = status["group"], status["outcome"]
+    if outcome == "unknown" or (outcome == "acknowledged" and "result_omitted" in status):
+        why = status.get("result_omitted", "its outcome is no longer known")
+        raise PhxQueueError("result_omitted", f'group "{group}" has settled the message, but has no result: {why}')
+    if outcome != "acknowledged":
+        errors = status.get("errors") or [{"reason": ""}]
+        reason = status.get("reason") or errors[-1]["reason"].partition(STACK_HEADING)[0]
+        problem = f"has failed: {reason}" if outcome == "dead_lettered" else f"was not handled ({outcome})"
+        raise PhxQueueError("message_failed", f'in group "{group}", the message {problem}')
+    if "result_base64" in status:
+        return base64.b64decode(status["result_base64"])
+    try:
+        return json.loads(status.get("result", "null"))
+    except ValueError:
+        # A worker that uses the HTTP API may store any text.
+        return status["result"]

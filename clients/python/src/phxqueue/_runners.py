@@ -1,0 +1,117 @@
+"""The two places where handlers run: threads, or the application's event loop."""
+
+import asyncio
+import inspect
+import queue
+import threading
+from collections.abc import Callable
+from contextvars import Context
+from typing import Any, Protocol
+
+from ._io import mailbox_of
+
+Call = Callable[[], Any]
+Done = Callable[[Any, BaseException | None], object]
+
+NOT_BLOCKING = "the function is async or a generator, so it would never run: use connect_async() for async handlers"
+
+
+class Abandoned(Exception):
+    """The handler has not run to its end, through no fault of its message."""
+
+
+class Runner(Protocol):
+    """Runs an application's functions for one worker. The I/O thread calls `start` and `close`."""
+
+    def __init__(self, on_loop_end: Callable[[], object]) -> None:
+        """Runs on the thread that calls `work`. `on_loop_end` is called if the runner can run no more functions."""
+
+    def start(self, call: Call, done: Done, context: Context) -> Callable[[], object] | None:
+        """Starts `call`, and later passes its result or error to `done`. It may return a function that cancels it."""
+
+    def close(self) -> None:
+        """Frees the runner's resources."""
+
+
+class ThreadRunner:
+    """A pool of daemon threads. With a ThreadPoolExecutor, a handler that hangs would keep the program from exiting."""
+
+    def __init__(self, on_loop_end: Callable[[], object]) -> None:
+        self._jobs: queue.SimpleQueue[tuple[Call, Done] | None] = queue.SimpleQueue()
+        self._idle = threading.Semaphore(0)
+        self._threads = 0
+
+    def start(self, call: Call, done: Done, context: Context) -> None:
+        if not self._idle.acquire(blocking=False):
+            try:
+                threading.Thread(target=self._serve, name="phxqueue-handler", daemon=True).start()
+            except RuntimeError as error:
+                done(None, error)
+                return
+            self._threads += 1
+        self._jobs.put((lambda: context.run(call), done))
+
+    def close(self) -> None:
+        for _ in range(self._threads):
+            self._jobs.put(None)
+
+    def _serve(self) -> None:
+        while job := self._jobs.get():
+            call, done = job
+            result, failure = None, None
+            try:
+                result = call()
+                if inspect.isawaitable(result) or inspect.isgenerator(result) or inspect.isasyncgen(result):
+                    raise TypeError(NOT_BLOCKING)
+            except BaseException as error:
+                failure = error
+            self._idle.release()
+            done(result, failure)
+
+
+class LoopRunner:
+    """Runs each call as a task of the event loop that has created the runner."""
+
+    def __init__(self, on_loop_end: Callable[[], object]) -> None:
+        self._on_loop_end = on_loop_end
+        self._loop = asyncio.get_running_loop()
+        self._post = mailbox_of(self._loop).post
+        self._tasks: set[asyncio.Task[Any]] = set()
+        # `asyncio.run` cancels all tasks when it ends, and this task tells that from a failure of a handler.
+        self._sentinel = self._loop.create_task(asyncio.Event().wait(), name="phxqueue-worker")
+        self._sentinel.add_done_callback(lambda _: self._on_loop_end())
+
+    def start(self, call: Call, done: Done, context: Context) -> Callable[[], object]:
+        tasks: list[asyncio.Task[Any]] = []
+
+        def begin() -> None:
+            if self._sentinel.done():
+                done(None, Abandoned())
+                return
+            tasks.append(context.run(self._loop.create_task, _await(call)))
+            self._tasks.add(tasks[0])
+            tasks[0].add_done_callback(finish)
+
+        def finish(task: "asyncio.Task[Any]") -> None:
+            self._tasks.discard(task)
+            if not task.cancelled():
+                done(None if task.exception() else task.result(), task.exception())
+            else:
+                done(None, Abandoned() if self._sentinel.done() else asyncio.CancelledError())
+
+        if not self._post(begin):
+            self._on_loop_end()
+            done(None, Abandoned())
+        return lambda: self._post(lambda: tasks and tasks[0].cancel())
+
+    def close(self) -> None:
+        self._post(self._sentinel.cancel)
+
+
+async def _await(call: Call) -> Any:
+    result = call()
+    while inspect.isawaitable(result):
+        result = await result
+    if inspect.isgenerator(result) or inspect.isasyncgen(result):
+        raise TypeError("the function is a generator, so it would never run")
+    return result

@@ -1,0 +1,218 @@
+"""Collects the concurrent sends to one queue into requests. It runs on the I/O thread."""
+
+import functools
+import math
+import uuid
+from collections import deque
+from collections.abc import Sequence
+from concurrent.futures import Future
+from dataclasses import dataclass
+from typing import Any
+
+from ._bodies import Json, to_json
+from ._errors import PhxQueueError, from_problem, is_transient, with_outcome
+from ._io import backoff, complete, now
+from ._limits import BATCH_MESSAGES_MAX
+from ._transport import Transport
+
+# The size of the JSON of a request that has more than one message.
+_REQUEST_BYTES_MAX = 4 * 1024 * 1024
+# The size of the unfinished sends from which further calls fail.
+_BUFFER_BYTES_MAX = 256 * 1024 * 1024
+# The memory that an unfinished send needs besides its content.
+_SEND_OVERHEAD_BYTES = 512
+# How long a server remembers a silent producer.
+_PRODUCER_MEMORY_S = 600
+# With these codes a server refuses several messages, although it might accept some of them alone.
+_SHARED_CODES = frozenset({"invalid_argument", "message_too_large", "request_too_large", "queue_full"})
+
+
+@dataclass(frozen=True)
+class SentMessage:
+    """The confirmation that a message is on disk on a majority of the nodes."""
+
+    id: str
+    """The id that workers see."""
+    duplicate: bool
+    """Whether the queue already had a message with this `dedup_id`, possibly from an earlier attempt of this call."""
+
+
+class SendBatchError(PhxQueueError):
+    """Some messages of a `send_batch` have failed. The error has the code of the first failure."""
+
+    results: list[SentMessage | PhxQueueError]
+    """The outcome of each message, in the order of the call."""
+
+
+class SendCall:
+    """One call of `send` or `send_batch`."""
+
+    def __init__(self, messages: Sequence[Json], *, is_batch: bool) -> None:
+        self.future: Future[Any] = Future()
+        self.sends = [_Send(self, message) for message in messages]
+        self.until = math.inf
+        self._is_batch = is_batch
+        self._unfinished = len(messages)
+        if not messages:
+            self.future.set_result([])
+
+    def finish_one(self) -> None:
+        """Gives the caller the outcome once every message has one."""
+        self._unfinished -= 1
+        if self._unfinished > 0:
+            return
+        results = [outcome for send in self.sends if (outcome := send.sent or send.error)]
+        errors = [result for result in results if isinstance(result, PhxQueueError)]
+        self.sends = []
+        if not self._is_batch:
+            return complete(self.future, results[0], errors[0] if errors else None)
+        if not errors:
+            return complete(self.future, results)
+        first = errors[0]
+        error = SendBatchError(first.code, f"{len(errors)} of {len(results)} messages failed: {first.detail}")
+        error.retryable, error.status, error.results = first.retryable, first.status, results
+        error.outcome_unknown = len(errors) < len(results) or any(each.outcome_unknown for each in errors)
+        complete(self.future, None, error)
+
+
+class _Send:
+    __slots__ = ("call", "error", "has_dedup_id", "json", "sent")
+
+    def __init__(self, call: SendCall, message: Json) -> None:
+        self.call = call
+        self.json = to_json(message)
+        self.has_dedup_id = "dedup_id" in message
+        self.sent: SentMessage | None = None
+        self.error: PhxQueueError | None = None
+
+    def fail(self, error: PhxQueueError, is_unknown: bool) -> None:
+        if self.sent is None:
+            self.error = with_outcome(error, is_unknown or (self.error is not None and self.error.outcome_unknown))
+
+
+class Sender:
+    """Numbers the messages, so that a repeated request stores none of them twice.
+
+    Only one request is in progress at a time, so the messages keep the order of their calls. The next request tells
+    the server to refuse all earlier numbers, so a message that was given up cannot arrive after a later one.
+    """
+
+    def __init__(self, transport: Transport, path: str) -> None:
+        self.is_running = False
+        self._transport = transport
+        self._path = path
+        self._producer_id = str(uuid.uuid4())
+        self._settled_below = 1
+        self._backlog: deque[_Send] = deque()
+        self._buffered_bytes = 0
+        self._request_bytes_max = _REQUEST_BYTES_MAX
+        self._gave_up_at = -math.inf
+
+    @property
+    def is_replaceable(self) -> bool:
+        """Whether a new sender could take over. Only this one can shut out the messages that it has given up."""
+        return not self.is_running and now() - self._gave_up_at > _PRODUCER_MEMORY_S
+
+    def add(self, call: SendCall) -> None:
+        """Accepts all messages of a call, or raises `buffer_full`."""
+        if self._buffered_bytes >= _BUFFER_BYTES_MAX:
+            problem = (
+                f"unfinished sends fill the client's buffer of {_BUFFER_BYTES_MAX} bytes: await some of them first"
+            )
+            raise PhxQueueError("buffer_full", problem, retryable=True)
+        call.until = now() + self._transport.timeout_s
+        self._backlog += call.sends
+        self._buffered_bytes += sum(len(send.json) + _SEND_OVERHEAD_BYTES for send in call.sends)
+
+    async def run(self) -> None:
+        """Sends the backlog until it is empty."""
+        while sends := self._take():
+            await self._store(sends, self._settled_below)
+            self._settled_below += len(sends)
+            for send in sends:
+                self._finish(send)
+        self.is_running = False
+
+    def _take(self) -> list[_Send]:
+        sends: list[_Send] = []
+        size, time = 0, now()
+        while self._backlog and len(sends) < BATCH_MESSAGES_MAX:
+            send = self._backlog[0]
+            if send.call.until <= time or send.call.future.cancelled():
+                problem = "the message waited too long for earlier sends, and was not sent"
+                send.error = PhxQueueError("timeout", problem, retryable=True)
+                self._finish(self._backlog.popleft())
+                continue
+            size += len(send.json)
+            if sends and size > self._request_bytes_max:
+                break
+            sends.append(self._backlog.popleft())
+        return sends
+
+    def _finish(self, send: _Send) -> None:
+        self._buffered_bytes -= len(send.json) + _SEND_OVERHEAD_BYTES
+        if send.error is not None and send.error.outcome_unknown:
+            self._gave_up_at = now()
+        send.call.finish_one()
+
+    async def _store(self, sends: list[_Send], first: int) -> None:
+        """Repeats a request until each of its messages is stored or has failed for good."""
+        until = sends[-1].call.until
+        for pause_s in backoff():
+            should_retry = await self._attempt(sends, first, until)
+            errors = [send.error for send in sends if send.error is not None]
+            if not should_retry:
+                break
+            if now() + pause_s >= until:
+                return
+            await self._transport.pause(pause_s)
+        if len(sends) == 1:
+            return
+        if any(error.code == "bad_reply" and error.status == 413 for error in errors):
+            self._request_bytes_max = min(self._request_bytes_max, sum(len(send.json) for send in sends) // 2)
+        elif not any(error.code in _SHARED_CODES for error in errors):
+            return
+        # Halving finds the messages at fault, so that the other callers do not fail with them.
+        middle = len(sends) // 2
+        head, tail = sends[:middle], sends[middle:]
+        if any(send.error for send in head):
+            await self._store(head, first)
+        # The tail must not pass a message that its caller may send again.
+        blocking = [send.error for send in head if send.error and (send.error.retryable or send.error.outcome_unknown)]
+        if blocking:
+            for send in tail:
+                send.fail(blocking[0], False)
+        elif any(send.error for send in tail):
+            await self._store(tail, first + middle)
+
+    async def _attempt(self, sends: list[_Send], first: int, until: float) -> bool:
+        """Returns whether some messages deserve another attempt. The transport retries a request that fails whole."""
+        was_repeated = False
+
+        @functools.cache
+        def body(is_unknown: bool) -> bytes:
+            nonlocal was_repeated
+            was_repeated = is_unknown
+            producer = {"id": self._producer_id, "first_sequence": first, "settled_below": self._settled_below}
+            # A deployment from files ignores the numbers, and refuses such a request instead of storing duplicates.
+            if is_unknown or any(send.sent or (send.error and send.error.outcome_unknown) for send in sends):
+                producer["repeated"] = True
+            return b'{"producer":%b,"messages":[%b]}' % (to_json(producer), b",".join(send.json for send in sends))
+
+        try:
+            results = await self._transport.results(self._path, body, len(sends), until)
+        except PhxQueueError as error:
+            for send in sends:
+                send.fail(error, error.outcome_unknown)
+            return False
+        should_retry = False
+        for send, result in zip(sends, results, strict=True):
+            if "error" in result:
+                failure = from_problem(result["error"])
+                send.fail(failure, was_repeated or failure.outcome_unknown)
+                # Waiting for a store that is down would hold up the messages for the queue's other stores.
+                should_retry |= send.sent is None and is_transient(failure) and "down_store" not in result["error"]
+            elif send.sent is None:
+                send.sent = SentMessage(result.get("id", ""), send.has_dedup_id and result.get("duplicate", False))
+                send.error = None
+        return should_retry

@@ -1,0 +1,223 @@
+"""The state that all queues and workers of one client share in one process."""
+
+from __future__ import annotations
+
+import asyncio
+import atexit
+import concurrent.futures
+import contextlib
+import os
+import socket
+import uuid
+import weakref
+from collections.abc import Callable, Coroutine
+from concurrent.futures import Future
+from typing import TYPE_CHECKING, Any, TypeVar
+
+from ._bodies import Json, to_json
+from ._errors import PhxQueueError, closed_error, logger
+from ._io import Changes, any_done, complete, io_thread, now, spawn
+from ._lease import Lease
+from ._sender import SendCall, Sender
+from ._settler import Settler
+from ._transport import Settings, Transport
+
+if TYPE_CHECKING:
+    from ._worker import WorkerLoop
+
+Result = TypeVar("Result")
+
+POLL_MS = 10_000
+"""The duration of a long poll. It is below the idle timeouts of common proxies."""
+POLL_S_MIN = 0.05
+"""The least time between long polls, in case a server or proxy ends them at once."""
+CLOSE_GRACE_S = 3
+"""How long a `close` whose time has passed still waits for the server to confirm releases and sends."""
+
+# How long a program that exits without `close` waits for its handlers.
+_EXIT_S = 10
+# How long an interrupted receive searches for the leases that it may have been granted.
+_RECOVERY_S = 5
+# The number of senders from which the idle ones are forgotten.
+_SENDERS_MAX = 1024
+
+_sessions: weakref.WeakSet[Session] = weakref.WeakSet()
+
+
+def new_worker_name() -> str:
+    """Returns the name that the status of a message shows for its worker."""
+    return f"{socket.gethostname()[:64]}-{os.getpid()}-{uuid.uuid4().hex[:8]}"
+
+
+class Session:
+    """Any thread may call the methods that return a future or nothing. The coroutines run on the I/O thread."""
+
+    def __init__(self, settings: Settings) -> None:
+        self.io = io_thread()
+        self.name = new_worker_name()
+        self.transport = Transport(settings, self.io.loop)
+        self.changes = Changes()
+        self.workers: set[WorkerLoop] = set()
+        self.is_closing = False
+        # Whether a worker has a message that may crash the process, and whether all workers stop receiving for it.
+        self.is_isolating = False
+        self.is_paused = False
+        self._is_closed = False
+        self._closing: asyncio.Task[None] | None = None
+        self._tasks: set[asyncio.Task[Any]] = set()
+        self._polls: weakref.WeakSet[asyncio.Task[Any]] = weakref.WeakSet()
+        self._senders: dict[str, Sender] = {}
+        self._settler = Settler(self.transport, self.start)
+        self._received: list[Lease] = []
+        self._received_max = 0
+        _sessions.add(self)
+
+    @property
+    def is_inherited(self) -> bool:
+        """Whether a fork has copied the session, which then has no I/O thread."""
+        return self.io is not io_thread()
+
+    def call(self, run: Callable[[], Coroutine[Any, Any, Result]], *, is_poll: bool = False) -> Future[Result]:
+        """Runs an operation that `close` waits for. A poll is ended instead, and its caller can also cancel it."""
+
+        def begin() -> asyncio.Task[Result]:
+            if self._is_closed:
+                raise closed_error()
+            task = self.start(run())
+            if is_poll:
+                self._polls.add(task)
+            return task
+
+        self.check_process()
+        return self.io.submit(begin, cancellable=is_poll)
+
+    def request(self, method: str, path: str, body: object = None, *, repeatable: bool = True) -> Future[Json]:
+        """Makes one request of the HTTP API."""
+        content = None if body is None else to_json(body)
+        return self.call(lambda: self.transport.request(method, path, content, repeatable=repeatable))
+
+    def send(self, path: str, call: SendCall) -> Future[Any]:
+        """Sends messages to the queue with this path."""
+        self.io.post(self._add_send, path, call)
+        return call.future
+
+    def close(self, limit_s: float) -> Future[None]:
+        """See `Client.close`. A later call can set a shorter limit."""
+        self.is_closing = True
+        return self.io.submit(lambda: spawn(self._close(limit_s)))
+
+    def check_process(self) -> None:
+        """Refuses a call that would wait for the I/O thread of another process."""
+        if self.is_inherited:
+            raise PhxQueueError("closed", "a forked process cannot use the messages or workers of its parent")
+
+    def start(self, coroutine: Coroutine[Any, Any, Result]) -> asyncio.Task[Result]:
+        """Starts a task that `close` waits for. Only the I/O thread may call this."""
+        task = spawn(coroutine)
+        self._tasks.add(task)
+        task.add_done_callback(self._tasks.discard)
+        return task
+
+    async def lease(self, path: str, fields: Json) -> list[Lease]:
+        """Leases messages. A cancellation costs no message an attempt."""
+        fields = {name: value for name, value in fields.items() if value is not None}
+        fields["request_id"] = str(uuid.uuid4())
+        wait_s = fields["wait_ms"] / 1000
+        began = now()
+
+        def body(repeated: bool) -> bytes:
+            wait_ms = max(0, round((began + wait_s - now()) * 1000))
+            return to_json({**fields, "repeated": repeated, "wait_ms": wait_ms})
+
+        try:
+            return self._leases(
+                path, await self.transport.request("POST", f"{path}/receive", body, wait_s=wait_s), began
+            )
+        except asyncio.CancelledError:
+            await asyncio.shield(self.start(self._release_unseen(path, fields)))
+            raise
+
+    async def receive(self, path: str, fields: Json) -> list[Lease]:
+        """Leases messages for a caller that settles them itself."""
+        leases = await self.lease(path, {**fields, "worker": self.name})
+        if len(self._received) >= self._received_max:
+            self._received = self._open_leases()
+            self._received_max = 2 * len(self._received)
+        self._received += leases
+        return leases
+
+    def _open_leases(self) -> list[Lease]:
+        # A lease may have started up to a minute after its receive did.
+        return [lease for lease in self._received if lease.choice is None and lease.until + 60 > now()]
+
+    def _leases(self, path: str, reply: Json, asked_at: float) -> list[Lease]:
+        match reply:
+            case {"messages": []}:
+                return []
+            case {"messages": [{"receipt": str()}, *_] as messages, "lease_ms": int(lease_ms)}:
+                return [Lease(self._settler, path, json, lease_ms, asked_at) for json in messages]
+        raise PhxQueueError("bad_reply", "the reply to a receive lacks its messages or their leases")
+
+    async def _release_unseen(self, path: str, fields: Json) -> None:
+        """The reply may have been in flight when the client hung up. Repeating the request returns the same leases."""
+        body = to_json({**fields, "max": 1, "wait_ms": 0})
+        with contextlib.suppress(PhxQueueError):
+            reply = await self.transport.request(
+                "POST", f"{path}/receive", body, until=now() + _RECOVERY_S, fail_fast=True
+            )
+            await release_all(self._leases(path, reply, now()))
+
+    def _add_send(self, path: str, call: SendCall) -> None:
+        if self._is_closed:
+            return complete(call.future, None, closed_error())
+        if path not in self._senders:
+            if len(self._senders) >= _SENDERS_MAX:
+                self._senders = {each: sender for each, sender in self._senders.items() if not sender.is_replaceable}
+            self._senders[path] = Sender(self.transport, f"{path}/messages")
+        sender = self._senders[path]
+        try:
+            sender.add(call)
+        except PhxQueueError as error:
+            return complete(call.future, None, error)
+        if not sender.is_running:
+            sender.is_running = True
+            self.start(sender.run())
+
+    async def _close(self, limit_s: float) -> None:
+        self._closing = self._closing or spawn(self._drain())
+        if await any_done(limit_s, self._closing):
+            return
+        self.transport.fails_fast = True
+        for worker in self.workers:
+            worker.interrupt()
+        if not await any_done(CLOSE_GRACE_S, self._closing):
+            await self.transport.close()
+            await self._closing
+
+    async def _drain(self) -> None:
+        for worker in self.workers:
+            worker.stop()
+        # Handlers may still send.
+        await self.changes.until(lambda: not self.workers)
+        self._is_closed = True
+        for poll in self._polls:
+            poll.cancel()
+        while self._tasks:
+            await asyncio.wait(self._tasks)
+        await release_all(self._open_leases())
+        await self.transport.close()
+
+
+async def release_all(leases: list[Lease]) -> None:
+    """Gives messages back. It never fails, because a lease that stays will expire."""
+    await asyncio.gather(*(lease.settle() for lease in leases), return_exceptions=True)
+
+
+@atexit.register
+def _close_all() -> None:
+    """The client's threads are daemons, which would otherwise end in the middle of their work."""
+    sessions = [session for session in _sessions if session.io.pid == os.getpid()]
+    if any(session.workers and not session.is_closing for session in sessions):
+        logger.warning("closing the workers because the program is exiting; worker.join() keeps a program running")
+    with contextlib.suppress(KeyboardInterrupt):
+        concurrent.futures.wait([session.close(_EXIT_S) for session in sessions], _EXIT_S + 2 * CLOSE_GRACE_S)

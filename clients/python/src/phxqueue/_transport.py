@@ -1,0 +1,283 @@
+"""JSON requests to the HTTP API, with retries and failover between servers. It runs on the I/O thread."""
+
+import asyncio
+import contextlib
+import json
+import math
+import re
+import ssl
+import time
+import uuid
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+from typing import Any
+
+import httpx
+
+from ._bodies import Json
+from ._errors import PhxQueueError, argument_error, closed_error, from_problem, is_transient, logger, with_outcome
+from ._io import any_done, backoff, now, spawn, wake
+
+# The statuses with which a proxy reports that the server behind it is busy or away. 52x are Cloudflare's.
+_PROXY_STATUSES = frozenset({408, 429, 502, 503, 504, 520, 521, 522, 523, 524})
+# The largest reply: 8 MiB of messages, if JSON escapes every byte, and their other fields.
+_REPLY_BYTES_MAX = 64 * 1024 * 1024
+_IDLE_CONNECTIONS_MAX = 16
+_CONNECTION_LIMITS = httpx.Limits(max_connections=1, keepalive_expiry=30)
+_ATTEMPT_S_MAX = 24 * 3600
+
+
+@dataclass(frozen=True)
+class Settings:
+    """The checked options of a client."""
+
+    urls: list[httpx.URL]
+    headers: dict[str, str]
+    tls: ssl.SSLContext
+    timeout_s: float
+    failover_s: float
+
+
+def parse_urls(urls: str | Sequence[str]) -> list[httpx.URL]:
+    """Parses one URL, a list, or a text with commas."""
+    parsed = []
+    for text in ",".join(map(str, urls if isinstance(urls, list | tuple) else [urls])).split(","):
+        url = httpx.URL()
+        with contextlib.suppress(httpx.InvalidURL):
+            url = httpx.URL(text.strip())
+        if url.userinfo:
+            raise argument_error("a URL must not contain credentials: pass an API key")
+        if url.scheme not in ("http", "https") or not url.host or not 0 <= (url.port or 0) <= 65535:
+            raise argument_error(f"{text!r} is not a URL such as http://127.0.0.1:7400")
+        parsed.append(url.copy_with(query=None, fragment=None))
+    return parsed
+
+
+class _Attempt:
+    """One request to one server."""
+
+    def __init__(self, method: str, path: str, headers: dict[str, str], body: bytes | None = None) -> None:
+        self.method, self.path, self.headers, self.body = method, path, headers, body
+        self.may_have_applied = False
+        self.retry_after_s = 0
+
+    async def trace(self, event: str, _: object) -> None:
+        if event == "http11.send_request_headers.started":
+            self.may_have_applied = self.method != "GET"
+
+
+class _Server:
+    """One server and the connections to it."""
+
+    def __init__(self, url: httpx.URL, tls: ssl.SSLContext) -> None:
+        self.url = str(url).rstrip("/")
+        self.is_down = False
+        self.is_closed = False
+        self.answered_at = -math.inf
+        self.clock_offset_ms = time.time() * 1000 - now() * 1000
+        self._tls = tls
+        # One pool for each connection: a shared pool scans all its connections in every request.
+        self._idle: list[httpx.AsyncHTTPTransport] = []
+
+    async def send(self, attempt: _Attempt) -> Any:
+        """Returns the content of the reply, or the error."""
+        connection = self._idle.pop() if self._idle else httpx.AsyncHTTPTransport(self._tls, limits=_CONNECTION_LIMITS)
+        is_reusable = False
+        try:
+            url, trace = self.url + attempt.path, {"trace": attempt.trace}
+            reply = await connection.handle_async_request(
+                httpx.Request(attempt.method, url, headers=attempt.headers, content=attempt.body, extensions=trace)
+            )
+            content = bytearray()
+            async for chunk in reply.aiter_bytes():
+                if len(content) <= _REPLY_BYTES_MAX:
+                    content += chunk
+                else:
+                    return self._bad_reply(attempt, reply.status_code, f"more than {_REPLY_BYTES_MAX} bytes")
+            is_reusable = len(self._idle) < _IDLE_CONNECTIONS_MAX and not self.is_closed
+            return self._read(attempt, reply, content)
+        except Exception as cause:
+            error = self.silence(attempt, "unreachable", str(cause) or type(cause).__name__)
+            error.__cause__ = cause
+            return error
+        finally:
+            if is_reusable:
+                self._idle.append(connection)
+            else:
+                await connection.aclose()
+
+    def silence(self, attempt: _Attempt, code: str, problem: str) -> PhxQueueError:
+        """The error for an attempt without a reply."""
+        return PhxQueueError(code, f"{self.url} ({problem})", retryable=True, outcome_unknown=attempt.may_have_applied)
+
+    async def close(self) -> None:
+        self.is_closed = True
+        while self._idle:
+            await self._idle.pop().aclose()
+
+    def _read(self, attempt: _Attempt, reply: httpx.Response, content: bytearray) -> Any:
+        status = reply.status_code
+        self.answered_at = now()
+        with contextlib.suppress(KeyError, ValueError):
+            self.clock_offset_ms = int(reply.headers["phxqueue-time"]) - now() * 1000
+        with contextlib.suppress(KeyError, ValueError):
+            attempt.retry_after_s = int(reply.headers["retry-after"])
+        # A proxy refuses a request with 3xx or 4xx before it forwards it, but may report a timeout as 408 or 499.
+        attempt.may_have_applied &= status < 300 or status == 408 or status >= 499
+        try:
+            document = json.loads(content or "{}")
+        except ValueError:
+            document = None
+        match document:
+            case dict() if reply.is_success:
+                return document
+            case {"code": str(), "detail": str(), "retryable": bool()}:
+                return from_problem({"outcome_unknown": attempt.may_have_applied, **document, "status": status})
+        return self._bad_reply(attempt, status, repr(content[:200].decode(errors="replace")))
+
+    def _bad_reply(self, attempt: _Attempt, status: int, content: str) -> PhxQueueError:
+        retryable = status in _PROXY_STATUSES
+        hint = ": a proxy limits the size of requests" if status == 413 else ": is it a PhxQueue server?"
+        detail = f"{self.url} answered with HTTP {status} and {content}{'' if retryable else hint}"
+        is_unknown = attempt.may_have_applied
+        return PhxQueueError("bad_reply", detail, retryable=retryable, outcome_unknown=is_unknown, status=status)
+
+
+class Transport:
+    """Sends each request to the server that answered last, and moves on to the next one when that fails."""
+
+    def __init__(self, settings: Settings, loop: asyncio.AbstractEventLoop) -> None:
+        self.timeout_s = settings.timeout_s
+        self.fails_fast = False
+        self._settings = settings
+        self._servers = [_Server(url, settings.tls) for url in settings.urls]
+        self._current = 0
+        self._closed: asyncio.Future[None] = loop.create_future()
+
+    async def request(
+        self,
+        method: str,
+        path: str,
+        body: bytes | Callable[[bool], bytes] | None = None,
+        *,
+        until: float | None = None,
+        wait_s: float = 0,
+        repeatable: bool = True,
+        fail_fast: bool = False,
+    ) -> Json:
+        """Returns the reply, or raises a PhxQueueError.
+
+        A function as `body` learns whether an earlier attempt may have been applied. `wait_s` is how long the server
+        may hold a long poll. With `fail_fast`, the request gives up as soon as every server has failed to answer.
+        """
+        began, change_id, pauses = now(), uuid.uuid4(), backoff()
+        until = began + wait_s + self.timeout_s if until is None else until
+        patience_s = self._settings.failover_s if repeatable else math.inf
+        failures: dict[_Server, PhxQueueError] = {}
+        is_unknown = False
+        attempts = 0
+        while not self._closed.done():
+            server = self._servers[index := self._current]
+            limit_s = max(0.001, min(wait_s + patience_s, until - now(), _ATTEMPT_S_MAX))
+            headers = self._settings.headers
+            if method != "GET":
+                # With this header, a server applies a change at most once, and only while the client awaits it.
+                sent = f"sent={round(now() * 1000 + server.clock_offset_ms)}, timeout={math.ceil(limit_s * 1000)}"
+                age_ms = math.ceil((now() - began) * 1000) if is_unknown else 0
+                headers = {**headers, "phxqueue-change": f"id={change_id}, {sent}, age={age_ms}"}
+            attempt = _Attempt(method, path, headers, body(is_unknown) if callable(body) else body)
+            outcome = await self._send(server, attempt, limit_s, probes=wait_s > 0 and len(self._servers) > 1)
+            if not isinstance(outcome, PhxQueueError):
+                server.is_down = False
+                return outcome
+            is_unknown |= outcome.outcome_unknown
+            if not is_transient(outcome):
+                raise with_outcome(outcome, is_unknown)
+            # An attempt that the deadline has cut short explains less than the failure before it.
+            if server not in failures or outcome.code != "timeout" or now() < until:
+                failures[server] = outcome
+            # Status 429 asks the client to slow down, which another server would not change.
+            is_throttled = outcome.status == 429
+            if not is_throttled and self._current == index:
+                self._current = (index + 1) % len(self._servers)
+            attempts += 1
+            has_tried_all = attempts % len(self._servers) == 0
+            pause_s = max(next(pauses), attempt.retry_after_s) if is_throttled or has_tried_all else 0
+            answers = [failure for failure in failures.values() if failure.status is not None]
+            is_hopeless = (fail_fast or self.fails_fast) and has_tried_all and not answers
+            if is_hopeless or (is_unknown and not repeatable) or now() + pause_s >= until:
+                raise with_outcome(answers[-1] if answers else _unreachable(list(failures.values())), is_unknown)
+            if outcome.status is None and not server.is_down:
+                server.is_down = True
+                logger.warning("server does not answer, retrying: %s", outcome.detail)
+            # The servers may be slow and not stuck, so each round gives them more time.
+            if has_tried_all and any(failure.code == "timeout" for failure in failures.values()):
+                patience_s *= 2
+            await self.pause(pause_s)
+        raise closed_error(is_unknown)
+
+    async def results(self, path: str, body: bytes | Callable[[bool], bytes], count: int, until: float) -> list[Json]:
+        """Posts a batch, and returns the result for each of its messages or receipts."""
+        results = (await self.request("POST", path, body, until=until)).get("results")
+        if isinstance(results, list) and len(results) == count and all(map(_is_result, results)):
+            return results
+        raise PhxQueueError("bad_reply", f"the reply lacks the results of {count} messages", outcome_unknown=True)
+
+    async def pause(self, pause_s: float) -> None:
+        """Sleeps, but not beyond `close`."""
+        await asyncio.wait([self._closed], timeout=pause_s)
+
+    async def close(self) -> None:
+        """Closes all connections. Requests in progress and later ones fail with the code `closed`."""
+        wake(self._closed)
+        for server in self._servers:
+            await server.close()
+
+    async def _send(self, server: _Server, attempt: _Attempt, limit_s: float, probes: bool) -> Json | PhxQueueError:
+        due = now() + limit_s
+        probe_s = self._settings.failover_s / 2 if probes else math.inf
+        sending: asyncio.Task[Json | PhxQueueError] = spawn(server.send(attempt))
+        try:
+            while not await any_done(min(probe_s, due - now()), sending, self._closed):
+                if now() >= due or not probes:
+                    return server.silence(attempt, "timeout", f"no reply within {round(limit_s * 1000)} ms")
+                if now() - server.answered_at >= probe_s and not await self._probe(server, sending, due):
+                    return server.silence(attempt, "timeout", "no reply to a probe")
+            return sending.result() if sending.done() else closed_error(attempt.may_have_applied)
+        finally:
+            sending.cancel()
+
+    async def _probe(self, server: _Server, poll: "asyncio.Task[Any]", due: float) -> bool:
+        """A frozen server looks like one that has no messages, so only another request can tell them apart."""
+        probe = spawn(server.send(_Attempt("GET", "/healthz", self._settings.headers)))
+        try:
+            return await any_done(min(self._settings.failover_s, due - now()), probe, poll, self._closed)
+        finally:
+            probe.cancel()
+
+
+def headers_for(api_key: str | None) -> dict[str, str]:
+    """Returns the headers of every request."""
+    headers = {"content-type": "application/json"}
+    if not api_key:
+        return headers
+    if not isinstance(api_key, str) or not re.fullmatch(r"[!-~]+", api_key):
+        raise argument_error("the API key must be a string without spaces or special characters")
+    return {**headers, "authorization": f"Bearer {api_key}"}
+
+
+def _is_result(result: object) -> bool:
+    match result:
+        case {"id": str()} | {"ok": True} | {"error": {"code": str()}}:
+            return True
+    return False
+
+
+def _unreachable(failures: list[PhxQueueError]) -> PhxQueueError:
+    servers = ", ".join(failure.detail for failure in failures)
+    remedy = "check the URL, and that the cluster runs and has a majority"
+    if "CERTIFICATE_VERIFY_FAILED" in servers:
+        remedy = "for a private certificate authority, pass tls=ssl.create_default_context(cafile=...)"
+    error = PhxQueueError("unreachable", f"no PhxQueue server answers at {servers}: {remedy}", retryable=True)
+    error.__cause__ = failures[0].__cause__
+    return error

@@ -1,0 +1,43 @@
+"""Helpers of the tests."""
+
+import asyncio
+import time
+
+import phxqueue
+
+# Only a failing test waits this long.
+TIMEOUT_MS = 120_000
+TIMEOUT_S = TIMEOUT_MS / 1000
+PATIENT = {"timeout_ms": TIMEOUT_MS, "failover_ms": TIMEOUT_MS}
+
+
+def until(holds):
+    """Returns the first true value of a function."""
+    deadline = time.monotonic() + TIMEOUT_S
+    while not (value := holds()):
+        assert time.monotonic() < deadline, "gave up waiting"
+        time.sleep(0.05)
+    return value
+
+
+def status(queue, sent):
+    return queue.get(sent.id)["groups"][0]
+
+
+def until_state(queue, sent, state):
+    return until(lambda: (found := status(queue, sent))["state"] == state and found)
+
+
+def stored(client, queue):
+    """The bodies of the ready messages, as JSON texts."""
+    return [message["body"] for message in client.request("GET", f"/v1/queues/{queue.name}/messages")["messages"]]
+
+
+def run_async(url, queue, use):
+    """Awaits `use` with the asyncio form of a queue, and closes its client."""
+
+    async def main():
+        async with phxqueue.connect_async(url, **PATIENT) as client:
+            return await asyncio.wait_for(use(client.queue(queue.name)), TIMEOUT_S)
+
+    return asyncio.run(main())

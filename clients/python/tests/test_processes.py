@@ -1,0 +1,177 @@
+"""Programs that fork, exit without closing, or get a signal."""
+
+import signal
+import subprocess
+import sys
+import textwrap
+import time
+
+import pytest
+from support import TIMEOUT_MS, TIMEOUT_S, status, stored, until
+
+PRELUDE = f"""
+import asyncio, multiprocessing, os, signal, sys, threading, time, warnings
+import phxqueue
+warnings.filterwarnings("ignore", ".*use of fork")
+# A shell starts background jobs with SIGINT ignored.
+signal.signal(signal.SIGINT, signal.default_int_handler)
+url, name = sys.argv[1:]
+limits = dict(timeout_ms={TIMEOUT_MS}, failover_ms={TIMEOUT_MS})
+
+def wait_for_line(message):
+    print("started", flush=True)
+    os.read(0, 1)
+"""
+
+
+@pytest.fixture
+def start(url, queue):
+    programs = []
+
+    def start(code):
+        # A host name needs a thread pool, which Python shuts down early.
+        command = [
+            sys.executable,
+            "-c",
+            PRELUDE + textwrap.dedent(code),
+            url.replace("127.0.0.1", "localhost"),
+            queue.name,
+        ]
+        pipe = subprocess.PIPE
+        programs.append(subprocess.Popen(command, stdin=pipe, stdout=pipe, stderr=pipe, text=True))
+        return programs[-1]
+
+    yield start
+    for program in programs:
+        with program:
+            program.kill()
+
+
+def test_forked_processes_use_their_own_producer_ids_and_leave_the_parent_working(start, client, queue):
+    program = start("""
+        client = phxqueue.connect(url, **limits)
+        queue = client.queue(name)
+        queue.send("before")
+        replies = client.create_queue(name + "-replies", keep_results=True)
+        worker = replies.work(lambda message: os.getpid())
+        [message] = queue.receive(wait_ms=60_000)
+        for child in ("a", "b"):
+            if os.fork() == 0:
+                queue.send(child)
+                try:
+                    message.nack()
+                except phxqueue.PhxQueueError as error:
+                    print(error.code)
+                worker.close()
+                if child == "a":
+                    client.close()
+                sys.exit()
+            assert os.wait()[1] == 0
+        message.ack()
+        queue.send("after")
+        assert replies.result(replies.send(1).id, timeout_ms=None) == os.getpid()
+        client.close()
+    """)
+    assert program.communicate(timeout=TIMEOUT_S) == ("closed\nclosed\n", "")
+    assert stored(client, queue) == ['"a"', '"b"', '"after"']
+
+
+def test_a_handler_can_fork_a_pool_whose_processes_send(start, client, queue):
+    queue.send("job")
+    program = start("""
+        def send(number):
+            return queue.send(number, delay_ms=3_600_000).id
+
+        def handle(message):
+            with multiprocessing.get_context("fork").Pool(2) as pool:
+                print(len(set(pool.map(send, range(10)))))
+            client.close()
+
+        with phxqueue.connect(url, **limits) as client:
+            queue = client.queue(name)
+            queue.work(handle).join()
+    """)
+    assert program.communicate(timeout=TIMEOUT_S) == ("10\n", "")
+    assert queue.info()["sent"] == 11
+
+
+def test_a_program_that_exits_without_close_finishes_its_handler_and_releases_the_rest(start, queue):
+    received, handled = queue.send(1), queue.send(2)
+    program = start("""
+        queue = phxqueue.connect(url, **limits).queue(name)
+        queue.receive(wait_ms=60_000)
+        has_started = threading.Event()
+        queue.work(lambda message: has_started.set() or wait_for_line(message), concurrency=2)
+        has_started.wait()
+    """)
+    assert "worker.join() keeps a program running" in program.stderr.readline()
+    assert program.communicate("\n", timeout=TIMEOUT_S) == ("started\n", "")
+    assert [status(queue, sent)["state"] for sent in (received, handled)] == ["ready", "settled"]
+
+
+BLOCKING = """
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit())
+    with phxqueue.connect(url, **limits) as client:
+        worker = client.queue(name).work(wait_for_line)
+        try:
+            worker.join()
+        finally:
+            print("stopping", flush=True)
+"""
+
+
+@pytest.mark.parametrize("stop", [signal.SIGINT, signal.SIGTERM])
+def test_a_signal_lets_the_running_handler_finish(start, queue, stop):
+    sent = queue.send(1)
+    program = start(BLOCKING)
+    assert program.stdout.readline() == "started\n"
+    assert signal_and_read(program, stop) == "stopping\n"
+    program.communicate("\n", timeout=TIMEOUT_S)
+    assert status(queue, sent)["outcome"] == "acknowledged"
+
+
+def test_a_second_keyboard_interrupt_ends_the_wait_and_releases_the_message(start, queue):
+    sent = queue.send(1)
+    program = start(BLOCKING)
+    assert program.stdout.readline() == "started\n"
+    assert signal_and_read(program, signal.SIGINT) == "stopping\n"
+    until(lambda: is_waiting(program))
+    program.send_signal(signal.SIGINT)
+    assert program.wait(TIMEOUT_S) == -signal.SIGINT
+    assert until(lambda: (found := status(queue, sent))["state"] == "ready" and found)["attempts"] == 0
+
+
+def test_a_keyboard_interrupt_of_asyncio_loses_no_attempt(start, queue):
+    sent = queue.send(1)
+    program = start("""
+        async def main():
+            client = await phxqueue.connect_async(url, **limits)
+            await client.queue(name).work(lambda _: print("started", flush=True) or asyncio.Future()).join()
+        try:
+            asyncio.run(main())
+        except KeyboardInterrupt:
+            print("stopping", flush=True)
+    """)
+    assert program.stdout.readline() == "started\n"
+    assert signal_and_read(program, signal.SIGINT) == "stopping\n"
+    assert program.wait(TIMEOUT_S) == 0
+    assert "Traceback" not in program.stderr.read()
+    assert until(lambda: (found := status(queue, sent))["state"] == "ready" and found)["attempts"] == 0
+
+
+def is_waiting(program):
+    """Whether the main thread has slept for a while, so that it waits for the client and not for the GIL."""
+
+    def switches():
+        with open(f"/proc/{program.pid}/status") as file:
+            return [line for line in file if line.startswith(("State", "voluntary"))]
+
+    before = switches()
+    time.sleep(0.2)
+    return "sleeping" in before[0] and switches() == before
+
+
+def signal_and_read(program, number):
+    until(lambda: is_waiting(program))
+    program.send_signal(number)
+    return program.stdout.readline()

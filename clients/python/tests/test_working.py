@@ -1,0 +1,191 @@
+"""Handlers that block, fail or misuse the client."""
+
+import asyncio
+import contextvars
+import functools
+import sys
+import threading
+import time
+
+import pytest
+from support import PATIENT, TIMEOUT_MS, TIMEOUT_S, run_async, status, stored, until, until_state
+
+import phxqueue
+from phxqueue import PhxQueueError
+
+
+def test_a_handler_that_blocks_the_event_loop_keeps_its_lease(url, queue):
+    sent = queue.send(1)
+
+    def block(message):
+        first_due_at = status(queue, sent)["due_at"]
+        until(lambda: status(queue, sent)["due_at"] > first_due_at)
+        return message.attempt
+
+    async def work(queue):
+        queue.work(block, lease_ms=9_000)
+        return await queue.result(sent.id, timeout_ms=TIMEOUT_MS)
+
+    assert run_async(url, queue, work) == 1
+
+
+def test_a_blocking_client_refuses_a_handler_that_can_never_succeed(queue):
+    async def coroutine(message): ...
+
+    def generator(message):
+        yield
+
+    for handler, text in [
+        (coroutine, "connect_async"),
+        (functools.partial(coroutine), "connect_async"),
+        (generator, "generator"),
+        (lambda: None, r"takes \(message\)"),
+        (None, "must be a function"),
+    ]:
+        with pytest.raises(TypeError, match=text):
+            queue.work(handler)
+    with pytest.raises(TypeError, match="'concurency' is not an option"):
+        queue.work(print, concurency=2)
+    with pytest.raises(PhxQueueError, match="concurrency"):
+        queue.work(print, concurrency=0)
+
+
+@pytest.mark.filterwarnings("ignore:coroutine .* was never awaited")
+@pytest.mark.parametrize(
+    ("handler", "reason"),
+    [
+        (lambda _: asyncio.sleep(0), "TypeError: the function is async"),
+        (lambda _: sys.exit(3), "SystemExit: 3"),
+        (lambda _: {}["\ud800" + "é" * 20_000], "KeyError"),
+        (lambda message: message.postpone(-1), "phxqueue"),
+    ],
+)
+def test_a_handler_that_has_not_done_its_work_fails_its_attempt(queue, handler, reason):
+    queue.update(max_attempts=1)
+    sent, errors = queue.send(1), []
+    worker = queue.work(handler, on_error=lambda _, message: errors.append(message.id))
+    found = until_state(queue, sent, "dead")
+    worker.close()
+    assert found["reason"].startswith(reason)
+    assert "Stack trace:" in found["errors"][0]["reason"]
+    assert errors == [sent.id]
+
+
+@pytest.mark.filterwarnings("ignore:coroutine .* was never awaited")
+def test_a_nack_without_await_is_not_replaced_by_an_ack(url, queue):
+    sent = queue.send(1)
+
+    async def forget(message):
+        message.nack("card declined", dead=True)
+
+    async def work(queue):
+        queue.work(forget)
+        await queue.result(sent.id, timeout_ms=TIMEOUT_MS)
+
+    with pytest.raises(PhxQueueError, match="has failed: card declined"):
+        run_async(url, queue, work)
+
+
+def test_a_handler_that_awaits_a_cancelled_task_fails_its_attempt(url, queue):
+    sent = queue.send(1)
+
+    async def handle(message):
+        if message.attempt == 1:
+            raise asyncio.CancelledError
+        return message.attempt
+
+    async def work(queue):
+        queue.work(handle, on_error=lambda *_: None)
+        return await queue.result(sent.id, timeout_ms=TIMEOUT_MS)
+
+    assert run_async(url, queue, work) == 2
+
+
+def test_the_end_of_the_event_loop_stops_a_worker_and_releases_its_message(url, queue):
+    sent = queue.send(1)
+    client = phxqueue.connect_async(url, **PATIENT)
+
+    async def main():
+        has_started = asyncio.Event()
+        worker = client.queue(queue.name).work(lambda _: has_started.set() or asyncio.Future())
+        await asyncio.wait_for(has_started.wait(), TIMEOUT_S)
+        return worker
+
+    worker = asyncio.run(main())
+    assert asyncio.run(worker.join(TIMEOUT_MS))
+    found = status(queue, sent)
+    assert (found["state"], found["attempts"]) == ("ready", 0)
+    asyncio.run(client.close())
+
+
+def test_a_cancelled_receive_costs_no_attempt(url, queue):
+    async def cancel(queue):
+        with pytest.raises(asyncio.TimeoutError):
+            await asyncio.wait_for(queue.receive(wait_ms=60_000), 0.2)
+        await queue.send(1)
+
+    run_async(url, queue, cancel)
+    assert [message.attempt for message in queue.receive(wait_ms=60_000)] == [1]
+
+
+@pytest.mark.parametrize("closed", ["worker", "client"])
+def test_a_handler_can_close_its_worker_or_its_client(url, queue, closed):
+    first, second = queue.send(1), queue.send(2)
+    with phxqueue.connect(url, **PATIENT) as client:
+        targets = {"client": client}
+        targets["worker"] = client.queue(queue.name).work(lambda _: until(lambda: targets.get(closed)).close())
+        assert targets["worker"].join(TIMEOUT_MS)
+    assert [status(queue, sent)["state"] for sent in (first, second)] == ["settled", "ready"]
+
+
+def test_a_handler_that_hangs_frees_its_slot_after_its_time(queue):
+    queue.update(max_attempts=1)
+    hanging, release = queue.send("hang"), threading.Event()
+    sent = queue.send("next")
+    worker = queue.work(lambda message: message.body == "hang" and release.wait(), timeout_ms=4_000)
+    assert not worker.join(0)
+    assert queue.result(sent.id, timeout_ms=TIMEOUT_MS) is False
+    assert "handler_timeout" in until_state(queue, hanging, "dead")["reason"]
+    worker.close()
+    release.set()
+
+
+def test_a_result_that_cannot_be_stored_does_not_repeat_the_job(queue, caplog):
+    queue.work(lambda message: {"object": object(), "large": "x" * 70_000}[message.body])
+    for body, why in [("object", "not_encodable"), ("large", "too_large")]:
+        with pytest.raises(PhxQueueError, match=f"result_omitted.*{why}"):
+            queue.result(queue.send(body).id, timeout_ms=TIMEOUT_MS)
+    assert caplog.text.count("the message is acknowledged, but") == 2
+
+
+def test_failures_go_to_the_logger_and_a_failing_on_error_stops_nothing(queue, caplog):
+    for options in [{}, {"on_error": lambda *_: [][0]}]:
+        worker = queue.work(lambda message: 1 / (message.attempt - 1), **options)
+        assert queue.result(queue.send(1).id, timeout_ms=TIMEOUT_MS) == 1
+        worker.close()
+    assert [record.exc_info[0] for record in caplog.records] == [ZeroDivisionError, IndexError]
+
+
+def test_each_handler_gets_its_own_copy_of_the_context_of_work(queue):
+    variable = contextvars.ContextVar("variable")
+    variable.set("outer")
+    queue.work(lambda _: variable.set("inner").old_value)
+    assert [queue.result(queue.send(1).id, timeout_ms=TIMEOUT_MS) for _ in range(2)] == ["outer", "outer"]
+
+
+def test_a_received_message_is_settled_once(url, client, queue):
+    sent = queue.send({"a": 1}, key="k")
+    [message] = queue.receive(wait_ms=60_000)
+    assert (message.id, message.data, message.origin) == (sent.id, b'{"a":1}', None)
+    assert abs(message.sent_at.timestamp() - time.time()) < TIMEOUT_S
+    with phxqueue.connect(url, **PATIENT) as other, pytest.raises(PhxQueueError, match="same client"):
+        message.send_on_ack(other.queue(queue.name), 1)
+    message.extend(3_600_000)
+    message.send_on_ack(queue, "next")
+    message.ack("done")
+    message.ack()
+    for late in (message.nack, message.extend, lambda: message.send_on_ack(queue, 1)):
+        with pytest.raises(PhxQueueError, match="lease_lost"):
+            late()
+    assert queue.result(sent.id, timeout_ms=TIMEOUT_MS) == "done"
+    assert until(lambda: stored(client, queue)) == ['"next"']

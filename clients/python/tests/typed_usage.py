@@ -1,0 +1,30 @@
+"""mypy checks this file, and nothing runs it. Strict mode fails if a line with `type: ignore` has no error."""
+
+from typing import Any
+
+from typing_extensions import assert_type
+
+import phxqueue
+
+
+def blocking(client: phxqueue.Client) -> None:
+    assert_type(client.create_queue("jobs", max_attempts=3), phxqueue.Queue[Any])
+    lines = client.queue("lines", codec=phxqueue.TEXT)
+    assert_type(lines.send("a", key="k", priority=9), phxqueue.SentMessage)
+    lines.send(b"a")  # type: ignore[arg-type]
+    lines.send("a", priority="high")  # type: ignore[arg-type]
+    lines.send("a", delay=1)  # type: ignore[call-arg]
+    assert_type(lines.work(lambda message: assert_type(message.body, str), concurrency=2).join(), bool)
+    for message in lines.receive(10):
+        message.send_on_ack(lines, "b", key="k")
+        assert_type(message.ack(), None)
+
+
+async def awaiting() -> None:
+    async with phxqueue.connect_async("http://127.0.0.1:7400", timeout_ms=1_000) as client:
+        photos = await client.create_queue("photos", codec=phxqueue.BYTES)
+        assert_type(await photos.send(b"a"), phxqueue.SentMessage)
+        photos.send(b"a")  # type: ignore[unused-coroutine]
+        for message in await photos.receive():
+            assert_type(message.body, bytes)
+            await message.nack("no")

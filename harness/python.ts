@@ -1,0 +1,11 @@
+/** The virtual environment that `node scripts/python.mjs` creates. It has the Python client and its dependencies. */
+import { existsSync } from 'node:fs';
+import { fileURLToPath } from 'node:url';
+
+const VENV = fileURLToPath(new URL('../../.venv', import.meta.url));
+
+/** The path of the interpreter. */
+export const PYTHON = `${VENV}/bin/python`;
+
+/** Whether the virtual environment is complete. `npm test` creates it if the machine has Python. */
+export const HAS_PYTHON = existsSync(`${VENV}/installed`);

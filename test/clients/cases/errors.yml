@@ -1,0 +1,60 @@
+- title: connect fails if no server answers, or if the URL is malformed
+  connect: false
+  steps:
+    - { proxy: a, set: down }
+    - { call: connect, fails: { code: unreachable, retryable: true, outcome_unknown: false, detail: ~127.0.0.1 } }
+    - { call: connect, urls: ["127.0.0.1:7400"], fails: { code: invalid_argument } }
+
+- title: a send whose reply never comes has an unknown outcome
+  connect: { timeout_ms: 5000 }
+  steps:
+    - { call: send, body: a, retry: true }
+    - { proxy: a, set: hold_replies }
+    - { call: send, body: b, fails: { code: unreachable, retryable: true, outcome_unknown: true } }
+
+- title: the errors of the server keep their code and status
+  steps:
+    - call: send
+      queue: $other
+      body: a
+      fails: { code: queue_not_found, status: 404, retryable: false, outcome_unknown: false }
+    - { call: create_queue, options: { max_attempts: 77 }, fails: { code: queue_exists, status: 409 } }
+    - { call: create_queue, queue: $other, options: { partitions: 0 }, fails: { code: invalid_argument } }
+
+- title: a full queue fails a send at once, although the error is retryable
+  queues: { q: { max_bytes: 1000 } }
+  steps:
+    - { call: send, body: { bytes: 600 } }
+    - { call: send, body: { bytes: 600 }, fails: { code: queue_full, retryable: true, outcome_unknown: false } }
+
+- title: an invalid message fails before anything is sent
+  steps:
+    - { call: send, body: a, options: { key: "" }, fails: { code: invalid_argument, detail: ~key } }
+    - { call: send, body: a, options: { priority: 10 }, fails: { code: invalid_argument, detail: ~priority } }
+    - { call: send, body: a, options: { headers: { count: 1 } }, fails: { code: invalid_argument } }
+    - { call: send, body: { bytes: 1048577 }, fails: { code: message_too_large, outcome_unknown: false } }
+    - { call: send, queue: .., body: a, fails: { code: invalid_argument } }
+    - { call: send_batch, messages: [{ body: a }, { body: b, delay_ms: -1 }], fails: { code: invalid_argument } }
+    - { stored: [] }
+
+- title: a handler that fails is retried, and its last error is the reason of the dead letter
+  queues: { q: { max_attempts: 2 } }
+  steps:
+    - { put: [a] }
+    - { call: work, scripts: { a 1: [{ fail: first }], a 2: [{ fail: card declined }] } }
+    - { status: a, until: { state: dead, attempts: 2, reason: ~card declined } }
+    - { call: result, message: a, fails: { code: message_failed, detail: ~card declined } }
+
+- title: a non-retryable error skips the remaining attempts
+  steps:
+    - { put: [a] }
+    - { call: work, scripts: { a 1: [{ reject: negative amount }] } }
+    - { status: a, until: { state: dead, attempts: 1, reason: ~negative amount } }
+
+- title: a worker reports a missing queue, and starts when the queue appears
+  steps:
+    - { call: work, queue: $other }
+    - { events: [error queue_not_found], at_least: true }
+    - { call: create_queue, queue: $other }
+    - { put: [a], queue: $other }
+    - { events: [end a], only: end }

@@ -1,0 +1,82 @@
+- title: JSON bodies pass to and from the Node SDK
+  steps:
+    - { call: send, body: &json { text: "Zoë 😀 \0 \" \\", list: [1, -0.5, 1e21, null, true], 数: 9007199254740991 } }
+    - { call: send, body: null }
+    - { call: send, body: "" }
+    - { stored: [*json, null, ""] }
+    - { http: POST /v1/queues/$q/groups/default/purge, body: {} }
+    - { put: [*json] }
+    - { call: receive, options: { wait_ms: 60000 }, returns: [*json] }
+
+- title: bytes and text pass to and from the Node SDK
+  queues: { q: {}, other: {} }
+  steps:
+    - { call: send, codec: bytes, body: /9j/AA== }
+    - { call: send, codec: bytes, body: "" }
+    - { call: send, codec: text, body: "\ufeffü" }
+    - { stored: [/9j/AA==, "", 77u/w7w=], codec: bytes }
+    - { put: [/9j/AA==, w7w=], codec: bytes, queue: $other }
+    - { call: work, codec: bytes, queue: $other }
+    - { events: [end /9j/AA==, end w7w=], only: end }
+
+- title: a message keeps its key, tenant, priority and headers, and a higher priority goes first
+  steps:
+    - { call: send, body: low }
+    - { call: send, body: high, options: &options { key: k, tenant: acme, priority: 9, headers: { trace: ü } } }
+    - { call: send, body: later, options: { delay_ms: 3600000 } }
+    - { call: work }
+    - { events: [start high 1, start low 1], only: start }
+    - { received: *options }
+    - { http: GET /v1/queues/$q/groups/default, until: { delayed: 1 } }
+
+- title: result returns the value of the handler, also after a dropped reply
+  queues: { q: { keep_results: true } }
+  steps:
+    - { put: [a] }
+    - { call: result, message: a, options: { timeout_ms: 100 }, fails: { code: timeout, retryable: true } }
+    - { call: result, message: a, options: { timeout_ms: 600000 }, as: result }
+    - { call: work, scripts: { a 1: [{ progress: { done: 0.5 } }, { wait: gate }, { return: { pages: [1, 2] } }] } }
+    - { status: a, until: { progress: '{"done":0.5}' } }
+    - { proxy: a, cut: all }
+    - { call: open, gate: gate }
+    - { await: result, returns: { pages: [1, 2] } }
+
+- title: a queue without keep_results stores no value
+  steps:
+    - { put: [a] }
+    - { call: work, scripts: { a 1: [{ return: secret }] } }
+    - { call: result, message: a, options: { timeout_ms: 600000 }, returns: null }
+
+- title: a handler that has postponed or failed its message does not acknowledge it by returning
+  steps:
+    - { put: [a, b] }
+    - { call: work, scripts: { a 1: [{ postpone: 3600000 }], b 1: [{ nack: { delay_ms: 3600000, reason: busy } }] } }
+    - { events: [start a 1, end a, start b 1, end b] }
+    - { call: close }
+    - { status: a, until: { state: delayed, attempts: 0 } }
+    - { status: b, until: { state: delayed, attempts: 1, errors: [{ reason: busy }] } }
+
+- title: only the attempt that is acknowledged sends its messages
+  queues: { q: {}, other: {} }
+  steps:
+    - { put: [a] }
+    - call: work
+      scripts:
+        a 1: [{ send_on_ack: { queue: $other, body: never } }, { fail: boom }]
+        a 2: [{ send_on_ack: { queue: $other, body: one } }, { send_on_ack: { queue: $other, body: two } }]
+    - { http: GET /v1/queues/$other, until: { sent: 2 } }
+    - { stored: [one, two], queue: $other }
+
+- title: a schedule sends its message until it is deleted
+  steps:
+    - { call: schedule, name: tick, body: a, options: { every_ms: 1000 }, returns: { name: tick, every_ms: 1000 } }
+    - { call: receive, options: { wait_ms: 60000 }, returns: [a] }
+    - { call: unschedule, name: tick }
+    - { http: GET /v1/queues/$q/schedules, until: { schedules: [] } }
+
+- title: create_queue keeps or updates an existing queue
+  steps:
+    - { call: create_queue, options: { max_attempts: 77, if_exists: keep } }
+    - { http: GET /v1/queues/$q, until: { max_attempts: 5 } }
+    - { call: create_queue, options: { max_attempts: 77, groups: [audit], if_exists: update } }
+    - { http: GET /v1/queues/$q, until: { max_attempts: 77, groups: [{}, {}] } }

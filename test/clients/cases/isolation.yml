@@ -1,0 +1,59 @@
+- title: a message whose last two leases expired runs alone in its client
+  queues: { q: {}, other: {} }
+  steps:
+    - { put: [poison] }
+    - { http: POST /v1/queues/$q/receive, body: { lease_ms: 1, wait_ms: 60000 } }
+    - { http: POST /v1/queues/$q/receive, body: { lease_ms: 1, wait_ms: 60000 } }
+    - { put: [before], queue: $other }
+    - { call: work, queue: $other, options: { concurrency: 5 }, scripts: { before 1: [{ wait: one }] } }
+    - { events: [start before 1] }
+    - { status: poison, until: { state: ready } }
+    - { call: work, options: { concurrency: 5 }, scripts: { poison 3: [{ wait: two }] } }
+    - { status: poison, until: { state: in_flight } }
+    - { sleep: 500 }
+    - { call: open, gate: one }
+    - { events: [start before 1, end before, start poison 3] }
+    - { put: [after], queue: $other }
+    - { sleep: 500 }
+    - { call: open, gate: two }
+    - { events: [start before 1, end before, start poison 3, end poison, start after 1, end after] }
+
+- title: a message that the server refuses fails no other send of its request
+  queues: { q: { max_bytes: 10000 } }
+  steps:
+    - { proxy: a, set: freeze }
+    - { call: send, body: a, options: { key: k }, as: a }
+    - { proxy: a, holds: requests }
+    - { call: send, body: b, options: { key: k }, as: b }
+    - { call: send, body: { bytes: 20000 }, options: { key: k }, as: large }
+    - { call: send, body: c, options: { key: k }, as: c }
+    - { sleep: 200 }
+    - { proxy: a, set: pass }
+    - { await: large, fails: { code: message_too_large, outcome_unknown: false } }
+    - { await: a }
+    - { await: b }
+    - { await: c }
+    - { stored: [a, b, c] }
+
+- title: an ack that sends to a missing queue fails its own attempt and no other ack
+  queues: { q: { max_attempts: 1 } }
+  steps:
+    - { put: [bad, good] }
+    - call: work
+      options: { concurrency: 2 }
+      scripts:
+        bad 1: [{ wait: gate }, { send_on_ack: { queue: $other, body: next } }]
+        good 1: [{ wait: gate }, { send_on_ack: { queue: $q, body: next } }]
+    - { events: [start bad 1, start good 1], any_order: true }
+    - { call: open, gate: gate }
+    - { status: good, until: { outcome: acknowledged } }
+    - { status: bad, until: { state: dead } }
+    - { events: [start bad 1, start good 1, start next 1], only: start, any_order: true }
+
+- title: a body that is not JSON becomes a dead letter, and no handler sees it
+  steps:
+    - { put: [not JSON], codec: text }
+    - { put: [a] }
+    - { call: work }
+    - { status: not JSON, until: { state: dead, attempts: 1 } }
+    - { events: [error invalid_body, start a 1, end a], any_order: true }

@@ -1,0 +1,50 @@
+- title: concurrent sends keep the order of each key
+  queues: { q: { partitions: 2 } }
+  steps:
+    - { call: send, count: 100, keys: 3 }
+    - { ordered: stored, count: 100, keys: 3 }
+
+- title: sends keep the order of each key through lost requests and replies
+  steps:
+    - { proxy: a, set: freeze }
+    - { call: send, count: 60, keys: 3, as: sends }
+    - { proxy: a, holds: requests, cut: all, set: hold_replies }
+    - { proxy: a, holds: replies, cut: midway, set: pass }
+    - { await: sends }
+    - { ordered: stored, count: 60, keys: 3 }
+
+- title: a send that was given up cannot arrive after a later one of its key
+  connect: { urls: [a, b], timeout_ms: 6000, failover_ms: 1000 }
+  steps:
+    - { call: send, body: first, options: { key: k, dedup_id: first }, retry: true }
+    - { proxy: a, set: freeze }
+    - { proxy: b, set: freeze }
+    - { call: send, body: late, options: { key: k }, fails: { code: unreachable, outcome_unknown: true } }
+    - { proxy: b, cut: all, set: pass }
+    - { call: send, body: last, options: { key: k, dedup_id: last }, retry: true }
+    - { proxy: a, set: pass }
+    - { stored: [first, last] }
+
+- title: a worker handles each key in order
+  steps:
+    - { call: send, count: 30, keys: 5 }
+    - { call: work, options: { concurrency: 10 } }
+    - { http: GET /v1/queues/$q/groups/default, until: { acknowledged: 30 } }
+    - { call: close }
+    - { ordered: handled, count: 30, keys: 5 }
+
+- title: a message waits for the retry of an earlier one of its key
+  steps:
+    - { put: [{ body: a, key: k }, { body: b, key: k }] }
+    - { call: work, options: { concurrency: 5 }, scripts: { a 1: [{ fail: boom }] } }
+    - { events: [start a 1, start a 2, end a, start b 1, end b] }
+
+- title: a worker leases no more messages than it can start
+  steps:
+    - { put: [a, b, c] }
+    - { call: work, options: { concurrency: 2 }, scripts: { a 1: [{ wait: one }], b 1: [{ wait: two }] } }
+    - { events: [start a 1, start b 1], any_order: true }
+    - { sleep: 300 }
+    - { status: c, until: { state: ready } }
+    - { call: open, gate: one }
+    - { events: [start a 1, start b 1, end a, start c 1, end c], any_order: true }

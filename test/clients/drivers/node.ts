@@ -1,0 +1,101 @@
+/** The driver of the Node SDK. Its argument is the transport. */
+import { once } from 'node:events';
+import { createInterface } from 'node:readline';
+import * as sdk from '../../../src/ts/client.js';
+import { SILENT_LOGGER } from '../../../src/ts/common/logger.js';
+import { toCamelCase, toSnakeCase } from '../../../src/ts/sdk/wire.js';
+import type { Json } from '../driver.js';
+
+const CODECS: Json = { bytes: sdk.bytesCodec, text: sdk.textCodec };
+const clients = new Map<string, sdk.Client>();
+const gates = new Map<string, AbortController>();
+
+const write = (line: object): void => console.log(JSON.stringify(line));
+const camel = ({ groups, ...options }: Json = {}): Json => ({
+  ...toCamelCase<object>(options),
+  ...(groups && { groups }),
+});
+const untilFired = (signal: AbortSignal): unknown => signal.aborted || once(signal, 'abort');
+
+function gateOf(client: string, name: string): AbortController {
+  const gate = gates.get(client + name) ?? new AbortController();
+  gates.set(client + name, gate);
+  return gate;
+}
+
+/** Runs the actions that the case has for this attempt of the message. */
+async function handle(client: sdk.Client, { client: name, codec, scripts }: Json, message: sdk.Message<Json>) {
+  const { attempt, key, tenant, priority, headers } = message;
+  const body = codec === 'bytes' ? message.bytes.toString('base64') : message.body;
+  write({ client: name, start: { body, attempt, key, tenant, priority, headers } });
+  let result: unknown;
+  for (const action of scripts?.[`${body} ${attempt}`] ?? []) {
+    const [kind, value]: [string, Json] = Object.entries(action)[0] ?? ['', undefined];
+    if (kind === 'wait' && value === 'abort') {
+      await untilFired(message.signal);
+      write({ client: name, abort: body });
+      throw message.signal.reason;
+    }
+    if (kind === 'wait') await untilFired(gateOf(name, value).signal);
+    if (kind === 'fail') throw new Error(value);
+    if (kind === 'reject') throw new sdk.NonRetryableError(value);
+    if (kind === 'return') result = value;
+    if (kind === 'nack') await message.nack(camel(value));
+    if (kind === 'postpone') await message.postpone(value);
+    if (kind === 'progress') await message.progress(value);
+    if (kind === 'send') await client.queue(value.queue).send(value.body);
+    if (kind === 'send_on_ack') message.sendOnAck(client.queue(value.queue), value.body);
+  }
+  write({ client: name, end: body });
+  return result;
+}
+
+async function run(command: Json): Promise<unknown> {
+  const { call, client: name, codec, options } = command;
+  if (call === 'open') return gateOf(name, command.gate).abort();
+  if (call === 'connect') {
+    const limits = {
+      transport: process.argv[2] as 'stream' | 'http',
+      timeoutMs: command.timeout_ms,
+      failoverMs: command.failover_ms,
+    };
+    return void clients.set(name, await sdk.connect(command.urls, { logger: SILENT_LOGGER, ...limits }));
+  }
+  const client = clients.get(name);
+  if (client === undefined) throw new Error('not connected');
+  if (call === 'close') return client.close({ timeoutMs: command.timeout_ms });
+  const queue = client.queue<Json>(command.queue, { codec: CODECS[codec] });
+  const body = codec === 'bytes' && command.body !== undefined ? Buffer.from(command.body, 'base64') : command.body;
+  const onError = (error: Json): void => error.code && write({ client: name, error: error.code });
+  switch (call) {
+    case 'create_queue':
+      return void (await client.createQueue(command.queue, camel(options)));
+    case 'send':
+      return queue.send(body, camel(options));
+    case 'send_batch':
+      return queue.sendBatch(command.messages.map(camel));
+    case 'work':
+      return void queue.work((message) => handle(client, command, message), { onError, ...camel(options) });
+    case 'receive':
+      return (await queue.receive(camel(options))).map((message) => message.body);
+    case 'result':
+      return queue.result(command.message, camel(options));
+    case 'schedule':
+      return toSnakeCase(await queue.schedule(command.name, { body, ...camel(options) }));
+    case 'unschedule':
+      return queue.unschedule(command.name);
+    default:
+      throw new Error(`unknown call ${call}`);
+  }
+}
+
+createInterface({ input: process.stdin })
+  .on('line', (line) => {
+    const command = JSON.parse(line);
+    run(command).then(
+      (value) => write({ id: command.id, returns: value ?? null }),
+      ({ code, message: detail, retryable, outcomeUnknown: outcome_unknown, status }) =>
+        write({ id: command.id, fails: { code, detail, retryable, outcome_unknown, status } }),
+    );
+  })
+  .on('close', () => process.exit());

@@ -1,0 +1,66 @@
+"""The driver of the Python client for asyncio. Each call runs in a task of its own."""
+
+import asyncio
+import inspect
+import json
+import sys
+
+from python_common import act, begin_handler, call, limits_of, write, write_failure, write_success
+
+import phxqueue
+
+LINE_BYTES_MAX = 8 * 1024 * 1024
+clients = {}
+gates = {}
+
+
+def gate_of(command, name):
+    return gates.setdefault((command["client"], name), asyncio.Event())
+
+
+async def finish(started):
+    return await started if inspect.isawaitable(started) else started
+
+
+async def handle(command, message):
+    body, actions = begin_handler(command, message)
+    result = None
+    for kind, value in actions:
+        if (kind, value) == ("wait", "abort"):
+            try:
+                await asyncio.Future()
+            finally:
+                write(client=command["client"], abort=body)
+        elif kind == "wait":
+            await gate_of(command, value).wait()
+        elif kind == "return":
+            result = value
+        else:
+            await finish(act(clients[command["client"]], message, kind, value))
+    write(client=command["client"], end=body)
+    return result
+
+
+async def run(command):
+    try:
+        value = None
+        if command["call"] == "open":
+            gate_of(command, command["gate"]).set()
+        elif command["call"] == "connect":
+            clients[command["client"]] = await phxqueue.connect_async(command["urls"], **limits_of(command))
+        else:
+            value = await finish(call(clients[command["client"]], command, lambda message: handle(command, message)))
+        write_success(command, value)
+    except Exception as error:
+        write_failure(command, error)
+
+
+async def main():
+    lines = asyncio.StreamReader(limit=LINE_BYTES_MAX)
+    await asyncio.get_running_loop().connect_read_pipe(lambda: asyncio.StreamReaderProtocol(lines), sys.stdin)
+    tasks = [asyncio.create_task(run(json.loads(line))) async for line in lines]
+    await asyncio.gather(*tasks)
+
+
+if __name__ == "__main__":
+    asyncio.run(main())

@@ -1,0 +1,97 @@
+"""What the two drivers of the Python client share."""
+
+import base64
+import dataclasses
+import json
+import logging
+import sys
+import threading
+
+import phxqueue
+
+CODECS = {None: phxqueue.JSON, "bytes": phxqueue.BYTES, "text": phxqueue.TEXT}
+output_lock = threading.Lock()
+logging.getLogger("phxqueue").setLevel(logging.ERROR)
+
+
+def write(**line):
+    with output_lock:
+        sys.stdout.write(json.dumps(line, default=dataclasses.asdict) + "\n")
+        sys.stdout.flush()
+
+
+def write_failure(command, error):
+    fields = {name: getattr(error, name, None) for name in ("code", "retryable", "outcome_unknown", "status")}
+    write(id=command["id"], fails={"detail": repr(error), **fields})
+
+
+def begin_handler(command, message):
+    """Reports the start of a handler. Returns the body as the cases write it, and the actions for this attempt."""
+    body = base64.b64encode(message.body).decode() if command.get("codec") == "bytes" else message.body
+    fields = {name: getattr(message, name) for name in ("attempt", "key", "tenant", "priority", "headers")}
+    write(client=command["client"], start={"body": body, **fields})
+    actions = command.get("scripts", {}).get(f"{body} {message.attempt}", [])
+    return body, [next(iter(action.items())) for action in actions]
+
+
+def act(client, message, kind, value):
+    """Starts an action of a handler. The asyncio driver awaits what this returns."""
+    match kind:
+        case "fail":
+            raise RuntimeError(value)
+        case "reject":
+            raise phxqueue.NonRetryableError(value)
+        case "nack":
+            return message.nack(**value)
+        case "postpone":
+            return message.postpone(value)
+        case "progress":
+            return message.progress(value)
+        case "send":
+            return client.queue(value["queue"]).send(value["body"])
+        case "send_on_ack":
+            return message.send_on_ack(client.queue(value["queue"]), value["body"])
+    raise ValueError(f"unknown action {kind}")
+
+
+def call(client, command, handler):
+    """Starts a call of a connected client. The asyncio driver awaits what this returns."""
+    if command["call"] == "close":
+        return client.close(command.get("timeout_ms"))
+    queue = client.queue(command["queue"], codec=CODECS[command.get("codec")])
+    body, options = command.get("body"), command.get("options", {})
+    if command.get("codec") == "bytes" and body is not None:
+        body = base64.b64decode(body)
+
+    def on_error(error, _):
+        if isinstance(error, phxqueue.PhxQueueError):
+            write(client=command["client"], error=error.code)
+
+    match command["call"]:
+        case "create_queue":
+            return client.create_queue(command["queue"], **options)
+        case "send":
+            return queue.send(body, **options)
+        case "send_batch":
+            return queue.send_batch(command["messages"])
+        case "work":
+            return queue.work(handler, on_error=on_error, **options)
+        case "receive":
+            return queue.receive(**options)
+        case "result":
+            return queue.result(command["message"], **options)
+        case "schedule":
+            return queue.schedule(command["name"], body, **options)
+        case "unschedule":
+            return queue.unschedule(command["name"])
+    raise ValueError(f"unknown call {command['call']}")
+
+
+def write_success(command, value):
+    if command["call"] == "receive":
+        value = [message.body for message in value]
+    write(id=command["id"], returns=None if command["call"] in ("create_queue", "work") else value)
+
+
+def limits_of(command):
+    return {name: command[name] for name in ("timeout_ms", "failover_ms")}

@@ -1,0 +1,74 @@
+"""The driver of the blocking Python client. Each call runs in a thread of its own."""
+
+import json
+import sys
+import threading
+
+from python_common import act, begin_handler, call, limits_of, write, write_failure, write_success
+
+import phxqueue
+from phxqueue import _calls
+
+clients = {}
+gates = {}
+# A blocking call does not show when it has taken its place in the order, so the driver watches the client's waits.
+caller = threading.local()
+block_on = _calls.block_on
+
+
+def note_start_and_block(future):
+    if hasattr(caller, "has_started"):
+        caller.has_started.set()
+    return block_on(future)
+
+
+def gate_of(command, name):
+    return gates.setdefault((command["client"], name), threading.Event())
+
+
+def handle(command, message):
+    body, actions = begin_handler(command, message)
+    result = None
+    for kind, value in actions:
+        if (kind, value) == ("wait", "abort"):
+            message.aborted.wait()
+            write(client=command["client"], abort=body)
+            raise RuntimeError("aborted")
+        if kind == "wait":
+            gate_of(command, value).wait()
+        elif kind == "return":
+            result = value
+        else:
+            act(clients[command["client"]], message, kind, value)
+    write(client=command["client"], end=body)
+    return result
+
+
+def run(command, has_started):
+    caller.has_started = has_started
+    if command["call"] not in ("send", "send_batch", "close"):
+        has_started.set()
+    try:
+        value = None
+        if command["call"] == "open":
+            gate_of(command, command["gate"]).set()
+        elif command["call"] == "connect":
+            clients[command["client"]] = phxqueue.connect(command["urls"], **limits_of(command))
+        else:
+            value = call(clients[command["client"]], command, lambda message: handle(command, message))
+        write_success(command, value)
+    except Exception as error:
+        write_failure(command, error)
+    has_started.set()
+
+
+def main():
+    _calls.block_on = note_start_and_block
+    for line in sys.stdin:
+        has_started = threading.Event()
+        threading.Thread(target=run, args=(json.loads(line), has_started), daemon=True).start()
+        has_started.wait()
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,93 @@
+/** Runs the Python client as its pages describe it: their examples, both kinds of install, and TLS with an API key. */
+import { existsSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { join, resolve } from 'node:path';
+import test, { type ExecutionContext } from 'ava';
+import { HAS_PYTHON, PYTHON } from '../../harness/python.js';
+import { ServeCluster } from '../../harness/serve_cluster.js';
+import { Run, scratchFolder } from '../cli/phxqueue/fixture.js';
+import { pythonBlocksOf } from '../guide/snippets.js';
+import { sharedServer } from '../sdk/client/fixture.js';
+import { makeCertificates } from '../support/certificates.js';
+import { fullTest } from '../support/tiers.js';
+import { TEST_TIMEOUT_MS } from '../support/waiting.js';
+
+const INSTALL_MS_MAX = 1_200_000;
+const quickTest = HAS_PYTHON ? test.serial : test.serial.skip;
+const slowTest = HAS_PYTHON ? fullTest : test.serial.skip;
+/** These tests need a package registry, and the second one installs the last commit. */
+const installTest = existsSync('.git') ? slowTest : test.serial.skip;
+const url = await sharedServer();
+
+/** Starts a program in an empty folder. */
+function start(t: ExecutionContext, code: string, python = PYTHON): Run {
+  const cwd = scratchFolder(t);
+  writeFileSync(join(cwd, 'hello.py'), code.replace('http://127.0.0.1:7400', url));
+  const run = new Run(python, ['-u', 'hello.py'], { cwd });
+  t.teardown(() => run.child.kill('SIGKILL'));
+  return run;
+}
+
+/** Runs the README's program until it has handled its message, and stops it with Ctrl-C. */
+async function runFirstProgram(t: ExecutionContext, python?: string): Promise<void> {
+  const [program = ''] = pythonBlocksOf('clients/python/README.md');
+  const run = start(t, program, python);
+  await run.prints('sending to ada@example.com\n');
+  run.child.kill('SIGINT');
+  t.regex((await run.ended()).stderr, /KeyboardInterrupt\n$/);
+}
+
+/** Installs the client in a new virtual environment outside the checkout, and returns its interpreter. */
+async function install(t: ExecutionContext, source: string): Promise<string> {
+  t.timeout(INSTALL_MS_MAX);
+  const cwd = scratchFolder(t);
+  const python = join(cwd, 'venv/bin/python');
+  await new Run(PYTHON, ['-m', 'venv', '--without-pip', 'venv'], { cwd }).succeeded();
+  await new Run(PYTHON, ['-m', 'pip', '--python', python, 'install', '--no-compile', source], { cwd }).succeeded();
+  const describe = 'import importlib.metadata as m; print(m.version("phxqueue"), *m.files("phxqueue"))';
+  const [version, ...files] = (await new Run(python, ['-c', describe], { cwd }).succeeded()).stdout.trim().split(' ');
+  t.is(version, JSON.parse(readFileSync('package.json', 'utf8')).version);
+  t.true(files.includes('phxqueue/py.typed') && files.some((file) => file.endsWith('/LICENSE')));
+  return python;
+}
+
+quickTest('the program of the README delivers a message', (t) => runFirstProgram(t));
+
+quickTest('the examples of the guide bill an order, and deliver its email', async (t) => {
+  const [blocking = '', awaiting = '', ...rest] = pythonBlocksOf('docs/guide/python.md');
+  t.deepEqual(rest, []);
+  t.like(await start(t, blocking).succeeded(), { stdout: 'billed 350 cents\n', stderr: '' });
+  const run = start(t, awaiting);
+  await Promise.all(['ada', 'user-0', 'user-1', 'user-2'].map((name) => run.prints(`sending to ${name}@example.com`)));
+  t.is(run.stderr, '');
+});
+
+installTest('a wheel runs the program of the README in an empty folder', async (t) => {
+  t.timeout(INSTALL_MS_MAX);
+  const wheels = scratchFolder(t);
+  await new Run(PYTHON, ['-m', 'pip', 'wheel', '--no-deps', '--wheel-dir', wheels, './clients/python']).succeeded();
+  await runFirstProgram(t, await install(t, join(wheels, readdirSync(wheels)[0] ?? '')));
+});
+
+installTest('an install from a git URL runs the program of the README in an empty folder', async (t) => {
+  await runFirstProgram(t, await install(t, `git+file://${resolve('.')}#subdirectory=clients/python`));
+});
+
+slowTest('the client uses a private certificate authority and an API key, and explains their absence', async (t) => {
+  const { ca_file, gateway } = await makeCertificates(scratchFolder(t));
+  const key = 'an-admin-key-of-more-than-32-characters';
+  const args = ['--require-keys', '--api-tls-cert', gateway.cert_file, '--api-tls-key', gateway.key_file];
+  const cluster = await ServeCluster.start({ args, env: { PHXQUEUE_ADMIN_KEY: key } });
+  t.teardown(() => cluster.close());
+  const program = `
+import ssl, phxqueue
+tls = ssl.create_default_context(cafile="${ca_file}")
+for options in ({}, {"tls": tls}, {"tls": tls, "api_key": "${key}"}):
+    try:
+        with phxqueue.connect("${cluster.url.replace('http:', 'https:')}", failover_ms=${TEST_TIMEOUT_MS}, **options) as client:
+            queue = client.create_queue("secure", keep_results=True)
+            queue.work(lambda message: message.body * 2)
+            print(queue.result(queue.send(21).id))
+    except phxqueue.PhxQueueError as error:
+        print(error)`;
+  t.regex((await start(t, program).succeeded()).stdout, /^unreachable: .*cafile=.*\nunauthorized: .*\n42\n$/);
+});
