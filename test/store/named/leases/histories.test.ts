@@ -4,6 +4,7 @@
  */
 import { deepStrictEqual as equal, ok } from 'node:assert';
 import test from 'ava';
+import type { Init, PurgeMatchingCommand } from '../../../../src/ts/protocol/messages.js';
 import { SettleAction } from '../../../../src/ts/protocol/queues/methods.js';
 import { DeliveryState } from '../../../../src/ts/store/named/leases/delivery.js';
 import { scopedKeyHash, tenantHash } from '../../../../src/ts/store/named/leases/lanes/lane.js';
@@ -40,6 +41,8 @@ class History {
   /** The ids whose ack the first group has accepted. */
   readonly acknowledged = new Set<number>();
   last_group_id = 2;
+  /** The next step of a purge that has not finished. */
+  purge: Init<PurgeMatchingCommand> | null = null;
 
   constructor(replica: Replica) {
     this.queue = new TestQueue(SETTINGS, [{ group_id: 1 }, { group_id: 2 }], replica);
@@ -130,11 +133,14 @@ const ALL_ACTIONS: Record<string, Action> = {
       pick(2) === 0 ? { ids: [history.someId(pick)] } : { before: history.queue.partition.end_position };
     history.queue.apply('dead_letters', { redrive: pick(4) > 0, ...selection });
   },
-  purgeMatching({ queue }, pick) {
+  purgeMatching(history, pick) {
+    const { queue } = history;
     if (!queue.replica.has_lanes) return;
     const [tenant, key] = [['', 'x'][pick(2)] ?? '', ['', 'a'][pick(2)] ?? ''];
     const hashes = { tenant_hash: tenantHash(tenant, NONCE), key_hash: scopedKeyHash(key, tenant, NONCE) };
-    queue.apply('purge_matching', { ...hashes, before: queue.partition.end_position });
+    const step = history.purge ?? { ...hashes, before: queue.partition.end_position };
+    const { next } = queue.apply('purge_matching', step);
+    history.purge = next === 0 ? null : { ...step, from: next };
   },
   reschedule(history, pick) {
     const { queue } = history;

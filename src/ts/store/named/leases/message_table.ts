@@ -197,13 +197,16 @@ export class MessageTable implements Relocatable {
     return set;
   }
 
-  /** The sum of the references in a set. Null if that would need more than `reads_max` reads of single references. */
+  /**
+   * The sum of the references in a set. With `reads_max`, it is null if it would need more reads of single references.
+   * Without, the set must not have positions that the table lacks.
+   */
   sumOf(set: PositionSet, reads_max = Number.POSITIVE_INFINITY): MessageSum | null {
     const sum = new MessageSum();
     let reads = 0;
     for (const chunk of this.#chunks) {
       const members = membersIn(chunk, set);
-      if (members === chunk.count && isDense(chunk)) sum.merge(chunk.sum);
+      if (members === chunk.count && (reads_max === Number.POSITIVE_INFINITY || isDense(chunk))) sum.merge(chunk.sum);
       else if (members > 0) {
         reads += chunk.count;
         if (reads > reads_max) return null;

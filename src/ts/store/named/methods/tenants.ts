@@ -111,8 +111,8 @@ function largestTenants({ scheduler }: LaneGroup, after: TenantCounts | undefine
 
 function anyMessageOf({ shared, messages }: Partition, hash: number): MessageRef | undefined {
   for (let priority = 0; priority <= PRIORITY_MAX; priority += 1) {
-    const position = shared?.lanes.firstIn(laneOf(hash, priority), 0, messages.last_position, messages);
-    if (position !== undefined && Number.isFinite(position)) return messages.get(position);
+    const position = shared?.lanes.newest(laneOf(hash, priority));
+    if (position !== undefined) return messages.get(position);
   }
   return undefined;
 }

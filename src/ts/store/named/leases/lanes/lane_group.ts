@@ -11,7 +11,7 @@ import { DRAINING_LEASES_MAX, RECONCILED_READS_MAX, UNSETTLED_MAX } from '../lim
 import { type MessageRef, MessageSum } from '../message_ref.js';
 import type { Relocatable } from '../message_table.js';
 import { BULK_OUTCOMES, type Details, NO_DETAILS, Outcomes } from '../outcomes.js';
-import type { Steps } from '../steps.js';
+import { Steps } from '../steps.js';
 import { type Place, placeOf, Unsettled, type UnsettledListener } from '../unsettled.js';
 import { Scheduler, type TenantCount } from './scheduler.js';
 import type { SharedBacklog } from './shared_backlog.js';
@@ -86,6 +86,12 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
     return this.#shared.redriven.has(position);
   }
 
+  /** Whether a message of the backlog waits behind another one there. The group must not be behind. */
+  isQueuedBehind({ position, key_hash, lane }: MessageRef): boolean {
+    if (!this.waiting.has(position) || this.scheduler.isEligible(lane, position)) return false;
+    return this.unsettled.successorOf(key_hash) !== position;
+  }
+
   available(has_space: boolean): number {
     return this.entry.paused || !this.#canLease(has_space) ? 0 : this.scheduler.available;
   }
@@ -124,8 +130,12 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
   enter(ref: MessageRef): void {
     this.waiting.add(ref.position);
     this.#waiting_sum.add(ref);
-    if (this.is_behind) this.#unscheduled_from = Math.min(this.#unscheduled_from, ref.position);
-    else this.#schedule(ref);
+    if (!this.is_behind) this.#schedule(ref);
+    else {
+      this.#unscheduled_from = Math.min(this.#unscheduled_from, ref.position);
+      // Sends take no steps, so they could otherwise add messages faster than ticks schedule them.
+      this.catchUp(new Steps(2 * SCHEDULE_COST));
+    }
   }
 
   /** Adds messages of the table to the backlog, and returns their sum. `catchUp` then schedules all messages again. */

@@ -2,8 +2,10 @@ import type { PositionSet } from '../collections/position_set.js';
 import type { MessageTable } from '../message_table.js';
 
 /** The estimated memory of a list without its positions, and of each position. */
-const LIST_BYTES = 200;
+export const LIST_BYTES = 200;
 const POSITION_BYTES = 12;
+/** A search that has missed this many positions in a row jumps to the next member of its set. */
+const MISSES_MAX = 64;
 
 interface LaneList {
   /** In ascending order. Some of them have left the table. */
@@ -21,6 +23,11 @@ export class LaneLists {
 
   constructor(messages: MessageTable) {
     this.#messages = messages;
+  }
+
+  /** The number of lanes that have messages. */
+  get count(): number {
+    return this.#lists.size;
   }
 
   /** The estimated memory of the lists. */
@@ -52,20 +59,31 @@ export class LaneLists {
     }
   }
 
+  /** The position of the newest message of a lane, or undefined if it has none. */
+  newest(lane: number): number | undefined {
+    return this.#lists.get(lane)?.positions.findLast((each) => this.#messages.has(each));
+  }
+
   /** The first message of a lane, from `first` to `last`, that is in a set. Infinity if there is none. */
-  firstIn(lane: number, first: number, last: number, set: Pick<PositionSet, 'has'>): number {
+  firstIn(lane: number, first: number, last: number, set: PositionSet): number {
     const { positions = [], start = 0 } = this.#lists.get(lane) ?? {};
-    let [low, high] = [start, positions.length];
-    while (low < high) {
-      const middle = (low + high) >>> 1;
-      if ((positions[middle] ?? 0) < first) low = middle + 1;
-      else high = middle;
-    }
-    for (; low < positions.length; low += 1) {
-      const position = positions[low] ?? 0;
+    for (let at = indexFrom(positions, start, first), misses = 1; at < positions.length; misses += 1) {
+      const position = positions[at] ?? 0;
       if (position > last) break;
       if (set.has(position)) return position;
+      at = misses % MISSES_MAX === 0 ? indexFrom(positions, at, set.firstFrom(position)) : at + 1;
     }
     return Number.POSITIVE_INFINITY;
   }
+}
+
+/** The first index from `start` on at which some ascending positions reach `first`. */
+function indexFrom(positions: readonly number[], start: number, first: number): number {
+  let [low, high] = [start, positions.length];
+  while (low < high) {
+    const middle = (low + high) >>> 1;
+    if ((positions[middle] ?? 0) < first) low = middle + 1;
+    else high = middle;
+  }
+  return low;
 }

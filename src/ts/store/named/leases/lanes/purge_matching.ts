@@ -18,7 +18,8 @@ export interface Purged {
 
 /**
  * Discards the messages of one tenant or key whose positions lie from `from` to below `before`, oldest first, as far as
- * the steps go. Delayed messages stay if another group needs them.
+ * the steps go. Delayed messages stay if another group needs them. A key that a replay has restarted since an earlier step
+ * keeps its messages, because a group relies on a key's backlog having no gaps.
  */
 export function purgeMatching(
   partition: Partition,
@@ -28,6 +29,8 @@ export function purgeMatching(
 ): Purged {
   const { tenant_hash, key_hash, from, before } = command;
   const { delayed, groups } = partition;
+  group.catchUp(steps);
+  if (group.is_behind) return { count: 0, next: Math.max(from, 1) };
   const open = new PositionSet().addAll(group.waiting).addAll(group.taken);
   const nextDelayed = (position: number): MessageRef | undefined =>
     groups.size === 1 ? delayed.table.firstFrom(position) : undefined;
@@ -36,7 +39,8 @@ export function purgeMatching(
   for (let count = 0; ; ) {
     const ref = later !== undefined && (held === undefined || later.position < held.position) ? later : held;
     if (ref === undefined || ref.position >= before) return { count, next: 0 };
-    const matches = tenantOf(ref.lane) === tenant_hash && (key_hash === 0 || ref.key_hash === key_hash);
+    const is_selected = tenantOf(ref.lane) === tenant_hash && (key_hash === 0 || ref.key_hash === key_hash);
+    const matches = is_selected && !group.isQueuedBehind(ref);
     if (!steps.take(matches ? 1 : EXAMINE_COST)) return { count, next: ref.position };
     if (matches) count += 1;
     if (ref === held) {

@@ -1,0 +1,82 @@
+/** The work of a group that takes several Paxos instances, and the commands that arrive in between. */
+import test, { type ExecutionContext } from 'ava';
+import { PositionSet } from '../../../../src/ts/store/named/leases/collections/position_set.js';
+import { tenantHash } from '../../../../src/ts/store/named/leases/lanes/lane.js';
+import { INSTANCE_STEPS_MAX } from '../../../../src/ts/store/named/leases/limits.js';
+import { RefChunk } from '../../../../src/ts/store/named/leases/ref_chunk.js';
+import { bodies, type Message, NONCE, TestQueue } from './fixture.js';
+
+function fill(queue: TestQueue, count: number, messageOf: (at: number) => Message): void {
+  queue.replica.twin = null;
+  queue.send(Array.from({ length: count }, (_, at) => messageOf(at)));
+}
+
+/** Returns a function that tells how often a method has been called since. */
+function countCalls<Target extends object>(t: ExecutionContext, target: Target, name: keyof Target): () => number {
+  const original = target[name] as (...args: unknown[]) => unknown;
+  let calls = 0;
+  function counted(this: Target, ...args: unknown[]): unknown {
+    calls += 1;
+    return original.apply(this, args);
+  }
+  Object.assign(target, { [name]: counted });
+  t.teardown(() => Object.assign(target, { [name]: original }));
+  return () => calls;
+}
+
+test.serial('a replay between two steps of a purge keeps the order of a key, and loses no later message', (t) => {
+  // The second group keeps the purged messages in the chain of their key.
+  const queue = new TestQueue({}, [{ group_id: 1 }, { group_id: 2 }]);
+  const count = INSTANCE_STEPS_MAX + 10;
+  fill(queue, count, (at) => ({ body: `${at}`, key: 'k', tenant: 'acme' }));
+  const purge = { tenant_hash: tenantHash('acme', NONCE), before: queue.partition.end_position };
+  let { next } = queue.apply('purge_matching', { from: 1, ...purge });
+  queue.apply('replay', { since_ms: 0 });
+  while (next !== 0) next = queue.apply('purge_matching', { from: next, ...purge }).next;
+  queue.send([{ body: 'later', key: 'k', tenant: 'acme' }]);
+
+  const first = queue.receive();
+  t.deepEqual(bodies(first), ['0']);
+  queue.ack(first);
+  const rest = queue.receive({ per_key: 2 * count, max: 2 * count });
+  t.deepEqual(bodies(rest), [...Array.from({ length: count - 1 }, (_, at) => `${at + 1}`), 'later']);
+});
+
+test.serial(
+  'a group schedules its replayed backlog although each instance brings more messages than it has steps',
+  (t) => {
+    const queue = new TestQueue();
+    const count = 5 * INSTANCE_STEPS_MAX;
+    const send = (): void => fill(queue, count, () => ({ body: 'm', tenant: 'acme' }));
+    for (let left = 3; left > 0; left -= 1) send();
+    queue.apply('purge', {});
+    queue.apply('replay', { since_ms: 0 });
+    for (let left = 4; left > 0; left -= 1) {
+      send();
+      queue.tick();
+    }
+    t.is(queue.receive({ max: 1 }).length, 1);
+  },
+);
+
+test.serial('a lease does not examine each message that waits behind a key of its tenant', (t) => {
+  const queue = new TestQueue();
+  const count = 5_000;
+  fill(queue, count, (at) => ({ body: `${at}`, tenant: 'acme', key: at === count - 1 ? 'other' : 'busy' }));
+  const calls = countCalls(t, PositionSet.prototype, 'has');
+  t.deepEqual(bodies(queue.receive()), ['0', `${count - 1}`]);
+  t.true(calls() < count / 10, `${calls()} look-ups`);
+});
+
+test.serial('a replay does not read each message of a history in which delayed messages have left gaps', (t) => {
+  const queue = new TestQueue();
+  const count = 20_000;
+  fill(queue, count, (at) => (at % 500 === 0 ? { body: 'm', delay_ms: 1_000 } : { body: 'm' }));
+  queue.update({}, [{ group_id: 2, starts_at_latest: true }]);
+  while (queue.partition.shared?.is_behind) queue.tick();
+  const calls = countCalls(t, RefChunk.prototype, 'at');
+  t.is(queue.apply('replay', { since_ms: 0 }, { group_id: 2 }), count - count / 500);
+  t.true(calls() < count / 2, `${calls()} reads`);
+  const group = queue.group(2);
+  t.deepEqual(group.accountedFor(), group.ledger.entered);
+});
