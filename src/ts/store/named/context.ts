@@ -191,6 +191,7 @@ export class QueueContext {
     const stamp = { stamped_by: this.#process_id, has_lanes, ...this.now(paxos_group) };
     if (operation === 'tick' || operation === 'lease') this.unconfirmed.releaseDue(paxos_group, stamp.clock_ms);
     const content = this.memory.limitLease({ queue_uid, queue_id, group_id, [operation]: fields });
+    this.memory.checkCommand(content);
     const command = encodePartitionCommand(stamp, content);
     if (!this.options.hasSpace(paxos_group)) this.#checkRoom(paxos_group, content, sizeOf(command));
     const result = await this.propose(paxos_group, command);

@@ -1,5 +1,6 @@
 import { DueHeap } from '../../shared/due_heap.js';
 import type { SectionReader } from '../../shared/sections.js';
+import { NumberMap } from './collections/number_map.js';
 import type { MessageRef } from './message_ref.js';
 import { MessageTable } from './message_table.js';
 
@@ -10,6 +11,14 @@ export class DelayedMessages {
   /** May hold cancelled messages, but never as its first entry. */
   #heap = new DueHeap();
 
+  /** The number of messages of each lane except lane 0. */
+  #lanes = new NumberMap();
+
+  /** The number of different lanes except lane 0. Each may become a tenant in every group once its messages are due. */
+  get lane_count(): number {
+    return this.#lanes.size;
+  }
+
   /** The earliest due time, or Infinity if there is no message. */
   get next_due_ms(): number {
     return this.#heap.first?.due_ms ?? Number.POSITIVE_INFINITY;
@@ -17,6 +26,7 @@ export class DelayedMessages {
 
   add(ref: MessageRef): void {
     this.table.append(ref);
+    this.#countLane(ref.lane, 1);
     this.#heap.push({ number: ref.position, due_ms: ref.time_ms });
   }
 
@@ -30,6 +40,7 @@ export class DelayedMessages {
   }
 
   remove(position: number): void {
+    if (this.table.lane_count > 0) this.#countLane(this.table.get(position)?.lane ?? 0, -1);
     this.table.remove(position);
     if (this.#heap.size > 2 * this.table.count) this.#rebuildHeap();
     while (this.#heap.size > 0 && this.table.get(this.#heap.first?.number ?? 0) === undefined) this.#heap.pop();
@@ -37,13 +48,19 @@ export class DelayedMessages {
 
   clear(): void {
     this.table.clear();
+    this.#lanes = new NumberMap();
     this.#rebuildHeap();
   }
 
   /** Fills an empty collection from the encoding of its table. Throws LOG_CORRUPT. */
   decode(reader: SectionReader): void {
     this.table.decode(reader);
+    if (this.table.lane_count > 0) this.table.scan((_position, _key_hash, lane) => this.#countLane(lane, 1));
     this.#rebuildHeap();
+  }
+
+  #countLane(lane: number, change: number): void {
+    if (lane !== 0) this.#lanes.set(lane, this.#lanes.get(lane) + change);
   }
 
   #rebuildHeap(): void {

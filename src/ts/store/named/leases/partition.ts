@@ -89,9 +89,14 @@ export class Partition implements MessageSource {
     let bytes =
       partition + this.messages.state_bytes + this.delayed.table.state_bytes + (this.shared?.state_bytes ?? 0);
     for (const group of this.groups.values()) bytes += group.state_bytes;
-    bytes += this.returning.state_bytes;
+    bytes += this.returning.state_bytes + this.delayed_tenant_bytes;
     bytes += this.durable_sources.state_bytes + this.waiting_sends.state_bytes + (this.schedules?.state_bytes ?? 0);
     return bytes + (this.dedup.count + this.sources.size) * dedup_id;
+  }
+
+  /** The state that the tenants of the delayed messages will take. It counts at once, because nothing can refuse it later. */
+  get delayed_tenant_bytes(): number {
+    return this.delayed.lane_count * this.groups.size * STATE_WEIGHTS.tenant;
   }
 
   /** The size that counts against `max_bytes`: delayed messages, and those that the slowest group has not settled. */

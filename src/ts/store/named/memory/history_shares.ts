@@ -13,6 +13,9 @@ const CROWDED_STATE_BYTES = 0.75 * SEND_STATE_BYTES_MAX;
 /** The memory that the history of a Paxos group keeps in any case. */
 const CROWDED_HISTORY_BYTES = 8 * MIB;
 
+/** The memory of a history, and its part on the JavaScript heap. */
+type HistoryPart = 'history_bytes' | 'history_heap_bytes';
+
 /** A size of each partition, in one map for each queue. */
 type Sizes = readonly ReadonlyMap<Partition, number>[];
 
@@ -28,24 +31,27 @@ export function historyShares(context: QueueContext): Map<Partition, number> {
   const disk_bytes = Math.min(view().history_bytes_max, isNearlyFull?.() ? NEARLY_FULL_HISTORY_BYTES : Infinity);
   const log_sizes = queues.map((queue) => new Map(queue.map(([each]) => [each, historyBytes(each)])));
   const shares = divide(log_sizes, disk_bytes);
-  const limitMemory = (bytes_max: number, includes: (partition: Partition) => boolean): void => {
+  const limitMemory = (part: HistoryPart, bytes_max: number, includes: (partition: Partition) => boolean): void => {
     const included = queues.map((queue) => queue.filter(([each]) => includes(each)));
-    const sizes = included.map((queue) => new Map(queue.map(([each, usage]) => [each, usage.history_bytes])));
+    const sizes = included.map((queue) => new Map(queue.map(([each, usage]) => [each, usage[part]])));
     for (const [partition, share] of divide(sizes, bytes_max)) {
       const usage = accounts.queues.get(partition.queue.queue_uid)?.partitions.get(partition);
-      if (usage === undefined || usage.history_bytes <= share) continue;
-      const kept_bytes = Math.floor((historyBytes(partition) * share) / usage.history_bytes);
+      if (usage === undefined || usage[part] <= share) continue;
+      const kept_bytes = Math.floor((historyBytes(partition) * share) / usage[part]);
       shares.set(partition, Math.min(kept_bytes, shares.get(partition) ?? kept_bytes));
     }
   };
-  const memory_bytes = limits.state_bytes_max * HISTORY_SHARE;
-  if (accounts.total.history_bytes > memory_bytes) limitMemory(memory_bytes, () => true);
+  const limitNode = (part: HistoryPart, bytes_max: number): void => {
+    if (accounts.total[part] > bytes_max) limitMemory(part, bytes_max, () => true);
+  };
+  limitNode('history_bytes', limits.state_bytes_max * HISTORY_SHARE);
+  limitNode('history_heap_bytes', limits.heap_bytes_max * HISTORY_SHARE);
   for (let paxos_group = 0; paxos_group < log.groups; paxos_group += 1) {
     const excess_bytes = context.state(paxos_group).state_bytes - CROWDED_STATE_BYTES;
     if (excess_bytes <= 0) continue;
     const includes = (partition: Partition): boolean => context.paxosGroupOf(partition) === paxos_group;
     const history_bytes = sum(queues.flat().map(([each, usage]) => (includes(each) ? usage.history_bytes : 0)));
-    limitMemory(Math.max(CROWDED_HISTORY_BYTES, history_bytes - excess_bytes), includes);
+    limitMemory('history_bytes', Math.max(CROWDED_HISTORY_BYTES, history_bytes - excess_bytes), includes);
   }
   return shares;
 }

@@ -9,10 +9,12 @@ import type { Init, PartitionCommand, QueueEntry, SentMessage } from '../../../p
 import { QueueError } from '../../../protocol/queues/errors.js';
 import type { MemoryLimits } from '../../shared/replica_resources.js';
 import type { QueueContext } from '../context.js';
+import { LaneGroup } from '../leases/lanes/lane_group.js';
 import type { LeaseGroup } from '../leases/lease_group.js';
 import { DRAINING_LEASES_MAX, SEND_STATE_BYTES_MAX, STATE_WEIGHTS } from '../leases/limits.js';
 import type { Partition } from '../leases/partition.js';
 import { type Account, Accounts } from './accounts.js';
+import { tenantsOfCommand, tenantsOfEntry, unscheduledTenants } from './new_tenants.js';
 import { fixedBytes } from './usage.js';
 
 const MIB = 1024 * 1024;
@@ -43,6 +45,8 @@ const RETRY_BYTES = 400;
 const INDEX_FACTOR = 4;
 /** The assumed memory of a message whose send has not been applied yet. */
 const MESSAGE_BYTES = 128;
+/** A group may have this many tenants without free memory, so that a replay or a redrive of few tenants always works. */
+const FEW_TENANTS = 2_000;
 const UNLIMITED: MemoryLimits = { state_bytes_max: Number.POSITIVE_INFINITY, heap_bytes_max: Number.POSITIVE_INFINITY };
 const LISTED_QUEUES_MAX = 10;
 
@@ -121,6 +125,8 @@ export class MemoryBudget {
     const { fixed_bytes, live_bytes, heap_bytes } = this.accounts.total;
     const { heap_bytes_max } = this.limits;
     const bytes = fixed_bytes + new_bytes;
+    const tenants = this.#sumOver(after.queue_uid, (each) => tenantsOfEntry(each, after));
+    if (tenants > FEW_TENANTS) this.#checkTenants(after, tenants, 'too_many_groups');
     // All partitions and groups together share the memory like one more queue.
     const free_bytes = Math.min(this.#live_bytes_max - live_bytes, heap_bytes_max - heap_bytes) - bytes;
     const guaranteed_bytes = Math.min(this.#live_bytes_max, heap_bytes_max) * GUARANTEED_SHARE;
@@ -130,6 +136,19 @@ export class MemoryBudget {
       `the nodes have no memory for more partitions and groups, which would take ${formatMib(bytes)} in all: ` +
         'delete or purge some queues, or give every node more memory (--memory)',
     );
+  }
+
+  /** Throws QueueError `queue_full` if a command is a replay or a redrive whose tenants do not fit. */
+  checkCommand(command: Init<PartitionCommand>): void {
+    const { replay, dead_letters, queue_uid = 0, queue_id = 0, group_id = 0 } = command;
+    const partition = (replay ?? dead_letters) && this.#context.find({ queue_uid, queue_id });
+    const group = partition?.groups.get(group_id);
+    if (partition === undefined || !(group instanceof LaneGroup) || tenantsOfCommand(partition, command) === 0) return;
+    this.accounts.update();
+    // The masters of the other partitions get the same request at the same time.
+    const tenants = this.#sumOver(queue_uid, (each) => tenantsOfCommand(each, command));
+    if (group.scheduler.tenant_count + tenants > FEW_TENANTS)
+      this.#checkTenants(partition.queue, tenants, 'queue_full');
   }
 
   /** Returns the command, with a lower `max` if it is a lease that the budget does not allow in full. */
@@ -193,6 +212,26 @@ export class MemoryBudget {
     // A message of higher priority or of another tenant may take the place of a retry.
     const busy = unsettled.in_flight.size + (is_exhausted ? unsettled.backoff.size : 0);
     return Math.max(0, allowance - unsettled.count, Math.min(unsettled.ready.size, allowance - busy));
+  }
+
+  #checkTenants({ queue_uid, name }: QueueEntry, count: number, reason: 'queue_full' | 'too_many_groups'): void {
+    const { fixed_bytes, live_bytes, heap_bytes } = this.accounts.total;
+    const free_bytes =
+      Math.min(this.#live_bytes_max - live_bytes, this.limits.heap_bytes_max - heap_bytes) - fixed_bytes;
+    const bytes = (count + this.#sumOver(queue_uid, unscheduledTenants)) * STATE_WEIGHTS.tenant;
+    if (bytes <= free_bytes) return;
+    throw new QueueError(
+      reason,
+      `the nodes have no memory for the tenants of queue "${name}" in this group, which would take ${formatMib(bytes)}: ` +
+        'let workers catch up, select fewer messages, or give every node more memory (--memory)',
+    );
+  }
+
+  /** Adds up a count of each partition of a queue in this store. The accounts must be current. */
+  #sumOver(queue_uid: number, countOf: (partition: Partition) => number): number {
+    let sum = 0;
+    for (const partition of this.accounts.queues.get(queue_uid)?.partitions.keys() ?? []) sum += countOf(partition);
+    return sum;
   }
 
   #fits(partition: Partition, multiples: Multiples, bytes: number): boolean {

@@ -1,5 +1,6 @@
 /** Estimates the memory that partitions take on a replica. No replicated state depends on these estimates. */
 import { historySum } from '../leases/history.js';
+import { LIST_BYTES } from '../leases/lanes/lane_lists.js';
 import { STATE_WEIGHTS } from '../leases/limits.js';
 import type { Partition } from '../leases/partition.js';
 
@@ -17,6 +18,8 @@ export class Usage {
   fixed_bytes = 0;
   /** The messages that every group has settled, with their results and errors. */
   history_bytes = 0;
+  /** The part of `history_bytes` that is on the JavaScript heap. */
+  history_heap_bytes = 0;
   /** Everything else. Only consuming, purging or waiting frees it. */
   live_bytes = 0;
   /** The parts of `live_bytes` that are on the JavaScript heap, and that belong to dead letters. */
@@ -33,6 +36,7 @@ export class Usage {
   merge(other: Usage, sign = 1): void {
     this.fixed_bytes += sign * other.fixed_bytes;
     this.history_bytes += sign * other.history_bytes;
+    this.history_heap_bytes += sign * other.history_heap_bytes;
     this.live_bytes += sign * other.live_bytes;
     this.heap_bytes += sign * other.heap_bytes;
     this.dead_bytes += sign * other.dead_bytes;
@@ -47,7 +51,7 @@ export function fixedBytes(groups: number): number {
 
 /** Estimates a partition's memory from its counts, without visiting its messages. */
 export function usageOf(partition: Partition): Usage {
-  const { messages, shared, groups, dedup, state_bytes } = partition;
+  const { messages, shared, groups, dedup, delayed, state_bytes } = partition;
   const usage = new Usage();
   const history_count = historySum(partition).count;
   const history_share = history_count / Math.max(1, messages.count);
@@ -55,7 +59,8 @@ export function usageOf(partition: Partition): Usage {
   const lanes_bytes = shared?.lanes.memory_bytes ?? 0;
   let history_bytes = history_share * (messages.state_bytes + links_bytes + lanes_bytes);
   let heap_bytes = dedup.count * STATE_WEIGHTS.dedup_id + (1 - history_share) * lanes_bytes;
-  heap_bytes += partition.schedules?.heap_bytes ?? 0;
+  const future_lanes_bytes = delayed.lane_count * LIST_BYTES;
+  heap_bytes += future_lanes_bytes + partition.delayed_tenant_bytes + (partition.schedules?.heap_bytes ?? 0);
   for (const { unsettled, leases, dead, reasons } of groups.values()) {
     heap_bytes += unsettled.count * UNSETTLED_HEAP_BYTES + leases.size * STATE_WEIGHTS.ended_lease;
     usage.dead_bytes += dead.state_bytes + reasons.state_bytes;
@@ -71,7 +76,9 @@ export function usageOf(partition: Partition): Usage {
   usage.groups = groups.size;
   usage.fixed_bytes = fixedBytes(groups.size);
   usage.history_bytes = Math.floor(history_bytes);
-  usage.live_bytes = state_bytes - weights_bytes + links_bytes + (shared?.index_bytes ?? 0) - usage.history_bytes;
+  usage.history_heap_bytes = Math.floor(history_share * lanes_bytes);
+  const index_bytes = links_bytes + future_lanes_bytes + (shared?.index_bytes ?? 0);
+  usage.live_bytes = state_bytes - weights_bytes + index_bytes - usage.history_bytes;
   usage.heap_bytes = Math.floor(heap_bytes);
   return usage;
 }
