@@ -169,7 +169,7 @@ export class Readiness {
 }
 
 /** Returns the first of the partitions that have reported the highest priority. */
-export function mostUrgent(partitions: ReadonlyMap<number, Ready>): [index: number, ready: Ready] | undefined {
+export function mostUrgent(partitions: Iterable<[number, Ready]>): [index: number, ready: Ready] | undefined {
   let best: [number, Ready] | undefined;
   for (const entry of partitions)
     if (best === undefined || entry[1].next_priority > best[1].next_priority) best = entry;

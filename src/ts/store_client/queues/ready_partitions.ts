@@ -46,6 +46,12 @@ export async function* readyPartitions(
     wake();
   }
 
+  /** The order of the answers must not decide, or the nearest master would always be the first. */
+  function choose(): number | undefined {
+    const turnOf = (index: number): number => (index - first + queue.partitions.length) % queue.partitions.length;
+    return mostUrgent([...ready].sort(([one], [other]) => turnOf(one) - turnOf(other)))?.[0];
+  }
+
   /** Resolves after the next answer, or after `wait_ms`. */
   function nextAnswer(wait_ms: number): Promise<void> {
     return new Promise((resolve) => {
@@ -67,9 +73,9 @@ export async function* readyPartitions(
     for (let ask_at_ms = 0; unanswered.size > 0 || ready.size > 0; ) {
       if (ready.size === 0 && asking.size > 0) await nextAnswer(ASK_AGAIN_MS);
       if (signal?.aborted === true) throw new PhxError('ABORTED', 'the receive was aborted');
-      for (let best = mostUrgent(ready); best !== undefined; best = mostUrgent(ready)) {
-        ready.delete(best[0]);
-        yield best[0];
+      for (let index = choose(); index !== undefined; index = choose()) {
+        ready.delete(index);
+        yield index;
       }
       if (unanswered.size === 0 || environment.monotonic_ms() < ask_at_ms) continue;
       for (const index of ask_at_ms === 0 ? [...unanswered] : queue.partitions.keys()) void ask(index);
