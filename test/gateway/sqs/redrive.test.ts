@@ -83,6 +83,25 @@ test('a task moves dead letters back to their queues, in order', async (t) => {
   t.deepEqual(await dead.counts(), [0, 0, 0]);
 });
 
+test('a message group becomes the tenant, which a task keeps together with the priority', async (t) => {
+  const { source, dead, SourceArn } = await newPair();
+  const url = `/v1/queues/${source.name}/messages`;
+  await source.send('grouped', 'acme');
+  await api.call('POST', url, { messages: [{ body: 'urgent', tenant: 'globex', priority: 9 }] });
+  await source.untilVisible(2);
+  for (const message of await source.receive()) await source.change(message, 0);
+  await dead.untilVisible(2);
+  await sqs.startMessageMoveTask({ SourceArn });
+  t.like(await endOfTask(SourceArn), { Status: 'COMPLETED', ApproximateNumberOfMessagesMoved: 2 });
+  const { body } = await api.call('GET', url);
+  t.like(body, {
+    messages: [
+      { body: 'urgent', tenant: 'globex', priority: 9 },
+      { body: 'grouped', tenant: 'acme' },
+    ],
+  });
+});
+
 test('another gateway lists and cancels a task, which loses and repeats no message', async (t) => {
   const { source, dead, task, SourceArn } = await newSlowMove();
   const other = sqsClient((await addGateway(t, api.cluster)).url);

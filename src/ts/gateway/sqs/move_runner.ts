@@ -111,7 +111,9 @@ export class MoveRunner {
         checkParameter(destination !== undefined, 'CouldNotDetermineMessageSource');
         requireRight(caller, 'send', destination);
         // The id keeps a later task from storing a message twice if this one stops before its ack.
-        const copies = part.map(({ body, key, headers, id }) => ({ body, key, headers, dedup_id: id }));
+        const copies = part.map(({ body, key, headers, priority, tenant, id }) => {
+          return { body, key, headers, priority, tenant, dedup_id: id };
+        });
         const results = await client.send(destination, copies);
         for (const [at, message] of part.entries()) if (results[at]?.error === undefined) copied.add(message);
         for (const { error } of results) if (error !== undefined) throw error;
