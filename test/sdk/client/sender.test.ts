@@ -27,8 +27,8 @@ function setUp(timeout_ms = TEST_TIMEOUT_MS) {
     });
   const sender = new QueueSender({ request, timeout_ms } as never, '/');
   /** Sends a message whose key is its first letter, and resolves to the confirmation or the error. */
-  const send = async (body: string, bytes = 1) => {
-    const json = { body, key: body[0], dedup_id: undefined };
+  const send = async (body: string, bytes = 1, tenant?: string) => {
+    const json = { body, key: body[0], dedup_id: undefined, tenant };
     const [outcome] = await sender.add([{ json, bytes }]);
     return outcome?.catch((error: PhxQueueError) => error);
   };
@@ -53,6 +53,18 @@ test('other keys pass the waiting messages of a stalled key, which keep their or
   requests[0]?.reply();
   void send('a4');
   t.deepEqual(await sent(), ['a1', 'b1,c1', 'a2,a3,a4']);
+});
+
+test('a stalled key holds up the same key of its own tenant only', async (t) => {
+  const { requests, send, sent } = setUp();
+  void send('a1', 1, 'acme');
+  await sent();
+  void send('a2', 1, 'acme');
+  void send('a3', 1, 'globex');
+  void send('a4');
+  t.deepEqual(await sent(), ['a1', 'a3,a4']);
+  requests[0]?.reply();
+  t.deepEqual(await sent(), ['a1', 'a3,a4', 'a2']);
 });
 
 test('a key whose waiting messages fill several requests keeps their order', async (t) => {

@@ -1,4 +1,5 @@
 /** The sends that wait for a request. */
+import { scopedKeyOf } from './outgoing.js';
 import type { PendingSend } from './send_request.js';
 
 /** What the next request does with a send: it takes it, removes it unsent, or has no room for it. */
@@ -28,7 +29,7 @@ export class Backlog {
       this.#passed.delete(key);
     }
     removeWhile(this.#waiting, (send) => {
-      const { key } = send.json;
+      const key = scopedKeyOf(send);
       if (!busy_keys.has(key)) return offer(send);
       if (this.#passed.get(key)?.push(send) === undefined) this.#passed.set(key, [send]);
       return true;

@@ -46,7 +46,11 @@ export interface MessageOptions {
 /** A checked message. */
 export interface Outgoing {
   /** The message as the HTTP API takes it. */
-  readonly json: { readonly key: string | undefined; readonly dedup_id: string | undefined };
+  readonly json: {
+    readonly key: string | undefined;
+    readonly dedup_id: string | undefined;
+    readonly tenant?: string | undefined;
+  };
   readonly bytes: number;
 }
 
@@ -66,6 +70,11 @@ export function toOutgoing({ body, body_base64, bytes }: EncodedBody, options: M
     json,
     bytes: bytes + header_bytes + sizeOfKey('key', key) + sizeOfKey('dedupId', dedup_id) + sizeOfKey('tenant', tenant),
   };
+}
+
+/** A message's key together with its tenant, because one key under two tenants is two keys. */
+export function scopedKeyOf({ json: { key, tenant } }: Outgoing): string | undefined {
+  return key === undefined || tenant === undefined ? key : `${tenant.length}:${tenant}${key}`;
 }
 
 function sizeOfKey(name: string, text: string | undefined): number {

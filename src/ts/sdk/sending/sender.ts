@@ -8,7 +8,7 @@ import { BATCH_MESSAGES_MAX } from '../limits.js';
 import type { Transport } from '../transport/transport.js';
 import { ConditionVariable, onAbort, oncePerTurn } from '../waiting.js';
 import { Backlog } from './backlog.js';
-import type { Outgoing } from './outgoing.js';
+import { type Outgoing, scopedKeyOf } from './outgoing.js';
 import { type PendingSend, type SentMessage, sendRequest } from './send_request.js';
 
 /** The most requests in progress. Sends that arrive meanwhile form the next request. */
@@ -157,22 +157,25 @@ export class QueueSender {
     this.#next_sequence += sends.length;
     this.#open.add(first);
     let until_ms = 0;
-    for (const { json, deadline } of sends) {
-      if (json.key !== undefined) this.#busy_keys.set(json.key, first);
-      until_ms = Math.max(until_ms, deadline.until_ms);
+    for (const send of sends) {
+      const key = scopedKeyOf(send);
+      if (key !== undefined) this.#busy_keys.set(key, first);
+      until_ms = Math.max(until_ms, send.deadline.until_ms);
     }
     const onRetry = (): void => {
       const unconfirmed = sends.filter(({ state }) => state !== 'stored');
-      this.#freeKeys(sends, first, new Set(unconfirmed.map(({ json }) => json.key)));
+      this.#freeKeys(sends, first, new Set(unconfirmed.map(scopedKeyOf)));
     };
     const target = { transport: this.#transport, path: this.#path, producer_id: this.#producer_id };
     await sendRequest({ settled_below, until_ms, onRetry, onTooLarge: this.#shrinkRequests, ...target }, sends, first);
-    for (const { json, bytes, error, reject } of sends) {
+    for (const send of sends) {
+      const { bytes, error, reject } = send;
       this.#buffered_bytes -= bytes + SEND_OVERHEAD_BYTES;
       if (error === undefined) continue;
       reject(error);
-      if (!error.outcomeUnknown || json.key === undefined) continue;
-      this.#must_drain.add(json.key);
+      const key = scopedKeyOf(send);
+      if (!error.outcomeUnknown || key === undefined) continue;
+      this.#must_drain.add(key);
       this.#gave_up_ms = now();
     }
     this.#open.delete(first);
@@ -181,8 +184,9 @@ export class QueueSender {
 
   /** Lets the keys of the request `first` continue, except `kept`. A later request may own some of them already. */
   #freeKeys(sends: readonly PendingSend[], first: number, kept: ReadonlySet<string | undefined>): void {
-    for (const { json } of sends) {
-      if (this.#busy_keys.get(json.key) === first && !kept.has(json.key)) this.#busy_keys.delete(json.key);
+    for (const send of sends) {
+      const key = scopedKeyOf(send);
+      if (this.#busy_keys.get(key) === first && !kept.has(key)) this.#busy_keys.delete(key);
     }
     this.#schedule();
   }
