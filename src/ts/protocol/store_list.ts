@@ -15,6 +15,8 @@ export const STORE_SIZES: readonly number[] = [1, 3, 5];
 export const WEIGHT_DEFAULT = 100;
 /** The highest weight of a store. */
 export const WEIGHT_MAX = 1_000_000;
+/** A store counts as down once it has not worked for this long, which is longer than a failover. */
+export const STORE_DOWN_AFTER_MS = 5_000;
 /** `added`: the cluster waits for the store's nodes. `active`: all of them have been ready, so it can get partitions. */
 export const STORE_STATES = ['added', 'active'] as const;
 /** What {@link isSiteName} checks, as the end of a sentence. */

@@ -54,6 +54,7 @@ export interface Problem {
   readonly retryable?: boolean;
   readonly outcome_unknown?: boolean;
   readonly field?: string;
+  readonly down_store?: number;
 }
 
 /** These errors are retryable, but last until messages are consumed or space is freed, so the SDK reports them. */

@@ -12,15 +12,13 @@ import {
   usualContacts,
 } from '../protocol/cluster_map.js';
 import type { MemberList, MemberListReply, MemberListRequest } from '../protocol/member_list.js';
-import { CATALOG_STORE } from '../protocol/store_list.js';
+import { STORE_DOWN_AFTER_MS } from '../protocol/store_list.js';
 import type { RpcClient } from '../rpc/client/client.js';
 import { askMember } from '../store_client/operator/member_list.js';
 import { mapOfRecord, type NodeRecord } from './data_folder.js';
 import { ASK_TIMEOUT_MS } from './discovery.js';
 
 const ROUND_MS = 500;
-/** A store gets no partitions by weight once a majority of its nodes has not been ready for this long. */
-const DOWN_AFTER_MS = 5_000;
 
 /** Options of {@link MapExchange}. */
 export interface MapExchangeOptions {
@@ -47,7 +45,7 @@ interface Contact {
 
 /** One node's cluster map. It makes no call while the cluster has never changed its stores. */
 export class MapExchange {
-  /** The other stores that have lost their majority. Only the nodes of the first store know this. */
+  /** The other stores that have lost their majority. The nodes of the first store watch all stores, and the others watch the first. */
   down_stores: readonly number[] = [];
   readonly #options: MapExchangeOptions;
   readonly #store_id: number;
@@ -122,7 +120,7 @@ export class MapExchange {
   }
 
   #updateDownStores(): void {
-    const down_stores = this.#store_id === CATALOG_STORE ? this.#findDownStores() : [];
+    const down_stores = this.#findDownStores();
     if (this.#is_closed || String(down_stores) === String(this.down_stores)) return;
     this.down_stores = down_stores;
     this.#options.onDownStores();
@@ -152,7 +150,7 @@ export class MapExchange {
   #noteContact(address: string, reply: MemberListReply | undefined): void {
     const now_ms = performance.now();
     const failing_since_ms = reply?.reason === '' ? null : (this.#contacts.get(address)?.failing_since_ms ?? now_ms);
-    const is_down = failing_since_ms !== null && now_ms - failing_since_ms >= DOWN_AFTER_MS;
+    const is_down = failing_since_ms !== null && now_ms - failing_since_ms >= STORE_DOWN_AFTER_MS;
     this.#contacts.set(address, { reply, failing_since_ms, is_down });
     // The same reply can activate a new store, which must then get its share of the next queue.
     this.#updateDownStores();

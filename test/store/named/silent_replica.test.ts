@@ -60,3 +60,26 @@ test('a waiting receive gives up its link to a silent replica, and opens another
   await until('the link is replaced', () => asked.filter((method) => method === 'Link').length > 1);
   t.false(asked.includes('Watch'), 'a silent replica is not taken for one that refuses links');
 });
+
+test('at feature level 3, a change of the catalog leaves a replica that falls silent', async (t) => {
+  const { cluster } = await startQueues(t);
+  const { port, asked } = await silentServer(t);
+  let addrs = cluster.addresses;
+  const client = new QueueClient({
+    topology: () => ({
+      topic_id: TOPIC_ID,
+      stores: [{ store_id: STORE_ID, addrs, scale: 1 }],
+      catalog_store: STORE_ID,
+    }),
+  });
+  t.teardown(() => client.close());
+  await client.catalog.createQueue('first');
+  const silent = { ip, port, paxos_port: port };
+  addrs = [silent, silent];
+  await cluster.close();
+  const creating = client.catalog.createQueue('second', {}, { timeout_ms: TEST_TIMEOUT_MS }).catch(() => undefined);
+  t.teardown(() => client.close().then(() => creating));
+  // Without the check, the server would get nothing but further attempts of the change.
+  await until('the client checks the replica', () => asked.some((method) => method !== 'CreateQueue'));
+  t.is(asked[0], 'CreateQueue');
+});

@@ -2,6 +2,7 @@
 import { STATUS_CODES } from 'node:http';
 import { PhxError } from '../../errors.js';
 import { QueueError, type QueueErrorReason } from '../../protocol/queues/errors.js';
+import { StoreDownError } from '../../store_client/queues/store_outages.js';
 import { type Static, Type } from './schema.js';
 
 const QUEUE_STATUS: Readonly<Record<QueueErrorReason, number>> = {
@@ -79,6 +80,9 @@ export const Problem = Type.Object(
     retryable: Type.Boolean({ description: 'Whether the same request may succeed later.' }),
     outcome_unknown: Type.Boolean({ description: 'Whether the request may have taken effect.' }),
     field: Type.Optional(Type.String({ description: 'The invalid field, such as `messages[2].key`.' })),
+    down_store: Type.Optional(
+      Type.Integer({ description: "The store that is down. The queue's partitions in other stores still work." }),
+    ),
   },
   { title: 'Problem', description: 'An RFC 9457 problem document.' },
 );
@@ -111,6 +115,9 @@ export function overloaded(): ApiError {
 
 /** Describes a caught value. An unexpected one gives the code `internal`, and its text is not disclosed. */
 export function problemOf(error: unknown): Problem {
+  if (error instanceof StoreDownError) {
+    return { ...problem(error.reason, error.message, error.outcome_unknown), down_store: error.store_id };
+  }
   if (error instanceof QueueError) return problem(error.reason, error.message, error.outcome_unknown, error.field);
   if (error instanceof ApiError) return problem(error.code, error.message, false, error.field);
   if (error instanceof PhxError && (error.code === 'CLOSED' || error.code === 'ABORTED')) {

@@ -68,7 +68,10 @@ export async function sendRequest(target: SendTarget, sends: readonly PendingSen
   else if (hasError(tail)) await sendRequest(target, tail, first + middle);
 }
 
-/** Returns whether a server has answered for each message. Otherwise the transport has done all useful retries. */
+/**
+ * Returns whether another attempt may help. It does not if the transport has done all useful retries, or if only a store
+ * that is down has failed: waiting for that store would hold up the later messages for the others.
+ */
 async function attempt(target: SendTarget, sends: readonly PendingSend[], first_sequence: number): Promise<boolean> {
   const { transport, path, producer_id: id, settled_below, until_ms } = target;
   const messages = sends.map(({ json }) => json);
@@ -85,7 +88,7 @@ async function attempt(target: SendTarget, sends: readonly PendingSend[], first_
   try {
     const results = resultsOf(await transport.request('POST', path, { onRepeat, ...options }), sends.length, 'id');
     for (const [at, send] of sends.entries()) record(send, results[at] ?? {}, was_repeated);
-    return true;
+    return results.some(({ error }) => error !== undefined && error.down_store === undefined);
   } catch (caught) {
     const error = asPhxQueueError(caught);
     // The failure that led to the repetition tells the caller more than its refusal.

@@ -18,6 +18,7 @@ import type { RpcReply } from '../../rpc/client/call.js';
 import type { RpcClient } from '../../rpc/client/client.js';
 import { isWrongReplica, MasterClient } from '../../rpc/client/master_client.js';
 import { type Change, stampOf } from './change.js';
+import { StoreDownError, StoreOutages } from './store_outages.js';
 
 /** A store of the topic. */
 export interface StoreEntry {
@@ -109,12 +110,22 @@ export class QueueConnection {
   #catalog_store: number | null = null;
   /** The stores that are known to be at feature level 3. A level never falls. */
   readonly #jobs_stores = new Set<number>();
+  readonly #outages: StoreOutages;
   #is_closed = false;
 
   constructor({ rpc, topology, environment }: ConnectionOptions) {
     this.environment = environment;
     this.topology = topology;
     this.#masters = new MasterClient(rpc, { now_ms: () => environment.monotonic_ms(), random: () => this.#random() });
+    this.#outages = new StoreOutages(environment, (store_id) => this.#hasOutageEnded(store_id));
+  }
+
+  /** Whether all stores are known to be at feature level 3, from which a repeated change has no second effect. */
+  get is_at_jobs_level(): boolean {
+    const { stores, catalog_store } = this.topology();
+    // A cluster gets further stores only from that level on, so a store that is down need not be asked.
+    if (catalog_store !== undefined && stores.length > 1) return true;
+    return stores.every(({ store_id }) => this.#jobs_stores.has(store_id));
   }
 
   get is_closed(): boolean {
@@ -142,11 +153,14 @@ export class QueueConnection {
   ): Promise<ResponseOf<Method>> {
     const usual_ms = UNREPEATABLE_METHODS.has(method) ? LONG_ATTEMPT_MS : ATTEMPT_MS;
     const attempt_ms = options.is_long_poll === true ? Number.POSITIVE_INFINITY : usual_ms;
-    return this.#call(method, this.targetOf(partition), fields, options, attempt_ms).catch((error: unknown) => {
-      if (!hasReason(error, 'queue_not_found')) throw error;
-      // The store keeps only the id of a deleted queue, so its message cannot name the queue.
-      throw new QueueError(error.reason, `queue "${partition.queue.name}" has been deleted`, error.outcome_unknown);
-    });
+    const outages = this.#spansStores(partition.queue) ? this.#outages : undefined;
+    return this.#call(method, this.targetOf(partition), fields, options, attempt_ms, outages).catch(
+      (error: unknown) => {
+        if (!hasReason(error, 'queue_not_found')) throw error;
+        // The store keeps only the id of a deleted queue, so its message cannot name the queue.
+        throw new QueueError(error.reason, `queue "${partition.queue.name}" has been deleted`, error.outcome_unknown);
+      },
+    );
   }
 
   /** Calls the master of the catalog. `expected` makes the call fail if the queue or group has been replaced. */
@@ -204,8 +218,7 @@ export class QueueConnection {
     options: CallOptions = {},
     stores: readonly { store_id: number }[] = this.topology().stores,
   ): Promise<boolean> {
-    // A cluster gets further stores only from that level on, so a store that is down need not be asked.
-    if (this.topology().catalog_store !== undefined && this.topology().stores.length > 1) return true;
+    if (this.is_at_jobs_level) return true;
     for (const { store_id } of stores) {
       if (this.#jobs_stores.has(store_id)) continue;
       const reply = await this.#call('ListQueues', this.#catalogTarget(store_id), { limit: 0 }, options, ATTEMPT_MS);
@@ -227,6 +240,19 @@ export class QueueConnection {
     if (await this.hasJobsLevel(options, stores)) return;
     const remedy = 'upgrade every node, then run "phxqueue cluster upgrade"';
     throw new QueueError('upgrade_required', `${feature} needs feature level 3: ${remedy}`);
+  }
+
+  /** A store's partitions are adjacent. In a deployment from files, calls keep waiting for a store that is down. */
+  #spansStores({ partitions }: QueueEntry): boolean {
+    return partitions[0]?.store_id !== partitions.at(-1)?.store_id && this.topology().catalog_store !== undefined;
+  }
+
+  async #hasOutageEnded(store_id: number): Promise<boolean> {
+    if (this.#is_closed) return true;
+    const target = this.#catalogTarget(store_id);
+    const request = encode('ListQueuesRequest', { target, limit: 0 });
+    const outcome = await this.#attempt('ListQueues', target, request, ATTEMPT_MS, undefined).catch(() => undefined);
+    return !hasReason(outcome, 'unavailable');
   }
 
   #isNewStore(id: number): boolean {
@@ -258,6 +284,7 @@ export class QueueConnection {
     fields: ArgumentsOf<Method>,
     options: PartitionCallOptions,
     first_attempt_ms: number,
+    outages?: StoreOutages,
   ): Promise<ResponseOf<Method>> {
     const { timeout_ms = TIMEOUT_MS, signal, needs_outcome = false, patience_ms = timeout_ms } = options;
     checkArgument(timeout_ms >= 0, 'timeout_ms must be a number of at least 0');
@@ -273,11 +300,16 @@ export class QueueConnection {
     let outcome_unknown = false;
     let offset_ms = 0;
     let is_repeatable = !UNREPEATABLE_METHODS.has(method);
+    // Only a client that knows the level may give up an attempt of a change when its replica freezes.
+    if (change !== undefined && !this.is_at_jobs_level && this.topology().catalog_store !== undefined) {
+      await this.hasJobsLevel({ timeout_ms: Math.max(0, until_ms - this.environment.monotonic_ms()), signal });
+    }
     for (;;) {
       if (this.#is_closed) throw new PhxError('CLOSED', 'the queue client is closed');
       if (signal?.aborted === true && !(needs_outcome && outcome_unknown)) {
         throw new PhxError('ABORTED', `the ${method} call was aborted`);
       }
+      if (outages?.isDown(target.store_id)) throw new StoreDownError(target.store_id, outcome_unknown);
       const began_ms = this.environment.monotonic_ms();
       const limit_ms = Math.min(attempt_ms, Math.max(1, Math.ceil(until_ms - began_ms)));
       if (change !== undefined && began_ms > change.until_ms) {
@@ -293,6 +325,7 @@ export class QueueConnection {
         });
       }
       const outcome = await this.#attempt(method, target, body, limit_ms, needs_outcome ? undefined : signal);
+      outages?.note(target.store_id, !hasReason(outcome, 'unavailable'));
       if (!(outcome instanceof QueueError)) return decode(response_name, outcome) as ResponseOf<Method>;
       outcome_unknown ||= outcome.outcome_unknown && !READ_METHODS.has(method);
       if (outcome instanceof LateAttemptError) offset_ms = outcome.now_ms - this.environment.wall_ms();

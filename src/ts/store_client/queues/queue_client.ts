@@ -6,7 +6,7 @@
 import { type Environment, PROCESS_ENVIRONMENT } from '../../common/environment.js';
 import type { TlsSettings } from '../../common/net/tls_settings.js';
 import type { QueueEntry } from '../../protocol/messages.js';
-import { READ_METHODS } from '../../protocol/queues/methods.js';
+import { CHANGE_METHODS, READ_METHODS } from '../../protocol/queues/methods.js';
 import { RpcClient } from '../../rpc/client/client.js';
 import { Links } from '../../rpc/client/links.js';
 import { AdminClient } from './admin_client.js';
@@ -24,7 +24,7 @@ import { WaitingSendClient } from './waiting_send_client.js';
 const WATCH_CONNECTIONS_MAX = 16_384;
 
 /**
- * How often a call that waits over HTTP checks that its replica is not frozen or cut off, by method. Other changes
+ * How often a call that waits over HTTP checks that its replica is not frozen or cut off, by method. Other calls
  * wait for their time limit instead, because giving up leaves their outcome unknown.
  */
 const CHECK_MS: ReadonlyMap<string, number> = new Map([
@@ -32,6 +32,11 @@ const CHECK_MS: ReadonlyMap<string, number> = new Map([
   // An idle gateway has many watches, and the other replicas hold the same ones.
   ['Watch', 3_000],
   ['AwaitMessage', 3_000],
+]);
+/** The same from feature level 3, where a store recognizes a repeated change. */
+const JOBS_LEVEL_CHECK_MS: ReadonlyMap<string, number> = new Map([
+  ...CHECK_MS,
+  ...Array.from(CHANGE_METHODS, (method): [string, number] => [method, 500]),
 ]);
 
 /** Options of {@link QueueClient}. */
@@ -73,8 +78,10 @@ export class QueueClient {
 
   constructor({ topology, rpc, tls, environment = PROCESS_ENVIRONMENT }: QueueClientOptions) {
     const hasAlternative = (): boolean => topology().stores.some(({ addrs }) => addrs.length > 1);
-    const checkMs = (method: string): number =>
-      (hasAlternative() ? CHECK_MS.get(method) : undefined) ?? Number.POSITIVE_INFINITY;
+    const checkMs = (method: string): number => {
+      const checks = this.#connection.is_at_jobs_level ? JOBS_LEVEL_CHECK_MS : CHECK_MS;
+      return (hasAlternative() ? checks.get(method) : undefined) ?? Number.POSITIVE_INFINITY;
+    };
     this.#links = new Links(tls, hasAlternative);
     const connect = (connections_max?: number): Pick<RpcClient, 'call'> => {
       if (rpc !== undefined) return rpc;
