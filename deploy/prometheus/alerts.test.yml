@@ -171,3 +171,24 @@ tests:
         eval_time: 20m
         exp_samples:
           - { labels: '{alertname="PhxQueueNodeDown"}', value: 1 }
+
+  - name: a healthy store hides no fault of another store, and a busier store makes no node lag
+    interval: 1m
+    input_series:
+      - { series: 'phxqueue_store_master{job="phxqueue", instance="db1", group="0"}', values: 1x30 }
+      - { series: 'phxqueue_store_master{job="phxqueue", instance="db4", store_id="2", group="0"}', values: 0x30 }
+      - { series: 'phxqueue_cluster_store_down{job="phxqueue", instance="db1", store_id="2"}', values: 1x30 }
+      - { series: 'phxqueue_paxos_applied_instance{job="phxqueue", instance="db1", group="0"}', values: 500000x30 }
+      - series: 'phxqueue_paxos_applied_instance{job="phxqueue", instance="db4", store_id="2", group="0"}'
+        values: 10x30
+      - series: 'phxqueue_group_dead_lettered_total{job="phxqueue", instance="db1", queue="a", group="g"}'
+        values: 160x30
+      - series: 'phxqueue_group_dead_lettered_total{job="phxqueue", instance="db4", store_id="2", queue="a", group="g"}'
+        values: 0+1x30
+    promql_expr_test:
+      - expr: count by (alertname, store_id) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples:
+          - { labels: '{alertname="PhxQueueStoreDown", store_id="2"}', value: 1 }
+          - { labels: '{alertname="PhxQueueNoMaster", store_id="2"}', value: 1 }
+          - { labels: '{alertname="PhxQueueDeadLetters", store_id="2"}', value: 1 }

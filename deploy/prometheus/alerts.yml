@@ -1,4 +1,5 @@
 # Alerts for a cluster of `phxqueue serve` nodes. alerts.test.yml has their tests.
+# The metrics of a node have the label store_id, except in store 1.
 groups:
   - name: phxqueue-availability
     rules:
@@ -17,12 +18,19 @@ groups:
         annotations:
           summary: "No majority of the nodes of {{ $labels.job }} answers."
           runbook: docs/operations/recovery.md#no-master
-      - alert: PhxQueueNoMaster
-        expr: sum by (job, group) (phxqueue_store_master) == 0
+      - alert: PhxQueueStoreDown
+        expr: max by (job, store_id) (phxqueue_cluster_store_down) == 1
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: "Paxos group {{ $labels.group }} of {{ $labels.job }} has no master."
+          summary: "Store {{ $labels.store_id }} of {{ $labels.job }} has no majority."
+          runbook: docs/operations/stores.md#what-a-failed-store-stops
+      - alert: PhxQueueNoMaster
+        expr: sum by (job, store_id, group) (phxqueue_store_master) == 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: 'Paxos group {{ $labels.group }} in store {{ or $labels.store_id "1" }} of {{ $labels.job }} has no master.'
           runbook: docs/operations/recovery.md#no-master
       - alert: PhxQueueNodeNotVoting
         expr: phxqueue_paxos_votes == 0
@@ -40,8 +48,8 @@ groups:
           runbook: docs/operations/recovery.md#a-paxos-group-is-suspended
       - alert: PhxQueueNodeLags
         expr: |
-          max by (job, group) (phxqueue_paxos_applied_instance)
-          - on (job, group) group_right () phxqueue_paxos_applied_instance > 100000
+          max by (job, store_id, group) (phxqueue_paxos_applied_instance)
+          - on (job, store_id, group) group_right () phxqueue_paxos_applied_instance > 100000
         for: 5m
         labels: { severity: warning }
         annotations:
@@ -102,16 +110,16 @@ groups:
           summary: "{{ $labels.instance }} has found a mismatch; run phxqueue cluster reconcile."
           runbook: docs/operations/monitoring.md#logs
       - alert: PhxQueueStateNearLimit
-        expr: max by (job, group) (phxqueue_store_queue_state_bytes) > 0.8 * 448 * 1024 * 1024
+        expr: max by (job, store_id, group) (phxqueue_store_queue_state_bytes) > 0.8 * 448 * 1024 * 1024
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "Paxos group {{ $labels.group }} of {{ $labels.job }} will soon refuse sends."
+          summary: 'Paxos group {{ $labels.group }} in store {{ or $labels.store_id "1" }} will soon refuse sends.'
           runbook: docs/operations/capacity.md#memory
 
   - name: phxqueue-queues
     rules:
-      # Every node reports the same counts, so these rules take the maximum. Adjust the age to your queues.
+      # The nodes of a store report the same counts, so these rules take the maximum. Adjust the age to your queues.
       - alert: PhxQueueMessagesWaiting
         expr: max by (job, queue, group) (phxqueue_group_oldest_ready_age_seconds) > 600
         for: 5m
@@ -135,15 +143,17 @@ groups:
           runbook: docs/guide/follow-ups.md#when-sends-keep-waiting
       # The maximum comes before `increase`, which would count old events again on a node that catches up.
       - alert: PhxQueueDeadLetters
-        expr: increase((max by (job, queue, group) (phxqueue_group_dead_lettered_total))[15m:1m]) > 0
+        expr: increase((max by (job, store_id, queue, group) (phxqueue_group_dead_lettered_total))[15m:1m]) > 0
         labels: { severity: warning }
         annotations:
           summary: "Messages of {{ $labels.queue }} have failed all attempts in the group {{ $labels.group }}."
           runbook: docs/guide/retries.md#redrive-dead-letters
       - alert: PhxQueueMessagesExpired
         expr: |
-          max by (job, queue) (increase((max by (job, queue, group) (phxqueue_group_expired_total))[15m:1m])) > 0
-          or increase((max by (job, queue) (phxqueue_queue_expired_without_group_total))[15m:1m]) > 0
+          max by (job, queue) (increase((max by (job, store_id, queue, group) (phxqueue_group_expired_total))[15m:1m])) > 0
+          or max by (job, queue) (
+            increase((max by (job, store_id, queue) (phxqueue_queue_expired_without_group_total))[15m:1m])
+          ) > 0
         labels: { severity: warning }
         annotations:
           summary: "Unconsumed messages of {{ $labels.queue }} have expired."

@@ -113,7 +113,7 @@ export async function startNodeStore(options: NodeStoreOptions): Promise<NodeSto
     sites: members.sites,
     down_stores: exchange.down_stores,
   });
-  clusterMetrics(registry, { store_id, site: settings.site }, () => exchange.map.store_list);
+  clusterMetrics(registry, { store_id, site: settings.site }, exchange);
   const embedding: Embedding = {
     identity: identityOf(list, self),
     store_id,
