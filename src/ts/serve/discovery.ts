@@ -107,7 +107,10 @@ export async function findCluster(options: DiscoveryOptions): Promise<NodeRecord
   });
   try {
     const others = [...peers, ...join].filter((address) => address !== self);
-    if (others.length === 0) await delay(LISTEN_FIRST_MS, undefined, { signal });
+    // One long timer could expire during a stall of this process, before it has read the calls that have arrived.
+    for (let waited_ms = 0; others.length === 0 && waited_ms < LISTEN_FIRST_MS; waited_ms += RETRY_MS) {
+      await delay(RETRY_MS, undefined, { signal });
+    }
     const create_from_ms = performance.now() + (others.length === 0 ? 0 : LISTEN_WITH_PEERS_MS);
     for (;;) {
       const replies = await askMembers(rpc, others, ASK_TIMEOUT_MS);

@@ -45,14 +45,14 @@ export function applyStoreChange(map: ClusterMap, change: StoreChange, queuesIn:
 
 /**
  * Returns the change that the catalog's master makes by itself, or null. It activates a store once all of its nodes are
- * ready, and installs the queues again in a store that has been restored. `replyOf` returns a node's latest reply.
+ * ready, and installs the queues again after a store has been restored. `replyOf` returns a node's latest reply.
  */
 export function nextStoreChange(
   map: ClusterMap,
   replyOf: (address: string) => MemberListReply | undefined,
 ): Omit<StoreListChange, 'based_on'> | null {
   const { store_list: list } = map;
-  for (const store of list.stores.filter(({ id }) => id !== CATALOG_STORE)) {
+  for (const store of list.stores) {
     const member_list = memberListOf(map, store.id);
     if (member_list === undefined) continue;
     const { generation } = replicaSetOf(member_list);

@@ -9,7 +9,7 @@ import { PhxError } from '../../../errors.js';
 import { JOBS_LEVEL } from '../../../paxos/features/levels.js';
 import { encodeJson } from '../../../protocol/member_list.js';
 import { EntryState } from '../../../protocol/queues/methods.js';
-import { INITIAL_STORE_LIST, isStoreList, type StoreList } from '../../../protocol/store_list.js';
+import { CATALOG_STORE, INITIAL_STORE_LIST, isStoreList, type StoreList } from '../../../protocol/store_list.js';
 import type { Feature } from '../../state/feature.js';
 import type { Catalog } from './state.js';
 
@@ -22,7 +22,7 @@ export interface StoreListChange {
   /** The change has no effect unless the catalog is still at this version. */
   readonly based_on: number;
   readonly list: StoreList;
-  /** A store that may lack recent queues and groups, which are then installed in it again. 0 for none. */
+  /** A store that may differ from the others in recent queues and groups, which are then installed again. 0 for none. */
   readonly restored_store: number;
 }
 
@@ -72,11 +72,12 @@ export function encodeStoreListCommand({ based_on, list, restored_store }: Store
   return [header, encodeJson(list)];
 }
 
-/** The catalog's master installs every entry that is not ready. */
+/** The catalog's master installs every entry that is not ready. A restored catalog may differ from any store. */
 function installAgain(catalog: Catalog, store: number): void {
   if (store === 0) return;
   for (const entry of catalog.entries()) {
-    if (entry.state !== EntryState.READY || entry.partitions.every(({ store_id }) => store_id !== store)) continue;
+    const may_differ = store === CATALOG_STORE || entry.partitions.some(({ store_id }) => store_id === store);
+    if (entry.state !== EntryState.READY || !may_differ) continue;
     const queue = { ...entry, state: EntryState.UPDATING };
     catalog.apply({ based_on: catalog.version, queue, remove: false, key_change: undefined });
   }
