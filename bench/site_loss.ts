@@ -15,13 +15,14 @@ import { printTable, whole } from './common/output.js';
 import { until } from './common/until.js';
 import { Site } from './site_loss/site.js';
 
-const USAGE = `usage: npm run bench -- site_loss [--stores N] [--delay MS] [--json FILE]
+const USAGE = `usage: npm run bench -- site_loss [--stores N] [--delay MS] [--failover MS] [--json FILE]
 
 It needs Linux with unprivileged user namespaces, and the programs unshare, nsenter and ip.
 
-  --stores N    stores of three nodes (1)
-  --delay MS    the delay between two sites, in each direction (5)
-  --json FILE   write the results as JSON`;
+  --stores N      stores of three nodes (1)
+  --delay MS      the delay between two sites, in each direction (5)
+  --failover MS   the option failoverMs of the client that calls the lost site (5000)
+  --json FILE     write the results as JSON`;
 
 /** Set in the process that runs inside the benchmark's own namespace. */
 const INSIDE = 'PHXQUEUE_BENCH_IN_NAMESPACE';
@@ -54,6 +55,7 @@ const { values } = parseArgs({
   options: {
     stores: { type: 'string', default: '1' },
     delay: { type: 'string', default: '5' },
+    failover: { type: 'string', default: '5000' },
     json: { type: 'string' },
     help: { type: 'boolean', default: false },
   },
@@ -81,8 +83,8 @@ async function startStores(sites: readonly Site[], folder: string): Promise<void
 }
 
 /** Starts sending on keys of its own. `advance` waits for further messages, and `stop` resolves to the slowest send. */
-async function startSender(name: string, urls: string[]) {
-  const client = await connect(urls, CLIENT);
+async function startSender(name: string, urls: string[], options: { failoverMs?: number } = {}) {
+  const client = await connect(urls, { ...CLIENT, ...options });
   const keys = KEYS.map((key) => `${name} ${key}`);
   let is_stopping = false;
   let slowest_ms = 0;
@@ -126,7 +128,7 @@ async function loseSite(lost: Site, sites: readonly Site[]): Promise<Loss> {
   });
   const senders = [
     await startSender(`${lost.name} surviving`, urlsOf(others)),
-    await startSender(`${lost.name} all`, urlsOf([lost, ...others])),
+    await startSender(`${lost.name} all`, urlsOf([lost, ...others]), { failoverMs: Number(values.failover) }),
   ];
   await Promise.all(senders.map((sender) => sender.advance()));
   for (const sender of senders) sender.resetSlowest();

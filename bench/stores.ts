@@ -21,7 +21,7 @@ const USAGE = `usage: npm run bench -- stores [--stores N,N,...] [--nodes N] [--
 
   --stores N,N,...   the numbers of stores (1,2,4)
   --nodes N          the nodes of each store: 1, 3 or 5 (1)
-  --messages N       the messages to send, receive and acknowledge, after as many for the warm-up (500000)
+  --messages N       the messages to send, receive and acknowledge, after as many per store for the warm-up (500000)
   --batch N          the messages in each request (100)
   --sdk              use the SDK and the nodes' gateways, instead of calling the stores as a gateway does
   --json FILE        write the results as JSON`;
@@ -41,6 +41,8 @@ export interface StoresRow {
   readonly store_threads_us: number;
   /** The CPU time of all other threads of the nodes: gateways, log writers, compilers and garbage collectors. */
   readonly other_threads_us: number;
+  /** The bytes that one node of the message's store appends to its log. */
+  readonly log_bytes: number;
   readonly largest_rss_mib: number;
   /** The longer a run takes, the more the figures include of the CPU time that an idle store uses. */
   readonly seconds: number;
@@ -59,11 +61,15 @@ const { values } = parseArgs({
 });
 const [nodes, messages, batch] = [Number(values.nodes), Number(values.messages), Number(values.batch)];
 
+type Counter = 'thread_us' | 'process_us' | 'log_bytes';
+
 /** The store runs on a node's main thread. */
-async function sample({ pid }: ServeProcess): Promise<{ thread_us: number; process_us: number; rss_bytes: number }> {
+async function sample({ pid, url }: ServeProcess): Promise<Record<Counter | 'rss_bytes', number>> {
   const [running_ns] = (await readFile(`/proc/${pid}/task/${pid}/schedstat`, 'utf8')).split(' ');
   const { cpu_s = 0, rss_bytes = 0 } = (await usageOf(pid)) ?? {};
-  return { thread_us: Number(running_ns) / 1e3, process_us: cpu_s * 1e6, rss_bytes };
+  const metrics = await (await fetch(`${url}/metrics`)).text();
+  const [, appended] = /^phxqueue_log_appended_bytes_total\S* (\d+)$/m.exec(metrics) ?? [];
+  return { thread_us: Number(running_ns) / 1e3, process_us: cpu_s * 1e6, log_bytes: Number(appended), rss_bytes };
 }
 
 /** A client of the cluster. `cycle` sends one message on each key, and then receives and acknowledges them all. */
@@ -134,12 +140,13 @@ async function measure(stores: number): Promise<Omit<StoresRow, 'of_first'>> {
     for (const [index, queue] of QUEUES.entries()) await admin.createQueue(queue, { stores: [1 + (index % stores)] });
     await admin.close();
     const load = await (values.sdk ? sdkLoad : directLoad)(cluster);
-    await runLoad(load);
+    // Each process compiles its own code, so each store needs the warm-up that a single store gets.
+    for (let round = 0; round < stores; round += 1) await runLoad(load);
     const [before, began_ms] = [await Promise.all(cluster.nodes.map(sample)), performance.now()];
     await runLoad(load);
     const [after, ended_ms] = [await Promise.all(cluster.nodes.map(sample)), performance.now()];
     await load.close();
-    const used = (field: 'thread_us' | 'process_us'): number[] =>
+    const used = (field: Counter): number[] =>
       after.map((node, index) => (node[field] - (before[index]?.[field] ?? 0)) / messages);
     const sum = (list: readonly number[]): number => list.reduce((total, each) => total + each, 0);
     return {
@@ -147,6 +154,7 @@ async function measure(stores: number): Promise<Omit<StoresRow, 'of_first'>> {
       busiest_thread_us: Math.max(...used('thread_us')),
       store_threads_us: sum(used('thread_us')),
       other_threads_us: sum(used('process_us')) - sum(used('thread_us')),
+      log_bytes: sum(used('log_bytes')) / nodes,
       largest_rss_mib: Math.max(...after.map(({ rss_bytes }) => rss_bytes)) / 2 ** 20,
       seconds: (ended_ms - began_ms) / 1_000,
     };
@@ -170,6 +178,7 @@ else {
       'of the first row',
       'all store threads',
       'other threads',
+      'log bytes',
       'RSS MiB',
       'seconds',
     ],
@@ -178,6 +187,7 @@ else {
       ...[row.busiest_thread_us, row.of_first, row.store_threads_us, row.other_threads_us].map((each) =>
         fixed(each, 2),
       ),
+      fixed(row.log_bytes, 0),
       fixed(row.largest_rss_mib, 0),
       fixed(row.seconds, 0),
     ]),

@@ -9,9 +9,10 @@ import type { ClusterJson, ReconciliationJson, UpgradeJson } from '../../src/ts/
 import { RpcClient } from '../../src/ts/rpc/client/client.js';
 import { connect } from '../../src/ts/sdk/client.js';
 import { askMember } from '../../src/ts/store_client/operator/member_list.js';
+import { startReceiver } from '../gateway/push/fixture.js';
 import { assertEventually, TEST_TIMEOUT_MS, until } from '../support/waiting.js';
 import { Orders, type Received, request } from './fixture.js';
-import { cli, place, untilStores } from './stores_fixture.js';
+import { cli, keyOfIndex, place, untilStores } from './stores_fixture.js';
 
 const STORES = '/v1/cluster/stores';
 let cluster: ServeCluster;
@@ -20,6 +21,7 @@ let second: ServeProcess;
 
 const healthAt = async (node: ServeProcess): Promise<unknown> =>
   (await request<ClusterJson>([node], 'GET', '/v1/cluster')).health;
+const metricsOf = async ({ url }: ServeProcess): Promise<string> => (await fetch(`${url}/metrics`)).text();
 
 test.before(async () => {
   cluster = await ServeCluster.start({ nodes: 0 });
@@ -80,6 +82,24 @@ test.serial('each node serves the partitions of both stores, and dead letters cr
   t.like(await receive('failed'), [{ body: 'x' }]);
 });
 
+test.serial('schedules, sends on ack and push work across the stores', async (t) => {
+  const client = await connect(second.url, { timeoutMs: TEST_TIMEOUT_MS });
+  t.teardown(() => client.close());
+  const runs = await client.createQueue<string>('runs', { partitions: 2, stores: [2, 1] });
+  const hooks = await client.createQueue<string>('hooks', { partitions: 2, stores: [1, 2] });
+  const receiver = await startReceiver(t);
+  await hooks.group('default').push({ url: receiver.url });
+  const keys = [keyOfIndex(0), keyOfIndex(1)];
+  for (const key of keys) await runs.schedule(key, { everyMs: 1_000, key, body: key });
+  const worker = runs.work((message) => {
+    for (const key of keys) message.sendOnAck(hooks, `${message.body} to ${key}`, { key });
+  });
+  const expected = new Set(keys.flatMap((from) => keys.map((to) => `"${from} to ${to}"`)));
+  await assertEventually(t, () => new Set(receiver.requests.map(({ text }) => text)), expected);
+  await worker.close();
+  for (const queue of [runs, hooks]) await queue.delete();
+});
+
 test.serial('status, metrics, members, reconciliation and upgrades cover both stores', async (t) => {
   await assertEventually(t, () => healthAt(second), { status: 'healthy', reason: 'All 2 nodes are ready.' });
   const { nodes, warnings } = await request<ClusterJson>([second], 'GET', '/v1/cluster');
@@ -88,7 +108,9 @@ test.serial('status, metrics, members, reconciliation and upgrades cover both st
     { store_id: 2, site: null },
   ]);
   t.regex(String(warnings), /^Site east holds a majority of store 1/);
-  t.regex(await (await fetch(`${second.url}/metrics`)).text(), /^phxqueue_node_info\{store_id="2",site=""\} 1$/m);
+  const metrics = await metricsOf(second);
+  t.regex(metrics, /^phxqueue_node_info\{store_id="2",site=""\} 1$/m);
+  t.regex(metrics, /^phxqueue_store_master\{.*store_id="2".*\} 1$/m);
   const members = await request<Members>([first], 'GET', '/v1/cluster/members?store=2');
   t.like(members, { store: 2, members: [{ address: second.address }] });
   const reconciled = await request<ReconciliationJson>([first], 'GET', '/v1/cluster/reconcile');
@@ -115,13 +137,34 @@ test.serial('a change of members goes to the store that has the address', async 
 
 test.serial('a failed store stops only its own partitions, and an empty folder does not replace it', async (t) => {
   const orders = await Orders.create({ nodes: [first] }, 'kept', { stores: [1, 2] });
+  await place(first, 'split', { partitions: 2, stores: [1, 2] });
   // A node that is listed but has never started holds no copy of the store.
   await request([first], 'POST', '/v1/cluster/members', { address: (await cluster.newNode()).address, store: 2 });
   await second.kill();
   const unaffected = await Orders.create({ nodes: [first] }, 'unaffected', { stores: [1] });
   t.deepEqual(await unaffected.drain(), unaffected.sent);
   await assertEventually(t, () => healthAt(first), { status: 'unavailable', reason: 'Store 2: No node answers.' });
-  t.is((await fetch(`${first.url}/readyz`)).status, 200);
+  await until('the node is ready', async () => (await fetch(`${first.url}/readyz`)).ok);
+
+  // More rounds than the SDK has requests in flight, each with a message for either store.
+  const client = await connect(first.url, { timeoutMs: TEST_TIMEOUT_MS });
+  t.teardown(() => client.close());
+  const split = client.queue<number>('split');
+  const rounds = [1, 2, 3, 4, 5, 6];
+  const failures: Promise<unknown>[] = [];
+  for (const round of rounds) {
+    const sending = split.send(round, { key: keyOfIndex(1, round) });
+    failures.push(t.throwsAsync(sending, { code: 'unavailable', message: /store 2 is down/ }));
+    await split.send(round, { key: keyOfIndex(0) });
+  }
+  await Promise.all(failures);
+  const received = await split.receive({ max: 100, perKey: 100 });
+  t.deepEqual(
+    received.map(({ body }) => body),
+    rounds,
+  );
+  await Promise.all(received.map((message) => message.ack()));
+  await until('the metrics show it', async () => /store_down\{store_id="2"\} 1/.test(await metricsOf(first)), 200);
 
   await rename(second.data, `${second.data}.kept`);
   await second.start().logged(/only node of store 2, but its data folder is empty/);
@@ -132,17 +175,18 @@ test.serial('a failed store stops only its own partitions, and an empty folder d
   await second.start().ready();
   await orders.send();
   t.deepEqual(await orders.drain(), orders.sent);
+  t.deepEqual(await split.receive(), [], 'no failed message was rerouted');
 });
 
 test.serial('a store is removed only without partitions, and its node then stops for good', async (t) => {
   await t.throwsAsync(request([second], 'DELETE', `${STORES}/2`), {
     code: 'conflict',
-    message: /partitions of failing, kept, named, orders, weighted:/,
+    message: /partitions of failing, kept, named, orders, split, weighted:/,
   });
   await t.throwsAsync(request([second], 'DELETE', `${STORES}/1`), { code: 'conflict', message: /holds the catalog/ });
   // The first node has this queue's entry in its cache, and does not see its deletion.
   await request([first], 'POST', '/v1/queues/named/messages', { messages: [{ body: 'old' }] });
-  for (const queue of ['failing', 'kept', 'named', 'orders', 'weighted'])
+  for (const queue of ['failing', 'kept', 'named', 'orders', 'split', 'weighted'])
     await request([second], 'DELETE', `/v1/queues/${queue}`);
   t.deepEqual(await place(second, 'named', { stores: [1] }), [1]);
 

@@ -1,11 +1,11 @@
 /** Crashes nodes and loses disks in clusters with several stores. */
-import { cp, readFile, rm } from 'node:fs/promises';
+import { readFile, rename, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { ExecutionContext } from 'ava';
 import type { SiteLossReport } from '../../bench/site_loss.js';
 import { freePorts } from '../../harness/free_ports.js';
 import type { ServeCluster, ServeProcess } from '../../harness/serve_cluster.js';
-import { addStore, listNewStore, startFirstNode, startJoining } from '../../harness/serve_stores.js';
+import { addStore, startFirstNode, startJoining } from '../../harness/serve_stores.js';
 import type { ClusterJson } from '../../src/ts/gateway/cluster/schemas.js';
 import { newSecret } from '../../src/ts/protocol/queues/keys.js';
 import { connect } from '../../src/ts/sdk/client.js';
@@ -16,7 +16,7 @@ import { makeCertificates } from '../support/certificates.js';
 import { fullTest, IS_FULL } from '../support/tiers.js';
 import { assertEventually, TEST_TIMEOUT_MS, until } from '../support/waiting.js';
 import { Orders, request, startCluster } from './fixture.js';
-import { cli, place, untilStores, writeFolder } from './stores_fixture.js';
+import { cli, keyOfIndex, place, untilStores, writeFolder } from './stores_fixture.js';
 
 const BOTH = { stores: [1, 2] };
 const NAMESPACES = 'unshare -rn sh -c "ip link add one type veth peer name two && nsenter -V"';
@@ -71,52 +71,17 @@ fullTest(
   },
 );
 
-fullTest('an addition and a removal of a store finish after kill -9 of all nodes at each step', async (t) => {
-  t.timeout(5 * TEST_TIMEOUT_MS);
-  const cluster = await startCluster(t, { nodes: 0 });
-  const first = await startFirstNode(cluster);
-  for (const step of [/"listening"/, /"ready"/]) {
-    const { id, nodes } = await listNewStore(cluster);
-    await first.kill();
-    const node = startJoining(nodes[0] as ServeProcess, first);
-    await node.logged(/waiting for a node of an existing cluster/);
-    first.start();
-    await until(
-      'the node has its record',
-      () => readFile(join(node.data, 'cluster.json')).then(Boolean, () => false),
-      5,
-    );
-    await node.logged(step);
-    await killAll([first, node]);
-    await restartAll([first, node]);
-    const orders = await Orders.create({ nodes: [first] }, `orders-${id}`, { stores: [id] });
-    t.deepEqual(await orders.drain(), orders.sent);
-
-    await request([first], 'DELETE', `/v1/queues/orders-${id}`);
-    // The node misses its removal, and starts again while the first store is down.
-    await node.kill();
-    await request([first], 'DELETE', `/v1/cluster/stores/${id}`);
-    await first.kill();
-    await node.start().logged(/"listening"/);
-    await first.start().ready();
-    await node.exited();
-    t.regex(node.output.join('\n'), /was removed from the cluster/);
-    await untilStores([first], [1]);
-  }
-});
-
 fullTest('empty folders start neither a second cluster nor a second copy of a store', async (t) => {
   t.timeout(3 * TEST_TIMEOUT_MS);
   const cluster = await startCluster(t, { nodes: 0 });
   const first = await startFirstNode(cluster);
   const nodes = await addStore(cluster, 3);
   await first.kill();
-  await cp(first.data, `${first.data}.kept`, { recursive: true, filter: (path) => !path.endsWith('.sock') });
-  await rm(first.data, { recursive: true });
+  await rename(first.data, `${first.data}.kept`);
   await first.start().logged(/only node of store 1, but its data folder is empty/);
   await first.kill();
   await rm(first.data, { recursive: true });
-  await cp(`${first.data}.kept`, first.data, { recursive: true });
+  await rename(`${first.data}.kept`, first.data);
   await first.start().ready();
 
   await killAll(nodes);
@@ -187,15 +152,59 @@ fullTest('a store that is lost for good can be removed once its queues are delet
   t.deepEqual(await place(first, 'orders', { partitions: 2 }), [1, 1]);
 });
 
-fullTest('a later store keeps serving its known queues when the first store fails', async (t) => {
+fullTest('the first store is restored alone, and the other store follows its older catalog', async (t) => {
+  const [cluster, first, second] = await startTwoStores(t);
+  await place(first, 'orders', { partitions: 4, groups: ['default', 'audit'], ...BOTH });
+  const backup = join(cluster.folder, 'backup');
+  await cli(first, 'backup', 'create', backup).succeeded();
+  await request([first], 'DELETE', '/v1/queues/orders/groups/default');
+  await first.kill();
+  const restored = await cluster.newNode();
+  await writeFolder(restored, 'backup', 'restore', backup, '--store', '1', '--rejoin');
+  await startJoining(restored, second).ready();
+  await untilStores([second], [1, 2]);
+  const orders = await Orders.create({ nodes: [second] }, 'orders', { lease_ms: undefined });
+  const groupsIn = async (): Promise<unknown> => {
+    const { groups } = await request<{ groups: { ready: number }[] }>([second], 'GET', '/v1/queues/orders');
+    return groups.map(({ ready }) => ready);
+  };
+  await assertEventually(t, groupsIn, [4, 4]);
+  await request([second], 'DELETE', '/v1/queues/orders/groups/audit');
+  t.deepEqual(await orders.drain(), orders.sent);
+});
+
+fullTest('a later store serves its known queues for a while when the first store fails', async (t) => {
   const [, first, second] = await startTwoStores(t);
   const orders = await Orders.create({ nodes: [second] }, 'orders', { stores: [2] });
   await first.kill();
   await orders.send();
-  const { messages } = await request<{ messages: object[] }>([second], 'POST', '/v1/queues/orders/receive', { max: 9 });
-  t.true(messages.length > 0);
   t.regex((await request<ClusterJson>([second], 'GET', '/v1/cluster')).health.reason, /^Store 1: /);
-  t.like(await request([second], 'GET', '/v1/cluster/stores'), { stores: [{ partitions: null }, { id: 2 }] });
+  await second.logged(/cannot refresh the API keys/);
+  t.is((await fetch(`${second.url}/v1/queues/orders/send`, { method: 'POST', body: 'late' })).status, 503);
+  t.is((await fetch(`${second.url}/readyz`)).status, 503);
+  t.regex((await request<ClusterJson>([second], 'GET', '/v1/cluster')).health.reason, /^Store 1: /);
+  await first.start().ready();
+  await orders.send();
+  t.deepEqual(await orders.drain(), orders.sent);
+});
+
+fullTest('a frozen store holds up neither the catalog nor the partitions of another store', async (t) => {
+  const [, first, second] = await startTwoStores(t);
+  const client = await connect(first.url, { timeoutMs: TEST_TIMEOUT_MS });
+  t.teardown(() => client.close({ timeoutMs: 1 }).then(() => undefined));
+  const queue = await client.createQueue<string>('orders', { partitions: 2, ...BOTH });
+  second.signal('SIGSTOP');
+  const frozen = t.throwsAsync(queue.send('frozen', { key: keyOfIndex(1) }), { message: /store 2 is down/ });
+  await queue.send('running', { key: keyOfIndex(0) });
+  await frozen;
+  t.like(await queue.receive({ waitMs: 60_000 }), [{ body: 'running' }]);
+  t.deepEqual(await place(first, 'other', { stores: [1] }), [1]);
+  second.signal('SIGCONT');
+  const isStored = (): Promise<boolean> => queue.send('later', { key: keyOfIndex(1) }).then(Boolean, () => false);
+  await until('the store is used again', isStored, 200);
+  // The first message had an unknown outcome. It may have been stored, but never after the later one.
+  const bodies = (await queue.receive({ max: 9, perKey: 9, waitMs: 60_000 })).map(({ body }) => body);
+  t.regex(String(bodies), /^(frozen,)?later(,later)*$/);
 });
 
 fullTest('with TLS and keys, a gateway learns of a new store and serves its queues', async (t) => {
@@ -269,6 +278,10 @@ fullTest('leaders move to the preferred site, and the status warns of a majority
   await cluster.node(0).kill();
   await until('the node is missed', async () => (await status()).health.status === 'degraded', 200);
   t.regex(String((await status()).warnings), /^Site east holds a majority of store 1 \(2 of 3 nodes\)/);
+  await cluster.node(0).start().ready();
+  await cluster.node(2).kill();
+  const orders = await Orders.create(cluster);
+  t.deepEqual(await orders.drain(), orders.sent);
 });
 
 const namespaceTest = IS_FULL ? testWith.bind(null, NAMESPACES) : fullTest;

@@ -1,6 +1,7 @@
 /** Helpers for the tests of clusters with several stores. */
 import type { ServeProcess } from '../../harness/serve_cluster.js';
 import type { Stores } from '../../src/ts/gateway/api/store_routes.js';
+import { uinOfKey } from '../../src/ts/protocol/hash.js';
 import { PHXQUEUE, Run } from '../cli/phxqueue/fixture.js';
 import { until } from '../support/waiting.js';
 import { request } from './fixture.js';
@@ -15,6 +16,12 @@ export function cli({ url }: ServeProcess, ...args: string[]): Run {
 /** Creates a queue, and resolves to the store of each partition. */
 export async function place(node: Pick<ServeProcess, 'url'>, name: string, settings: object): Promise<number[]> {
   return (await request<{ placement: number[] }>([node], 'PUT', `/v1/queues/${name}`, settings)).placement;
+}
+
+/** Returns a key of the partition `index` in a queue with two partitions. Each `variant` gives another key. */
+export function keyOfIndex(index: 0 | 1, variant = 0): string {
+  const keys = Array.from({ length: 64 }, (_, at) => `key-${variant}-${at}`);
+  return keys.find((key) => Number(uinOfKey(key) % 2n) === index) ?? '';
 }
 
 /** Waits until the store list has exactly these stores, all active and with ready nodes. */
