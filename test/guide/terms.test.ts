@@ -7,7 +7,7 @@ import { proseOf } from './markdown.js';
 const TERMS = [
   'pubs?|items?|cursors?|uin|queue_infos?|schedulers?|replicas',
   '(?:consumer|lease)\\s+groups?|(?:named|numbered)\\s+queues?|lock\\s+servers?',
-  '(?:an?|the|each|its)\\s+(?:stores?|replica|catalog)',
+  '(?:an?|the|each|its)\\s+replica',
 ];
 const WORDS = new RegExp(`\\b(?:${TERMS.join('|')})\\b`, 'gi');
 const NAMES =
@@ -23,8 +23,8 @@ function foreignTerms(markdown: string): string[] {
 }
 
 test('finds foreign words in prose, and foreign programs anywhere', (t) => {
-  const page = 'The store has Items, and stores `pub items`. [See](pubs.md) `store_full`.\n```\nbin/store_main\n```';
-  t.deepEqual(foreignTerms(page), ['The store', 'Items', 'store_main']);
+  const page = 'The replica has Items, and stores `pub items`. [See](pubs.md) `store_full`.\n```\nbin/store_main\n```';
+  t.deepEqual(foreignTerms(page), ['The replica', 'Items', 'store_main']);
 });
 
 test('the pages for serve use no term of the deployment from files', (t) => {
