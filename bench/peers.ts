@@ -20,10 +20,10 @@ const PEERS = [
   { program: 'nats-server', start: withNats, install: 'go install github.com/nats-io/nats-server/v2@latest' },
 ];
 const PARTS = [...WORKLOADS.map(({ part }) => part), 'idle'];
-/** The idle workers are measured for this many times `--seconds`. By default that covers one of their long polls. */
+/** The idle workers are measured for this many times `--seconds`. By default that covers many of their heartbeats. */
 const IDLE_FACTOR = 8;
 /** The warm-up rounds of a workload without batches. A JIT compiler needs thousands of calls on each node. */
-const UNBATCHED_WARM_UPS = 6;
+const UNBATCHED_WARM_UPS = 3;
 
 /** Calls `use` with the running clusters of the peers that are installed. */
 function withPeers<T>([peer, ...rest]: typeof PEERS, use: (brokers: readonly Broker[]) => Promise<T>): Promise<T> {
@@ -38,6 +38,8 @@ function withPeers<T>([peer, ...rest]: typeof PEERS, use: (brokers: readonly Bro
 }
 
 async function warmUp(broker: Broker, workload: Workload, seconds: number): Promise<void> {
+  // At a low rate a round warms up nothing, and the other workloads run the same code.
+  if (workload.length !== undefined) return;
   const rounds = workload.concurrency > 1 ? 1 : UNBATCHED_WARM_UPS;
   for (let round = 0; round < rounds; round += 1) await measureRound(broker, workload, seconds);
 }

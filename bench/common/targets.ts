@@ -215,11 +215,13 @@ export const GOALS: readonly Goal[] = [
       at_least,
     };
   }),
-  peersGoal('whole cycle', { at_least: { rate_of_best_peer: 3 } }),
-  peersGoal('whole cycle, 1,000 keys', { at_least: { rate_of_best_peer: 3 } }),
-  peersGoal('whole cycle, 1 KiB', { payload_bytes: 1_024, at_least: { rate_of_best_peer: 2 } }),
-  peersGoal('one send at a time', { at_least: { rate_of_best_peer: 1 } }),
-  peersGoal('send to handler at 500/s', { at_most: { p50_of_best_peer: 1.5, p99_of_best_peer: 1.5 } }),
+  peersGoal('whole cycle', { at_least: { rate_of_best_peer: 4.5 } }),
+  peersGoal('whole cycle, 1,000 keys', { at_least: { rate_of_best_peer: 4.5 } }),
+  peersGoal('whole cycle, 1 KiB', { payload_bytes: 1_024, at_least: { rate_of_best_peer: 3 } }),
+  peersGoal('one send at a time', { at_least: { rate_of_best_peer: 1.1 } }),
+  peersGoal('one slot drains a backlog', { at_least: { rate_of_best_peer: 1 } }),
+  peersGoal('send to handler at 500/s', { at_most: { p50_of_best_peer: 1, p99_of_best_peer: 1 } }),
+  peersGoal('send to handler at 10/s', { at_most: { p50_of_best_peer: 1 } }),
   peersGoal('200 idle workers on 100 queues', { at_most: { cpu_percent: 3 } }),
   {
     name: 'soak',

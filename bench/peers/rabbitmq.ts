@@ -77,8 +77,8 @@ async function createQueue(publisher: ChannelModel, consumer: ChannelModel, name
         );
       }),
     async consume(prefetch, handle) {
-      // The limit also counts the acknowledgements that are in flight, like that of a PhxQueue worker.
-      await receiving.prefetch(2 * prefetch);
+      // A limit above 1 also counts the acknowledgements that are in flight, like that of a PhxQueue worker.
+      await receiving.prefetch(prefetch === 1 ? 1 : 2 * prefetch);
       const { consumerTag } = await receiving.consume(name, (message) => {
         if (message === null) return;
         handle(message.content.toString());

@@ -1,9 +1,11 @@
 /** The workloads of the `peers` benchmark, and how one round of each is measured. */
-import { type CallStats, measureClosedLoop, measureOpenLoop } from '../common/calls.js';
-import type { Broker } from './broker.js';
+import { type CallStats, type MeasuredCalls, measureClosedLoop, measureOpenLoop } from '../common/calls.js';
+import type { Broker, BrokerQueue } from './broker.js';
 
-/** The consumer's limit in every workload. */
+/** The consumer's limit, unless it drains a backlog. */
 const PREFETCH = 1_000;
+/** A backlog has this many messages for each second of a round, which is more than any system drains. */
+const BACKLOG_PER_S = 8_000;
 
 /** A load that every system gets. */
 export interface Workload {
@@ -18,9 +20,14 @@ export interface Workload {
   readonly keyed?: boolean;
   /** Without a consumer a call ends when its message is stored. With one, it also waits until the handler has it. */
   readonly consumed: boolean;
+  /** The messages are sent beforehand, and a call only waits until the handler has the next one. */
+  readonly drains?: boolean;
+  /** The length of a round, as a multiple of `--seconds`. */
+  readonly length?: number;
 }
 
 const CYCLE = { concurrency: 1_000, consumed: true } as const;
+const OPEN_LOOP = { payload_bytes: 100, concurrency: 0, consumed: true } as const;
 
 export const WORKLOADS: readonly Workload[] = [
   { part: 'cycle', name: 'whole cycle', payload_bytes: 100, ...CYCLE },
@@ -28,27 +35,42 @@ export const WORKLOADS: readonly Workload[] = [
   { part: 'large', name: 'whole cycle, 1 KiB', payload_bytes: 1_024, ...CYCLE },
   { part: 'single', name: 'one send at a time', payload_bytes: 100, concurrency: 1, consumed: false },
   {
-    part: 'latency',
-    name: 'send to handler at 500/s',
+    part: 'drain',
+    name: 'one slot drains a backlog',
     payload_bytes: 100,
-    concurrency: 0,
-    rate_per_s: 500,
+    concurrency: 1,
     consumed: true,
+    drains: true,
   },
+  { part: 'latency', name: 'send to handler at 500/s', rate_per_s: 500, ...OPEN_LOOP },
+  { part: 'rare', name: 'send to handler at 10/s', rate_per_s: 10, length: 2, ...OPEN_LOOP },
 ];
+
+type Call = MeasuredCalls['call'];
 
 let queues_created = 0;
 
 /** Measures one round on a new queue. */
 export async function measureRound(broker: Broker, workload: Workload, seconds: number): Promise<CallStats> {
-  const { payload_bytes, concurrency, rate_per_s, keyed, consumed } = workload;
+  const { payload_bytes, concurrency, rate_per_s, length = 1 } = workload;
   queues_created += 1;
   const queue = await broker.createQueue(`bench-${queues_created}`);
+  const call = await (workload.drains ? prepareDraining(queue, workload, seconds) : prepareSending(queue, workload));
+  const servers = broker.pids.map((pid) => ({ pid, writtenBytes: async () => 0 }));
+  const calls = { seconds: seconds * length, items: 1, payload_bytes, servers, call };
+  const stats = await (rate_per_s === undefined
+    ? measureClosedLoop({ callers: concurrency, ...calls })
+    : measureOpenLoop({ calls_per_s: rate_per_s, ...calls }));
+  await queue.delete();
+  return { ...stats, written_per_payload_byte: null };
+}
+
+async function prepareSending(queue: BrokerQueue, { payload_bytes, keyed, consumed }: Workload): Promise<Call> {
   /** By the number with which a body starts. */
   const arrivals = new Map<number, () => void>();
   if (consumed) await queue.consume(PREFETCH, (body) => arrivals.get(Number.parseInt(body, 10))?.());
   let sent = 0;
-  const call = async (caller: number): Promise<boolean> => {
+  return async (caller) => {
     sent += 1;
     const number = sent;
     const arrival = consumed && new Promise<void>((resolve) => arrivals.set(number, resolve));
@@ -57,11 +79,28 @@ export async function measureRound(broker: Broker, workload: Workload, seconds: 
     arrivals.delete(number);
     return true;
   };
-  const servers = broker.pids.map((pid) => ({ pid, writtenBytes: async () => 0 }));
-  const calls = { seconds, items: 1, payload_bytes, servers, call };
-  const stats = await (rate_per_s === undefined
-    ? measureClosedLoop({ callers: concurrency, ...calls })
-    : measureOpenLoop({ calls_per_s: rate_per_s, ...calls }));
-  await queue.delete();
-  return { ...stats, written_per_payload_byte: null };
+}
+
+async function prepareDraining(queue: BrokerQueue, { payload_bytes }: Workload, seconds: number): Promise<Call> {
+  const body = '.'.repeat(payload_bytes);
+  let backlog = 0;
+  for (; backlog < BACKLOG_PER_S * seconds; backlog += PREFETCH) {
+    await Promise.all(Array.from({ length: PREFETCH }, () => queue.send(body, undefined)));
+  }
+  let [handled, counted] = [0, 0];
+  let onHandled = (): void => undefined;
+  await queue.consume(1, () => {
+    handled += 1;
+    onHandled();
+  });
+  return async () => {
+    if (counted === backlog) throw new Error('the backlog was too short for the round');
+    if (counted === handled) {
+      await new Promise<void>((resolve) => {
+        onHandled = resolve;
+      });
+    }
+    counted += 1;
+    return true;
+  };
 }
