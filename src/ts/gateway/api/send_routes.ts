@@ -230,13 +230,22 @@ export function fromBase64(text: string, field: string): Buffer {
   return bytes;
 }
 
-/** Every gateway must derive the same 64 bits from an id, so this hash never changes. */
 function toSequence({ id, first_sequence, settled_below = 0, repeated }: Static<typeof Producer>): ProducerSequence {
   if (settled_below > first_sequence) throw invalidField('producer.settled_below', 'must not exceed first_sequence');
-  return {
-    id: createHash('sha256').update(id).digest().readBigUInt64BE() || 1n,
-    first_sequence,
-    settled_below,
-    repeated,
-  };
+  return { id: producerNumber(id), first_sequence, settled_below, repeated };
+}
+
+/** The latest results of `producerNumber`. The hash would take a twentieth of a gateway's time for a single send. */
+const PRODUCER_NUMBERS = new Map<string, bigint>();
+const PRODUCER_NUMBERS_MAX = 1_024;
+
+/** Every gateway must derive the same 64 bits from an id, so this hash never changes. */
+function producerNumber(id: string): bigint {
+  let number = PRODUCER_NUMBERS.get(id);
+  if (number === undefined) {
+    number = createHash('sha256').update(id).digest().readBigUInt64BE() || 1n;
+    if (PRODUCER_NUMBERS.size === PRODUCER_NUMBERS_MAX) PRODUCER_NUMBERS.clear();
+    PRODUCER_NUMBERS.set(id, number);
+  }
+  return number;
 }
