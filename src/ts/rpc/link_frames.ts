@@ -21,6 +21,7 @@ export const LINK_METHODS: readonly string[] = [
   'Subscribe',
   'Unsubscribe',
   'Confirm',
+  'ReportWorkers',
 ];
 /** The code of a heartbeat, whose call id is 0. The server answers it with the same frame. */
 export const HEARTBEAT = 0;
