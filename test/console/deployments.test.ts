@@ -28,9 +28,7 @@ browserTest('an admin creates a restricted key, which is offered only its action
   await admin.page.getByLabel('Queues').last().fill('pay*');
   t.deepEqual(await admin.audit(), []);
   await admin.submit('Create', { Name: 'support', Queues: 'orders', Lifetime: '1d' });
-  await admin.sees('Store the secret now.');
-  const secret = (await admin.page.getByRole('dialog').locator('code').textContent()) ?? '';
-  await admin.press('Done');
+  const secret = await admin.takeSecret();
   await admin.row('Keys', /support.*receive on orderssend on pay\*Active/).waitFor();
   t.deepEqual(await admin.audit(), []);
 
@@ -50,6 +48,9 @@ browserTest('an admin creates a restricted key, which is offered only its action
     ['queues/orders/dead-letters', 'out of stock', ['Refresh']],
     [`queues/orders/messages/${messages[0].id}`, 'Attempt 1 failed', ['JSON', 'Text', 'Hex', 'Copy']],
     ['queues/orders/settings', 'Lease', []],
+    ['queues/orders/schedules', 'no right to monitor', []],
+    ['queues/orders/groups/default', 'no right to monitor', []],
+    ['queues/orders/waiting-sends', 'no right to see the waiting sends', []],
     ['queues/payouts/messages', 'no right to read', ['Send a message']],
     ['keys', 'no right to see', []],
     ['cluster', 'no right to see', []],
@@ -134,5 +135,10 @@ browserTest('a deployment from files shows its pub, and an added group shows wha
   await tab.row('Messages', 'through the console').waitFor();
   await tab.follow('Cluster');
   await tab.row('Nodes', 'Ready').waitFor();
+  await tab.visit('queues/pub-1/groups/audit');
+  await tab.sees('No tenants');
+  await tab.sees('No workers');
   t.deepEqual(tab.problems, []);
+  await tab.visit('queues/pub-1/schedules');
+  await tab.sees('Not available here');
 });

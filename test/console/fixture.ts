@@ -159,6 +159,14 @@ export class Tab {
     await this.press(verb, dialog);
   }
 
+  /** Resolves to the secret that the dialog shows, and closes the dialog. */
+  async takeSecret(): Promise<string> {
+    await this.sees('Store the secret now.');
+    const secret = await this.page.getByRole('dialog').locator('code').textContent();
+    await this.press('Done');
+    return secret ?? '';
+  }
+
   async signIn(secret: string): Promise<void> {
     await this.page.getByLabel('API key').fill(secret);
     await this.press('Sign in');

@@ -169,9 +169,7 @@ browserTest('a key that may read one group sees only that group, and is offered 
   await tab.press('New key');
   await tab.page.getByLabel('Right', { exact: true }).selectOption('read');
   await tab.submit('Create', { Name: 'auditor', Queues: 'shared', Group: 'audit' });
-  await tab.sees('Store the secret now.');
-  const secret = (await tab.page.getByRole('dialog').locator('code').textContent()) ?? '';
-  await tab.press('Done');
+  const secret = await tab.takeSecret();
   await tab.row('Keys', 'read on shared, group audit').waitFor();
   await tab.press('Sign out');
   await tab.signIn(secret);

@@ -213,6 +213,7 @@ browserTest('every view shows markup as text, and passes axe-core in light, in d
     [`queues/marked/messages/${id}`, MARKUP],
     ['queues/marked/dead-letters', MARKUP],
     ['queues/marked/settings', MARKUP],
+    ['queues/marked/schedules', 'No schedules'],
     ['cluster', 'No node has found'],
     ['keys', 'Keys are off'],
   ] as const;

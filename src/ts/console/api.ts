@@ -1,4 +1,5 @@
 /** Calls the HTTP API. Paths are relative to the page, so the console also works behind a proxy that adds a prefix. */
+import { ChangeStamp } from './change_stamp.js';
 import { sentence } from './format.js';
 import { signOut, storedSecret } from './session.js';
 
@@ -46,8 +47,10 @@ export async function request<Reply>(
   path: string,
   body?: object,
   secret = storedSecret(),
+  may_repeat = true,
 ): Promise<Reply> {
   const is_write = method !== 'GET';
+  const stamp = is_write ? new ChangeStamp(WRITE_TIMEOUT_MS) : null;
   let response: Response;
   let text: string;
   try {
@@ -55,6 +58,7 @@ export async function request<Reply>(
       method,
       headers: {
         ...(secret !== null && { authorization: `Bearer ${secret}` }),
+        ...(stamp !== null && { 'phxqueue-change': stamp.header }),
         ...(body !== undefined && { 'content-type': 'application/json' }),
       },
       body: body === undefined ? null : JSON.stringify(body),
@@ -65,11 +69,16 @@ export async function request<Reply>(
   } catch {
     throw new RequestError({ code: 'no_reply', detail: `${location.host} does not answer`, outcome_unknown: is_write });
   }
+  const had_wrong_time = stamp?.correctClock(response.headers) ?? false;
   if (response.ok) return JSON.parse(text || 'null');
   // A proxy's error page is no problem document.
   const problem: Problem = response.headers.get('content-type')?.includes('problem+json')
     ? JSON.parse(text)
     : { code: 'no_reply', detail: `the server answered with status ${response.status}`, outcome_unknown: is_write };
+  // The server refuses a stamp with a wrong time before it changes anything.
+  if (had_wrong_time && may_repeat && problem.code === 'unavailable' && !problem.outcome_unknown) {
+    return request(method, path, body, secret, false);
+  }
   const error = new RequestError({ ...problem, outcome_unknown: is_write && problem.outcome_unknown });
   if (response.status === 401 && secret === storedSecret()) signOut(secret === null ? undefined : error.message);
   throw error;

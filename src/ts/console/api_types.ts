@@ -25,17 +25,20 @@ export interface Group extends GroupCounts {
   readonly backoff_min_ms: number;
   readonly backoff_max_ms: number;
   readonly rate_per_s: number | null;
+  readonly tenant_concurrency: number | null;
+  readonly tenant_rate_per_s: number | null;
+  readonly pushes?: boolean;
 }
 
 /** The settings of a queue that can change. */
-export interface Settings
-  extends Pick<Group, 'lease_ms' | 'max_attempts' | 'backoff_min_ms' | 'backoff_max_ms' | 'rate_per_s'> {
+export interface Settings extends Omit<Group, keyof GroupCounts | 'name' | 'consumes_by' | 'paused' | 'pushes'> {
   readonly dedup_window_ms: number;
   readonly history_ms: number;
   readonly max_bytes: number | null;
   readonly delay_ms: number;
   readonly retention_ms: number | null;
   readonly dead_letter_queue: string | null;
+  readonly keep_results: boolean;
 }
 
 /** A queue. One with a `pub_id` comes from the configuration files. */
@@ -44,12 +47,16 @@ export interface Queue extends Settings {
   readonly partitions: number;
   readonly groups: readonly Group[];
   readonly tags: Readonly<Record<string, string>>;
+  /** The store of each partition. A node of release 0.2.0 omits it. */
+  readonly placement?: readonly number[];
   readonly pub_id?: number;
   readonly created_at?: string;
   readonly sent?: number;
   readonly bytes?: number;
   readonly history_bytes?: number;
   readonly history_since?: string;
+  readonly waiting_sends?: number;
+  readonly oldest_waiting_send_age_ms?: number;
   readonly counts_error?: { readonly detail: string };
 }
 
@@ -100,6 +107,51 @@ export type ListedMessage = Message & MessageStatus;
 export interface MessagePage {
   readonly messages: readonly ListedMessage[];
   readonly next: string | null;
+}
+
+/** What a sender chooses of a message, apart from its time. */
+export type Content = Partial<
+  Pick<Message, 'body' | 'body_base64' | 'headers' | 'headers_base64' | 'key' | 'tenant' | 'priority'>
+>;
+
+/** A schedule. It has either `cron` and `timezone`, or `every_ms`. Only a key that may read gets its `message`. */
+export interface Schedule {
+  readonly name: string;
+  readonly cron?: string;
+  readonly timezone?: string;
+  readonly every_ms?: number;
+  readonly message?: Content;
+  readonly missed: 'latest' | 'all' | 'none';
+  readonly overlap: 'queue' | 'skip';
+  readonly paused: boolean;
+  readonly next_runs: readonly string[];
+  readonly last_run: string | null;
+  readonly missed_runs: number;
+}
+
+/** The push settings of a group, and the state of its receiver. */
+export interface Push {
+  readonly url: string;
+  readonly concurrency: number;
+  readonly timeout_ms: number;
+  readonly header_count: number;
+  readonly state: 'starting' | 'active' | 'down' | 'paused';
+  readonly consecutive_failures: number;
+  readonly secret?: string;
+  readonly rotation_ends_at?: string;
+  readonly last_success_at?: string;
+  readonly last_failure_at?: string;
+  readonly last_error?: string;
+}
+
+/** A store of a cluster that `phxqueue serve` runs. */
+export interface ListedStore {
+  readonly id: number;
+  readonly state: string;
+  readonly weight: number;
+  readonly preferred_site: string | null;
+  readonly partitions: number | null;
+  readonly members: readonly { readonly ready: boolean; readonly site?: string }[];
 }
 
 /** A right on the queues that match a name, a prefix followed by `*`, or `*`. */

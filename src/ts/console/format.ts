@@ -6,6 +6,9 @@ import { STACK_HEADING, withoutStack } from '../common/error_text.js';
 /** Stands for a value that is unknown or does not apply. */
 export const NONE = '–';
 
+/** The name of the browser's time zone. */
+export const TIME_ZONE = Intl.DateTimeFormat().resolvedOptions().timeZone;
+
 const NUMBER = new Intl.NumberFormat('en', { maximumFractionDigits: 1 });
 const COMPACT = new Intl.NumberFormat('en', { notation: 'compact', maximumSignificantDigits: 3 });
 

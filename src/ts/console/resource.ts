@@ -5,6 +5,8 @@ import { SharedState, useShared } from './shared_state.js';
 
 /** The pause between the end of one request and the start of the next. */
 export const POLL_MS = 2_000;
+/** The pause for data that changes slowly, or that costs the server more. */
+export const SLOW_POLL_MS = 10_000;
 
 const revision = new SharedState(0);
 

@@ -1,10 +1,10 @@
 /** Modal dialogs. The browser's own dialog element traps the focus, closes on Escape and returns the focus. */
 import type { ComponentChildren, JSX } from 'preact';
 import { useLayoutEffect, useRef, useState } from 'preact/hooks';
-import { formatTime } from '../format.js';
 import { reloadAll } from '../resource.js';
 import { SharedState, useShared } from '../shared_state.js';
-import { announce, Notice } from './feedback.js';
+import { announce, CopyButton, Notice } from './feedback.js';
+import { type FieldReader, onSubmit, VERBATIM } from './fields.js';
 
 const content = new SharedState<JSX.Element | null>(null);
 
@@ -34,18 +34,6 @@ export function DialogHost(): JSX.Element {
       {element}
     </dialog>
   );
-}
-
-/** Returns the text of a form's field by its name. */
-export type FieldReader = (name: string) => string;
-
-/** Wraps the handler of a form's submit event. */
-export function onSubmit(handle: (field: FieldReader) => unknown): (event: JSX.TargetedEvent<HTMLFormElement>) => void {
-  return (event) => {
-    event.preventDefault();
-    const data = new FormData(event.currentTarget);
-    handle((name) => String(data.get(name) ?? ''));
-  };
 }
 
 /** Properties of a {@link FormDialog}. */
@@ -115,51 +103,29 @@ export function FormDialog({ title, verb, confirm_name, submit, children }: Form
   );
 }
 
-/** The attributes of an input whose text the browser must not correct or complete. */
-export const VERBATIM = { autocomplete: 'off', autocapitalize: 'off', spellcheck: false } as const;
-
-/** A labelled text input. Other attributes go to the input. */
-export function Field(
-  props: { label: string; hint?: string } & JSX.InputHTMLAttributes<HTMLInputElement>,
-): JSX.Element {
-  const { label, hint, ...input } = props;
-  return (
-    <label class="field">
-      <span>{label}</span>
-      <input {...VERBATIM} {...input} />
-      {hint && <small>{hint}</small>}
-    </label>
-  );
-}
-
-/** An input for a time in the browser's time zone. `new Date` reads its text. */
-export function TimeField({
-  label,
-  name,
-  initial,
-}: {
-  label: string;
-  name: string;
-  initial: string | number;
-}): JSX.Element {
-  const hint = `In your time zone, ${Intl.DateTimeFormat().resolvedOptions().timeZone}.`;
-  return (
-    <Field
-      label={label}
-      name={name}
-      type="datetime-local"
-      step={1}
-      defaultValue={formatTime(initial)}
-      required
-      hint={hint}
-    />
-  );
-}
-
 /** A button that opens a dialog. */
 export function DialogButton(
   props: { dialog: JSX.Element } & JSX.ButtonHTMLAttributes<HTMLButtonElement>,
 ): JSX.Element {
   const { dialog, ...button } = props;
   return <button type="button" onClick={() => openDialog(dialog)} {...button} />;
+}
+
+/** Shows a secret that the server reveals only once. */
+export function SecretDialog({ title, secret }: { title: string; secret: string }): JSX.Element {
+  return (
+    <div class="form">
+      <h2 id="dialog-title">{title}</h2>
+      <p>Store the secret now. The cluster cannot show it again.</p>
+      <div class="command">
+        <code>{secret}</code>
+        <CopyButton text={secret} what="secret" />
+      </div>
+      <div class="actions">
+        <button type="button" class="primary" onClick={closeDialog}>
+          Done
+        </button>
+      </div>
+    </div>
+  );
 }

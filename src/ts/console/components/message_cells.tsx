@@ -9,13 +9,18 @@ const PREVIEW_CHARACTERS_MAX = 300;
 
 /** A link to a message, named by its key or else by its id, above the beginning of its body. */
 export function MessageSummary({ queue, message }: { queue: string; message: Message }): JSX.Element {
-  const { id, key, body } = message;
+  const { id, key } = message;
   return (
     <div class="summary">
       <a href={linkTo(queuePath(queue, 'messages', id))}>{key?.trim() || id}</a>
-      <code>{body === undefined ? '(binary)' : body.slice(0, PREVIEW_CHARACTERS_MAX) || '(empty)'}</code>
+      <BodyPreview message={message} />
     </div>
   );
+}
+
+/** The beginning of a message's body. */
+export function BodyPreview({ message: { body } }: { message: Message }): JSX.Element {
+  return <code>{body === undefined ? '(binary)' : body.slice(0, PREVIEW_CHARACTERS_MAX) || '(empty)'}</code>;
 }
 
 /** A time in the browser's time zone, with UTC as its tooltip. */

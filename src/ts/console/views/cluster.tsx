@@ -1,12 +1,14 @@
-/** The nodes of the cluster, the masters of its Paxos groups, and the result of reconciliation. */
+/** The stores and nodes of the cluster, the masters of its Paxos groups, and the result of reconciliation. */
 import type { JSX } from 'preact';
 import type { ClusterJson, NodeJson, ReconciliationJson, StoreJson } from '../api_types.js';
-import { Badge, Empty, Loaded } from '../components/feedback.js';
+import { Badge, Empty, Loaded, Notice } from '../components/feedback.js';
 import { Card, Facts, PageTitle } from '../components/layout.js';
 import { type Column, Count, Table } from '../components/table.js';
 import { Health, Verdict } from '../components/verdict.js';
 import { formatBytes, NONE, nodeName, plural, sentence } from '../format.js';
 import { useGet } from '../resource.js';
+import { Memory } from './memory.js';
+import { Stores } from './stores.js';
 
 /** Each request asks every node for its report, which changes slowly. */
 const RECONCILIATION_POLL_MS = 15_000;
@@ -32,8 +34,14 @@ export function ClusterView(): JSX.Element {
     <>
       <PageTitle title="Cluster" detail={<Health cluster={cluster} />} />
       <Loaded resource={cluster}>
-        {({ nodes, stores }) => (
+        {({ nodes, stores, warnings = [] }) => (
           <>
+            {warnings.map((text) => (
+              <Notice key={text} tone="warning">
+                {text}
+              </Notice>
+            ))}
+            {(stores.length > 1 || nodes.some(({ site }) => site)) && <Stores />}
             <Card title="Nodes">
               <Table label="Nodes" columns={nodeColumns(stores.length > 1)} rows={nodes} keyOf={keyOf} />
               <Notes notes={nodes.flatMap(({ address, reason }) => (reason === null ? [] : [[address, reason]]))} />
@@ -51,15 +59,25 @@ export function ClusterView(): JSX.Element {
 
 function nodeColumns(has_several_stores: boolean): (Column<NodeJson> | false)[] {
   return [
-    { label: 'Node', kind: 'title', cell: ({ address }) => <strong>{nodeName(address)}</strong> },
-    has_several_stores && { label: 'Store', cell: ({ store_id }) => store_id },
+    {
+      label: 'Node',
+      kind: 'title',
+      cell: ({ address, store_id, site }) => (
+        <>
+          <strong>{nodeName(address)}</strong>
+          <small>
+            {[has_several_stores && `Store ${store_id}`, site && `Site ${site}`].filter(Boolean).join(' · ')}
+          </small>
+        </>
+      ),
+    },
     { label: 'State', cell: ({ state }) => <Badge tone={NODE_STATES[state][0]}>{NODE_STATES[state][1]}</Badge> },
     { label: 'Role', cell: ({ role }) => ROLES[role] },
     { label: 'Version', cell: ({ version }) => version ?? NONE },
     { label: 'Master of', kind: 'number', cell: ({ leads }) => plural(leads, 'Paxos group') },
     { label: 'Lag (entries)', kind: 'number', cell: ({ lag }) => <Count value={lag} /> },
-    { label: 'Log size', kind: 'number', cell: ({ disk }) => (disk === null ? NONE : formatBytes(disk.log_bytes)) },
     { label: 'Disk', cell: ({ disk }) => <Disk disk={disk} /> },
+    { label: 'Memory', cell: ({ memory }) => <Memory memory={memory} /> },
   ];
 }
 
@@ -70,12 +88,18 @@ function Notes({ notes }: { notes: readonly (readonly [string, string])[] }): JS
 }
 
 function Disk({ disk }: Pick<NodeJson, 'disk'>): JSX.Element {
-  if (disk?.full) return <Badge tone="bad">Full</Badge>;
-  if (!disk?.total_bytes || disk.free_bytes === null) return <span>{NONE}</span>;
+  if (disk === null) return <span>{NONE}</span>;
+  const { full, total_bytes, free_bytes, log_bytes } = disk;
   return (
-    <div class="disk">
-      <progress aria-label="Used space" max={disk.total_bytes} value={disk.total_bytes - disk.free_bytes} />
-      {formatBytes(disk.free_bytes)} free
+    <div class="meter">
+      {full && <Badge tone="bad">Full</Badge>}
+      {!full && total_bytes !== null && free_bytes !== null && (
+        <>
+          <progress aria-label="Used space" max={total_bytes} value={total_bytes - free_bytes} />
+          {formatBytes(free_bytes)} free
+        </>
+      )}
+      <small>Log: {formatBytes(log_bytes)}</small>
     </div>
   );
 }

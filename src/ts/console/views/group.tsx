@@ -1,13 +1,17 @@
-/** One group of a queue: its counts and its workers. */
+/** One group of a queue: its counts, its workers or its push, and its tenants. */
 import type { JSX } from 'preact';
 import { queuePath } from '../api.js';
 import type { Queue } from '../api_types.js';
 import { CountTiles } from '../components/counts.js';
+import { DialogButton } from '../components/dialog.js';
 import { Badge, Empty, Loaded } from '../components/feedback.js';
 import { Card } from '../components/layout.js';
 import { useGet } from '../resource.js';
 import { may } from '../session.js';
-import { GroupActions } from './groups.js';
+import { GroupActions } from './group_actions.js';
+import { PushCard } from './push.js';
+import { PushForm } from './push_form.js';
+import { Tenants } from './tenants.js';
 
 /** The view of a group that consumes by lease. */
 export function GroupView({ queue: { name: queue, groups }, name }: { queue: Queue; name: string }): JSX.Element {
@@ -25,15 +29,21 @@ export function GroupView({ queue: { name: queue, groups }, name }: { queue: Que
         {may('admin', queue) && <GroupActions queue={queue} group={group} />}
       </div>
       <CountTiles counts={group} />
-      <Workers queue={queue} group={name} />
+      {group.pushes ? <PushCard queue={queue} group={name} /> : <Workers queue={queue} group={name} />}
+      <Tenants queue={queue} group={name} />
     </>
   );
 }
 
 function Workers({ queue, group }: { queue: string; group: string }): JSX.Element {
   const resource = useGet<{ workers: { name: string }[] }>(queuePath(queue, 'groups', group, 'workers'));
+  const push = may('admin', queue) && resource.data !== undefined && (
+    <DialogButton class="small" dialog={<PushForm queue={queue} group={group} />}>
+      Push to a URL
+    </DialogButton>
+  );
   return (
-    <Card title="Workers">
+    <Card title="Workers" actions={push}>
       <Loaded resource={resource}>
         {({ workers }) =>
           workers.length === 0 ? (

@@ -3,8 +3,9 @@ import type { JSX } from 'preact';
 import { useState } from 'preact/hooks';
 import { request } from '../api.js';
 import type { Key } from '../api_types.js';
-import { closeDialog, DialogButton, Field, type FieldReader, FormDialog, VERBATIM } from '../components/dialog.js';
-import { Badge, CopyButton, Empty, Loaded } from '../components/feedback.js';
+import { DialogButton, FormDialog, SecretDialog } from '../components/dialog.js';
+import { Badge, Empty, Loaded } from '../components/feedback.js';
+import { Field, type FieldReader, VERBATIM } from '../components/fields.js';
 import { PageTitle } from '../components/layout.js';
 import { Time } from '../components/message_cells.js';
 import { type Column, Pager, Table } from '../components/table.js';
@@ -129,7 +130,7 @@ function NewKey(): JSX.Element {
       ...(lifetime_ms !== null && { expires_at: new Date(Date.now() + lifetime_ms).toISOString() }),
       ...(field('rate') !== '' && { rate_per_s: Number(field('rate')) }),
     });
-    return <Secret name={name} secret={secret} />;
+    return <SecretDialog title={`Created the key ${name}`} secret={secret} />;
   };
   return (
     <FormDialog title="New key" verb="Create" submit={submit}>
@@ -185,24 +186,6 @@ function GrantInputs({ row, onRemove }: { row: number; onRemove: (() => void) | 
           Remove
         </button>
       )}
-    </div>
-  );
-}
-
-function Secret({ name, secret }: { name: string; secret: string }): JSX.Element {
-  return (
-    <div class="form">
-      <h2 id="dialog-title">Created the key {name}</h2>
-      <p>Store the secret now. The cluster cannot show it again.</p>
-      <div class="command">
-        <code>{secret}</code>
-        <CopyButton text={secret} what="secret" />
-      </div>
-      <div class="actions">
-        <button type="button" class="primary" onClick={closeDialog}>
-          Done
-        </button>
-      </div>
     </div>
   );
 }

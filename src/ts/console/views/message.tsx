@@ -2,8 +2,9 @@
 import type { JSX } from 'preact';
 import { queuePath, request } from '../api.js';
 import type { Message, MessageStatus, Queue } from '../api_types.js';
-import { DialogButton, type FieldReader, FormDialog, TimeField } from '../components/dialog.js';
+import { DialogButton, FormDialog } from '../components/dialog.js';
 import { act, Loaded } from '../components/feedback.js';
+import { type FieldReader, TimeField } from '../components/fields.js';
 import { Card, type Fact, Facts } from '../components/layout.js';
 import { MessageBody } from '../components/message_body.js';
 import { Time } from '../components/message_cells.js';

@@ -3,7 +3,7 @@ import type { JSX } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
 import { queuePath } from '../api.js';
 import type { Queue } from '../api_types.js';
-import { type FieldReader, onSubmit, VERBATIM } from '../components/dialog.js';
+import { type FieldReader, onSubmit, VERBATIM } from '../components/fields.js';
 import { findByDedupId } from '../message_search.js';
 import { reloadAll } from '../resource.js';
 import { go, linkTo, linkWith, place } from '../router.js';

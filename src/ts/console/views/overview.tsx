@@ -5,14 +5,16 @@ import { queuePath, request, withQuery } from '../api.js';
 import type { ClusterJson, StatsJson } from '../api_types.js';
 import { Charts } from '../components/charts.js';
 import { CountTiles } from '../components/counts.js';
-import { DialogButton, Field, type FieldReader, FormDialog } from '../components/dialog.js';
+import { DialogButton, FormDialog } from '../components/dialog.js';
 import { CopyButton, Loaded, Notice } from '../components/feedback.js';
+import { Field, type FieldReader } from '../components/fields.js';
 import { Card, PageTitle } from '../components/layout.js';
 import { Health } from '../components/verdict.js';
 import { plural } from '../format.js';
 import { useGet } from '../resource.js';
 import { go, linkTo, place } from '../router.js';
 import { grants, may, maySomewhere, storedSecret } from '../session.js';
+import { fullQueues } from './memory.js';
 import { PlainQueueList, QueueList, statsQuery } from './queue_list.js';
 
 /** The overview. It leaves out what the key may not monitor. */
@@ -28,7 +30,11 @@ export function Overview(): JSX.Element {
   return (
     <>
       <PageTitle title="Overview" detail={may('monitor') && <Health cluster={cluster} />}>
-        {maySomewhere('admin') && <DialogButton dialog={<NewQueue />}>New queue</DialogButton>}
+        {maySomewhere('admin') && (
+          <DialogButton dialog={<NewQueue has_stores={(cluster.data?.stores.length ?? 1) > 1} />}>
+            New queue
+          </DialogButton>
+        )}
       </PageTitle>
       {maySomewhere('monitor') && (
         <Loaded resource={stats}>
@@ -40,7 +46,7 @@ export function Overview(): JSX.Element {
                   <Warnings stats={data} can_filter={monitors_all} />
                   <CountTiles counts={data.totals} />
                   <Charts history={data.history} />
-                  {monitors_all && <QueueList stats={data} />}
+                  {monitors_all && <QueueList stats={data} full={fullQueues(cluster.data)} />}
                 </>
               )}
             </>
@@ -104,10 +110,11 @@ function FirstMessage(): JSX.Element {
   );
 }
 
-function NewQueue(): JSX.Element {
+function NewQueue({ has_stores }: { has_stores: boolean }): JSX.Element {
   const submit = async (field: FieldReader): Promise<string> => {
     const name = field('name');
-    await request('PUT', queuePath(name), { partitions: Number(field('partitions')) });
+    const stores = field('stores').match(/\d+/g)?.map(Number);
+    await request('PUT', queuePath(name), { partitions: Number(field('partitions')), stores });
     go(linkTo(queuePath(name)));
     return `The queue ${name} is ready.`;
   };
@@ -123,6 +130,15 @@ function NewQueue(): JSX.Element {
         required
         hint="This number cannot change later."
       />
+      {has_stores && (
+        <Field
+          label="Stores"
+          name="stores"
+          placeholder="All, by weight"
+          pattern="[0-9, ]*"
+          hint="The ids of the stores that share the partitions, such as 2, 3."
+        />
+      )}
     </FormDialog>
   );
 }

@@ -2,9 +2,11 @@
 import type { JSX } from 'preact';
 import { type Problem, queuePath, RequestError, request } from '../api.js';
 import type { Queue } from '../api_types.js';
+import { ContentFields, readContent } from '../components/content_fields.js';
 import { sumCounts } from '../components/counts.js';
-import { DialogButton, Field, type FieldReader, FormDialog } from '../components/dialog.js';
+import { DialogButton, FormDialog } from '../components/dialog.js';
 import { Empty, Loaded, Notice } from '../components/feedback.js';
+import { Field, type FieldReader } from '../components/fields.js';
 import { PageTitle, Tabs } from '../components/layout.js';
 import { formatBytes, formatTime, parseDurationField, plural, sentence } from '../format.js';
 import { useGet } from '../resource.js';
@@ -12,9 +14,12 @@ import { may, mayReadSome, readableGroups } from '../session.js';
 import { DeadLetters } from './dead_letters.js';
 import { GroupView } from './group.js';
 import { Groups } from './groups.js';
+import { MemoryNotice } from './memory.js';
 import { MessageView } from './message.js';
 import { Messages } from './messages.js';
+import { Schedules } from './schedules.js';
 import { SettingsView } from './settings.js';
+import { hasStuckSends, WaitingSends, WaitingSendsNotice } from './waiting_sends.js';
 
 /** A queue. `tab` and `id` are the rest of the URL's path. */
 export function QueueView({ name, tab, id }: { name: string; tab: string; id: string | undefined }): JSX.Element {
@@ -31,6 +36,12 @@ export function QueueView({ name, tab, id }: { name: string; tab: string; id: st
             count: sumCounts(queue ? readableGroups(queue) : []).dead,
           },
         ]
+      : []),
+    ...(may('monitor', name) && queue?.pub_id === undefined
+      ? [{ label: 'Schedules', path: queuePath(name, 'schedules') }]
+      : []),
+    ...(may('admin', name) && (tab === 'waiting-sends' || hasStuckSends(queue))
+      ? [{ label: 'Waiting sends', path: queuePath(name, 'waiting-sends'), count: queue?.waiting_sends }]
       : []),
     { label: 'Settings', path: queuePath(name, 'settings') },
   ];
@@ -56,6 +67,8 @@ export function QueueView({ name, tab, id }: { name: string; tab: string; id: st
             {loaded.counts_error && (
               <Notice tone="warning">The counts are missing. {sentence(loaded.counts_error.detail)}</Notice>
             )}
+            {may('monitor') && <MemoryNotice queue={loaded.name} />}
+            {tab !== 'waiting-sends' && <WaitingSendsNotice queue={loaded} />}
             <TabContent queue={loaded} tab={tab} id={id} />
           </>
         )}
@@ -67,6 +80,8 @@ export function QueueView({ name, tab, id }: { name: string; tab: string; id: st
 function TabContent({ queue, tab, id }: { queue: Queue; tab: string; id: string | undefined }): JSX.Element {
   if (tab === '') return <Groups queue={queue} />;
   if (tab === 'groups' && id !== undefined) return <GroupView key={id} queue={queue} name={id} />;
+  if (tab === 'schedules') return <Schedules queue={queue} />;
+  if (tab === 'waiting-sends') return <WaitingSends queue={queue} />;
   if (tab === 'settings') return <SettingsView queue={queue} />;
   if (tab !== 'messages' && tab !== 'dead-letters') return <Empty title="The console has no page at this address" />;
   if (!mayReadSome(queue.name)) return <Empty title="Your key has no right to read the messages of this queue" />;
@@ -84,10 +99,11 @@ function TabContent({ queue, tab, id }: { queue: Queue; tab: string; id: string 
   return id === undefined ? <Messages queue={queue} /> : <MessageView key={id} queue={queue} id={id} />;
 }
 
-function describe({ pub_id, partitions, groups, sent, bytes, history_since }: Queue): string {
+function describe({ pub_id, partitions, placement, groups, sent, bytes, history_since }: Queue): string {
+  const stores = new Set(placement).size;
   const facts = [
     pub_id !== undefined && 'From the configuration files',
-    plural(partitions, 'partition'),
+    plural(partitions, 'partition') + (stores > 1 ? ` on ${stores} stores` : ''),
     plural(groups.length, 'group'),
     sent !== undefined && `${plural(sent, 'message')} sent`,
     bytes && `${formatBytes(bytes)} waiting`,
@@ -99,10 +115,8 @@ function describe({ pub_id, partitions, groups, sent, bytes, history_since }: Qu
 function SendMessage({ queue }: { queue: string }): JSX.Element {
   const submit = async (field: FieldReader): Promise<string> => {
     const message = {
-      body: field('body'),
-      ...(field('key') !== '' && { key: field('key') }),
+      ...readContent(field),
       ...(field('delay') !== '' && { delay_ms: parseDurationField(field('delay'), 'The delay') }),
-      ...(field('headers').trim() !== '' && { headers: parseHeaders(field('headers')) }),
     };
     const reply = await request<{ results: [{ error?: Problem }] }>('POST', queuePath(queue, 'messages'), {
       messages: [message],
@@ -113,30 +127,10 @@ function SendMessage({ queue }: { queue: string }): JSX.Element {
   };
   return (
     <FormDialog title={`Send a message to ${queue}`} verb="Send" submit={submit}>
-      <label class="field">
-        <span>Body</span>
-        <textarea name="body" rows={6} spellcheck={false} placeholder='{"hello": "world"}' />
-        <small>The queue's workers receive this message like any other.</small>
-      </label>
-      <div class="field-grid">
-        <Field label="Key" name="key" placeholder="None" />
+      <p>The queue's workers receive this message like any other.</p>
+      <ContentFields>
         <Field label="Delay" name="delay" placeholder="For example 30s" />
-      </div>
-      <label class="field">
-        <span>Headers</span>
-        <textarea name="headers" rows={2} spellcheck={false} placeholder="name: value" />
-      </label>
+      </ContentFields>
     </FormDialog>
-  );
-}
-
-function parseHeaders(text: string): Record<string, string> {
-  const lines = text.split('\n').filter((line) => line.trim() !== '');
-  return Object.fromEntries(
-    lines.map((line) => {
-      const colon = line.indexOf(':');
-      if (colon < 1) throw new Error('Write each header on its own line, as name: value.');
-      return [line.slice(0, colon).trim(), line.slice(colon + 1).trim()];
-    }),
   );
 }

@@ -5,8 +5,8 @@ import { NAME_LENGTH_MAX } from '../../common/api_limits.js';
 import { type Query, queuePath, withQuery } from '../api.js';
 import type { GroupCounts, Queue, QueueSummaryJson, StatsJson } from '../api_types.js';
 import { countColumns, sumCounts } from '../components/counts.js';
-import { VERBATIM } from '../components/dialog.js';
 import { Badge, Empty, Loaded } from '../components/feedback.js';
+import { VERBATIM } from '../components/fields.js';
 import { Card } from '../components/layout.js';
 import { type Column, Count, Pager, Table, usePageLinks } from '../components/table.js';
 import { formatNumber, plural } from '../format.js';
@@ -16,14 +16,16 @@ import { mayReadSome } from '../session.js';
 
 const PAGE_SIZE = 25;
 
-type Row = GroupCounts & Pick<QueueSummaryJson, 'name' | 'paused_groups' | 'unattended_groups'>;
+type Row = GroupCounts &
+  Pick<QueueSummaryJson, 'name' | 'paused_groups' | 'unattended_groups'> & { readonly is_full?: boolean };
 
 const NAME: Column<Row> = {
   label: 'Queue',
   kind: 'title',
-  cell: ({ name, paused_groups, unattended_groups }) => (
+  cell: ({ name, paused_groups, unattended_groups, is_full }) => (
     <>
       <a href={linkTo(queuePath(name))}>{name}</a>
+      {is_full && <Badge tone="bad">Refuses sends: memory</Badge>}
       {unattended_groups.length > 0 && <Badge tone="warning">No worker{whichGroups(unattended_groups)}</Badge>}
       {paused_groups.length > 0 && <Badge tone="neutral">Paused{whichGroups(paused_groups)}</Badge>}
     </>
@@ -39,8 +41,14 @@ export function statsQuery(): Query {
   return { search, sort, order, offset, unattended, limit: PAGE_SIZE };
 }
 
-/** The queues with their counts and rates. */
-export function QueueList({ stats: { queues, matches } }: { stats: StatsJson }): JSX.Element {
+/** The queues with their counts and rates. `full` names those that have used up their memory. */
+export function QueueList({
+  stats: { queues, matches },
+  full,
+}: {
+  stats: StatsJson;
+  full: readonly string[];
+}): JSX.Element {
   const { search = '', sort = 'name', order = 'asc', unattended, offset: offset_text } = place.value.query;
   const offset = Number(offset_text ?? 0);
   const sortable = (column: Column<QueueSummaryJson>, field: string): Column<QueueSummaryJson> => {
@@ -81,7 +89,12 @@ export function QueueList({ stats: { queues, matches } }: { stats: StatsJson }):
       {queues.length === 0 ? (
         <Empty title="No queues to show">{search !== '' && `No name contains “${search}”.`}</Empty>
       ) : (
-        <Table label="Queues" columns={columns} rows={queues} keyOf={({ name }) => name} />
+        <Table
+          label="Queues"
+          columns={columns}
+          rows={queues.map((queue) => ({ ...queue, is_full: full.includes(queue.name) }))}
+          keyOf={({ name }) => name}
+        />
       )}
       {matches > 0 && (
         <Pager

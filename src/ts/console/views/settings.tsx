@@ -4,8 +4,9 @@ import type { JSX } from 'preact';
 import { formatDuration } from '../../common/duration.js';
 import { queuePath, request } from '../api.js';
 import type { Group, Queue, Settings } from '../api_types.js';
-import { DialogButton, Field, type FieldReader, FormDialog } from '../components/dialog.js';
+import { DialogButton, FormDialog } from '../components/dialog.js';
 import { Notice } from '../components/feedback.js';
+import { Choice, Field, type FieldReader } from '../components/fields.js';
 import { Card, Facts } from '../components/layout.js';
 import { Time, TimeFromNow } from '../components/message_cells.js';
 import { formatBytes, parseDurationField } from '../format.js';
@@ -30,6 +31,18 @@ const GROUP_SETTINGS = [
   { name: 'backoff_min_ms', label: 'First backoff', meaning: 'The wait before the first retry.' },
   { name: 'backoff_max_ms', label: 'Longest backoff', meaning: 'The wait doubles up to this limit.' },
   { name: 'rate_per_s', label: 'Rate limit', meaning: 'Deliveries per second to each group.', is_optional: true },
+  {
+    name: 'tenant_concurrency',
+    label: 'Tenant concurrency',
+    meaning: 'Messages of one tenant in flight in each group.',
+    is_optional: true,
+  },
+  {
+    name: 'tenant_rate_per_s',
+    label: 'Tenant rate limit',
+    meaning: 'Deliveries per second of one tenant to each group.',
+    is_optional: true,
+  },
 ] as const satisfies readonly Setting[];
 
 const SETTINGS: readonly Setting[] = [
@@ -45,6 +58,7 @@ const SETTINGS: readonly Setting[] = [
     meaning: 'Dead letters move to this queue.',
     is_optional: true,
   },
+  { name: 'keep_results', label: 'Keep results', meaning: "Whether the SDK stores a handler's return value." },
 ];
 
 /** The Settings tab. */
@@ -63,6 +77,7 @@ export function SettingsView({ queue }: { queue: Queue }): JSX.Element {
   );
   const facts: [string, JSX.Element | string][] = [
     ['Partitions', String(partitions)],
+    ['Placement', <Placement queue={queue} />],
     ...SETTINGS.map((setting): [string, JSX.Element] => [
       setting.label,
       <div class="setting">
@@ -99,6 +114,26 @@ export function SettingsView({ queue }: { queue: Queue }): JSX.Element {
   );
 }
 
+function Placement({ queue: { placement = [] } }: { queue: Queue }): JSX.Element {
+  return (
+    <>
+      {[...new Set(placement)]
+        .sort((one, other) => one - other)
+        .map((store) => {
+          const indexes = placement.flatMap((each, index) => (each === store ? [index] : []));
+          return (
+            <div key={store}>
+              Store {store}{' '}
+              <span class="faint">
+                has partition{indexes.length === 1 ? '' : 's'} {indexes.join(', ')}
+              </span>
+            </div>
+          );
+        })}
+    </>
+  );
+}
+
 function Overrides({ queue, group }: { queue: Queue; group: Group }): JSX.Element | null {
   const own = GROUP_SETTINGS.filter(({ name }) => group[name] !== queue[name]);
   if (own.length === 0) return null;
@@ -121,17 +156,27 @@ function EditSettings({ queue }: { queue: Queue }): JSX.Element {
     <FormDialog title={`Settings of ${queue.name}`} verb="Save" submit={submit}>
       <p>Write durations as 500ms, 30s, 10m, 2h or 7d.</p>
       <div class="field-grid">
-        {SETTINGS.map((setting) => (
-          <Field
-            key={setting.name}
-            label={setting.label}
-            name={setting.name}
-            title={setting.meaning}
-            defaultValue={textOf(setting, queue[setting.name])}
-            required={!setting.is_optional}
-            placeholder={setting.is_optional ? 'None' : ''}
-          />
-        ))}
+        {SETTINGS.map((setting) =>
+          setting.name === 'keep_results' ? (
+            <Choice
+              key={setting.name}
+              label={setting.label}
+              name={setting.name}
+              choices={{ No: 'No', Yes: 'Yes' }}
+              initial={textOf(setting, queue.keep_results)}
+            />
+          ) : (
+            <Field
+              key={setting.name}
+              label={setting.label}
+              name={setting.name}
+              title={setting.meaning}
+              defaultValue={textOf(setting, queue[setting.name])}
+              required={!setting.is_optional}
+              placeholder={setting.is_optional ? 'None' : ''}
+            />
+          ),
+        )}
       </div>
     </FormDialog>
   );
@@ -151,12 +196,14 @@ function DeleteQueue({ queue }: { queue: string }): JSX.Element {
 }
 
 function textOf({ name }: Setting, value: Settings[keyof Settings]): string {
+  if (name === 'keep_results') return value ? 'Yes' : 'No';
   return typeof value === 'number' && name.endsWith('_ms') ? formatDuration(value) : String(value ?? '');
 }
 
 function parseSetting({ name, label, is_optional }: Setting, text: string): Settings[keyof Settings] {
   if (text === '' && is_optional) return null;
   if (name === 'dead_letter_queue') return text;
+  if (name === 'keep_results') return text === 'Yes';
   if (name.endsWith('_ms')) return parseDurationField(text, label);
   if (!/^\d+(?:\.\d+)?$/.test(text)) throw new Error(`${label} must be a number.`);
   return Number(text);

@@ -2,8 +2,8 @@ import type { JSX } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
 import { request } from '../api.js';
 import type { Identity } from '../api_types.js';
-import { Field, type FieldReader, onSubmit } from '../components/dialog.js';
 import { Notice } from '../components/feedback.js';
+import { Field, type FieldReader, onSubmit } from '../components/fields.js';
 import { signIn } from '../session.js';
 
 /** Asks for an API key. `reason` says why the previous session ended. */

@@ -7,6 +7,7 @@ import { MESSAGE_ROUTES } from './message_routes.js';
 import { OPENAPI_ROUTE } from './openapi.js';
 import { QUEUE_ROUTES } from './queue_routes.js';
 import type { Route } from './route.js';
+import { SCHEDULE_PREVIEW_ROUTE } from './schedule_preview_route.js';
 import { SCHEDULE_ROUTES } from './schedule_routes.js';
 import { SEND_ROUTES } from './send_routes.js';
 import { SOURCE_ROUTES } from './source_routes.js';
@@ -23,6 +24,7 @@ export const ROUTES: readonly Route[] = [
   ...WAITING_SEND_ROUTES,
   ...GROUP_ROUTES,
   ...SCHEDULE_ROUTES,
+  SCHEDULE_PREVIEW_ROUTE,
   ...MEMBER_ROUTES,
   ...STORE_ROUTES,
   BACKUP_ROUTE,

@@ -1,0 +1,77 @@
+/** The inputs for the content of a message, which a send and a schedule share. */
+import type { JSX } from 'preact';
+import { DEFAULT_PRIORITY, PRIORITY_MAX } from '../../common/api_limits.js';
+import type { Content } from '../api_types.js';
+import { Field, type FieldReader, TextArea } from './fields.js';
+
+/** The inputs. `children` are further inputs beside the key. */
+export function ContentFields(props: {
+  initial?: Content | undefined;
+  key_hint?: string;
+  children?: JSX.Element;
+}): JSX.Element {
+  const { initial = {}, key_hint = 'None', children } = props;
+  const is_binary = initial.body_base64 !== undefined;
+  return (
+    <>
+      <TextArea
+        label={is_binary ? 'Body (base64)' : 'Body'}
+        name="body"
+        rows={4}
+        placeholder='{"hello": "world"}'
+        defaultValue={initial.body ?? initial.body_base64}
+      />
+      <div class="field-grid">
+        <Field label="Key" name="key" placeholder={key_hint} defaultValue={initial.key} />
+        <Field label="Tenant" name="tenant" placeholder="None" defaultValue={initial.tenant} />
+        <Field
+          label="Priority"
+          name="priority"
+          type="number"
+          min={0}
+          max={PRIORITY_MAX}
+          placeholder={String(DEFAULT_PRIORITY)}
+          defaultValue={initial.priority?.toString()}
+          hint={`From 0 to ${PRIORITY_MAX}. The highest goes first.`}
+        />
+        {children}
+      </div>
+      <TextArea label="Headers" name="headers" placeholder="name: value" defaultValue={headersText(initial)} />
+    </>
+  );
+}
+
+/** Reads the inputs. What the user has not changed keeps its exact bytes, which a text input may have altered. */
+export function readContent(field: FieldReader, initial: Content = {}): object {
+  const isSame = (name: string, text = ''): boolean =>
+    field(name).replace(/[\r\n]/g, '') === text.replace(/[\r\n]/g, '');
+  const textOf = (name: 'key' | 'tenant'): string | undefined =>
+    isSame(name, initial[name]) ? initial[name] : field(name) || undefined;
+  const body = field('body') === initial.body?.replace(/\r\n?/g, '\n') ? initial.body : field('body');
+  return {
+    [initial.body_base64 === undefined ? 'body' : 'body_base64']: body,
+    key: textOf('key'),
+    tenant: textOf('tenant'),
+    priority: field('priority') === '' ? undefined : Number(field('priority')),
+    headers: isSame('headers', headersText(initial)) ? initial.headers : parseHeaders(field('headers')),
+    headers_base64: initial.headers_base64,
+  };
+}
+
+/** Reads lines of the form "name: value". */
+export function parseHeaders(text: string): Record<string, string> {
+  const lines = text.split('\n').filter((line) => line.trim() !== '');
+  return Object.fromEntries(
+    lines.map((line) => {
+      const colon = line.indexOf(':');
+      if (colon < 1) throw new Error('Write each header on its own line, as name: value.');
+      return [line.slice(0, colon).trim(), line.slice(colon + 1).trim()];
+    }),
+  );
+}
+
+function headersText({ headers = {} }: Content): string {
+  return Object.entries(headers)
+    .map(([name, value]) => `${name}: ${value}`)
+    .join('\n');
+}

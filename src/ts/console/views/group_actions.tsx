@@ -1,0 +1,97 @@
+/** The actions on a group, with their dialogs. */
+import type { JSX } from 'preact';
+import { queuePath, request } from '../api.js';
+import type { Group } from '../api_types.js';
+import { DialogButton, FormDialog } from '../components/dialog.js';
+import { act } from '../components/feedback.js';
+import { Field, type FieldReader, TimeField } from '../components/fields.js';
+import { plural } from '../format.js';
+import { go, linkTo } from '../router.js';
+
+/** The time that the replay dialog proposes lies this far back. */
+const REPLAY_DEFAULT_MS = 3_600_000;
+
+interface GroupProps {
+  readonly queue: string;
+  readonly group: Group;
+}
+
+/** The buttons that pause, replay, purge and delete a group. */
+export function GroupActions({ queue, group }: GroupProps): JSX.Element {
+  const { name, paused } = group;
+  const toggle = async (): Promise<string> => {
+    await request('POST', queuePath(queue, 'groups', name, paused ? 'resume' : 'pause'));
+    return `${paused ? 'Resumed' : 'Paused'} the group ${name}.`;
+  };
+  return (
+    <div class="actions">
+      <button type="button" class="small" onClick={act(toggle)}>
+        {paused ? 'Resume' : 'Pause'}
+      </button>
+      <DialogButton class="small" dialog={<Replay queue={queue} group={group} />}>
+        Replay
+      </DialogButton>
+      <DialogButton class="small" dialog={<Purge queue={queue} group={name} />}>
+        Purge
+      </DialogButton>
+      <DialogButton class="small" dialog={<DeleteGroup queue={queue} group={group} />}>
+        Delete
+      </DialogButton>
+    </div>
+  );
+}
+
+function Replay({ queue, group: { name } }: GroupProps): JSX.Element {
+  const submit = async (field: FieldReader): Promise<string> => {
+    const since = new Date(field('since')).toISOString();
+    const { count } = await request<{ count: number }>('POST', queuePath(queue, 'groups', name, 'replay'), { since });
+    return `Replayed ${plural(count, 'message')}.`;
+  };
+
+  return (
+    <FormDialog title={`Replay the group ${name}`} verb="Replay" confirm_name={queue} submit={submit}>
+      <p>The group's workers receive again every message since this time that is still in the queue's history.</p>
+      <TimeField label="Since" name="since" initial={Date.now() - REPLAY_DEFAULT_MS} />
+    </FormDialog>
+  );
+}
+
+/** The dialog that purges a group. With `tenant`, it cannot reach the messages of any other tenant. */
+export function Purge({ queue, group, tenant }: { queue: string; group: string; tenant?: string }): JSX.Element {
+  const submit = async (field: FieldReader): Promise<string> => {
+    const only = { tenant: tenant ?? (field('tenant') || undefined), key: field('key') || undefined };
+    const { count } = await request<{ count: number }>('POST', queuePath(queue, 'groups', group, 'purge'), only);
+    return `Purged ${plural(count, 'message')}.`;
+  };
+  const title = `Purge ${tenant === undefined ? '' : `the tenant ${tenant} in `}the group ${group}`;
+  return (
+    <FormDialog title={title} verb="Purge" confirm_name={queue} submit={submit}>
+      <p>
+        This discards the {tenant !== undefined && "tenant's "}messages that the group has not settled, including those
+        in flight. Dead letters stay.
+      </p>
+      <div class="field-grid">
+        {tenant === undefined && <Field label="Only this tenant" name="tenant" placeholder="No filter" />}
+        <Field
+          label="Only this key"
+          name="key"
+          placeholder="No filter"
+          hint={tenant === undefined ? 'If its messages have a tenant, name it too.' : ''}
+        />
+      </div>
+    </FormDialog>
+  );
+}
+
+function DeleteGroup({ queue, group: { name } }: GroupProps): JSX.Element {
+  const submit = async (): Promise<string> => {
+    await request('DELETE', queuePath(queue, 'groups', name));
+    go(linkTo(queuePath(queue)), { replace: true });
+    return `Deleted the group ${name}.`;
+  };
+  return (
+    <FormDialog title={`Delete the group ${name}`} verb="Delete" confirm_name={queue} submit={submit}>
+      <p>This deletes the group with its backlog and its dead letters. It cannot be undone.</p>
+    </FormDialog>
+  );
+}

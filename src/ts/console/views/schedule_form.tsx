@@ -1,0 +1,116 @@
+/** The dialog that creates or changes a schedule, with a preview of its next runs. */
+import type { JSX } from 'preact';
+import { useEffect, useState } from 'preact/hooks';
+import { formatDuration } from '../../common/duration.js';
+import { queuePath, RequestError, request, withQuery } from '../api.js';
+import type { Schedule } from '../api_types.js';
+import { ContentFields, readContent } from '../components/content_fields.js';
+import { FormDialog } from '../components/dialog.js';
+import { Choice, Field, type FieldReader } from '../components/fields.js';
+import { Time } from '../components/message_cells.js';
+import { parseDurationField, TIME_ZONE } from '../format.js';
+import { useResource } from '../resource.js';
+
+/** The preview waits until the user has stopped typing for this long. */
+const TYPING_MS = 300;
+const MISSED = { latest: 'Send the latest run', all: 'Send all runs', none: 'Send none' };
+const OVERLAP = { queue: 'Queue the next run', skip: 'Skip the next run' };
+
+type Times = Pick<Schedule, 'cron' | 'timezone' | 'every_ms'>;
+
+/** Creates a schedule or, given `schedule`, changes it. */
+export function ScheduleForm({ queue, schedule }: { queue: string; schedule?: Schedule }): JSX.Element {
+  const [when, setWhen] = useState(schedule?.every_ms ? formatDuration(schedule.every_ms) : (schedule?.cron ?? ''));
+  const [zone, setZone] = useState(schedule?.timezone ?? TIME_ZONE);
+  const submit = async (field: FieldReader): Promise<string> => {
+    const name = schedule?.name ?? field('name');
+    const times = parseTimes(when, zone);
+    if (schedule === undefined) await refuseExisting(queue, name);
+    const message = readContent(field, schedule?.message);
+    await request('PUT', queuePath(queue, 'schedules', name), {
+      ...times,
+      message,
+      missed: field('missed'),
+      overlap: field('overlap'),
+    });
+    return `Saved the schedule ${name}.`;
+  };
+  return (
+    <FormDialog title={schedule ? `Edit the schedule ${schedule.name}` : 'New schedule'} verb="Save" submit={submit}>
+      {schedule === undefined && <Field label="Name" name="name" required />}
+      <div class="field-grid">
+        <Field
+          label="When"
+          required
+          placeholder="0 3 * * *"
+          hint="A cron expression, or an interval such as 15m."
+          value={when}
+          onInput={(event) => setWhen(event.currentTarget.value)}
+        />
+        <Field
+          label="Time zone"
+          placeholder="UTC"
+          disabled={isInterval(when)}
+          value={zone}
+          onInput={(event) => setZone(event.currentTarget.value)}
+        />
+      </div>
+      <Preview queue={queue} when={when} zone={zone} schedule={schedule} />
+      <ContentFields initial={schedule?.message} key_hint="The name" />
+      <div class="field-grid">
+        <Choice label="After an outage" name="missed" choices={MISSED} initial={schedule?.missed} />
+        <Choice label="If the last run is not done" name="overlap" choices={OVERLAP} initial={schedule?.overlap} />
+      </div>
+    </FormDialog>
+  );
+}
+
+function Preview(props: { queue: string; when: string; zone: string; schedule: Schedule | undefined }): JSX.Element {
+  const { queue, schedule } = props;
+  const [[when, zone], setTyped] = useState([props.when, props.zone] as const);
+  useEffect(() => {
+    const timer = setTimeout(setTyped, TYPING_MS, [props.when, props.zone]);
+    return () => clearTimeout(timer);
+  }, [props.when, props.zone]);
+  const load = async (): Promise<readonly string[]> => {
+    const times = parseTimes(when, zone);
+    // An unchanged interval keeps its next run.
+    if (times.every_ms !== undefined && times.every_ms === schedule?.every_ms && !schedule.paused)
+      return schedule.next_runs;
+    return (await request<Pick<Schedule, 'next_runs'>>('GET', withQuery(queuePath(queue, 'schedule-preview'), times)))
+      .next_runs;
+  };
+  const { data = [], error } = useResource(when.trim() === '' ? null : `${when} ${zone}`, load, {
+    poll_ms: null,
+    keeps_data: true,
+  });
+  return (
+    <div class="preview" role="status">
+      <small>Next runs, in your time zone ({TIME_ZONE})</small>
+      {error !== undefined && <span class="reason">{error.message}</span>}
+      {data.map((instant) => (
+        <Time key={instant} instant={instant} />
+      ))}
+    </div>
+  );
+}
+
+function isInterval(when: string): boolean {
+  return /^[\d.]+ ?[a-z]+$/.test(when.trim());
+}
+
+function parseTimes(when: string, zone: string): Times {
+  if (isInterval(when)) return { every_ms: parseDurationField(when, 'The interval') };
+  return { cron: when.trim(), timezone: zone.trim() || 'UTC' };
+}
+
+/** A PUT would replace an existing schedule without a word. */
+async function refuseExisting(queue: string, name: string): Promise<void> {
+  try {
+    await request('GET', queuePath(queue, 'schedules', name));
+  } catch (error) {
+    if (error instanceof RequestError && error.code === 'schedule_not_found') return;
+    throw error;
+  }
+  throw new Error(`The queue already has a schedule ${name}.`);
+}
