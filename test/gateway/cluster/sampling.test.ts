@@ -114,6 +114,8 @@ test('the most serious problem of a member decides the health verdict', (t) => {
   t.is(verdict([1], { lag: LAG_MAX + 1 }), 'degraded: Node a is 1001 log entries behind.');
   t.is(verdict([1], { disk: { ...disk, free_bytes: 2 ** 30 } }), 'degraded: Node a has a nearly full disk.');
   t.is(verdict([1], full), 'degraded: Node a has a full disk.');
+  const gone = { role: 'none' } as const;
+  t.is(verdict([1], { lag: LAG_MAX + 1 }, gone, gone), 'degraded: The node is 1001 log entries behind.');
   t.regex(verdict([1], full, full), /^unavailable: Too many disks are full/);
   t.is(verdict([1, null], down), 'unavailable: No master has been elected for 1 of 2 Paxos groups.');
   t.is(verdict([null], down, down), 'unavailable: There is no majority: 2 of 3 nodes cannot be reached (a, b).');

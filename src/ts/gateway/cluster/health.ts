@@ -20,7 +20,8 @@ export function healthOf(nodes: readonly NodeJson[], stores: readonly StoreJson[
   for (const problemOf of NODE_PROBLEMS) {
     const problems = members.flatMap((node) => {
       const problem = problemOf(node);
-      return problem === null ? [] : [`Node ${node.address} ${problem}.`];
+      // A single node's address may be the path of a local socket.
+      return problem === null ? [] : [`${members.length === 1 ? 'The node' : `Node ${node.address}`} ${problem}.`];
     });
     if (problems.length > 0) return { status: 'degraded', reason: [...problems, ...queue_problems].join(' ') };
   }
