@@ -21,7 +21,7 @@ await runSubject(
       items: '1000000',
       checkout: '',
       concurrency: '5000',
-      seconds: '20',
+      seconds: '60',
     },
     parts: Object.keys(PARTS),
   },

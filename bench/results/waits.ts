@@ -2,6 +2,7 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import { ServeCluster } from '../../harness/serve_cluster.js';
 import { connect } from '../../src/ts/client.js';
+import { SILENT_LOGGER } from '../../src/ts/common/logger.js';
 import { withCleanup } from '../common/cleanup.js';
 import type { Engine, Options } from '../common/options.js';
 import { progress, whole } from '../common/output.js';
@@ -29,7 +30,7 @@ export async function measureWaits(options: Options, engine: Engine): Promise<Ro
 
 async function measure(cluster: ServeCluster, engine: Engine, count: number, seconds: number): Promise<Row> {
   const client = await connect(cluster.urls);
-  const callers = await Promise.all(cluster.urls.map((url) => connect(url)));
+  const callers = await Promise.all(cluster.urls.map((url) => connect(url, { logger: SILENT_LOGGER })));
   const queue = await client.createQueue<number, number, number>('jobs', { keepResults: true });
   const ids: string[] = [];
   while (ids.length < count) {
@@ -45,6 +46,7 @@ async function measure(cluster: ServeCluster, engine: Engine, count: number, sec
     await delay(POLL_MS);
     waiting = Math.max(waiting, (await sample(cluster)).waits);
   }
+  progress(`results: ${whole(waiting)} callers wait at the master`);
   const before = await sample(cluster);
   await delay(seconds * 1_000);
   const after = await sample(cluster);

@@ -28,7 +28,7 @@ fullTest('every wait outlasts a stopped and a killed master, and ends with the f
   const { nodes, urls } = cluster;
   // Each client begins with another node.
   const rotations = urls.map((_, at) => [...urls.slice(at), ...urls.slice(0, at)]);
-  const options = { logger: SILENT_LOGGER, timeoutMs: TEST_TIMEOUT_MS };
+  const options = { logger: SILENT_LOGGER, timeoutMs: TEST_TIMEOUT_MS, failoverMs: 20_000 };
   const [admin, ...callers] = await Promise.all([
     connect(urls, options),
     ...rotations.map((list) => connect(list, options)),

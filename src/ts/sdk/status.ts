@@ -1,4 +1,5 @@
 /** What has happened to a message: its status in each group, and the wait for its result. */
+import { RECEIVE_WAIT_MS_MAX } from '../common/api_limits.js';
 import { describeValue } from '../common/describe.js';
 import { withoutStack } from '../common/error_text.js';
 import { NameCheck, type NamesOf, timeoutOption } from '../common/option_check.js';
@@ -11,8 +12,10 @@ import type { StoredMessage } from './working/message.js';
 
 /** The default of `ResultOptions.timeoutMs`. */
 const RESULT_TIMEOUT_MS = 30_000;
-/** The duration of a long poll. It is below the idle timeouts of common proxies. */
+/** The duration of a long poll while few callers wait. It is below the idle timeouts of common proxies. */
 const POLL_MS = 10_000;
+/** With more callers, a poll lasts this long for each of them, so that their renewals do not load the servers. */
+const POLL_MS_PER_WAIT = 50;
 /** The least time between two long polls, in case a server or proxy ends them at once. */
 const POLL_MS_MIN = 50;
 
@@ -94,6 +97,8 @@ export interface FoundJson extends MessageJson {
 const SELECTOR_NAMES: NamesOf<DedupSelector> = { dedupId: true, key: true, tenant: true };
 const RESULT_NAMES: NamesOf<ResultOptions> = { group: true, timeoutMs: true, signal: true };
 const SELECTOR_CHECK = new NameCheck('message selector', SELECTOR_NAMES);
+/** The number of calls of `result` in progress. */
+const waits_of = new WeakMap<Session, number>();
 const RESULT_CHECK = new NameCheck('result option', RESULT_NAMES);
 
 /** Returns the path and the query that name a message. */
@@ -131,6 +136,12 @@ export function toGroupStatus<Result>(json: StatusJson): GroupStatus<Result> {
   };
 }
 
+/** The duration of a long poll of a client at which this many callers wait. The jitter spreads their renewals. */
+function pollMs(waits: number): number {
+  const longest_ms = Math.min(RECEIVE_WAIT_MS_MAX, waits * POLL_MS_PER_WAIT);
+  return Math.max(POLL_MS, Math.round(longest_ms * (1 - Math.random() / 3)));
+}
+
 /** See `Queue.result`. */
 export async function awaitResult<Result>(
   session: Session,
@@ -147,10 +158,14 @@ export async function awaitResult<Result>(
   const problem = `group "${group}" has not finished the message within ${timeout_ms} ms: it stays in the queue`;
   const cancelLimit = startTimeLimit(() => poll.abort(), timeout_ms);
   const forgetSignal = signal && onAbort(signal, () => poll.abort());
+  const count = (change: number): void => void waits_of.set(session, (waits_of.get(session) ?? 0) + change);
+  count(1);
   try {
     for (;;) {
       const earliest_next_ms = now() + POLL_MS_MIN;
-      const request = { query: { group, wait_ms: POLL_MS, ...query }, waitMs: POLL_MS, timeoutMs: timeout_ms };
+      const wait_ms = pollMs(waits_of.get(session) ?? 0);
+      // A burst of requests reaches the server late. Giving up on them early would only add their repetitions to it.
+      const request = { query: { group, wait_ms, ...query }, waitMs: 2 * wait_ms, timeoutMs: timeout_ms };
       const { id, groups } = await session.poll<FoundJson>(queue, path, request, poll);
       const status = groups?.find((each) => each.group === group);
       if (status === undefined) throw new PhxQueueError('bad_reply', `the reply lacks the status of group "${group}"`);
@@ -166,6 +181,7 @@ export async function awaitResult<Result>(
     if (error.code !== 'queue_not_found') throw error;
     throw new PhxQueueError('message_not_found', error.message, { status: error.status, cause: error });
   } finally {
+    count(-1);
     cancelLimit();
     forgetSignal?.();
   }

@@ -1,6 +1,7 @@
 import test from 'ava';
 import { NonRetryableError, type PhxQueueError } from '../../../src/ts/index.js';
 import { assertEventually } from '../../support/waiting.js';
+import { fakeServer } from './fake_server.js';
 import { all, gate, newName, open, range, SETTINGS, sharedServer } from './fixture.js';
 
 const url = await sharedServer();
@@ -130,4 +131,16 @@ test('a wait ends at its time limit, at its signal, with its queue, and with its
     await t.throwsAsync(jobs.get(misuse as never), { code: 'invalid_argument' });
   await client.close();
   await closed;
+});
+
+test('a client at which many callers wait renews their requests less often, and returns to short ones', async (t) => {
+  const server = await fakeServer(t, () => ({ body: { groups: [{ group: 'default', outcome: 'acknowledged' }] } }));
+  const jobs = (await open(t, server.url)).queue('jobs');
+  const waitOf = (id: string): number =>
+    Number(/wait_ms=(\d+)/.exec(server.seen.find(({ path }) => path.includes(`/${id}?`))?.path ?? '')?.[1]);
+  const waits = range(320).map((at) => jobs.result(`id-${at}`, NO_LIMIT));
+  await Promise.all(waits);
+  await jobs.result('alone', NO_LIMIT);
+  t.deepEqual(['id-0', 'id-199', 'alone'].map(waitOf), [10_000, 10_000, 10_000]);
+  t.true(waitOf('id-319') > 10_000 && waitOf('id-319') <= 16_000);
 });
