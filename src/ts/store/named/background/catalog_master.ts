@@ -201,17 +201,19 @@ export class CatalogMaster {
   async #install(queue: QueueEntry): Promise<void> {
     const is_deleting = queue.state === EntryState.DELETING;
     const summary = installedEntry(queue);
-    const { removed_stores } = this.#context.options.view();
+    // A store that is lost may be removed before or while its partitions of a deleted queue are being closed.
+    const isRemoved = (index: number): boolean =>
+      this.#context.options.view().removed_stores?.includes(queue.partitions[index]?.store_id ?? 0) === true;
     // The concurrent calls of `work` share this iterator.
     const indexes = queue.partitions.keys();
     const work = async (): Promise<void> => {
       for (const index of indexes) {
-        // A store that is lost may be removed before the deletion of its queues has finished.
-        if (removed_stores?.includes(queue.partitions[index]?.store_id ?? 0)) continue;
+        if (isRemoved(index)) continue;
         const config = { queue: summary, index };
-        await (is_deleting
+        const call = is_deleting
           ? this.#connection.callPartition('ClosePartition', { queue, index }, {}, INSTALL_OPTIONS)
-          : this.#connection.callPartition('InstallPartition', { queue, index }, { config }, INSTALL_OPTIONS));
+          : this.#connection.callPartition('InstallPartition', { queue, index }, { config }, INSTALL_OPTIONS);
+        await call.catch((error: unknown) => (isRemoved(index) ? undefined : Promise.reject(error)));
       }
     };
     await Promise.all(Array.from({ length: Math.min(INSTALLS_MAX, queue.partitions.length) }, work));
