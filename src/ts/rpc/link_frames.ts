@@ -22,6 +22,7 @@ export const LINK_METHODS: readonly string[] = [
   'Unsubscribe',
   'Confirm',
   'ReportWorkers',
+  'AwaitMessage',
 ];
 /** The code of a heartbeat, whose call id is 0. The server answers it with the same frame. */
 export const HEARTBEAT = 0;

@@ -51,7 +51,7 @@ export class StatusClient {
   readonly #waiting: QueueConnection;
   readonly #catalog: CatalogClient;
 
-  /** Each wait occupies a connection, so `waiting` must not share its connections with other calls. */
+  /** Without a link, each wait occupies a connection, so `waiting` must not share its connections with other calls. */
   constructor(connection: QueueConnection, waiting: QueueConnection, catalog: CatalogClient) {
     this.#connection = connection;
     this.#waiting = waiting;
