@@ -71,7 +71,7 @@ export async function connect(
   options: ConnectOptions = {},
 ): Promise<Client> {
   CONNECT_CHECK.check(options);
-  const { apiKey, tls, logger = STDERR_LOGGER, transport: name = 'http' } = options;
+  const { apiKey, tls, logger = STDERR_LOGGER, transport: name = 'auto' } = options;
   if (!TRANSPORTS.includes(name)) {
     throw argumentError(`transport must be one of ${TRANSPORTS.join(', ')}, not ${describeValue(name)}`);
   }
