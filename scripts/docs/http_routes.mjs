@@ -52,7 +52,7 @@ function section(title, { summary, description = 'It needs no API key.', paramet
   const properties = Object.fromEntries(
     query.map(({ name, schema, description }) => [name, { description, ...schema }]),
   );
-  const statuses = Object.keys(responses).filter((status) => status.startsWith('2'));
+  const statuses = Object.keys(responses).filter((status) => /^[12]/.test(status));
   const [type, content] = Object.entries(responses[statuses[0]].content ?? {})[0] ?? [];
   const reply = type === undefined ? 'no body' : outline(content.schema) || `\`${type}\``;
   const body = requestBody?.content['application/json']?.schema ?? {};
