@@ -15,6 +15,7 @@ const node = (transport: string): string[] => [process.execPath, 'dist/test/clie
 
 /** The second driver of each client shares most code with the first, so the quick tier gives it only some cases. */
 const DRIVERS: readonly { name: string; command: readonly string[]; quick_cases: RegExp }[] = [
+  { name: 'Node over the stream', command: node('stream'), quick_cases: /./ },
   { name: 'Node over HTTP', command: node('http'), quick_cases: /^(?:leases|shutdown):/ },
   { name: 'Python sync', command: python('python_sync.py'), quick_cases: /./ },
   { name: 'Python asyncio', command: python('python_async.py'), quick_cases: /^(?:leases|shutdown):/ },

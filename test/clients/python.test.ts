@@ -72,6 +72,28 @@ installTest('an install from a git URL runs the program of the README in an empt
   await runFirstProgram(t, await install(t, `git+file://${resolve('.')}#subdirectory=clients/python`));
 });
 
+slowTest('kill -9 of each node in turn fails no send, and loses, repeats and reorders nothing', async (t) => {
+  const cluster = await ServeCluster.start({ nodes: 3 });
+  t.teardown(() => cluster.close());
+  const run = new Run(PYTHON, ['-u', 'clients/python/tests/keyed_load.py', ...cluster.urls], { input: null });
+  t.teardown(() => run.child.kill('SIGKILL'));
+  let phases = 0;
+  const progress = (): Promise<void> => {
+    phases += 1;
+    run.child.stdin.write('\n');
+    return run.prints(`phase ${phases}\n`);
+  };
+  // The client starts at the first URL and moves on to the next, so each kill hits the node that it uses.
+  for (const node of cluster.nodes) {
+    await progress();
+    await node.kill();
+    await progress();
+    await node.start().ready();
+  }
+  run.child.stdin.end();
+  t.regex((await run.succeeded()).stdout, /^\d+ messages, each once and in order$/m);
+});
+
 slowTest('the client uses a private certificate authority and an API key, and explains their absence', async (t) => {
   const { ca_file, gateway } = await makeCertificates(scratchFolder(t));
   const key = 'an-admin-key-of-more-than-32-characters';

@@ -48,7 +48,7 @@
     - { events: [start a 1, start b 1], only: start }
 
 - title: a delivery that arrives after its lease has expired does not start a handler
-  queues: { q: { lease_ms: 6000, max_attempts: 1 } }
+  queues: { q: { lease_ms: 9000 } }
   steps:
     - { put: [a] }
     - { call: work }
@@ -56,7 +56,8 @@
     - { sleep: 500 }
     - { proxy: a, set: hold_replies }
     - { put: [late] }
-    - { status: late, until: { state: dead } }
+    - { status: late, until: { state: in_flight } }
+    - { http: POST /v1/queues/$q/receive, body: { wait_ms: 60000, lease_ms: 600000 } }
     - { proxy: a, set: pass }
     - { put: [b] }
     - { events: [start a 1, start b 1], only: start }

@@ -170,8 +170,9 @@ class WorkerLoop:
 
         def set_paused(is_paused: bool) -> None:
             session.is_paused = is_paused
-            for worker in session.workers if is_paused else ():
-                worker._end_poll()
+            if is_paused:
+                for worker in session.workers:
+                    worker._end_poll()
             self._changes.notify()
 
         def is_alone() -> bool:
