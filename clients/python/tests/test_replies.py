@@ -1,0 +1,95 @@
+"""Replies that a healthy server rarely gives. The tests replace them between the client and httpx."""
+
+import json
+
+import httpx
+import pytest
+from support import PATIENT, TIMEOUT_MS, status, stored, until
+
+import phxqueue
+from phxqueue import PhxQueueError
+
+UNAVAILABLE = {"code": "unavailable", "detail": "no master", "retryable": True, "outcome_unknown": False}
+
+
+@pytest.fixture
+def intercept(monkeypatch):
+    """Calls `answer` with each request to a route and its number. The server gets the request if that returns None."""
+    forward = httpx.AsyncHTTPTransport.handle_async_request
+
+    def intercept(route, answer):
+        bodies = []
+
+        async def handle(transport, request):
+            if request.url.path.endswith(route):
+                bodies.append(json.loads(request.content or "null"))
+                if reply := answer(bodies[-1], len(bodies)):
+                    return reply
+            return await forward(transport, request)
+
+        monkeypatch.setattr(httpx.AsyncHTTPTransport, "handle_async_request", handle)
+        return bodies
+
+    return intercept
+
+
+def results(*each):
+    return httpx.Response(200, json={"results": each})
+
+
+def test_a_send_repeats_its_numbers_after_a_transient_failure_of_one_message(queue, intercept):
+    bodies = intercept("/messages", lambda _, number: number == 1 and results({"error": UNAVAILABLE}))
+    queue.send(1)
+    queue.send(2)
+    assert [(body["producer"]["first_sequence"], body["producer"]["settled_below"]) for body in bodies] == [
+        (1, 1),
+        (1, 1),
+        (2, 2),
+    ]
+
+
+def test_a_send_to_a_store_that_is_down_fails_at_once(queue, intercept):
+    bodies = intercept("/messages", lambda *_: results({"error": {**UNAVAILABLE, "down_store": 2}}))
+    with pytest.raises(PhxQueueError, match="unavailable"):
+        queue.send(1)
+    assert len(bodies) == 1
+
+
+def test_requests_shrink_to_the_limit_of_a_proxy(client, queue, intercept):
+    bodies = intercept("/messages", lambda body, _: body and len(body["messages"]) > 2 and httpx.Response(413))
+    for first in (10, 18):
+        bodies.clear()
+        queue.send_batch({"body": number} for number in range(first, first + 8))
+    assert [len(body["messages"]) for body in bodies] == [2, 2, 2, 2]
+    assert stored(client, queue) == [str(number) for number in range(10, 26)]
+
+
+@pytest.mark.parametrize("reply", [{"text": "<h1>Welcome</h1>"}, {"json": {"results": [{}]}}, {"json": {"ok": True}}])
+def test_a_reply_of_another_program_confirms_nothing(url, queue, intercept, reply):
+    intercept("", lambda *_: httpx.Response(200, **reply))
+    for call in (lambda: queue.send(1), queue.receive, lambda: phxqueue.connect(url, **PATIENT)):
+        with pytest.raises(PhxQueueError, match="bad_reply"):
+            call()
+
+
+def test_an_ack_is_repeated_after_a_transient_failure(queue, intercept):
+    sent = queue.send(1)
+    intercept("/ack", lambda _, number: number == 1 and results({"error": UNAVAILABLE}))
+    queue.receive(wait_ms=60_000)[0].ack()
+    assert status(queue, sent)["outcome"] == "acknowledged"
+
+
+def test_a_worker_keeps_its_message_while_the_sends_of_the_ack_have_no_room(client, queue, intercept):
+    other, errors = client.create_queue(f"{queue.name}-other"), []
+    full = {**UNAVAILABLE, "code": "queue_full"}
+    intercept("/ack", lambda _, number: number <= 3 and results({"error": full}))
+
+    def handle(message):
+        message.send_on_ack(other, "next")
+        return len(errors)
+
+    worker = queue.work(handle, on_error=lambda error, _: errors.append(error.code))
+    assert queue.result(queue.send(1).id, timeout_ms=TIMEOUT_MS) == 0
+    worker.close()
+    assert errors == ["queue_full"]
+    assert until(lambda: stored(client, other)) == ['"next"']
