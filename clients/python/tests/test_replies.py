@@ -1,5 +1,6 @@
 """Replies that a healthy server rarely gives. The tests replace them between the client and httpx."""
 
+import asyncio
 import json
 
 import httpx
@@ -93,3 +94,15 @@ def test_a_worker_keeps_its_message_while_the_sends_of_the_ack_have_no_room(clie
     worker.close()
     assert errors == ["queue_full"]
     assert until(lambda: stored(client, other)) == ['"next"']
+
+
+def test_connect_waits_for_a_server_that_is_slower_than_failover_ms(url, monkeypatch):
+    forward, requests = httpx.AsyncHTTPTransport.handle_async_request, []
+
+    async def hang_once(transport, request):
+        requests.append(request)
+        return await (asyncio.Future() if len(requests) == 1 else forward(transport, request))
+
+    monkeypatch.setattr(httpx.AsyncHTTPTransport, "handle_async_request", hang_once)
+    phxqueue.connect(url, timeout_ms=TIMEOUT_MS, failover_ms=50).close()
+    assert len(requests) >= 2

@@ -41,7 +41,8 @@ class ConnectOptions(TypedDict, total=False):
 def connect(urls: str | Sequence[str], **options: Unpack[ConnectOptions]) -> Client:
     """Connects to a server, or to any node of a cluster. With several URLs, the client fails over between them.
 
-    It raises a `PhxQueueError` if no server answers or the API key is refused.
+    It raises a `PhxQueueError` at once if no server accepts a connection or the API key is refused. It waits up to
+    `timeout_ms` for a server that is silent.
     """
     client = Client(urls, **options)
     block_on(client._check())

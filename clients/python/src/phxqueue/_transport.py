@@ -168,7 +168,7 @@ class Transport:
         """Returns the reply, or raises a PhxQueueError.
 
         A function as `body` learns whether an earlier attempt may have been applied. `wait_s` is how long the server
-        may hold a long poll. With `fail_fast`, the request gives up as soon as every server has failed to answer.
+        may hold a long poll. With `fail_fast`, the request gives up as soon as every connection has failed.
         """
         began, change_id, pauses = now(), uuid.uuid4(), backoff()
         until = began + wait_s + self.timeout_s if until is None else until
@@ -204,7 +204,8 @@ class Transport:
             has_tried_all = attempts % len(self._servers) == 0
             pause_s = max(next(pauses), attempt.retry_after_s) if is_throttled or has_tried_all else 0
             answers = [failure for failure in failures.values() if failure.status is not None]
-            is_hopeless = (fail_fast or self.fails_fast) and has_tried_all and not answers
+            are_all_down = has_tried_all and all(failure.code == "unreachable" for failure in failures.values())
+            is_hopeless = (fail_fast or self.fails_fast) and are_all_down
             if is_hopeless or (is_unknown and not repeatable) or now() + pause_s >= until:
                 raise with_outcome(answers[-1] if answers else _unreachable(list(failures.values())), is_unknown)
             if outcome.status is None and not server.is_down:
