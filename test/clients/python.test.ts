@@ -96,7 +96,7 @@ slowTest('kill -9 of each node in turn fails no send, and loses, repeats and reo
 
 slowTest('the client uses a private certificate authority and an API key, and explains their absence', async (t) => {
   const { ca_file, gateway } = await makeCertificates(scratchFolder(t));
-  const key = 'an-admin-key-of-more-than-32-characters';
+  const key = 'ab'.repeat(32);
   const args = ['--require-keys', '--api-tls-cert', gateway.cert_file, '--api-tls-key', gateway.key_file];
   const cluster = await ServeCluster.start({ args, env: { PHXQUEUE_ADMIN_KEY: key } });
   t.teardown(() => cluster.close());
