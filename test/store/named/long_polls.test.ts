@@ -54,9 +54,11 @@ test.serial('the end of a delay, a lease or a backoff, a release, and an ack of 
   const name = await store.newQueue({ partitions: 2 });
   const worker = connectWorker(t);
   let receipts: string[] = [];
+  let deliveries = 0;
   const wakeBy = async (event: () => Promise<unknown>) => {
     const waiting = worker.receive(name, LONG);
-    await untilWatches(1);
+    // After two deliveries from one partition, the receive subscribes there, and watches the other.
+    await untilWatches(deliveries++ < 2 ? 1 : 2);
     await event();
     const received = await waiting;
     receipts = receiptsOf(received);

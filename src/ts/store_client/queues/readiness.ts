@@ -33,13 +33,15 @@ export interface Ready {
 }
 
 interface Waiter extends Wait {
+  /** The partition at which the receive has a subscription meanwhile. */
+  readonly subscribed_at: number | undefined;
   readonly wake: (index: number | null) => void;
 }
 
 /**
- * Tells the receives of one group which partition to lease from, longest-waiting first. It prefers the highest
- * priority, and otherwise lets the partitions take turns. While any receive waits, every
- * replica of the queue's stores holds one watch for all of them.
+ * Tells the receives of one group which partition gets their credit, longest-waiting first. It prefers the highest
+ * priority, and otherwise lets the partitions take turns. While any receive waits, every replica of the queue's stores
+ * holds one watch for all of them.
  */
 export class Readiness {
   readonly #connection: QueueConnection;
@@ -50,15 +52,18 @@ export class Readiness {
   readonly #waiters: Waiter[] = [];
   /** The replicas that hold a watch, as "ip:port". */
   readonly #watching = new Set<string>();
-  readonly #closing = new AbortController();
+  /** Ends the watches in progress. */
+  #ending = newEnding();
+  /** A partition that watches in progress leave out, because a subscription waited there when they began. */
+  #omitted: number | undefined;
   #refresh_at_ms = 0;
+  /** The partition of the last delivery, and whether the delivery before it came from there too. */
+  #latest: { readonly index: number; readonly is_repeated: boolean } | undefined;
 
   constructor(connection: QueueConnection, rpc: Pick<RpcClient, 'call'>, target: GroupOfQueue) {
     this.#connection = connection;
     this.#rpc = rpc;
     this.#target = target;
-    // The watch on each replica listens to the signal, and Node.js warns about more than ten listeners.
-    setMaxListeners(0, this.#closing.signal);
   }
 
   /** Whether no receive waits and no watch is in progress. */
@@ -66,20 +71,29 @@ export class Readiness {
     return this.#waiters.length === 0 && this.#watching.size === 0;
   }
 
+  /** The partition that will probably have the next message, if none has any now. A receive should subscribe there. */
+  get busy_partition(): number | undefined {
+    return this.#available.size === 0 && this.#latest?.is_repeated === true ? this.#latest.index : undefined;
+  }
+
   /** Resolves to the index of a partition that probably has messages, or to null if the wait ends first. */
-  next(wait: Wait): Promise<number | null> {
+  next(wait: Wait, subscribed_at?: number): Promise<number | null> {
     const { environment } = this.#connection;
     const left_ms = wait.until_ms - environment.monotonic_ms();
     if (left_ms <= 0 || wait.signal?.aborted === true || this.#connection.is_closed) return Promise.resolve(null);
     return new Promise((resolve) => {
-      const giveUp = (): void => wake(null);
+      const giveUp = (): void => {
+        wake(null);
+        // The next in line may need a watch of this receive's partition.
+        if (subscribed_at !== undefined) this.#dispatch();
+      };
       const wake = (index: number | null): void => {
         this.#waiters.splice(this.#waiters.indexOf(waiter), 1);
         cancelTimer();
         wait.signal?.removeEventListener('abort', giveUp);
         resolve(index);
       };
-      const waiter = { wake, ...wait };
+      const waiter = { wake, subscribed_at, ...wait };
       const cancelTimer = environment.after(left_ms, giveUp);
       wait.signal?.addEventListener('abort', giveUp);
       this.#waiters.splice(this.#waiters.findLastIndex(({ since_ms }) => since_ms <= wait.since_ms) + 1, 0, waiter);
@@ -87,8 +101,9 @@ export class Readiness {
     });
   }
 
-  /** Records what a partition has reported. */
-  report(index: number, { available, next_priority }: Ready): void {
+  /** Records what a partition has reported, and whether it has delivered messages with that report. */
+  report(index: number, { available, next_priority }: Ready, has_delivered = false): void {
+    if (has_delivered) this.#latest = { index, is_repeated: this.#latest?.index === index };
     if (available > 0) this.#available.set(index, { available, next_priority });
     else this.#available.delete(index);
     this.#dispatch();
@@ -96,7 +111,7 @@ export class Readiness {
 
   /** Ends all waits and watches. */
   close(): void {
-    this.#closing.abort();
+    this.#ending.abort();
     for (const { wake } of [...this.#waiters]) wake(null);
   }
 
@@ -126,10 +141,19 @@ export class Readiness {
     if (this.#connection.is_closed) return;
     this.#refresh_at_ms = this.#connection.environment.monotonic_ms() + REFRESH_MS;
     const { partitions } = this.#target.queue;
+    const subscribed_at = this.#waiters[0]?.subscribed_at;
+    if (this.#omitted !== undefined && this.#omitted !== subscribed_at) {
+      this.#ending.abort();
+      this.#ending = newEnding();
+      this.#watching.clear();
+    }
+    this.#omitted = subscribed_at;
+    const watched = (store_id: number, index: number): boolean =>
+      partitions[index]?.store_id === store_id && index !== subscribed_at;
     for (const { store_id, addrs } of this.#connection.topology().stores) {
       const unwatched = addrs.filter(({ ip, port }) => !this.#watching.has(`${ip}:${port}`));
       if (unwatched.length === 0) continue;
-      const indexes = [...partitions.keys()].filter((index) => partitions[index]?.store_id === store_id);
+      const indexes = [...partitions.keys()].filter((index) => watched(store_id, index));
       if (indexes.length > 0) for (const addr of unwatched) void this.#watch(addr, indexes);
     }
   }
@@ -137,8 +161,10 @@ export class Readiness {
   async #watch(addr: Addr, indexes: readonly number[]): Promise<void> {
     const key = `${addr.ip}:${addr.port}`;
     this.#watching.add(key);
-    const reply = await this.#call(addr, indexes);
-    if (reply === null && !this.#connection.is_closed) await sleep(this.#connection.environment, RETRY_MS);
+    const { signal } = this.#ending;
+    const reply = await this.#call(addr, indexes, signal);
+    if (reply === null && !signal.aborted) await sleep(this.#connection.environment, RETRY_MS);
+    if (signal.aborted) return;
     this.#watching.delete(key);
     for (const [at, index] of indexes.entries()) {
       const [available = 0, next_priority = DEFAULT_PRIORITY] = [reply?.available[at], reply?.priorities[at]];
@@ -148,7 +174,7 @@ export class Readiness {
   }
 
   /** Resolves to null if the watch fails. A receive learns the reason when it leases at the end of its wait. */
-  async #call(addr: Addr, indexes: readonly number[]): Promise<WatchResponse | null> {
+  async #call(addr: Addr, indexes: readonly number[], signal: AbortSignal): Promise<WatchResponse | null> {
     const { queue, group_id } = this.#target;
     const now_ms = this.#connection.environment.monotonic_ms();
     const request = encode('WatchRequest', {
@@ -158,7 +184,7 @@ export class Readiness {
       waited_ms: Math.floor(now_ms - (this.#waiters[0]?.since_ms ?? now_ms)),
     });
     try {
-      const options = { timeout_ms: WATCH_MS + WATCH_GRACE_MS, signal: this.#closing.signal };
+      const options = { timeout_ms: WATCH_MS + WATCH_GRACE_MS, signal };
       const { result, body } = await this.#rpc.call(addr, 'store', 'Watch', request, options);
       return result === RetCode.OK ? decode('WatchResponse', body) : null;
     } catch (error) {
@@ -166,6 +192,13 @@ export class Readiness {
       throw error;
     }
   }
+}
+
+function newEnding(): AbortController {
+  const ending = new AbortController();
+  // The watch on each replica listens to the signal, and Node.js warns about more than ten listeners.
+  setMaxListeners(0, ending.signal);
+  return ending;
 }
 
 /** Returns the first of the partitions that have reported the highest priority. */

@@ -16,7 +16,7 @@ import type { CatalogClient, GroupOfQueue } from './catalog_client.js';
 import type { CallOptions, PartitionCallOptions, QueueConnection } from './connection.js';
 import { Readiness, type Wait } from './readiness.js';
 import { readyPartitions } from './ready_partitions.js';
-import { ignoreFailure, Subscriber } from './subscriber.js';
+import { ignoreFailure, type Subscribed, Subscriber } from './subscriber.js';
 import { type WorkerName, WorkerReporter } from './worker_reporter.js';
 
 /** Options of a receive. */
@@ -122,8 +122,8 @@ const ABORTED_LOOK_UP_MS = 1_000;
 const READINESS_CLEANUP_MIN = 64;
 
 /**
- * Receives messages. A receive that waits for a queue with one partition subscribes at its master. With several
- * partitions, or a master of an older release, it waits for watches to report a partition, and leases from that one.
+ * Receives messages. A receive that waits subscribes at the queue's only partition, or at the one that has delivered
+ * lately. For the other partitions, and a master of an older release, it waits for a watch's report and then leases.
  */
 export class Receiver {
   readonly #connection: QueueConnection;
@@ -198,29 +198,68 @@ export class Receiver {
     wait: Wait,
     options: ReceiveOptions,
   ): Promise<Leased | undefined> {
-    const { queue, group_id } = target;
-    const [has_one_partition, waits] = [queue.partitions.length === 1, wait.until_ms > wait.since_ms];
+    const [has_one_partition, waits] = [target.queue.partitions.length === 1, wait.until_ms > wait.since_ms];
+    const is_repeated = Boolean(options.request_id) && options.repeated !== false;
     // A lease from the only partition finds the earlier leases by itself.
-    let must_look_up = Boolean(options.request_id) && options.repeated !== false && (waits || !has_one_partition);
-    if (has_one_partition && waits) {
-      const { reply, sent_ms, is_in_doubt } = await this.#subscriber.subscribe(
-        { queue, index: 0, group_id },
-        request,
-        wait,
-      );
-      if (reply !== null) return reply.messages.length > 0 ? { index: 0, reply, sent_ms } : undefined;
+    const earlier = is_repeated && !has_one_partition ? await this.#findEarlier(target, request, options) : undefined;
+    if (earlier !== undefined) return earlier;
+    if (!waits) return this.#leaseFromAny(target, request, options);
+    const index = has_one_partition ? 0 : this.#readinessOf(target).busy_partition;
+    let moved_to: number | null = null;
+    if (index !== undefined) {
+      const subscribed = await this.#subscribe(target, index, request, wait);
+      const { reply, sent_ms, is_in_doubt } = subscribed;
+      if (reply !== null && reply.messages.length > 0) return { index, reply, sent_ms };
+      if (reply !== null && has_one_partition) return undefined;
       if (wait.signal?.aborted === true) {
         const limits = { timeout_ms: ABORTED_LOOK_UP_MS };
         return is_in_doubt ? this.#findEarlier(target, request, limits).catch(ignoreFailure) : undefined;
       }
-      must_look_up ||= is_in_doubt;
+      // An empty reply shows that the earlier attempts have leased nothing.
+      const must_look_up = reply === null && (is_in_doubt || (is_repeated && has_one_partition));
+      const found = must_look_up ? await this.#findEarlier(target, request, options) : undefined;
+      if (found !== undefined) return found;
+      moved_to = subscribed.moved_to;
     }
     return (
-      (must_look_up ? await this.#findEarlier(target, request, options) : undefined) ??
-      (waits ? await this.#leaseWhenReady(target, request, wait, options) : undefined) ??
+      (await this.#leaseWhenReady(target, request, wait, options, moved_to)) ??
       // This also finds the messages that a short wait has missed, and reports a failure that the watches have hidden.
       (await this.#leaseFromAny(target, request, options))
     );
+  }
+
+  /**
+   * Subscribes at one partition, until a watch reports messages in another. The credit moves only after the subscription
+   * has ended, so the receive never leases from both.
+   */
+  async #subscribe(
+    target: GroupOfQueue,
+    index: number,
+    request: Request,
+    wait: Wait,
+  ): Promise<Subscribed & { readonly moved_to: number | null }> {
+    const partition = { queue: target.queue, index, group_id: target.group_id };
+    let moved_to: number | null = null;
+    if (target.queue.partitions.length === 1 || wait.signal?.aborted === true) {
+      return { moved_to, ...(await this.#subscriber.subscribe(partition, request, wait)) };
+    }
+    const readiness = this.#readinessOf(target);
+    const ending = new AbortController();
+    const end = (): void => ending.abort();
+    const shared_wait = { ...wait, signal: ending.signal };
+    wait.signal?.addEventListener('abort', end);
+    const subscribing = this.#subscriber.subscribe(partition, request, shared_wait);
+    void readiness.next(shared_wait, index).then((reported) => {
+      moved_to = reported;
+      if (reported !== null) end();
+    });
+    const subscribed = await subscribing.finally(() => {
+      wait.signal?.removeEventListener('abort', end);
+      end();
+    });
+    const { reply } = subscribed;
+    if (reply !== null && reply.messages.length > 0) readiness.report(index, reply, true);
+    return { moved_to, ...subscribed };
   }
 
   /** Finds the leases of an earlier request with the same id, which may have leased from any partition. */
@@ -236,18 +275,19 @@ export class Receiver {
     return (await Promise.all(lookUps)).find((leased) => leased !== undefined && leased.reply.messages.length > 0);
   }
 
-  /** Leases from the partitions that the watches report, until one has messages or the wait ends. */
+  /** Leases from `first`, and then from the partitions that the watches report, until one has messages or the wait ends. */
   async #leaseWhenReady(
     target: GroupOfQueue,
     request: Request,
     wait: Wait,
     options: CallOptions,
+    first: number | null,
   ): Promise<Leased | undefined> {
     const { signal, timeout_ms } = options;
     const has_others = target.queue.partitions.length > 1;
     const limits = { signal, timeout_ms, patience_ms: has_others ? PATIENCE_MS : undefined };
-    for (;;) {
-      const index = await this.#readinessOf(target).next(wait);
+    for (let known = first; ; known = null) {
+      const index = known ?? (await this.#readinessOf(target).next(wait));
       if (index === null) return undefined;
       const waited_ms = Math.floor(this.#connection.environment.monotonic_ms() - wait.since_ms);
       const leased = await this.#lease(target, index, { waited_ms, ...request }, limits).catch((error: unknown) => {
@@ -257,7 +297,7 @@ export class Receiver {
         throw error;
       });
       if (leased === undefined) continue;
-      this.#readinessOf(target).report(index, leased.reply);
+      this.#readinessOf(target).report(index, leased.reply, leased.reply.messages.length > 0);
       if (leased.reply.messages.length > 0) return leased;
     }
   }

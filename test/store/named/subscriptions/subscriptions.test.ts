@@ -6,6 +6,8 @@ import type { RpcClient } from '../../../../src/ts/rpc/client/client.js';
 import type { NewQueueSettings } from '../../../../src/ts/store_client/queues/catalog_client.js';
 import { QueueClient } from '../../../../src/ts/store_client/queues/queue_client.js';
 import type { NewLeases, ReceiveOptions } from '../../../../src/ts/store_client/queues/receiver.js';
+import { fc } from '../../../support/seeded.js';
+import { IS_FULL } from '../../../support/tiers.js';
 import { TOPIC_ID } from '../../requests.js';
 import { MIB, startVirtual } from '../background/virtual_store.js';
 import { bodiesOf, message, receiptsOf, sendAll } from '../fixture.js';
@@ -245,3 +247,166 @@ for (const wait_ms of [0, 60_000]) {
     t.deepEqual(order, ['9', '9', '7', '7', '4', '4', '1', '1']);
   });
 }
+
+/** A queue with four partitions. */
+async function startPartitioned(t: ExecutionContext) {
+  const started = await start(t, { partitions: 4 });
+  const { client, queue, run, sendWith, subscribe, commits } = started;
+  const sendTo = (index: number, body = 'a') => sendWith(body, { key: keyOfPartition(queue, index) });
+  /** Sends a message to a waiting receive, acknowledges it, and returns the commits before the ack. */
+  async function deliver(index: number, receiver = client): Promise<string> {
+    const { received } = await subscribe({}, receiver);
+    commits();
+    await sendTo(index);
+    const receipts = receiptsOf(await run(received));
+    const operations = commits();
+    t.is(receipts.length, 1);
+    await run(client.leases.ack('q', receipts));
+    return operations;
+  }
+  return { ...started, sendTo, deliver };
+}
+
+test('with several partitions, credit moves to the one that gets the messages, and saves a commit there', async (t) => {
+  const { deliver } = await startPartitioned(t);
+  for (const index of [2, 0, 3]) {
+    const seen = [];
+    for (const _ of numbered(4)) seen.push(await deliver(index));
+    t.deepEqual(seen, ['send lease', 'send lease', 'send+lease', 'send+lease']);
+  }
+});
+
+test('the backlog of one key in one of several partitions drains with one commit per message', async (t) => {
+  const { client, run, sendTo, commits } = await startPartitioned(t);
+  for (const body of numbered(6)) await sendTo(1, body);
+  let held = await run(client.receive('q', { wait_ms: 60_000 }));
+  for (const body of numbered(6).slice(1)) {
+    commits();
+    const acking = client.leases.ack('q', receiptsOf(held));
+    [held] = await run(Promise.all([client.receive('q', { wait_ms: 60_000 }), acking]));
+    t.deepEqual(bodiesOf(held), [body]);
+    if (body !== '1') t.is(commits(), 'settle+lease');
+  }
+});
+
+test('a receive with one slot leases one message if two partitions get one at the same time', async (t) => {
+  const { client, queue, run, subscribe, deliver } = await startPartitioned(t);
+  for (const _ of numbered(2)) await deliver(1);
+  const { received } = await subscribe();
+  await run(sendAll(client, 'q', ...[0, 1].map((index) => message('a', { key: keyOfPartition(queue, index) }))));
+  t.is((await run(received)).length, 1);
+  t.like((await run(client.admin.stats('q'))).groups, [{ in_flight: 1, ready: 1 }]);
+  t.like(await run((await subscribe()).received), [{ attempt: 1 }]);
+});
+
+test('a subscription does not overtake the watch of another client that has waited longer', async (t) => {
+  const { run, subscribe, connectThrough, sendTo, deliver } = await startPartitioned(t);
+  for (const _ of numbered(3)) await deliver(1);
+  const late_joiner = connectThrough((_, forward) => forward());
+  const [watching, subscribed] = [await subscribe({}, late_joiner), await subscribe()];
+  await sendTo(1, 'first');
+  t.deepEqual(bodiesOf(await run(watching.received)), ['first']);
+  const other = await subscribe({}, late_joiner);
+  await sendTo(0, 'second');
+  await sendTo(2, 'third');
+  t.deepEqual(bodiesOf((await run(Promise.all([subscribed.received, other.received]))).flat()), ['second', 'third']);
+});
+
+test('a receive without a subscription is woken for the partition that an earlier watch has left out', async (t) => {
+  const { clock, subscribe, connectThrough, sendTo, deliver, commits } = await startPartitioned(t);
+  let is_refused = false;
+  const refusal = { result: TransportResult.BROKEN, body: new Uint8Array() };
+  const client = connectThrough(async (method, forward) =>
+    is_refused && method === 'Subscribe' ? refusal : forward(),
+  );
+  for (const _ of numbered(3)) await deliver(1, client);
+  is_refused = true;
+  await subscribe({}, client);
+  await sendTo(1);
+  await clock.advance(100);
+  t.is(commits(), 'settle send lease');
+});
+
+test('credit stays with a partition whose reply is lost, so the receive leases from no second one', async (t) => {
+  const { client, queue, run, subscribe, connectThrough, deliver } = await startPartitioned(t);
+  let loses = false;
+  const lossy = connectThrough(async (method, forward) => {
+    const reply = await forward();
+    if (!loses || method !== 'Subscribe') return reply;
+    throw new PhxError('RPC_IO', 'the connection broke');
+  });
+  for (const _ of numbered(2)) await deliver(1, lossy);
+  const { received } = await subscribe({}, lossy);
+  loses = true;
+  await run(sendAll(client, 'q', ...[1, 0].map((at) => message(`in ${at}`, { key: keyOfPartition(queue, at) }))));
+  t.like(await run(received), [{ attempt: 1 }]);
+  t.like((await run(client.admin.stats('q'))).groups, [{ in_flight: 1, ready: 1 }]);
+});
+
+test('an aborted receive for several partitions leaves no subscription', async (t) => {
+  const { client, run, subscribe, sendTo, deliver } = await startPartitioned(t);
+  for (const _ of numbered(2)) await deliver(1);
+  const abort = new AbortController();
+  const aborted = t.throwsAsync((await subscribe({ signal: abort.signal })).received, { code: 'ABORTED' });
+  abort.abort();
+  await run(aborted);
+  await sendTo(1);
+  t.like((await run(client.admin.stats('q'))).groups, [{ in_flight: 0, ready: 1 }]);
+});
+
+test('receives for several partitions miss no message and lease none unseen, although replies are lost', async (t) => {
+  const steps = fc.array(
+    fc.record({
+      index: fc.oneof({ arbitrary: fc.constant(1), weight: 4 }, fc.nat(3)),
+      count: fc.integer({ min: 1, max: 3 }),
+      pause_ms: fc.constantFrom(0, 0, 5, 50),
+      loses_reply: fc.nat(5).map((draw) => draw === 0),
+      aborts: fc.nat(5).map((draw) => draw === 0),
+    }),
+    { minLength: 20, maxLength: 30 },
+  );
+  const property = fc.asyncProperty(steps, fc.integer({ min: 1, max: 4 }), async (plan, workers) => {
+    const { clock, client, queue, run, connectThrough } = await startPartitioned(t);
+    let [losses, is_done, abort] = [0, false, new AbortController()];
+    const gateways = numbered(2).map(() =>
+      connectThrough(async (method, forward) => {
+        const reply = await forward();
+        if (losses === 0 || !['Subscribe', 'Lease'].includes(method)) return reply;
+        losses -= 1;
+        throw new PhxError('RPC_IO', 'the connection broke');
+      }),
+    );
+    const [sent, seen] = [[] as string[], [] as string[]];
+    const work = async (gateway = client, max = 1): Promise<void> => {
+      while (!is_done) {
+        const messages = await gateway.receive('q', { max, wait_ms: 60_000, signal: abort.signal }).catch((error) => {
+          if (error.code !== 'ABORTED') throw error;
+          return [];
+        });
+        t.true(messages.length <= max);
+        seen.push(...messages.map(({ id, attempt }) => `${id} ${attempt}`));
+        await gateway.leases.ack('q', receiptsOf(messages));
+      }
+    };
+    const working = numbered(workers).map((_, at) => work(gateways[at % 2], 1 + (at % 3)));
+    for (const { index, count, pause_ms, loses_reply, aborts } of plan) {
+      losses += Number(loses_reply);
+      const messages = numbered(count).map(() => message('a', { tenant: keyOfPartition(queue, index) }));
+      const sending = sendAll(client, 'q', ...messages);
+      if (aborts) {
+        const previous = abort;
+        abort = new AbortController();
+        previous.abort();
+      }
+      sent.push(...(await run(sending)).map((id) => `${id} 1`));
+      await clock.advance(pause_ms);
+    }
+    // No watch or subscription times out within this time.
+    await clock.advance(2_000);
+    t.deepEqual(seen.toSorted(), sent.toSorted());
+    is_done = true;
+    abort.abort();
+    await run(Promise.all(working));
+  });
+  await fc.assert(property, { numRuns: IS_FULL ? 100 : 4 });
+});

@@ -209,8 +209,9 @@ export class Watches {
       const [queue_id = 0] = waiter?.queue_ids ?? [];
       if (waiter?.wait === null) this.#serveWatch(line, waiter, reported);
       else if (waiter !== undefined && !exhausted.has(queue_id)) {
-        if (this.#serveSubscription({ queue_uid, queue_id, group_id }, waiter, waiter.wait, waiters.length - at))
-          continue;
+        // A watch of this partition has waited longer, and learns of a message only after its commit.
+        const rivals = reported.has(queue_id) ? null : waiters.length - at;
+        if (this.#serveSubscription({ queue_uid, queue_id, group_id }, waiter, waiter.wait, rivals)) continue;
         exhausted.add(queue_id);
       }
       at += 1;
@@ -225,14 +226,23 @@ export class Watches {
     if (throttled_ms < Number.POSITIVE_INFINITY) this.#resumeAfter(line, Math.ceil(throttled_ms));
   }
 
-  /** Returns whether the subscription has left the line. `rivals` counts it and the waiters behind it. */
-  #serveSubscription(target: Required<CommandTarget>, { answer }: Waiter, wait: CreditWait, rivals: number): boolean {
+  /**
+   * Returns whether the subscription has left the line. `rivals` counts it and the waiters behind it, and is null if it
+   * is not the subscription's turn.
+   */
+  #serveSubscription(
+    target: Required<CommandTarget>,
+    { answer }: Waiter,
+    wait: CreditWait,
+    rivals: number | null,
+  ): boolean {
     const partition = this.#context.find(target);
     const group = partition?.groups.get(target.group_id);
     if (partition === undefined || group === undefined || !this.#context.leads(this.#context.paxosGroupOf(target))) {
       answer([0]);
       return true;
     }
+    if (rivals === null) return false;
     const supply = this.#supplyOf(partition, group);
     const available = this.available(target);
     const free = supply.free(available);
