@@ -11,7 +11,9 @@ import { NO_COST, NO_LATENCIES, type Row } from '../common/row.js';
 import { usageOf } from '../common/usage.js';
 
 const BATCH = 1_000;
-const POLL_MS = 500;
+const POLL_MS = 2_000;
+/** A caller is not counted for the moment in which it renews its long poll, so the gauge may never show all of them. */
+const ARRIVED_SHARE = 0.99;
 const WAITS = /^phxqueue_store_outcome_waits\S* (\d+)/gm;
 const REQUESTS = /^phxqueue_store_requests_total\{.*method="(?:Await|Find)Message".*\} (\d+)/gm;
 const MIB = 1024 * 1024;
@@ -40,9 +42,8 @@ async function measure(cluster: ServeCluster, engine: Engine, count: number, sec
   const idle = await sample(cluster);
   const waits = ids.map((id, at) => callers[at % callers.length]?.queue('jobs').result(id, { timeoutMs: 0 }));
   const ended = Promise.allSettled(waits);
-  // A caller is not counted for the moment in which it renews its long poll, so the gauge may never show all of them.
   let waiting = 0;
-  for (let waited_ms = 0; waiting < count && waited_ms < WITHIN_MS / 6; waited_ms += POLL_MS) {
+  for (let waited_ms = 0; waiting < ARRIVED_SHARE * count && waited_ms < WITHIN_MS / 6; waited_ms += POLL_MS) {
     await delay(POLL_MS);
     waiting = Math.max(waiting, (await sample(cluster)).waits);
   }
@@ -51,13 +52,14 @@ async function measure(cluster: ServeCluster, engine: Engine, count: number, sec
   await delay(seconds * 1_000);
   const after = await sample(cluster);
 
+  progress('results: a worker starts');
   const began_ms = performance.now();
   queue.work(({ body }) => body, { concurrency: BATCH });
   const results = await ended;
   const all_results_ms = performance.now() - began_ms;
   await Promise.all([client, ...callers].map((each) => each.close()));
   const details = {
-    waiting,
+    waiting: Math.max(waiting, before.waits, after.waits),
     requests_per_caller_minute: ((after.requests - before.requests) / count) * (60 / seconds),
     waiting_cpu_percent: (100 * (after.cpu_s - before.cpu_s)) / seconds,
     added_rss_mib: (after.rss_bytes - idle.rss_bytes) / MIB,
