@@ -214,13 +214,13 @@ export const MUTANTS: readonly Mutant[] = [
   {
     name: 'an error is recorded under the next attempt',
     violation: /false errors:/,
-    seeds: { sim_queues: 1 },
+    seeds: { sim_queues: 3 },
     changes: [{ file: OUTCOMES, from: 'attempt: row.attempts,', to: 'attempt: row.attempts + 1,' }],
   },
   {
     name: 'the result of a first attempt is not kept',
     violation: /result lost or changed:/,
-    seeds: { sim_queues: 1 },
+    seeds: { sim_queues: 2 },
     changes: [{ file: OUTCOMES, from: ' || result.note !== ResultNote.NONE', to: '' }],
   },
   {

@@ -134,7 +134,8 @@ test('a wait ends at its time limit, at its signal, with its queue, and with its
 });
 
 test('a client at which many callers wait renews their requests less often, and returns to short ones', async (t) => {
-  const server = await fakeServer(t, () => ({ body: { groups: [{ group: 'default', outcome: 'acknowledged' }] } }));
+  const body = { queues: [], groups: [{ group: 'default', outcome: 'acknowledged' }] };
+  const server = await fakeServer(t, () => ({ body }));
   const jobs = (await open(t, server.url)).queue('jobs');
   const waitOf = (id: string): number =>
     Number(/wait_ms=(\d+)/.exec(server.seen.find(({ path }) => path.includes(`/${id}?`))?.path ?? '')?.[1]);

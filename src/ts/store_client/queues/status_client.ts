@@ -1,3 +1,4 @@
+import { Backoff } from '../../common/backoff.js';
 import { sleep } from '../../common/environment.js';
 import type { MessagesResponse, QueueEntry, ScanProgress, ScanResponse } from '../../protocol/messages.js';
 import { checkInteger, hasReason, QueueError } from '../../protocol/queues/errors.js';
@@ -13,8 +14,10 @@ import { partitionOfKey } from './partitioning.js';
 import { readStats } from './queue_stats.js';
 import { type Message, toMessage } from './receiver.js';
 
-/** The pause before a wait asks again after a failure, and between checks whether dead letters have moved. */
+/** The pause between checks whether dead letters have moved. A wait with less time left does not ask again. */
 const PAUSE_MS = 100;
+/** The pauses of a wait without a master. Thousands of waits that asked more often would delay the election. */
+const WAIT_BACKOFF = { first_ms: 200, longest_ms: 2_000 };
 /** How much longer than a wait its reply may take. */
 const REPLY_MS = 3_000;
 /** A redrive waits for the dead letters that are moving to the `dead_letter_queue`, until none has moved for this long. */
@@ -75,6 +78,7 @@ export class StatusClient {
         options,
         queue.partitions.slice(index, index + 1),
       );
+      const backoff = new Backoff(WAIT_BACKOFF, () => environment.random() / 2 ** 48);
       for (let wait_ms = options.wait_ms; wait_ms > 0; wait_ms = Math.floor(until_ms - environment.monotonic_ms())) {
         // The connection's own retries would each wait for the whole time again.
         const limits = { signal: options.signal, timeout_ms: wait_ms + REPLY_MS, is_long_poll: true, patience_ms: 0 };
@@ -90,7 +94,7 @@ export class StatusClient {
             return await this.#toFound(queue, index, reply, options);
         } catch (error) {
           if (!hasReason(error, 'unavailable') || this.#connection.is_closed) throw error;
-          await sleep(environment, PAUSE_MS);
+          await sleep(environment, Math.max(0, Math.min(backoff.next(), until_ms - environment.monotonic_ms())));
         }
       }
       return this.#find(queue, which, options);

@@ -52,3 +52,24 @@ test('a redrive waits for the dead letters for as long as they keep moving to th
   const queue = await run(client.catalog.getQueue('jobs'));
   t.is(await run(client.status.returnDeadLetters(queue, ['default'], {})), 40);
 });
+
+test('a wait asks ever less often while no master answers, and then gets its outcome', async (t) => {
+  const { cluster, clock, store, client, run } = startVirtual(t);
+  cluster.history_bytes_max = MIB;
+  await run(client.catalog.createQueue('jobs'));
+  const [id = ''] = await run(sendAll(client, 'jobs', message('job')));
+  await run(client.status.awaitOutcome('jobs', id, { group: 'default', wait_ms: 1 }));
+  const { call } = cluster.rpc;
+  let calls = 0;
+  cluster.rpc.call = (...request) => {
+    if (request[2] === 'AwaitMessage') calls += 1;
+    return call(...request);
+  };
+  store.is_reachable = false;
+  const waiting = client.status.awaitOutcome('jobs', id, { group: 'default', wait_ms: 60_000 });
+  await clock.advance(20_000);
+  t.true(calls > 5 && calls < 30, `${calls} calls`);
+  store.is_reachable = true;
+  await run(client.leases.ack('jobs', receiptsOf(await run(receiveAll(client, 'jobs', 1)))));
+  t.like((await run(waiting)).groups, [{ details: { outcome: 'acknowledged' } }]);
+});
