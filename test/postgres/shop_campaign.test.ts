@@ -40,7 +40,18 @@ fullPostgresTest(`${ORDERS} orders are booked exactly once, whichever process is
   });
   t.teardown(async () => void (await Promise.all([web, workers, relay].map((program) => program.stop()))));
 
-  const countOrders = (from: string): Promise<number> => countRows(pool, from).catch(() => -1);
+  /** Each wait has its own time limit, which the whole may exceed as long as the count grows. */
+  const untilRows = async (from: string, wanted: number): Promise<void> => {
+    for (let count = 0; count < wanted; ) {
+      const before = count;
+      const grows = async (): Promise<boolean> => {
+        await delay(200);
+        count = await countRows(pool, from).catch(() => before);
+        return count > before;
+      };
+      await until(`${from} has more than ${before} rows`, grows);
+    }
+  };
   const faults: Record<string, (random: number) => unknown> = {
     web: web.kill,
     workers: workers.kill,
@@ -63,7 +74,7 @@ fullPostgresTest(`${ORDERS} orders are booked exactly once, whichever process is
       const random = randoms[at] ?? 0;
       allowed = (at + 2) * share;
       const booked = (at + random / 1_000) * share;
-      await until(`${booked} orders are booked`, async () => (await countOrders('bookings')) >= booked, 200);
+      await untilRows('bookings', booked);
       await faults[name]?.(random);
       if (at !== rounds.length >> 1) continue;
       // The outage begins while the cluster has rows of which the database does not know that they are stored.
@@ -108,15 +119,7 @@ fullPostgresTest(`${ORDERS} orders are booked exactly once, whichever process is
   };
   await Promise.all([injectFaults(), ...range(CALLERS).map(placeOrders)]);
 
-  // Each wait has its own time limit, which a backlog may exceed as long as it shrinks.
-  for (let left = ORDERS; left > 0; ) {
-    const before = left;
-    const shrinks = async (): Promise<boolean> => {
-      left = await countRows(pool, 'orders where shipped_at is null').catch(() => before);
-      return left < before;
-    };
-    await until(`fewer than ${before} orders are not shipped`, shrinks, 500);
-  }
+  await untilRows('orders where shipped_at is not null', ORDERS);
   await until('all sends have arrived', async () => !(await queues[0]?.info())?.waitingSends);
   t.is(await countRows(pool, 'orders'), ORDERS);
   t.is(await countRows(pool, 'bookings'), ORDERS);
