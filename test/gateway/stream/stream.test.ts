@@ -32,7 +32,7 @@ test.serial('a subscription gets a message that the same stream sends, and settl
   }
 });
 
-test.serial('a bad call gets the problem document of its route, and the stream goes on', async (t) => {
+test.serial('a bad call gets the problem document of its route, and the stream stays open', async (t) => {
   const [queue, stream] = [await api.newQueue(), await openStream(t, api.url)];
   t.like(await stream.call('SEND', 'missing', ONE), { status: 404, body: { code: 'queue_not_found' } });
   t.like(await stream.call('SEND', '../keys', ONE), { status: 400, body: { field: 'queue' } });

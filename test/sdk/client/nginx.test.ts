@@ -65,6 +65,14 @@ nginxTest("a send is stored once although nginx answers it with a JSON error tha
   t.deepEqual(await readyBodies(queue), ['once']);
 });
 
+nginxTest('with the directives of the manual, the stream passes nginx', async (t) => {
+  const [, directives] = /```nginx\n(.*?)```/s.exec(readFileSync('docs/reference/stream.md', 'utf8')) ?? [];
+  const nginx = await startNginx(t, url, directives);
+  const queue = await (await open(t, nginx.url, { transport: 'stream' })).createQueue(newName());
+  await queue.send('job');
+  t.like(await queue.receive(), [{ body: 'job' }]);
+});
+
 nginxTest('a receive that waits longer than the timeout of nginx ends without an error', async (t) => {
   const nginx = await startNginx(t, url, 'proxy_read_timeout 1s;');
   const queue = await (await open(t, nginx.url)).createQueue(newName());

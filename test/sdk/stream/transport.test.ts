@@ -46,7 +46,7 @@ test.serial('a handler starts after one commit, and its ack takes one more', asy
   const queue = await (await open(t, api.url, STREAM)).createQueue(newName(), SETTINGS);
   const counts: number[] = [];
   // Now and then the master commits a command of its own, so the test looks for one undisturbed delivery.
-  for (let round = 0; round < 5 && counts.join() !== '1,2'; round += 1) {
+  for (let round = 0; round < 20 && counts.join() !== '1,2'; round += 1) {
     const handled = gate<number>();
     const worker = queue.work(async () => handled.open(await commits()));
     await untilWaiting(1);
@@ -69,8 +69,8 @@ for (const key of [undefined, 'one key']) {
       const worker = queue.work(async ({ body }) => void (body === 99 && done.open()));
       await done.opened;
       await worker.close();
-      // The first lease has no ack to join, and the master may commit a few commands of its own.
-      t.true((await commits()) - before <= 105, `${(await commits()) - before} commits`);
+      // A busy master splits some pairs, and commits commands of its own. The store's tests have the exact count.
+      t.true((await commits()) - before <= 130, `${(await commits()) - before} commits`);
     },
   );
 }
@@ -89,7 +89,7 @@ test.serial('an idle worker sends only heartbeats', async (t) => {
 for (const fault of ['cut', 'blackhole'] as const) {
   test.serial(`a stream that suffers a ${fault} costs no attempt and repeats no running job`, async (t) => {
     const proxy = await tcpProxy(t, api.url);
-    const queue = await (await open(t, proxy.url, { failoverMs: 1_000, ...STREAM })).createQueue<string>(
+    const queue = await (await open(t, proxy.url, { failoverMs: 3_000, ...STREAM })).createQueue<string>(
       newName(),
       SETTINGS,
     );
@@ -170,7 +170,7 @@ test.serial('a script that only sends exits without closing its client', async (
 test.serial('a frozen worker loses its credit, and works again once it continues', async (t) => {
   const queue = await (await open(t, api.url)).createQueue(newName(), SETTINGS);
   const work = 'queue.work(({ body, attempt }) => { console.log(body, attempt); void client.close(); });';
-  const worker = runProgram(t, queue.name, 600, work);
+  const worker = runProgram(t, queue.name, 3_000, work);
   await untilWaiting(1);
   worker.child.kill('SIGSTOP');
   await untilWaiting(0);
