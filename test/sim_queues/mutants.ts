@@ -226,7 +226,7 @@ export const MUTANTS: readonly Mutant[] = [
   {
     name: "a message that leaves the history takes the next one's result with it",
     violation: /result lost or changed:/,
-    seeds: { sim_queues: 1 },
+    seeds: { sim_queues: 2 },
     changes: [{ file: OUTCOMES, from: 'table.remove(id);', to: 'table.remove(id); table.remove(id + 1);' }],
   },
   {
@@ -250,7 +250,7 @@ export const MUTANTS: readonly Mutant[] = [
   {
     name: 'a finished return also removes the returns that have not been sent',
     violation: /lost on the way back:/,
-    seeds: { sim_queues: 1 },
+    seeds: { sim_queues: 2 },
     changes: [{ file: RETURNS, from: ' && ref.position < command.sent_before', to: '' }],
   },
   {
