@@ -61,7 +61,7 @@ export class ReturningQueue {
   async drain(client: Client): Promise<void> {
     await this.#create(client);
     this.unfinished = 'the returned messages are not acknowledged';
-    // A message is in neither queue's counts while it is on its way back, but a redrive waits for its arrival.
+    // A message is in neither queue's counts while it is being returned, but a redrive waits for its arrival.
     const isDrained = async (): Promise<boolean> => {
       const before = await this.#openCount(client);
       const count = await this.#redrive(client, true);
