@@ -4,7 +4,7 @@ import { createServer, type IncomingMessage } from 'node:http';
 import { json, text } from 'node:stream/consumers';
 import pg from 'pg';
 import { outbox } from 'phxqueue/postgres';
-import { Webhook } from 'standardwebhooks';
+import { Webhook, WebhookVerificationError } from 'standardwebhooks';
 import { client, Order, orders, pool, shipments } from './shop.js';
 
 type Reply = readonly [status: number, text: string];
@@ -61,6 +61,7 @@ async function route(request: IncomingMessage): Promise<Reply> {
 
 const server = createServer(async (request, response) => {
   const [status, line] = await route(request).catch((error: Error): Reply => {
+    if (error instanceof WebhookVerificationError) return [401, 'wrong signature'];
     console.error(error.message);
     return [503, 'try again'];
   });

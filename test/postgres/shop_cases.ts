@@ -37,6 +37,7 @@ export function shopCases(url: string): void {
       t.regex(await call('/orders', order), /^accepted/);
       t.is(await call('/orders', order), 'already accepted');
       t.is(await call('/orders', { ...order, id: '1002', product: 'cake' }), 'no such product');
+      t.is(await call('/warehouse', order), 'wrong signature');
       await call('/orders', { ...order, id: '1003', product: 'piano' });
       await assertEventually(t, () => call('/orders/1001'), 'paid 350 cents, shipped');
       await assertEventually(t, () => call('/orders/1003'), 'not paid: NonRetryableError: the card was declined');
