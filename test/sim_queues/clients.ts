@@ -19,6 +19,11 @@ const TRANSIENT: readonly QueueErrorReason[] = ['unavailable', 'overloaded', 'st
 /** The refusals of a master that is short of memory. */
 const NO_MEMORY: readonly QueueErrorReason[] = ['queue_full', 'too_many_partitions', 'too_many_groups'];
 
+/** Whether an error is the refusal of a master that is short of memory. */
+export function isMemoryRefusal(error: unknown): boolean {
+  return error instanceof QueueError && NO_MEMORY.includes(error.reason) && error.message.includes('memory');
+}
+
 /** The code that a client process runs. When the process dies, the promise stays pending. */
 export type Program = (client: Client) => Promise<void>;
 
@@ -116,7 +121,7 @@ export class Client implements Peer {
     if (error instanceof PhxError && error.code === 'ABORTED') return;
     if (!(error instanceof QueueError)) throw error;
     const reasons = [...TRANSIENT, ...expected];
-    if (error.message.includes('memory')) reasons.push(...NO_MEMORY);
+    if (isMemoryRefusal(error)) reasons.push(error.reason);
     if (queue.name === 'temporary') reasons.push('queue_not_found', 'queue_exists', 'invalid_receipt');
     if (group === EXTRA_GROUP) reasons.push('group_not_found');
     if (!reasons.includes(error.reason)) throw error;

@@ -3,7 +3,7 @@
  * them from the dead-letter queue while a worker handles some there. Each message must be acknowledged once in each group.
  */
 import { hasReason, type QueueErrorReason } from '../../src/ts/protocol/queues/errors.js';
-import type { Client, Clients } from './clients.js';
+import { type Client, type Clients, isMemoryRefusal } from './clients.js';
 import type { History } from './history.js';
 
 const [SOURCE, TARGET] = ['refunds', 'declined'];
@@ -147,5 +147,7 @@ export class ReturningQueue {
 
 /** Resolves to undefined after a failure that faults explain. */
 function attempt<Result>(operation: Promise<Result>): Promise<Result | undefined> {
-  return operation.catch((error: unknown) => (hasReason(error, ...PASSING) ? undefined : Promise.reject(error)));
+  return operation.catch((error: unknown) =>
+    hasReason(error, ...PASSING) || isMemoryRefusal(error) ? undefined : Promise.reject(error),
+  );
 }

@@ -6,7 +6,7 @@ import type { ScheduleDefinition, ScheduleEntry } from '../../src/ts/protocol/me
 import { hasReason } from '../../src/ts/protocol/queues/errors.js';
 import type { Replica } from '../sim/replica.js';
 import { definitionOf, headerOf, scheduledFor } from '../store/named/schedules/fixture.js';
-import type { Client, Clients } from './clients.js';
+import { type Client, type Clients, isMemoryRefusal } from './clients.js';
 import type { History } from './history.js';
 
 const QUEUE = 'scheduled';
@@ -177,6 +177,7 @@ export class ScheduledQueue {
 function attempt<Result>(operation: Promise<Result>): Promise<Result | null> {
   return operation.catch((error: unknown) => {
     if (hasReason(error, 'unavailable', 'overloaded', 'store_full', 'queue_full', 'upgrade_required')) return null;
+    if (isMemoryRefusal(error)) return null;
     throw error;
   });
 }
