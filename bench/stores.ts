@@ -17,11 +17,12 @@ import { withCleanup } from './common/cleanup.js';
 import { endProgress, fixed, printTable, progress } from './common/output.js';
 import { usageOf } from './common/usage.js';
 
-const USAGE = `usage: npm run bench -- stores [--stores N,N,...] [--nodes N] [--messages N] [--batch N] [--sdk] [--json FILE]
+const USAGE = `usage: npm run bench -- stores [--stores N,N,...] [--nodes N] [--messages N] [--warm-up N] [--batch N] [--sdk] [--json FILE]
 
   --stores N,N,...   the numbers of stores (1,2,4)
   --nodes N          the nodes of each store: 1, 3 or 5 (1)
-  --messages N       the messages to send, receive and acknowledge, after as many per store for the warm-up (500000)
+  --messages N       the messages to send, receive and acknowledge (500000)
+  --warm-up N        the messages before those (as many again for each store)
   --batch N          the messages in each request (100)
   --sdk              use the SDK and the nodes' gateways, instead of calling the stores as a gateway does
   --json FILE        write the results as JSON`;
@@ -53,6 +54,7 @@ const { values } = parseArgs({
     stores: { type: 'string', default: '1,2,4' },
     nodes: { type: 'string', default: '1' },
     messages: { type: 'string', default: '500000' },
+    'warm-up': { type: 'string' },
     batch: { type: 'string', default: '100' },
     sdk: { type: 'boolean', default: false },
     json: { type: 'string' },
@@ -119,9 +121,9 @@ async function directLoad(cluster: ServeCluster): Promise<Load> {
 }
 
 /** Each queue has one caller, and gets the same share of the messages. */
-async function runLoad(load: Load): Promise<void> {
+async function runLoad(load: Load, count: number): Promise<void> {
   const call = async (queue: string): Promise<void> => {
-    for (let left = Math.ceil(messages / QUEUES.length); left > 0; left -= batch) {
+    for (let left = Math.ceil(count / QUEUES.length); left > 0; left -= batch) {
       await load.cycle(
         queue,
         Array.from({ length: Math.min(batch, left) }, (_, at) => `key-${left - at}`),
@@ -141,9 +143,9 @@ async function measure(stores: number): Promise<Omit<StoresRow, 'of_first'>> {
     await admin.close();
     const load = await (values.sdk ? sdkLoad : directLoad)(cluster);
     // Each process compiles its own code, so each store needs the warm-up that a single store gets.
-    for (let round = 0; round < stores; round += 1) await runLoad(load);
+    await runLoad(load, Number(values['warm-up'] ?? stores * messages));
     const [before, began_ms] = [await Promise.all(cluster.nodes.map(sample)), performance.now()];
-    await runLoad(load);
+    await runLoad(load, messages);
     const [after, ended_ms] = [await Promise.all(cluster.nodes.map(sample)), performance.now()];
     await load.close();
     const used = (field: Counter): number[] =>

@@ -32,7 +32,7 @@ export function clusterMetrics(
   });
   new Gauge({
     name: 'phxqueue_cluster_store_down',
-    help: '1 if the node has found no ready majority in another active store for 5 s. Store 1 watches all stores, and the others watch store 1.',
+    help: '1 if another store has had no ready majority for 5 s. Store 1 watches all stores, and the others watch store 1.',
     labelNames: ['store_id'],
     registers: [registry],
     collect() {
