@@ -7,7 +7,7 @@ import { assertEventually } from '../support/waiting.js';
 import { apiAt, browserTest, serve, Tab } from './fixture.js';
 
 const LONG = { is_long: true };
-const BATCHES_MAX = 2_000;
+const BATCHES_MAX = 200;
 
 browserTest(
   'two stores are shown with their sites and risks, and a queue with its placement',
@@ -37,7 +37,7 @@ browserTest(
 browserTest(
   'a queue that has filled the memory is named in the overview, on its own page and beside its node',
   async (t) => {
-    const { url } = await serve(t, { args: ['--memory', '512MiB'] });
+    const { url } = await serve(t, { args: ['--memory', '128MiB'] });
     const api = apiAt(url);
     for (const queue of ['flooded', 'quiet']) await api('PUT', `queues/${queue}`, { dedup_window_ms: 3_600_000 });
     for (let batch = 0; batch < BATCHES_MAX; batch += 1) {

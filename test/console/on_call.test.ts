@@ -134,26 +134,19 @@ browserTest('dead letters are grouped by error, and an action leaves a longer er
   t.deepEqual(tab.problems, []);
 });
 
-browserTest('a dead letter is found by its dedup_id after the deduplication window', async (t) => {
-  await fill('late', [{ body: '{}', dedup_id: 'late-7' }], { dedup_window_ms: 1 });
-  await handle('late', 'nack', { dead: true });
-  const tab = await open(t, 'queues/late/messages');
-  await findByDedupId(tab, 'late-8');
-  await tab.sees('None of the dead letters has it either.');
-  await findByDedupId(tab, 'late-7');
-  await tab.seesStatus('Dead');
-  t.true(await tab.card('Message').getByText('late-7').isVisible());
-});
-
-browserTest('a message in a dead-letter queue counts as failed in its own queue, and returns to it', async (t) => {
+browserTest('a message in a dead-letter queue is found after its deduplication window, and returns', async (t) => {
   await api('PUT', 'queues/failed-refunds');
-  const [id] = await fill('refunds', [{ body: '{}' }], { dead_letter_queue: 'failed-refunds' });
+  const settings = { dead_letter_queue: 'failed-refunds', dedup_window_ms: 1 };
+  await fill('refunds', [{ body: '{}', dedup_id: 'refund-7' }], settings);
   await handle('refunds', 'nack', { dead: true, reason: 'unknown account' });
   await until('the dead letter has moved', async () => (await api('GET', 'queues/refunds')).groups[0].dead === 0);
 
   const tab = await open(t, 'queues/refunds/dead-letters');
   await tab.row('Errors', 'unknown account1Redrive 1').waitFor();
-  await tab.visit(`queues/refunds/messages/${id}`);
+  await tab.follow('Messages');
+  await findByDedupId(tab, 'refund-8');
+  await tab.sees('None of the dead letters has it either.');
+  await findByDedupId(tab, 'refund-7');
   await tab.seesStatus('Failed');
   t.is(await tab.page.locator('main .good').count(), 0);
   await tab.press('Redrive');

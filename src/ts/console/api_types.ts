@@ -97,7 +97,10 @@ export interface Message {
   readonly tenant?: string;
   readonly priority: number;
   readonly dedup_id?: string;
-  readonly origin?: Readonly<Record<'queue' | 'group' | 'id' | 'reason', string>> & { readonly attempts: number };
+  readonly origin?: Readonly<Record<'queue' | 'group' | 'id' | 'reason', string>> & {
+    readonly attempts: number;
+    readonly dedup_id?: string;
+  };
 }
 
 /** A message in a listing. */

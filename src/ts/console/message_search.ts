@@ -56,8 +56,8 @@ export async function sampleDeadLetters(queue: Queue, group?: string): Promise<D
   const moved = await searchMessages(await movedListing(queue), '', BATCH_MESSAGES_MAX - own.messages.length);
   const letters = [
     ...own.messages.map(({ reason = '', ...letter }) => ({ ...letter, reason })),
-    ...moved.messages.flatMap(({ origin }) =>
-      origin?.queue === queue.name && (group ?? origin.group) === origin.group ? origin : [],
+    ...moved.messages.flatMap(({ origin, ...message }) =>
+      origin?.queue === queue.name && (group ?? origin.group) === origin.group ? { ...message, ...origin } : [],
     ),
   ];
   return { letters, is_complete: own.next === null && moved.next === null };
@@ -82,8 +82,6 @@ export async function findByDedupId(
     return (await request<Message>('GET', withQuery(queuePath(queue.name, 'messages', 'by-dedup-id'), query))).id;
   } catch (error) {
     if (!(error instanceof RequestError) || error.code === 'no_reply') throw error;
-    // The copies in a dead-letter queue have no `dedup_id`.
-    if (queue.dead_letter_queue !== null) throw error;
     const { letters, is_complete } = await sampleDeadLetters(queue);
     const letter = letters.findLast(
       ({ dedup_id, tenant = '' }) => dedup_id === query.dedup_id && (query.tenant || tenant) === tenant,

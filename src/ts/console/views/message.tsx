@@ -82,6 +82,7 @@ function StatusActions({ queue, id, status }: { queue: Queue; id: string; status
 }
 
 function factsOf(queue: string, { id, key, tenant, priority, sent_at, dedup_id, origin }: Message): (Fact | false)[] {
+  const shown_dedup_id = dedup_id ?? origin?.dedup_id;
   const list = queuePath(queue, 'messages');
   return [
     ['ID', <code>{id}</code>],
@@ -89,7 +90,7 @@ function factsOf(queue: string, { id, key, tenant, priority, sent_at, dedup_id, 
     tenant !== undefined && ['Tenant', <a href={linkTo(list, { tenant })}>{tenant}</a>],
     ['Priority', priority ?? NONE],
     ['Sent', <Time instant={sent_at} />],
-    dedup_id !== undefined && ['Deduplication ID', <code>{dedup_id}</code>],
+    shown_dedup_id !== undefined && ['Deduplication ID', <code>{shown_dedup_id}</code>],
     origin !== undefined && ['Failed in', <Origin origin={origin} holder={queue} />],
     origin !== undefined && ['Last error', <div class="reason">{origin.reason}</div>],
   ];
