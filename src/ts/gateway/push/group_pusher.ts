@@ -155,6 +155,7 @@ export class GroupPusher {
     const { queue, group } = this.#labels;
     if (this.#receiving.signal.aborted) this.#receiving = new AbortController();
     const { signal } = this.#receiving;
+    this.#leases.flushAcks();
     try {
       const messages = await client.receive(queue, {
         group,
@@ -220,6 +221,8 @@ export class GroupPusher {
       if (outcome === 'acknowledged') this.#succeeded(held, elapsed_ms);
       else this.#failed(held, reply, webhook, is_probe);
       this.#postWaiting();
+      // While messages wait, the receiver is busy without the later messages of these keys, so acks can share a commit.
+      if (this.#waiting.length === 0) this.#leases.flushAcks();
       this.#wake();
     });
   }

@@ -11,6 +11,8 @@ const RENEW_AFTER_MS = 2_000;
 /** The most messages and bytes that one group holds, and that all groups of a gateway hold. */
 const GROUP_LIMITS = { messages: BATCH_MESSAGES_MAX, bytes: 16 * 1024 * 1024 };
 const GATEWAY_LIMITS = { messages: 4_096, bytes: 64 * 1024 * 1024 };
+/** The longest time for which an ack waits for others to share its commit. */
+const ACK_DELAY_MS_MAX = 20;
 /** A settlement that takes longer is given up, and its message is delivered again. */
 const SETTLE_OPTIONS = { timeout_ms: PUSH_LEASE_MS };
 
@@ -37,7 +39,9 @@ export class HeldLeases {
   readonly #onSettled: (elapsed_ms: number) => void;
   readonly #held = new Set<Held>();
   #bytes = 0;
-  #acks: Held[] = [];
+  readonly #acks: Held[] = [];
+  #ack_timer: NodeJS.Timeout | undefined;
+  #is_flushing = false;
 
   /** All groups of a gateway share `gateway_load`. `onSettled` gets the duration of each settlement. */
   constructor(client: QueueClient, queue: string, gateway_load: Load, onSettled: (elapsed_ms: number) => void) {
@@ -69,12 +73,20 @@ export class HeldLeases {
     });
   }
 
-  /** The acks of one turn of the event loop share a call. */
+  /** Acknowledges a message at the next `flushAcks`, or after `ACK_DELAY_MS_MAX`. */
   ack(held: Held): void {
-    if (this.#acks.push(held) > 1) return;
+    this.#acks.push(held);
+    this.#ack_timer ??= setTimeout(() => this.flushAcks(), ACK_DELAY_MS_MAX);
+  }
+
+  /** Sends the collected acks in one call, together with the others of this turn of the event loop. */
+  flushAcks(): void {
+    if (this.#acks.length === 0 || this.#is_flushing) return;
+    this.#is_flushing = true;
     setImmediate(() => {
-      const acks = this.#acks;
-      this.#acks = [];
+      clearTimeout(this.#ack_timer);
+      [this.#ack_timer, this.#is_flushing] = [undefined, false];
+      const acks = this.#acks.splice(0);
       this.#settle(acks, (receipts) => this.#client.leases.ack(this.#queue, receipts, SETTLE_OPTIONS));
     });
   }
