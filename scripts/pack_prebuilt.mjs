@@ -19,9 +19,6 @@ const TARGETS = {
   'linux-arm64': 'aarch64-unknown-linux-gnu.2.28',
 };
 
-/** Has cargo compile the standard library, which a stable Rust allows only with this variable. */
-const FROM_SOURCE = { cargo_flags: ['-Zbuild-std=std,panic_abort'], env: { RUSTC_BOOTSTRAP: '1' } };
-
 const tripleOf = (platform) => TARGETS[platform].replace(/\..*/, '');
 const hasComponent = (name) => existsSync(join(output('rustc', ['--print', 'sysroot']).trim(), 'lib', 'rustlib', name));
 
@@ -64,20 +61,22 @@ const native = join(draft, 'package', 'native');
 rmSync(native, { recursive: true, force: true });
 mkdirSync(native);
 
+/** The platforms whose standard library is not installed, so that cargo must compile it. */
+const from_source = platforms.filter((platform) => !hasComponent(tripleOf(platform)));
 for (const platform of platforms) {
   console.error(`Building the addon for ${platform} ...`);
   const folder = join(OUTPUT, platform);
-  const { cargo_flags, env } = hasComponent(tripleOf(platform)) ? {} : FROM_SOURCE;
   napiBuild(folder, {
     napi_flags: ['--cross-compile', '--target', TARGETS[platform], '--target-dir', join(OUTPUT, 'cargo')],
-    cargo_flags,
+    cargo_flags: from_source.includes(platform) ? ['-Zbuild-std=std,panic_abort'] : [],
     env: {
       // Debug information would be most of the tarball. The names of functions stay, for backtraces.
       CARGO_PROFILE_RELEASE_DEBUG: '0',
       CARGO_PROFILE_RELEASE_STRIP: 'debuginfo',
       // Panic messages name source files, and should not name the folders of whoever packed them.
       RUSTFLAGS: `--remap-path-prefix=${homedir()}=~ --remap-path-prefix=${root}=`,
-      ...env,
+      // A stable Rust allows -Z only with this. All platforms get it, because a change recompiles the shared macros.
+      ...(from_source.length > 0 && { RUSTC_BOOTSTRAP: '1' }),
     },
   });
   copyFileSync(join(folder, 'index.node'), join(native, addonFile(platform)));

@@ -1,34 +1,14 @@
 // Follows docs/install.md with the last commit: `npm start` in a clone, and both kinds of install in an empty project.
-// These tests need the npm registry. PHXQUEUE_TEST_KEEP names a folder in which they leave what they have installed.
-import { existsSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { existsSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
 import { nativeAvailable } from '../../src/ts/wal/open.js';
 import { Run } from '../cli/phxqueue/fixture.js';
 import { fullTest } from '../support/tiers.js';
+import { checkTypes, BUILD_ENV as env, newFolder, newProject, npm, runReadmeProgram } from './project.js';
 
-const INSTALL_MS_MAX = 1_200_000;
 const manifest = JSON.parse(readFileSync('package.json', 'utf8'));
-/** Cargo reuses the dependencies that it has compiled for this checkout. */
-const env = { CARGO_TARGET_DIR: process.env['CARGO_TARGET_DIR'] ?? resolve('target') };
-const npm = (cwd: string, ...args: string[]): Promise<Run> => new Run('npm', args, { cwd, env }).succeeded();
 const installTest = existsSync('.git') ? fullTest : test.serial.skip;
-
-function newFolder(t: ExecutionContext, name: string): string {
-  t.timeout(INSTALL_MS_MAX);
-  const kept = process.env['PHXQUEUE_TEST_KEEP'];
-  const parent = kept ?? mkdtempSync(join(tmpdir(), 'phxqueue-install-'));
-  if (kept === undefined) t.teardown(() => rmSync(parent, { recursive: true, force: true }));
-  mkdirSync(join(parent, name), { recursive: true });
-  return join(parent, name);
-}
-
-function newProject(t: ExecutionContext, name: string): string {
-  const folder = newFolder(t, name);
-  writeFileSync(join(folder, 'package.json'), '{ "private": true, "type": "module" }');
-  return folder;
-}
 
 /** Starts a server through npm, passes a message through it, and stops it with a signal to npm. Returns its output. */
 async function serveAndUse(t: ExecutionContext, cwd: string, npm_args: string[], program: string): Promise<string> {
@@ -37,9 +17,14 @@ async function serveAndUse(t: ExecutionContext, cwd: string, npm_args: string[],
   await server.prints('"msg":"ready"');
   const { url } = JSON.parse(/^.*"msg":"ready".*$/m.exec(server.stdout)?.[0] ?? '');
   const cli = (...args: string[]) => new Run(join(cwd, program), [...args, '--url', url]).succeeded();
-  await cli('queue', 'create', 'emails');
-  await cli('send', 'emails', 'hello');
-  t.is((await cli('receive', 'emails', '--wait', '1m')).stdout, 'hello\n');
+  const queue = `queue-${server.child.pid}`;
+  await cli('queue', 'create', queue);
+  await cli('send', queue, 'hello');
+  t.is((await cli('receive', queue, '--wait', '1m')).stdout, 'hello\n');
+  await runReadmeProgram(t, cwd, url);
+  // The next server in this folder would otherwise hold the program's message back behind this one's lease.
+  await cli('queue', 'delete', 'emails', '--yes');
+  rmSync(join(cwd, 'hello.mjs'));
   server.child.kill('SIGTERM');
   // The output closes only when the server has ended too.
   await server.ended();
@@ -77,6 +62,7 @@ installTest('a fresh clone starts, builds only once, and packs a tarball that wo
   const flags = ['--strict', '--module', 'nodenext', '--target', 'es2022', '--types', 'node', 'app.ts'];
   await new Run(resolve('node_modules/.bin/tsc'), flags, { cwd: project }).succeeded();
   await new Run(process.execPath, ['app.js'], { cwd: project }).succeeded();
+  await checkTypes(project, 'phxqueue');
 
   // A tarball that was packed on another platform has no addon for this one.
   const native = join(project, 'node_modules', 'phxqueue', 'native');
