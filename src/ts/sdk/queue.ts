@@ -110,8 +110,8 @@ export class Queue<Input = unknown, Body = Input, Result = unknown> {
   }
 
   /**
-   * Sends any number of messages in order. An invalid message fails the call before anything is sent. The batch is not a
-   * transaction: if only some messages fail, a `SendBatchError` has the outcome of each.
+   * Sends any number of messages, and keeps the order of each key. An invalid message fails the call before anything is
+   * sent. The batch is not a transaction: if only some messages fail, a `SendBatchError` has the outcome of each.
    */
   async sendBatch(
     messages: readonly BatchMessage<Input>[],

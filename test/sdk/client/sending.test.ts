@@ -37,10 +37,12 @@ test.serial('bodies come back byte for byte', async (t) => {
     // JSON needs six bytes for each of these, so one request cannot hold them all.
     ...range(6).map(() => Buffer.alloc(2 ** 20, 1)),
   ];
-  await queue.sendBatch(bodies.map((body) => ({ body })));
+  const sent = await queue.sendBatch(bodies.map((body) => ({ body })));
   const received = await queue.receive({ max: 100 });
   t.is(received.length, bodies.length);
-  for (const [at, { body, bytes }] of received.entries()) {
+  for (const { id, body, bytes } of received) {
+    // The requests of messages without a key can overtake each other.
+    const at = sent.findIndex((each) => each.id === id);
     t.true(bodies[at]?.equals(body) && bodies[at]?.equals(bytes), `body ${at}`);
   }
 });
