@@ -180,3 +180,23 @@ browserTest('a key that may read one group sees only that group, and is offered 
   }
   t.deepEqual(tab.problems, []);
 });
+
+browserTest(
+  'a key that may only read is told that schedules, groups and waiting sends need other rights',
+  async (t) => {
+    await api('PUT', 'queues/guarded');
+    const { secret } = await api('POST', 'keys', { name: 'reader', grants: [{ right: 'read', queues: 'guarded' }] });
+    const tab = await Tab.open(t, url());
+    await tab.signIn(secret);
+    for (const [path, text] of [
+      ['schedules', 'no right to monitor'],
+      ['waiting-sends', 'no right to see the waiting sends'],
+      ['groups/default', 'no right to monitor'],
+    ] as const) {
+      await tab.visit(`queues/guarded/${path}`);
+      await tab.sees(text);
+    }
+    t.deepEqual(tab.problems, []);
+  },
+  { is_long: true },
+);
