@@ -73,7 +73,7 @@ for (const platform of platforms) {
       // Debug information would be most of the tarball. The names of functions stay, for backtraces.
       CARGO_PROFILE_RELEASE_DEBUG: '0',
       CARGO_PROFILE_RELEASE_STRIP: 'debuginfo',
-      // Panic messages name source files, and should not name the folders of whoever packed them.
+      // Panic messages name source files, and should not name the folders of the machine that packed them.
       RUSTFLAGS: `--remap-path-prefix=${homedir()}=~ --remap-path-prefix=${root}=`,
       // A stable Rust allows -Z only with this. All platforms get it, because a change recompiles the shared macros.
       ...(from_source.length > 0 && { RUSTC_BOOTSTRAP: '1' }),
