@@ -47,5 +47,7 @@ export async function assertEventually(t: ExecutionContext, read: () => unknown,
     await delay(REQUEST_POLL_MS);
     actual = await read();
   }
-  t.deepEqual(actual, expected);
+  // Unlike the loop, ava also compares the order of a Set or a Map.
+  if (isDeepStrictEqual(actual, expected)) t.pass();
+  else t.deepEqual(actual, expected);
 }
