@@ -69,8 +69,10 @@ test('a grant for one group opens only the routes that show or settle messages, 
   const { paths } = await api.admin('GET /v1/openapi.json');
   const params: Record<string, string> = { queue: 'orders', group: 'billing', id };
   const of_any_key = 'getHealth getReadiness getOpenApi whoami listQueues createQueue getQueue getGroup'.split(' ');
+  // Any key may open a stream, because each call on it is checked like its route.
+  of_any_key.push('openStream');
   const reads = ['listMessages', 'getMessage', 'getMessageByDedupId', 'listDeadLetters'];
-  const opened = { read: reads, receive: [...reads, 'receive', 'ack', 'nack', 'extend', 'release', 'openStream'] };
+  const opened = { read: reads, receive: [...reads, 'receive', 'ack', 'nack', 'extend', 'release'] };
   for (const [right, names] of Object.entries(opened)) {
     const key = await api.admin('POST /v1/keys', { name: right, grants: [{ right, queues: '*', group: 'billing' }] });
     const admitted: string[] = [];
