@@ -2,8 +2,7 @@
  * `npm run bench -- queues`: the throughput, CPU time and memory of named queues. docs/internals/benchmarks.md
  * describes the method of each part.
  */
-import { runSubject } from './common/report.js';
-import type { Row } from './common/row.js';
+import { measureParts, runSubject } from './common/report.js';
 import { measureIdle } from './queues/idle.js';
 import { measureBlocked, measureDue, measureTenants } from './queues/isolation.js';
 import { measureDead, measureDelayed, measureLeases } from './queues/memory.js';
@@ -42,13 +41,5 @@ await runSubject(
     },
     parts: Object.keys(PARTS),
   },
-  async (options) => {
-    const rows: Row[] = [];
-    for (const engine of options.engines) {
-      for (const [part, measure] of Object.entries(PARTS)) {
-        if (options.runs(part)) rows.push(...(await measure(options, engine)));
-      }
-    }
-    return rows;
-  },
+  (options) => measureParts(options, PARTS),
 );

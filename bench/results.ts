@@ -2,8 +2,7 @@
  * `npm run bench -- results`: the memory of acknowledged messages and their results, and the cost of waiting for
  * results. docs/internals/benchmarks.md describes the method.
  */
-import { runSubject } from './common/report.js';
-import type { Row } from './common/row.js';
+import { measureParts, runSubject } from './common/report.js';
 import { measureMemory } from './results/memory.js';
 import { measureWaits } from './results/waits.js';
 
@@ -25,13 +24,5 @@ await runSubject(
     },
     parts: Object.keys(PARTS),
   },
-  async (options) => {
-    const rows: Row[] = [];
-    for (const engine of options.engines) {
-      for (const [part, measure] of Object.entries(PARTS)) {
-        if (options.runs(part)) rows.push(...(await measure(options, engine)));
-      }
-    }
-    return rows;
-  },
+  (options) => measureParts(options, PARTS),
 );

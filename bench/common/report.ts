@@ -5,7 +5,7 @@
 import { writeFile } from 'node:fs/promises';
 import { cpus } from 'node:os';
 import { UsageError } from '../../src/ts/common/command_line.js';
-import { Options, type SubjectUsage, usageText } from './options.js';
+import { type Engine, Options, type SubjectUsage, usageText } from './options.js';
 import { endProgress, fixed, printTable, progress, whole } from './output.js';
 import { type RawLimits, rawLimits } from './raw_limits.js';
 import type { Row } from './row.js';
@@ -37,6 +37,20 @@ export async function runSubject(usage: SubjectUsage, measure: Measure): Promise
 }
 
 type Measure = (options: Options) => Promise<readonly Row[]>;
+
+/** Measures the parts that `--only` selects, on each engine in turn. */
+export async function measureParts(
+  options: Options,
+  parts: Readonly<Record<string, (options: Options, engine: Engine) => Promise<readonly Row[]>>>,
+): Promise<Row[]> {
+  const rows: Row[] = [];
+  for (const engine of options.engines) {
+    for (const [part, measure] of Object.entries(parts)) {
+      if (options.runs(part)) rows.push(...(await measure(options, engine)));
+    }
+  }
+  return rows;
+}
 
 /** Parses the command line. Returns null after printing the help or a usage error. */
 export function readOptions(usage: SubjectUsage): Options | null {
