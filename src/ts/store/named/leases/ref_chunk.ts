@@ -5,9 +5,9 @@ const CAPACITY_MIN = 4;
 export const CHUNK_REFS_MAX = 1_024;
 /** The size of a reference's lane. */
 export const LANE_BYTES = 8;
-/** The byte offsets of a reference's two links, which lanes/key_chains.ts sets. */
-export const Link = { previous: 0, next: 8 } as const;
-const LINKS_BYTES = 16;
+/** The indexes of a reference's two links, which lanes/key_chains.ts sets. */
+export const Link = { previous: 0, next: 1 } as const;
+const LINKS = 2;
 const NO_LANES = new Uint8Array(CHUNK_REFS_MAX * LANE_BYTES);
 
 /**
@@ -21,7 +21,8 @@ export class RefChunk {
   id_max = 0;
   #refs: DataView;
   #lanes: DataView | null = null;
-  #links: DataView | null = null;
+  /** The distance from each reference to its linked ones. It becomes a Float64Array once one needs more than 32 bits. */
+  #links: Int32Array | Float64Array | null = null;
   /** The number of links that are not 0. */
   #link_count = 0;
   /** The row of the buffers that holds the first reference. */
@@ -85,14 +86,18 @@ export class RefChunk {
   }
 
   link(index: number, link: number): number {
-    return this.#links === null ? 0 : this.#links.getFloat64((this.#start + index) * LINKS_BYTES + link, true);
+    const distance = this.#links?.[(this.#start + index) * LINKS + link] ?? 0;
+    return distance === 0 ? 0 : this.field(index, RefField.position) + distance;
   }
 
+  /** `position` is that of another reference, or 0 for none. */
   setLink(index: number, link: number, position: number): void {
     const before = this.link(index, link);
     if (before === position) return;
-    this.#links ??= new DataView(new ArrayBuffer(this.#capacity * LINKS_BYTES));
-    this.#links.setFloat64((this.#start + index) * LINKS_BYTES + link, position, true);
+    const distance = position === 0 ? 0 : position - this.field(index, RefField.position);
+    this.#links ??= new Int32Array(this.#capacity * LINKS);
+    if (distance !== (distance | 0) && this.#links instanceof Int32Array) this.#links = new Float64Array(this.#links);
+    this.#links[(this.#start + index) * LINKS + link] = distance;
     this.#link_count += Math.sign(position) - Math.sign(before);
     // A chunk that still grows would soon need the buffer again.
     if (this.#start + this.count === CHUNK_REFS_MAX) this.#dropUnusedLinks();
@@ -108,8 +113,7 @@ export class RefChunk {
     writeRef(this.#refs, row * REF_BYTES, ref);
     if (ref.lane !== 0) this.#lanes ??= new DataView(new ArrayBuffer(this.#capacity * LANE_BYTES));
     this.#lanes?.setFloat64(row * LANE_BYTES, ref.lane, true);
-    this.#links?.setFloat64(row * LINKS_BYTES + Link.previous, 0, true);
-    this.#links?.setFloat64(row * LINKS_BYTES + Link.next, 0, true);
+    if (this.#links !== null) this.#links[row * LINKS + Link.previous] = this.#links[row * LINKS + Link.next] = 0;
     this.sum.add(ref);
     this.#noteId(ref.id);
     this.#first_instance = null;
@@ -183,7 +187,7 @@ export class RefChunk {
     };
     move(this.#refs, REF_BYTES);
     move(this.#lanes, LANE_BYTES);
-    move(this.#links, LINKS_BYTES);
+    this.#links?.copyWithin(to * LINKS, from * LINKS, (from + count) * LINKS);
   }
 
   #reallocate(wanted: number): void {
@@ -196,7 +200,11 @@ export class RefChunk {
     this.#dropUnusedLinks();
     this.#refs = copy(this.#refs, REF_BYTES);
     this.#lanes &&= copy(this.#lanes, LANE_BYTES);
-    this.#links &&= copy(this.#links, LINKS_BYTES);
+    if (this.#links !== null) {
+      const used = this.#links.subarray(this.#start * LINKS, (this.#start + this.count) * LINKS);
+      this.#links = used instanceof Int32Array ? new Int32Array(capacity * LINKS) : new Float64Array(capacity * LINKS);
+      this.#links.set(used);
+    }
     this.#start = 0;
     this.#capacity = capacity;
     this.#is_shared = false;

@@ -1,7 +1,7 @@
 import type { SectionReader, SectionWriter } from '../../shared/sections.js';
-import { Heap } from './collections/heap.js';
 import { NumberMap } from './collections/number_map.js';
 import { Delivery, DeliveryRows, DeliveryState, type LeaseBatch, RowField } from './delivery.js';
+import { DeliveryHeap } from './delivery_heap.js';
 import { digestText } from './digests.js';
 import { type MessageRef, MessageSum, RefField } from './message_ref.js';
 import type { RecordCopy, Relocatable } from './message_table.js';
@@ -15,47 +15,6 @@ export interface UnsettledListener {
   moved(delivery: Delivery, from: Place | null, to: Place | null): void;
   /** The last unsettled message of a key has been removed, and this was the key's successor. */
   unblocked(position: number): void;
-}
-
-/** Some unsettled messages, ordered by due time and then by position. */
-export class DeliveryHeap {
-  readonly #rows: DeliveryRows;
-  readonly #heap: Heap<number>;
-
-  constructor(rows: DeliveryRows) {
-    this.#rows = rows;
-    this.#heap = new Heap({
-      isBefore(one, other) {
-        const later_ms = rows.float(one, RowField.due_ms) - rows.float(other, RowField.due_ms);
-        return later_ms === 0
-          ? rows.float(one, RefField.position) < rows.float(other, RefField.position)
-          : later_ms < 0;
-      },
-      moved: (row, index) => rows.setHeapIndex(row, index),
-    });
-  }
-
-  get size(): number {
-    return this.#heap.size;
-  }
-
-  get first(): Delivery | undefined {
-    const row = this.#heap.first;
-    return row === undefined ? undefined : new Delivery(this.#rows, row);
-  }
-
-  /** In no particular order. */
-  *values(): Generator<Delivery> {
-    for (const row of this.#heap.values()) yield new Delivery(this.#rows, row);
-  }
-
-  add(row: number): void {
-    this.#heap.add(row);
-  }
-
-  remove(row: number): void {
-    this.#heap.removeAt(this.#rows.heapIndex(row));
-  }
 }
 
 /**

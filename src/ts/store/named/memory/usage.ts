@@ -8,7 +8,7 @@ import type { Partition } from '../leases/partition.js';
 const PARTITION_BYTES = 4 * 1024;
 const GROUP_BYTES = 7 * 1024;
 /** The links of a message to the neighbours of its key. */
-const LINKS_BYTES = 16;
+const LINKS_BYTES = 8;
 /** The part of an unsettled message that is on the JavaScript heap. */
 const UNSETTLED_HEAP_BYTES = 64;
 

@@ -1,0 +1,85 @@
+import { Heap } from './collections/heap.js';
+import { Delivery, type DeliveryRows, RowField } from './delivery.js';
+import { RefField } from './message_ref.js';
+
+/** The queue is compacted once it has this many more gaps than rows. */
+const SPARE_GAPS = 64;
+
+/**
+ * Some unsettled messages, ordered by due time and then by position. Leases of one duration arrive in that order, so
+ * they join a plain queue, and cost no sifting. The others go into a binary heap.
+ */
+export class DeliveryHeap {
+  readonly #rows: DeliveryRows;
+  readonly #heap: Heap<number>;
+  /** Rows in ascending order, with 0 for a removed one. The heap index of the row at `at` is `~at`. */
+  #queue: number[] = [];
+  /** The index of the queue's first row. */
+  #head = 0;
+  #queued = 0;
+
+  constructor(rows: DeliveryRows) {
+    this.#rows = rows;
+    this.#heap = new Heap({
+      isBefore: (one, other) => isBefore(rows, one, other),
+      moved: (row, index) => rows.setHeapIndex(row, index),
+    });
+  }
+
+  get size(): number {
+    return this.#queued + this.#heap.size;
+  }
+
+  get first(): Delivery | undefined {
+    const queued = this.#queued === 0 ? undefined : this.#queue[this.#head];
+    const other = this.#heap.first;
+    const row = queued === undefined || (other !== undefined && isBefore(this.#rows, other, queued)) ? other : queued;
+    return row === undefined ? undefined : new Delivery(this.#rows, row);
+  }
+
+  /** In no particular order. */
+  *values(): Generator<Delivery> {
+    for (const row of this.#queue) if (row !== 0) yield new Delivery(this.#rows, row);
+    for (const row of this.#heap.values()) yield new Delivery(this.#rows, row);
+  }
+
+  add(row: number): void {
+    if (this.#queued > 0 && isBefore(this.#rows, row, this.#queue.at(-1) ?? 0)) this.#heap.add(row);
+    else this.#enqueue(row);
+  }
+
+  /** Removes a row without comparing it, so its due time may have changed since it was added. */
+  remove(row: number): void {
+    const index = this.#rows.heapIndex(row);
+    if (index >= 0) {
+      this.#heap.removeAt(index);
+      return;
+    }
+    const queue = this.#queue;
+    queue[~index] = 0;
+    this.#queued -= 1;
+    if (this.#queued === 0 || queue.length > 2 * this.#queued + SPARE_GAPS) this.#compact();
+    else {
+      while (queue[this.#head] === 0) this.#head += 1;
+      while (queue.at(-1) === 0) queue.pop();
+    }
+  }
+
+  #enqueue(row: number): void {
+    this.#rows.setHeapIndex(row, ~this.#queue.length);
+    this.#queue.push(row);
+    this.#queued += 1;
+  }
+
+  #compact(): void {
+    const old = this.#queue;
+    this.#queue = [];
+    this.#head = this.#queued = 0;
+    for (const row of old) if (row !== 0) this.#enqueue(row);
+  }
+}
+
+function isBefore(rows: DeliveryRows, one: number, other: number): boolean {
+  const later_ms = rows.float(one, RowField.due_ms) - rows.float(other, RowField.due_ms);
+  return later_ms === 0 ? rows.float(one, RefField.position) < rows.float(other, RefField.position) : later_ms < 0;
+}
