@@ -10,6 +10,8 @@ const JSON_DEPTH_MAX = 16;
 const JSON_VALUES_MAX = 100_000;
 /** A value, such as a header, becomes several objects. They take as much memory as this many bytes of a text. */
 const VALUE_BYTES = 64;
+/** Beyond this length, a native search finds the end of a string faster than a loop. */
+const SHORT_STRING_BYTES = 64;
 
 /** Besides JSON, these are the types that `curl -d` and `fetch` send unless they are told otherwise. */
 const JSON_TYPES = /^(?:application\/(?:(?:[\w.-]+\+)?json|x-www-form-urlencoded)|text\/plain)\s*(?:;|$)/i;
@@ -17,7 +19,8 @@ const JSON_TYPES = /^(?:application\/(?:(?:[\w.-]+\+)?json|x-www-form-urlencoded
 const ESCAPED_SURROGATE = /\\u[dD][89a-fA-F]/;
 const UNPAIRED_SURROGATE = /\p{Surrogate}/u;
 const BYTE_ORDER_MARK = '\ufeff';
-const [QUOTE, BACKSLASH, COMMA, OPEN_ARRAY, CLOSE_ARRAY, OPEN_OBJECT, CLOSE_OBJECT] = Buffer.from('"\\,[]{}');
+const QUOTE = '"'.charCodeAt(0);
+const [BACKSLASH, COMMA, OPEN_ARRAY, CLOSE_ARRAY, OPEN_OBJECT, CLOSE_OBJECT] = Buffer.from('\\,[]{}');
 
 /** Checks that a body is safe to parse. Returns its size, with an allowance for each value. Throws ApiError. */
 export function measureJsonBody(bytes: Buffer, headers: IncomingHttpHeaders): number {
@@ -67,6 +70,12 @@ function countValues(bytes: Buffer): number {
 /** The position of the quote that ends the string which begins at `start`. */
 function endOfString(bytes: Buffer, start: number): number {
   let at = start + 1;
+  for (const end = Math.min(bytes.length, at + SHORT_STRING_BYTES); at < end; at += bytes[at] === BACKSLASH ? 2 : 1) {
+    if (bytes[at] === QUOTE) return at;
+  }
+  const quote = bytes.indexOf(QUOTE, at);
+  if (quote !== -1 && bytes[quote - 1] !== BACKSLASH) return quote;
+  // A text with one escaped quote usually has many, and a native search for each would cost more than this loop.
   while (at < bytes.length && bytes[at] !== QUOTE) at += bytes[at] === BACKSLASH ? 2 : 1;
   return at;
 }

@@ -70,6 +70,8 @@ export interface StoreConfigurationOptions {
 export class StoreConfiguration {
   readonly #options: StoreConfigurationOptions;
   readonly #source: ConfigSource;
+  /** A source may build its files anew for each caller, and every proposal reads a setting of the topic. */
+  #topic: Topic;
   #view: StoreView;
   #queue_view: QueueView | null = null;
   #mastership: MastershipRules;
@@ -77,11 +79,13 @@ export class StoreConfiguration {
   constructor(options: StoreConfigurationOptions) {
     this.#options = options;
     this.#source = options.openSource(() => {
+      this.#topic = this.files.topic.topic;
       this.#view = this.#buildView();
       this.#queue_view = null;
       this.#mastership = this.#buildMastership();
       options.onChange();
     });
+    this.#topic = this.files.topic.topic;
     this.#view = this.#buildView();
     this.#mastership = this.#buildMastership();
   }
@@ -91,7 +95,7 @@ export class StoreConfiguration {
   }
 
   get topic(): Topic {
-    return this.files.topic.topic;
+    return this.#topic;
   }
 
   get view(): StoreView {
