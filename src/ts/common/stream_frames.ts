@@ -50,6 +50,7 @@ export interface Frame {
   retry_after_ms: number;
   needs_confirmation: boolean;
   waited_ms: number;
+  relayed: boolean;
 }
 
 const [VARINT, FIXED64, BYTES, FIXED32] = [0, 1, 2, 5];
@@ -62,10 +63,11 @@ const Tag = {
   retry_after_ms: 48,
   needs_confirmation: 56,
   waited_ms: 64,
+  relayed: 72,
 };
 const NO_BYTES = Buffer.alloc(0);
-/** Eight tags, each with a number of up to five bytes. */
-const OVERHEAD_BYTES_MAX = 8 * 6;
+/** Nine tags, each with a number of up to five bytes. */
+const OVERHEAD_BYTES_MAX = 9 * 6;
 const VARINT_BYTES_MAX = 10;
 
 /** Encodes a frame. Its numbers must be integers from 0 to 2^32 - 1, and `json` may be a text. */
@@ -91,6 +93,7 @@ export function encodeFrame(frame: Partial<Omit<Frame, 'json'>> & { readonly jso
   put(Tag.retry_after_ms, frame.retry_after_ms);
   put(Tag.needs_confirmation, frame.needs_confirmation === true ? 1 : 0);
   put(Tag.waited_ms, frame.waited_ms);
+  put(Tag.relayed, frame.relayed === true ? 1 : 0);
   return bytes.subarray(0, at);
 }
 
@@ -105,6 +108,7 @@ export function decodeFrame(bytes: Buffer): Frame | null {
     retry_after_ms: 0,
     needs_confirmation: false,
     waited_ms: 0,
+    relayed: false,
   };
   let at = 0;
   /** Returns -1 for a number that is cut off or too long. */
@@ -123,7 +127,7 @@ export function decodeFrame(bytes: Buffer): Frame | null {
     const value = type === VARINT || type === BYTES ? varint() : type === FIXED64 ? 8 : type === FIXED32 ? 4 : -1;
     const start = at;
     if (type !== VARINT) at += value;
-    if (tag < 8 || value < 0 || at > bytes.length || (tag <= Tag.waited_ms && value >= 2 ** 32)) return null;
+    if (tag < 8 || value < 0 || at > bytes.length || (tag <= Tag.relayed && value >= 2 ** 32)) return null;
     if (tag === Tag.id) frame.id = value;
     else if (tag === Tag.kind) frame.kind = value;
     else if (tag === Tag.queue) frame.queue = bytes.toString('utf8', start, at);
@@ -132,6 +136,7 @@ export function decodeFrame(bytes: Buffer): Frame | null {
     else if (tag === Tag.retry_after_ms) frame.retry_after_ms = value;
     else if (tag === Tag.needs_confirmation) frame.needs_confirmation = value !== 0;
     else if (tag === Tag.waited_ms) frame.waited_ms = value;
+    else if (tag === Tag.relayed) frame.relayed = value !== 0;
   }
   return frame;
 }

@@ -12,7 +12,7 @@ import { formatAddress, isLoopback } from '../common/net/address.js';
 import { Credentials } from '../common/net/credentials.js';
 import type { ApiTlsSettings, TlsSettings } from '../common/net/tls_settings.js';
 import { errorMessage, PhxError } from '../errors.js';
-import { RpcClient } from '../rpc/client/client.js';
+import { type RpcAddress, RpcClient } from '../rpc/client/client.js';
 import type { Topology } from '../store_client/queues/connection.js';
 import { QueueClient } from '../store_client/queues/queue_client.js';
 import { addRoutes } from './api/dispatch.js';
@@ -59,6 +59,11 @@ export interface GatewayOptions {
   readonly port: number;
   /** Returns the current stores. It is called for every request. */
   readonly topology: () => Topology;
+  /**
+   * The RPC address of the replica that runs in the same process.
+   * @default none
+   */
+  readonly own_replica?: RpcAddress | undefined;
   /** @default no logging */
   readonly logger?: Logger | undefined;
   /** @default plain HTTP */
@@ -109,7 +114,7 @@ export async function startGateway(options: GatewayOptions): Promise<Gateway> {
   const auth = new Auth(keys, logger);
   const authenticate: Authenticate = (reply) => auth.authenticate(reply, context);
   const context: GatewayContext = {
-    client: new QueueClient({ topology, tls: peer_tls }),
+    client: new QueueClient({ topology, tls: peer_tls, own_replica: options.own_replica }),
     peer_tls,
     topology,
     logger,

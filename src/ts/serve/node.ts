@@ -78,6 +78,7 @@ export class ServeNode {
       const own = self === null ? { ip: await this.#folder.socketPath(), port: 0 } : rpcAddressOf(self);
       this.#topology = record?.map === undefined ? topologyOfNodes([own]) : topologyOfMap(record.map, own);
       const api_settings = {
+        own_replica: self === null ? undefined : own,
         keys: settings.keys,
         tls: settings.api_tls,
         peer_tls: settings.tls,

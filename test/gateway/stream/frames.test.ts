@@ -16,6 +16,7 @@ const frames = fc.record({
   retry_after_ms: uint32,
   needs_confirmation: fc.boolean(),
   waited_ms: uint32,
+  relayed: fc.boolean(),
 });
 
 function decodeByReference(bytes: Buffer): object {

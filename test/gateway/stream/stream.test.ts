@@ -1,4 +1,5 @@
 /** The protocol of /v1/stream, as a client in another language would use it. */
+import { once } from 'node:events';
 import test from 'ava';
 import {
   encodeFrame,
@@ -125,6 +126,78 @@ test.serial(
     await until('the unwritten replies are released', async () => (await countsOf(queue)).in_flight < held);
   },
 );
+
+test.serial('a broken stream keeps the leases of a reply that its client has read', async (t) => {
+  const stream = await openStream(t, api.url);
+  const large = { messages: Array.from({ length: 7 }, () => ({ body: 'x'.repeat(1024 * 1024) })) };
+  const sends = [large, ONE, large, large, large];
+  const queues = await Promise.all(sends.map(() => api.newQueue({ lease_ms: 3_600_000 })));
+  await untilWaiting(0);
+  const replies = queues.map((queue) => stream.call('SUBSCRIBE', queue, { max: 10 }));
+  await untilWaiting(queues.length);
+  stream.socket.pause();
+  for (const [at, queue] of queues.entries()) {
+    await api.call('POST', `/v1/queues/${queue}/messages`, sends[at]);
+    await until('the messages are leased', async () => (await countsOf(queue)).in_flight > 0);
+  }
+  stream.socket.resume();
+  await replies[1];
+  stream.socket.terminate();
+  await until('the last reply is released', async () => (await countsOf(queues[4] ?? '')).in_flight === 0);
+  t.is((await countsOf(queues[1] ?? '')).in_flight, 1);
+});
+
+test.serial('unfinished messages count against the budget, also if pings follow them', async (t) => {
+  const { url } = await addGateway(t, api.cluster, { limits: { in_flight_bytes_max: 1024 * 1024 } });
+  const holdFragment = async () => {
+    const { socket, closed } = await openStream(t, url);
+    socket.send(Buffer.alloc(STREAM_JSON_BYTES_MAX), { fin: false });
+    socket.ping();
+    await Promise.race([once(socket, 'pong'), closed.then(() => Promise.reject(new Error('dropped')))]);
+  };
+  await t.throwsAsync(
+    async () => {
+      for (let count = 0; count < 8; count += 1) await holdFragment();
+    },
+    { message: /429|dropped|ECONNRESET|EPIPE/ },
+  );
+});
+
+test.serial('a message of very many fragments ends its stream', async (t) => {
+  const { socket, closed } = await openStream(t, api.url);
+  for (let count = 0; count < 1_000; count += 1) socket.send(Buffer.alloc(1), { fin: false });
+  socket.ping();
+  t.is(await Promise.race([closed, once(socket, 'pong')]), 1008);
+});
+
+test.serial('a subscription fails when its gateway finds no master, so that the client can use another', async (t) => {
+  const store = await startStore(t);
+  const { url, newQueue } = await addGateway(t, store);
+  const [queue, stream] = [await newQueue(), await openStream(t, url)];
+  const subscribed = stream.call('SUBSCRIBE', queue);
+  await until('the subscription waits', async () => (await store.metric(0, 'phxqueue_store_watches')) === 1);
+  await store.close();
+  const { status, body } = await subscribed;
+  t.is(status, 503);
+  t.regex(body.detail, /has found no master/);
+});
+
+fullTest('a revoked key ends a stream whose client does not read its last reply', async (t) => {
+  const { gateway, admin, newKey, call } = await addKeyedGateway(t, await startStore(t));
+  await admin('PUT /v1/queues/large', { lease_ms: 3_600_000 });
+  const messages = Array.from({ length: 7 }, () => ({ body: '\n'.repeat(1024 * 1024) }));
+  await admin('POST /v1/queues/large/messages', { messages });
+  const key = await newKey({ receive: 'large' });
+  // The first check for a stalled client would come after 20 s, and drop it only after 80 s.
+  const stream = await openStream(t, gateway.url, bearer(key.secret), '?silence_ms=60000');
+  stream.socket.pause();
+  void stream.call('RECEIVE', 'large', { max: 10 });
+  const inFlight = async () => (await admin('GET /v1/queues/large/groups/default')).in_flight;
+  await until('the messages are leased', async () => (await inFlight()) > 0);
+  await admin(`DELETE /v1/keys/${key.id}`);
+  await until('the reply is released', async () => (await inFlight()) === 0);
+  t.regex((await call(ADMIN, 'GET /metrics')).text, /^phxqueue_api_streams 0$/m);
+});
 
 test.serial('only a WebSocket from the same origin is upgraded, and other upgrades are ignored', async (t) => {
   await t.throwsAsync(openStream(t, api.url, { origin: 'https://elsewhere.test' }), { message: /403/ });

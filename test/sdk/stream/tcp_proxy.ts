@@ -17,6 +17,8 @@ export async function tcpProxy(t: ExecutionContext, target: string, rule: Upgrad
     opcodes: [] as number[],
     /** While set, the bytes of the open WebSockets are dropped. Later ones work. */
     dropped: new Set<Socket>(),
+    /** The WebSockets pass only this many more bytes to their clients. */
+    download_bytes: Number.POSITIVE_INFINITY,
     blackhole: () => {
       for (const socket of streams) proxy.dropped.add(socket);
     },
@@ -33,7 +35,11 @@ export async function tcpProxy(t: ExecutionContext, target: string, rule: Upgrad
       sockets.add(one);
       one.on('error', () => undefined).on('close', () => proxy.dropped.has(client) || other.destroy());
     }
-    upstream.on('data', (bytes) => proxy.dropped.has(client) || client.write(bytes));
+    upstream.on('data', (all) => {
+      const bytes = streams.has(client) ? all.subarray(0, Math.min(all.length, proxy.download_bytes)) : all;
+      if (streams.has(client)) proxy.download_bytes -= bytes.length;
+      if (!proxy.dropped.has(client)) client.write(bytes);
+    });
     client.on('data', (bytes) => {
       if (streams.has(client)) {
         proxy.opcodes.push((bytes[0] ?? 0) & 0xf);

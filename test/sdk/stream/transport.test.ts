@@ -1,10 +1,13 @@
 /** The SDK on its stream, against a gateway and a store in this process. The tests are serial, because some count commits. */
 import { readFileSync } from 'node:fs';
+import { setTimeout as delay } from 'node:timers/promises';
 import test, { type ExecutionContext } from 'ava';
 import { type ConnectOptions, textCodec } from '../../../src/ts/index.js';
+import { Transport } from '../../../src/ts/sdk/transport/transport.js';
 import { Run, scratchFolder } from '../../cli/phxqueue/fixture.js';
 import { addGateway, shareGateway } from '../../gateway/fixture.js';
 import { makeCertificates } from '../../support/certificates.js';
+import { fullTest } from '../../support/tiers.js';
 import { until } from '../../support/waiting.js';
 import { proxy as httpProxy } from '../client/fake_server.js';
 import { gate, newName, open, range, readyBodies, SETTINGS } from '../client/fixture.js';
@@ -143,6 +146,44 @@ test.serial(
     });
   },
 );
+
+test.serial('an extension uses HTTP while a slow download holds up the stream', async (t) => {
+  const proxy = await tcpProxy(t, api.url);
+  const queue = await (await open(t, proxy.url, STREAM)).createQueue(newName(), { codec: textCodec, ...SETTINGS });
+  await queue.sendBatch([{ body: 'running' }, { body: 'x'.repeat(200_000) }]);
+  const [running] = await queue.receive();
+  proxy.download_bytes = 100_000;
+  queue.receive().catch(() => undefined);
+  await until('the download stalls', () => proxy.download_bytes === 0);
+  const usesHttp = () => {
+    queue.receive({ group: 'none' }).catch(() => undefined);
+    return proxy.requests.includes('POST receive');
+  };
+  // At this pace, the unanswered calls never fill the stream, which would also make the client use HTTP.
+  await until('calls use HTTP', usesHttp, 250);
+  await running?.extend();
+  t.true(proxy.requests.includes('POST extend'));
+  proxy.cut();
+  proxy.download_bytes = Number.POSITIVE_INFINITY;
+});
+
+fullTest('a subscription that has outlasted its time limit still survives a broken stream', async (t) => {
+  const [proxy, name] = [await tcpProxy(t, api.url), await api.newQueue()];
+  const transport = new Transport(proxy.url, { timeoutMs: 5_000, ...STREAM });
+  t.teardown(() => transport.close());
+  const receiving = { is_subscription: true, held_ms: 0, leased_ms: 0 };
+  const receiving_reply = transport.request('POST', `/v1/queues/${name}/receive`, {
+    body: {},
+    repeatable: true,
+    receiving,
+  });
+  await untilWaiting(1);
+  await delay(transport.timeout_ms);
+  proxy.cut();
+  await until('the client has a new stream', () => proxy.requests.length === 2);
+  await api.call('POST', `/v1/queues/${name}/messages`, { messages: [{ body: 'late' }] });
+  t.like(await receiving_reply, { messages: [{ body: 'late' }] });
+});
 
 test.serial('the stream works over TLS', async (t) => {
   const { ca_file, gateway } = await makeCertificates(scratchFolder(t));

@@ -21,6 +21,8 @@ export abstract class Exchange {
   may_send = false;
   /** Set if the client confirms its leases itself. See `ReceiveOptions.onLeases`. */
   readonly onLeases: ((leases: NewLeases) => void) | undefined;
+  /** Set if the client sets no time limit of its own. See `ReceiveOptions.master_wait_ms`. */
+  master_wait_ms: number | undefined;
   readonly #traffic: Traffic;
   readonly #only_reads: boolean;
   #bytes = 0;

@@ -13,7 +13,8 @@ export async function receiveMessages(
   options: ReceiveOptions,
 ): Promise<readonly ReceivedMessage[]> {
   exchange.checkReplyShare();
-  const leased = await client.receive(queue, { onLeases: exchange.onLeases, ...options }).catch(noneIfAborted);
+  const { onLeases, master_wait_ms } = exchange;
+  const leased = await client.receive(queue, { onLeases, master_wait_ms, ...options }).catch(noneIfAborted);
   if (leased.length === 0) return leased;
   const messages = decompressFitting(leased);
   // The exchange keeps only the receipts, because a slow client may take minutes to read its reply.

@@ -9,8 +9,10 @@ import { ApiError, problemOf } from '../api/problem.js';
 import type { Authenticate, Call, Route } from '../api/route.js';
 import type { Traffic } from '../api/traffic.js';
 
-/** A subscription repeats receives with this wait. After each, the gateway reports a store that it cannot reach. */
+/** A subscription repeats receives with this wait. */
 const SUBSCRIPTION_WAIT_MS = 30_000;
+/** A subscription fails after this long without a master. The node may be cut off, although it answers pings. */
+const MASTER_WAIT_MS = 5_000;
 
 /** One call on a stream. It is in flight until its reply has been written or lost. */
 export class StreamExchange extends Exchange {
@@ -116,6 +118,7 @@ export class StreamCalls {
 function withoutTimeLimit(receive: Route): Route {
   const handle = async (call: Call): Promise<unknown> => {
     Object.assign(Object(call.body), { wait_ms: SUBSCRIPTION_WAIT_MS });
+    call.exchange.master_wait_ms = MASTER_WAIT_MS;
     for (;;) {
       const result = await receive.handle(call);
       if (Reflect.get(Object(result), 'messages').length > 0 || call.exchange.signal.aborted) return result;

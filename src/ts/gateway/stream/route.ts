@@ -18,6 +18,8 @@ import { Stream } from './stream.js';
 const SILENCE_MS = 5_000;
 /** The room for the other fields of a frame. */
 const FRAME_OVERHEAD_BYTES = 1024;
+/** The most fragments of one WebSocket message. Each keeps a read buffer in memory. */
+const FRAGMENTS_MAX = 128;
 
 /**
  * The class of a gateway's requests. Once a server listens for upgrades, Node.js stops parsing at any request with an
@@ -55,12 +57,8 @@ export function acceptStreams(app: FastifyInstance, server: Server): void {
 
 /** Returns the route that opens a stream. `authenticate` checks each call on it. */
 export function streamRoute(authenticate: Authenticate): Route {
-  const server = new WebSocketServer({
-    noServer: true,
-    clientTracking: false,
-    autoPong: false,
-    maxPayload: STREAM_JSON_BYTES_MAX + FRAME_OVERHEAD_BYTES,
-  });
+  const limits = { maxPayload: STREAM_JSON_BYTES_MAX + FRAME_OVERHEAD_BYTES, maxFragments: FRAGMENTS_MAX };
+  const server = new WebSocketServer({ noServer: true, clientTracking: false, autoPong: false, ...limits });
   return route({
     method: 'GET',
     url: STREAM_PATH,

@@ -3,6 +3,7 @@ import type { WebSocket } from 'ws';
 import { decodeFrame, encodeFrame, FrameKind, STREAM_CALLS_MAX } from '../../common/stream_frames.js';
 import type { Call } from '../api/route.js';
 import { type StreamCalls, StreamExchange } from './calls.js';
+import { ReplyWriter } from './reply_writer.js';
 
 /** A stream ends after this long without input, or with a reply that its client does not read. */
 const STALLED_MS = 75_000;
@@ -12,6 +13,10 @@ const CLOSE_MS = 1_000;
 const REVOKED_MS = 5_000;
 /** An overloaded gateway ends a stream that holds more than this of an incomplete frame. */
 const PARTIAL_BYTES_MAX = 16 * 1024;
+/** The memory that each read of an incomplete frame takes besides its bytes. */
+const READ_OVERHEAD_BYTES = 512;
+/** The size of a client's ping or pong without its payload. */
+const CONTROL_HEADER_BYTES = 6;
 /** The close codes of RFC 6455. */
 const CloseCode = { GOING_AWAY: 1001, INVALID_DATA: 1007, POLICY: 1008 } as const;
 
@@ -27,17 +32,16 @@ export class Stream {
   readonly #check_ms: number;
   /** The calls whose handlers run, by id. */
   readonly #running = new Map<number, StreamExchange>();
-  /** The calls whose replies are not written yet. */
-  readonly #writing = new Set<StreamExchange>();
+  readonly #writer: ReplyWriter;
   /** The functions that confirm the leases of a reply, by id, oldest first. */
   readonly #unconfirmed = new Map<number, () => void>();
   /** The number of checks since the last input, and since the output last made progress. */
   #silent_checks = 0;
   #stuck_checks = 0;
-  /** The bytes that have arrived since the last complete frame. */
+  /** The bytes of an incomplete message, and the number of reads since the last complete frame. */
   #partial_bytes = 0;
+  #partial_reads = 0;
   #is_answering_ping = false;
-  #is_corked = false;
   #is_interrupted = false;
 
   constructor(web_socket: WebSocket, upgrade: Call, calls: StreamCalls, silence_ms: number) {
@@ -47,20 +51,24 @@ export class Stream {
     this.#upgrade = upgrade;
     this.#calls = calls;
     this.#check_ms = silence_ms / 3;
+    this.#writer = new ReplyWriter(web_socket, this.#socket, () => {
+      this.#stuck_checks = 0;
+      this.#closeIfInterrupted();
+    });
     const timer = setInterval(() => this.#check(), this.#check_ms);
     traffic.streams += 1;
     this.#socket.prependListener('data', (bytes: Buffer) => this.#onInput(bytes.length));
-    this.#socket.on('drain', () => web_socket.resume());
     // A 'close' event follows every error.
     web_socket.on('error', () => this.#close(CloseCode.INVALID_DATA, ''));
     web_socket.on('message', (bytes: Buffer, is_binary) => this.#onMessage(bytes, is_binary));
-    web_socket.on('ping', (bytes) => this.#onPing(bytes)).on('pong', () => this.#setPartialBytes(0));
+    web_socket.on('ping', (bytes) => this.#onPing(bytes)).on('pong', (bytes) => this.#onControlFrame(bytes));
     this.closed = new Promise((resolve) => {
       web_socket.once('close', () => {
         clearInterval(timer);
         traffic.streams -= 1;
         for (const call of this.#running.values()) call.interrupt();
-        for (const call of [...this.#running.values(), ...this.#writing]) call.close(false);
+        for (const call of this.#running.values()) call.close(false);
+        this.#writer.abandon();
         resolve();
       });
     });
@@ -70,18 +78,29 @@ export class Stream {
 
   #onInput(bytes: number): void {
     this.#silent_checks = 0;
-    if (this.#partial_bytes > PARTIAL_BYTES_MAX && this.#upgrade.traffic.is_overloaded) this.#web_socket.terminate();
-    this.#setPartialBytes(this.#partial_bytes + bytes);
+    if (this.#held_bytes > PARTIAL_BYTES_MAX && this.#upgrade.traffic.is_overloaded) this.#web_socket.terminate();
+    this.#setPartial(this.#partial_bytes + bytes, this.#partial_reads + 1);
   }
 
-  #setPartialBytes(bytes: number): void {
-    this.#upgrade.exchange.count(bytes - this.#partial_bytes);
+  get #held_bytes(): number {
+    return this.#partial_bytes + this.#partial_reads * READ_OVERHEAD_BYTES;
+  }
+
+  #setPartial(bytes: number, reads: number): void {
+    const before = this.#held_bytes;
     this.#partial_bytes = bytes;
+    this.#partial_reads = reads;
+    this.#upgrade.exchange.count(this.#held_bytes - before);
+  }
+
+  /** A ping or a pong may come between the fragments of a message, which are still held. */
+  #onControlFrame({ length }: Buffer): void {
+    this.#setPartial(Math.max(0, this.#partial_bytes - CONTROL_HEADER_BYTES - length), 0);
   }
 
   /** Only one pong waits to be written, so a client that reads nothing cannot pile them up. */
   #onPing(bytes: Buffer): void {
-    this.#setPartialBytes(0);
+    this.#onControlFrame(bytes);
     if (this.#is_answering_ping) return;
     this.#is_answering_ping = true;
     this.#web_socket.pong(bytes, false, () => {
@@ -90,7 +109,7 @@ export class Stream {
   }
 
   #onMessage(bytes: Buffer, is_binary: boolean): void {
-    this.#setPartialBytes(0);
+    this.#setPartial(0, 0);
     if (this.#web_socket.readyState !== this.#web_socket.OPEN) return;
     const frame = is_binary ? decodeFrame(bytes) : null;
     if (frame === null) this.#close(CloseCode.INVALID_DATA, 'each message must be a binary Frame of stream.proto');
@@ -121,37 +140,15 @@ export class Stream {
     }
     const waited_ms = Math.min(Math.max(0, Math.floor((leases?.since_ms ?? 0) - arrived_ms)), 2 ** 32 - 1);
     const needs_confirmation = leases?.confirm !== undefined;
-    this.#write(call, encodeFrame({ id, json, status, retry_after_ms, needs_confirmation, waited_ms }));
+    const relayed = status === 200 && this.#upgrade.client.isLedElsewhere(call.frame.queue);
+    this.#writer.write(call, encodeFrame({ id, json, status, retry_after_ms, needs_confirmation, waited_ms, relayed }));
     call.end();
   }
-
-  /** The replies that are ready together share a write. */
-  #write(call: StreamExchange, bytes: Buffer): void {
-    if (!this.#is_corked) {
-      this.#is_corked = true;
-      this.#socket.cork();
-      process.nextTick(this.#uncork);
-    }
-    this.#writing.add(call);
-    this.#web_socket.send(bytes, (error) => {
-      this.#stuck_checks = 0;
-      this.#writing.delete(call);
-      call.close(!error && !this.#socket.destroyed);
-      this.#closeIfInterrupted();
-    });
-  }
-
-  /** A client that does not read its replies can start no further calls. */
-  readonly #uncork = (): void => {
-    this.#is_corked = false;
-    this.#socket.uncork();
-    if (this.#socket.writableNeedDrain) this.#web_socket.pause();
-  };
 
   /** It counts checks instead of time, so that a stall of this process is not a silence of the client. */
   #check(): void {
     this.#silent_checks += 1;
-    this.#stuck_checks = this.#writing.size === 0 ? 0 : this.#stuck_checks + 1;
+    this.#stuck_checks = this.#writer.size === 0 ? 0 : this.#stuck_checks + 1;
     if (Math.max(this.#silent_checks, this.#stuck_checks) * this.#check_ms > STALLED_MS) this.#web_socket.terminate();
     if (this.#silent_checks < 2) return;
     const receives = [...this.#running.values()].filter(({ is_receive }) => is_receive);
@@ -168,7 +165,7 @@ export class Stream {
   }
 
   #closeIfInterrupted(): void {
-    if (this.#is_interrupted && this.#running.size + this.#writing.size === 0) this.#closeAsInterrupted();
+    if (this.#is_interrupted && this.#running.size + this.#writer.size === 0) this.#closeAsInterrupted();
   }
 
   #closeAsInterrupted(): void {

@@ -30,6 +30,8 @@ export interface EndpointOptions {
   readonly tls: TlsOptions | undefined;
   readonly transport: TransportName;
   readonly failover_ms: number;
+  /** See `StreamServer.onReply`. */
+  readonly onReply: (endpoint: Endpoint, queue: string, is_relayed: boolean) => void;
 }
 
 /** One attempt of a request. */
@@ -59,14 +61,20 @@ export class Endpoint {
   /** How far the server's clock is ahead of `epochMs`, as of its last reply to a change. */
   #clock_offset_ms = 0;
 
-  constructor(text: string, { tls, transport, failover_ms }: EndpointOptions) {
+  constructor(text: string, { tls, transport, failover_ms, onReply }: EndpointOptions) {
     const { origin, pathname } = parseUrl(text);
     this.#connector = new Connector(tls);
     this.#base_path = pathname.replace(/\/+$/, '');
     this.url = origin + this.#base_path;
     const limits = { headersTimeout: 0, bodyTimeout: 0, keepAliveMaxTimeout: IDLE_MS_MAX };
     this.#pool = new Pool(origin, { connect: this.#connector.connect, ...limits });
-    const target = { url: this.url, connector: this.#connector, is_required: transport === 'stream', failover_ms };
+    const target = {
+      url: this.url,
+      connector: this.#connector,
+      is_required: transport === 'stream',
+      failover_ms,
+      onReply: (queue: string, is_relayed: boolean) => onReply(this, queue, is_relayed),
+    };
     this.#streams = transport === 'http' ? undefined : new StreamOpener(target);
   }
 
@@ -78,6 +86,11 @@ export class Endpoint {
   /** Resolves to the reply: parsed if it is JSON, undefined if it is empty, and otherwise as text. */
   send(attempt: Attempt): Promise<unknown> {
     return this.#streams?.send(attempt, (each) => this.#overHttp(each)) ?? this.#overHttp(attempt);
+  }
+
+  /** Returns whether the stream is open. If not, it starts to open in the background. */
+  prepareStream(headers: Attempt['headers']): boolean {
+    return this.#streams?.prepare(headers) ?? false;
   }
 
   #overHttp({ method, path, headers, body, timeout_ms, signal, probe_ms }: Attempt): Promise<unknown> {

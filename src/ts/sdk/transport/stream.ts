@@ -15,6 +15,8 @@ import { readReply } from './reply.js';
 const CHECKS = 4;
 /** An idle stream is not used after this time, which is shorter than the idle timeouts of the server and of proxies. */
 const IDLE_MS_MAX = 30_000;
+/** Calls avoid a stream on which one reply has been arriving for this long. Extensions must not wait behind it. */
+const DOWNLOAD_MS_MAX = 200;
 /** The server's clock may run faster than this one. A wait that it reports counts only with this share. */
 const CLOCK_SHARE = 0.999;
 
@@ -22,6 +24,15 @@ const CLOCK_SHARE = 0.999;
 export interface StreamCall {
   readonly kind: number;
   readonly queue: string;
+}
+
+/** The server of a `Stream`. */
+export interface StreamServer {
+  /** The URL without a trailing slash. */
+  readonly url: string;
+  readonly failover_ms: number;
+  /** Is told for each successful call whether the server has relayed it to another node. */
+  readonly onReply: (queue: string, is_relayed: boolean) => void;
 }
 
 interface Pending {
@@ -37,6 +48,7 @@ export class Stream {
   readonly #web_socket: WebSocket;
   readonly #socket: Socket;
   readonly #failover_ms: number;
+  readonly #onReply: StreamServer['onReply'];
   /** By id. An abandoned call stays as null until its reply arrives, because the server still counts it. */
   readonly #calls = new Map<number, Pending | null>();
   readonly #uncorkSoon = oncePerTurn(() => this.#uncork());
@@ -46,18 +58,26 @@ export class Stream {
   #has_ended = false;
   #is_corked = false;
   #heard_ms = now();
+  /** Since when a frame has been arriving, if one is incomplete. */
+  #partial_since_ms: number | undefined;
   #silent_checks = 0;
   #timer: NodeJS.Timeout | undefined;
 
-  constructor(url: string, web_socket: WebSocket, socket: Socket, failover_ms: number) {
+  constructor({ url, failover_ms, onReply }: StreamServer, web_socket: WebSocket, socket: Socket) {
+    this.#onReply = onReply;
     this.#url = url;
     this.#web_socket = web_socket;
     this.#socket = socket;
     this.#failover_ms = failover_ms;
-    socket.on('data', () => {
+    socket.prependListener('data', () => {
       this.#silent_checks = 0;
       this.#heard_ms = now();
+      this.#partial_since_ms ??= this.#heard_ms;
     });
+    const onFrame = (): void => {
+      this.#partial_since_ms = undefined;
+    };
+    web_socket.on('ping', onFrame).on('pong', onFrame).on('message', onFrame);
     web_socket.on('message', (bytes: Buffer) => this.#onMessage(bytes));
     web_socket.on('error', ({ message }) => this.#end('unreachable', message));
     web_socket.on('close', () => this.close());
@@ -69,8 +89,10 @@ export class Stream {
     return this.#web_socket.readyState === this.#web_socket.OPEN && !is_stale;
   }
 
+  /** Whether further calls should use HTTP for now. */
   get is_full(): boolean {
-    return this.#calls.size >= STREAM_CALLS_MAX;
+    const is_downloading = this.#partial_since_ms !== undefined && now() - this.#partial_since_ms > DOWNLOAD_MS_MAX;
+    return is_downloading || this.#calls.size >= STREAM_CALLS_MAX;
   }
 
   /** Like `Endpoint.send`. A subscription has no time limit, because the heartbeats find a dead server. */
@@ -94,8 +116,9 @@ export class Stream {
       };
       const onLoss = (code: string, problem: string): void =>
         abandon(new PhxQueueError(code, `${this.#url} (${problem})`, { retryable: true, outcomeUnknown: true }));
-      const onReply = ({ status, json, retry_after_ms, needs_confirmation, waited_ms }: Frame): void => {
+      const onReply = ({ status, json, retry_after_ms, needs_confirmation, waited_ms, relayed }: Frame): void => {
         finish();
+        if (status === 200) this.#onReply(queue, relayed);
         if (needs_confirmation) {
           // A handler may crash the process, so this frame must leave before one starts.
           this.#write({ id, kind: FrameKind.CONFIRM });

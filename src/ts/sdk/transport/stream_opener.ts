@@ -16,7 +16,7 @@ import { onAbort } from '../waiting.js';
 import { type Connector, diagnose } from './connector.js';
 import type { Attempt } from './endpoint.js';
 import { REPLY_BYTES_MAX, readReply } from './reply.js';
-import { Stream, type StreamCall } from './stream.js';
+import { Stream, type StreamCall, type StreamServer } from './stream.js';
 
 /** The values of the option `transport`. */
 export const TRANSPORTS = ['auto', 'stream', 'http'] as const;
@@ -33,12 +33,9 @@ const REFUSAL_BYTES_MAX = 16 * 1024;
 const REOPEN_BACKOFF: BackoffLimits = { first_ms: 1_000, longest_ms: 60_000 };
 
 /** The server of a `StreamOpener`. */
-export interface StreamTarget {
-  /** The URL without a trailing slash. */
-  readonly url: string;
+export interface StreamTarget extends StreamServer {
   readonly connector: Connector;
   readonly is_required: boolean;
-  readonly failover_ms: number;
 }
 
 /** Keeps at most one stream to a server. */
@@ -80,6 +77,13 @@ export class StreamOpener {
       };
       return opened instanceof Stream && opened.is_usable && !opened.is_full ? opened.send(call, rest) : overHttp(rest);
     });
+  }
+
+  /** Returns whether the stream is open. If not, it starts to open in the background. */
+  prepare(headers: Attempt['headers']): boolean {
+    if (this.#stream?.is_usable === false) this.#discard(this.#stream);
+    if (this.#stream === undefined && now() >= this.#reopen_at_ms) this.#opening ??= this.#open(headers);
+    return this.#stream !== undefined;
   }
 
   /** Closes the stream, which fails the calls in progress. */
@@ -150,6 +154,9 @@ export class StreamOpener {
       createConnection: () => socket,
       headers,
       perMessageDeflate: false,
+      // A mask of zeros spares both ends a pass over each byte. Masks keep a payload from posing as an HTTP request to a
+      // proxy, and JSON has no line breaks with which it could.
+      generateMask: (mask) => void mask.fill(0),
       maxPayload: REPLY_BYTES_MAX,
     });
     await new Promise((resolve, reject) => {
@@ -162,7 +169,7 @@ export class StreamOpener {
       });
     });
     socket.setTimeout(0);
-    return new Stream(url, web_socket, socket, failover_ms);
+    return new Stream(this.#target, web_socket, socket);
   }
 
   async #refusalOf(response: IncomingMessage): Promise<PhxQueueError> {
@@ -183,6 +190,12 @@ export class StreamOpener {
   #failure(code: string, problem: string, cause?: unknown): PhxQueueError {
     return new PhxQueueError(code, `${this.#target.url} (${problem})`, { retryable: true, cause });
   }
+}
+
+/** The queue whose sends, receives or settlements have this path, or ''. */
+export function queueOfPath(path: string): string {
+  const [, queue = '', name = ''] = QUEUE_PATH.exec(path) ?? [];
+  return STREAM_ROUTES.includes(name) ? queue : '';
 }
 
 /** Returns undefined for a request that only HTTP can carry. */

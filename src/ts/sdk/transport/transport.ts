@@ -8,6 +8,7 @@ import { abortError, argumentError, closedError, isTransient, PhxQueueError, wit
 import { pause } from '../waiting.js';
 import { diagnose, isTlsFailure, type TlsOptions } from './connector.js';
 import { Endpoint, type Receiving } from './endpoint.js';
+import { Leaders } from './leaders.js';
 import type { TransportName } from './stream_opener.js';
 
 /** The pauses between retries, once every server has been tried. */
@@ -52,12 +53,16 @@ export interface RequestOptions {
   readonly failFast?: boolean | undefined;
 }
 
-/** Sends each request to the server that answered last, and moves on to the next one in the list when that fails. */
+/**
+ * Sends each request to the server that answered last, and moves on to the next one in the list when that fails. The
+ * calls of a busy queue go to the node that leads it instead.
+ */
 export class Transport {
   readonly timeout_ms: number;
   readonly #failover_ms: number;
   readonly #endpoints: readonly Endpoint[];
   readonly #headers: Readonly<Record<string, string>>;
+  readonly #leaders: Leaders;
   readonly #logger: Logger;
   /** The servers whose failure has been logged, and which have not answered since. */
   readonly #down = new Set<Endpoint>();
@@ -69,13 +74,16 @@ export class Transport {
   constructor(urls: string | URL | readonly (string | URL)[], options: TransportOptions = {}) {
     const { apiKey, tls, logger = SILENT_LOGGER, timeoutMs = TIMEOUT_MS, failoverMs = FAILOVER_MS } = options;
     const texts = [urls].flat().flatMap((url) => String(url).split(','));
-    const settings = { tls, transport: options.transport ?? 'http', failover_ms: failoverMs };
+    const onReply: Leaders['noteReply'] = (endpoint, queue, is_relayed) =>
+      this.#leaders.noteReply(endpoint, queue, is_relayed);
+    const settings = { tls, transport: options.transport ?? 'http', failover_ms: failoverMs, onReply };
     this.#endpoints = texts.map((text) => new Endpoint(text.trim(), settings));
     const [first] = this.#endpoints;
     if (first === undefined) throw argumentError('the list of URLs is empty');
     if (apiKey && !/^[!-~]+$/.test(apiKey)) throw argumentError('the API key has a space or a special character');
     this.#current = first;
     this.#headers = apiKey ? { authorization: `Bearer ${apiKey}` } : {};
+    this.#leaders = new Leaders(this.#endpoints, this.#headers);
     this.#logger = logger;
     this.timeout_ms = timeoutMs;
     this.#failover_ms = failoverMs;
@@ -108,7 +116,8 @@ export class Transport {
       if (signal?.aborted) throw abortError(signal, is_unknown);
       if (this.#closed.signal.aborted) throw closedError(is_unknown);
       if (is_unknown) body = toJson(options.onRepeat?.(Math.max(0, Math.round(wait_until_ms - now())))) ?? body;
-      const endpoint = this.#current;
+      const leader = failures.size === 0 ? this.#leaders.endpointFor(path) : undefined;
+      const endpoint = leader ?? this.#current;
       let left_ms = until_ms - now();
       // The time has passed while the process was stalled, so the request gets one more attempt.
       if (left_ms < -STALL_MS_MIN && !is_unknown) left_ms = Math.min(this.timeout_ms, this.#failover_ms);
@@ -142,6 +151,8 @@ export class Transport {
         if (!keeps_before) failures.set(endpoint, error);
         // Status 429 asks the client to slow down, which another server would not change.
         const is_throttled = error.status === 429;
+        // The round of attempts continues from the failed server, so that it reaches each of the others.
+        if (!is_throttled && leader !== undefined) this.#current = leader;
         if (!is_throttled) this.#leave(endpoint);
         const has_tried_all = attempts % this.#endpoints.length === 0;
         const pause_ms = is_throttled || has_tried_all ? Math.max(backoff.next(), error.retryAfterMs ?? 0) : 0;
@@ -171,6 +182,7 @@ export class Transport {
 
   /** Moves on to the next server, unless a concurrent request has done that already. */
   #leave(endpoint: Endpoint): void {
+    this.#leaders.leave(endpoint);
     if (this.#current !== endpoint) return;
     this.#current = this.#endpoints[(this.#endpoints.indexOf(endpoint) + 1) % this.#endpoints.length] ?? endpoint;
   }

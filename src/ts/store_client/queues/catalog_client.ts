@@ -181,6 +181,11 @@ export class CatalogClient {
     this.#cache.delete(queue);
   }
 
+  /** The cached entry of a queue, which may be stale. */
+  cached(name: string): QueueEntry | undefined {
+    return this.#cache.get(name)?.queue;
+  }
+
   /**
    * Runs an operation with the entry of a queue. If the cached entry turns out to be stale, the operation runs once
    * more with the current one. It must fail with one of `STALE_REASONS` in that case.

@@ -144,6 +144,11 @@ export class QueueConnection {
     return { topic_id: this.topology().topic_id, store_id, queue_id, queue_uid, cluster_id, group_id };
   }
 
+  /** The replica that has last answered for a partition, or null. */
+  knownMaster({ store_id, queue_id }: Pick<QueueTarget, 'store_id' | 'queue_id'>): Addr | null {
+    return this.#masters.cachedMaster(routeOf(store_id, queue_id));
+  }
+
   /** Calls the master of a partition. */
   callPartition<Method extends QueueMethod>(
     method: Method,
@@ -365,7 +370,7 @@ export class QueueConnection {
     if (candidates.length === 0) return unlistedStore(this.topology(), store_id);
     try {
       const reply = await this.#masters.call({
-        route: `${store_id}:${queue_id}`,
+        route: routeOf(store_id, queue_id),
         candidates,
         service: 'store',
         method,
@@ -389,6 +394,10 @@ export class QueueConnection {
   #random(): number {
     return this.environment.random() / 2 ** 48;
   }
+}
+
+function routeOf(store_id: number, queue_id: number): string {
+  return `${store_id}:${queue_id}`;
 }
 
 function unlistedStore({ removed_stores }: Topology, store_id: number): QueueError {

@@ -7,7 +7,7 @@ import { type Environment, PROCESS_ENVIRONMENT } from '../../common/environment.
 import type { TlsSettings } from '../../common/net/tls_settings.js';
 import type { QueueEntry } from '../../protocol/messages.js';
 import { CHANGE_METHODS, READ_METHODS } from '../../protocol/queues/methods.js';
-import { RpcClient } from '../../rpc/client/client.js';
+import { type RpcAddress, RpcClient } from '../../rpc/client/client.js';
 import { Links } from '../../rpc/client/links.js';
 import { AdminClient } from './admin_client.js';
 import { CatalogClient } from './catalog_client.js';
@@ -50,6 +50,11 @@ export interface QueueClientOptions {
   readonly rpc?: Pick<RpcClient, 'call'>;
   /** @default plain text */
   readonly tls?: TlsSettings | undefined;
+  /**
+   * The replica that runs in the same process.
+   * @default none
+   */
+  readonly own_replica?: RpcAddress | undefined;
   /** @default the real clocks and timers */
   readonly environment?: Environment;
 }
@@ -75,8 +80,10 @@ export class QueueClient {
   readonly #receiver: Receiver;
   readonly #own_clients: RpcClient[] = [];
   readonly #links: Links;
+  readonly #own_replica: RpcAddress | undefined;
 
-  constructor({ topology, rpc, tls, environment = PROCESS_ENVIRONMENT }: QueueClientOptions) {
+  constructor({ topology, rpc, tls, own_replica, environment = PROCESS_ENVIRONMENT }: QueueClientOptions) {
+    this.#own_replica = own_replica;
     const hasAlternative = (): boolean => topology().stores.some(({ addrs }) => addrs.length > 1);
     const checkMs = (method: string): number => {
       const checks = this.#connection.is_at_jobs_level ? JOBS_LEVEL_CHECK_MS : CHECK_MS;
@@ -120,6 +127,15 @@ export class QueueClient {
   /** Leases messages, and waits for some if `wait_ms` is set. */
   receive(queue: string, options?: ReceiveOptions): Promise<ReceivedMessage[]> {
     return this.#receiver.receive(queue, options);
+  }
+
+  /** Whether a queue has one partition, whose last known master is not `own_replica`. False without that option. */
+  isLedElsewhere(name: string): boolean {
+    const own = this.#own_replica;
+    const partitions = own && this.catalog.cached(name)?.partitions;
+    const partition = partitions?.length === 1 ? partitions[0] : undefined;
+    const master = partition === undefined ? null : this.#connection.knownMaster(partition);
+    return master !== null && (master.ip !== own?.ip || master.port !== own.port);
   }
 
   /** Makes the operations in progress reject with PhxError CLOSED, and closes the connections. */

@@ -24,6 +24,8 @@ export interface Wait {
   readonly since_ms: number;
   readonly until_ms: number;
   readonly signal: AbortSignal | undefined;
+  /** See `ReceiveOptions.master_wait_ms`. */
+  readonly master_wait_ms?: number | undefined;
 }
 
 /** What a partition has reported. */

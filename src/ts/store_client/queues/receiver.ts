@@ -33,6 +33,11 @@ export interface ReceiveOptions extends CallOptions {
    * @default 0
    */
   readonly wait_ms?: number;
+  /**
+   * A receive from a queue with one partition fails once it has found no master for this long.
+   * @default it searches until its wait ends
+   */
+  readonly master_wait_ms?: number | undefined;
   /** @default the group's setting */
   readonly lease_ms?: number;
   /**
@@ -171,7 +176,7 @@ export class Receiver {
       confirms: push_revision === 0,
     };
     const since_ms = this.#connection.environment.monotonic_ms();
-    const wait = { max, since_ms, until_ms: since_ms + wait_ms, signal };
+    const wait = { max, since_ms, until_ms: since_ms + wait_ms, signal, master_wait_ms: options.master_wait_ms };
     return this.#catalog.withGroup(name, group, options, async (target) => {
       // The store checks this too, but only when it is asked for a lease, which a waiting receive does last.
       for (const each of target.queue.groups) if (each.name === group) checkReceiver(each, push_revision);
@@ -246,7 +251,7 @@ export class Receiver {
     const readiness = this.#readinessOf(target);
     const ending = new AbortController();
     const end = (): void => ending.abort();
-    const shared_wait = { ...wait, signal: ending.signal };
+    const shared_wait = { ...wait, signal: ending.signal, master_wait_ms: undefined };
     wait.signal?.addEventListener('abort', end);
     const subscribing = this.#subscriber.subscribe(partition, request, shared_wait);
     void readiness.next(shared_wait, index).then((reported) => {

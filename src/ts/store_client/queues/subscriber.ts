@@ -3,7 +3,7 @@ import { setMaxListeners } from 'node:events';
 import { sleep } from '../../common/environment.js';
 import { PhxError } from '../../errors.js';
 import type { LeaseResponse } from '../../protocol/messages.js';
-import { hasReason } from '../../protocol/queues/errors.js';
+import { hasReason, QueueError } from '../../protocol/queues/errors.js';
 import { BATCH_MESSAGES_MAX } from '../../protocol/queues/limits.js';
 import type { ArgumentsOf } from '../../protocol/queues/methods.js';
 import type { PartitionTarget, QueueConnection } from './connection.js';
@@ -38,7 +38,7 @@ export class Subscriber {
   readonly #connection: QueueConnection;
   readonly #closing = new AbortController();
   /** The searches for a master, by partition. All subscriptions of a partition share one. */
-  readonly #searches = new Map<string, Promise<unknown>>();
+  readonly #searches = new Map<string, Promise<boolean>>();
   /** The lease numbers that have yet to be confirmed, by partition and group. */
   readonly #confirmations = new Map<string, { readonly partition: PartitionTarget; readonly leases: number[] }>();
   #count = 0;
@@ -56,6 +56,7 @@ export class Subscriber {
     const { environment } = this.#connection;
     const isOver = (): boolean => wait.signal?.aborted === true || environment.monotonic_ms() >= wait.until_ms - 1;
     let is_in_doubt = false;
+    let missing_since_ms: number | undefined;
     if (this.#count >= SUBSCRIPTIONS_MAX || wait.signal?.aborted) return { reply: null, sent_ms: 0, is_in_doubt };
     this.#count += 1;
     try {
@@ -68,7 +69,12 @@ export class Subscriber {
           if (!hasReason(error, 'unavailable', 'overloaded', 'upgrade_required')) throw error;
           is_in_doubt ||= error.outcome_unknown;
           if (error.reason !== 'unavailable' || isOver()) break;
-          await this.#findMaster(partition);
+          missing_since_ms ??= environment.monotonic_ms();
+          if (await this.#findMaster(partition)) missing_since_ms = undefined;
+          else if (environment.monotonic_ms() - missing_since_ms > (wait.master_wait_ms ?? Number.POSITIVE_INFINITY)) {
+            const problem = `this node has found no master for queue "${partition.queue.name}"`;
+            if (!isOver()) throw new QueueError('unavailable', `${problem}: use another node`, is_in_doubt);
+          }
         }
       } while (!isOver());
       return { reply: null, sent_ms: 0, is_in_doubt };
@@ -140,15 +146,16 @@ export class Subscriber {
     }
   }
 
-  /** Resolves once a master answers, or after a second. */
-  #findMaster(partition: PartitionTarget): Promise<unknown> {
+  /** Resolves to true once a master answers, or to false after a second. */
+  #findMaster(partition: PartitionTarget): Promise<boolean> {
     const key = keyOf(partition);
-    const search = async (): Promise<void> => {
+    const search = async (): Promise<boolean> => {
       await sleep(this.#connection.environment, RETRY_MS);
-      await this.#connection
+      const reply = await this.#connection
         .callPartition('Lease', partition, { max: 0 }, { timeout_ms: SHORT_CALL_MS })
         .catch(ignoreFailure);
       this.#searches.delete(key);
+      return reply !== undefined;
     };
     const searching = this.#searches.get(key) ?? search();
     this.#searches.set(key, searching);

@@ -1,0 +1,70 @@
+import type { Socket } from 'node:net';
+import type { WebSocket } from 'ws';
+import type { StreamExchange } from './calls.js';
+
+/** The stream reads no further calls while more replies than this wait for an earlier one. */
+const WAITING_MAX = 64;
+
+/**
+ * Writes the replies of one stream. Those that are ready together share a write, but a reply with leases ends its write.
+ * A failed write releases its leases, so the client must not be able to read such a reply from a write that fails later.
+ */
+export class ReplyWriter {
+  readonly #web_socket: WebSocket;
+  readonly #socket: Socket;
+  readonly #onWritten: () => void;
+  readonly #waiting: [call: StreamExchange, bytes: Buffer][] = [];
+  /** The calls whose replies wait or are being written. */
+  readonly #unwritten = new Set<StreamExchange>();
+  /** Whether a flush is scheduled, or will follow the reply with leases that is being written. */
+  #is_flush_due = false;
+
+  constructor(web_socket: WebSocket, socket: Socket, onWritten: () => void) {
+    this.#web_socket = web_socket;
+    this.#socket = socket;
+    this.#onWritten = onWritten;
+    socket.on('drain', () => this.#applyBackpressure());
+  }
+
+  /** The number of replies that are not written yet. */
+  get size(): number {
+    return this.#unwritten.size;
+  }
+
+  /** Closes the call once its reply is written or lost. */
+  write(call: StreamExchange, bytes: Buffer): void {
+    this.#unwritten.add(call);
+    this.#waiting.push([call, bytes]);
+    if (this.#is_flush_due) this.#applyBackpressure();
+    else process.nextTick(this.#flush);
+    this.#is_flush_due = true;
+  }
+
+  /** Reports the unwritten replies as lost, after the connection has ended. */
+  abandon(): void {
+    for (const call of this.#unwritten) call.close(false);
+  }
+
+  readonly #flush = (): void => {
+    const last = this.#waiting.findIndex(([{ leases }]) => leases !== undefined);
+    this.#is_flush_due = last !== -1;
+    this.#socket.cork();
+    for (const [call, bytes] of this.#waiting.splice(0, last === -1 ? this.#waiting.length : last + 1)) {
+      this.#web_socket.send(bytes, (error) => {
+        this.#unwritten.delete(call);
+        call.close(!error && !this.#socket.destroyed);
+        if (call.leases !== undefined) this.#flush();
+        this.#onWritten();
+      });
+    }
+    this.#socket.uncork();
+    this.#applyBackpressure();
+  };
+
+  /** A client that does not read its replies can start no further calls. */
+  #applyBackpressure(): void {
+    const is_full = this.#socket.writableNeedDrain || this.#waiting.length > WAITING_MAX;
+    if (is_full) this.#web_socket.pause();
+    else if (this.#web_socket.isPaused) this.#web_socket.resume();
+  }
+}
