@@ -1,7 +1,11 @@
 import test from 'ava';
+import { encode } from '../../../src/ts/protocol/messages.js';
 import { hasReason } from '../../../src/ts/protocol/queues/errors.js';
-import { SEND_WORK_MAX, SendThrottle } from '../../../src/ts/store/named/methods/send_throttle.js';
-import { startVirtual } from './background/virtual_store.js';
+import { formatMessageId } from '../../../src/ts/protocol/queues/ids.js';
+import { RetCode } from '../../../src/ts/protocol/ret_code.js';
+import { SEND_WORK_MAX, SendThrottle, workOf } from '../../../src/ts/store/named/methods/send_throttle.js';
+import { TOPIC_ID } from '../requests.js';
+import { holdSends, startVirtual } from './background/virtual_store.js';
 import { message, sendAll } from './fixture.js';
 
 test('large sends to a queue with many groups are proposed one at a time, and another queue does not wait', async (t) => {
@@ -46,4 +50,27 @@ test('a queue with too many waiting sends is refused, and others are not', (t) =
     ),
   );
   t.notThrows(() => throttle.begin(2, SEND_WORK_MAX));
+});
+
+test('returns from a dead-letter queue wait for their turns like other sends', async (t) => {
+  const { clock, client, store, run } = startVirtual(t);
+  const { queue } = await run(client.catalog.createQueue('jobs'));
+  const { queue_uid, cluster_id, partitions } = queue;
+  const target = { topic_id: TOPIC_ID, ...partitions[0], queue_uid, cluster_id };
+  const sequences = Array.from({ length: 1_000 }, (_, at) => at + 1);
+  const held = holdSends(store);
+  const returns = Array.from({ length: 20 }, async (_, batch) => {
+    const messages = sequences.map((sequence) => {
+      const id = formatMessageId(queue, { index: 0, id: batch * sequences.length + sequence });
+      return { tenant: 'acme', origin: { id, group: 'default' } };
+    });
+    const body = encode('SendRequest', { target, source: `return/${batch}`, is_return: true, sequences, messages });
+    return (await store.service.methods['Send']?.(body, { gone: false, onGone: () => () => undefined }))?.result;
+  });
+  await clock.advance(100);
+  const work = sequences.length * workOf([{ tenant: 'acme', priority: 0 }], 1);
+  t.is(held.count, Math.floor(SEND_WORK_MAX / work));
+  held.release();
+  t.deepEqual(new Set(await run(Promise.all(returns))), new Set([RetCode.OK]));
+  t.is(store.partition('jobs').group(1).backlog_count, returns.length * sequences.length);
 });

@@ -1,7 +1,9 @@
 import test, { type ExecutionContext } from 'ava';
+import { BATCH_MESSAGES_MAX, GROUPS_MAX } from '../../../src/ts/common/api_limits.js';
+import { plainWork, SEND_WORK_MAX } from '../../../src/ts/store/named/methods/send_throttle.js';
 import { NO_HISTORY, retain } from '../../../src/ts/store/numbered/retention/retention.js';
 import { encodeCursors } from '../../../src/ts/store/state/command.js';
-import { startVirtual } from '../named/background/virtual_store.js';
+import { holdSends, startVirtual } from '../named/background/virtual_store.js';
 import { bodiesOf } from '../named/fixture.js';
 import { testItem } from '../requests.js';
 import { trimAll } from '../trim_all.js';
@@ -156,4 +158,22 @@ test('retention keeps the items of an added queue until its partition is install
   await clock.advance(10_000);
   t.deepEqual(await drain(), ['a']);
   t.is(queues.queuesAwaitingPartition().size, 0);
+});
+
+test('the copies for many queues and groups take turns, so that one instance cannot hold them all', async (t) => {
+  const { cluster, clock, store, client, run } = startVirtual(t);
+  const queue_ids = Array.from({ length: 8 }, (_, at) => at);
+  cluster.pubs = [pub(1, queue_ids)];
+  for (let at = 0; at < GROUPS_MAX - 1; at += 1) await run(client.catalog.putGroup('pub-1', `group${at}`));
+  const held = holdSends(store);
+  const items = Array.from({ length: BATCH_MESSAGES_MAX }, () => testItem('m'));
+  for (const queue_id of queue_ids) await store.add(queue_id, ...items);
+  await clock.advance(100);
+  t.is(held.count, Math.floor(SEND_WORK_MAX / plainWork(items.length, GROUPS_MAX - 1)));
+  held.release();
+  await clock.advance(2_000);
+  t.deepEqual(
+    Array.from(store.state.values(), ({ sent }) => sent),
+    queue_ids.map(() => items.length),
+  );
 });

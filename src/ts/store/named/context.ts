@@ -22,6 +22,7 @@ import type { PartitionResults } from './leases/feature.js';
 import type { Partition } from './leases/partition.js';
 import type { GroupPartitions } from './leases/state.js';
 import { MemoryBudget } from './memory/memory_budget.js';
+import { SendThrottle } from './methods/send_throttle.js';
 import { Workers } from './methods/workers.js';
 import { Holders } from './results/holders.js';
 import { UnconfirmedLeases } from './subscriptions/unconfirmed_leases.js';
@@ -100,6 +101,7 @@ export class QueueContext {
   readonly holders = new Holders();
   readonly unconfirmed = new UnconfirmedLeases(this);
   readonly memory = new MemoryBudget(this);
+  readonly throttle = new SendThrottle();
   /** Set when the store stops, to end the background work. */
   is_stopped = false;
   readonly #process_id: number;

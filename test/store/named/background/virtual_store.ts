@@ -254,3 +254,18 @@ export function startVirtual(t: ExecutionContext, store_id = 1) {
   const run = <Result>(operation: Promise<Result>) => clock.finish(operation);
   return { cluster, clock, store, client: cluster.connect(), run };
 }
+
+/** Keeps a store's proposals of sends from being chosen until `release`, and counts them. */
+export function holdSends({ log }: VirtualStore) {
+  const waiting: (() => void)[] = [];
+  log.intercept = (operation) => operation === 'send' && new Promise<void>((resolve) => waiting.push(resolve));
+  return {
+    get count() {
+      return waiting.length;
+    },
+    release() {
+      log.refuse(null);
+      for (const resolve of waiting) resolve();
+    },
+  };
+}

@@ -21,7 +21,7 @@ import { digestOf, digestText } from '../leases/digests.js';
 import { laneOf, scopedKeyHash, tenantHash } from '../leases/lanes/lane.js';
 import type { Partition } from '../leases/partition.js';
 import { checkDurableSource } from '../sources/source_methods.js';
-import { SendThrottle, workOf } from './send_throttle.js';
+import { workOf } from './send_throttle.js';
 import type { Watches } from './watches.js';
 
 const NO_DIGEST = new Uint8Array(0);
@@ -32,16 +32,9 @@ export function sendMethod(
   context: QueueContext,
   watches: Watches,
 ): (target: QueueTarget, request: SendRequest) => Promise<SendResponse> {
-  const throttle = new SendThrottle();
-  return async (target, request) => {
+  return (target, request) => {
     const work = workOf(request.messages, context.find(target)?.groups.size ?? 0);
-    const turn = throttle.begin(target.queue_uid, work);
-    try {
-      if (turn !== null) await turn;
-      return await send(context, watches, target, request);
-    } finally {
-      throttle.end(target.queue_uid, work);
-    }
+    return context.throttle.run(target.queue_uid, work, () => send(context, watches, target, request));
   };
 }
 

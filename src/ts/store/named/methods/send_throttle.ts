@@ -30,12 +30,28 @@ export function workOf(messages: readonly Pick<QueueMessage, 'tenant' | 'priorit
   return work;
 }
 
+/** Like `workOf`, for messages without a tenant or a priority. */
+export function plainWork(count: number, groups: number): number {
+  return count * (MESSAGE_WORK + groups);
+}
+
 /** Makes sends wait while too much work is in progress. Queues take turns, and the sends of each keep their order. */
 export class SendThrottle {
   #work = 0;
   /** Both maps are by queue uid. The first queue in `#waiting` has the next turn. */
   readonly #started = new Map<number, number>();
   readonly #waiting = new Map<number, WaitingSend[]>();
+
+  /** Calls `send` in its turn, and without delay if it need not wait. Rejects with QueueError `overloaded`. */
+  async run<Result>(queue_uid: number, work: number, send: () => Promise<Result>): Promise<Result> {
+    const turn = this.begin(queue_uid, work);
+    try {
+      if (turn !== null) await turn;
+      return await send();
+    } finally {
+      this.end(queue_uid, work);
+    }
+  }
 
   /**
    * Returns null if a send may start at once, and otherwise a promise for its turn. In both cases the caller must call

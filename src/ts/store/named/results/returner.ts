@@ -27,6 +27,7 @@ import { checkJobsLevel } from '../jobs_level.js';
 import type { MessageRef } from '../leases/message_ref.js';
 import type { Partition } from '../leases/partition.js';
 import { prepare, proposeSend } from '../methods/send.js';
+import { workOf } from '../methods/send_throttle.js';
 import type { RecordReader } from '../record_reader.js';
 import { takeStep } from './scan.js';
 
@@ -150,6 +151,12 @@ export class Returner {
 
 /** Handles a Send request with `is_return`, on the master of the partition that the messages came from. */
 export function sendReturned(context: QueueContext, target: QueueTarget, request: SendRequest): Promise<SendResponse> {
+  // Each message enters only the group in which it failed.
+  const work = workOf(request.messages, 1);
+  return context.throttle.run(target.queue_uid, work, () => proposeReturned(context, target, request));
+}
+
+function proposeReturned(context: QueueContext, target: QueueTarget, request: SendRequest): Promise<SendResponse> {
   const { source, sequences } = request;
   checkKey('source', source);
   checkBatch(sequences.length);
