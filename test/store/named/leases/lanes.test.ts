@@ -80,3 +80,69 @@ test.serial('a replay does not read each message of a history in which delayed m
   const group = queue.group(2);
   t.deepEqual(group.accountedFor(), group.ledger.entered);
 });
+
+/** Applies the steps of a purge of the tenant "acme", and calls `meanwhile` after the first. Returns the count. */
+function purgeAcme(queue: TestQueue, meanwhile: () => void): number {
+  const purge = { tenant_hash: tenantHash('acme', NONCE), before: queue.partition.end_position };
+  let { count, next } = queue.apply('purge_matching', { from: 1, ...purge });
+  meanwhile();
+  for (let left = 100; next !== 0 && left > 0; left -= 1) {
+    const step = queue.apply('purge_matching', { from: next, ...purge });
+    [count, next] = [count + step.count, step.next];
+  }
+  return count;
+}
+
+test.serial('a purge of a tenant discards the messages that fall due or are rescheduled between its steps', (t) => {
+  const queue = new TestQueue();
+  const count = 3 * INSTANCE_STEPS_MAX;
+  const [tenant, key] = ['acme', 'k'];
+  queue.send(Array.from({ length: count }, () => ({ body: 'old', tenant, key, delay_ms: 1_000 })));
+  queue.send([{ body: 'other', tenant: 'other', delay_ms: 1_000 }]);
+  const purged = purgeAcme(queue, () => {
+    queue.send([{ body: 'before them', tenant, key }]);
+    queue.apply('reschedule', { id: count, due_ms: queue.wall_ms + 5_000 });
+    queue.advance(1_000);
+    for (let left = 3; left > 0; left -= 1) queue.tick();
+    queue.send([{ body: 'delayed', tenant, key, delay_ms: 1 }]);
+  });
+  t.is(purged, count);
+  queue.send([{ body: 'behind them', tenant, key }]);
+  queue.tick(5_000);
+  const first = queue.receive();
+  t.deepEqual(bodies(first), ['before them', 'other']);
+  queue.ack(first);
+  t.deepEqual(queue.drain(), ['behind them', 'delayed']);
+});
+
+test.serial('a message that is purged behind a newer one of its key leaves no gap for a later group to open', (t) => {
+  const queue = new TestQueue();
+  const [tenant, key] = ['acme', 'k'];
+  fill(queue, 2 * INSTANCE_STEPS_MAX, () => ({ body: 'old', tenant }));
+  queue.send([{ body: 'delayed', tenant, key, delay_ms: 1_000 }]);
+  purgeAcme(queue, () => {
+    queue.send([{ body: 'first', tenant, key }]);
+    queue.tick(1_000);
+  });
+  queue.update({}, [{ group_id: 1 }, { group_id: 2 }]);
+  queue.tick();
+  queue.send([{ body: 'second', tenant, key }]);
+  t.deepEqual(bodies(queue.receive()), ['first']);
+});
+
+test.serial('a purge of a tenant keeps a dead letter that is redriven between its steps', (t) => {
+  const queue = new TestQueue();
+  queue.send([{ body: 'dead', tenant: 'acme' }]);
+  queue.nack(queue.receive(), { dead: true });
+  fill(queue, 2 * INSTANCE_STEPS_MAX, () => ({ body: 'old', tenant: 'acme' }));
+  purgeAcme(queue, () => queue.apply('dead_letters', { redrive: true, ids: [1] }));
+  t.deepEqual(queue.drain(), ['dead']);
+});
+
+test.serial('a purge of a tenant keeps the messages that fall due meanwhile if the queue has another group', (t) => {
+  const queue = new TestQueue({}, [{ group_id: 1 }, { group_id: 2 }]);
+  fill(queue, 2 * INSTANCE_STEPS_MAX, () => ({ body: 'old', tenant: 'acme' }));
+  queue.send([{ body: 'delayed', tenant: 'acme', delay_ms: 1_000 }]);
+  purgeAcme(queue, () => queue.tick(1_000));
+  t.deepEqual(queue.drain(), ['delayed']);
+});

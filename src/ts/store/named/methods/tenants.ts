@@ -67,7 +67,8 @@ export async function purgeMatching(
   checkKey('key', key);
   checkArgument(tenant !== '' || key !== '', 'the request needs a tenant or a key');
   checkInteger('before', before, 0);
-  checkInteger('from', from, 0, before);
+  // The search for delayed messages that have moved continues beyond `before`.
+  checkInteger('from', from, 0, before === 0 ? 0 : Number.MAX_SAFE_INTEGER);
   const partition = context.partition(target);
   checkJobsLevel(context, context.paxosGroupOf(target), 'purging a tenant or a key');
   if (before === 0) return { count: 0, from: 1, before: await fixRange(context, target, change) };
