@@ -1,9 +1,16 @@
 /** The work of a group that takes several Paxos instances, and the commands that arrive in between. */
 import test, { type ExecutionContext } from 'ava';
+import { Heap } from '../../../../src/ts/store/named/leases/collections/heap.js';
 import { PositionSet } from '../../../../src/ts/store/named/leases/collections/position_set.js';
 import { tenantHash } from '../../../../src/ts/store/named/leases/lanes/lane.js';
-import { INSTANCE_STEPS_MAX } from '../../../../src/ts/store/named/leases/limits.js';
+import { LeaseNumbers } from '../../../../src/ts/store/named/leases/lease_numbers.js';
+import {
+  ENDED_LEASES_MAX,
+  INSTANCE_STEPS_MAX,
+  TENANT_HEAD_START,
+} from '../../../../src/ts/store/named/leases/limits.js';
 import { RefChunk } from '../../../../src/ts/store/named/leases/ref_chunk.js';
+import { statusesOf } from '../../../../src/ts/store/named/leases/status.js';
 import { bodies, type Message, NONCE, TestQueue } from './fixture.js';
 
 function fill(queue: TestQueue, count: number, messageOf: (at: number) => Message): void {
@@ -145,4 +152,44 @@ test.serial('a purge of a tenant keeps the messages that fall due meanwhile if t
   queue.send([{ body: 'delayed', tenant: 'acme', delay_ms: 1_000 }]);
   purgeAcme(queue, () => queue.tick(1_000));
   t.deepEqual(queue.drain(), ['delayed']);
+});
+
+test.serial('a purge and a change of a limit do not sort the tenants that have not been served', (t) => {
+  const queue = new TestQueue();
+  const count = 5_000;
+  fill(queue, count, (at) => ({ body: 'm', tenant: `${at}` }));
+  queue.receive({ max: 10 });
+  const calls = countCalls(t, Heap.prototype, 'add');
+  queue.update({ tenant_concurrency: 1 });
+  t.is(queue.apply('purge', {}), count);
+  t.true(calls() < 100, `${calls()} insertions`);
+});
+
+test.serial('a tenant keeps its use of the rate limit through a purge, however many others were served since', (t) => {
+  const queue = new TestQueue({ tenant_rate_per_s: 1 });
+  queue.send([{ body: 'first', tenant: 'acme' }]);
+  queue.receive();
+  fill(queue, 2 * TENANT_HEAD_START, (at) => ({ body: 'm', tenant: `${at}` }));
+  queue.receive({ max: 2 * TENANT_HEAD_START });
+  queue.apply('purge', {});
+  queue.send([{ body: 'second', tenant: 'acme' }]);
+  t.deepEqual(queue.receive(), []);
+  queue.advance(1_000);
+  t.deepEqual(bodies(queue.receive()), ['second']);
+});
+
+test.serial('a purge ends many leases at once, refuses their acks and keeps their attempts', (t) => {
+  const queue = new TestQueue();
+  const count = ENDED_LEASES_MAX + 1;
+  fill(queue, count, (at) => ({ body: 'm', priority: at % 10 }));
+  const leased = queue.receive({ max: count });
+  const calls = countCalls(t, LeaseNumbers.prototype, 'end');
+  t.is(queue.apply('purge', {}), count);
+  t.is(calls(), 0);
+  t.false(queue.ack(leased).includes(true));
+  const statuses = leased.flatMap(({ id }) => statusesOf(queue.partition, id, queue.state));
+  t.deepEqual(new Set(statuses.map(({ status }) => `${status.outcome} ${status.ref.attempts}`)), new Set(['purged 1']));
+  queue.send(['later']);
+  const later = queue.receive();
+  t.deepEqual([queue.ack(later), queue.ack(later)], [[true], [true]]);
 });

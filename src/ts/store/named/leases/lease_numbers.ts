@@ -45,7 +45,12 @@ export class LeaseNumbers {
   skipThrough(last: number): void {
     this.#skipped += last - this.#last;
     this.#last = last;
-    this.#known_from = last + 1;
+    this.forgetAll();
+  }
+
+  /** Makes all leases so far count as lost. None of them may be open. */
+  forgetAll(): void {
+    this.#known_from = this.#last + 1;
     this.#endings.clear();
   }
 

@@ -110,8 +110,11 @@ export class Outcomes {
 
   /** Replaces the summary of a message. It keeps the note that an error was left out. */
   summarize(ref: MessageRef, ending: Summary['ending'], { location, note }: Details, omits_error = false): void {
-    const omitted = omits_error || this.summary(ref.id)?.errors_omitted === true ? ERRORS_OMITTED : 0;
-    this.#summaries.put(rowOf(ref, ref.position, 0, location, omitted + note * ENDING_CODES + ENDINGS.indexOf(ending)));
+    const is_last = ref.id > this.#summaries.last_position;
+    const omitted = omits_error || (!is_last && this.summary(ref.id)?.errors_omitted === true) ? ERRORS_OMITTED : 0;
+    const row = rowOf(ref, ref.position, 0, location, omitted + note * ENDING_CODES + ENDINGS.indexOf(ending));
+    if (is_last) this.#summaries.append(row);
+    else this.#summaries.put(row);
   }
 
   /** Records an ack. */

@@ -7,7 +7,7 @@ import { type Delivery, DeliveryState } from '../delivery.js';
 import type { LeaseReply } from '../grant.js';
 import { LeaseGroup, type MessageSource } from '../lease_group.js';
 import type { Outcome } from '../ledger.js';
-import { DRAINING_LEASES_MAX, RECONCILED_READS_MAX, UNSETTLED_MAX } from '../limits.js';
+import { DRAINING_LEASES_MAX, ENDED_LEASES_MAX, RECONCILED_READS_MAX, UNSETTLED_MAX } from '../limits.js';
 import { type MessageRef, MessageSum } from '../message_ref.js';
 import type { Relocatable } from '../message_table.js';
 import { BULK_OUTCOMES, type Details, NO_DETAILS, Outcomes } from '../outcomes.js';
@@ -199,10 +199,7 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
 
   purge(): number {
     const count = this.ledger.open_count;
-    for (const delivery of this.unsettled.leased()) {
-      this.#keepAttempts(delivery);
-      this.endLease(delivery);
-    }
+    this.#endAllLeases();
     this.ledger.settleAll(this.#waiting_sum.merge(this.unsettled.sum), 'discarded');
     const purged = this.dropAll();
     this.outcomes.bulk.purged.addAll(purged.deleteAll(this.#shared.redriven));
@@ -435,6 +432,22 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
     while (next !== 0 && !this.waiting.has(next)) next = chains.next(next);
     if (next >= this.#unscheduled_from) next = 0;
     if (!this.unsettled.setSuccessor(key_hash, next) && next !== 0) this.unblocked(next);
+  }
+
+  /** Prepares a purge of all unsettled messages. */
+  #endAllLeases(): void {
+    const { unsettled, leases } = this;
+    // The summaries are ordered by id, and appending one is much cheaper than inserting it.
+    const ids = new Float64Array(unsettled.in_flight.size);
+    let at = 0;
+    for (const { id } of unsettled.in_flight.values()) ids[at++] = id;
+    for (const id of ids.sort()) {
+      const delivery = unsettled.get(id);
+      if (delivery !== undefined) this.#keepAttempts(delivery);
+    }
+    // So many endings would displace all earlier ones anyway. A message in backoff has no lease.
+    if (unsettled.count - unsettled.backoff.size > ENDED_LEASES_MAX) leases.forgetAll();
+    else for (const delivery of unsettled.leased()) this.endLease(delivery);
   }
 
   /** A bulk outcome has no number of attempts, and no error tells of the attempt that is in flight. */

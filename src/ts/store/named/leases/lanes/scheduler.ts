@@ -27,7 +27,7 @@ export class Scheduler {
   /** The eligible messages of lane 0, which has no shared list, and those of all other lanes. */
   readonly #plain = new PositionSet();
   readonly #laned = new PositionSet();
-  readonly #tenants = new Map<number, Tenant>();
+  #tenants = new Map<number, Tenant>();
   /** A tenant is in at most one of these. It is in none while it has no eligible message or is at its concurrency. */
   readonly #competing = tenantHeap(isServedBefore);
   readonly #throttled = tenantHeap((one, other) => one.paced_ms < other.paced_ms);
@@ -108,7 +108,7 @@ export class Scheduler {
     const [concurrency, interval_ms] = [tenant_concurrency || NONE, tenant_rate_per_s && 1_000 / tenant_rate_per_s];
     if (concurrency === this.#concurrency && interval_ms === this.#interval_ms) return;
     [this.#concurrency, this.#interval_ms] = [concurrency, interval_ms];
-    for (const tenant of this.#tenants.values()) this.#change(tenant);
+    for (const tenant of this.#tenants.values()) if (tenant.heap !== this.#heapFor(tenant)) this.#change(tenant);
   }
 
   /** Moves on to the time of a command. A selection is valid only after this. */
@@ -130,9 +130,18 @@ export class Scheduler {
   #hasForgettable(clock_ms: number): boolean {
     this.#place();
     const tenant = this.#idle.first;
-    if (tenant === undefined || tenant.paced_ms + this.#interval_ms > clock_ms) return false;
+    if (tenant === undefined || this.#isPaced(tenant, clock_ms)) return false;
     // Tenants that were purged before their turn would otherwise stay for as long as the group leases nothing.
-    return tenant.served <= this.#serial - TENANT_HEAD_START || this.#idle.size > TENANT_HEAD_START;
+    return !this.#wasServedRecently(tenant) || this.#idle.size > TENANT_HEAD_START;
+  }
+
+  /** Whether the rate limit still counts a tenant's last lease. */
+  #isPaced(tenant: Tenant, clock_ms: number): boolean {
+    return tenant.paced_ms + this.#interval_ms > clock_ms;
+  }
+
+  #wasServedRecently(tenant: Tenant): boolean {
+    return tenant.served > this.#serial - TENANT_HEAD_START;
   }
 
   /** Moves a message between two counts of its tenant. Null means that the message arrives or leaves. */
@@ -188,16 +197,19 @@ export class Scheduler {
     return true;
   }
 
-  /** Forgets all messages. The tenants keep their turns and their use of the rate limit. */
+  /** Forgets all messages, and the tenants that then equal new ones. The others keep their turns and their rates. */
   clear(): void {
     this.#plain.clear();
     this.#laned.clear();
     this.#changed = null;
     for (const heap of [this.#competing, this.#throttled, this.#idle]) heap.clear();
-    for (const tenant of this.#tenants.values()) {
+    const tenants = this.#tenants;
+    this.#tenants = new Map();
+    for (const tenant of tenants.values()) {
+      if (!this.#wasServedRecently(tenant) && !this.#isPaced(tenant, this.#clock_ms)) continue;
       tenant.ready = tenant.in_flight = tenant.backoff = 0;
       tenant.lane = tenant.heap = null;
-      this.#change(tenant);
+      this.#tenants.set(tenant.hash, this.#change(tenant));
     }
   }
 
@@ -206,7 +218,7 @@ export class Scheduler {
     for (const set of [this.#plain, this.#laned]) set.encode(writer);
     writer.reserve(20);
     writer.u64(this.#serial).u64(this.#clock_ms).u32(this.#tenants.size);
-    for (const tenant of this.#tenants.values()) tenant.encode(writer);
+    Tenant.encodeAll(this.#tenants.values(), this.#tenants.size, writer);
   }
 
   /** Fills a new scheduler. `last_position` is the highest position in the partition's table. Throws LOG_CORRUPT. */
@@ -252,10 +264,14 @@ export class Scheduler {
     const tenant = this.#changed;
     if (tenant === null) return;
     this.#changed = null;
-    if (tenant.lane === null) tenant.heap = tenant.is_idle && tenant.hash !== 0 ? this.#idle : null;
-    else if (this.isSaturated(tenant)) tenant.heap = null;
-    else tenant.heap = this.allowedAt(tenant) > this.#clock_ms ? this.#throttled : this.#competing;
+    tenant.heap = this.#heapFor(tenant);
     tenant.heap?.add(tenant);
+  }
+
+  #heapFor(tenant: Tenant): Heap<Tenant> | null {
+    if (tenant.lane === null) return tenant.is_idle && tenant.hash !== 0 ? this.#idle : null;
+    if (this.isSaturated(tenant)) return null;
+    return this.allowedAt(tenant) > this.#clock_ms ? this.#throttled : this.#competing;
   }
 }
 

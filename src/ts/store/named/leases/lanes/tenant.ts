@@ -2,6 +2,9 @@ import type { SectionReader, SectionWriter } from '../../../shared/sections.js';
 import type { Heap } from '../collections/heap.js';
 
 const NONE = Number.POSITIVE_INFINITY;
+/** The encoded size of a tenant that has a lane for each priority. */
+const TENANT_BYTES_MAX = 160;
+const BLOCK_BYTES_MAX = 1024 * 1024;
 
 /** The eligible messages of one lane in one group. A lane without any has no such object. */
 export class LaneQueue {
@@ -70,23 +73,48 @@ export class Tenant {
   }
 
   /**
-   * Writes `hash u64 | ready u32 | in_flight u32 | backoff u32 | served u64 | paced_ms f64`, then `priority + 1 u32 |
-   * head u64` for each lane, and a u32 0.
+   * Writes for each tenant `hash f64 | ready u32 | in_flight u32 | backoff u32 | served f64 | paced_ms f64`, then
+   * `priority + 1 u32 | head f64` for each lane, and a u32 0. It attaches blocks, because the writer's own buffer would
+   * be copied each time it grows.
    */
-  encode(writer: SectionWriter): void {
-    writer.reserve(160);
-    writer.u64(this.hash).u32(this.ready).u32(this.in_flight).u32(this.backoff).u64(this.served).f64(this.paced_ms);
-    for (let lane = this.lane; lane !== null; lane = lane.lower) writer.u32(lane.priority + 1).u64(lane.head);
-    writer.u32(0);
+  static encodeAll(tenants: Iterable<Tenant>, count: number, writer: SectionWriter): void {
+    const block_bytes = Math.min(count * TENANT_BYTES_MAX, BLOCK_BYTES_MAX);
+    let view = new DataView(new ArrayBuffer(block_bytes));
+    let at = 0;
+    for (const tenant of tenants) {
+      if (at + TENANT_BYTES_MAX > block_bytes) {
+        writer.attach(new Uint8Array(view.buffer, 0, at));
+        view = new DataView(new ArrayBuffer(block_bytes));
+        at = 0;
+      }
+      at = tenant.#encode(view, at);
+    }
+    writer.attach(new Uint8Array(view.buffer, 0, at));
+  }
+
+  /** Returns the offset after the tenant. The buffer must be filled with zeros. */
+  #encode(view: DataView, start: number): number {
+    view.setFloat64(start, this.hash, true);
+    view.setUint32(start + 8, this.ready, true);
+    view.setUint32(start + 12, this.in_flight, true);
+    view.setUint32(start + 16, this.backoff, true);
+    view.setFloat64(start + 20, this.served, true);
+    view.setFloat64(start + 28, this.paced_ms, true);
+    let at = start + 36;
+    for (let lane = this.lane; lane !== null; lane = lane.lower, at += 12) {
+      view.setUint32(at, lane.priority + 1, true);
+      view.setFloat64(at + 4, lane.head, true);
+    }
+    return at + 4;
   }
 
   /** `last_position` is the highest position in the partition's table. Throws LOG_CORRUPT. */
   static decode(reader: SectionReader, last_position: number): Tenant {
-    const tenant = new Tenant(reader.u64());
+    const tenant = new Tenant(reader.f64());
     [tenant.ready, tenant.in_flight, tenant.backoff] = [reader.u32(), reader.u32(), reader.u32()];
-    [tenant.served, tenant.paced_ms] = [reader.u64(), reader.f64()];
+    [tenant.served, tenant.paced_ms] = [reader.f64(), reader.f64()];
     for (let code = reader.u32(); code !== 0; code = reader.u32()) {
-      const lane = tenant.insert(new LaneQueue(code - 1, reader.u64()));
+      const lane = tenant.insert(new LaneQueue(code - 1, reader.f64()));
       [lane.cursor, lane.last] = [lane.head, last_position];
     }
     return tenant;
