@@ -48,7 +48,9 @@ function copyUnsettled(old: LineGroup, { unsettled }: LaneGroup, shared: SharedB
   } of old.unsettled.values()) {
     const ref = shared.at(position);
     const delivery = unsettled.add(movedRef(ref, position, ref.time_ms, attempts), state, due_ms);
-    Object.assign(delivery, { expiries, lease, first_received_ms });
+    delivery.expiries = expiries;
+    delivery.lease = lease;
+    delivery.first_received_ms = first_received_ms;
     if (batch !== null) unsettled.joinBatch(delivery, batch.request).is_repeated = batch.is_repeated;
   }
 }
