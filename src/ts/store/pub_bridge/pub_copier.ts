@@ -5,7 +5,6 @@ import { BackgroundTasks } from '../named/background/background.js';
 import { type CommandTarget, type QueueContext, targetOf } from '../named/context.js';
 import type { Partition } from '../named/leases/partition.js';
 import { prepare, proposeSend } from '../named/methods/send.js';
-import { plainWork } from '../named/methods/send_throttle.js';
 import type { IndexEntry, QueueIndex } from '../numbered/queue/queue_index.js';
 
 /**
@@ -85,8 +84,7 @@ export class PubCopier {
         returned: undefined,
         schedule: undefined,
       };
-      const work = plainWork(messages.length, partition.groups.size);
-      await this.#context.throttle.run(target.queue_uid, work, () => proposeSend(this.#context, partition, command));
+      await proposeSend(this.#context, partition, command);
     }
   }
 

@@ -21,7 +21,7 @@ import { digestOf, digestText } from '../leases/digests.js';
 import { laneOf, scopedKeyHash, tenantHash } from '../leases/lanes/lane.js';
 import type { Partition } from '../leases/partition.js';
 import { checkDurableSource } from '../sources/source_methods.js';
-import { workOf } from './send_throttle.js';
+import { plainWork, workOf } from './send_throttle.js';
 import type { Watches } from './watches.js';
 
 const NO_DIGEST = new Uint8Array(0);
@@ -121,7 +121,21 @@ export function dedupDigest(
 }
 
 /** Replicates a send, unless the partition or the store has no capacity for it. */
-export async function proposeSend(
+export function proposeSend(
+  context: QueueContext,
+  partition: Partition,
+  command: SendCommand,
+  onProposed?: () => void,
+): Promise<SendResponse> {
+  if (command.copied_through === 0) return proposeNow(context, partition, command, onProposed);
+  // The copies of a pub's items come from no request, so they have not waited for their turn yet.
+  const work = plainWork(command.messages.length, partition.groups.size);
+  return context.throttle.run(partition.queue.queue_uid, work, () =>
+    proposeNow(context, partition, command, onProposed),
+  );
+}
+
+async function proposeNow(
   context: QueueContext,
   partition: Partition,
   command: SendCommand,
