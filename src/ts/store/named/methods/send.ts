@@ -21,7 +21,7 @@ import { digestOf, digestText } from '../leases/digests.js';
 import { laneOf, scopedKeyHash, tenantHash } from '../leases/lanes/lane.js';
 import type { Partition } from '../leases/partition.js';
 import { checkDurableSource } from '../sources/source_methods.js';
-import { SendThrottle, workOf } from './send_throttle.js';
+import { plainWork, workOf } from './send_throttle.js';
 import type { Watches } from './watches.js';
 
 const NO_DIGEST = new Uint8Array(0);
@@ -32,16 +32,9 @@ export function sendMethod(
   context: QueueContext,
   watches: Watches,
 ): (target: QueueTarget, request: SendRequest) => Promise<SendResponse> {
-  const throttle = new SendThrottle();
-  return async (target, request) => {
+  return (target, request) => {
     const work = workOf(request.messages, context.find(target)?.groups.size ?? 0);
-    const turn = throttle.begin(target.queue_uid, work);
-    try {
-      if (turn !== null) await turn;
-      return await send(context, watches, target, request);
-    } finally {
-      throttle.end(target.queue_uid, work);
-    }
+    return context.throttle.run(target.queue_uid, work, () => send(context, watches, target, request));
   };
 }
 
@@ -128,7 +121,21 @@ export function dedupDigest(
 }
 
 /** Replicates a send, unless the partition or the store has no capacity for it. */
-export async function proposeSend(
+export function proposeSend(
+  context: QueueContext,
+  partition: Partition,
+  command: SendCommand,
+  onProposed?: () => void,
+): Promise<SendResponse> {
+  if (command.copied_through === 0) return proposeNow(context, partition, command, onProposed);
+  // The copies of a pub's items come from no request, so they have not waited for their turn yet.
+  const work = plainWork(command.messages.length, partition.groups.size);
+  return context.throttle.run(partition.queue.queue_uid, work, () =>
+    proposeNow(context, partition, command, onProposed),
+  );
+}
+
+async function proposeNow(
   context: QueueContext,
   partition: Partition,
   command: SendCommand,
