@@ -1,24 +1,46 @@
+/**
+ * Makes V8 optimize functions sooner while a server is busy. A single message passes through hundreds of small functions
+ * once each, and V8 would leave most of them unoptimized for minutes. On an idle server, compiling costs more than it saves.
+ */
 import { setFlagsFromString } from 'node:v8';
 
-/** The code that runs before this time is mostly that of the start, which is not worth optimizing. */
-const START_MS = 10_000;
+const POLL_MS = 1_000;
+/** A server is busy if its event loop works for this share of the time. */
+const BUSY_UTILIZATION = 0.15;
+/** A busy server optimizes a function after this share of the usual number of calls. */
+const BUSY_SHARE = 1 / 25;
+
+/** The V8 option that says how long a function runs before it is optimized, and its default. */
+export interface OptimizationOption {
+  readonly name: string;
+  readonly usual: number;
+}
+
+const INVOCATION_COUNT = { name: '--invocation-count-for-turbofan', usual: 3_000 };
 /** By V8's major version. V8 prints an error for an option that it does not know, so other versions get none. */
-const OPTIONS: Readonly<Record<string, string>> = {
-  11: '--interrupt-budget=2000',
-  12: '--invocation-count-for-turbofan=100',
-  13: '--invocation-count-for-turbofan=100',
+const OPTIONS: Readonly<Record<number, OptimizationOption>> = {
+  11: { name: '--interrupt-budget', usual: 67_584 },
+  12: INVOCATION_COUNT,
+  13: INVOCATION_COUNT,
 };
 
-/** The option that makes a version of V8 optimize functions sooner, if one is known. */
-export function earlyOptimizationOption(v8_version: string): string | undefined {
+/** The option of a version of V8, if it is known. */
+export function optimizationOption(v8_version: string): OptimizationOption | undefined {
   return OPTIONS[Number.parseInt(v8_version, 10)];
 }
 
-/**
- * Makes V8 optimize functions after about a thirtieth of the usual number of calls, in all threads. A single message
- * passes through hundreds of small functions once each, and V8 would leave most of them unoptimized for minutes.
- */
-export function optimizeEarly(): void {
-  const option = earlyOptimizationOption(process.versions.v8);
-  if (option !== undefined) setTimeout(setFlagsFromString, START_MS, option).unref();
+/** Follows the load for the rest of the process's life. The option applies to all threads. */
+export function optimizeEarlyWhileBusy(): void {
+  const option = optimizationOption(process.versions.v8);
+  if (option === undefined) return;
+  let last = performance.eventLoopUtilization();
+  let was_busy = false;
+  const poll = (): void => {
+    const is_busy = performance.eventLoopUtilization(last).utilization >= BUSY_UTILIZATION;
+    last = performance.eventLoopUtilization();
+    if (is_busy !== was_busy)
+      setFlagsFromString(`${option.name}=${Math.round(option.usual * (is_busy ? BUSY_SHARE : 1))}`);
+    was_busy = is_busy;
+  };
+  setInterval(poll, POLL_MS).unref();
 }
