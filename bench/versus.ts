@@ -23,7 +23,7 @@ const RUNS: Readonly<Record<string, Run>> = {
   dequeue: { command: 'dequeue --items 600000 --warm-up 2', row: 0 },
   queues: { command: 'queues --only cycle --rounds 4', row: 1 },
   latency: { command: 'e2e --window 0 --load 0 --seconds 3 --warm-up 4', row: 0, metric: 'p50_ms' },
-  'catch-up': { command: 'recovery --items 300000 --kills 1', row: 0 },
+  'catch-up': { command: 'recovery --only absence --items 1000000', row: 0 },
 };
 
 /** Returns the median round of each checkout. */

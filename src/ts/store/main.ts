@@ -6,6 +6,7 @@ import { type ApiSettings, loadStoreConf, type StoreConf } from '../config/serve
 import { protectApi } from '../gateway/auth/protect_api.js';
 import { checkKeysProtect } from '../gateway/process/exposure.js';
 import { startGatewayThread } from '../gateway/process/thread.js';
+import { optimizeEarlyWhileBusy } from '../ops/early_optimization.js';
 import { type RunningServer, runServer, type ServerContext } from '../ops/lifecycle.js';
 import { SERVERS } from '../ops/server_commands.js';
 import { confirmConf } from '../replica/confirm_conf.js';
@@ -29,12 +30,14 @@ export async function main(argv: readonly string[]): Promise<void> {
 }
 
 async function start(conf: StoreConf, { logger, registry, switches, fail }: ServerContext): Promise<Store> {
-  return startStore(await confirmConf(conf, 'Store.NGroup', resolveReplica, logger), {
+  const store = await startStore(await confirmConf(conf, 'Store.NGroup', resolveReplica, logger), {
     logger,
     registry,
     form_with_majority: switches.has(FORM_WITH_MAJORITY),
     onFatal: fail,
   });
+  optimizeEarlyWhileBusy();
+  return store;
 }
 
 /** Starts the gateway while the store replays its log. If either fails, the process exits. */
