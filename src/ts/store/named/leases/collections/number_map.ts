@@ -1,8 +1,6 @@
-import { mix } from '../digests.js';
-
 const SLOTS_MIN = 4;
 /** A smaller table never shrinks, so that a count that goes up and down allocates nothing. */
-const SHRINKING_SLOTS_MIN = 1_024;
+const SHRINKING_SLOTS_MIN = 4_096;
 /** A larger map is divided into shards, so that no single resize blocks the event loop. */
 const SINGLE_SHARD_COUNT_MAX = 32_768;
 const SHARDS = 256;
@@ -107,5 +105,6 @@ function copyEntries(slots: Float64Array, targetOf: (hash: number) => Shard): vo
 }
 
 function hashOf(key: number): number {
-  return mix((key | 0) ^ Math.imul((key / 2 ** 32) | 0, 0x9e37_79b1));
+  const hash = Math.imul((key | 0) ^ Math.imul((key * 2 ** -32) | 0, 0x85eb_ca6b), 0x9e37_79b1);
+  return hash ^ (hash >>> 16);
 }
