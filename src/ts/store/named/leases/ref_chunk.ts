@@ -2,7 +2,7 @@ import { type MessageRef, MessageSum, REF_BYTES, RefField, readRef, writeRef } f
 
 const CAPACITY_MIN = 4;
 /** Maximum number of references in a chunk. Removing one from the middle moves others of its chunk. */
-export const CHUNK_REFS_MAX = 1_024;
+export const CHUNK_REFS_MAX = 2_048;
 /** The size of a reference's lane. */
 export const LANE_BYTES = 8;
 /** The indexes of a reference's two links, which lanes/key_chains.ts sets. */
