@@ -7,7 +7,7 @@ import { open, range, readyBodies } from '../client/fixture.js';
 
 const SENDS = /^phxqueue_api_requests_total\{route="sendMessages",status="200"\} (\d+)$/m;
 
-test('a busy queue moves to the node that leads it, passes a dead server, and leaves a leader that dies', async (t) => {
+test('a busy queue moves to the node that leads it, passes a dead server, and leaves a frozen leader', async (t) => {
   const cluster = await ServeCluster.start({ nodes: 3 });
   t.teardown(() => cluster.close());
   await (await open(t, cluster.urls)).createQueue('jobs');
@@ -30,7 +30,7 @@ test('a busy queue moves to the node that leads it, passes a dead server, and le
   await sendSome();
   t.is(await sendsAtLeader(), before + 50);
 
-  await leader.kill();
+  leader.signal('SIGSTOP');
   await sendSome();
   t.deepEqual(await readyBodies(queue), range(sent));
 });

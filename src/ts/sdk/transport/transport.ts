@@ -17,6 +17,8 @@ export const RETRY_BACKOFF: BackoffLimits = { first_ms: 50, longest_ms: 1_000 };
 export const TIMEOUT_MS = 30_000;
 /** The default of `failoverMs`. */
 export const FAILOVER_MS = 5_000;
+/** A call returns from a silent leader to the usual server after this long, which is about the time of an election. */
+const LEADER_PATIENCE_MS = 1_000;
 const REPEATABLE_METHODS: ReadonlySet<string> = new Set(['GET', 'PUT', 'PATCH']);
 
 /** Options of a `Transport`. `ConnectOptions` explains them. */
@@ -116,11 +118,13 @@ export class Transport {
       if (signal?.aborted) throw abortError(signal, is_unknown);
       if (this.#closed.signal.aborted) throw closedError(is_unknown);
       if (is_unknown) body = toJson(options.onRepeat?.(Math.max(0, Math.round(wait_until_ms - now())))) ?? body;
-      const leader = failures.size === 0 ? this.#leaders.endpointFor(path) : undefined;
+      const leader = repeatable && failures.size === 0 ? this.#leaders.endpointFor(path) : undefined;
       const endpoint = leader ?? this.#current;
+      const is_moved = endpoint !== this.#current;
       let left_ms = until_ms - now();
       // The time has passed while the process was stalled, so the request gets one more attempt.
       if (left_ms < -STALL_MS_MIN && !is_unknown) left_ms = Math.min(this.timeout_ms, this.#failover_ms);
+      if (is_moved) left_ms = Math.min(left_ms, waitMs + LEADER_PATIENCE_MS);
       const timeout_ms = Math.max(1, Math.min(waitMs + patience_ms, left_ms, TIMER_MS_MAX));
       const age_ms = is_unknown ? Math.max(1, Math.ceil(now() - began_ms)) : 0;
       const change = change_id && changeHeader(change_id, endpoint, timeout_ms, age_ms);
@@ -144,6 +148,12 @@ export class Transport {
         until_ms = first_until_ms + (receiving?.held_ms ?? 0);
         if (this.#closed.signal.aborted) throw closedError(is_unknown);
         if (!isTransient(error)) throw withOutcome(error, is_unknown);
+        if (is_moved && error.status !== 429 && now() < until_ms) {
+          this.#leaders.leave(endpoint);
+          // The round of the usual servers has yet to begin.
+          attempts -= 1;
+          continue;
+        }
         // An attempt that the deadline has cut short explains less than the failure before it.
         const before = failures.get(endpoint);
         const is_cut_short = error.code === 'timeout' && timeout_ms < waitMs + patience_ms;
@@ -151,8 +161,6 @@ export class Transport {
         if (!keeps_before) failures.set(endpoint, error);
         // Status 429 asks the client to slow down, which another server would not change.
         const is_throttled = error.status === 429;
-        // The round of attempts continues from the failed server, so that it reaches each of the others.
-        if (!is_throttled && leader !== undefined) this.#current = leader;
         if (!is_throttled) this.#leave(endpoint);
         const has_tried_all = attempts % this.#endpoints.length === 0;
         const pause_ms = is_throttled || has_tried_all ? Math.max(backoff.next(), error.retryAfterMs ?? 0) : 0;
