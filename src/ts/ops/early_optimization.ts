@@ -7,6 +7,9 @@ import { setFlagsFromString } from 'node:v8';
 const POLL_MS = 1_000;
 /** A server is busy if its event loop works for this share of the time. */
 const BUSY_UTILIZATION = 0.15;
+/** Each busy poll keeps the option on for this many further ones, up to a limit, so that it lasts from burst to burst. */
+const POLLS_PER_BUSY_POLL = 4;
+const POLLS_MAX = 30;
 /** A busy server optimizes a function after this share of the usual number of calls. */
 const BUSY_SHARE = 1 / 25;
 
@@ -34,13 +37,14 @@ export function optimizeEarlyWhileBusy(): void {
   const option = optimizationOption(process.versions.v8);
   if (option === undefined) return;
   let last = performance.eventLoopUtilization();
-  let was_busy = false;
+  let polls_left = 0;
   const poll = (): void => {
     const is_busy = performance.eventLoopUtilization(last).utilization >= BUSY_UTILIZATION;
+    const was_on = polls_left > 0;
     last = performance.eventLoopUtilization();
-    if (is_busy !== was_busy)
-      setFlagsFromString(`${option.name}=${Math.round(option.usual * (is_busy ? BUSY_SHARE : 1))}`);
-    was_busy = is_busy;
+    polls_left = is_busy ? Math.min(POLLS_MAX, polls_left + POLLS_PER_BUSY_POLL) : Math.max(0, polls_left - 1);
+    const is_on = polls_left > 0;
+    if (is_on !== was_on) setFlagsFromString(`${option.name}=${Math.round(option.usual * (is_on ? BUSY_SHARE : 1))}`);
   };
   setInterval(poll, POLL_MS).unref();
 }

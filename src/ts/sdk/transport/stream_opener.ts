@@ -154,7 +154,7 @@ export class StreamOpener {
       createConnection: () => socket,
       headers,
       perMessageDeflate: false,
-      // A mask of zeros spares both ends a pass over each byte. Masks keep a payload from posing as an HTTP request to a
+      // A mask of zeros spares both ends the work of masking. Masks keep a payload from posing as an HTTP request to a
       // proxy, and JSON has no line breaks with which it could.
       generateMask: (mask) => void mask.fill(0),
       maxPayload: REPLY_BYTES_MAX,

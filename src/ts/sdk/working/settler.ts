@@ -12,7 +12,7 @@ import { resultsOf } from '../wire.js';
 const REQUESTS_MAX = 4;
 /** The size of the `acks` of a request that has more than one. It is below the default limit of nginx. */
 const ACKS_BYTES_MAX = 512 * 1024;
-/** Acks that nobody waits for leave this long after the previous request, so that they share a commit. */
+/** An ack that may wait leaves this long after the previous request, so that several share a commit. */
 const UNHURRIED_MS = 10;
 
 interface Pending {

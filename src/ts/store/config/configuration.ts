@@ -70,7 +70,7 @@ export interface StoreConfigurationOptions {
 export class StoreConfiguration {
   readonly #options: StoreConfigurationOptions;
   readonly #source: ConfigSource;
-  /** A source may build its files anew for each caller, and every proposal reads a setting of the topic. */
+  /** A source may build its files again for each caller, and every proposal reads a setting of the topic. */
   #topic: Topic;
   #view: StoreView;
   #queue_view: QueueView | null = null;
