@@ -31,8 +31,6 @@ export class Lease {
   abort_reason: PhxQueueError | undefined;
   /** Whether a worker extends the lease until its handler ends. */
   is_kept = false;
-  /** Whether the ack that follows the handler may wait for others, because neither a key nor a slot waits for it. */
-  ack_may_wait = false;
   /** The messages that the ack sends, as the HTTP API takes them. A promise stands for one whose schema still runs. */
   sends: (object | Promise<object>)[] | undefined;
   readonly #settlers: Settlers;
@@ -81,7 +79,7 @@ export class Lease {
   }
 
   /** Ends the lease. Repeating the action returns the first call's promise, unless that has failed. */
-  settle(action: Settlement, fields?: object, may_wait = false): Promise<void> {
+  settle(action: Settlement, fields?: object): Promise<void> {
     if (this.#settled !== undefined && this.settlement === action) return this.#settled;
     if (this.settlement !== undefined) {
       return Promise.reject(new PhxQueueError('lease_lost', `${this.settlement}() has already ended the lease`));
@@ -101,7 +99,7 @@ export class Lease {
     };
     const sends = action === 'ack' ? this.sends : undefined;
     const add = (all_fields?: object): Promise<void> =>
-      this.#settlers[action].add(this.json.receipt, all_fields, onFailure, may_wait && all_fields === undefined);
+      this.#settlers[action].add(this.json.receipt, all_fields, onFailure);
     this.#settled =
       sends === undefined ? add(fields) : afterEncoding(sends, (send) => add({ ...fields, send }), onFailure);
     return this.#settled;
@@ -116,7 +114,7 @@ export class Lease {
   finish(action: Settlement, fields?: object): Promise<void> {
     if (this.settlement !== undefined) return this.settle(this.settlement);
     return this.#failed === undefined || (this.#are_sends_refused && this.#failed.action === 'ack' && action !== 'ack')
-      ? this.settle(action, fields, action === 'ack' && this.ack_may_wait)
+      ? this.settle(action, fields)
       : this.settle(this.#failed.action, this.#failed.fields);
   }
 

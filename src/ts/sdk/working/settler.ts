@@ -1,7 +1,7 @@
 /** Collects the concurrent acks, nacks, extensions or releases of one queue into requests. */
 
 import { Backoff } from '../../common/backoff.js';
-import { now, startTimer, stopTimer } from '../clock.js';
+import { now } from '../clock.js';
 import { asPhxQueueError, fromProblem, isTransient, type PhxQueueError, withOutcome } from '../errors.js';
 import { BATCH_MESSAGES_MAX } from '../limits.js';
 import { RETRY_BACKOFF, type Transport } from '../transport/transport.js';
@@ -12,8 +12,6 @@ import { resultsOf } from '../wire.js';
 const REQUESTS_MAX = 4;
 /** The size of the `acks` of a request that has more than one. It is below the default limit of nginx. */
 const ACKS_BYTES_MAX = 512 * 1024;
-/** An ack that may wait leaves this long after the previous request, so that several share a commit. */
-const UNHURRIED_MS = 10;
 
 interface Pending {
   readonly receipt: string;
@@ -43,9 +41,6 @@ export class Settler {
   /** By the JSON of their fields. */
   readonly #waiting = new Map<string, Batch>();
   #requests = 0;
-  /** When the last request began, by `now()`, and the timer that sends the acks that wait. */
-  #sent_ms = Number.NEGATIVE_INFINITY;
-  #timer: NodeJS.Timeout | undefined;
 
   constructor(transport: Transport, path: string) {
     this.#transport = transport;
@@ -54,14 +49,9 @@ export class Settler {
 
   /**
    * Resolves once the action is durable. `fields` are the request's other fields, or an ack's own. `onFailure` runs before a rejection,
-   * which spares each message the promise of a `catch`. With `may_wait`, the request may leave a few milliseconds later.
+   * which spares each message the promise of a `catch`.
    */
-  add(
-    receipt: string,
-    fields: object | undefined,
-    onFailure: (error: PhxQueueError) => void,
-    may_wait = false,
-  ): Promise<void> {
+  add(receipt: string, fields: object | undefined, onFailure: (error: PhxQueueError) => void): Promise<void> {
     const text = fields === undefined ? '' : JSON.stringify(fields);
     const own_fields = fields !== undefined && this.#path.endsWith('/ack') ? fields : undefined;
     const [key, bytes] = own_fields === undefined ? [text, 0] : ['acks', Buffer.byteLength(text)];
@@ -72,9 +62,7 @@ export class Settler {
     };
     batch.until_ms = now() + this.#transport.timeout_ms;
     this.#waiting.set(key, batch);
-    const wait_ms = may_wait ? this.#sent_ms + UNHURRIED_MS - now() : 0;
-    if (wait_ms < 1) this.#schedule();
-    else this.#timer ??= startTimer(this.#schedule, wait_ms);
+    this.#schedule();
     return new Promise((resolve, reject) =>
       batch.pending.push({ receipt, own_fields, bytes, resolve, reject, onFailure, is_unknown: false }),
     );
@@ -86,8 +74,6 @@ export class Settler {
   }
 
   #flush(): void {
-    stopTimer(this.#timer);
-    this.#timer = undefined;
     for (const [key, batch] of this.#waiting) {
       if (this.#requests === REQUESTS_MAX) break;
       void this.#send(batch, batch.pending.splice(0, requestLength(batch.pending)));
@@ -100,7 +86,6 @@ export class Settler {
 
   async #send({ fields, until_ms }: Batch, all: readonly Pending[]): Promise<void> {
     this.#requests += 1;
-    this.#sent_ms = now();
     const backoff = new Backoff(RETRY_BACKOFF);
     let open = all;
     try {
@@ -132,8 +117,7 @@ export class Settler {
       if (others.length > 0) void this.#send({ fields, until_ms, pending: [] }, others);
     }
     this.#requests -= 1;
-    if (this.#waiting.size === 0) this.#changes.notify();
-    else if (this.#timer === undefined) this.#schedule();
+    this.#schedule();
   }
 }
 

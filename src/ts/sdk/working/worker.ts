@@ -139,11 +139,9 @@ export class QueueWorker<Body> implements Worker, Isolated {
 
   #holdByKey(leases: readonly Lease[]): Iterable<Held[]> {
     const runs = new Map<unknown, Held[]>();
-    const has_spare_slots = 2 * (this.#unsettled + leases.length) <= (this.#options.concurrency ?? 1);
     for (const lease of leases) {
       const { key: text, tenant = '' } = lease.json;
       const key = text === undefined ? lease : `${tenant.length}:${tenant}${text}`;
-      lease.ack_may_wait = has_spare_slots && text === undefined && tenant === '';
       const held = this.#keeper.hold(lease);
       if (runs.get(key)?.push(held) === undefined) runs.set(key, [held]);
     }
