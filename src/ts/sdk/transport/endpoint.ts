@@ -30,7 +30,7 @@ export interface EndpointOptions {
   readonly tls: TlsOptions | undefined;
   readonly transport: TransportName;
   readonly failover_ms: number;
-  /** See `StreamServer.onReply`. */
+  /** See `StreamTarget.onReply`. */
   readonly onReply: (endpoint: Endpoint, queue: string, is_relayed: boolean) => void;
 }
 

@@ -10,6 +10,7 @@ import { abortError, PhxQueueError } from '../errors.js';
 import { onAbort, oncePerTurn } from '../waiting.js';
 import type { Attempt } from './endpoint.js';
 import { readReply } from './reply.js';
+import type { StreamTarget } from './stream_opener.js';
 
 /** A stream checks its server this many times within `failoverMs`. */
 const CHECKS = 4;
@@ -26,15 +27,6 @@ export interface StreamCall {
   readonly queue: string;
 }
 
-/** The server of a `Stream`. */
-export interface StreamServer {
-  /** The URL without a trailing slash. */
-  readonly url: string;
-  readonly failover_ms: number;
-  /** Is told for each successful call whether the server has relayed it to another node. */
-  readonly onReply: (queue: string, is_relayed: boolean) => void;
-}
-
 interface Pending {
   readonly onReply: (frame: Frame) => void;
   readonly onLoss: (code: string, problem: string) => void;
@@ -48,7 +40,7 @@ export class Stream {
   readonly #web_socket: WebSocket;
   readonly #socket: Socket;
   readonly #failover_ms: number;
-  readonly #onReply: StreamServer['onReply'];
+  readonly #onReply: StreamTarget['onReply'];
   /** By id. An abandoned call stays as null until its reply arrives, because the server still counts it. */
   readonly #calls = new Map<number, Pending | null>();
   readonly #uncorkSoon = oncePerTurn(() => this.#uncork());
@@ -63,7 +55,7 @@ export class Stream {
   #silent_checks = 0;
   #timer: NodeJS.Timeout | undefined;
 
-  constructor({ url, failover_ms, onReply }: StreamServer, web_socket: WebSocket, socket: Socket) {
+  constructor({ url, failover_ms, onReply }: StreamTarget, web_socket: WebSocket, socket: Socket) {
     this.#onReply = onReply;
     this.#url = url;
     this.#web_socket = web_socket;

@@ -16,7 +16,7 @@ import { onAbort } from '../waiting.js';
 import { type Connector, diagnose } from './connector.js';
 import type { Attempt } from './endpoint.js';
 import { REPLY_BYTES_MAX, readReply } from './reply.js';
-import { Stream, type StreamCall, type StreamServer } from './stream.js';
+import { Stream, type StreamCall } from './stream.js';
 
 /** The values of the option `transport`. */
 export const TRANSPORTS = ['auto', 'stream', 'http'] as const;
@@ -33,9 +33,14 @@ const REFUSAL_BYTES_MAX = 16 * 1024;
 const REOPEN_BACKOFF: BackoffLimits = { first_ms: 1_000, longest_ms: 60_000 };
 
 /** The server of a `StreamOpener`. */
-export interface StreamTarget extends StreamServer {
+export interface StreamTarget {
+  /** The URL without a trailing slash. */
+  readonly url: string;
   readonly connector: Connector;
   readonly is_required: boolean;
+  readonly failover_ms: number;
+  /** Is told for each successful call whether the server has relayed it to another node. */
+  readonly onReply: (queue: string, is_relayed: boolean) => void;
 }
 
 /** Keeps at most one stream to a server. */
