@@ -1,3 +1,5 @@
+import { mix } from '../digests.js';
+
 const SLOTS_MIN = 4;
 /** A smaller table never shrinks, so that a count that goes up and down allocates nothing. */
 const SHRINKING_SLOTS_MIN = 4_096;
@@ -105,6 +107,5 @@ function copyEntries(slots: Float64Array, targetOf: (hash: number) => Shard): vo
 }
 
 function hashOf(key: number): number {
-  const hash = Math.imul((key | 0) ^ Math.imul((key * 2 ** -32) | 0, 0x85eb_ca6b), 0x9e37_79b1);
-  return hash ^ (hash >>> 16);
+  return mix((key | 0) ^ Math.imul((key / 2 ** 32) | 0, 0x9e37_79b1));
 }
