@@ -7,7 +7,7 @@ import { DeliveryState } from '../../../../src/ts/store/named/leases/delivery.js
 import { DIGEST_BYTES, keyHash } from '../../../../src/ts/store/named/leases/digests.js';
 import { type MessageRef, MessageSum } from '../../../../src/ts/store/named/leases/message_ref.js';
 import { MessageTable } from '../../../../src/ts/store/named/leases/message_table.js';
-import { CHUNK_REFS_MAX } from '../../../../src/ts/store/named/leases/ref_chunk.js';
+import { CHUNK_REFS_MAX, RefChunk } from '../../../../src/ts/store/named/leases/ref_chunk.js';
 import { Steps } from '../../../../src/ts/store/named/leases/steps.js';
 import { Unsettled } from '../../../../src/ts/store/named/leases/unsettled.js';
 import { SectionReader, SectionWriter } from '../../../../src/ts/store/shared/sections.js';
@@ -229,4 +229,31 @@ test('similar keys get different hashes, which are positive safe integers and de
   t.is(new Set(hashes).size, hashes.length);
   t.true(hashes.every((hash) => Number.isSafeInteger(hash) && hash > 0));
   t.is(keyHash('', 1), 0);
+});
+
+test('a search by id reads few references, although the ids do not follow the positions', (t) => {
+  const count = 50 * CHUNK_REFS_MAX;
+  const idAt = (position: number) => 1 + ((position * 7_919) % count);
+  const table = new MessageTable();
+  for (let position = 1; position <= count; position += 1) table.append({ ...refAt(position), id: idAt(position) });
+  table.withId(count / 2);
+  const { field } = RefChunk.prototype;
+  let reads = 0;
+  RefChunk.prototype.field = function (index, offset) {
+    reads += 1;
+    return field.call(this, index, offset);
+  };
+  try {
+    for (let position = 1_000; position <= 100_000; position += 1_000) {
+      t.like(table.withId(idAt(position)), [{ position }]);
+      t.is(table.firstWithId(idAt(position))?.position, position);
+    }
+  } finally {
+    RefChunk.prototype.field = field;
+  }
+  t.true(reads / 200 < 3 * CHUNK_REFS_MAX, `each search has read ${reads / 200} fields`);
+  table.remove(5);
+  t.deepEqual(table.withId(idAt(5)), []);
+  table.put({ ...refAt(5), id: idAt(9_000) });
+  t.like(table.withId(idAt(9_000)), [{ position: 5 }, { position: 9_000 }]);
 });

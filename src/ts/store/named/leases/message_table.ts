@@ -25,6 +25,8 @@ export const TableId = {
 const HAS_LANES = 2 ** 31;
 /** Two neighbouring chunks become one once they have no more references than this together. */
 const MERGED_REFS_MAX = CHUNK_REFS_MAX / 4;
+/** For more ids than this, one pass over the table costs less than a search for each. */
+const FILTERED_IDS_MAX = 32;
 /** The estimated memory of a chunk besides its buffers. */
 const CHUNK_OVERHEAD_BYTES = 400;
 
@@ -218,9 +220,16 @@ export class MessageTable implements Relocatable {
     return sum;
   }
 
-  /** The references to a message. */
+  /** The references to a message. The search reads about 1 in 200 of the chunks that do not have it. */
   withId(id: number): MessageRef[] {
-    return this.withIds([id]);
+    const found: MessageRef[] = [];
+    for (const chunk of this.#chunks) {
+      if (!chunk.mayHaveId(id)) continue;
+      for (let index = 0; index < chunk.count; index += 1) {
+        if (chunk.field(index, RefField.id) === id) found.push(chunk.at(index));
+      }
+    }
+    return found;
   }
 
   /** The first reference to a message below a position. A message that was never delayed is found at once. */
@@ -229,7 +238,7 @@ export class MessageTable implements Relocatable {
     if (usual?.id === id) return usual;
     for (const chunk of this.#chunks) {
       if (chunk.field(0, RefField.position) >= before) break;
-      if (id < chunk.id_min || id > chunk.id_max) continue;
+      if (!chunk.mayHaveId(id)) continue;
       for (let index = 0; index < chunk.count && chunk.field(index, RefField.position) < before; index += 1) {
         if (chunk.field(index, RefField.id) === id) return chunk.at(index);
       }
@@ -238,10 +247,13 @@ export class MessageTable implements Relocatable {
   }
 
   /**
-   * The references to some messages, in the order of their positions. The search reads each chunk at most once. Ids
-   * usually follow positions, and then it skips most chunks.
+   * The references to some messages, in the order of their positions. A search for many ids reads each chunk at most
+   * once. Ids usually follow positions, and then it skips most chunks.
    */
   withIds(ids: readonly number[]): MessageRef[] {
+    if (ids.length <= FILTERED_IDS_MAX) {
+      return [...new Set(ids)].flatMap((id) => this.withId(id)).sort((one, other) => one.position - other.position);
+    }
     const wanted = new Set(ids);
     const sorted = Float64Array.from(ids).sort();
     const found: MessageRef[] = [];

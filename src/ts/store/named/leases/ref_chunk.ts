@@ -1,3 +1,4 @@
+import { BloomFilter } from './collections/bloom_filter.js';
 import { type MessageRef, MessageSum, REF_BYTES, RefField, readRef, writeRef } from './message_ref.js';
 
 const CAPACITY_MIN = 4;
@@ -19,6 +20,8 @@ export class RefChunk {
   /** All ids of the chunk lie within these bounds. */
   id_min = Number.POSITIVE_INFINITY;
   id_max = 0;
+  /** Built by the first search in a chunk whose ids are scattered, and dropped when a reference is added. */
+  #id_filter: BloomFilter | null = null;
   #refs: DataView;
   #lanes: DataView | null = null;
   /** The distance from each reference to its linked ones. It becomes a Float64Array once one needs more than 32 bits. */
@@ -58,7 +61,8 @@ export class RefChunk {
 
   /** The size of the chunk's buffers. */
   get memory_bytes(): number {
-    return this.#refs.byteLength + (this.#lanes?.byteLength ?? 0) + (this.#links?.byteLength ?? 0);
+    const optional = (this.#lanes?.byteLength ?? 0) + (this.#links?.byteLength ?? 0) + (this.#id_filter?.bytes ?? 0);
+    return this.#refs.byteLength + optional;
   }
 
   /** The lowest instance that the chunk refers to. */
@@ -70,6 +74,18 @@ export class RefChunk {
       this.#first_instance = lowest;
     }
     return this.#first_instance;
+  }
+
+  /** Returns false if no reference has this id, and usually true only if one has it. */
+  mayHaveId(id: number): boolean {
+    if (id < this.id_min || id > this.id_max) return false;
+    // Few chunks with such narrow bounds can contain the same id, so they need no filter.
+    if (this.id_max - this.id_min < 2 * CHUNK_REFS_MAX) return true;
+    if (this.#id_filter === null) {
+      this.#id_filter = new BloomFilter(this.count);
+      for (let index = 0; index < this.count; index += 1) this.#id_filter.add(this.field(index, RefField.id));
+    }
+    return this.#id_filter.mayHave(id);
   }
 
   at(index: number): MessageRef {
@@ -175,6 +191,7 @@ export class RefChunk {
   #noteId(id: number): void {
     this.id_min = Math.min(this.id_min, id);
     this.id_max = Math.max(this.id_max, id);
+    this.#id_filter = null;
   }
 
   #dropUnusedLinks(): void {
