@@ -85,7 +85,7 @@ export class Leasing {
     const messages = grants.map(({ id, lease, attempt, isolate, first_received_at_ms }, index) => {
       return { id, lease, attempt, isolate, first_received_at_ms, keep_results, message: records[index] };
     });
-    const [available, next_priority] = [this.#watches.available(target), this.#watches.nextPriority(target)];
+    const [available, next_priority] = [this.#watches.availableNow(target), this.#watches.nextPriority(target)];
     return { messages, available, lease_ms, waited_ms: Math.floor(waited_ms), needs_confirmation, next_priority };
   }
 
@@ -185,7 +185,7 @@ export class Leasing {
       this.#context.apply(target, 'lease', { max: count, per_key, lease_ms, request_digest });
     if (group.unsettled.leasedBy(digestText(request_digest)).length > 0) return propose(0);
     if (request.max > 0) checkReceiver(group.entry, request.push_revision);
-    const wanted = Math.min(max, this.#watches.available(target));
+    const wanted = Math.min(max, this.#watches.availableNow(target));
     const is_limited = group.settings.rate_per_s > 0;
     // The command ends the leases and backoffs that are due, so a receive need not wait for the next tick.
     const is_due = (): boolean =>

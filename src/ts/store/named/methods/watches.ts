@@ -135,6 +135,17 @@ export class Watches {
     return this.#context.memory.available(partition, group);
   }
 
+  /**
+   * Like `available`, but at least 1 if a tenant's rate limit has ended since the group's last command. The replicated
+   * state still has the time of that command, and the next lease command advances it.
+   */
+  availableNow(target: Required<CommandTarget>): number {
+    const available = this.available(target);
+    const group = available > 0 ? undefined : this.#context.find(target)?.groups.get(target.group_id);
+    if (!(group instanceof LaneGroup) || group.entry.paused || this.#rates.throttledMs(group) > 0) return available;
+    return Number(group.scheduler.next_due_ms <= this.#context.now(this.#context.paxosGroupOf(target)).clock_ms);
+  }
+
   /** The priority of the message that a group would lease next from a partition, or the default if there is none. */
   nextPriority(target: Required<CommandTarget>): number {
     const group = this.#context.find(target)?.groups.get(target.group_id);

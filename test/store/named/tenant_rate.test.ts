@@ -1,0 +1,18 @@
+import test from 'ava';
+import { startVirtual } from './background/virtual_store.js';
+import { message, receiptsOf, sendAll } from './fixture.js';
+
+for (const partitions of [1, 4]) {
+  test(`a receive finds a tenant that is within its rate before any tick, with ${partitions} partitions`, async (t) => {
+    const { clock, client, store, run } = startVirtual(t);
+    await run(client.catalog.createQueue('jobs', { partitions, tenant_rate_per_s: 8 }));
+    store.log.refuse('tick');
+    for (let round = 0; round < 20; round += 1) {
+      await run(sendAll(client, 'jobs', message('report', { tenant: 'acme' })));
+      const received = await run(client.receive('jobs'));
+      t.is(received.length, 1, `round ${round}`);
+      await run(client.leases.ack('jobs', receiptsOf(received)));
+      await clock.advance(250);
+    }
+  });
+}
