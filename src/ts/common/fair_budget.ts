@@ -43,8 +43,8 @@ export class FairBudget<Owner> {
     else this.#held.set(owner, held);
   }
 
-  /** Waits for room, and holds the bytes. Resolves to false, and holds nothing, if the time passes first. */
-  async take(owner: Owner, bytes: number, timeout_ms: number): Promise<boolean> {
+  /** Waits for room, and holds the bytes. Resolves to false, and holds nothing, if `timeout_ms` passes first. */
+  async take(owner: Owner, bytes: number, timeout_ms?: number): Promise<boolean> {
     // An owner that has room has no waiting request, because `release` admits those at once.
     if (this.hasRoom(owner)) {
       this.hold(owner, bytes);
@@ -59,7 +59,7 @@ export class FairBudget<Owner> {
         resolve(is_admitted);
       };
       const waiter = { bytes, admit: () => end(true) };
-      const timer = setTimeout(end, timeout_ms, false);
+      const timer = timeout_ms === undefined ? undefined : setTimeout(end, timeout_ms, false);
       this.#waiting.set(owner, line.add(waiter));
     });
   }

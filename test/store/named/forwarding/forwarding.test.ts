@@ -228,3 +228,46 @@ test('an ack with sends needs feature level 3, and its sends wait for a target b
   old.log.level = 3;
   t.deepEqual(bodiesOf(await run(receiveAll(client, 'emails', 1))), ['a']);
 });
+
+/** Makes every partition of "orders" hold a send for every partition of "emails", and watches the forwarding calls. */
+async function withManyPairs(t: ExecutionContext, settings: NewQueueSettings) {
+  const { cluster, clock, client, run, store } = startVirtual(t);
+  const { queue: emails } = await run(client.catalog.createQueue('emails', { partitions: 32, ...settings }));
+  const { queue: orders } = await run(client.catalog.createQueue('orders', { partitions: 16 }));
+  const keys = Array.from({ length: 1_000 }, (_, at) => `k${at}`);
+  const keysOf = (queue: typeof emails) =>
+    queue.partitions.map((_, index) => keys.find((key) => partitionOfKey(queue, key) === index) ?? '');
+  await run(sendAll(client, 'orders', ...keysOf(orders).map((key) => message('order', { key }))));
+  const receipts = receiptsOf(await run(receiveAll(client, 'orders', 16)));
+  const calls = { count: 0, running: 0, running_max: 0 };
+  const { call } = cluster.rpc;
+  cluster.rpc.call = (...request) => {
+    if (request[2] !== 'Send') return call(...request);
+    calls.count += 1;
+    calls.running += 1;
+    calls.running_max = Math.max(calls.running_max, calls.running);
+    return call(...request).finally(() => {
+      calls.running -= 1;
+    });
+  };
+  const sends = receipts.map(() => keysOf(emails).map((key) => toEmails('x'.repeat(100), { key })));
+  await run(client.leases.ack('orders', receipts, { sends }));
+  const waiting = () => [...store.state.values()].reduce((sum, { waiting_sends }) => sum + waiting_sends.count, 0);
+  return { clock, client, run, calls, waiting };
+}
+
+test('a full target partition gets one attempt a second, however many partitions wait for it', async (t) => {
+  const { clock, calls, waiting } = await withManyPairs(t, { max_bytes: 32 * 200 });
+  await clock.advance(3_000);
+  const before = calls.count;
+  await clock.advance(2_000);
+  t.true(waiting() >= 14 * 32);
+  t.true(calls.count - before <= 3 * 32, `there were ${calls.count - before} attempts`);
+});
+
+test('a node forwards a bounded number of batches at once, and stores each send once', async (t) => {
+  const { clock, client, run, calls, waiting } = await withManyPairs(t, {});
+  await clock.until('the sends are forwarded', () => waiting() === 0);
+  t.true(calls.running_max <= 16, `${calls.running_max} calls ran at once`);
+  t.like(await run(client.admin.stats('emails')), { sent: 16 * 32 });
+});

@@ -1,6 +1,6 @@
 import { sleep } from '../../../common/environment.js';
 import { FairBudget } from '../../../common/fair_budget.js';
-import type { QueueEntry } from '../../../protocol/messages.js';
+import type { ForwardingTarget, QueueEntry } from '../../../protocol/messages.js';
 import { hasReason, QueueError } from '../../../protocol/queues/errors.js';
 import { BATCH_MESSAGES_MAX, BODY_BYTES_MAX } from '../../../protocol/queues/limits.js';
 import type { QueueConnection } from '../../../store_client/queues/connection.js';
@@ -19,9 +19,19 @@ import { BackgroundTasks } from './background.js';
 const CALL_OPTIONS = { timeout_ms: 3_000 };
 /** The waiting sends that a replica has in memory while it forwards them, in all and for one target queue. */
 const READ_LIMITS = { bytes_max: 64 * BODY_BYTES_MAX, owner_bytes_max: 16 * BODY_BYTES_MAX };
+/** The batches that a replica forwards at once, in all and to one target queue. Each counts as one byte. */
+const BATCH_LIMITS = { bytes_max: 64, owner_bytes_max: 16 };
 /** The first and the longest pause before another attempt to reach a target that has no room. */
 const [FULL_PAUSE_MS_MIN, FULL_PAUSE_MS_MAX] = [10, 1_000];
 const CACHED_TARGETS_MAX = 10_000;
+
+/** The partitions that have waiting sends for one target partition. They take turns, in the order of the map. */
+interface Senders {
+  readonly to: ForwardingTarget;
+  readonly partitions: Map<number, CommandTarget>;
+  /** Why the last attempt failed, or ''. */
+  failure: string;
+}
 
 /**
  * Moves dead letters to their queue's `dead_letter_queue`, and waiting sends to their targets. It appends them there
@@ -37,8 +47,9 @@ export class Forwarder {
   readonly #reads = new FairBudget<string>(READ_LIMITS);
   /** The targets of waiting sends, by queue id. The partitions of a queue never move. */
   readonly #targets = new Map<number, QueueEntry>();
-  /** Why the last attempt to forward the waiting sends of a table failed. */
-  readonly #failures = new WeakMap<MessageTable, string>();
+  /** By `keyOf` the target partition. One task serves each, so a full target is probed once for all its senders. */
+  readonly #senders = new Map<string, Senders>();
+  readonly #batches = new FairBudget<string>(BATCH_LIMITS);
 
   constructor(context: QueueContext, connection: QueueConnection, reader: RecordReader) {
     this.#context = context;
@@ -56,8 +67,11 @@ export class Forwarder {
     if (partition.waiting_sends.count > 0) {
       const from = targetOf(partition);
       for (const to of partition.waiting_sends.targets()) {
-        const task = `${from.queue_uid}/${partition.index} to ${to.queue_uid}/${to.partition}`;
-        this.#send_tasks.start(task, () => this.#forwardSends(from, to));
+        const key = keyOf(to);
+        const senders = this.#senders.get(key) ?? { to, partitions: new Map(), failure: '' };
+        this.#senders.set(key, senders);
+        senders.partitions.set(from.queue_id, from);
+        this.#send_tasks.start(key, () => this.#forwardSends(senders));
       }
     }
     if (partition.settings.dead_letter_queue === '') return;
@@ -69,8 +83,8 @@ export class Forwarder {
   }
 
   /** Why some waiting sends have not been forwarded, or '' if no attempt has failed on this replica. */
-  failureOf({ refs }: TargetSends): string {
-    return this.#failures.get(refs) ?? '';
+  failureOf(to: TargetSends): string {
+    return this.#senders.get(keyOf(to))?.failure ?? '';
   }
 
   /** Dead letters go to whichever queue has the name of the `dead_letter_queue`. */
@@ -90,27 +104,44 @@ export class Forwarder {
   }
 
   /** Waiting sends go only to the queue with their id. An application waits for them, so batches start large. */
-  async #forwardSends(from: CommandTarget, to: TargetSends): Promise<void> {
-    let batch_size = this.#failures.has(to.refs) ? 1 : BATCH_MESSAGES_MAX;
+  async #forwardSends(senders: Senders): Promise<void> {
+    const { to, partitions } = senders;
+    let batch_size = senders.failure === '' ? BATCH_MESSAGES_MAX : 1;
     let pause_ms = 0;
-    for (;;) {
-      const partition = this.#ledPartition(from);
-      const backlog = partition && waitingSendBacklog(this.#context, this.#reader, partition, to);
-      if (backlog === undefined) return;
+    for (const [queue_id, from] of partitions) {
+      partitions.delete(queue_id);
+      if (this.#backlogOf(from, to) === undefined) continue;
+      // This moves the partition to the end, where the loop reaches it again.
+      partitions.set(queue_id, from);
       try {
-        await this.#forwardWithinBudget(backlog, batch_size, to.queue_uid);
-        this.#failures.delete(backlog.refs);
+        await this.#inTurn(to.queue, async () => {
+          const backlog = this.#backlogOf(from, to);
+          if (backlog !== undefined) await this.#forwardWithinBudget(backlog, batch_size, to.queue_uid);
+        });
+        senders.failure = '';
         [batch_size, pause_ms] = [Math.min(2 * batch_size, BATCH_MESSAGES_MAX), 0];
       } catch (error) {
         if (!(error instanceof QueueError)) throw error;
         const { message } = error;
-        this.#failures.set(backlog.refs, message);
+        senders.failure = message;
         // A task that ends with `queue_not_found` would not be logged.
         if (!hasReason(error, 'queue_full', 'overloaded')) throw new QueueError('unavailable', message);
         [batch_size, pause_ms] = [1, Math.min(Math.max(2 * pause_ms, FULL_PAUSE_MS_MIN), FULL_PAUSE_MS_MAX)];
         await sleep(this.#context.options.environment, pause_ms);
       }
     }
+    this.#senders.delete(keyOf(to));
+  }
+
+  #backlogOf(from: CommandTarget, to: ForwardingTarget): Backlog | undefined {
+    const partition = this.#ledPartition(from);
+    return partition && waitingSendBacklog(this.#context, this.#reader, partition, to);
+  }
+
+  /** Runs the forwarding of one batch once `BATCH_LIMITS` allow it. The target queues take turns. */
+  async #inTurn(queue: string, forward: () => Promise<void>): Promise<void> {
+    await this.#batches.take(queue, 1);
+    await forward().finally(() => this.#batches.release(queue, 1));
   }
 
   /** Forwards one batch of waiting sends, or only looks up their target if that is not known yet. */
@@ -152,6 +183,10 @@ export class Forwarder {
     if (queue?.name !== name) throw new QueueError('unavailable', `there is no queue "${name}"`);
     return queue;
   }
+}
+
+function keyOf({ queue_uid, partition }: ForwardingTarget): string {
+  return `to ${queue_uid}/${partition}`;
 }
 
 function oldestOf(refs: MessageTable, count: number): MessageRef[] {
