@@ -4,6 +4,7 @@ import { checkAwaited } from '../../../protocol/queues/change_stamp.js';
 import { QueueError } from '../../../protocol/queues/errors.js';
 import { EntryState } from '../../../protocol/queues/methods.js';
 import type { QueueConnection } from '../../../store_client/queues/connection.js';
+import { FullDiskAllowance } from '../catalog/allowance.js';
 import { followFiles } from '../catalog/changes.js';
 import { Directory } from '../catalog/directory.js';
 import { CATALOG_GROUP, encodeCatalogCommand } from '../catalog/feature.js';
@@ -47,6 +48,7 @@ export class CatalogMaster {
   readonly #context: QueueContext;
   readonly #connection: QueueConnection;
   readonly #tasks: BackgroundTasks;
+  readonly #allowance: FullDiskAllowance;
   /** The installations in progress, by the version that they install. */
   readonly #installing = new Map<number, Promise<void>>();
   /** The tail of the queue of catalog writes. Each decides on the state that the one before it has left. */
@@ -57,6 +59,7 @@ export class CatalogMaster {
     this.#context = context;
     this.#connection = connection;
     this.#tasks = new BackgroundTasks(context, 'cannot finish a change of a queue; will retry');
+    this.#allowance = new FullDiskAllowance(() => context.options.hasSpace(CATALOG_GROUP));
   }
 
   /** The current queues. Throws unless this replica is the master of the catalog's Paxos group. */
@@ -102,6 +105,8 @@ export class CatalogMaster {
         await this.#writeRecord(step, record, based_on);
         return false;
       }
+      // A key is revoked once, so revocations cannot use up a full disk.
+      if (key.revoked_at_ms === 0) this.#allowance.require();
       const cluster_id = catalog.cluster_id || (await this.#newClusterId(step));
       const key_change = { key, cluster_id, revision: environment.random() + 1 };
       await this.#write({ based_on, key_change, change: record && { ...record, count: 1 } });
@@ -113,6 +118,7 @@ export class CatalogMaster {
   sweep(): void {
     const catalog = this.#catalog;
     if (catalog.count === 0 || !this.#context.leads(CATALOG_GROUP)) return;
+    this.#allowance.refresh();
     for (const name of catalog.pending) {
       const entry = catalog.get(name);
       if (entry !== undefined) this.#tasks.start(name, () => this.#finish(entry));
@@ -148,6 +154,7 @@ export class CatalogMaster {
       await this.#writeRecord(step, record, version);
       return { after: decided, created: false };
     }
+    this.#allowance.requireFor(before, decided);
     const cluster_id = directory.catalog.cluster_id || (await this.#newClusterId(step));
     const now_ms = Math.floor(environment.wall_ms());
     const after = { ...decided, cluster_id, version: version + 1, updated_at_ms: now_ms };
@@ -176,7 +183,7 @@ export class CatalogMaster {
   async #writeRecord({ stamp }: ChangeStep, change: ChangeRecord | undefined, based_on: number): Promise<void> {
     // Applications confirm their queues at every start, which must not use up the reserve of a full disk.
     if (change === undefined || (stamp?.age_ms === 0 && !this.#context.options.hasSpace(CATALOG_GROUP))) return;
-    await this.#write({ based_on, change });
+    if (this.#allowance.take()) await this.#write({ based_on, change });
   }
 
   /** Returns the id for a new catalog, after checking that this is the store that should create it. */
