@@ -79,6 +79,18 @@ export abstract class Exchange {
     this.#send_bytes = bytes;
   }
 
+  /** Runs a receive that may wait for messages. Rejects with ApiError if too many receives wait already. */
+  async whileWaiting<Result>(queue: string, receive: () => Promise<Result>): Promise<Result> {
+    const { waits } = this.#traffic;
+    if (!waits.hasRoom(queue)) throw overloaded();
+    waits.hold(queue, 1);
+    try {
+      return await receive();
+    } finally {
+      waits.release(queue, 1);
+    }
+  }
+
   /** Throws ApiError if unread replies have used up the share of the queue. It then runs the `undo`, if any. */
   checkReplyShare(): void {
     if (!this.#traffic.replies.isWithinShare(this.queue)) this.#refuseReply();

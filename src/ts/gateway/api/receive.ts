@@ -14,7 +14,9 @@ export async function receiveMessages(
 ): Promise<readonly ReceivedMessage[]> {
   exchange.checkReplyShare();
   const { onLeases, master_wait_ms } = exchange;
-  const leased = await client.receive(queue, { onLeases, master_wait_ms, ...options }).catch(noneIfAborted);
+  const receive = (): Promise<ReceivedMessage[]> =>
+    client.receive(queue, { onLeases, master_wait_ms, ...options }).catch(noneIfAborted);
+  const leased = await (options.wait_ms ? exchange.whileWaiting(queue, receive) : receive());
   if (leased.length === 0) return leased;
   const messages = decompressFitting(leased);
   // The exchange keeps only the receipts, because a slow client may take minutes to read its reply.

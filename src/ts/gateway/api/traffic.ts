@@ -12,6 +12,8 @@ import { overloaded } from './problem.js';
  */
 const LARGE_SEND_LIMITS = { bytes_max: 24 * 1024 * 1024, owner_bytes_max: 12 * 1024 * 1024 };
 const SMALL_SEND_LIMITS = { bytes_max: 8 * 1024 * 1024, owner_bytes_max: 4 * 1024 * 1024 };
+/** The receives that may wait at once. Each counts as one byte, and takes far more memory than its request. */
+const WAIT_LIMITS = { bytes_max: 8_000, owner_bytes_max: 6_000 };
 
 /** The requests in flight on one gateway. */
 export class Traffic {
@@ -23,6 +25,8 @@ export class Traffic {
   readonly large_sends = new FairBudget<string>(LARGE_SEND_LIMITS);
   /** For `Exchange`: the other sends, which never wait for large ones. */
   readonly small_sends = new FairBudget<string>(SMALL_SEND_LIMITS);
+  /** For `Exchange`: the receives that wait for messages, by queue. */
+  readonly waits = new FairBudget<string>(WAIT_LIMITS);
   /** The number of open streams. */
   streams = 0;
   /** Is told about each reply on a stream, which the hooks of Fastify do not see. */
