@@ -3,9 +3,9 @@ import { randomUUID } from 'node:crypto';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import type { FastifyReply, FastifyRequest } from 'fastify';
 import type { ChangeStamp } from '../../protocol/messages.js';
-import { beganMs, checkAwaited } from '../../protocol/queues/change_stamp.js';
+import { ASSUMED_AGE_MS, beganMs, checkAwaited } from '../../protocol/queues/change_stamp.js';
 import { QueueError } from '../../protocol/queues/errors.js';
-import { ASSUMED_AGE_MS, type Change } from '../../store_client/queues/change.js';
+import type { Change } from '../../store_client/queues/change.js';
 import { ApiError } from './problem.js';
 import { Type } from './schema.js';
 

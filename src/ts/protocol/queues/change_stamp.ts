@@ -8,6 +8,9 @@ import { QueueError } from './errors.js';
 /** A sender's clock may be this far ahead of the receiver's before the sender has to correct its stamps. */
 const CLOCK_TOLERANCE_MS = 1_000;
 
+/** The age that a repetition is taken to have if its sender does not state one. */
+export const ASSUMED_AGE_MS = 600_000;
+
 /** The message for an attempt of which `isAwaited` is false. */
 export const LATE_ATTEMPT = "the request arrived after its time limit, or its sender's clock differs from the server's";
 
@@ -35,6 +38,15 @@ export function checkAwaited(stamp: ChangeStamp, now_ms: number): void {
 /** The earliest time, by the receiver's clock, at which an attempt of this change can have taken effect. */
 export function beganMs({ sent_ms, age_ms }: ChangeStamp, now_ms: number): number {
   return Math.min(sent_ms, now_ms) - (age_ms === 0 ? 0 : age_ms + CLOCK_TOLERANCE_MS);
+}
+
+/**
+ * Whether the first attempt of a repeated change certainly began before `time_ms`. A gateway has already added one
+ * tolerance to the age, and the clocks of two nodes may differ by another. A time in the future comes from a wrong clock.
+ */
+export function beganBefore({ sent_ms, age_ms }: ChangeStamp, time_ms: number, now_ms: number): boolean {
+  if (age_ms === 0 || age_ms >= ASSUMED_AGE_MS || time_ms > now_ms) return false;
+  return sent_ms - age_ms + 2 * CLOCK_TOLERANCE_MS < time_ms;
 }
 
 /**

@@ -2,9 +2,6 @@
 import type { Environment } from '../../common/environment.js';
 import type { ChangeStamp } from '../../protocol/messages.js';
 
-/** The age that a repetition is taken to have if its sender does not state one. */
-export const ASSUMED_AGE_MS = 600_000;
-
 /** An administrative change that takes effect at most once, however many calls and attempts it needs. */
 export interface Change {
   /** Random, and the same in all attempts. */

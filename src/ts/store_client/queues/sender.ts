@@ -1,9 +1,9 @@
 import type { Init, QueueEntry, QueueMessage, SendResponse } from '../../protocol/messages.js';
+import { ASSUMED_AGE_MS } from '../../protocol/queues/change_stamp.js';
 import { checkArgument, checkInteger, QueueError } from '../../protocol/queues/errors.js';
 import { messageIdFormatter } from '../../protocol/queues/ids.js';
 import { checkBatch, checkMessage, DEFAULT_PRIORITY } from '../../protocol/queues/limits.js';
 import type { CatalogClient } from './catalog_client.js';
-import { ASSUMED_AGE_MS } from './change.js';
 import type { CallOptions, QueueConnection } from './connection.js';
 import { partitionOf } from './partitioning.js';
 import { type Numbering, SendWindow } from './send_window.js';

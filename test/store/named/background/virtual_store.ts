@@ -46,8 +46,8 @@ class TimedLog extends MemoryLog {
   intercept: (operation: string) => unknown = () => undefined;
   readonly #clock: VirtualClock;
 
-  constructor(machine: StoreStateMachine, clock: VirtualClock) {
-    super(machine, 1, TEST_REPLICAS);
+  constructor(machine: StoreStateMachine, clock: VirtualClock, paxos_groups: number) {
+    super(machine, paxos_groups, TEST_REPLICAS);
     this.#clock = clock;
   }
 
@@ -88,7 +88,7 @@ export class VirtualStore {
   readonly store_id: number;
   readonly addrs;
   readonly scale: number;
-  readonly machine = new StoreStateMachine(1);
+  readonly machine: StoreStateMachine;
   readonly log: TimedLog;
   readonly lines: string[] = [];
   readonly findings: Finding[] = [];
@@ -103,14 +103,17 @@ export class VirtualStore {
   compactions = 0;
   transfers = 0;
   readonly #cluster: VirtualCluster;
-  #checkpoint = this.#capture(0);
+  #checkpoint;
 
-  constructor(cluster: VirtualCluster, store_id: number, scale: number) {
+  /** With several Paxos groups, `state`, `partition`, `checkpoint` and `restart` cover just the first one. */
+  constructor(cluster: VirtualCluster, store_id: number, scale: number, paxos_groups: number) {
+    this.machine = new StoreStateMachine(paxos_groups);
+    this.#checkpoint = this.#capture(0);
     this.#cluster = cluster;
     this.store_id = store_id;
     this.addrs = [{ ip: '127.0.0.1', port: store_id, paxos_port: 0 }];
     this.scale = scale;
-    this.log = new TimedLog(this.machine, cluster.clock);
+    this.log = new TimedLog(this.machine, cluster.clock, paxos_groups);
     this.queues = this.#start();
   }
 
@@ -179,7 +182,7 @@ export class VirtualStore {
       rpc,
       logger: lineLogger((level, line) => this.lines.push(`${level.toUpperCase()} ${line}`)),
       findings: { add: (finding) => this.findings.push(finding) },
-      gate: new ProposeGate({ groups: 1, now_ms: () => clock.monotonic_ms() }),
+      gate: new ProposeGate({ groups: this.log.groups, now_ms: () => clock.monotonic_ms() }),
       wait_limits: { waits_max: 100, wait_max_ms: 60_000 },
       garbage_bytes_min: GARBAGE_BYTES_MIN,
       hasSpace: () => this.reserve_bytes === null,
@@ -226,8 +229,8 @@ export class VirtualCluster {
     },
   };
 
-  addStore(store_id: number, scale = 100) {
-    const store = new VirtualStore(this, store_id, scale);
+  addStore(store_id: number, scale = 100, paxos_groups = 1) {
+    const store = new VirtualStore(this, store_id, scale, paxos_groups);
     this.stores.push(store);
     return store;
   }
@@ -243,10 +246,10 @@ export class VirtualCluster {
  * Starts a cluster with one store. `run` lets time pass until an operation has finished. The test fails if a store
  * stops with an error, or if it has a finding of reconciliation left at the end.
  */
-export function startVirtual(t: ExecutionContext, store_id = 1) {
+export function startVirtual(t: ExecutionContext, store_id = 1, paxos_groups = 1) {
   const cluster = new VirtualCluster();
   const { clock } = cluster;
-  const store = cluster.addStore(store_id);
+  const store = cluster.addStore(store_id, 100, paxos_groups);
   t.teardown(() => {
     const [problem] = [...cluster.fatal, ...cluster.stores.flatMap(({ findings }) => findings)];
     if (problem !== undefined) throw new Error('a store has reported a problem', { cause: problem });

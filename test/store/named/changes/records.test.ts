@@ -4,7 +4,7 @@ import { PhxError } from '../../../../src/ts/errors.js';
 import { digestOf, keyIdOf } from '../../../../src/ts/protocol/queues/keys.js';
 import type { RpcClient } from '../../../../src/ts/rpc/client/client.js';
 import { CHANGE_RECORDS_MAX } from '../../../../src/ts/store/named/changes/records.js';
-import { QueueConnection } from '../../../../src/ts/store_client/queues/connection.js';
+import { type CallOptions, QueueConnection } from '../../../../src/ts/store_client/queues/connection.js';
 import { QueueClient } from '../../../../src/ts/store_client/queues/queue_client.js';
 import { fullTest } from '../../../support/tiers.js';
 import { TOPIC_ID } from '../../requests.js';
@@ -13,8 +13,8 @@ import { startVirtual } from '../background/virtual_store.js';
 const BODY = { body: Buffer.from('pay') };
 
 /** `hold` breaks the connection of the next request of a method, and returns a function that delivers that request. */
-async function start(t: ExecutionContext, { skew_ms = 0, level = 3 } = {}) {
-  const virtual = startVirtual(t);
+async function start(t: ExecutionContext, { skew_ms = 0, level = 3, paxos_groups = 1 } = {}) {
+  const virtual = startVirtual(t, 1, paxos_groups);
   const { cluster, clock, store, run } = virtual;
   store.log.level = level;
   cluster.history_bytes_max = 1_000_000;
@@ -167,6 +167,56 @@ test('a repeated revocation spares a newer key of the same name', async (t) => {
   await revoke(next);
   t.is(store.machine.features(0).catalog.keys.get(keyIdOf(next.digest))?.revoked_at_ms, 0);
 });
+
+const ACME = { tenant: 'acme', ...BODY };
+type Purge = (client: QueueClient, options: CallOptions) => Promise<number>;
+const purgeTenant: Purge = ({ admin }, options) => admin.purgeMatching('jobs', 'default', { tenant: 'acme' }, options);
+const PURGES: readonly (readonly [string, Purge])[] = [
+  ['group', ({ admin }, options) => admin.purge('jobs', 'default', options)],
+  ['tenant', purgeTenant],
+];
+
+for (const [label, purge] of PURGES) {
+  test(`a repeated purge of a ${label} spares the newer queue of that name, in whichever Paxos group`, async (t) => {
+    const { client, clock, store, run } = await start(t, { paxos_groups: 3 });
+    const change = { id: 'purge', began_ms: clock.monotonic_ms(), until_ms: Infinity, is_repeated: false };
+    await run(client.send('jobs', [ACME, ACME]));
+    t.is(await run(purge(client, { change })), 2);
+    for (let round = 0; round < store.log.groups; round += 1) {
+      await run(deleteJobs(client));
+      await run(createJobs(client));
+      await run(client.send('jobs', [ACME, ACME, ACME]));
+      const repetition = run(purge(client, { change: { ...change, is_repeated: true } }));
+      t.like(await t.throwsAsync(repetition, { message: /created again/ }), { reason: 'queue_in_use' });
+      t.like(await run(client.admin.stats('jobs')), { groups: [{ ready: 3 }] });
+    }
+  });
+
+  test(`a repeated purge of a ${label} spares a newer queue in a store that has no record of it`, async (t) => {
+    const { client, cluster, clock, run } = await start(t);
+    const change = { id: 'purge', began_ms: clock.monotonic_ms(), until_ms: Infinity, is_repeated: false };
+    await run(purge(client, { change }));
+    await run(deleteJobs(client));
+    await clock.advance(3_000);
+    const other = cluster.addStore(2, 1_000_000);
+    await run(createJobs(client));
+    await run(client.send('jobs', [ACME]));
+    await t.throwsAsync(run(purge(client, { change: { ...change, is_repeated: true } })), { message: /created again/ });
+    t.is(other.partition('jobs').group(1).backlog_count, 1);
+  });
+
+  test(`a repeated purge of a ${label} gets its first count, and spares the messages of a later replay`, async (t) => {
+    const { client, clock, store, run } = await start(t);
+    const change = { id: 'purge', began_ms: clock.monotonic_ms(), until_ms: Infinity, is_repeated: false };
+    for (let left = 3; left > 0; left -= 1) await run(client.send('jobs', Array(800).fill(ACME)));
+    t.is(await run(purge(client, { change })), 2_400);
+    await run(client.admin.replay('jobs', 'default', 0));
+    store.checkpoint();
+    store.restart();
+    t.is(await run(purge(client, { change: { ...change, is_repeated: true } })), 2_400);
+    t.is(store.partition('jobs').group(1).backlog_count, 2_400);
+  });
+}
 
 fullTest('beyond the limit of records, an old repetition is refused and new changes still work', async (t) => {
   const { client, clock, store, run } = await start(t);

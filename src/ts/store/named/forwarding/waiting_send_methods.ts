@@ -23,7 +23,7 @@ import {
 import { SettleAction } from '../../../protocol/queues/methods.js';
 import { checkName } from '../../../protocol/queues/settings.js';
 import type { Forwarder } from '../background/forwarder.js';
-import { admit } from '../changes/admission.js';
+import { admitInPartition } from '../changes/admission.js';
 import { countOf } from '../changes/records.js';
 import type { QueueContext } from '../context.js';
 import { checkJobsLevel } from '../jobs_level.js';
@@ -94,7 +94,7 @@ export function waitingSendMethods(
       const paxos_group = context.paxosGroupOf(target);
       checkJobsLevel(context, paxos_group, 'a waiting send');
       const name = `drop sends ${partition.queue.name} ${partition.index}`;
-      const { earlier, record } = admit(context, paxos_group, { stamp: change, name });
+      const { earlier, record } = admitInPartition(context, partition, { stamp: change, name });
       if (earlier !== undefined) return { count: countOf(earlier) };
       return { count: await context.apply(target, 'drop_sends', { all, queue, numbers, change: record }) };
     },

@@ -1,5 +1,6 @@
 /** The RPC methods by which an operator sees the tenants of a group, and purges one tenant or key. */
 import {
+  type ChangeRecord,
   decode,
   type ListTenantsRequest,
   type ListTenantsResponse,
@@ -8,11 +9,10 @@ import {
   type QueueTarget,
   type TenantCounts,
 } from '../../../protocol/messages.js';
-import { checkAwaited } from '../../../protocol/queues/change_stamp.js';
 import { checkArgument, checkInteger } from '../../../protocol/queues/errors.js';
 import { BATCH_MESSAGES_MAX, checkKey, PRIORITY_MAX } from '../../../protocol/queues/limits.js';
 import { compareTenants } from '../../../protocol/queues/methods.js';
-import { admitForGroup } from '../changes/admission.js';
+import { admitForGroup, notesOf, withNotes } from '../changes/admission.js';
 import type { QueueContext } from '../context.js';
 import { checkJobsLevel } from '../jobs_level.js';
 import { Heap } from '../leases/collections/heap.js';
@@ -57,7 +57,7 @@ export async function listTenants(
   return { tenants, has_more: found.length > limit };
 }
 
-/** Handles one step of a PurgeMatching request. Repeating a step is harmless, because the first one fixes the range. */
+/** Handles one step of a PurgeMatching request. The first step fixes the range, and a repeated step gets its first reply. */
 export async function purgeMatching(
   context: QueueContext,
   target: QueueTarget,
@@ -72,11 +72,21 @@ export async function purgeMatching(
   const partition = context.partition(target);
   checkJobsLevel(context, context.paxosGroupOf(target), 'purging a tenant or a key');
   if (before === 0) return { count: 0, from: 1, before: await fixRange(context, target, change) };
-  if (change !== undefined) checkAwaited(change, context.options.environment.wall_ms());
+  const { earlier, record } = admitForGroup(context, target, change, `purge matching from ${from}`);
+  if (earlier !== undefined) return { count: notesOf(earlier).count ?? 0, from: earlier.before, before };
   const { nonce } = partition.queue;
   const command = { tenant_hash: tenantHash(tenant, nonce), key_hash: scopedKeyHash(key, tenant, nonce), from, before };
   const { count, next } = await context.apply(target, 'purge_matching', command);
+  // The command has no field for a record. A step that has made no progress is repeated under the same name.
+  if (record !== undefined && next !== from) {
+    await storeRecord(context, target, withNotes({ ...record, before: next }, { count }));
+  }
   return { count, from: next, before };
+}
+
+/** A command that selects no dead letter changes nothing but the records. */
+function storeRecord(context: QueueContext, target: QueueTarget, change: ChangeRecord): Promise<unknown> {
+  return context.apply(target, 'dead_letters', { change });
 }
 
 /** Resolves to the position at which a purge ends. A repeated purge gets that of its first attempt. */
@@ -89,8 +99,8 @@ async function fixRange(
   if (earlier !== undefined) return earlier.before;
   const before = context.partition(target).end_position;
   if (record === undefined) return before;
-  // A command that selects no dead letter only stores the record. A concurrent attempt may have stored its own first.
-  await context.apply(target, 'dead_letters', { change: { ...record, before } });
+  await storeRecord(context, target, { ...record, before });
+  // A concurrent attempt may have stored its own record first.
   return admitForGroup(context, target, change, 'purge matching').earlier?.before ?? before;
 }
 

@@ -8,7 +8,7 @@ import type {
   ScanResponse,
 } from '../../../protocol/messages.js';
 import { checkInteger } from '../../../protocol/queues/errors.js';
-import { admit } from '../changes/admission.js';
+import { admitInPartition } from '../changes/admission.js';
 import { countOf } from '../changes/records.js';
 import type { QueueContext } from '../context.js';
 import type { Partition } from '../leases/partition.js';
@@ -38,7 +38,7 @@ export async function takeStep(context: QueueContext, target: QueueTarget, scan:
   checkInteger('before', before, 1);
   checkInteger('from', from, 0, before);
   const name = `${scan.name} ${partition.queue.name} ${partition.index} ${step}`;
-  const { earlier, record } = admit(context, context.paxosGroupOf(target), { stamp: scan.change, name });
+  const { earlier, record } = admitInPartition(context, partition, { stamp: scan.change, name });
   // The record does not say where its step ended. The next step searches the range again, without the removed messages.
   if (earlier !== undefined)
     return { count: countOf(earlier), progress: { from, before: earlier.before, step: step + 1 } };

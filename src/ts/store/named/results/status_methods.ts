@@ -10,7 +10,7 @@ import { checkArgument, checkInteger, QueueError } from '../../../protocol/queue
 import { checkKey } from '../../../protocol/queues/limits.js';
 import type { RpcCaller } from '../../../rpc/server/connection.js';
 import type { QueueConnection } from '../../../store_client/queues/connection.js';
-import { admit } from '../changes/admission.js';
+import { admitInPartition } from '../changes/admission.js';
 import { countOf } from '../changes/records.js';
 import type { QueueContext } from '../context.js';
 import { checkJobsLevel } from '../jobs_level.js';
@@ -110,7 +110,7 @@ export class StatusMethods {
     );
     checkJobsLevel(context, paxos_group, 'rescheduling a message');
     const name = `reschedule ${partition.queue.name} ${partition.index} ${id}`;
-    const { earlier, record } = admit(context, paxos_group, { stamp: change, name });
+    const { earlier, record } = admitInPartition(context, partition, { stamp: change, name });
     if (earlier !== undefined) return countOf(earlier);
     if (this.#reporter.reportAll(partition, id).length === 0) throw messageNotFound(partition);
     return context.apply(target, 'reschedule', { id, due_ms: deliver_at_ms || wall_ms + delay_ms, change: record });

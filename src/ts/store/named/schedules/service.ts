@@ -12,7 +12,7 @@ import { checkDefinition, firstRun } from '../../../protocol/queues/schedules.js
 import { checkName } from '../../../protocol/queues/settings.js';
 import { timetableOf } from '../../../protocol/queues/timetable.js';
 import type { QueueConnection } from '../../../store_client/queues/connection.js';
-import { type Admission, admit } from '../changes/admission.js';
+import { type Admission, admitInPartition } from '../changes/admission.js';
 import { countOf } from '../changes/records.js';
 import type { QueueContext } from '../context.js';
 import { checkJobsLevel } from '../jobs_level.js';
@@ -130,7 +130,7 @@ export class ScheduleService {
     if (partition.queue.pub_id !== 0) throw new QueueError('defined_in_files', 'only named queues have schedules');
     checkJobsLevel(this.#context, paxos_group, 'a schedule');
     const step = { stamp: change, name: `${operation} schedule ${partition.queue.name} ${name}` };
-    return { partition, ...admit(this.#context, paxos_group, step) };
+    return { partition, ...admitInPartition(this.#context, partition, step) };
   }
 
   #apply(target: QueueTarget, fields: Partial<ScheduleCommand> & { readonly name: string }): Promise<number> {
