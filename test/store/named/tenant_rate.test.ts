@@ -16,3 +16,10 @@ for (const partitions of [1, 4]) {
     }
   });
 }
+
+test("the later messages of a key count against their tenant's rate", async (t) => {
+  const { client, run } = startVirtual(t);
+  await run(client.catalog.createQueue('jobs', { tenant_rate_per_s: 1 }));
+  await run(sendAll(client, 'jobs', ...['a', 'b', 'c'].map((body) => message(body, { tenant: 'acme', key: 'k' }))));
+  t.is((await run(client.receive('jobs', { max: 3, per_key: 3 }))).length, 1);
+});

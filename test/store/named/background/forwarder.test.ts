@@ -34,6 +34,14 @@ test('a forwarded dead letter has its body, key and headers, and says where it c
   t.deepEqual(bodiesOf(received), ['a']);
 });
 
+test("the dead letters of a tenant go to the tenant's partition, whatever their keys", async (t) => {
+  const { client, run, reject, untilForwarded } = await withDeadLetterQueue(t, { partitions: 4 });
+  await reject(BODIES.map((body) => message(body, { tenant: 'acme', key: body })));
+  await untilForwarded();
+  // A purge of a tenant visits just the tenant's partition.
+  t.is(await run(client.admin.purgeMatching('failed', 'default', { tenant: 'acme' })), BODIES.length);
+});
+
 for (const partitions of [1, 3]) {
   for (const restarts of [false, true]) {
     const fault = restarts ? 'the masters change before the drop' : 'the drop fails';

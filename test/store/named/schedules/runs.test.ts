@@ -270,6 +270,19 @@ test('a partition forgets the settled last messages of deleted schedules', async
   t.is(store.partition('jobs').schedules?.last_messages.size, 1);
 });
 
+test('overlap: skip misses runs while the last one waits in the forwarder', async (t) => {
+  const { cluster, clock, put, get, drain, foreignKey } = await start(t, { partitions: 3 });
+  const first_ms = await put('tick', { overlap: 'skip', message: { key: foreignKey('tick') } });
+  const { call } = cluster.rpc;
+  cluster.rpc.call = (...request) =>
+    request[2] === 'Send' ? Promise.reject(new PhxError('RPC_CONNECT', 'connection refused')) : call(...request);
+  await clock.advance(3_100);
+  t.is((await get('tick')).missed_runs, 2);
+  cluster.rpc.call = call;
+  await clock.advance(5_000);
+  t.deepEqual(await drain(), [first_ms]);
+});
+
 test('a run that finds the disk full counts as missed', async (t) => {
   const { clock, store, put, get, drain } = await start(t);
   const first_ms = await put('tick');
