@@ -25,7 +25,7 @@ export const TableId = {
 const HAS_LANES = 2 ** 31;
 /** Two neighbouring chunks become one once they have no more references than this together. */
 const MERGED_REFS_MAX = CHUNK_REFS_MAX / 4;
-/** For more ids than this, one pass over the table costs less than a search for each. */
+/** For more ids than this, one scan of the table costs less than a search for each. */
 const FILTERED_IDS_MAX = 32;
 /** The estimated memory of a chunk besides its buffers. */
 const CHUNK_OVERHEAD_BYTES = 400;
