@@ -324,3 +324,15 @@ test('the command line sets, shows and removes a push', async (t) => {
   await run('remove');
   t.is(await group.pushInfo(), null);
 });
+
+test('a receiver that rejects many messages does not count as down, and gets the valid ones', async (t) => {
+  const rejections = [400, 409, 413, 415, 422].flatMap((status) => Array<number>(12).fill(status));
+  const receiver = await startReceiver(t, ({ text }) => Number(text));
+  const { queue, group } = await pushingQueue({ url: receiver.url, concurrency: 1 }, { maxAttempts: 1 });
+  await queue.sendBatch(rejections.map((body) => ({ body })));
+  const isDown = async (): Promise<boolean> => (await group.pushInfo())?.state === 'down';
+  await until('all are rejected', async () => (await group.info()).dead === rejections.length || isDown());
+  t.false(await isDown());
+  await queue.send(200);
+  await assertEventually(t, async () => (await group.info()).acknowledged, 1);
+});

@@ -109,12 +109,14 @@ test('an error hides a credential that the end of its excerpt cuts', (t) => {
 test('a receiver is down after ten consecutive failures, but not if they are all of one message', (t) => {
   const health = new ReceiverHealth();
   const fail = (ids: string): boolean => {
-    for (const id of ids) health.failed(id, 'HTTP 500', false);
+    for (const id of ids) health.failed(id, { status: 500, summary: 'HTTP 500' }, false);
     return health.is_down;
   };
   t.deepEqual([fail('a'.repeat(20)), fail('b')], [false, true]);
   health.succeeded();
   t.deepEqual([fail('abcdefghi'), fail('a')], [false, true]);
+  health.failed('a', { status: 422, summary: 'HTTP 422' }, true);
+  t.deepEqual([health.is_down, fail('abcdefghi'), fail('a')], [false, false, true], 'a rejection ends an outage');
 });
 
 test('leases ahead only for a receiver that is fast compared with a commit', (t) => {

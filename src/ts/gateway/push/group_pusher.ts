@@ -239,7 +239,9 @@ export class GroupPusher {
     // A reply under replaced settings says nothing about the present receiver.
     const is_current = webhook.settings.revision === this.#webhook.settings.revision;
     const was_down = this.#health.is_down;
-    if (is_current) this.#health.failed(held.message.id, reply.summary, is_probe);
+    if (is_current) this.#health.failed(held.message.id, reply, is_probe);
+    if (was_down && !this.#health.is_down)
+      this.#context.logger.info({ ...this.#labels }, 'the push receiver is up again');
     if (this.#health.is_down && !was_down) {
       this.#releaseWaiting();
       this.#context.logger.warn({ ...this.#labels, error: reply.summary }, 'the push receiver is down; probing it');

@@ -1,17 +1,22 @@
 import { Backoff } from '../../common/backoff.js';
 import type { PushReport } from '../../protocol/messages.js';
 import { REPORTED_ERROR_LENGTH_MAX } from '../../protocol/queues/push.js';
+import type { WebhookReply } from './webhook_reply.js';
 
 /** After this many consecutive failures of more than one message, the receiver counts as down. */
 const DOWN_AFTER_FAILURES = 10;
+/** These statuses blame the message. Others, such as 401, 404 and 429, usually apply to every request. */
+const REJECTIONS: ReadonlySet<number> = new Set([400, 409, 413, 415, 422]);
 const PROBE_BACKOFF = { first_ms: 500, longest_ms: 20_000 };
 
-/** Tells a receiver that is down from a single message that fails, and says when to probe the receiver. */
+/** Tells a receiver that is down from messages that fail, and says when to probe the receiver. */
 export class ReceiverHealth {
   /** When the next probe is due, on the monotonic clock. */
   probe_ms = 0;
   readonly #backoff = new Backoff(PROBE_BACKOFF);
   #failures = 0;
+  /** The failures since the receiver last acknowledged or rejected a message. */
+  #outage_failures = 0;
   #last_failed_id = '';
   #have_several_failed = false;
   #last_success_ms = 0;
@@ -19,24 +24,28 @@ export class ReceiverHealth {
   #last_error = '';
 
   get is_down(): boolean {
-    return this.#failures >= DOWN_AFTER_FAILURES && this.#have_several_failed;
+    return this.#outage_failures >= DOWN_AFTER_FAILURES && this.#have_several_failed;
   }
 
   succeeded(): void {
     this.#failures = 0;
-    this.#have_several_failed = false;
     this.#last_success_ms = Date.now();
-    this.#backoff.reset();
+    this.#endOutage();
   }
 
   /** Records a failed request. `is_probe` tells a probe from a request that began before the receiver counted as down. */
-  failed(message_id: string, error: string, is_probe: boolean): void {
-    const was_down = this.is_down;
-    this.#have_several_failed ||= this.#failures > 0 && message_id !== this.#last_failed_id;
+  failed(message_id: string, { status, summary }: Pick<WebhookReply, 'status' | 'summary'>, is_probe: boolean): void {
     this.#failures += 1;
-    this.#last_failed_id = message_id;
     this.#last_failure_ms = Date.now();
-    this.#last_error = error.slice(0, REPORTED_ERROR_LENGTH_MAX).replace(/[^ -~]/g, '?');
+    this.#last_error = summary.slice(0, REPORTED_ERROR_LENGTH_MAX).replace(/[^ -~]/g, '?');
+    if (REJECTIONS.has(status)) {
+      this.#endOutage();
+      return;
+    }
+    const was_down = this.is_down;
+    this.#have_several_failed ||= this.#outage_failures > 0 && message_id !== this.#last_failed_id;
+    this.#outage_failures += 1;
+    this.#last_failed_id = message_id;
     if (this.is_down && (is_probe || !was_down)) this.probe_ms = performance.now() + this.#backoff.next();
   }
 
@@ -48,5 +57,11 @@ export class ReceiverHealth {
       last_failure_ms: this.#last_failure_ms,
       last_error: this.#last_error,
     };
+  }
+
+  #endOutage(): void {
+    this.#outage_failures = 0;
+    this.#have_several_failed = false;
+    this.#backoff.reset();
   }
 }
