@@ -336,3 +336,17 @@ test('a receiver that rejects many messages does not count as down, and gets the
   await queue.send(200);
   await assertEventually(t, async () => (await group.info()).acknowledged, 1);
 });
+
+test('the final status decides, whatever interim replies come before it', async (t) => {
+  const { url } = await startReceiver(t, ({ text }, response) => {
+    response.writeContinue();
+    response.writeProcessing();
+    response.writeContinue();
+    return Number(text);
+  });
+  const { name, queue, group } = await pushingQueue({ url, concurrency: 1 }, { maxAttempts: 1 });
+  await queue.sendBatch([200, 500, 204].map((body) => ({ body })));
+  await until('all are settled', () => group.info().then(({ acknowledged, dead }) => acknowledged + dead === 3));
+  t.like(await group.info(), { acknowledged: 2, dead: 1 });
+  t.like((await call(`GET /v1/queues/${name}/dead-letters`)).body.messages, [{ reason: 'HTTP 500' }]);
+});

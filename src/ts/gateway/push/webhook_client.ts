@@ -4,6 +4,7 @@ import { isIP, type LookupFunction } from 'node:net';
 import Pool from 'undici/lib/dispatcher/pool.js';
 import type { PushAssignment, PushSettings } from '../../protocol/messages.js';
 import type { AddressFilter } from './address_filter.js';
+import { skipContinueReplies } from './interim_replies.js';
 import { hiddenTextsOf, ReplyReader, type WebhookReply } from './webhook_reply.js';
 import { type PushedMessage, WebhookHeaders } from './webhook_request.js';
 
@@ -65,6 +66,7 @@ export class WebhookClient {
       headersTimeout: 0,
       bodyTimeout: 0,
     });
+    skipContinueReplies(this.#pool);
   }
 
   /** Starts a request, and returns the means to cancel it. `onEnd` is called once, and never before this returns. */
