@@ -350,3 +350,11 @@ test('the final status decides, whatever interim replies come before it', async 
   t.like(await group.info(), { acknowledged: 2, dead: 1 });
   t.like((await call(`GET /v1/queues/${name}/dead-letters`)).body.messages, [{ reason: 'HTTP 500' }]);
 });
+
+test('refuses a new secret whose base64 has the wrong padding', async (t) => {
+  const [{ url }, { path }] = await Promise.all([startReceiver(t), newQueue()]);
+  for (const key of ['A'.repeat(43), `${'A'.repeat(42)}=`, `${'A'.repeat(32)}=`, 'A'.repeat(33)]) {
+    t.like(await call(`PUT ${path}`, { url, secret: `whsec_${key}` }), { status: 400, body: { field: 'secret' } }, key);
+  }
+  t.like(await call(`PUT ${path}`, { url, secret: `whsec_${'A'.repeat(43)}=` }), { status: 200 });
+});

@@ -1,6 +1,7 @@
 /** The parts of push delivery that need no server. No test here opens a connection. */
 import type { LookupAddress } from 'node:dns';
 import test from 'ava';
+import { PROCESS_ENVIRONMENT } from '../../../src/ts/common/environment.js';
 import { AddressFilter, type AddressRules, checkAllowList } from '../../../src/ts/gateway/push/address_filter.js';
 import { Prefetch } from '../../../src/ts/gateway/push/prefetch.js';
 import { ReceiverHealth } from '../../../src/ts/gateway/push/receiver_health.js';
@@ -13,6 +14,7 @@ import { blankEntry } from '../../../src/ts/store/named/catalog/directory.js';
 import { backoffMs } from '../../../src/ts/store/named/leases/settle.js';
 import { checkRequestSize } from '../../../src/ts/store/named/methods/request_size.js';
 import { PushClaims } from '../../../src/ts/store/named/push/claims.js';
+import { setPush } from '../../../src/ts/store/named/push/settings_change.js';
 
 const words = (text: string): string[] => text.trim().split(/\s+/);
 const PUBLIC = words('8.8.8.8 172.32.0.1 100.128.0.1 2606:4700::1111 ::ffff:8.8.8.8 64:ff9b::808:808');
@@ -173,4 +175,20 @@ test('a group has one gateway until its claim ends, also under a new master', (t
   t.is(claim('b', 2 * PUSH_CLAIM_MS, [2, 4]), '', 'its claims have ended');
   t.is(claim('a', 2 * PUSH_CLAIM_MS, [], true), '');
   t.is(claim('b', 2 * PUSH_CLAIM_MS), '1/1 1/2 1/3 1/4');
+});
+
+test('a stored secret without padding can be declared again, and its status has a warning', (t) => {
+  const secret = `whsec_${'A'.repeat(43)}`;
+  const push = { url: 'http://127.0.0.1:1/', concurrency: 1, timeout_ms: 1, credentials: { secret } };
+  const entry = { ...blankEntry('q'), groups: [decode('GroupEntry', encode('GroupEntry', { name: 'g', push }))] };
+  for (const credentials of [{ secret }, {}]) {
+    const wanted = { group: 'g', push: { ...push, concurrency: 2, credentials } };
+    const after = setPush(entry, decode('SetPushRequest', encode('SetPushRequest', wanted)), 1, PROCESS_ENVIRONMENT);
+    t.like(after.groups[0]?.push, { concurrency: 2, credentials: { secret } });
+  }
+  const health = new ReceiverHealth(secret);
+  t.is(health.report().last_error, 'warning: bad secret padding');
+  health.failed('a', { status: 401, summary: 'HTTP 401' }, false);
+  t.is(health.report().last_error, 'warning: bad secret padding; HTTP 401');
+  t.is(new ReceiverHealth(`${secret}=`).report().last_error, '');
 });

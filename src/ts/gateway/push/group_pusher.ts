@@ -51,7 +51,7 @@ export class GroupPusher {
   readonly #stopping = new AbortController();
   #assignment: PushAssignment;
   #webhook: WebhookClient;
-  #health = new ReceiverHealth();
+  #health: ReceiverHealth;
   /** The leased messages that wait for a free request, in the order in which they were received. */
   #waiting: Held[] = [];
   #requests = 0;
@@ -67,6 +67,7 @@ export class GroupPusher {
     this.#labels = { queue: assignment.queue, group: assignment.group };
     this.#assignment = assignment;
     this.#webhook = new WebhookClient(assignment, settings, filter);
+    this.#health = new ReceiverHealth(settings.credentials?.secret);
     this.#leases = new HeldLeases(context.client, assignment.queue, context.load, (elapsed_ms) => {
       this.#prefetch.commitTook(elapsed_ms);
       this.#wake();
@@ -86,7 +87,7 @@ export class GroupPusher {
     old.close();
     if (!is_revised) return;
     // The change may have repaired the receiver's address or credentials.
-    this.#health = new ReceiverHealth();
+    this.#health = new ReceiverHealth(settings.credentials?.secret);
     this.#prefetch.reset();
     this.#receiving.abort();
     this.#wake();

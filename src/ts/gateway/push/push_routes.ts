@@ -147,6 +147,7 @@ function pushJson(names: Static<typeof GroupParams>, { group, report, secret }: 
     ...(secret !== '' && { secret }),
     ...(rotation_ends_ms > Date.now() && { rotation_ends_at: formatInstant(rotation_ends_ms) }),
     ...(last_success_ms > 0 && { last_success_at: formatInstant(last_success_ms) }),
-    ...(last_failure_ms > 0 && { last_failure_at: formatInstant(last_failure_ms), last_error }),
+    ...(last_failure_ms > 0 && { last_failure_at: formatInstant(last_failure_ms) }),
+    ...(last_error !== '' && { last_error }),
   };
 }

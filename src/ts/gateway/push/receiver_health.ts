@@ -1,6 +1,6 @@
 import { Backoff } from '../../common/backoff.js';
 import type { PushReport } from '../../protocol/messages.js';
-import { REPORTED_ERROR_LENGTH_MAX } from '../../protocol/queues/push.js';
+import { isPadded, REPORTED_ERROR_LENGTH_MAX } from '../../protocol/queues/push.js';
 import type { WebhookReply } from './webhook_reply.js';
 
 /** After this many consecutive failures of more than one message, the receiver counts as down. */
@@ -22,6 +22,13 @@ export class ReceiverHealth {
   #last_success_ms = 0;
   #last_failure_ms = 0;
   #last_error = '';
+
+  readonly #warning: string;
+
+  /** `secret` is the one that signs the requests. */
+  constructor(secret = '') {
+    this.#warning = isPadded(secret) ? '' : 'warning: bad secret padding';
+  }
 
   get is_down(): boolean {
     return this.#outage_failures >= DOWN_AFTER_FAILURES && this.#have_several_failed;
@@ -55,7 +62,7 @@ export class ReceiverHealth {
       consecutive_failures: this.#failures,
       last_success_ms: this.#last_success_ms,
       last_failure_ms: this.#last_failure_ms,
-      last_error: this.#last_error,
+      last_error: [this.#warning, this.#last_error].filter(Boolean).join('; ').slice(0, REPORTED_ERROR_LENGTH_MAX),
     };
   }
 

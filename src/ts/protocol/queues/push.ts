@@ -79,6 +79,11 @@ export function checkSecret(secret: string): void {
   );
 }
 
+/** Whether the base64 in a secret has the padding that some Standard Webhooks libraries insist on. */
+export function isPadded(secret: string): boolean {
+  return secret.slice(SECRET_PREFIX.length).length % 4 === 0;
+}
+
 /** The HMAC key in a secret. */
 export function signingKeyOf(secret: string): Buffer {
   return Buffer.from(secret.slice(SECRET_PREFIX.length), 'base64');
