@@ -1,8 +1,10 @@
 /** Pushes to receivers on loopback, from one node that all tests share. */
+import { execFile } from 'node:child_process';
 import { randomBytes, randomUUID } from 'node:crypto';
 import { writeFileSync } from 'node:fs';
 import type { ServerResponse } from 'node:http';
 import { join } from 'node:path';
+import { promisify } from 'node:util';
 import test from 'ava';
 import { ServeCluster } from '../../../harness/serve_cluster.js';
 import { bytesCodec, type Client, connect, type NewGroupSettings, type PushOptions } from '../../../src/ts/client.js';
@@ -357,4 +359,20 @@ test('refuses a new secret whose base64 has the wrong padding', async (t) => {
     t.like(await call(`PUT ${path}`, { url, secret: `whsec_${key}` }), { status: 400, body: { field: 'secret' } }, key);
   }
   t.like(await call(`PUT ${path}`, { url, secret: `whsec_${'A'.repeat(43)}=` }), { status: 200 });
+});
+
+test('the command line reads quotes, comments, UTF-16 and standard input in the files of a push', async (t) => {
+  const [receiver, { name, queue }] = await Promise.all([startReceiver(t), newQueue()]);
+  const [file, secret] = [join(scratchFolder(t), 'headers'), randomSecret()];
+  const lines = ['#X-Old=1', ' # A note', 'X-One="a b" # new', `X-Two='"tag"'`, 'X-List="a", "b"', 'X-Hash=a#b'];
+  writeFileSync(file, `\ufeff${lines.join('\r\n')}`, 'utf16le');
+  const flags = ['--headers-file', file, '--secret-file', '-', '--url', cluster.url];
+  const run = promisify(execFile)(PHXQUEUE, ['group', 'push', 'set', name, 'default', receiver.url, ...flags]);
+  run.child.stdin?.end(`# The secret\n"${secret}"\n`);
+  await run;
+  await queue.send(1);
+  const request = await receiver.request(1);
+  t.true(isSignedWith(secret, request));
+  const custom = Object.fromEntries(Object.entries(request.headers).filter(([header]) => header.includes('x-')));
+  t.deepEqual(custom, { 'x-one': 'a b', 'x-two': '"tag"', 'x-list': '"a", "b"', 'x-hash': 'a#b' });
 });

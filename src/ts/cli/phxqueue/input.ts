@@ -1,5 +1,10 @@
-/** Reads message bodies from a stream, as bytes and in bounded memory. */
-import { ENCODING_HEAD_BYTES, encodingOf } from '../../common/text_encoding.js';
+/** Reads message bodies from a stream, as bytes and in bounded memory, and the files that options name. */
+import { readFile } from 'node:fs/promises';
+import { buffer } from 'node:stream/consumers';
+import { UsageError } from '../../common/command_line.js';
+import { fileProblem } from '../../common/disk.js';
+import { decodeText, ENCODING_HEAD_BYTES, encodingOf } from '../../common/text_encoding.js';
+import { cleanPath } from '../../common/typed_values.js';
 import { formatBytes } from '../table.js';
 
 const NEWLINE = 0x0a;
@@ -22,6 +27,20 @@ export async function readAll(input: AsyncIterable<Buffer>, bytes_max: number): 
     chunks.push(chunk);
   }
   return Buffer.concat(chunks);
+}
+
+/**
+ * Reads the file that an option names, or standard input for `-`. Returns its trimmed lines, without those that are
+ * empty or begin with `#`. Throws UsageError.
+ */
+export async function readOptionLines(flag: string, path: string): Promise<string[]> {
+  try {
+    const text = decodeText(await (path === '-' ? buffer(process.stdin) : readFile(cleanPath(path))));
+    const lines = text.split(/[\r\n]+/).map((line) => line.trim());
+    return lines.filter((line) => line !== '' && !line.startsWith('#'));
+  } catch (error) {
+    throw new UsageError(`cannot read ${flag} ${path}: ${fileProblem(error)}`);
+  }
 }
 
 /** Whether the bytes begin with the byte order mark of UTF-8, UTF-16 or UTF-32. */

@@ -1,12 +1,12 @@
 /** `phxqueue group push`: manages the push settings of a group. */
-import { readFile } from 'node:fs/promises';
 import { type Command, Option } from 'commander';
 import { UsageError } from '../../../common/command_line.js';
 import { formatDuration } from '../../../common/duration.js';
-import { errorMessage } from '../../../errors.js';
+import { cleanValue } from '../../../common/typed_values.js';
 import type { PushJson } from '../../../gateway/push/push_routes.js';
 import { queuePath, withApi } from '../api.js';
 import { addClientCommand, addCommand, type ClientOptions, type CommandHelp } from '../command.js';
+import { readOptionLines } from '../input.js';
 import { print, printFields, printResult } from '../output.js';
 import { collect, integerParser, parseDurationOption } from '../values.js';
 
@@ -94,27 +94,30 @@ function pushPath(queue: string, group: string): string {
 
 async function settingsOf(flags: SetFlags): Promise<object> {
   const { secretFile, headersFile, header = [] } = flags;
-  const lines = headersFile === undefined ? [] : (await readText('--headers-file', headersFile)).split(/\r?\n/);
-  const pairs = [...lines.filter((line) => line.trim() !== ''), ...header].map((pair) => {
-    const at = pair.indexOf('=');
-    // The error leaves the text out, because it may be a credential.
-    if (at < 1) throw new UsageError('write each header as name=value');
-    return [pair.slice(0, at).trim(), pair.slice(at + 1).trim()];
-  });
+  if (secretFile === '-' && headersFile === '-') {
+    throw new UsageError('--secret-file and --headers-file cannot both read standard input');
+  }
+  const lines = headersFile === undefined ? [] : await readOptionLines('--headers-file', headersFile);
+  const from_file = lines.map(splitHeader).map(([name, value]) => [name, cleanHeaderValue(value)]);
+  const secret_lines = secretFile === undefined ? undefined : await readOptionLines('--secret-file', secretFile);
   return {
-    secret: secretFile === undefined ? undefined : await readText('--secret-file', secretFile),
+    secret: secret_lines?.map(cleanValue).join('\n'),
     rotate_secret: flags.rotateSecret,
     rotation_ms: flags.rotation,
-    headers: Object.fromEntries(pairs),
+    headers: Object.fromEntries([...from_file, ...header.map(splitHeader)]),
     concurrency: flags.concurrency,
     timeout_ms: flags.timeout,
   };
 }
 
-async function readText(flag: string, file: string): Promise<string> {
-  try {
-    return (await readFile(file, 'utf8')).trim();
-  } catch (error) {
-    throw new UsageError(`${flag}: ${errorMessage(error)}`);
-  }
+function splitHeader(pair: string): [string, string] {
+  const at = pair.indexOf('=');
+  // The error leaves the text out, because it may be a credential.
+  if (at < 1) throw new UsageError('write each header as name=value');
+  return [pair.slice(0, at).trim(), pair.slice(at + 1).trim()];
+}
+
+/** In a list such as `"a", "b"`, the first and the last quote are no pair, so they stay. */
+function cleanHeaderValue(value: string): string {
+  return /^"[^"]*"\s*[,;]/.test(value) ? value : cleanValue(value);
 }
