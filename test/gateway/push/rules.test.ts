@@ -5,6 +5,7 @@ import { PROCESS_ENVIRONMENT } from '../../../src/ts/common/environment.js';
 import { AddressFilter, type AddressRules, checkAllowList } from '../../../src/ts/gateway/push/address_filter.js';
 import { Prefetch } from '../../../src/ts/gateway/push/prefetch.js';
 import { ReceiverHealth } from '../../../src/ts/gateway/push/receiver_health.js';
+import { sharedResolver } from '../../../src/ts/gateway/push/shared_resolver.js';
 import { filteredLookup } from '../../../src/ts/gateway/push/webhook_client.js';
 import { failureReason, parseRetryAfter, RETRY_AFTER_MS_MAX } from '../../../src/ts/gateway/push/webhook_reply.js';
 import { decode, encode } from '../../../src/ts/protocol/messages.js';
@@ -88,6 +89,27 @@ test('a socket gets only the resolved addresses that pass the filter, at every l
   for (const all of [false, true, true])
     lookup('example.com', { all }, (error, found) => results.push(error?.message ?? found));
   t.deepEqual(results, ['8.8.8.8', [{ address: '8.8.4.4', family: 4 }], 'a private address needs --push-allow']);
+});
+
+test('connections share the lookup of a host, and hosts without an answer take turns', (t) => {
+  const running: { host: string; end: (error: Error | null) => void }[] = [];
+  const resolve = sharedResolver((host, callback) => running.push({ host, end: (error) => callback(error, []) }));
+  let answers = '';
+  const ask = (hosts: string): string => {
+    for (const host of hosts) {
+      resolve(host, () => {
+        answers += host;
+      });
+    }
+    return running.map(({ host }) => host).join('');
+  };
+  const timeout = Object.assign(new Error('no answer'), { code: 'EAI_AGAIN' });
+  t.is(ask('aabab'), 'ab');
+  for (const { end } of running.splice(0)) end(timeout);
+  t.is(answers, 'aaabb');
+  t.is(ask('abc'), 'ac');
+  for (const { end } of running.splice(0)) end(null);
+  t.is(ask('a'), 'ba', 'a host that has been answered waits for no turn');
 });
 
 test('reads Retry-After as seconds or a date, within its limit', (t) => {

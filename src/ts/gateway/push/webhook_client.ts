@@ -1,20 +1,19 @@
-import { type LookupAddress, lookup } from 'node:dns';
+import { lookup } from 'node:dns';
 import { isIP, type LookupFunction } from 'node:net';
 // Importing undici's index would install a global dispatcher.
 import Pool from 'undici/lib/dispatcher/pool.js';
 import type { PushAssignment, PushSettings } from '../../protocol/messages.js';
 import type { AddressFilter } from './address_filter.js';
 import { skipContinueReplies } from './interim_replies.js';
+import { sharedResolver } from './shared_resolver.js';
 import { hiddenTextsOf, ReplyReader, type WebhookReply } from './webhook_reply.js';
 import { type PushedMessage, WebhookHeaders } from './webhook_request.js';
 
 const CONNECT_MS_MAX = 10_000;
 const REPLY_HEADERS_BYTES_MAX = 16 * 1024;
 
-/** Resolves a host name to all of its addresses. */
-export type Resolve = (host: string, callback: (error: Error | null, addresses: LookupAddress[]) => void) => void;
-
-const SYSTEM_RESOLVER: Resolve = (host, callback) => lookup(host, { all: true }, callback);
+/** All groups share it, because they share the thread pool of the process. */
+const SYSTEM_RESOLVER = sharedResolver((host, callback) => lookup(host, { all: true }, callback));
 
 /** The host, without brackets, and the port that a URL leads to. */
 export function destinationOf({ hostname, port, protocol }: URL): { host: string; port: number } {
