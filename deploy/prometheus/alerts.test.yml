@@ -192,3 +192,32 @@ tests:
           - { labels: '{alertname="PhxQueueStoreDown", store_id="2"}', value: 1 }
           - { labels: '{alertname="PhxQueueNoMaster", store_id="2"}', value: 1 }
           - { labels: '{alertname="PhxQueueDeadLetters", store_id="2"}', value: 1 }
+
+  - name: a receiver that is down, a missed run and a stuck outbox raise their alerts, which end with the fault
+    interval: 1m
+    input_series:
+      - series: 'phxqueue_group_push_receiver_down{job="phxqueue", instance="db1", queue="a", group="g"}'
+        values: 0x10 1x10 0x30
+      - series: 'phxqueue_queue_schedule_missed_runs_total{job="phxqueue", instance="db1", queue="a"}'
+        values: 3x15 4x35
+      - series: 'phxqueue_outbox_lag_seconds{job="relay", instance="app1", queue="a"}'
+        values: 1x10 90x10 1x30
+      - series: 'phxqueue_outbox_failed_rows{job="relay", instance="app1", queue="a"}'
+        values: 0x10 2x10 0x30
+      - series: 'phxqueue_outbox_up{job="relay", instance="app1"}'
+        values: 1x10 0x10 1x30
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 10m
+        exp_samples: []
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples:
+          - { labels: '{alertname="PhxQueuePushReceiverDown"}', value: 1 }
+          - { labels: '{alertname="PhxQueueScheduleMissedRuns"}', value: 1 }
+          - { labels: '{alertname="PhxQueueOutboxLags"}', value: 1 }
+          - { labels: '{alertname="PhxQueueOutboxRowsFailed"}', value: 1 }
+          - { labels: '{alertname="PhxQueueOutboxUnreadable"}', value: 1 }
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 45m
+        exp_samples: []

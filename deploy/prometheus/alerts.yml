@@ -158,3 +158,42 @@ groups:
         annotations:
           summary: "Unconsumed messages of {{ $labels.queue }} have expired."
           runbook: docs/reference/queues.md#settings
+      # The gateway that serves a group reports it, and that gateway can change.
+      - alert: PhxQueuePushReceiverDown
+        expr: max by (job, queue, group) (phxqueue_group_push_receiver_down) == 1
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "The push receiver of the group {{ $labels.group }} of {{ $labels.queue }} is down."
+          runbook: docs/guide/push.md#the-reply
+      - alert: PhxQueueScheduleMissedRuns
+        expr: increase((max by (job, store_id, queue) (phxqueue_queue_schedule_missed_runs_total))[15m:1m]) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "A schedule of {{ $labels.queue }} has missed runs."
+          runbook: docs/guide/schedules.md#missed-runs
+
+  # These metrics come from `phxqueue relay --metrics-listen` or from your application, which need a scrape job too.
+  - name: phxqueue-outbox
+    rules:
+      - alert: PhxQueueOutboxLags
+        expr: max by (job, queue) (phxqueue_outbox_lag_seconds) > 60
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "Outbox rows for {{ $labels.queue }} have waited more than a minute."
+          runbook: docs/reference/postgres.md#monitoring
+      - alert: PhxQueueOutboxRowsFailed
+        expr: max by (job, queue) (phxqueue_outbox_failed_rows) > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "Outbox rows for {{ $labels.queue }} are set aside in phxqueue.failed."
+          runbook: docs/reference/postgres.md#the-relay
+      - alert: PhxQueueOutboxUnreadable
+        expr: phxqueue_outbox_up == 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} cannot read the outbox from its database."
+          runbook: docs/reference/postgres.md#monitoring

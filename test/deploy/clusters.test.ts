@@ -121,7 +121,9 @@ test.serial(
     await shell(create_key, { cwd, env });
     const { text } = await get('/metrics', read(join(cwd, 'prometheus.key')).trim());
     const { groups } = parse(read('deploy/prometheus/alerts.yml'));
-    const alerts = groups.flatMap(({ rules }: { rules: { expr: string }[] }) => rules.map(({ expr }) => expr));
+    // A relay serves the metrics of the outbox.
+    const of_nodes = groups.filter(({ name }: { name: string }) => name !== 'phxqueue-outbox');
+    const alerts = of_nodes.flatMap(({ rules }: { rules: { expr: string }[] }) => rules.map(({ expr }) => expr));
     const names = [...alerts, ...dashboardQueries()].join(' ').match(/\b(?:phxqueue|process|nodejs)_\w+/g) ?? [];
     t.true(names.length > 30);
     const missing = names.filter((name) => !text.includes(`# TYPE ${name.replace(/_bucket$/, '')} `));

@@ -376,3 +376,17 @@ test('the command line reads quotes, comments, UTF-16 and standard input in the 
   const custom = Object.fromEntries(Object.entries(request.headers).filter(([header]) => header.includes('x-')));
   t.deepEqual(custom, { 'x-one': 'a b', 'x-two': '"tag"', 'x-list': '"a", "b"', 'x-hash': 'a#b' });
 });
+
+test("the cluster's status names a receiver that is down, until it is back", async (t) => {
+  let status = 503;
+  const { url } = await startReceiver(t, () => status);
+  const { name, queue } = await pushingQueue({ url }, AT_ONCE);
+  await queue.sendBatch(Array.from({ length: 12 }, (_, body) => ({ body })));
+  const isReported = async (): Promise<boolean> => {
+    const { health } = (await call('GET /v1/cluster')).body;
+    return health.status === 'degraded' && health.reason.includes(`group "default" of queue "${name}"`);
+  };
+  await assertEventually(t, isReported, true);
+  status = 200;
+  await assertEventually(t, isReported, false);
+});

@@ -1,9 +1,11 @@
 /** Reduces the state of a cluster to one verdict. The most serious problem gives the reason. */
 import { isNearlyFull } from '../../common/disk.js';
+import type { GroupLabels } from '../push/push_metrics.js';
 import type { ClusterJson, NodeJson, StoreJson } from './schemas.js';
 
 /** The replicas report at slightly different times, so a busy cluster always shows a small lag. */
 export const LAG_MAX = 1_000;
+const NAMED_RECEIVERS_MAX = 5;
 
 /** `unavailable` means that some requests fail. `degraded` means that a node or a queue needs attention. */
 export function healthOf(nodes: readonly NodeJson[], stores: readonly StoreJson[]): ClusterJson['health'] {
@@ -29,6 +31,19 @@ export function healthOf(nodes: readonly NodeJson[], stores: readonly StoreJson[
   return {
     status: 'healthy',
     reason: members.length === 1 ? 'The node is ready.' : `All ${members.length} nodes are ready.`,
+  };
+}
+
+/** Adds the groups whose push receivers are down to a verdict. */
+export function withDownReceivers(health: ClusterJson['health'], down: readonly GroupLabels[]): ClusterJson['health'] {
+  if (down.length === 0 || health.status === 'unavailable') return health;
+  const problems = down
+    .slice(0, NAMED_RECEIVERS_MAX)
+    .map(({ queue, group }) => `The push receiver of group "${group}" of queue "${queue}" is down.`);
+  if (down.length > NAMED_RECEIVERS_MAX) problems.push(`In all, ${down.length} push receivers are down.`);
+  return {
+    status: 'degraded',
+    reason: [...(health.status === 'degraded' ? [health.reason] : []), ...problems].join(' '),
   };
 }
 

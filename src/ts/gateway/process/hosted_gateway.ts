@@ -82,7 +82,7 @@ export async function startHostedGateway(settings: GatewaySettings, host: Gatewa
     logger,
     routes: [
       ...pushRoutes(push),
-      ...clusterRoutes(stores, readStatus),
+      ...clusterRoutes(stores, readStatus, () => push.downReceivers()),
       ...statsRoutes(sampler),
       ...probeRoutes(probes),
     ],

@@ -16,8 +16,9 @@ import type { GatewayContext } from '../api/route.js';
 import type { Gateway, GatewayPlugin } from '../gateway.js';
 import { AddressFilter, checkAllowList } from './address_filter.js';
 import { ClusterAddresses } from './cluster_addresses.js';
+import { downReceiversReader } from './down_receivers.js';
 import { GroupPusher, type PusherContext } from './group_pusher.js';
-import { PushMetrics } from './push_metrics.js';
+import { type GroupLabels, PushMetrics } from './push_metrics.js';
 import { destinationOf } from './webhook_client.js';
 
 /** The interval of the claims while some group of the cluster pushes, and while none does. */
@@ -66,6 +67,9 @@ export class PushService {
   #context: GatewayContext | null = null;
   #host: PushHost | null = null;
   #filter: { readonly rules: string; readonly filter: AddressFilter } | null = null;
+  #readDown: (() => Promise<readonly GroupLabels[]>) | null = null;
+  /** Whether any group of the cluster pushed at the last claim. */
+  #is_used = false;
   #expiry: NodeJS.Timeout | undefined;
   #stopped: Promise<void> = Promise.resolve();
 
@@ -80,6 +84,7 @@ export class PushService {
   start({ keys, port }: Gateway): void {
     assert(this.#context !== null, 'the gateway has the plugin of push delivery');
     this.#host = { ...this.#context, keys, port };
+    this.#readDown = downReceiversReader(this.#host.client.catalog);
     this.#stopped = this.#run(this.#host);
   }
 
@@ -97,6 +102,11 @@ export class PushService {
     const address = /^localhost\.?$/.test(host) ? '127.0.0.1' : host;
     if (this.#host === null || isIP(address) === 0) return null;
     return (await this.#currentFilter(this.#host)).refusal(host, address, port);
+  }
+
+  /** Lists the groups of the whole cluster whose receivers are down. It does not reject. */
+  async downReceivers(): Promise<readonly GroupLabels[]> {
+    return this.#is_used && this.#readDown !== null ? this.#readDown() : [];
   }
 
   /** Lets the requests in flight end, and then hands the groups to the other gateways. */
@@ -117,26 +127,25 @@ export class PushService {
     const worker_name = `push-${this.#id}`;
     const context = { client, logger, metrics: this.#metrics, load, worker_name, refresh: () => this.refresh() };
     const backoff = new Backoff(CLAIM_BACKOFF);
-    let is_used = false;
     while (!signal.aborted) {
       this.#refreshing = new AbortController();
       let wait_ms = KEYS_POLL_MS;
       try {
         // The filter depends on whether the cluster has keys.
         if (keys.are_usable) {
-          is_used = await this.#claim(host, connection, context);
-          wait_ms = is_used ? CLAIM_INTERVAL_MS.used : CLAIM_INTERVAL_MS.unused;
+          this.#is_used = await this.#claim(host, connection, context);
+          wait_ms = this.#is_used ? CLAIM_INTERVAL_MS.used : CLAIM_INTERVAL_MS.unused;
           backoff.reset();
         }
       } catch (error) {
         if (!(error instanceof PhxError)) logger.error({ error: errorStack(error) }, 'cannot start to push');
-        wait_ms = is_used ? CLAIM_BACKOFF.first_ms : backoff.next();
+        wait_ms = this.#is_used ? CLAIM_BACKOFF.first_ms : backoff.next();
       }
       await pause(wait_ms, signal, this.#refreshing.signal);
     }
     clearTimeout(this.#expiry);
     await Promise.all(this.#running);
-    if (is_used) {
+    if (this.#is_used) {
       const leaving = { gateway: this.#id, is_leaving: true };
       await connection.callCatalog('ClaimPushes', leaving, { timeout_ms: CLAIM_TIMEOUT_MS }).catch(() => undefined);
     }
