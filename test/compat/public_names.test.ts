@@ -1,53 +1,92 @@
-/** Every public name of release 0.1.0 still exists. Adding a name needs no change to these tests. */
+/** Every public name of every release still exists. Adding a name needs no change to these tests. */
 import test, { type ExecutionContext } from 'ava';
 import { CURRENT, Deployment } from './deployment.js';
-import { type ConfigSamples, UNKNOWN_KEY, unknownKeys } from './names/config_keys.js';
-import { type Flags, flagError } from './names/flags.js';
-import { declaredNames, protoNames, runtimeNames } from './names/sdk.js';
+import { type ConfigSamples, schemaKeys, UNKNOWN_KEY, unknownKeys } from './names/config_keys.js';
+import { commandNames, type Flags, flagError } from './names/flags.js';
+import { nodeNames } from './names/node.js';
+import { hasInterpreter, pythonNames } from './names/python.js';
+import { RELEASES, type Release, released, since } from './names/releases.js';
+import { protoNames, runtimeNames, withDeclarations } from './names/sdk.js';
 import { NAMES_LAYOUT, serverNames } from './names/servers.js';
-import { fixture } from './released_data.js';
+import { sqlNames } from './names/sql.js';
 
-function released(category: string): string[] {
-  return fixture(`names/${category}.json`);
-}
-
-/** The released names of a category that are not among `current`. */
-function missing(t: ExecutionContext, category: string, current: readonly string[]): string[] {
+/** The names of a category that these releases have and `current` lacks, each with its release. */
+function missing(
+  t: ExecutionContext,
+  versions: readonly Release[],
+  category: string,
+  current: readonly string[],
+): string[] {
   const found = new Set(current);
-  t.true(released(category).length > 0, category);
-  return released(category).filter((name) => !found.has(name));
+  return versions.flatMap((version) => {
+    // The list of 0.1.0 also has the source text of two functions, which is no part of their names.
+    const names = released(version, category).map((name) => name.replace(/ = \(buffer\) => buffer$/, ''));
+    t.true(names.length > 0, `${category} of ${version}`);
+    return names.filter((name) => !found.has(name)).map((name) => `${version} ${category}: ${name}`);
+  });
 }
 
-test('exports, event channels and return codes of release 0.1.0 exist', async (t) => {
-  t.deepEqual(missing(t, 'exports', await runtimeNames(CURRENT)), []);
+test('released exports, event channels and return codes exist', async (t) => {
+  t.deepEqual(missing(t, RELEASES, 'exports', await runtimeNames(CURRENT)), []);
 });
 
-test('types, members, options and error codes of release 0.1.0 are declared', async (t) => {
-  t.deepEqual(missing(t, 'types', await declaredNames(CURRENT, released('types'))), []);
+test('released types, members, options and error codes are declared', async (t) => {
+  const lost = await withDeclarations(CURRENT, (list) =>
+    RELEASES.flatMap((version) => missing(t, [version], 'types', list(released(version, 'types')))),
+  );
+  t.deepEqual(lost, []);
 });
 
-test('RPC methods and protobuf fields of release 0.1.0 keep their numbers and types', (t) => {
-  t.deepEqual(missing(t, 'proto', protoNames(CURRENT)), []);
+test('released RPC methods and protobuf fields keep their numbers and types', (t) => {
+  t.deepEqual(missing(t, RELEASES, 'proto', protoNames(CURRENT)), []);
 });
 
-test('programs of release 0.1.0 accept their commands and flags', async (t) => {
-  for (const [command, flags] of Object.entries(fixture<Flags>('names/flags.json'))) {
-    t.is(await flagError(command, flags), null, command);
+test('released programs accept their commands and flags', async (t) => {
+  const commands = new Map<string, Set<string>>();
+  for (const [command, flags] of RELEASES.flatMap((version) => Object.entries(released<Flags>(version, 'flags')))) {
+    commands.set(command, new Set([...(commands.get(command) ?? []), ...flags]));
   }
+  for (const [command, flags] of commands) t.is(await flagError(command, [...flags]), null, command);
+});
+
+test('released subcommands of phxqueue keep their arguments, flags and variables', async (t) => {
+  t.deepEqual(missing(t, since('0.2.0'), 'commands', await commandNames(CURRENT)), []);
 });
 
 test('configuration keys of release 0.1.0 are known', async (t) => {
-  for (const [file, keys] of Object.entries(await unknownKeys(fixture<ConfigSamples>('names/config_keys.json')))) {
+  for (const [file, keys] of Object.entries(await unknownKeys(released<ConfigSamples>('0.1.0', 'config_keys')))) {
     t.deepEqual(keys, [UNKNOWN_KEY], file);
   }
 });
 
-test('routes, status keys, metrics and JSON output of release 0.1.0 are served', async (t) => {
+test('configuration keys of later releases are in the schemas', async (t) => {
+  t.deepEqual(missing(t, since('0.2.0'), 'schema_keys', await schemaKeys(CURRENT)), []);
+});
+
+test('a deployment from files has all released metrics, and the routes and JSON keys of 0.1.0', async (t) => {
   const deployment = await Deployment.forTest(t, NAMES_LAYOUT);
-  const status_keys = released('status_keys');
+  const status_keys = released('0.1.0', 'status_keys');
   const names = await serverNames(deployment, CURRENT, (found) => status_keys.every((key) => found.has(key)));
   t.deepEqual(
-    Object.entries(names).flatMap(([category, current]) => missing(t, category, current)),
+    Object.entries(names).flatMap(([category, current]) =>
+      missing(t, category === 'metrics' ? RELEASES : ['0.1.0'], category, current),
+    ),
     [],
   );
+});
+
+test('released HTTP routes, their fields and the metrics of a node are served', async (t) => {
+  const names = await nodeNames(CURRENT);
+  t.deepEqual(
+    Object.entries(names).flatMap(([category, current]) => missing(t, since('0.2.0'), category, current)),
+    [],
+  );
+});
+
+test('released SQL functions accept the same calls, and tables keep their columns', async (t) => {
+  t.deepEqual(missing(t, since('0.3.0'), 'sql', await sqlNames(CURRENT)), []);
+});
+
+(hasInterpreter() ? test : test.skip)('released Python names exist and accept the same calls', async (t) => {
+  t.deepEqual(missing(t, since('0.3.0'), 'python', await pythonNames(CURRENT)), []);
 });

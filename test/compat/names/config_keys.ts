@@ -1,11 +1,14 @@
-/** Extracts the configuration keys of release 0.1.0, and checks that this checkout's programs still know them. */
+/** Extracts the configuration keys of a release, and checks that this checkout's programs still know them. */
 import { mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { pathToFileURL } from 'node:url';
+import type * as ClientConf from '../../../src/ts/config/client_conf.js';
 import { loadClientConf } from '../../../src/ts/config/client_conf.js';
+import type { Shape } from '../../../src/ts/config/fields.js';
 import { CURRENT, dataUrl, runProgram } from '../deployment.js';
 import { isRecord } from '../shape.js';
+import { importModule } from './sdk.js';
 
 /** By file: a document that has every key of that file, with a value of the right type. */
 export type ConfigSamples = Record<string, Record<string, unknown>>;
@@ -53,6 +56,20 @@ export async function extractConfigKeys(release: string): Promise<ConfigSamples>
     )),
     client_conf: { ...client['client_conf'], Server0: client['server'] },
   };
+}
+
+/** The path of every key, such as `STORE_CONF.Server.Port`, in a build from 0.2.0 on, whose schemas list their keys. */
+export async function schemaKeys(build: string): Promise<string[]> {
+  type Schemas = Record<string, { readonly shape?: Shape | undefined }>;
+  const load = (file: string): Promise<Schemas> => importModule(build, `config/${file}.js`);
+  const paths = (schemas: Readonly<Schemas>, prefix: string): string[] =>
+    Object.entries(schemas).flatMap(([key, { shape = {} }]) => [prefix + key, ...paths(shape, `${prefix}${key}.`)]);
+  const client = await importModule<typeof ClientConf>(build, 'config/client_conf.js');
+  const files = Object.entries({ ...(await load('schema')), ...(await load('server/server_conf')) });
+  return [
+    ...paths(Object.fromEntries(files.filter(([name]) => /_CONF(?:IG)?$/.test(name))), ''),
+    ...paths({ ...client.GENERAL_SECTIONS, ServerN: client.SERVER_SECTION }, 'CLIENT_CONF.'),
+  ];
 }
 
 function ini(sample: Record<string, unknown> = {}): string {

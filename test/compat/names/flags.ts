@@ -4,9 +4,12 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { PassThrough } from 'node:stream';
 import { text } from 'node:stream/consumers';
+import type { Command } from 'commander';
+import type * as Program from '../../../src/ts/cli/phxqueue/program.js';
 import { storeTool } from '../../../src/ts/cli/store_tool.js';
 import { walTool } from '../../../src/ts/cli/wal_tool.js';
 import { CURRENT, type Outcome, preload, runProgram } from '../deployment.js';
+import { importModule } from './sdk.js';
 
 /**
  * No program knows this flag. Parsing fails on it, so a command line that ends with it never starts a server or changes
@@ -27,10 +30,38 @@ syncBuiltinESMExports();`;
 /** By command line, such as `wal_tool dump`: its flags, with a sample value where they take one. */
 export type Flags = Record<string, string[]>;
 
-/** Extracts the commands and flags of a release. */
+/** The subcommands of `phxqueue` with their aliases, arguments, flags, choices and environment variables. */
+export async function commandNames(build: string): Promise<string[]> {
+  const visit = (command: Command, path: string): string[] => [
+    path,
+    ...command.aliases().map((alias) => `${path}: alias ${alias}`),
+    ...command.registeredArguments.flatMap(({ required, variadic, argChoices = [] }, index) =>
+      ['', ...(required ? [] : [' is optional']), ...(variadic ? [' repeats'] : [])]
+        .concat(argChoices.map((choice) => ` = ${choice}`))
+        .map((fact) => `${path}: argument ${index}${fact}`),
+    ),
+    ...command.options.flatMap(({ long, short, required, optional, mandatory, envVar, argChoices = [] }) =>
+      [
+        ...(required ? [] : ['']),
+        ...(required || optional ? [' VALUE'] : []),
+        ...(mandatory ? [] : [' is optional']),
+        ...(short === undefined ? [] : [` as ${short}`]),
+        ...(envVar === undefined ? [] : [` as ${envVar}`]),
+        ...argChoices.map((choice) => ` = ${choice}`),
+      ].map((fact) => `${path}: ${long ?? short}${fact}`),
+    ),
+    ...command.commands.flatMap((child) => visit(child, `${path} ${child.name()}`)),
+  ];
+  const { createProgram } = await importModule<typeof Program>(build, 'cli/phxqueue/program.js');
+  return visit(createProgram(), 'phxqueue');
+}
+
+/** Extracts the commands and flags of a release's programs, except `phxqueue`, which `commandNames` covers. */
 export async function extractFlags(release: string): Promise<Flags> {
   const flags: Flags = {};
-  for (const program of readdirSync(join(release, 'bin')).filter((name) => !name.includes('.'))) {
+  for (const program of readdirSync(join(release, 'bin')).filter(
+    (name) => !name.includes('.') && name !== 'phxqueue',
+  )) {
     const { stdout } = await runProgram(release, program, ['--help'], tmpdir());
     const has_commands = program === 'store_tool_main' || program === 'wal_tool';
     const commands = has_commands

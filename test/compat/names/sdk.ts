@@ -2,7 +2,7 @@
  * The public names of a build's package: exports with their members, event channels, return codes and protobuf
  * definitions.
  */
-import { mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
+import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -13,13 +13,23 @@ import { CURRENT } from '../deployment.js';
 import { isRecord } from '../shape.js';
 import { loadProto } from '../wire.js';
 
-const ENTRIES = ['phxqueue', 'phxqueue/metrics'];
 /** How many levels of members are listed below an export. The limit only matters for types that refer to themselves. */
 const DEPTH_MAX = 6;
+
+/** The entry points of a build's package, such as `phxqueue/client`. */
+export function entriesOf(build: string): string[] {
+  const { exports }: { exports: object } = JSON.parse(readFileSync(join(build, 'package.json'), 'utf8'));
+  return Object.keys(exports).flatMap((path) => (path.endsWith('.json') ? [] : `phxqueue${path.slice(1)}`));
+}
 
 /** The file that `import(entry)` loads in a build, by the `exports` of its package.json. */
 function entryFile(build: string, entry: string): string {
   return createRequire(join(build, 'package.json')).resolve(entry);
+}
+
+/** Imports a module of a build that is no entry point, by its path below src/ts. */
+export function importModule<T>(build: string, path: string): Promise<T> {
+  return import(pathToFileURL(join(build, 'dist/src/ts', path)).href);
 }
 
 /** Imports an entry point of a build. */
@@ -30,11 +40,14 @@ export function importEntry<T>(build: string, entry: string): Promise<T> {
 /** Run-time exports, the names of the event channels, and the return codes with their numbers. */
 export async function runtimeNames(build: string): Promise<string[]> {
   const names: string[] = [];
-  for (const entry of ENTRIES) {
+  for (const entry of entriesOf(build)) {
     for (const [name, value] of Object.entries(await importEntry<object>(build, entry))) {
       names.push(`${entry}: ${name}`);
       for (const [key, member] of isRecord(value) ? Object.entries(value) : []) {
-        names.push(`${entry}: ${name}.${key} = ${isRecord(member) ? member['name'] : member}`);
+        const text = String(isRecord(member) ? member['name'] : member);
+        // The text of a function or an SQL script may change.
+        const is_code = typeof member === 'function' || text.includes('\n');
+        names.push(`${entry}: ${name}.${key}${is_code ? '' : ` = ${text}`}`);
       }
     }
   }
@@ -87,18 +100,22 @@ class TypeWalk {
   }
 }
 
+/** Lists the names in type declarations. It takes a release's own list if the result is to be compared with that. */
+export type ListTypes = (released?: readonly string[]) => string[];
+
 /**
- * The names in a build's type declarations, such as `phxqueue: type LockClient.watch(1).interval_ms`, where `(1)` is
- * the second parameter and `()` a result. `released` is this function's result for release 0.1.0. If it is given, only
- * the types in it are treated as having their own entries, so that exporting another type does not change the paths of
- * existing names.
+ * Compiles a build's type declarations once, and passes `use` a function that lists their names, such as
+ * `phxqueue: type LockClient.watch(1).interval_ms`, where `(1)` is the second parameter and `()` a result. Given a
+ * release's list, it treats just the types in that list as having their own entries, so that exporting another type
+ * does not change the paths of existing names.
  */
-export async function declaredNames(build: string, released?: readonly string[]): Promise<string[]> {
+export async function withDeclarations<T>(build: string, use: (list: ListTypes) => T): Promise<T> {
+  const entries = entriesOf(build);
   const values = new Set(await runtimeNames(build));
   const folder = mkdtempSync(join(tmpdir(), 'phxqueue-compat-'));
   const api = new API({ cwd: folder });
   try {
-    const files = ENTRIES.map((entry) => entryFile(build, entry).replace(/\.js$/, '.d.ts'));
+    const files = entries.map((entry) => entryFile(build, entry).replace(/\.js$/, '.d.ts'));
     const typeRoots = [join(CURRENT, 'node_modules', '@types')];
     const compilerOptions = { module: 'nodenext', target: 'es2022', strict: true, types: ['node'], typeRoots };
     const config = join(folder, 'tsconfig.json');
@@ -110,28 +127,33 @@ export async function declaredNames(build: string, released?: readonly string[])
       const source = program.getSourceFile(file);
       const module = source === undefined ? undefined : checker.getSymbolAtLocation(source);
       if (module === undefined) throw new Error(`${file} is not a module`);
-      return checker.getExportsOfModule(module).map((symbol) => ({ entry: ENTRIES[index], symbol }));
+      return checker.getExportsOfModule(module).map((symbol) => ({ entry: entries[index], symbol }));
     });
-    const listed = released?.flatMap((name) => /: type (\w+)$/.exec(name)?.[1] ?? []);
-    const types = new TypeWalk(checker, new Set(listed ?? exported.map(({ symbol }) => symbol.name)));
-    for (const { entry, symbol } of exported) {
-      const target = (symbol.flags & SymbolFlags.Alias) === 0 ? symbol : checker.getAliasedSymbol(symbol);
-      const add = (kind: string, type: Type | undefined): void => {
-        types.names.push(`${entry}: ${kind} ${symbol.name}`);
-        types.walk(type, `${entry}: ${kind} ${symbol.name}`);
-      };
-      if ((target.flags & SymbolFlags.Type) !== 0) add('type', checker.getDeclaredTypeOfSymbol(target));
-      // `export type` of a class exports no constructor.
-      if (values.has(`${entry}: ${symbol.name}`)) add('value', checker.getTypeOfSymbol(target));
-    }
-    return types.names;
+    return use((released) => {
+      const listed = released?.flatMap((name) => /: type (\w+)$/.exec(name)?.[1] ?? []);
+      const types = new TypeWalk(checker, new Set(listed ?? exported.map(({ symbol }) => symbol.name)));
+      const wanted = released === undefined ? null : new Set(released);
+      for (const { entry, symbol } of exported) {
+        const target = (symbol.flags & SymbolFlags.Alias) === 0 ? symbol : checker.getAliasedSymbol(symbol);
+        const add = (kind: string, type: Type | undefined): void => {
+          const path = `${entry}: ${kind} ${symbol.name}`;
+          if (wanted?.has(path) === false) return;
+          types.names.push(path);
+          types.walk(type, path);
+        };
+        if ((target.flags & SymbolFlags.Type) !== 0) add('type', checker.getDeclaredTypeOfSymbol(target));
+        // `export type` of a class exports no constructor.
+        if (values.has(`${entry}: ${symbol.name}`)) add('value', checker.getTypeOfSymbol(target));
+      }
+      return types.names;
+    });
   } finally {
     api.close();
     rmSync(folder, { recursive: true });
   }
 }
 
-/** RPC methods, and the fields of all messages with their numbers and types. */
+/** RPC methods, enum values, and the fields of all messages with their numbers and types. */
 export function protoNames(build: string): string[] {
   const files = readdirSync(join(build, 'proto'), { recursive: true, encoding: 'utf8' });
   const names: string[] = [];
@@ -143,6 +165,9 @@ export function protoNames(build: string): string[] {
       // Strings and bytes are the same on the wire.
       names.push(`${fullName.slice(1)} = ${id}: ${type === 'string' ? 'bytes' : type}${repeated ? '[]' : ''}`);
     }
+    for (const [name, id] of node instanceof protobuf.Enum ? Object.entries(node.values) : []) {
+      names.push(`enum ${node.fullName.slice(1)}.${name} = ${id}`);
+    }
     for (const child of node instanceof protobuf.Namespace ? node.nestedArray : []) visit(child);
   };
   visit(
@@ -151,5 +176,5 @@ export function protoNames(build: string): string[] {
       files.filter((file) => file.endsWith('.proto')),
     ),
   );
-  return names.filter((name) => !name.startsWith('google.'));
+  return names.filter((name) => !/^(?:enum )?google\./.test(name));
 }

@@ -18,7 +18,8 @@ import { importEntry } from './sdk.js';
  */
 export const NAMES_LAYOUT: Layout = { ...LAYOUT, schedulers: 1, consumers: 1 };
 
-const ADMIN_PAGES = ['/healthz', '/readyz', '/metrics', '/status'];
+/** The pages that every server has for operators. */
+export const ADMIN_PAGES = ['/healthz', '/readyz', '/metrics', '/status'];
 const STORE_TOOL_CALLS = [
   'status',
   'masters',
@@ -51,7 +52,7 @@ const WAL_TOOL_CALLS = ['inspect --json', 'verify --json', 'dump --decode --bodi
 export type ServerNames = Record<'routes' | 'status_keys' | 'metrics' | 'tool_output', string[]>;
 
 /** Makes a server print the labels of each metric, because `/metrics` shows none until the metric has a sample. */
-function printLabels(build: string): object {
+export function printLabels(build: string): object {
   return preload(`
 import { createRequire } from 'node:module';
 const { prototype } = createRequire(${JSON.stringify(join(build, 'package.json'))})('prom-client').Registry;
@@ -62,20 +63,27 @@ prototype.registerMetric = function (metric) {
 };`);
 }
 
-async function serverMetrics(server: Server): Promise<string[]> {
-  const served = [...(await server.page('/metrics')).text.matchAll(/^# TYPE (\w+)/gm)];
-  const labels = [...server.stderr.matchAll(/^label (\S+)$/gm)];
+/** The metrics on a server's `/metrics` page, and the labels that `printLabels` made it print. */
+export function metricNames(page: string, stderr: string): string[] {
+  const served = [...page.matchAll(/^# TYPE (\w+)/gm)];
+  const labels = [...stderr.matchAll(/^label (\S+)$/gm)];
   // Most process metrics come from prom-client and depend on the platform, so only a few are checked.
   const own = [...served, ...labels].filter(([, name]) => name?.startsWith('phxqueue_'));
   const others = served.filter(([, name = '']) => /^(?:nodejs_eventloop|process_(?:cpu|resident))/.test(name));
-  return [...own, ...others].map(([, name]) => `${server.kind}: ${name}`);
+  return [...own, ...others].map(([, name = '']) => name);
+}
+
+async function serverMetrics(server: Server): Promise<string[]> {
+  return metricNames((await server.page('/metrics')).text, server.stderr).map((name) => `${server.kind}: ${name}`);
 }
 
 async function sdkMetrics(build: string): Promise<string[]> {
-  const { producerMetrics, configMetrics } = await importEntry<typeof Metrics>(build, 'phxqueue/metrics');
+  type Entry = Omit<typeof Metrics, 'outboxMetrics'> & Partial<typeof Metrics>;
+  const { producerMetrics, configMetrics, outboxMetrics } = await importEntry<Entry>(build, 'phxqueue/metrics');
   const registry = new Registry();
   producerMetrics(registry)();
   configMetrics(registry, () => ({ loaded_at_ms: 0, reloads: 0, reload_failures: 0 }));
+  outboxMetrics?.(registry, { query: () => Promise.reject(new Error('nothing scrapes this registry')) });
   return registry.getMetricsAsArray().flatMap((metric) => {
     const labels = 'labelNames' in metric && Array.isArray(metric.labelNames) ? metric.labelNames : [];
     return [`sdk: ${metric.name}`, ...labels.map((label) => `sdk: ${metric.name}{${label}}`)];
@@ -140,6 +148,17 @@ async function toolOutput(deployment: Deployment, build: string): Promise<string
   return names;
 }
 
+async function allMetrics({ stores, locks, schedulers, consumers }: Deployment, build: string): Promise<string[]> {
+  const servers = [stores, locks, schedulers, consumers].flatMap((kind) => kind.slice(0, 1));
+  return [...(await Promise.all(servers.map(serverMetrics))).flat(), ...(await sdkMetrics(build))];
+}
+
+/** Runs all four kinds of server from a build, and collects just the `metrics` of `serverNames`. */
+export async function deploymentMetrics(deployment: Deployment, build: string): Promise<string[]> {
+  await startAll(deployment.servers, build, printLabels(build));
+  return allMetrics(deployment, build);
+}
+
 /**
  * Runs all four kinds of server from a build and collects their names. Some `/status` keys appear only after a while,
  * so the pages are polled until `isComplete` accepts the keys or the wait times out.
@@ -169,7 +188,7 @@ export async function serverNames(
   return {
     tool_output,
     status_keys: [...status_keys],
-    metrics: [...(await Promise.all(servers.map(serverMetrics))).flat(), ...(await sdkMetrics(build))],
+    metrics: await allMetrics(deployment, build),
     routes: (await Promise.all(servers.map(routes))).flat(),
   };
 }

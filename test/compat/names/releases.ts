@@ -1,0 +1,25 @@
+/** The recorded public names of each release. */
+import { readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { CURRENT } from '../deployment.js';
+
+/** The releases whose names are recorded, oldest first. */
+export const RELEASES = ['0.1.0', '0.2.0', '0.3.0'] as const;
+
+/** The version of a release whose names are recorded. */
+export type Release = (typeof RELEASES)[number];
+
+/** A release and all later ones. */
+export function since(first: Release): Release[] {
+  return RELEASES.slice(RELEASES.indexOf(first));
+}
+
+/** The folder that holds a release's names, with one file for each category. */
+export function namesFolder(version: string): string {
+  return join(CURRENT, 'test', 'fixtures', `release_${version.replaceAll('.', '_')}`, 'names');
+}
+
+/** One category of a release's names. */
+export function released<T = string[]>(version: Release, category: string): T {
+  return JSON.parse(readFileSync(join(namesFolder(version), `${category}.json`), 'utf8'));
+}
