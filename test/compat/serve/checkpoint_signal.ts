@@ -1,6 +1,6 @@
 /**
- * Makes a node of release 0.2.0 write a checkpoint of every Paxos group after SIGUSR2. The node would otherwise wait for
- * megabytes of traffic. The generator loads this module through `node --import`.
+ * Makes a node of a release write a checkpoint of every Paxos group after SIGUSR2. The node would otherwise wait for
+ * megabytes of traffic. The generators load this module through `node --import`.
  */
 import { pathToFileURL } from 'node:url';
 import { isMainThread } from 'node:worker_threads';

@@ -1,4 +1,4 @@
-/** Starts and reads the clusters of the fixtures of release 0.2.0. The generator and the tests share this code. */
+/** Starts and reads the clusters of the releases' fixtures. The generators and the tests share this code. */
 import { execFile } from 'node:child_process';
 import { createHash } from 'node:crypto';
 import { join } from 'node:path';
@@ -26,10 +26,12 @@ export const PLACES = ['checkpoint', 'log'] as const;
 /** The secret of the first admin key. */
 export const ADMIN_SECRET = secretOf('admin');
 
-const PEER_PORTS = [17401, 17402, 17403];
+/** The peer addresses in the data folders. `preload.ts` leads their ports to free ones. */
+export const PEERS = ['127.0.0.1:17401', '127.0.0.1:17402', '127.0.0.1:17403'] as const;
+
 const STATES = ['ready', 'in_flight', 'delayed', 'dead'];
 /** Fields that depend on the moment of the request. */
-const MOMENTARY = new Set(['oldest_ready_age_ms', 'workers']);
+const MOMENTARY = new Set(['oldest_ready_age_ms', 'oldest_waiting_send_age_ms', 'workers']);
 
 /** A message as the HTTP API shows it. Only a received message has a receipt. */
 export interface Message {
@@ -45,9 +47,9 @@ export interface RecordedSend {
   readonly ids: string[];
 }
 
-/** What release 0.2.0 answered when it wrote the fixtures. */
+/** What a release answered when it wrote the fixtures. */
 export interface Contents {
-  /** The result of `Api.everything` for the data folders. */
+  /** The listings of the data folders. */
   readonly folders: unknown;
   /** The same after that release had restored the backup, which ends the leases. */
   readonly restored: unknown;
@@ -59,6 +61,10 @@ export interface Contents {
 /** The secret of the fixtures' API key with this name. */
 export function secretOf(name: string): string {
   return createHash('sha256').update(`fixture key ${name}`).digest('hex');
+}
+
+function portOf(address: string): number {
+  return Number(address.split(':')[1]);
 }
 
 /** Calls the HTTP API of some nodes with an API key. */
@@ -88,16 +94,18 @@ export class Api {
   }
 
   /** Reads the API keys, the queues with their settings and counts, and each group's messages in each state. */
-  async everything(): Promise<unknown> {
+  async everything(isListed: (queue: string) => boolean = () => true): Promise<unknown> {
     const { keys } = await this.call<{ keys: unknown }>('GET', 'keys');
-    const { queues } = await this.call<{ queues: { name: string; groups: { name: string }[] }[] }>('GET', 'queues');
+    const all = await this.call<{ queues: { name: string; groups: { name: string }[] }[] }>('GET', 'queues');
+    const queues = all.queues.filter(({ name }) => isListed(name));
     const messages: Record<string, Message[]> = {};
-    for (const { name, groups } of queues) {
-      for (const group of groups) {
-        for (const state of STATES) {
+    for (const state of STATES) {
+      const reads = queues.flatMap(({ name, groups }) =>
+        groups.map(async (group) => {
           messages[`${name} ${group.name} ${state}`] = await this.#list(name, group.name, state);
-        }
-      }
+        }),
+      );
+      await Promise.all(reads);
     }
     const text = JSON.stringify({ keys, queues, messages }, (name, value) => (MOMENTARY.has(name) ? undefined : value));
     return JSON.parse(text);
@@ -128,16 +136,25 @@ export class FixtureCluster {
     this.#env = env;
   }
 
-  /** Prepares nodes that run `program`, without starting them. `modules` are further files of this folder to preload. */
-  static async create(program: string, nodes: number, now_ms: number, modules: string[] = []): Promise<FixtureCluster> {
+  /**
+   * Prepares nodes that run `program`, without starting them. `modules` are further files of this folder to preload,
+   * and `other_ports` are further recorded ports to redirect.
+   */
+  static async create(
+    program: string,
+    nodes: number,
+    now_ms: number,
+    modules: string[] = [],
+    other_ports: Surroundings['ports'] = {},
+  ): Promise<FixtureCluster> {
     const imports = ['preload.js', ...modules].map((name) => `--import=${new URL(name, import.meta.url)}`);
     const env: Record<string, string> = { NODE_OPTIONS: imports.join(' ') };
     const cluster = await ServeCluster.start({ nodes: 0, env });
-    const ports: Record<string, number> = {};
-    for (const recorded of PEER_PORTS.slice(0, nodes)) {
+    const ports: Record<string, number> = { ...other_ports };
+    for (const recorded of PEERS.slice(0, nodes)) {
       const node = await cluster.newNode();
       node.program = program;
-      ports[recorded] = Number(node.address.split(':')[1]);
+      ports[portOf(recorded)] = portOf(node.address);
     }
     const surroundings: Surroundings = { clock_shift_ms: now_ms - Date.now(), ports };
     env['FIXTURE_SURROUNDINGS'] = JSON.stringify(surroundings);
@@ -147,24 +164,28 @@ export class FixtureCluster {
   /** Starts the nodes, and waits until they are ready. With `admin_secret`, a new cluster turns API keys on. */
   async start(admin_secret?: string): Promise<void> {
     const { nodes } = this.cluster;
-    const peers = PEER_PORTS.map((port) => `127.0.0.1:${port}`);
     const peerFlags = ({ address }: ServeProcess, index: number): string[] =>
       nodes.length === 1
         ? []
-        : [`--peers=${peers}`, `--self=${peers[index]}`, `--peer-listen=${address}`, '--insecure'];
-    const key_flags = admin_secret === undefined ? [] : ['--require-keys'];
-    if (admin_secret !== undefined) this.#env['PHXQUEUE_ADMIN_KEY'] = admin_secret;
+        : [`--peers=${PEERS}`, `--self=${PEERS[index]}`, `--peer-listen=${address}`, '--insecure'];
+    const key_flags = admin_secret === undefined ? [] : this.keyFlags(admin_secret);
     await Promise.all(nodes.map((node, index) => node.start([...peerFlags(node, index), ...key_flags]).ready()));
   }
 
-  /** Runs a command of the nodes' program with the admin key. Rejects if it fails. */
-  async run(...args: string[]): Promise<void> {
-    const env = { ...process.env, ...this.#env, PHXQUEUE_URL: this.cluster.url, PHXQUEUE_API_KEY: ADMIN_SECRET };
-    await promisify(execFile)(this.cluster.node(0).program, args, { env });
+  /** Gives the secret to the nodes that start from now on, and returns the flags that turn API keys on. */
+  keyFlags(admin_secret: string): string[] {
+    this.#env['PHXQUEUE_ADMIN_KEY'] = admin_secret;
+    return ['--require-keys'];
   }
 
-  /** Restores the fixtures' backup into the first node's folder. */
-  restore(): Promise<void> {
-    return this.run('backup', 'restore', FILES.backup, '--data', this.cluster.node(0).data);
+  /** Runs a command of the nodes' program with the admin key, and returns its output. Rejects if it fails. */
+  async run(...args: string[]): Promise<string> {
+    const env = { ...process.env, ...this.#env, PHXQUEUE_URL: this.cluster.url, PHXQUEUE_API_KEY: ADMIN_SECRET };
+    return (await promisify(execFile)(this.cluster.node(0).program, args, { env })).stdout;
+  }
+
+  /** Restores the backup of release 0.2.0 into the first node's folder. */
+  async restore(): Promise<void> {
+    await this.run('backup', 'restore', FILES.backup, '--data', this.cluster.node(0).data);
   }
 }

@@ -1,0 +1,122 @@
+/** Starts and reads the cluster of the fixtures of release 0.3.0, which has two stores of one node each. */
+import assert from 'node:assert/strict';
+import { once } from 'node:events';
+import { createServer, type IncomingHttpHeaders } from 'node:http';
+import type { AddressInfo } from 'node:net';
+import { join } from 'node:path';
+import { text } from 'node:stream/consumers';
+import { CURRENT } from '../deployment.js';
+import { ADMIN_SECRET, FixtureCluster, PEERS, PLACES } from './released_cluster.js';
+
+/** The folder of the fixtures of release 0.3.0. */
+export const FOLDER = join(CURRENT, 'test', 'fixtures', 'release_0_3_0');
+/** The files that release 0.3.0 wrote. */
+export const FILES = {
+  folders: join(FOLDER, 'serve_folders.json.gz'),
+  backup: join(FOLDER, 'serve.backup'),
+  contents: join(FOLDER, 'contents.json'),
+} as const;
+/** The ids of the stores. */
+export const STORES = [1, 2] as const;
+/** The beginnings of the names of the queues with job features. Each place has one set of queues in each store. */
+export const PREFIXES = PLACES.flatMap((place) => STORES.map((store) => `${place}-${store}`));
+/** The port in the recorded push settings. `preload.ts` leads it to the receiver of a `TwoStores`. */
+export const PUSH_PORT = 17409;
+/** The key that signs the pushed requests. */
+export const PUSH_KEY = Buffer.alloc(32, 'fixture');
+
+/** A request that the cluster has pushed. */
+export interface Pushed {
+  readonly path: string | undefined;
+  readonly headers: IncomingHttpHeaders;
+  readonly body: string;
+}
+
+/** The nodes of both stores, and a receiver for their pushed messages. */
+export class TwoStores {
+  readonly fixture: FixtureCluster;
+  readonly pushed: Pushed[];
+  /** Ends the nodes and the receiver, and deletes the data. */
+  readonly close: () => Promise<void>;
+
+  private constructor(fixture: FixtureCluster, pushed: Pushed[], close: () => Promise<void>) {
+    this.fixture = fixture;
+    this.pushed = pushed;
+    this.close = close;
+  }
+
+  /** Prepares nodes that run `program`, without starting them. */
+  static async create(program: string, now_ms: number, modules: string[] = []): Promise<TwoStores> {
+    const pushed: Pushed[] = [];
+    const receiver = createServer(async (request, response) => {
+      pushed.push({ path: request.url, headers: request.headers, body: await text(request) });
+      response.end();
+    });
+    await once(receiver.listen(0, '127.0.0.1'), 'listening');
+    const { port } = receiver.address() as AddressInfo;
+    const fixture = await FixtureCluster.create(program, STORES.length, now_ms, modules, { [PUSH_PORT]: port });
+    return new TwoStores(fixture, pushed, async () => {
+      await fixture.cluster.close();
+      receiver.close();
+    });
+  }
+
+  /** Starts a new cluster with API keys, and adds the second store. */
+  async found(): Promise<void> {
+    const key_flags = this.fixture.keyFlags(ADMIN_SECRET);
+    await this.#startNode(0, key_flags);
+    await this.fixture.run('cluster', 'stores', 'add', PEERS[1]);
+    await this.#startNode(1, key_flags);
+  }
+
+  /** Starts both nodes on the data in their folders, and waits until they are ready. */
+  async start(): Promise<void> {
+    await Promise.all([this.#startNode(0), this.#startNode(1)]);
+  }
+
+  /** Restores each store of the backup into the folder of its node. */
+  async restore(): Promise<void> {
+    const restore = (index: 0 | 1, ...flags: string[]): Promise<string> => {
+      const { data } = this.fixture.cluster.node(index);
+      const place = [`--data=${data}`, `--store=${STORES[index]}`, `--self=${PEERS[index]}`];
+      return this.fixture.run('backup', 'restore', FILES.backup, ...place, ...flags);
+    };
+    const output = await restore(0);
+    const id = /--cluster-id (\w+)/.exec(output)?.[1];
+    assert.ok(id, output);
+    await restore(1, `--cluster-id=${id}`);
+  }
+
+  /** Extends `Api.everything` with stores, tenants, results, schedules, sources, waiting sends and push settings. */
+  async everything(): Promise<unknown> {
+    const { api } = this.fixture;
+    const paths = PREFIXES.flatMap((prefix) => [
+      `queues/${prefix}-jobs/tenants`,
+      `queues/${prefix}-jobs/sources`,
+      `queues/${prefix}-jobs/schedules`,
+      `queues/${prefix}-acks/messages/by-dedup-id?dedup_id=paid&key=paid`,
+    ]);
+    const replies: Record<string, unknown> = {};
+    const reads = paths.map(async (path) => {
+      replies[path] = await api.call('GET', path);
+    });
+    const partial_reads = PREFIXES.map(async (prefix) => {
+      // The reason of a waiting send and the state of a receiver are not stored.
+      const waiting = await api.call<{ messages: object[] }>('GET', `queues/${prefix}-acks/waiting-sends`);
+      replies[`${prefix} waiting sends`] = waiting.messages.map((send) => ({ ...send, reason: null }));
+      const push = await api.call<object>('GET', `queues/${prefix}-push/groups/default/push`);
+      replies[`${prefix} push`] = { ...push, state: null };
+    });
+    await Promise.all([...reads, ...partial_reads]);
+    const { stores } = await api.call<{ stores: unknown }>('GET', 'cluster/stores');
+    // A schedule of each queue named `-due` runs as soon as the fixtures are opened.
+    return { listings: await api.everything((queue) => !queue.endsWith('-due')), stores, replies };
+  }
+
+  #startNode(index: 0 | 1, flags: string[] = []): Promise<void> {
+    const node = this.fixture.cluster.node(index);
+    const peer_flags = [`--self=${PEERS[index]}`, `--peer-listen=${node.address}`, '--insecure'];
+    if (index > 0) peer_flags.push(`--join=${PEERS[0]}`);
+    return node.start([...peer_flags, '--push-allow=127.0.0.1/32', ...flags]).ready();
+  }
+}
