@@ -1,46 +1,25 @@
-/** Runs nodes of release 0.2.0 in one cluster with nodes of this checkout, under traffic from that release's SDK. */
-import { join } from 'node:path';
+/** Runs nodes of each release in one cluster with nodes of this checkout, under traffic from that release's SDK. */
 import { setTimeout as delay } from 'node:timers/promises';
-import { pathToFileURL } from 'node:url';
-import test, { type ExecutionContext } from 'ava';
-import { PHXQUEUE, type ServeCluster } from '../../../harness/serve_cluster.js';
-import type * as Sdk from '../../../src/ts/client.js';
+import type { ExecutionContext } from 'ava';
+import { PHXQUEUE } from '../../../harness/serve_cluster.js';
 import { FEATURE_LEVEL_MAX } from '../../../src/ts/paxos/features/levels.js';
 import { request, startCluster, untilMembers } from '../../serve/fixture.js';
-import { fullTest, IS_FULL } from '../../support/tiers.js';
-import { assertEventually, TEST_TIMEOUT_MS, until } from '../../support/waiting.js';
-import { releaseBuild } from '../release_build.js';
+import { fullTest } from '../../support/tiers.js';
+import { assertEventually, until } from '../../support/waiting.js';
+import { loadRelease, type Released, SERVE_RELEASES } from './released_programs.js';
 
 const KEYS = ['a', 'b', 'c', 'd', 'e', 'f', 'g', 'h'];
 const SEND_PAUSE_MS = 20;
 /** The further messages of each key that must be handled after each restart. */
 const STEP_MESSAGES = 5;
-const BUILD_TIMEOUT_MS = 20 * 60_000;
 
-let released_program: string;
-let sdk: typeof Sdk;
-
-test.before(async (t) => {
-  if (!IS_FULL) return;
-  t.timeout(BUILD_TIMEOUT_MS);
-  const release = await releaseBuild('0.2.0');
-  released_program = join(release, 'bin', 'phxqueue');
-  sdk = await import(pathToFileURL(join(release, 'dist', 'src', 'ts', 'client.js')).href);
-});
-
-async function connect(t: ExecutionContext, cluster: ServeCluster): ReturnType<typeof Sdk.connect> {
-  const client = await sdk.connect(cluster.urls, { timeoutMs: TEST_TIMEOUT_MS });
-  t.teardown(() => client.close({ timeoutMs: 1 }));
-  return client;
-}
-
-fullTest('a rolling upgrade of serve, a rollback and a second upgrade lose and reorder nothing', async (t) => {
+async function assertRolls(t: ExecutionContext, released: Released, released_level: number): Promise<void> {
   const cluster = await startCluster(t, { nodes: 0 });
-  for (let made = 0; made < 3; made += 1) (await cluster.newNode()).program = released_program;
+  for (let made = 0; made < 3; made += 1) (await cluster.newNode()).program = released.program;
   const { nodes } = cluster;
   const peers = nodes.map(({ address }) => address).join();
   await Promise.all(nodes.map((node) => node.start(['--peers', peers, '--self', node.address]).ready()));
-  const client = await connect(t, cluster);
+  const client = await released.connect(cluster);
   const queue = await client.createQueue<number>('orders', { partitions: 4, maxAttempts: 0, leaseMs: 10_000 });
 
   // Each key's bodies count from 1. A redelivery may repeat the latest number, but no number may be skipped.
@@ -87,11 +66,11 @@ fullTest('a rolling upgrade of serve, a rollback and a second upgrade lose and r
 
   await progress();
   await roll(PHXQUEUE);
-  await roll(released_program);
+  await roll(released.program);
   await roll(PHXQUEUE);
   const level = async (): Promise<unknown> =>
     (await request<{ stores: { feature_level: number }[] }>(nodes, 'GET', '/v1/cluster')).stores[0]?.feature_level;
-  await assertEventually(t, level, 2);
+  await assertEventually(t, level, released_level);
   const raise = (): Promise<unknown> => request(nodes, 'POST', '/v1/cluster/upgrade', {}).then(level);
   await assertEventually(t, raise, FEATURE_LEVEL_MAX);
   await progress();
@@ -102,4 +81,10 @@ fullTest('a rolling upgrade of serve, a rollback and a second upgrade lose and r
   t.deepEqual(out_of_order, []);
   const sent = accounts.reduce((sum, account) => sum + account.sent, 0);
   t.like(await queue.info(), { sent }, 'no retry stored a message twice');
-});
+}
+
+for (const { version, level } of SERVE_RELEASES) {
+  fullTest(`a rolling upgrade from ${version}, a rollback and a second upgrade lose and reorder nothing`, async (t) => {
+    await assertRolls(t, await loadRelease(t, version), level);
+  });
+}

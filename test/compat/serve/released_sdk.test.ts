@@ -1,30 +1,9 @@
-/** The SDK of release 0.2.0 works against a node of this checkout. */
-import { join } from 'node:path';
-import { pathToFileURL } from 'node:url';
-import test, { type ExecutionContext } from 'ava';
-import type { ServeCluster } from '../../../harness/serve_cluster.js';
-import type * as Sdk from '../../../src/ts/client.js';
+/** The SDKs of releases 0.2.0 and 0.3.0 work against a node of this checkout. */
+import type { ExecutionContext } from 'ava';
 import { startCluster } from '../../serve/fixture.js';
-import { fullTest, IS_FULL } from '../../support/tiers.js';
+import { fullTest } from '../../support/tiers.js';
 import { assertEventually, TEST_TIMEOUT_MS } from '../../support/waiting.js';
-import { releaseBuild } from '../release_build.js';
-
-const BUILD_TIMEOUT_MS = 20 * 60_000;
-
-let sdk: typeof Sdk;
-
-test.before(async (t) => {
-  if (!IS_FULL) return;
-  t.timeout(BUILD_TIMEOUT_MS);
-  const release = await releaseBuild('0.2.0');
-  sdk = await import(pathToFileURL(join(release, 'dist', 'src', 'ts', 'client.js')).href);
-});
-
-async function connect(t: ExecutionContext, cluster: ServeCluster): ReturnType<typeof Sdk.connect> {
-  const client = await sdk.connect(cluster.urls, { timeoutMs: TEST_TIMEOUT_MS });
-  t.teardown(() => client.close({ timeoutMs: 1 }));
-  return client;
-}
+import { loadRelease, type Released, SERVE_RELEASES } from './released_programs.js';
 
 async function collect<T>(items: AsyncIterable<T>): Promise<T[]> {
   const all: T[] = [];
@@ -32,8 +11,8 @@ async function collect<T>(items: AsyncIterable<T>): Promise<T[]> {
   return all;
 }
 
-fullTest('the SDK of release 0.2.0 sends, works and administers on a new node', async (t) => {
-  const client = await connect(t, await startCluster(t));
+async function assertWorks(t: ExecutionContext, released: Released): Promise<void> {
+  const client = await released.connect(await startCluster(t));
   const settings = { maxAttempts: 2, backoffMinMs: 1, leaseMs: 600_000 };
   const queue = await client.createQueue<string>('orders', settings);
   await client.createQueue('orders', settings);
@@ -86,4 +65,39 @@ fullTest('the SDK of release 0.2.0 sends, works and administers on a new node', 
   t.like(await client.listQueues(), [{ name: 'orders', maxAttempts: 7 }]);
   await queue.delete();
   t.deepEqual(await client.listQueues(), []);
-});
+}
+
+for (const { version } of SERVE_RELEASES) {
+  fullTest(`the SDK of release ${version} sends, works and administers on a new node`, async (t) => {
+    await assertWorks(t, await loadRelease(t, version));
+  });
+}
+
+for (const transport of ['stream', 'http'] as const) {
+  fullTest(`the SDK of release 0.3.0 uses the job features of a new node over ${transport}`, async (t) => {
+    const released = await loadRelease(t, '0.3.0');
+    const client = await released.connect(await startCluster(t), { transport });
+    const jobs = await client.createQueue<string, string, string>('jobs', { keepResults: true });
+    const receipts = await client.createQueue<string>('receipts');
+    const { id } = await jobs.send('low', { priority: 0, tenant: 'acme' });
+    await jobs.send('high', { priority: 9, tenant: 'acme' });
+    await jobs.schedule('yearly', { everyMs: 365 * 86_400_000, body: 'scheduled' });
+    await jobs.runSchedule('yearly');
+    t.like(await jobs.schedules(), [{ name: 'yearly' }]);
+    await assertEventually(t, async () => (await jobs.info()).groups[0]?.ready, 3);
+
+    const handled: string[] = [];
+    jobs.work(
+      (message) => {
+        handled.push(message.body);
+        message.sendOnAck(receipts, message.body);
+        return `${message.body} is done`;
+      },
+      { concurrency: 1 },
+    );
+    t.is(await jobs.result(id, { timeoutMs: TEST_TIMEOUT_MS }), 'low is done');
+    t.deepEqual(handled, ['high', 'scheduled', 'low']);
+    const followUps = async (): Promise<unknown[]> => (await collect(receipts.peek())).map(({ body }) => body).sort();
+    await assertEventually(t, followUps, ['high', 'low', 'scheduled']);
+  });
+}

@@ -1,0 +1,40 @@
+/** Gives the tests of the full tier the program and the SDK of a release that has `phxqueue serve`. */
+import { join } from 'node:path';
+import { pathToFileURL } from 'node:url';
+import type { ExecutionContext } from 'ava';
+import type { ServeCluster } from '../../../harness/serve_cluster.js';
+import type * as Sdk from '../../../src/ts/client.js';
+import { TEST_TIMEOUT_MS } from '../../support/waiting.js';
+import { releaseBuild } from '../release_build.js';
+
+/** The releases, and the feature level at which each starts a new cluster. */
+export const SERVE_RELEASES = [
+  { version: '0.2.0', level: 2 },
+  { version: '0.3.0', level: 3 },
+] as const;
+const BUILD_TIMEOUT_MS = 20 * 60_000;
+
+/** A built release. */
+export interface Released {
+  readonly program: string;
+  /** Connects the release's SDK to a cluster, until the test ends. */
+  connect(cluster: ServeCluster, options?: Parameters<typeof Sdk.connect>[1]): ReturnType<typeof Sdk.connect>;
+}
+
+/** Builds a release unless it is built already, and gives the test the time for that. */
+export async function loadRelease(
+  t: ExecutionContext,
+  version: (typeof SERVE_RELEASES)[number]['version'],
+): Promise<Released> {
+  t.timeout(BUILD_TIMEOUT_MS);
+  const folder = await releaseBuild(version);
+  const sdk: typeof Sdk = await import(pathToFileURL(join(folder, 'dist', 'src', 'ts', 'client.js')).href);
+  return {
+    program: join(folder, 'bin', 'phxqueue'),
+    async connect(cluster, options) {
+      const client = await sdk.connect(cluster.urls, { timeoutMs: TEST_TIMEOUT_MS, ...options });
+      t.teardown(() => client.close({ timeoutMs: 1 }));
+      return client;
+    },
+  };
+}
