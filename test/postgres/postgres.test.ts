@@ -3,7 +3,8 @@ import { sharedServer } from '../sdk/client/fixture.js';
 import { inboxCases } from './inbox_cases.js';
 import { outboxCases } from './outbox_cases.js';
 import { relayCases } from './relay_cases.js';
+import { schemaCases } from './schema_cases.js';
 import { shopCases } from './shop_cases.js';
 
 const url = await sharedServer();
-for (const declare of [outboxCases, relayCases, inboxCases, shopCases]) declare(url);
+for (const declare of [schemaCases, outboxCases, relayCases, inboxCases, shopCases]) declare(url);

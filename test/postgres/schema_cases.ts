@@ -1,0 +1,70 @@
+/** The schema of an earlier release, and the schema under other tools and settings. */
+import { readFileSync } from 'node:fs';
+import type pg from 'pg';
+import { inbox, outbox } from '../../src/ts/postgres.js';
+import { newName, open, range, SETTINGS } from '../sdk/client/fixture.js';
+import {
+  assertNumbers,
+  newDatabase,
+  openPool,
+  postgresTest,
+  sendNumbers,
+  startRelay,
+  untilRelayed,
+} from './fixture.js';
+
+const SCHEMA_0_3_0 = readFileSync('test/fixtures/release_0_3_0/postgres_schema.sql', 'utf8');
+
+/** The signatures of the functions, and the columns of the tables and views. */
+async function namesOf(pool: pg.Pool): Promise<string[]> {
+  const { rows } = await pool.query<{ name: string }>(`
+    select format('%s(%s) %s', proname, pg_get_function_arguments(oid), pg_get_function_result(oid)) as name
+    from pg_proc where pronamespace = 'phxqueue'::regnamespace
+    union all
+    select format('%s.%s %s', table_name, column_name, data_type)
+    from information_schema.columns where table_schema = 'phxqueue' order by 1`);
+  return rows.map(({ name }) => name);
+}
+
+/** Declares the tests. `url` is that of the PhxQueue server. */
+export function schemaCases(url: string): void {
+  postgresTest('installing over the schema of 0.3.0 keeps its names and its rows', async (t) => {
+    const options = '-c default_transaction_isolation=serializable';
+    const [database, client] = [await newDatabase(), await open(t, url)];
+    const [pool, installers] = [openPool(t, database), openPool(t, database, { options })];
+    const [queue, handled] = [await client.createQueue(newName(), SETTINGS), await client.createQueue(newName())];
+    await pool.query(SCHEMA_0_3_0);
+    // Rows 1 to 3 are numbered, 4 and 5 are set aside, and 6 and 7 are new.
+    await sendNumbers(pool, queue.name, 1, 3);
+    await pool.query('select phxqueue.hold_lease(gen_random_uuid())');
+    await pool.query('select phxqueue.next_batch(holder, $1, null, null, 10) from phxqueue.relay', [queue.name]);
+    await pool.query("update phxqueue.relay set renewed_at = 'epoch'");
+    await sendNumbers(pool, queue.name, 4, 5);
+    await pool.query("select phxqueue.fail_queue($1, 'message_too_large', 'too large')", [queue.name]);
+    await sendNumbers(pool, queue.name, 6, 7);
+    const { id } = await handled.send(1);
+    const remember = `insert into phxqueue.inbox values ($1, $2, 'default', now() + interval '1 h', '{"result":"7"}')`;
+    await pool.query(remember, [id, handled.name]);
+    const old_names = await namesOf(pool);
+
+    await Promise.all(range(4).map(() => outbox.install(installers)));
+    await pool.query(outbox.installSql);
+    // A process of the old release may still start.
+    await pool.query(SCHEMA_0_3_0);
+
+    const [names, fresh] = [await namesOf(pool), openPool(t, await newDatabase())];
+    await outbox.install(fresh);
+    t.deepEqual(names, await namesOf(fresh));
+    t.deepEqual(
+      old_names.filter((name) => !names.includes(name)),
+      [],
+    );
+    t.like(await outbox.status(pool), [{ queue: queue.name, waiting: 5, failed: 2 }]);
+    t.is(await outbox.retry(pool, queue.name), 2);
+    startRelay(t, pool, client);
+    await untilRelayed(pool);
+    await assertNumbers(t, queue, 7);
+    const handler = inbox.once(pool, () => 0);
+    t.deepEqual(await Promise.all((await handled.receive({ waitMs: 10_000 })).map(handler)), [7]);
+  });
+}
