@@ -10,14 +10,21 @@ import type { Lease } from '../sdk/working/lease.js';
 import { Message } from '../sdk/working/message.js';
 import { resultFields } from '../sdk/working/outcome.js';
 import { checkPool, ignoreError, KEEP_MS_MAX, type Queryable, rethrowWithRemedy, selectRows } from './database.js';
+import { nestTransactions } from './nested_transactions.js';
 import { CHUNK_ROWS_MAX } from './relay_functions.js';
 import { install, OUTBOX_ID_HEADER } from './schema.js';
 
 /** The shortest time between two searches for old rows by one handler. */
 const CLEANUP_MS = 60_000;
 const ROW = 'message_id = $1 and queue = $2 and group_name = $3';
-const CLAIM = `insert into phxqueue.inbox (message_id, queue, group_name, expires_at)
-  values ($1, $2, $3, now() + $4 * interval '1 ms') on conflict do nothing`;
+/** The `ack` of a row while its handler runs. Others see it if the handler has committed the transaction itself. */
+const UNFINISHED = '{"unfinished":true}';
+const CLAIM = `insert into phxqueue.inbox (message_id, queue, group_name, expires_at, ack)
+  values ($1, $2, $3, now() + $4 * interval '1 ms', '${UNFINISHED}') on conflict do nothing`;
+const FINISH = `update phxqueue.inbox set ack = nullif($4::text, '{}')::json
+  where ${ROW} and ack::text = '${UNFINISHED}'`;
+/** PostgreSQL's code for a statement in a transaction that has failed. */
+const IN_FAILED_TRANSACTION = '25P02';
 const DELETE_OLD = `delete from phxqueue.inbox where ctid = any(array(
   select ctid from phxqueue.inbox where expires_at < now() limit ${CHUNK_ROWS_MAX} for update skip locked))`;
 
@@ -63,6 +70,7 @@ export const inbox: Inbox = { install, once };
 
 /** What a handler has added to its ack, as the HTTP API takes it. The worker may die between the commit and the ack. */
 interface StoredAck {
+  readonly unfinished?: true;
   readonly result?: string;
   readonly sends?: Awaited<NonNullable<Lease['sends']>[number]>[];
 }
@@ -110,16 +118,18 @@ function unlessAborted<Result>(work: Promise<Result>, signal: AbortSignal): Prom
   });
 }
 
-/** Calls the handler, which must not acknowledge its message before the commit. */
+/** Calls the handler, which must neither acknowledge its message nor end the transaction before the commit. */
 async function callHandler<Body, Result>(
   handler: InboxHandler<Body, Result>,
   message: Message<Body>,
   tx: PoolClient,
 ): Promise<Result> {
   Object.defineProperty(message, 'ack', { value: refuseAck, configurable: true });
+  const stopNesting = nestTransactions(tx);
   try {
     return await handler(message, tx);
   } finally {
+    stopNesting();
     Reflect.deleteProperty(message, 'ack');
   }
 }
@@ -144,6 +154,7 @@ async function transact<Body, Result>(
   if (rowCount === 0) {
     const [found] = await selectRows<{ ack: StoredAck | null }>(tx, `select ack from phxqueue.inbox where ${ROW}`, row);
     await tx.query('rollback');
+    if (found?.ack?.unfinished) throw partlyCommittedError(row[0]);
     if (found?.ack?.sends !== undefined) lease.sends = found.ack.sends;
     return found?.ack?.result && JSON.parse(found.ack.result);
   }
@@ -155,13 +166,25 @@ async function transact<Body, Result>(
   }
   const sends = lease.sends && (await Promise.all(lease.sends));
   const ack = JSON.stringify({ sends, ...(lease.json.keep_results && resultFields(result)) });
-  if (ack !== '{}') await tx.query(`update phxqueue.inbox set ack = $4 where ${ROW}`, [...row, ack]);
+  const finished = await tx.query(FINISH, [...row, ack]).catch((error: unknown) => {
+    throw error instanceof Error && 'code' in error && error.code === IN_FAILED_TRANSACTION ? caughtError() : error;
+  });
+  if (finished.rowCount === 0) throw new PhxQueueError('rolled_back', 'the handler has rolled its transaction back');
   // PostgreSQL answers the commit of a failed transaction with a rollback, and no error.
   if ((await tx.query('commit')).command === 'COMMIT') return result;
-  throw new PhxQueueError(
-    'rolled_back',
-    'the handler has caught the error of a query, so its transaction cannot commit',
-  );
+  throw caughtError();
+}
+
+function caughtError(): PhxQueueError {
+  const problem = 'the handler has caught the error of a query, so its transaction cannot commit';
+  return new PhxQueueError('rolled_back', problem);
+}
+
+/** Running the handler again would repeat its committed writes, and skipping it would lose the others. */
+function partlyCommittedError(identity: string | undefined): PhxQueueError {
+  const problem = 'an earlier handler of this message ran COMMIT itself, and has not finished';
+  const remedy = `undo its writes, and delete the row of phxqueue.inbox whose message_id is "${identity}"`;
+  return new PhxQueueError('partly_committed', `${problem}: ${remedy}`);
 }
 
 /**
