@@ -5,6 +5,7 @@ import { inbox, outbox } from '../../src/ts/postgres.js';
 import { newName, open, range, SETTINGS } from '../sdk/client/fixture.js';
 import {
   assertNumbers,
+  countRows,
   newDatabase,
   openPool,
   postgresTest,
@@ -66,5 +67,63 @@ export function schemaCases(url: string): void {
     await assertNumbers(t, queue, 7);
     const handler = inbox.once(pool, () => 0);
     t.deepEqual(await Promise.all((await handled.receive({ waitMs: 10_000 })).map(handler)), [7]);
+  });
+
+  for (const release of ['this release', '0.3.0']) {
+    postgresTest(`the relay works under a publication for all tables, with a schema from ${release}`, async (t) => {
+      const [pool, client] = [openPool(t, await newDatabase()), await open(t, url)];
+      const queue = await client.createQueue(newName(), SETTINGS);
+      await pool.query('create publication everything for all tables');
+      if (release === '0.3.0') await pool.query(SCHEMA_0_3_0);
+      await outbox.install(pool);
+      const tables = "pg_class where relnamespace = 'phxqueue'::regnamespace and relkind = 'r'";
+      const has_key = 'exists (select from pg_index where indrelid = pg_class.oid and indisprimary)';
+      t.is(await countRows(pool, `${tables} and not ${has_key}`), 0);
+      const { codes } = startRelay(t, pool, client);
+      await sendNumbers(pool, queue.name, 1, 3);
+      await untilRelayed(pool);
+      await assertNumbers(t, queue, 3);
+      t.deepEqual(codes, []);
+    });
+  }
+
+  postgresTest('a role that does not own the schema of 0.3.0 may still call install', async (t) => {
+    const database = await newDatabase();
+    const pool = openPool(t, database);
+    await pool.query(`${SCHEMA_0_3_0}; create role guest`);
+    await outbox.install(openPool(t, database, { options: '-c role=guest' }));
+    t.is(await countRows(pool, 'phxqueue.version where version = 1'), 1);
+  });
+
+  postgresTest('installSql has nothing that a migration tool takes for a parameter', async (t) => {
+    t.notRegex(outbox.installSql, /\?|\$\d|(?<![:\w]):\w/);
+  });
+
+  postgresTest('the outbox works with a driver that encodes JSON itself, and repairs its old rows', async (t) => {
+    const [pool, client] = [openPool(t, await newDatabase()), await open(t, url)];
+    const queue = await client.createQueue(newName(), SETTINGS);
+    await pool.query(SCHEMA_0_3_0);
+    // Like postgres.js, this driver asks the server for the types of the parameters, and refuses undefined.
+    const driver = {
+      async query(text: string, values: unknown[] = []) {
+        if (values.length === 0) return pool.query(text);
+        t.false(values.includes(undefined));
+        const types = 'select parameter_types::text[] as types from pg_prepared_statements';
+        const results: unknown = await pool.query(`prepare probe as ${text}; ${types}; deallocate probe`);
+        const found = (results as pg.QueryResult<{ types: string[] }>[])[1]?.rows[0]?.types ?? [];
+        const encoded = values.map((value, at) => (found[at] === 'json' ? JSON.stringify(value) : value));
+        return pool.query(text, encoded);
+      },
+    };
+    const old_row = JSON.stringify({ body: '1', headers: { 'outbox-id': 'a' } });
+    await driver.query('insert into phxqueue.outbox (queue, message) values ($1, $2)', [queue.name, old_row]);
+    await outbox.install(driver);
+    await outbox.send(driver, queue, 2);
+    startRelay(t, pool, client);
+    await untilRelayed(pool);
+    t.is((await outbox.failed(driver)).length, 1);
+    await outbox.retry(driver, queue.name);
+    await untilRelayed(pool);
+    await assertNumbers(t, queue, 2);
   });
 }

@@ -10,12 +10,14 @@ import { checkQueueName, INSTALL_SQL, install, OUTBOX_ID_HEADER } from './schema
 import { type FailedOptions, type FailedRow, failed, type OutboxStatus, retry, status } from './status.js';
 
 const JSON_FORMAT = new BodyFormat<unknown, unknown>({});
+/** The message is passed as text, because some drivers encode a parameter of the type json once more. */
+const INSERT = 'insert into phxqueue.outbox (queue, message) values ($1, $2::text::json)';
 
 /** The type of {@link outbox}. */
 export interface Outbox {
   /**
    * Creates the schema `phxqueue`, with the tables of the outbox and the inbox, and the SQL function `phxqueue.send`.
-   * It does nothing if they exist, so every process may call it when it starts.
+   * It migrates an older schema that the role owns, and leaves a current one alone, so every process may call it.
    */
   install(database: Queryable): Promise<void>;
   /** The statement that `install` runs, for a migration tool. */
@@ -69,7 +71,7 @@ async function send<Input, Body>(
   const outboxId = randomUUID();
   const insert = async ({ json }: Outgoing) => {
     const values = [queue, JSON.stringify(json)];
-    await tx.query('insert into phxqueue.outbox (queue, message) values ($1, $2)', values).catch(rethrowWithRemedy);
+    await tx.query(INSERT, values).catch(rethrowWithRemedy);
     return { id: outboxId, duplicate: false };
   };
   const add = (ready: Outgoing[] | Promise<Outgoing[]>) =>

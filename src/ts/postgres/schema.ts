@@ -108,6 +108,8 @@ const OPTION_NAMES = 'key, headers, delay_ms, deliver_at, dedup_id, priority, te
 /** Each form of `phxqueue.send` passes its body on as text or as bytes. */
 const BODY_FORMS = { text: 'body, null', json: 'body::text, null', jsonb: 'body::text, null', bytea: 'null, body' };
 
+const HEADERS_RULE = 'headers must be an object whose values are strings';
+
 const SEND_FUNCTIONS = `
 create function phxqueue.insert_message(queue text, body text, body_bytes bytea, ${OPTIONS})
 returns uuid language plpgsql as $$
@@ -127,8 +129,9 @@ declare
     when delay_ms is not null and deliver_at is not null then 'set either delay_ms or deliver_at'
     when deliver_at not between 'epoch' and clock_timestamp() + interval '${DELAY_MS_MAX / 1000} s'
       then 'deliver_at must be from 1970 to 366 days ahead'
-    when jsonb_typeof(headers) <> 'object' or headers @? 'strict $.* ? (@.type() != "string")'
-      then 'headers must be an object whose values are strings'
+    when jsonb_typeof(headers) <> 'object' then '${HEADERS_RULE}'
+    when exists (select from jsonb_each(headers) as h(name, value) where jsonb_typeof(h.value) <> 'string')
+      then '${HEADERS_RULE}'
   end;
 begin
   if problem is null and headers is not null then
@@ -153,7 +156,7 @@ returns uuid language sql as $$ select phxqueue.insert_message(queue, ${body}, $
   )
   .join('')}`;
 
-const OPERATOR_TOOLS = `
+const STATUS_VIEW = `
 create view phxqueue.status as
 select queue, sum(waiting)::bigint as waiting, sum(failed)::bigint as failed,
   greatest(0, round(1000 * extract(epoch from clock_timestamp() - min(oldest))))::bigint as lag_ms
@@ -166,28 +169,59 @@ from (
   union all
   select queue, 0, count(*), null from phxqueue.failed group by queue
 ) parts group by queue;
+`;
 
-create function phxqueue.retry(queue text, codes text[] default null, rows_max integer default null)
+/** With some drivers, `outbox.send` of 0.3.0 stores a message as a JSON string. This function unwraps it. */
+const RETRY_FUNCTION = `
+create or replace function phxqueue.retry(queue text, codes text[] default null, rows_max integer default null)
 returns bigint language sql as $$
   with taken as (
     delete from phxqueue.failed where ctid = any(array(
       select ctid from phxqueue.failed f
       where f.queue = retry.queue and (codes is null or code = any(codes)) and message is not null limit rows_max))
-    returning id, queue, message, created_at
+    returning id, queue, case when starts_with(message::text, '"{') and strpos(message::text, '${OUTBOX_ID_HEADER}') > 0
+      then (message #>> '{}')::json else message end, created_at
   ), moved as (insert into phxqueue.outbox (id, queue, message, created_at) select * from taken)
   select count(*) from taken
 $$;
 `;
 
-/** The statement that `outbox.install` runs, for a migration tool. It changes nothing if the schema is installed. */
-export const INSTALL_SQL: string = `do $install$ begin
+/** The number in the table `version` once every migration has run. */
+const SCHEMA_VERSION = 2;
+
+/**
+ * Under a publication, PostgreSQL updates and deletes no rows of a table without a primary key. An operator may have
+ * added one to `failed` already. The key of `version` stops an installer whose snapshot still shows version 1.
+ */
+const MIGRATION_TO_2 = `
+begin
+  alter table phxqueue.version add primary key (version);
+exception when invalid_table_definition then return;
+end;
+if not exists (select from pg_index where indrelid = 'phxqueue.failed'::regclass and indisprimary) then
+  alter table phxqueue.failed add column number bigint generated always as identity primary key;
+end if;
+${RETRY_FUNCTION}
+update phxqueue.version set version = 2;
+`;
+
+/**
+ * The statement that `outbox.install` runs, for a migration tool. It creates version 1 unless the schema exists, and
+ * migrates from there. It must have no question mark, which some tools take for a parameter.
+ */
+export const INSTALL_SQL: string = `do $install$ declare is_new boolean := true; begin
 perform pg_advisory_xact_lock(${LOCK_CLASS}, 0);
 begin
   if to_regnamespace('phxqueue') is null then create schema phxqueue; end if;
   create table phxqueue.version as select 1 as version;
-exception when duplicate_schema or duplicate_table then return;
+exception when duplicate_schema or duplicate_table then is_new := false;
 end;
-${TABLES}${WAKE_TRIGGER}${SEND_FUNCTIONS}${OPERATOR_TOOLS}${RELAY_FUNCTIONS}
+if is_new then
+${TABLES}${WAKE_TRIGGER}${SEND_FUNCTIONS}${STATUS_VIEW}${RELAY_FUNCTIONS}
+end if;
+if exists (select from phxqueue.version where version = 1) then
+${MIGRATION_TO_2}
+end if;
 end $install$`;
 
 /** Whether the table of the outbox accepts this name of a queue. */
@@ -202,9 +236,15 @@ export function checkQueueName(name: string): void {
   throw argumentError(`${describeValue(name)} is not a valid name of a queue: ${rule}`);
 }
 
-/** Creates the schema unless it exists. Then it takes no lock, and needs no right to create anything. */
+/** Creates the schema, or migrates it if the role owns it. Otherwise it waits for nothing, and needs no rights. */
 export async function install(database: Queryable): Promise<void> {
   checkQueryable('install', database);
-  const marker = "select 1 from pg_tables where schemaname = 'phxqueue' and tablename = 'version'";
-  if ((await selectRows(database, marker)).length === 0) await database.query(INSTALL_SQL);
+  const marker = `select pg_has_role(tableowner, 'usage') as is_owner from pg_tables
+    where schemaname = 'phxqueue' and tablename = 'version'`;
+  const [found] = await selectRows<{ is_owner: boolean }>(database, marker);
+  if (found !== undefined) {
+    const older = `select 1 from phxqueue.version where version < ${SCHEMA_VERSION}`;
+    if (!found.is_owner || (await selectRows(database, older)).length === 0) return;
+  }
+  await database.query(INSTALL_SQL);
 }

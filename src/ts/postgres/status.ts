@@ -50,7 +50,7 @@ export async function failed(database: Queryable, { queue, max = 100 }: FailedOp
   checkRange('max', max, 1, LISTED_ROWS_MAX);
   const select = `select queue, message, code, error, failed_at as "failedAt" from phxqueue.failed
     where $1::text is null or queue = $1 order by id limit $2`;
-  const rows = await selectRows<FailedRow>(database, select, [queue, max]);
+  const rows = await selectRows<FailedRow>(database, select, [queue ?? null, max]);
   return rows.map((row) => ({ ...row, failedAt: new Date(row.failedAt) }));
 }
 
