@@ -2,7 +2,7 @@
 import type { ExecutionContext } from 'ava';
 import pg from 'pg';
 import { Registry } from 'prom-client';
-import type { CreateQueueOptions } from '../../src/ts/index.js';
+import type { CreateQueueOptions, Queue } from '../../src/ts/index.js';
 import { outboxMetrics } from '../../src/ts/metrics.js';
 import { outbox } from '../../src/ts/postgres.js';
 import { PHXQUEUE, Run } from '../cli/phxqueue/fixture.js';
@@ -31,6 +31,40 @@ export function relayCases(url: string): void {
     const queue = await client.createQueue<unknown>(newName(), { ...SETTINGS, ...settings });
     return { pool, client, queue };
   }
+
+  /** Makes a queue look as if the cluster was restored from an earlier backup. */
+  async function forgetSources(queue: Queue<unknown>): Promise<void> {
+    for (const { id } of await queue.sources()) {
+      await fetch(`${url}/v1/queues/${queue.name}/sources/${id}?force=true`, { method: 'DELETE' });
+    }
+  }
+
+  postgresTest('the cluster does not forget the source of a relay without force', async (t) => {
+    const { pool, client, queue } = await setUp(t);
+    startRelay(t, pool, client);
+    await sendNumbers(pool, queue.name, 1, 3);
+    await untilRelayed(pool);
+    const source = queue.source((await queue.sources())[0]?.id ?? '');
+    await t.throwsAsync(source.delete(), { code: 'invalid_argument', message: /outbox relay/ });
+    await queue.source('outbox-of-my-own').delete();
+    await sendNumbers(pool, queue.name, 4, 4);
+    await untilRelayed(pool);
+    await assertNumbers(t, queue, 4);
+  });
+
+  postgresTest('the relay deletes its old sources on a cluster that does not know force', async (t) => {
+    const { pool, queue } = await setUp(t);
+    const deleted = gate();
+    const older = await proxy(t, url, async ({ method, path }, forward) => {
+      if (method !== 'DELETE') return forward();
+      if (path.includes('force')) return problem(400, 'invalid_argument');
+      deleted.open();
+      return forward();
+    });
+    await pool.query("insert into phxqueue.sources (queue, epoch) values ($1, ''), ($1, '')", [queue.name]);
+    startRelay(t, pool, await open(t, older.url));
+    await t.notThrowsAsync(deleted.opened);
+  });
 
   postgresTest('the relay sends committed rows with their options, also when they commit out of order', async (t) => {
     // An application may replace the parsers of any type.
@@ -240,7 +274,7 @@ export function relayCases(url: string): void {
       await pool.query("update phxqueue.sent set sent_at = now() - interval '8 days' where sequence <= 2");
       const { codes } = startRelay(t, pool, client);
       await assertEventually(t, () => countRows(pool, 'phxqueue.sent'), 3);
-      await queue.source((await queue.sources())[0]?.id ?? '').delete();
+      await forgetSources(queue);
       await sendNumbers(pool, queue.name, 6, 6);
       await untilRelayed(pool);
       t.deepEqual(await readyBodies(queue), [1, 2, 3, 4, 5, 3, 4, 5, 6]);
@@ -269,7 +303,7 @@ export function relayCases(url: string): void {
       await sendNumbers(pool, queue.name, 8, 8);
       await untilRelayed(pool);
       await next.close();
-      for (const { id } of await queue.sources()) await queue.source(id).delete();
+      await forgetSources(queue);
       startRelay(t, pool, client);
       await assertEventually(t, () => readyBodies(queue), [1, 2, 3, 4, 5, 6, 7, 8, 6, 7, 8]);
       t.like(await outbox.failed(pool), [{ code: 'no_longer_kept' }]);

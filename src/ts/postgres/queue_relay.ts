@@ -157,12 +157,24 @@ export class QueueRelay {
   }
 
   async #deleteOldRows(has_queue: boolean): Promise<void> {
-    const { database, session, keep_ms, signal } = this.#context;
+    const { database, keep_ms } = this.#context;
     this.#has_old_rows = await this.#call<boolean>('delete_sent', this.name, keep_ms);
     const select = 'select phxqueue.delete_sources($1, $2) as id';
     const deleted = await selectRows<{ id: string }>(database, select, [this.name, has_queue]);
     if (!has_queue) return;
-    for (const { id } of deleted) await session.request('DELETE', pathOf(this.name, 'sources', id), { signal });
+    for (const { id } of deleted) await this.#forget(id);
+  }
+
+  async #forget(source: string): Promise<void> {
+    const { session, signal } = this.#context;
+    const path = pathOf(this.name, 'sources', source);
+    try {
+      await session.request('DELETE', path, { query: { force: true }, signal });
+    } catch (error) {
+      if (!(error instanceof PhxQueueError) || error.code !== 'invalid_argument') throw error;
+      // A node of 0.3.0 does not know the parameter.
+      await session.request('DELETE', path, { signal });
+    }
   }
 
   /** Calls a function of the schema, and resolves to its result, whose type the caller states. */

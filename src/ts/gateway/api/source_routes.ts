@@ -3,10 +3,13 @@ import { QueueError } from '../../protocol/queues/errors.js';
 import type { SourceState } from '../../store_client/queues/source_client.js';
 import { beginChange } from './change.js';
 import { Count, Name, QueueParams, shortText } from './fields.js';
+import { invalidField } from './problem.js';
 import { type Route, route } from './route.js';
 import { type Static, Type } from './schema.js';
 
 const SEND = { right: 'send', on_queue: true } as const;
+/** The ids that the relay of a PostgreSQL outbox gives its sources. */
+const RELAY_SOURCE = /^outbox-[\da-f]{8}(?:-[\da-f]{4}){3}-[\da-f]{12}$/;
 const SourceParams = Type.Object({ queue: Name, id: shortText('The `source.id` of the sends.') });
 
 const Source = Type.Object(
@@ -55,8 +58,18 @@ const deleteSource = route({
   summary: 'Forget a source, so that its numbers no longer count as duplicates',
   access: SEND,
   params: SourceParams,
+  query: Type.Object({
+    force: Type.Optional(Type.Boolean({ default: false, description: 'Also forget a source of an outbox relay.' })),
+  }),
   replies: { 204: null },
-  handle: async (call) => call.client.sources.delete(call.params.queue, call.params.id, await beginChange(call)),
+  async handle(call) {
+    const { queue, id } = call.params;
+    // A relay cannot tell a forgotten source from a cluster that was restored from a backup.
+    if (RELAY_SOURCE.test(id) && call.query.force !== true) {
+      throw invalidField('force', 'must be true for a source of an outbox relay, which then sends its kept rows again');
+    }
+    return call.client.sources.delete(queue, id, await beginChange(call));
+  },
 });
 
 /** The routes of this file. */
