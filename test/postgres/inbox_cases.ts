@@ -173,6 +173,7 @@ export function inboxCases(url: string): void {
     await inbox.once(pool, book)(await receiveOne(queue));
     t.deepEqual([await countRows(pool, expired), await countRows(pool, 'phxqueue.inbox')], [0, 2]);
     t.throws(() => inbox.once(new pg.Client() as never, book), { message: /needs a pg\.Pool/ });
+    await t.throwsAsync(inbox.once(pool, book)({} as never), { code: 'invalid_argument', message: /same package/ });
     t.throws(() => inbox.once(pool, undefined as never), { message: /must be the handler/ });
   });
 }

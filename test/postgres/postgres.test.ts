@@ -5,6 +5,7 @@ import { outboxCases } from './outbox_cases.js';
 import { relayCases } from './relay_cases.js';
 import { schemaCases } from './schema_cases.js';
 import { shopCases } from './shop_cases.js';
+import { timeLimitCases } from './time_limit_cases.js';
 
 const url = await sharedServer();
-for (const declare of [schemaCases, outboxCases, relayCases, inboxCases, shopCases]) declare(url);
+for (const declare of [schemaCases, outboxCases, relayCases, inboxCases, timeLimitCases, shopCases]) declare(url);

@@ -1,6 +1,8 @@
 /** What the outbox and the inbox need of the application's `pg` objects. Nothing here loads `pg`. */
+import type { Pool } from 'pg';
 import { describeValue } from '../common/describe.js';
 import { argumentError } from '../sdk/errors.js';
+import { discard, queryInTime, takeConnection } from './connections.js';
 
 /** The longest time for which the outbox and the inbox keep a row: about 10 years. */
 export const KEEP_MS_MAX = 3_660 * 24 * 3_600_000;
@@ -25,11 +27,31 @@ export function checkPool(call: string, pool: object): void {
   throw argumentError(`${call} needs a pg.Pool, because it takes its own connection`);
 }
 
+/** Runs a query. On a pool it has time limits. A single connection belongs to the caller, who sets its limits. */
+export async function runQuery(
+  database: Queryable,
+  text: string,
+  values: unknown[] = [],
+): Promise<{ readonly rows: unknown[] }> {
+  if (!('totalCount' in database && 'options' in database)) return database.query(text, values);
+  const pool = database as unknown as Pool;
+  const client = await takeConnection(pool);
+  client.on('error', ignoreError);
+  try {
+    const result = await queryInTime(pool, client, text, values);
+    client.off('error', ignoreError).release();
+    return result;
+  } catch (error) {
+    discard(pool, client);
+    throw error;
+  }
+}
+
 /** Runs a query, and resolves to its rows, whose type the caller states. */
 export async function selectRows<Row>(database: Queryable, select: string, values: unknown[] = []): Promise<Row[]> {
   // No custom type parser of the application changes a text.
   const as_json = `select coalesce(json_agg(found), '[]')::text as json from (${select}) found`;
-  const { rows } = await database.query(as_json, values).catch(rethrowWithRemedy);
+  const { rows } = await runQuery(database, as_json, values).catch(rethrowWithRemedy);
   return JSON.parse((rows[0] as { json: string }).json);
 }
 

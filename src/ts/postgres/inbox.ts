@@ -9,6 +9,7 @@ import { onAbort } from '../sdk/waiting.js';
 import type { Lease } from '../sdk/working/lease.js';
 import { Message } from '../sdk/working/message.js';
 import { resultFields } from '../sdk/working/outcome.js';
+import { discard, queryInTime, takeConnection } from './connections.js';
 import { checkPool, ignoreError, KEEP_MS_MAX, type Queryable, rethrowWithRemedy, selectRows } from './database.js';
 import { nestTransactions } from './nested_transactions.js';
 import { CHUNK_ROWS_MAX } from './relay_functions.js';
@@ -16,6 +17,8 @@ import { install, OUTBOX_ID_HEADER } from './schema.js';
 
 /** The shortest time between two searches for old rows by one handler. */
 const CLEANUP_MS = 60_000;
+/** The limit for the inbox's own statements. It is long, because a claim waits for another delivery's handler. */
+const STATEMENT_MS_MAX = 120_000;
 const ROW = 'message_id = $1 and queue = $2 and group_name = $3';
 /** The `ack` of a row while its handler runs. Others see it if the handler has committed the transaction itself. */
 const UNFINISHED = '{"unfinished":true}';
@@ -90,20 +93,23 @@ function once<Body, Result>(
   checkRange('keepMs', keepMs, 1, KEEP_MS_MAX);
   let cleanup_at_ms = 0;
   return async (message) => {
-    const tx = await pool.connect();
+    if (!(message instanceof Message)) {
+      throw argumentError('inbox.once needs a message from a client of the same package, phxqueue or phxqueue-client');
+    }
+    const tx = await takeConnection(pool, true);
     tx.on('error', ignoreError);
     try {
       if (now() >= cleanup_at_ms) {
         cleanup_at_ms = now() + Math.min(keepMs, CLEANUP_MS);
-        const { rowCount } = await tx.query(DELETE_OLD).catch(rethrowWithRemedy);
+        const { rowCount } = await queryInTime(pool, tx, DELETE_OLD).catch(rethrowWithRemedy);
         if (rowCount === CHUNK_ROWS_MAX) cleanup_at_ms = 0;
       }
-      const result = await unlessAborted(transact(tx, message, handler, keepMs), message.signal);
+      const result = await unlessAborted(transact(pool, tx, message, handler, keepMs), message.signal);
       tx.off('error', ignoreError).release();
       return result;
     } catch (error) {
       // Closing the connection rolls back. After a plain rollback, a handler that still runs would write without the inbox.
-      tx.release(true);
+      discard(pool, tx);
       throw error;
     }
   };
@@ -141,6 +147,7 @@ function refuseAck(): never {
 }
 
 async function transact<Body, Result>(
+  pool: Pool,
   tx: PoolClient,
   message: Message<Body>,
   handler: InboxHandler<Body, Result>,
@@ -148,12 +155,17 @@ async function transact<Body, Result>(
 ): Promise<Result> {
   const lease = Message.leaseOf(message);
   const row = [identityOf(message), message.queue, message.group];
-  await tx.query('begin');
+  const query = (text: string, values?: unknown[]) => queryInTime(pool, tx, text, values, STATEMENT_MS_MAX);
+  await query('begin');
   // This waits for the transaction of another delivery of the same message.
-  const { rowCount } = await tx.query(CLAIM, [...row, keep_ms]).catch(rethrowWithRemedy);
+  const { rowCount } = await query(CLAIM, [...row, keep_ms]).catch(rethrowWithRemedy);
   if (rowCount === 0) {
-    const [found] = await selectRows<{ ack: StoredAck | null }>(tx, `select ack from phxqueue.inbox where ${ROW}`, row);
-    await tx.query('rollback');
+    const [found] = await selectRows<{ ack: StoredAck | null }>(
+      { query },
+      `select ack from phxqueue.inbox where ${ROW}`,
+      row,
+    );
+    await query('rollback');
     if (found?.ack?.unfinished) throw partlyCommittedError(row[0]);
     if (found?.ack?.sends !== undefined) lease.sends = found.ack.sends;
     return found?.ack?.result && JSON.parse(found.ack.result);
@@ -161,17 +173,17 @@ async function transact<Body, Result>(
   const result = await callHandler(handler, message, tx);
   // A handler that has given its message back expects to be called again.
   if (!lease.may_ack) {
-    await tx.query('rollback');
+    await query('rollback');
     return result;
   }
   const sends = lease.sends && (await Promise.all(lease.sends));
   const ack = JSON.stringify({ sends, ...(lease.json.keep_results && resultFields(result)) });
-  const finished = await tx.query(FINISH, [...row, ack]).catch((error: unknown) => {
+  const finished = await query(FINISH, [...row, ack]).catch((error: unknown) => {
     throw error instanceof Error && 'code' in error && error.code === IN_FAILED_TRANSACTION ? caughtError() : error;
   });
   if (finished.rowCount === 0) throw new PhxQueueError('rolled_back', 'the handler has rolled its transaction back');
   // PostgreSQL answers the commit of a failed transaction with a rollback, and no error.
-  if ((await tx.query('commit')).command === 'COMMIT') return result;
+  if ((await query('commit')).command === 'COMMIT') return result;
   throw caughtError();
 }
 

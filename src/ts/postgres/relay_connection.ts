@@ -1,10 +1,8 @@
 import type { Pool, PoolClient } from 'pg';
 import { closedError } from '../sdk/errors.js';
+import { discard, queryInTime, takeConnection } from './connections.js';
 import { ignoreError, type Queryable } from './database.js';
 import { WAKE_CHANNEL } from './schema.js';
-
-/** After this time without a reply, the relay takes its connection for dead. */
-const QUERY_MS_MAX = 30_000;
 
 /** The one connection that a relay takes from the pool. It runs one query at a time, and reconnects after a failure. */
 export class RelayConnection implements Queryable {
@@ -41,7 +39,7 @@ export class RelayConnection implements Queryable {
 
   async #connect(): Promise<PoolClient> {
     if (this.#is_closed) throw closedError();
-    const client = await this.#pool.connect();
+    const client = await takeConnection(this.#pool);
     if (this.#is_closed) {
       client.release();
       throw closedError();
@@ -55,9 +53,8 @@ export class RelayConnection implements Queryable {
   }
 
   async #send(client: PoolClient, text: string, values: unknown[]): Promise<{ rows: unknown[] }> {
-    const query = { text, values, query_timeout: QUERY_MS_MAX };
     try {
-      return await client.query(query);
+      return await queryInTime(this.#pool, client, text, values);
     } catch (error) {
       this.#drop(client);
       throw error;
@@ -68,6 +65,6 @@ export class RelayConnection implements Queryable {
   #drop(client: PoolClient | undefined): void {
     if (client === undefined || client !== this.#client) return;
     this.#client = undefined;
-    client.release(true);
+    discard(this.#pool, client);
   }
 }

@@ -9,7 +9,7 @@ import {
 } from '../common/api_limits.js';
 import { describeValue } from '../common/describe.js';
 import { argumentError } from '../sdk/errors.js';
-import { checkQueryable, type Queryable, selectRows } from './database.js';
+import { checkQueryable, type Queryable, runQuery, selectRows } from './database.js';
 import { RELAY_FUNCTIONS } from './relay_functions.js';
 
 /** The header that identifies a row of the outbox. Unlike a message's id, it survives a repetition after a restore. */
@@ -246,5 +246,5 @@ export async function install(database: Queryable): Promise<void> {
     const older = `select 1 from phxqueue.version where version < ${SCHEMA_VERSION}`;
     if (!found.is_owner || (await selectRows(database, older)).length === 0) return;
   }
-  await database.query(INSTALL_SQL);
+  await runQuery(database, INSTALL_SQL);
 }

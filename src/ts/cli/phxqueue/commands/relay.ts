@@ -12,8 +12,6 @@ import { addClientCommand, type ClientOptions } from '../command.js';
 import { addServerOptions, type LogFlags } from '../server_options.js';
 import { parseDurationOption } from '../values.js';
 
-const CONNECT_MS_MAX = 10_000;
-
 interface Flags extends ClientOptions, LogFlags {
   readonly postgresUrl?: string;
   readonly keepSent?: number;
@@ -87,7 +85,6 @@ async function openPool(connectionString: string | undefined): Promise<Pool> {
   const pool = new pg.Pool({
     connectionString,
     application_name: 'phxqueue relay',
-    connectionTimeoutMillis: CONNECT_MS_MAX,
     max: 2,
   });
   return pool.on('error', () => undefined);
