@@ -10,7 +10,7 @@ import { draftFolder, fail, pack, packFlags } from './packing.mjs';
 
 const root = fileURLToPath(new URL('..', import.meta.url));
 /** Each entry point of the client, and the entry point of phxqueue that it copies. */
-const ENTRIES = { '.': './client', './opentelemetry': './opentelemetry' };
+const ENTRIES = { '.': './client', './opentelemetry': './opentelemetry', './postgres': './postgres' };
 /** An import or re-export in a declaration file. */
 const IMPORT = /(?:^(?:import|export) [^;]*?from |\bimport\()['"]([^'"]+)['"]/gm;
 

@@ -30,6 +30,26 @@ test('import, require and a CommonJS-only loader get the exports of phxqueue/cli
   }
 });
 
+test('phxqueue-client/postgres has the outbox and the inbox, and accepts a client of its package', async (t) => {
+  const { url, stop } = await startServer();
+  t.teardown(stop);
+  for (const [flag, load] of [
+    ['--input-type=module', 'await import'],
+    ['--no-experimental-require-module', 'require'],
+  ] as const) {
+    const source = `(async () => {
+      const [{ connect }, postgres] = [${load}('phxqueue-client'), ${load}('phxqueue-client/postgres')];
+      const [client, queues] = [await connect('${url}'), []];
+      const tx = { query: async (_, [queue]) => queues.push(queue) };
+      await postgres.outbox.send(tx, client.queue('orders'), 1);
+      await client.close();
+      console.log(JSON.stringify([...Object.keys(postgres).sort(), ...queues]));
+    })()`;
+    const { json } = await new Run(process.execPath, [flag, '--eval', source], { cwd: folder }).succeeded();
+    t.deepEqual(json, [['inbox', 'outbox', 'orders']], flag);
+  }
+});
+
 test('the package has no script and no dependency, and has the licences of the code that it includes', (t) => {
   const { scripts, dependencies } = JSON.parse(readFileSync(join(unpacked, 'package.json'), 'utf8'));
   t.deepEqual({ scripts, dependencies }, { scripts: undefined, dependencies: {} });
