@@ -128,6 +128,28 @@ def test_a_cancelled_receive_costs_no_attempt(url, queue):
     assert [message.attempt for message in queue.receive(wait_ms=60_000)] == [1]
 
 
+def test_a_receive_that_is_cancelled_after_its_reply_releases_the_message(url, queue, monkeypatch):
+    sent, has_reply, deliver = queue.send(1), threading.Event(), phxqueue._io.Mailbox.post
+
+    def post(mailbox, function, *args):
+        if function is phxqueue._io.wake:
+            has_reply.set()
+        return deliver(mailbox, function, *args)
+
+    async def cancel(receiver):
+        monkeypatch.setattr(phxqueue._io.Mailbox, "post", post)
+        receiving = asyncio.create_task(receiver.receive(wait_ms=60_000))
+        await asyncio.sleep(0)
+        # The loop stays busy until the reply waits for it.
+        assert has_reply.wait(TIMEOUT_S)
+        receiving.cancel()
+        await asyncio.wait([receiving])
+        assert receiving.cancelled()
+        return [(message.id, message.attempt) for message in await receiver.receive(wait_ms=20_000)]
+
+    assert run_async(url, queue, cancel) == [(sent.id, 1)]
+
+
 @pytest.mark.parametrize("closed", ["worker", "client"])
 def test_a_handler_can_close_its_worker_or_its_client(url, queue, closed):
     first, second = queue.send(1), queue.send(2)

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import asyncio
 import base64
+import contextlib
 import inspect
 import json
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Generator, Iterable, Mapping
 from concurrent.futures import Future
 from typing import TYPE_CHECKING, Any, Generic, Literal, TypedDict, TypeVar
 from urllib.parse import urlencode
@@ -16,11 +17,12 @@ from ._bodies import BatchMessage, Body, Codec, Json, MessageOptions, encode_mes
 from ._calls import Awaiting, Blocking, block_on, operation, wait_on
 from ._errors import PhxQueueError, argument_error, closed_error
 from ._io import any_done, now, spawn
+from ._lease import Lease
 from ._limits import check_name, check_range, to_seconds
 from ._message import STACK_HEADING, AsyncMessage, BaseMessage, Message
 from ._runners import NOT_BLOCKING, LoopRunner, Runner, ThreadRunner
 from ._sender import SendCall, SentMessage
-from ._session import POLL_MS, POLL_S_MIN
+from ._session import POLL_MS, POLL_S_MIN, release_all
 from ._transport import Transport
 from ._worker import Job, WorkerLoop, current_worker
 
@@ -245,16 +247,28 @@ class BaseQueue(Generic[Body]):
             target = self._locate(found.get("id"), None, None, None)
             await asyncio.sleep(began + POLL_S_MIN - now())
 
-    def _receive(self, kind: type[Delivery], max: int, wait_ms: int, options: LeaseOptions) -> Future[list[Delivery]]:
+    @contextlib.contextmanager
+    def _receiving(
+        self, kind: type[Delivery], max: int, wait_ms: int, options: LeaseOptions
+    ) -> Generator[Future[list[Delivery]]]:
+        """Starts a receive, and releases its messages if the caller stops waiting although the reply has arrived."""
         group, lease_ms = _check_options(options, LeaseOptions)
         check_range("max", max, 1, limits.BATCH_MESSAGES_MAX)
         check_range("wait_ms", wait_ms, 0, limits.RECEIVE_WAIT_MS_MAX)
         session, fields = self._client._session, {"group": group, "lease_ms": lease_ms, "max": max, "wait_ms": wait_ms}
+        leases: list[Lease] = []
 
         async def receive() -> list[Delivery]:
-            return [kind(self, session, group, lease) for lease in await session.receive(self._path, fields)]
+            leases.extend(await session.receive(self._path, fields))
+            return [kind(self, session, group, lease) for lease in leases]
 
-        return session.call(receive, is_poll=True)
+        future = session.call(receive, is_poll=True)
+        try:
+            yield future
+        except BaseException:
+            # The I/O thread gets the cancellation first, so no lease is added after this call has run there.
+            session.io.post(lambda: leases and session.start(release_all(leases)))
+            raise
 
     def _work(
         self, kind: type[Delivery], handler: Callable[[Delivery], object], options: WorkOptions, runner: type[Runner]
@@ -289,7 +303,8 @@ class Queue(BaseQueue[Body], Blocking):
 
     def receive(self, max: int = 1, *, wait_ms: int = 0, **options: Unpack[LeaseOptions]) -> list[Message[Body]]:
         """Leases up to `max` messages. The caller must settle or extend each one before its lease expires."""
-        return block_on(self._receive(Message, max, wait_ms, options))
+        with self._receiving(Message, max, wait_ms, options) as future:
+            return block_on(future)
 
 
 class AsyncQueue(BaseQueue[Body], Awaiting):
@@ -307,7 +322,8 @@ class AsyncQueue(BaseQueue[Body], Awaiting):
         self, max: int = 1, *, wait_ms: int = 0, **options: Unpack[LeaseOptions]
     ) -> list[AsyncMessage[Body]]:
         """Leases up to `max` messages. The caller must settle or extend each one before its lease expires."""
-        return await wait_on(self._receive(AsyncMessage, max, wait_ms, options))
+        with self._receiving(AsyncMessage, max, wait_ms, options) as future:
+            return await wait_on(future)
 
 
 def finished() -> Future[None]:
