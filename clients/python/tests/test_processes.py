@@ -1,4 +1,4 @@
-"""Programs that fork, exit without closing, or get a signal."""
+"""Programs that fork, exit without closing, get a signal, or patch the standard library."""
 
 import signal
 import subprocess
@@ -28,12 +28,12 @@ def wait_for_line(message):
 def start(url, queue):
     programs = []
 
-    def start(code):
+    def start(code, patches=""):
         # A host name needs a thread pool, which Python shuts down early.
         command = [
             sys.executable,
             "-c",
-            PRELUDE + textwrap.dedent(code),
+            patches + PRELUDE + textwrap.dedent(code),
             url.replace("127.0.0.1", "localhost"),
             queue.name,
         ]
@@ -157,6 +157,123 @@ def test_a_keyboard_interrupt_of_asyncio_loses_no_attempt(start, queue):
     assert program.wait(TIMEOUT_S) == 0
     assert "Traceback" not in program.stderr.read()
     assert until(lambda: (found := status(queue, sent))["state"] == "ready" and found)["attempts"] == 0
+
+
+@pytest.mark.parametrize("level", ["WARNING", "DEBUG"])
+def test_a_logging_handler_can_send_the_warnings_of_the_client(start, client, queue, level):
+    program = start(f"""
+        import logging
+        client = phxqueue.connect(url, **limits)
+        logs, jobs = client.queue(name), client.create_queue(name + "-jobs", max_attempts=1)
+        is_shipped = threading.Event()
+
+        class ToQueue(logging.Handler):
+            def emit(self, record):
+                logs.send(record.name)
+                if record.name == "phxqueue":
+                    is_shipped.set()
+
+        logging.basicConfig(level="{level}", handlers=[ToQueue()])
+        if os.fork() == 0:
+            logs.send("child")
+            sys.exit()
+        assert os.wait()[1] == 0
+        logging.warning("started")
+        jobs.work(lambda _: 1 / 0)
+        jobs.send(1)
+        is_shipped.wait()
+        client.close()
+    """)
+    assert program.communicate(timeout=TIMEOUT_S) == ("", "")
+    assert stored(client, queue) == ['"child"', '"root"', '"phxqueue"']
+
+
+def test_a_blocking_call_on_the_thread_of_the_client_fails_instead_of_hanging(start):
+    program = start("""
+        queue, has_ended = phxqueue.connect(url, **limits).queue(name), threading.Event()
+
+        def finalizer():
+            try:
+                queue.info()
+            except RuntimeError:
+                has_ended.set()
+
+        phxqueue._io.io_thread().post(finalizer)
+        has_ended.wait()
+    """)
+    assert program.communicate(timeout=TIMEOUT_S) == ("", "")
+
+
+GEVENT = "from gevent import monkey; monkey.patch_all()"
+
+
+def test_under_gevent_no_other_greenlet_sees_the_event_loop_of_the_client(start):
+    # Django refuses queries wherever a loop seems to run.
+    program = start(
+        """
+        import gevent
+        seen = set()
+
+        def look(*_):
+            seen.add(asyncio._get_running_loop())
+
+        def keep_looking():
+            while not worker.join(0):
+                look()
+
+        with phxqueue.connect(url, **limits) as client:
+            queue = client.queue(name)
+            worker = queue.work(look, concurrency=3)
+            looking = gevent.spawn(keep_looking)
+            for number in range(3):
+                queue.result(queue.send(number).id, timeout_ms=None)
+                look()
+            worker.close()
+            looking.get()
+        print(seen)
+        """,
+        GEVENT,
+    )
+    assert program.communicate(timeout=TIMEOUT_S) == ("{None}\n", "")
+
+
+def test_under_gevent_asyncio_works_and_a_forked_process_runs_no_worker_of_its_parent(start):
+    program = start(
+        """
+        async def send():
+            async with phxqueue.connect_async(url, **limits) as client:
+                return await client.queue(name).send(0)
+
+        asyncio.run(send())
+        with phxqueue.connect(url, **limits) as client:
+            queue = client.queue(name)
+            queue.work(lambda _: os.getpid())
+            if os.fork() == 0:
+                results = {queue.result(queue.send(number).id, timeout_ms=None) for number in range(5)}
+                print(results == {os.getppid()}, flush=True)
+                os._exit(0)
+            os.waitpid(-1, 0)
+        """,
+        GEVENT,
+    )
+    assert program.communicate(timeout=TIMEOUT_S) == ("True\n", "")
+
+
+def test_time_limits_pass_while_a_test_has_frozen_the_clock(start):
+    program = start("""
+        queue = phxqueue.connect(url, **limits).queue(name)
+        sent, real, frozen_at = queue.send(1), time.monotonic, time.monotonic()
+        # Like freezegun, this also replaces the copies that modules have imported.
+        for module in list(sys.modules.values()):
+            for attribute, value in list(vars(module).items()):
+                if value is real:
+                    setattr(module, attribute, lambda: frozen_at)
+        try:
+            queue.result(sent.id, timeout_ms=50)
+        except phxqueue.PhxQueueError as error:
+            print(error.code)
+    """)
+    assert program.communicate(timeout=TIMEOUT_S) == ("timeout\n", "")
 
 
 def is_waiting(program):

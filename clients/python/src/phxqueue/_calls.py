@@ -9,7 +9,7 @@ from collections.abc import Callable, Coroutine
 from concurrent.futures import Future
 from typing import Any, Concatenate, Generic, ParamSpec, TypeVar, overload
 
-from ._io import mailbox_of, wake
+from ._io import is_io_work, mailbox_of, wake
 
 Params = ParamSpec("Params")
 Result = TypeVar("Result")
@@ -26,6 +26,8 @@ class Awaiting:
 def block_on(future: Future[Result]) -> Result:
     """Waits for an operation. A KeyboardInterrupt withdraws it, if that is still possible."""
     try:
+        if is_io_work() and not future.done():
+            raise RuntimeError("a blocking call cannot run on the client's own thread, as it may in a finalizer")
         return future.result()
     except BaseException:
         future.cancel()

@@ -20,6 +20,7 @@ from concurrent.futures import Future, InvalidStateError
 from typing import Any, TypeVar
 
 from ._errors import closed_error
+from ._greenlets import confine_to_greenlet
 
 Result = TypeVar("Result")
 
@@ -28,7 +29,8 @@ _STALL_S_MIN = 0.1
 # How much longer a time limit lasts if it passed while the process was stalled.
 _STALL_GRACE_S = 2.0
 
-now = time.monotonic
+# Tools that freeze time in tests replace every module attribute that is this clock, but do not look into a wrapper.
+now = functools.partial(time.monotonic)
 # The shared generator is the application's, which may have seeded it.
 _jitter = random.SystemRandom()
 
@@ -67,10 +69,26 @@ mailbox_of = functools.lru_cache(maxsize=16)(Mailbox)
 """Returns the mailbox of an application's event loop."""
 
 
+_is_creating_loop = contextvars.ContextVar("phxqueue_is_creating_loop", default=False)
+
+
 class _Loop(asyncio.SelectorEventLoop):
     def __init__(self) -> None:
         # A forked process would share an epoll object with its parent, and could remove the parent's sockets from it.
-        super().__init__(getattr(selectors, "PollSelector", selectors.SelectSelector)())
+        self._own_selector = getattr(selectors, "PollSelector", selectors.SelectSelector)()
+        # asyncio logs here, and a logging handler that uses the client would create another loop.
+        token = _is_creating_loop.set(True)
+        try:
+            super().__init__(self._own_selector)
+        finally:
+            _is_creating_loop.reset(token)
+
+    def serve(self) -> None:
+        confine_to_greenlet(self, self._own_selector)
+        self.run_forever()
+
+    def time(self) -> float:
+        return now()
 
     async def getaddrinfo(self, host: Any, port: Any, **options: Any) -> Any:
         try:
@@ -78,6 +96,11 @@ class _Loop(asyncio.SelectorEventLoop):
         except RuntimeError:
             # Thread pools refuse work once the main thread has ended.
             return socket.getaddrinfo(host, port, **options)
+
+
+def is_io_work() -> bool:
+    """Whether the caller runs on the I/O thread or is creating it, so that it cannot wait for that thread."""
+    return _is_creating_loop.get() or isinstance(asyncio._get_running_loop(), _Loop)
 
 
 class IoThread:
@@ -122,7 +145,7 @@ def io_thread() -> IoThread:
         new = IoThread()
         thread = _threads.setdefault(new.pid, new)
         if thread is new:
-            threading.Thread(target=new.loop.run_forever, name="phxqueue-io", daemon=True).start()
+            threading.Thread(target=new.loop.serve, name="phxqueue-io", daemon=True).start()
         else:
             new.loop.close()
     return thread

@@ -18,6 +18,7 @@ from ._bodies import Json, to_json
 from ._errors import PhxQueueError, closed_error, logger
 from ._io import Changes, any_done, complete, io_thread, now, spawn
 from ._lease import Lease
+from ._logs import flush_logs
 from ._sender import SendCall, Sender
 from ._settler import Settler
 from ._transport import Settings, Transport
@@ -199,6 +200,8 @@ class Session:
             worker.stop()
         # Handlers may still send.
         await self.changes.until(lambda: not self.workers)
+        if not self.transport.fails_fast:
+            await flush_logs()
         self._is_closed = True
         for poll in self._polls:
             poll.cancel()

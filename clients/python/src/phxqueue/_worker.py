@@ -15,6 +15,7 @@ from ._errors import FULL_CODES, NonRetryableError, PhxQueueError, closed_error,
 from ._io import any_done, backoff, now, spawn, wake
 from ._lease import Lease
 from ._limits import BATCH_MESSAGES_MAX
+from ._logs import flush_logs
 from ._message import BaseMessage, result_fields, to_reason
 from ._runners import Abandoned, Runner
 from ._session import CLOSE_GRACE_S, POLL_MS, POLL_S_MIN, Session, new_worker_name, release_all
@@ -126,6 +127,8 @@ class WorkerLoop:
                 pause_s = next(pauses := pauses or backoff(0.25, 5))
             await self._changes.until(lambda: self._is_closing, pause_s)
         await self._changes.until(lambda: self._unsettled == 0 and (self._reports == 0 or self._is_interrupted))
+        if not self._is_interrupted:
+            await flush_logs()
         self._runner.close()
         self.session.workers.discard(self)
         self._changes.notify()
