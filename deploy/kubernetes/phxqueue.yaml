@@ -28,6 +28,8 @@ metadata:
   name: phxqueue
 spec:
   maxUnavailable: 1
+  # By default, two unready pods would block every eviction, including those that replace them with a repaired revision.
+  unhealthyPodEvictionPolicy: AlwaysAllow
   selector:
     matchLabels: { app.kubernetes.io/name: phxqueue }
 ---

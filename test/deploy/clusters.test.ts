@@ -189,6 +189,8 @@ fullTest("the Dockerfile's build commands make a package that serves with the na
     await shell(command, { cwd, env: { NODE_EXTRA_CA_CERTS: process.env['NODE_EXTRA_CA_CERTS'] } }, BUILD_MS_MAX);
   }
   await shell('rm -r node_modules dist native src', { cwd });
+  // `phxqueue relay` needs this optional peer dependency.
+  await shell(`node -e 'require("pg")'`, { cwd: join(cwd, 'package') });
   const program = join(cwd, 'package/bin/phxqueue');
   const env = { ...imageSettings(), PHXQUEUE_DATA: join(cwd, 'data') };
   t.regex((await new Run(program, ['serve'], { env }).ended()).stderr, /plain text/);

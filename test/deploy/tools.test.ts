@@ -34,6 +34,11 @@ test('every Kubernetes selector selects the pods, and a new cluster can form', (
   t.true(budget.spec.maxUnavailable < spec.replicas / 2);
 });
 
+test('the disruption budget lets unready pods go, so that a rollout can repair several of them', (t) => {
+  const [, , budget] = parseAllDocuments(readFileSync('deploy/kubernetes/phxqueue.yaml', 'utf8'));
+  t.like(budget?.toJS(), { kind: 'PodDisruptionBudget', spec: { unhealthyPodEvictionPolicy: 'AlwaysAllow' } });
+});
+
 test('Kubernetes replaces no pod by itself, and a stopping pod outlasts its endpoint', (t) => {
   const { spec } = parseAllDocuments(readFileSync('deploy/kubernetes/phxqueue.yaml', 'utf8')).at(-1)?.toJS() ?? {};
   t.deepEqual(spec.updateStrategy, { type: 'OnDelete' });
