@@ -1,6 +1,6 @@
 // The steps that the scripts which write tarballs share.
 import { spawnSync } from 'node:child_process';
-import { mkdirSync, mkdtempSync, rmSync } from 'node:fs';
+import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
 import { fileURLToPath } from 'node:url';
@@ -39,8 +39,18 @@ export function draftFolder() {
   return folder;
 }
 
-/** Packs a folder as it is, and returns the tarball's path. */
+/** npm 10 runs `prepare` despite --ignore-scripts, and a draft lacks the files that the script needs. */
+function removePrepareScript(draft) {
+  const path = join(draft, 'package.json');
+  const manifest = JSON.parse(readFileSync(path, 'utf8'));
+  if (manifest.scripts?.prepare === undefined) return;
+  delete manifest.scripts.prepare;
+  writeFileSync(path, `${JSON.stringify(manifest, null, 2)}\n`);
+}
+
+/** Packs the built repository or a draft, which loses its `prepare` script. Returns the tarball's path. */
 export function pack(folder, destination) {
+  if (resolve(folder) !== resolve(root)) removePrepareScript(folder);
   mkdirSync(destination, { recursive: true });
   const args = ['pack', '--ignore-scripts', '--loglevel=error', '--pack-destination', destination];
   return join(destination, output('npm', args, { cwd: folder }).trim().split('\n').at(-1));
