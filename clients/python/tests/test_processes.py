@@ -29,7 +29,7 @@ def start(url, queue):
     programs = []
 
     def start(code, patches=""):
-        # A host name needs a thread pool, which Python shuts down early.
+        # A host name needs a thread for its lookup, which Python may refuse while it exits.
         command = [
             sys.executable,
             "-c",
@@ -257,6 +257,27 @@ def test_under_gevent_asyncio_works_and_a_forked_process_runs_no_worker_of_its_p
         GEVENT,
     )
     assert program.communicate(timeout=TIMEOUT_S) == ("True\n", "")
+
+
+@pytest.mark.parametrize(
+    "patches",
+    ["from gevent import monkey; monkey.patch_all(thread=False)", "import time; time.monotonic = lambda: 1.0"],
+)
+def test_time_limits_and_workers_work_under_patches_that_precede_the_import(start, patches):
+    program = start(
+        """
+        with phxqueue.connect(url, **limits) as client:
+            queue = client.queue(name)
+            try:
+                queue.result(queue.send(0).id, timeout_ms=50)
+            except phxqueue.PhxQueueError as error:
+                print(error.code)
+            queue.work(lambda message: message.body)
+            print([queue.result(queue.send(number).id, timeout_ms=None) for number in (1, 2)])
+        """,
+        patches,
+    )
+    assert program.communicate(timeout=TIMEOUT_S) == ("timeout\n[1, 2]\n", "")
 
 
 def test_time_limits_pass_while_a_test_has_frozen_the_clock(start):

@@ -17,22 +17,45 @@ import time
 from collections import deque
 from collections.abc import Callable, Coroutine, Iterator
 from concurrent.futures import Future, InvalidStateError
-from typing import Any, TypeVar
+from typing import Any, Generic, TypeVar
 
 from ._errors import closed_error
 from ._greenlets import confine_to_greenlet
 
 Result = TypeVar("Result")
+Item = TypeVar("Item")
 
 # A timer that fires later than this shows that the process has stalled.
 _STALL_S_MIN = 0.1
 # How much longer a time limit lasts if it passed while the process was stalled.
 _STALL_GRACE_S = 2.0
+# The most threads that look up host names at once.
+_LOOKUPS_MAX = 32
 
-# Tools that freeze time in tests replace every module attribute that is this clock, but do not look into a wrapper.
-now = functools.partial(time.monotonic)
+# Tools that freeze time in tests replace `time.monotonic` and its copies in modules, but not this clock or a wrapper.
+now: Callable[[], float] = (
+    functools.partial(time.clock_gettime, time.CLOCK_MONOTONIC)
+    if hasattr(time, "clock_gettime")
+    else functools.partial(time.monotonic)
+)
 # The shared generator is the application's, which may have seeded it.
 _jitter = random.SystemRandom()
+
+
+class Channel(Generic[Item]):
+    """Passes items to threads. gevent may patch `queue.SimpleQueue` for greenlets although the threads stay real."""
+
+    def __init__(self) -> None:
+        self._items: deque[Item] = deque()
+        self._count = threading.Semaphore(0)
+
+    def put(self, item: Item) -> None:
+        self._items.append(item)
+        self._count.release()
+
+    def get(self) -> Item:
+        self._count.acquire()
+        return self._items.popleft()
 
 
 class Mailbox:
@@ -72,30 +95,54 @@ mailbox_of = functools.lru_cache(maxsize=16)(Mailbox)
 _is_creating_loop = contextvars.ContextVar("phxqueue_is_creating_loop", default=False)
 
 
+def _new_selector() -> selectors.BaseSelector:
+    # A forked process would share an epoll object with its parent, and could remove the parent's sockets from it.
+    return getattr(selectors, "PollSelector", selectors.SelectSelector)()
+
+
 class _Loop(asyncio.SelectorEventLoop):
+    _selector: selectors.BaseSelector
+
     def __init__(self) -> None:
-        # A forked process would share an epoll object with its parent, and could remove the parent's sockets from it.
-        self._own_selector = getattr(selectors, "PollSelector", selectors.SelectSelector)()
+        self._lookups = asyncio.Semaphore(_LOOKUPS_MAX)
         # asyncio logs here, and a logging handler that uses the client would create another loop.
         token = _is_creating_loop.set(True)
         try:
-            super().__init__(self._own_selector)
+            super().__init__(_new_selector())
         finally:
             _is_creating_loop.reset(token)
 
     def serve(self) -> None:
-        confine_to_greenlet(self, self._own_selector)
+        # The poll object of gevent works just in the real thread that has created it.
+        first, self._selector = self._selector, _new_selector()
+        for key in first.get_map().values():
+            self._selector.register(key.fileobj, key.events, key.data)
+        first.close()
+        confine_to_greenlet(self, self._selector)
         self.run_forever()
 
     def time(self) -> float:
         return now()
 
     async def getaddrinfo(self, host: Any, port: Any, **options: Any) -> Any:
+        """Uses no thread pool, which refuses work once the main thread has ended, and which gevent can break."""
+        found: Future[Any] = Future()
+
+        def look_up() -> None:
+            try:
+                complete(found, socket.getaddrinfo(host, port, **options))
+            except Exception as error:
+                complete(found, None, error)
+            finally:
+                self.call_soon_threadsafe(self._lookups.release)
+
+        await self._lookups.acquire()
         try:
-            return await super().getaddrinfo(host, port, **options)
+            threading.Thread(target=look_up, name="phxqueue-lookup", daemon=True).start()
         except RuntimeError:
-            # Thread pools refuse work once the main thread has ended.
-            return socket.getaddrinfo(host, port, **options)
+            # Python starts no thread while it exits.
+            look_up()
+        return await asyncio.wrap_future(found)
 
 
 def is_io_work() -> bool:

@@ -7,10 +7,9 @@ would stop all requests and their time limits.
 import contextlib
 import functools
 import logging
-import queue
 import threading
 
-from ._io import Changes, IoThread, io_thread, is_io_work
+from ._io import Changes, Channel, IoThread, io_thread, is_io_work
 
 # The number of waiting records from which further ones are dropped.
 _BACKLOG_MAX = 10_000
@@ -23,7 +22,7 @@ class _LogThread:
 
     def __init__(self, io: IoThread) -> None:
         self._post = io.post
-        self._records: queue.SimpleQueue[logging.LogRecord] = queue.SimpleQueue()
+        self._records: Channel[logging.LogRecord] = Channel()
         self._backlog = 0
         self._changes = Changes()
         self._is_started = False

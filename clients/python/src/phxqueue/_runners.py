@@ -2,13 +2,12 @@
 
 import asyncio
 import inspect
-import queue
 import threading
 from collections.abc import Callable
 from contextvars import Context
 from typing import Any, Protocol
 
-from ._io import mailbox_of
+from ._io import Channel, mailbox_of
 
 Call = Callable[[], Any]
 Done = Callable[[Any, BaseException | None], object]
@@ -37,7 +36,7 @@ class ThreadRunner:
     """A pool of daemon threads. With a ThreadPoolExecutor, a handler that hangs would keep the program from exiting."""
 
     def __init__(self, on_loop_end: Callable[[], object]) -> None:
-        self._jobs: queue.SimpleQueue[tuple[Call, Done] | None] = queue.SimpleQueue()
+        self._jobs: Channel[tuple[Call, Done] | None] = Channel()
         self._idle = threading.Semaphore(0)
         self._threads = 0
 
