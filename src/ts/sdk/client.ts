@@ -4,7 +4,7 @@ import { type Logger, lineLogger } from '../common/logger.js';
 import { NameCheck, type NamesOf, timeoutOption } from '../common/option_check.js';
 import type { BodyOptions } from './body.js';
 import { type CreateQueueOptions, createQueue } from './create_queue.js';
-import { argumentError, PhxQueueError } from './errors.js';
+import { argumentError, PhxQueueError, warnOnce } from './errors.js';
 import { Queue } from './queue.js';
 import { Session } from './session.js';
 import type { QueueInfo } from './settings.js';
@@ -71,7 +71,11 @@ export async function connect(
   options: ConnectOptions = {},
 ): Promise<Client> {
   CONNECT_CHECK.check(options);
-  const { apiKey, tls, logger = STDERR_LOGGER, transport: name = 'auto' } = options;
+  const { apiKey, tls, logger = STDERR_LOGGER } = options;
+  // Release 0.2.0 ignored this option, so a program may pass the `transport` of its logger along with the others.
+  const is_foreign = options.transport !== undefined && typeof options.transport !== 'string';
+  if (is_foreign) warnOnce('transport', 'the connect option "transport" is ignored, because it is not a string');
+  const name = is_foreign ? 'auto' : (options.transport ?? 'auto');
   if (!TRANSPORTS.includes(name)) {
     throw argumentError(`transport must be one of ${TRANSPORTS.join(', ')}, not ${describeValue(name)}`);
   }

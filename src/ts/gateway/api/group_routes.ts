@@ -5,7 +5,15 @@ import type { QueueClient } from '../../store_client/queues/queue_client.js';
 import { beginChange } from './change.js';
 import { Count, instant, Name, Next, PAGE_QUERY, parseInstant, QueueParams, shortText } from './fields.js';
 import { ApiError, invalidField } from './problem.js';
-import { GROUP_FIELDS, GROUP_SETTINGS, Group, groupJson, readCounts, settingsFromJson } from './queue_json.js';
+import {
+  GROUP_FIELDS,
+  GROUP_SETTINGS,
+  Group,
+  groupJson,
+  IGNORED_GROUP_FIELDS,
+  readCounts,
+  settingsFromJson,
+} from './queue_json.js';
 import { type Route, route } from './route.js';
 import { type Static, Type } from './schema.js';
 
@@ -28,6 +36,7 @@ const putGroup = route({
     Type.AllOptional({
       start: Type.Enum(['earliest', 'latest'], { default: 'earliest', description: 'Where a new group starts.' }),
       ...GROUP_SETTINGS,
+      ...IGNORED_GROUP_FIELDS,
     }),
   ),
   replies: { 200: Group, 201: Group },

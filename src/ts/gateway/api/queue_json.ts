@@ -103,6 +103,28 @@ export const Queue = Type.Object(
   { title: 'Queue', description: `A queue. ${WITHOUT_COUNTS}` },
 );
 
+/**
+ * Programs pass a reply back as settings, after they have removed the other fields that they know. A request therefore
+ * accepts and ignores every field that replies have gained since release 0.2.0.
+ */
+function ignoredFields(fields: object, names: readonly string[]): object {
+  const description = 'Ignored, so that the settings in a reply can be passed back.';
+  const listed = Object.entries(fields).filter(([name]) => names.includes(name));
+  return Object.fromEntries(listed.map(([name, schema]) => [name, { ...schema, description }]));
+}
+
+/** The fields of a queue that a request may repeat without effect. */
+export const IGNORED_QUEUE_FIELDS = ignoredFields(Queue.properties, [
+  'placement',
+  'history_bytes',
+  'history_since',
+  'waiting_sends',
+  'oldest_waiting_send_age_ms',
+]);
+
+/** The fields of a group that a request may repeat without effect. */
+export const IGNORED_GROUP_FIELDS = ignoredFields(GROUP_FIELDS, ['pushes', 'failed']);
+
 /** The counts of a queue, the reason why they are missing, or undefined if they are not wanted. */
 export type Counts = QueueStats | QueueError | undefined;
 
@@ -118,8 +140,9 @@ export function settingsFromJson(json: Partial<Static<TObject<typeof QUEUE_SETTI
     tags,
     ...rest
   } = json;
+  const plain = Object.entries(rest).filter(([name]) => Object.hasOwn(QUEUE_SETTINGS, name));
   return {
-    ...rest,
+    ...(Object.fromEntries(plain) as typeof rest),
     ...(rate_per_s !== undefined && { rate_per_s: rate_per_s ?? 0 }),
     ...(tenant_concurrency !== undefined && { tenant_concurrency: tenant_concurrency ?? 0 }),
     ...(tenant_rate_per_s !== undefined && { tenant_rate_per_s: tenant_rate_per_s ?? 0 }),

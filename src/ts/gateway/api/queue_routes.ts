@@ -14,6 +14,7 @@ import { ApiError } from './problem.js';
 import {
   COUNTS_WAIT_MS,
   type Counts,
+  IGNORED_QUEUE_FIELDS,
   QUEUE_SETTINGS,
   Queue,
   queueJson,
@@ -64,6 +65,7 @@ const createQueue = route({
         maxItems: PARTITIONS_MAX,
         description: 'The stores that share the partitions evenly. By default, all stores share them by weight.',
       }),
+      ...IGNORED_QUEUE_FIELDS,
     }),
   ),
   replies: { 200: Queue, 201: Queue },
@@ -98,7 +100,7 @@ const updateQueue = route({
   summary: 'Change the given settings of a queue',
   access: { right: 'admin', on_queue: true },
   params: QueueParams,
-  body: Type.Object(Type.AllOptional(QUEUE_SETTINGS)),
+  body: Type.Object(Type.AllOptional({ ...QUEUE_SETTINGS, ...IGNORED_QUEUE_FIELDS })),
   replies: { 200: Queue },
   async handle(call) {
     const { client, caller, params, body } = call;

@@ -1,7 +1,8 @@
 /** The public side of sending: options, the checks of a call, and its result. */
+import { describeValue } from '../../common/describe.js';
 import { NameCheck, type NamesOf } from '../../common/option_check.js';
 import type { EncodedBody } from '../body.js';
-import { PhxQueueError } from '../errors.js';
+import { PhxQueueError, warnOnce } from '../errors.js';
 import { queue_events } from '../events.js';
 import { type MessageOptions, type Outgoing, toOutgoing } from './outgoing.js';
 import type { SentMessage } from './send_request.js';
@@ -116,10 +117,31 @@ function prepare<Input>(
     const encoded = encode(body);
     if (encoded instanceof Promise) {
       const rest = bodies.slice(at + 1).map(async (each) => encode(each));
-      const finish = (each: EncodedBody, offset: number): Outgoing => toOutgoing(each, options[at + offset] ?? {});
+      const finish = (each: EncodedBody, offset: number): Outgoing => toOutgoing(each, tolerate(options[at + offset]));
       return Promise.all([encoded, ...rest]).then((all) => ready.concat(all.map(finish)));
     }
-    ready.push(toOutgoing(encoded, options[at] ?? {}));
+    ready.push(toOutgoing(encoded, tolerate(options[at])));
   }
   return ready;
+}
+
+/**
+ * Release 0.2.0 ignored `priority` and `tenant`, so a program may pass its own values under these names. An unusable
+ * tenant is still refused, because without it the `dedupId`s of different customers would collide.
+ */
+function tolerate(options: MessageOptions = {}): MessageOptions {
+  const { priority, tenant }: { readonly priority?: unknown; readonly tenant?: unknown } = options;
+  const is_own_priority = priority !== undefined && typeof priority !== 'number';
+  const is_own_tenant = tenant === null || Number.isSafeInteger(tenant);
+  if (!is_own_priority && !is_own_tenant) return options;
+  if (is_own_priority && priority !== null) {
+    warnOnce('priority', `priority is ignored, because it must be a number, not ${describeValue(priority)}`);
+  }
+  // A spread would lose the options that are inherited, such as the getters of a class.
+  const { key, headers, delayMs, deliverAt, dedupId } = options;
+  return {
+    ...{ key, headers, delayMs, deliverAt, dedupId },
+    priority: is_own_priority ? undefined : options.priority,
+    tenant: is_own_tenant ? options.tenant?.toString() : options.tenant,
+  };
 }

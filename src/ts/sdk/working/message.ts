@@ -55,6 +55,17 @@ export class StoredMessage<Body = unknown> {
   readonly headers: Readonly<Record<string, string>>;
   readonly #json: MessageJson;
 
+  static {
+    // Release 0.2.0 lacked these getters, so a program may keep its own values under their names.
+    for (const name of ['priority', 'tenant', 'binaryHeaders']) {
+      Object.defineProperty(StoredMessage.prototype, name, {
+        set(this: object, value: unknown) {
+          Object.defineProperty(this, name, { value, writable: true, enumerable: true, configurable: true });
+        },
+      });
+    }
+  }
+
   /** @internal */
   constructor(json: MessageJson, decoded: DecodedBody<Body>) {
     this.id = json.id;

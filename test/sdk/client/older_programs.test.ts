@@ -1,0 +1,54 @@
+/** Programs that were written for release 0.2.0, and that know nothing of the names that later releases added. */
+import test from 'ava';
+import { newName, open, SETTINGS, sharedServer } from './fixture.js';
+
+const url = await sharedServer();
+
+function without(info: object, names: string): object {
+  return Object.fromEntries(Object.entries(info).filter(([name]) => !names.split(' ').includes(name)));
+}
+
+test('the settings from the info of a queue can be passed back', async (t) => {
+  const client = await open(t, url);
+  const queue = await client.createQueue(newName(), { leaseMs: 5_000 });
+  await queue.send('job');
+  const settings = without(await queue.info(), 'name groups createdAt updatedAt sent bytes');
+  t.like(await (await client.createQueue(newName(), settings)).info(), { leaseMs: 5_000, historyBytes: 0 });
+  await client.createQueue(queue.name, settings);
+  t.like(await queue.update({ ...settings, maxAttempts: 9 }), { leaseMs: 5_000, maxAttempts: 9 });
+  await t.throwsAsync(queue.update({ ...settings, leaseMS: 1 } as object), { code: 'invalid_argument' });
+});
+
+test('the settings from the info of a group can be passed back', async (t) => {
+  const queue = await (await open(t, url)).createQueue(newName(), { maxAttempts: 7 });
+  const counts = 'ready inFlight delayed dead oldestReadyAgeMs workers received acknowledged deadLettered expired';
+  const settings = without(await queue.group('default').info(), `name consumesBy paused discarded ${counts}`);
+  t.like(await queue.group('copy').create({ ...settings, pushes: true } as object), { maxAttempts: 7, failed: 0 });
+  t.is(await queue.group('copy').pushInfo(), null);
+});
+
+test('a program may keep its own values in the newer properties of a message', async (t) => {
+  const queue = await (await open(t, url)).createQueue(newName(), SETTINGS);
+  await queue.sendBatch([{ body: 1 }, { body: 2, tenant: 'acme' }]);
+  const [first, second] = await queue.receive({ max: 2 });
+  const names = ['tenant', 'priority', 'binaryHeaders', 'queue', 'group', 'progress', 'postpone', 'sendOnAck'];
+  const own = Object.fromEntries(names.map((name) => [name, { name }]));
+  t.like({ ...Object.assign(first ?? {}, own) }, own);
+  t.like(second, { tenant: 'acme', priority: 4 });
+  await t.notThrowsAsync(async () => first?.ack());
+});
+
+test('a send accepts a priority of its own kind, and a tenant that is null or a number', async (t) => {
+  const queue = await (await open(t, url)).createQueue(newName(), SETTINGS);
+  await queue.send(1, { priority: 'high', tenant: null } as object);
+  await queue.sendBatch([{ body: 2, ...({ priority: null, tenant: 42 } as object) }]);
+  const received = await queue.receive({ max: 2 });
+  t.deepEqual(received.map(({ body, priority, tenant }) => `${body} ${priority} ${tenant}`).sort(), [
+    '1 4 undefined',
+    '2 4 42',
+  ]);
+});
+
+test('connect ignores a transport that is not a string', async (t) => {
+  await t.notThrowsAsync(open(t, url, { transport: { target: 'file' } } as object));
+});
