@@ -119,7 +119,7 @@ test('ends a request when its signal fires or the transport closes', async (t) =
 test('refuses malformed URLs and API keys without repeating a secret', (t) => {
   for (const urls of ['localhost:7400', '', []]) t.throws(() => new Transport(urls), { code: 'invalid_argument' });
   t.notRegex(t.throws(() => new Transport('http://user:secret@localhost')).message, /secret/);
-  t.notRegex(t.throws(() => new Transport('http://localhost', { apiKey: 'secret\n' })).message, /secret/);
+  t.notRegex(t.throws(() => new Transport('http://localhost', { apiKey: 'secret\nmore' })).message, /secret/);
 });
 
 test("the attempts of a change share an id, and carry the server's time once a reply has told it", async (t) => {
@@ -203,4 +203,14 @@ test('a request whose time has passed during a freeze is still tried once', asyn
 test('explains failures of DNS and of the network', (t) => {
   const remedies = { ENOTFOUND: /DNS/, EAI_AGAIN: /DNS/, EHOSTUNREACH: /firewall/, EMFILE: /open files/ };
   for (const [code, remedy] of Object.entries(remedies)) t.regex(diagnose({ code }).remedy, remedy);
+});
+
+test('an API key loses what a file adds to it, as on the server', async (t) => {
+  const { url, seen } = await fakeServer(t, () => OK);
+  const keys = ['secret\n', 'secret\r\n', '\ufeff secret ', '"secret"', 'secret # production'];
+  for (const apiKey of keys) await open(t, url, { apiKey }).request('GET', '/v1/x');
+  t.deepEqual(
+    seen.map(({ headers }) => headers.authorization),
+    keys.map(() => 'Bearer secret'),
+  );
 });

@@ -3,6 +3,7 @@ import { randomUUID } from 'node:crypto';
 import { Backoff, type BackoffLimits } from '../../common/backoff.js';
 import { type Logger, SILENT_LOGGER } from '../../common/logger.js';
 import { TIMER_MS_MAX } from '../../common/timers.js';
+import { cleanValue } from '../../common/typed_values.js';
 import { now, STALL_MS_MIN } from '../clock.js';
 import { abortError, argumentError, closedError, isTransient, PhxQueueError, withOutcome } from '../errors.js';
 import { pause } from '../waiting.js';
@@ -74,7 +75,7 @@ export class Transport {
 
   /** A text may hold several URLs, separated by commas. */
   constructor(urls: string | URL | readonly (string | URL)[], options: TransportOptions = {}) {
-    const { apiKey, tls, logger = SILENT_LOGGER, timeoutMs = TIMEOUT_MS, failoverMs = FAILOVER_MS } = options;
+    const { tls, logger = SILENT_LOGGER, timeoutMs = TIMEOUT_MS, failoverMs = FAILOVER_MS } = options;
     const texts = [urls].flat().flatMap((url) => String(url).split(','));
     const onReply: Leaders['noteReply'] = (endpoint, queue, is_relayed) =>
       this.#leaders.noteReply(endpoint, queue, is_relayed);
@@ -82,6 +83,8 @@ export class Transport {
     this.#endpoints = texts.map((text) => new Endpoint(text.trim(), settings));
     const [first] = this.#endpoints;
     if (first === undefined) throw argumentError('the list of URLs is empty');
+    // The server reads its own key in the same way, so one secret file serves both.
+    const apiKey = cleanValue(String(options.apiKey || ''));
     if (apiKey && !/^[!-~]+$/.test(apiKey)) throw argumentError('the API key has a space or a special character');
     this.#current = first;
     this.#headers = apiKey ? { authorization: `Bearer ${apiKey}` } : {};
