@@ -51,6 +51,8 @@ export interface ScheduleInfo {
   readonly lastRun: Date | null;
   /** The number of runs that gave no message, because of an outage, an overlap or a full queue. */
   readonly missedRuns: number;
+  /** Why `cron` or `timezone` may not mean what was intended. */
+  readonly warning?: string;
   /** The message of each run, with its body still encoded. It is absent if the API key may only monitor the queue. */
   readonly message?: {
     readonly body?: string;
@@ -64,7 +66,7 @@ export interface ScheduleInfo {
 
 /** A schedule in a reply of the HTTP API. */
 export interface ScheduleJson
-  extends Pick<ScheduleInfo, 'name' | 'cron' | 'timezone' | 'missed' | 'overlap' | 'paused'> {
+  extends Pick<ScheduleInfo, 'name' | 'cron' | 'timezone' | 'missed' | 'overlap' | 'paused' | 'warning'> {
   readonly every_ms?: number;
   readonly next_runs: readonly string[];
   readonly last_run: string | null;

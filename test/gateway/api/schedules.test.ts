@@ -158,3 +158,32 @@ test('the command line creates, lists, pauses, runs and deletes a schedule', asy
   t.is((await start('create', queue, 'untimed', '{}').ended()).status, 2);
   t.deepEqual((await api.call('GET', `/v1/queues/${queue}/schedules`)).body, { schedules: [], next: null });
 });
+
+test('times that would be misread are refused, also in a preview', async (t) => {
+  const queue = await newPath();
+  const refusals: [times: Record<string, string>, field: string, detail: RegExp][] = [
+    [{ cron: '0 9 * * *', timezone: 'BST' }, 'timezone', /Europe\/London.*Asia\/Dhaka/],
+    [{ cron: '0 9 * * *', timezone: 'ist' }, 'timezone', /Europe\/Dublin/],
+    [{ cron: '0 9 * * *', timezone: 'AST' }, 'timezone', /America\/Halifax/],
+    [{ cron: '0 12 * * ? *' }, 'cron', /EventBridge/],
+    [{ cron: '0 12 ? * 2 *' }, 'cron', /EventBridge/],
+  ];
+  for (const [times, field, detail] of refusals) {
+    const put = await api.call('PUT', `${queue}/schedules/a`, { ...times, message: YEARLY.message });
+    const preview = await api.call('GET', `${queue}/schedule-preview?${new URLSearchParams(times)}`);
+    for (const reply of [put, preview]) {
+      t.like(reply, { status: 400, body: { code: 'invalid_argument', field } });
+      t.regex(reply.body.detail, detail);
+    }
+  }
+});
+
+test('times that some people mean differently are accepted with a warning, and clear ones without', async (t) => {
+  const path = `${await newPath()}/schedules/a`;
+  const put = async (times: object) => (await api.call('PUT', path, { ...YEARLY, ...times })).body;
+  t.regex((await put({ timezone: 'EST' })).warning, /America\/New_York/);
+  t.regex((await put({ cron: '0 0 12 ? * 2' })).warning, /Quartz/);
+  for (const times of [{ timezone: 'CET' }, { cron: '0 0 12 * * ?' }, { cron: '0 0 12 ? * MON#2' }]) {
+    t.like(await put(times), { name: 'a', warning: undefined });
+  }
+});

@@ -11,6 +11,7 @@ import {
   OVERLAP_POLICIES,
 } from '../../protocol/queues/schedules.js';
 import { NEVER_MS, timetableOf } from '../../protocol/queues/timetable.js';
+import { warningOfTimes } from '../../protocol/queues/unclear_times.js';
 import { Count, formatInstant, instant, Name, Priority, shortText, TenantName } from './fields.js';
 import { messageJson } from './message_json.js';
 import { type Static, Type } from './schema.js';
@@ -70,6 +71,7 @@ export const SCHEDULE_FIELDS = {
   next_runs: Type.Array(instant('The time of a run.'), { description: 'The next five runs; none while paused.' }),
   last_run: Type.Nullable(instant('The `scheduled-for` of the last message, or null before the first.')),
   missed_runs: { ...Count, description: 'The runs that gave no message: after an outage, an overlap or a full queue.' },
+  warning: Type.Optional(Type.String({ description: 'Why `cron` or `timezone` may not mean what was intended.' })),
 };
 
 /** The schema of a schedule in a reply. */
@@ -94,6 +96,7 @@ export function scheduleJson(entry: ScheduleEntry, with_message: boolean): Stati
   assert(definition?.times !== undefined, 'a stored schedule has its times');
   const { cron, timezone, every_ms } = definition.times;
   const timetable = timetableOf(definition.times, next_ms);
+  const warning = warningOfTimes(definition.times);
   const next_runs: string[] = [];
   for (let at_ms = next_ms; !paused && at_ms !== NEVER_MS; at_ms = timetable.next(at_ms)) {
     if (next_runs.push(formatInstant(at_ms)) === NEXT_RUNS) break;
@@ -108,6 +111,7 @@ export function scheduleJson(entry: ScheduleEntry, with_message: boolean): Stati
     next_runs,
     last_run: last_ms === 0 ? null : formatInstant(last_ms),
     missed_runs,
+    ...(warning !== undefined && { warning }),
   };
 }
 

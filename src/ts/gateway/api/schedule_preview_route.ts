@@ -1,6 +1,7 @@
 /** The route with which a form shows the runs of a schedule before it stores the schedule. */
 import { decode, encode } from '../../protocol/messages.js';
 import { checkDefinition, firstRun } from '../../protocol/queues/schedules.js';
+import { checkClearTimes } from '../../protocol/queues/unclear_times.js';
 import { QueueParams } from './fields.js';
 import { type Route, route } from './route.js';
 import { definitionFromJson, NewSchedule, SCHEDULE_FIELDS, scheduleJson } from './schedule_json.js';
@@ -22,6 +23,7 @@ export const SCHEDULE_PREVIEW_ROUTE: Route = route({
     const name = 'preview';
     const definition = definitionFromJson(name, { ...query, message: { body: '' } });
     checkDefinition(definition);
+    checkClearTimes(definition.times);
     const next_ms = firstRun(definition.times, Date.now());
     const entry = decode('ScheduleEntry', encode('ScheduleEntry', { name, definition, next_ms }));
     return { next_runs: scheduleJson(entry, false).next_runs };

@@ -328,3 +328,17 @@ test('below feature level 3, a schedule is refused with the command to run', asy
   store.log.level = 3;
   t.true((await put()).created);
 });
+
+test('a stored schedule whose times a new one may not have keeps running, and can be declared again', async (t) => {
+  const { clock, store, run, put, drain } = await start(t);
+  const times = { cron: '* * * * ? *', timezone: 'BST' };
+  const first_ms = (Math.floor(clock.wall_ms() / 1_000) + 1) * 1_000;
+  const command = { name: 'old', definition: definitionOf('old', times), next_ms: first_ms };
+  await run(store.queues.context.apply(targetOf(store.partition('jobs')), 'schedule', command));
+  await put('old', times);
+  await put('old', { ...times, missed: 'all' });
+  await clock.advance(first_ms + 2_100 - clock.wall_ms());
+  t.deepEqual(await drain(), seconds(first_ms, 3));
+  await t.throwsAsync(put('new', times), { message: /EventBridge/ });
+  await t.throwsAsync(put('old', { ...times, timezone: 'IST' }), { message: /ambiguous/ });
+});

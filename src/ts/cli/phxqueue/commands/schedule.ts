@@ -143,15 +143,17 @@ async function list(queue: string, options: ClientOptions): Promise<void> {
       return [name, timesOf(each), paused ? 'paused' : next_runs[0], last_run, missed_runs];
     });
     printTable(['SCHEDULE', 'TIMES', 'NEXT RUN', 'LAST RUN', 'MISSED'], rows, 4);
+    for (const { name, warning } of schedules) if (warning !== undefined) print(`Warning for ${name}: ${warning}.`);
   });
 }
 
 function printSchedule(schedule: ScheduleJson): void {
-  const { name, message, missed, overlap, paused, next_runs, last_run, missed_runs } = schedule;
+  const { name, message, missed, overlap, paused, next_runs, last_run, missed_runs, warning } = schedule;
   const { headers = {}, ...content } = message ?? {};
   printFields([
     ['schedule', name],
     ['times', timesOf(schedule)],
+    ...(warning === undefined ? [] : [['warning', warning] as const]),
     ...Object.entries(content).map(([field, value]) => [field.replace('_', ' '), textOf(value)] as const),
     ...Object.entries(headers).map(([header, value]) => ['header', `${header}=${value}`] as const),
     ['missed', missed],

@@ -11,6 +11,7 @@ import { BATCH_MESSAGES_MAX, checkMessage } from '../../../protocol/queues/limit
 import { checkDefinition, firstRun } from '../../../protocol/queues/schedules.js';
 import { checkName } from '../../../protocol/queues/settings.js';
 import { timetableOf } from '../../../protocol/queues/timetable.js';
+import { checkClearTimes } from '../../../protocol/queues/unclear_times.js';
 import type { QueueConnection } from '../../../store_client/queues/connection.js';
 import { type Admission, admitInPartition } from '../changes/admission.js';
 import { countOf } from '../changes/records.js';
@@ -84,6 +85,7 @@ export class ScheduleService {
     if (stored && isSameDefinition(stored.definition, definition) && !request.change?.age_ms) {
       return this.#reply(target, name);
     }
+    checkClearTimes(definition.times, stored?.definition.times);
     const next_ms = firstRun(definition.times, this.#wallMs(target));
     const growth = sizeOfSchedule(definition) - (stored ? sizeOfSchedule(stored.definition) : 0);
     if (growth > 0) this.#context.memory.checkRoom(partition, growth);

@@ -1,0 +1,75 @@
+/**
+ * Finds the time zones and cron expressions that are valid, but may not mean what their author thinks. The timetable
+ * does not make these checks, because a stored schedule must keep running.
+ */
+import type { ScheduleTimes } from '../messages.js';
+import { QueueError } from './errors.js';
+
+/** The abbreviations that Node.js takes for one country's zone, although other countries use them too. */
+const AMBIGUOUS_ZONES: ReadonlyMap<string, string> = new Map([
+  ['ACT', 'Australia/Darwin, Australia/Sydney or America/Rio_Branco'],
+  ['ART', 'America/Argentina/Buenos_Aires or Africa/Cairo'],
+  ['AST', 'America/Halifax, America/Puerto_Rico, Asia/Riyadh or America/Anchorage'],
+  ['BST', 'Europe/London or Asia/Dhaka'],
+  ['CST', 'America/Chicago, Asia/Shanghai or America/Havana'],
+  ['ECT', 'America/Guayaquil or Europe/Paris'],
+  ['IST', 'Asia/Kolkata, Europe/Dublin or Asia/Jerusalem'],
+  ['MIT', 'Pacific/Marquesas or Pacific/Apia'],
+  ['NST', 'America/St_Johns or Pacific/Auckland'],
+  ['PRT', 'Europe/Lisbon or America/Puerto_Rico'],
+  ['SST', 'Pacific/Pago_Pago, Asia/Singapore or Pacific/Guadalcanal'],
+]);
+/** The abbreviations whose usual meaning applies, but which have a catch. */
+const DOUBTFUL_ZONES: ReadonlyMap<string, string> = new Map([
+  ['EST', 'has no daylight saving time: for that, use America/New_York'],
+  ['MST', 'has no daylight saving time: for that, use America/Denver'],
+  ['PST', 'is read as America/Los_Angeles: for the Philippines, use Asia/Manila'],
+]);
+
+interface Doubt {
+  readonly field: 'cron' | 'timezone';
+  readonly text: string;
+  /** Whether a new schedule is refused, and does not just get a warning. */
+  readonly is_refused: boolean;
+}
+
+/** Throws `invalid_argument` if times are likely to be misread. The fields that `stored` already has may stay. */
+export function checkClearTimes(times: ScheduleTimes, stored?: ScheduleTimes): void {
+  const doubt = doubtsOf(times).find(({ field, is_refused }) => is_refused && times[field] !== stored?.[field]);
+  if (doubt !== undefined) throw new QueueError('invalid_argument', doubt.text, false, doubt.field);
+}
+
+/** Says why a schedule may run at other times than its author thinks, or returns undefined. */
+export function warningOfTimes(times: ScheduleTimes): string | undefined {
+  const texts = doubtsOf(times).map(({ text }) => text);
+  return texts.join('; ') || undefined;
+}
+
+function doubtsOf({ cron, timezone }: ScheduleTimes): Doubt[] {
+  return [doubtOfCron(cron), doubtOfZone(timezone)].flatMap((doubt) => doubt ?? []);
+}
+
+function doubtOfCron(cron: string): Doubt | undefined {
+  const [, , hour, day, month, weekday] = cron.trim().split(/\s+/);
+  if (weekday === undefined) return undefined;
+  const name = `cron ${JSON.stringify(cron)}`;
+  // Every dialect has its "?" in the day or the weekday, so these fields begin with the minute.
+  if (hour === '?' || month === '?') {
+    const remedy = 'remove the year, and write weekdays as names';
+    const text = `${name} seems to end with a year, as in EventBridge, but six fields begin with seconds: ${remedy}`;
+    return { field: 'cron', text, is_refused: true };
+  }
+  if (day !== '?' || !/(?:^|[,-])\d/.test(weekday)) return undefined;
+  const text = `in ${name}, weekday 1 is Monday, and not Sunday as in Quartz: write weekdays as names`;
+  return { field: 'cron', text, is_refused: false };
+}
+
+function doubtOfZone(timezone: string): Doubt | undefined {
+  const name = `the time zone ${JSON.stringify(timezone)}`;
+  const candidates = AMBIGUOUS_ZONES.get(timezone.toUpperCase());
+  if (candidates !== undefined) {
+    return { field: 'timezone', text: `${name} is ambiguous: use ${candidates}`, is_refused: true };
+  }
+  const remark = DOUBTFUL_ZONES.get(timezone.toUpperCase());
+  return remark === undefined ? undefined : { field: 'timezone', text: `${name} ${remark}`, is_refused: false };
+}
