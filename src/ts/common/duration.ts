@@ -9,12 +9,22 @@ export const TIME_UNITS = [
   ['ms', 1],
 ] as const;
 
-/** Converts `500ms`, `30s`, `10m`, `1.5h` or `7d` to milliseconds, and any other text to null. Only 0 needs no unit. */
+const PART = /(\d+(?:\.\d+)?)([a-z]+)(?: (?=\d))?/gy;
+
+/** Converts `500ms`, `30s`, `1.5h`, `1h30m` or `7d` to milliseconds, and any other text to null. 0 needs no unit. */
 export function parseDuration(text: string): number | null {
-  const [, amount, unit] = /^(\d+(?:\.\d+)?)([a-z]+)$/.exec(text === '0' ? '0s' : text) ?? [];
-  const [, unit_ms] = TIME_UNITS.find(([each]) => each === unit) ?? [];
-  const duration_ms = Math.round(Number(amount) * Number(unit_ms));
-  return Number.isSafeInteger(duration_ms) ? duration_ms : null;
+  if (text === '0') return 0;
+  let [total_ms, length, previous_ms] = [0, 0, Number.POSITIVE_INFINITY];
+  for (const [part, amount, unit] of text.matchAll(PART)) {
+    const [, unit_ms] = TIME_UNITS.find(([each]) => each === unit) ?? [];
+    // Units that do not descend, as in "1m30m", are a typing error.
+    if (unit_ms === undefined || unit_ms >= previous_ms) return null;
+    total_ms += Number(amount) * unit_ms;
+    length += part.length;
+    previous_ms = unit_ms;
+  }
+  const duration_ms = Math.round(total_ms);
+  return length > 0 && length === text.length && Number.isSafeInteger(duration_ms) ? duration_ms : null;
 }
 
 /** Formats a duration exactly, in the largest unit that divides it: 90,000 gives "90s". */

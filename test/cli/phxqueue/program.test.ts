@@ -220,6 +220,15 @@ test('durations and sizes take units, and refuse everything else', (t) => {
   }
 });
 
+test('a duration may have several units, and a size may have the unit of a container limit', (t) => {
+  t.deepEqual(['1h30m', '1h 30m', '1d2h3m4s5ms'].map(parseDurationOption), [5_400_000, 5_400_000, 93_784_005]);
+  for (const text of ['1h30', '30m1h', '1m1m', '1h-30m', 'h30m', '1M']) {
+    t.throws(() => parseDurationOption(text), undefined, text);
+  }
+  t.deepEqual(['2Gi', '2G', '512Mi', '512m', '2 GiB'].map(parseBytes), [2 ** 31, 2e9, 2 ** 29, 512e6, 2 ** 31]);
+  for (const text of ['', 'Gi', '2i', '2ib', '2Gx']) t.throws(() => parseBytes(text), undefined, text);
+});
+
 test('control characters are escaped, and escaped JSON still parses to the same value', (t) => {
   const text = 'é😀\u001b[2J\u009b\u007f\u202e\n';
   t.is(printable(text), 'é😀\\u001b[2J\\u009b\\u007f\\u202e\\n');

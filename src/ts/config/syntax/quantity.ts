@@ -20,11 +20,14 @@ const TIME_FACTORS = factorsOf([
 ]);
 const SIZE_FACTORS = factorsOf([
   ['b byte bytes', 1n],
-  ['k kb kib', 1n << 10n],
-  ['m mb mib', 1n << 20n],
-  ['g gb gib', 1n << 30n],
+  ['k kb ki kib', 1n << 10n],
+  ['m mb mi mib', 1n << 20n],
+  ['g gb gi gib', 1n << 30n],
 ]);
 const QUANTITY = /^([+-]?\d{1,20})(?:\.(\d{1,20}))?(?:e\+?(\d{1,2}))?\s*([\p{L}%]*)$/u;
+/** A duration with several units, such as "1h30m", and one of its parts. */
+const COMPOUND = /^(?:\d{1,20}\s*\p{L}+\s*){2,}$/u;
+const PART = /(\d+)\s*(\p{L}+)/gu;
 
 /** Units of a percentage. */
 export const PERCENT_UNITS: Units = { base: '%', factors: factorsOf([['%', 1n]]), hint: '%' };
@@ -45,6 +48,7 @@ export function wholeNumberOf(value: unknown, units?: Units): bigint | null {
   if (typeof value !== 'string') return null;
   const written = value.trim().toLowerCase();
   if (/^0x[\da-f]{1,16}$/.test(written)) return BigInt(written);
+  if (units?.factors === TIME_FACTORS && COMPOUND.test(written)) return compoundDurationOf(written, units.base);
   const [, whole, fraction = '', exponent = '0', unit = ''] = QUANTITY.exec(written) ?? [];
   // Reject three digits after the point: "1.000" means 1 in some countries and 1000 in others.
   if (whole === undefined || (fraction.length === 3 && Number(whole) !== 0)) return null;
@@ -54,6 +58,20 @@ export function wholeNumberOf(value: unknown, units?: Units): bigint | null {
   const numerator = BigInt(`${whole}${fraction}`) * 10n ** BigInt(exponent) * factor;
   const denominator = 10n ** BigInt(fraction.length) * base_factor;
   return numerator % denominator === 0n ? numerator / denominator : null;
+}
+
+function compoundDurationOf(written: string, base: string): bigint | null {
+  let total = 0n;
+  let previous: bigint | undefined;
+  for (const [, amount = '', unit = ''] of written.matchAll(PART)) {
+    const factor = TIME_FACTORS.get(unit);
+    // Units that do not descend, as in "1m30m", are a typing error.
+    if (factor === undefined || (previous !== undefined && factor >= previous)) return null;
+    total += BigInt(amount) * factor;
+    previous = factor;
+  }
+  const base_factor = TIME_FACTORS.get(base) ?? 1n;
+  return total % base_factor === 0n ? total / base_factor : null;
 }
 
 function factorsOf(rows: readonly (readonly [names: string, factor: bigint])[]): ReadonlyMap<string, bigint> {
