@@ -20,6 +20,8 @@ const IDLE_MS_MAX = 30_000;
 const DOWNLOAD_MS_MAX = 200;
 /** The server's clock may run faster than this one. A wait that it reports counts only with this share. */
 const CLOCK_SHARE = 0.999;
+/** The close code of RFC 6455 for a message that is too large. */
+const CLOSE_TOO_LARGE = 1009;
 
 /** The kind and the queue of a call. */
 export interface StreamCall {
@@ -46,6 +48,7 @@ export class Stream {
   readonly #uncorkSoon = oncePerTurn(() => this.#uncork());
   #waiting = 0;
   #last_id = 0;
+  #largest_body_bytes = 0;
   #has_replied = false;
   #has_ended = false;
   #is_corked = false;
@@ -55,7 +58,13 @@ export class Stream {
   #silent_checks = 0;
   #timer: NodeJS.Timeout | undefined;
 
-  constructor({ url, failover_ms, onReply }: StreamTarget, web_socket: WebSocket, socket: Socket) {
+  /** If a frame was too large for a proxy, `onTooLarge` gets the size of the largest request on this stream. */
+  constructor(
+    { url, failover_ms, onReply }: StreamTarget,
+    web_socket: WebSocket,
+    socket: Socket,
+    onTooLarge: (body_bytes: number) => void,
+  ) {
     this.#onReply = onReply;
     this.#url = url;
     this.#web_socket = web_socket;
@@ -72,7 +81,10 @@ export class Stream {
     web_socket.on('ping', onFrame).on('pong', onFrame).on('message', onFrame);
     web_socket.on('message', (bytes: Buffer) => this.#onMessage(bytes));
     web_socket.on('error', ({ message }) => this.#end('unreachable', message));
-    web_socket.on('close', () => this.close());
+    web_socket.on('close', (code) => {
+      if (code === CLOSE_TOO_LARGE) onTooLarge(this.#largest_body_bytes);
+      this.close();
+    });
   }
 
   /** Whether a call may start. If not, the caller must `close` the stream and open another one. */
@@ -131,6 +143,7 @@ export class Stream {
       this.#calls.set(id, { onReply, onLoss });
       this.#waiting += 1;
       if (this.#waiting === 1) this.#socket.ref();
+      this.#largest_body_bytes = Math.max(this.#largest_body_bytes, body?.length ?? 0);
       this.#write({ id, kind, queue, json: body ?? '' });
       if (this.#timer === undefined) {
         this.#silent_checks = 0;

@@ -57,6 +57,8 @@ export class StreamOpener {
   #patient_until_ms = 0;
   #reopen_at_ms = 0;
   #is_closed = false;
+  /** Larger requests use HTTP. */
+  #body_bytes_max = STREAM_JSON_BYTES_MAX;
 
   constructor(target: StreamTarget) {
     this.#target = target;
@@ -66,7 +68,7 @@ export class StreamOpener {
   send(attempt: Attempt, overHttp: (attempt: Attempt) => Promise<unknown>): Promise<unknown> {
     const { is_required } = this.#target;
     const call = callOf(attempt);
-    if (call === undefined) return overHttp(attempt);
+    if (call === undefined || (attempt.body?.length ?? 0) > this.#body_bytes_max) return overHttp(attempt);
     if (this.#stream?.is_usable === false) this.#discard(this.#stream);
     if (this.#stream !== undefined) return this.#stream.is_full ? overHttp(attempt) : this.#stream.send(call, attempt);
     if (is_required || (this.is_offered && now() >= this.#reopen_at_ms)) this.#opening ??= this.#open(attempt.headers);
@@ -174,7 +176,10 @@ export class StreamOpener {
       });
     });
     socket.setTimeout(0);
-    return new Stream(this.#target, web_socket, socket);
+    return new Stream(this.#target, web_socket, socket, (body_bytes) => {
+      // A proxy does not name its limit, so halving finds it. If it refuses replies, the receives soon use HTTP too.
+      this.#body_bytes_max = Math.min(this.#body_bytes_max, body_bytes / 2);
+    });
   }
 
   async #refusalOf(response: IncomingMessage): Promise<PhxQueueError> {
@@ -204,8 +209,8 @@ export function queueOfPath(path: string): string {
 }
 
 /** Returns undefined for a request that only HTTP can carry. */
-function callOf({ method, path, body, receiving }: Attempt): StreamCall | undefined {
-  if (method !== 'POST' || (body?.length ?? 0) > STREAM_JSON_BYTES_MAX) return undefined;
+function callOf({ method, path, receiving }: Attempt): StreamCall | undefined {
+  if (method !== 'POST') return undefined;
   const [, queue = '', name = ''] = QUEUE_PATH.exec(path) ?? [];
   const kind = receiving?.is_subscription === true ? FrameKind.SUBSCRIBE : STREAM_ROUTES.indexOf(name);
   return kind > 0 ? { kind, queue } : undefined;
