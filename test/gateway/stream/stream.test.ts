@@ -82,6 +82,15 @@ test.serial('a client that answers no ping loses its credit, and one that answer
   t.like((await subscribed).body, { messages: [{ attempt: 1 }] });
 });
 
+test.serial('the last ping of a burst gets its pong', async (t) => {
+  const { socket } = await openStream(t, api.url);
+  const pongs: string[] = [];
+  socket.on('pong', (bytes) => pongs.push(String(bytes)));
+  for (let count = 1; count <= 100; count += 1) socket.ping(String(count));
+  await until('the last pong has arrived', () => pongs.includes('100'));
+  t.is(pongs.at(-1), '100');
+});
+
 test.serial('a client that breaks the protocol is disconnected with a close code', async (t) => {
   const queue = await api.newQueue();
   const subscribe = (id: number) => encodeFrame({ id, kind: FrameKind.SUBSCRIBE, queue });

@@ -42,6 +42,8 @@ export class Stream {
   #partial_bytes = 0;
   #partial_reads = 0;
   #is_answering_ping = false;
+  /** The payload of the latest ping that has arrived while a pong was being written. */
+  #next_ping: Buffer | undefined;
   #is_interrupted = false;
 
   constructor(web_socket: WebSocket, upgrade: Call, calls: StreamCalls, silence_ms: number) {
@@ -98,13 +100,23 @@ export class Stream {
     this.#setPartial(Math.max(0, this.#partial_bytes - CONTROL_HEADER_BYTES - length), 0);
   }
 
-  /** Only one pong waits to be written, so a client that reads nothing cannot pile them up. */
   #onPing(bytes: Buffer): void {
     this.#onControlFrame(bytes);
-    if (this.#is_answering_ping) return;
+    // A view would keep all of its read in memory.
+    if (this.#is_answering_ping) this.#next_ping = Buffer.from(bytes);
+    else this.#answerPing(bytes);
+  }
+
+  /**
+   * One pong at a time waits to be written, so a client that reads nothing cannot pile them up. Of the pings that
+   * arrive meanwhile, RFC 6455 (5.5.3) requires an answer to the latest.
+   */
+  #answerPing(bytes: Buffer): void {
     this.#is_answering_ping = true;
+    this.#next_ping = undefined;
     this.#web_socket.pong(bytes, false, () => {
       this.#is_answering_ping = false;
+      if (this.#next_ping !== undefined) this.#answerPing(this.#next_ping);
     });
   }
 
