@@ -172,6 +172,19 @@ test("later requests stay below a proxy's limit, but a larger message is still t
   t.deepEqual(await sent(), ['a1,a2', 'a1', 'b1,c1', 'd1', 'e1']);
 });
 
+test('the rest of a split request is not sent after its first part has found the queue full', async (t) => {
+  const { requests, send, sent } = setUp();
+  const full = new PhxQueueError('queue_full', 'full', { retryable: true });
+  const outcomes = Promise.all([send('a1'), send('a2')]);
+  for (const at of range(2)) {
+    await sent();
+    requests[at]?.reply(full);
+  }
+  // The queue may have room by now, and a2 would then be stored without a1.
+  t.deepEqual(await sent(), ['a1,a2', 'a1']);
+  for (const outcome of await outcomes) t.like(outcome, { code: 'queue_full', outcomeUnknown: false });
+});
+
 test('at most four requests are in progress', async (t) => {
   const { requests, send, sent } = setUp();
   for (const body of 'abcdef') {

@@ -189,3 +189,19 @@ test('a settler has at most four requests in progress, and a large batch lets ot
   await settler.drain();
   t.is(requests.length, 6);
 });
+
+for (const action of ['postpone', 'release', 'nack'] as const) {
+  test(`after a ${action}, a worker gives back the later messages of the key without handling them`, async (t) => {
+    const server = await scripted(t);
+    server.offer('q', { id: 'first', key: 'k' }, { id: 'second', key: 'k' });
+    const handled: string[] = [];
+    const handler = (message: Message): Promise<void> => {
+      handled.push(message.id);
+      return action === 'postpone' ? message.postpone(1_000) : message[action]();
+    };
+    server.client.queue('q').work(handler, { concurrency: 2, perKey: 2 });
+    await until('both messages are settled', () => server.actions.length === 2);
+    t.deepEqual(handled, ['first']);
+    t.deepEqual(server.actions, [`${action === 'nack' ? 'nack' : 'release'} first`, 'release second']);
+  });
+}
