@@ -348,7 +348,9 @@ test('the final status decides, whatever interim replies come before it', async 
   });
   const { name, queue, group } = await pushingQueue({ url, concurrency: 1 }, { maxAttempts: 1 });
   await queue.sendBatch([200, 500, 204].map((body) => ({ body })));
-  await until('all are settled', () => group.info().then(({ acknowledged, dead }) => acknowledged + dead === 3));
+  await until('all are settled', () =>
+    group.info().then(({ acknowledged = 0, dead = 0 }) => acknowledged + dead === 3),
+  );
   t.like(await group.info(), { acknowledged: 2, dead: 1 });
   t.like((await call(`GET /v1/queues/${name}/dead-letters`)).body.messages, [{ reason: 'HTTP 500' }]);
 });
