@@ -1,11 +1,12 @@
 /** Samples the counts of all queues in the background, at the cost of one call per replica. */
+
+import { sharedCall } from '../../common/shared_call.js';
 import { decode, encode } from '../../protocol/messages.js';
 import { callReplica } from '../../store_client/operator/replica_call.js';
 import type { StoreTarget } from '../../store_client/operator/status.js';
 import { Counts, type StateCounts, type Traffic } from './counts.js';
 import { History, IDLE, roundRate, SAMPLE_MS, type Sample } from './history.js';
 import type { QueueSummaryJson } from './schemas.js';
-import { sharedCall } from './shared_call.js';
 import { REPORT_TIMEOUT_MS, type Stores, storeTargets } from './stores.js';
 
 /** A request gets counts that are at most this old. */

@@ -1,6 +1,7 @@
 /** Starts the complete gateway: the queue API, plus push, the cluster routes, the statistics and the probes. */
 import { Registry } from 'prom-client';
 import type { Logger } from '../../common/logger.js';
+import { sharedCall } from '../../common/shared_call.js';
 import { errorStack } from '../../errors.js';
 import type { Condition } from '../../ops/admin.js';
 import { tlsMetrics } from '../../ops/tls_metrics.js';
@@ -9,7 +10,6 @@ import type { LastKeys } from '../auth/last_keys.js';
 import { SAMPLE_MS } from '../cluster/history.js';
 import { clusterRoutes } from '../cluster/routes.js';
 import { Sampler } from '../cluster/sampler.js';
-import { sharedCall } from '../cluster/shared_call.js';
 import { statsRoutes } from '../cluster/stats_routes.js';
 import { readCluster } from '../cluster/status.js';
 import { type Gateway, type GatewayOptions, type GatewayPlugin, startGateway } from '../gateway.js';

@@ -1,7 +1,7 @@
 import { pause } from '../../common/backoff.js';
+import { sharedCall } from '../../common/shared_call.js';
 import { hasReason } from '../../protocol/queues/errors.js';
 import type { QueueClient } from '../../store_client/queues/queue_client.js';
-import { sharedCall } from '../cluster/shared_call.js';
 import type { GroupLabels } from './push_metrics.js';
 
 /** How long a result is reused. A new one costs a call for each group that pushes. */
