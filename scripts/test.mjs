@@ -24,7 +24,7 @@ const UNIT_TESTS = [
   'paxos/bootstrap/{machine,node_records}',
   'store/{shared,state,numbered/add,numbered/queue}/!(add_check|queue_index|snapshot)',
   'store/{named/catalog,numbered/dead_letters,numbered/delayed}/state',
-  'store/named/leases/!(collections|histories|limits)',
+  'store/named/replicated/leases/!(collections|histories|limits)',
   'producer/routing/selector',
   'consumer/dispatch/lanes',
   'lock/{command,lock_table}',

@@ -84,7 +84,9 @@ const SUBFOLDERS: Readonly<Record<string, string>> = {
 };
 
 /** Deterministic state machines, whose results depend only on their inputs. */
-const PURE = /^paxos\/(?:core\/|bootstrap\/(?:machine|peer_memory|node_report)\.ts)/;
+const PURE = /^(?:paxos\/(?:core\/|bootstrap\/(?:machine|peer_memory|node_report)\.ts)|store\/named\/replicated\/)/;
+/** This file takes a hash function from `node:crypto`, which gives the same result on every replica. */
+const PURE_WITH_PACKAGE = 'store/named/replicated/leases/digests.ts';
 const IMPURE =
   /\b(?:Date|Math\.random|performance|process|set(?:Timeout|Interval|Immediate)|queueMicrotask|Promise|async|await)\b/;
 
@@ -181,7 +183,17 @@ test('the deterministic state machines use no packages, clock, randomness or pro
   t.true(pure.length > 5, 'the files were found');
   for (const { path, code } of pure) t.is(IMPURE.exec(code), null, path);
   t.deepEqual(
-    IMPORTS.filter(({ from, to }) => PURE.test(from) && to === null),
+    IMPORTS.filter(({ from, to }) => PURE.test(from) && to === null).map(({ from }) => from),
+    [PURE_WITH_PACKAGE],
+  );
+  t.regex(FILES.find(({ path }) => path === PURE_WITH_PACKAGE)?.code ?? '', /^import \{ hash \} from 'node:crypto';$/m);
+});
+
+test('the replicated state of named queues imports nothing else of store/named, not even types', (t) => {
+  const imports = LOCAL_IMPORTS.filter(({ from }) => from.startsWith('store/named/replicated/'));
+  t.true(imports.length > 100, 'the imports were found');
+  t.deepEqual(
+    imports.filter(({ to }) => /^store\/named\/(?!replicated\/)/.test(to)),
     [],
   );
 });

@@ -3,7 +3,7 @@ import test, { type ExecutionContext } from 'ava';
 import { parseMessageId, parseReceipt } from '../../src/ts/protocol/queues/ids.js';
 import { counterRaiser, newClusterId } from '../../src/ts/restore/target.js';
 import { StoreRenewal } from '../../src/ts/store/backup/renewal.js';
-import { startVirtual } from '../store/named/background/virtual_store.js';
+import { startVirtual } from '../store/named/master/background/virtual_store.js';
 
 const RESTORED_MS = Date.UTC(2026, 0, 1);
 

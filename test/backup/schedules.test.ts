@@ -4,7 +4,7 @@ import type { Init, ScheduleCommand } from '../../src/ts/protocol/messages.js';
 import { AfterGapMachine } from '../../src/ts/store/backup/after_gap.js';
 import { StoreRenewal } from '../../src/ts/store/backup/renewal.js';
 import { TwoCutMachine } from '../../src/ts/store/backup/two_cuts.js';
-import { COMMAND_OFFSET, refusalOf, START_MS, TestQueue } from '../store/named/leases/fixture.js';
+import { COMMAND_OFFSET, refusalOf, START_MS, TestQueue } from '../store/named/replicated/leases/fixture.js';
 import { definitionOf } from '../store/named/schedules/fixture.js';
 
 const raise = (counter: number): number => counter + 2 ** 40;

@@ -11,7 +11,7 @@ import {
   Replica,
   refusalOf,
   TestQueue,
-} from '../store/named/leases/fixture.js';
+} from '../store/named/replicated/leases/fixture.js';
 
 const GAP = 2 ** 40;
 

@@ -13,8 +13,8 @@ import { listOfAddresses, type MemberListReply } from '../../src/ts/protocol/mem
 import { STORES_MAX, type StoreChange, type StoreList } from '../../src/ts/protocol/store_list.js';
 import { mayBootstrap, whyStoreEnded } from '../../src/ts/serve/discovery.js';
 import { applyStoreChange, nextStoreChange } from '../../src/ts/serve/store_changes.js';
-import { storesForQueue } from '../../src/ts/store/named/catalog/placement.js';
-import { encodeStoreListCommand } from '../../src/ts/store/named/catalog/store_list.js';
+import { storesForQueue } from '../../src/ts/store/named/master/catalog/placement.js';
+import { encodeStoreListCommand } from '../../src/ts/store/named/replicated/catalog/store_list.js';
 import { StoreStateMachine } from '../../src/ts/store/state/state_machine.js';
 
 const ALONE = mapOfList(listOfAddresses('c0', ['a:1']));

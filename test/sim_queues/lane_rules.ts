@@ -2,13 +2,13 @@
  * The rules on priorities and tenants. They concern messages that no client has seen, so they read a replica's state
  * after each command. They recompute what is eligible, and do not trust the scheduler's own lists.
  */
-import { DeliveryState } from '../../src/ts/store/named/leases/delivery.js';
-import { priorityOf, tenantOf } from '../../src/ts/store/named/leases/lanes/lane.js';
-import type { LaneGroup } from '../../src/ts/store/named/leases/lanes/lane_group.js';
-import { TENANT_BURST_MS } from '../../src/ts/store/named/leases/limits.js';
-import type { MessageRef } from '../../src/ts/store/named/leases/message_ref.js';
-import type { Partition } from '../../src/ts/store/named/leases/partition.js';
-import { type OpenMessage, openMessages } from '../store/named/leases/lane_model.js';
+import { DeliveryState } from '../../src/ts/store/named/replicated/leases/delivery.js';
+import { priorityOf, tenantOf } from '../../src/ts/store/named/replicated/leases/lanes/lane.js';
+import type { LaneGroup } from '../../src/ts/store/named/replicated/leases/lanes/lane_group.js';
+import { TENANT_BURST_MS } from '../../src/ts/store/named/replicated/leases/limits.js';
+import type { MessageRef } from '../../src/ts/store/named/replicated/leases/message_ref.js';
+import type { Partition } from '../../src/ts/store/named/replicated/leases/partition.js';
+import { type OpenMessage, openMessages } from '../store/named/replicated/leases/lane_model.js';
 import type { History } from './history.js';
 
 /** What one replica has shown of a group. */

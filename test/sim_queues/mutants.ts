@@ -1,22 +1,22 @@
 /** Deliberate bugs in named queues. The simulator must catch each one, and must name the rule that it breaks. */
 import type { Mutant } from '../support/mutants.js';
 
-const SCHEDULER = 'store/named/leases/lanes/scheduler.js';
-const OUTCOMES = 'store/named/leases/outcomes.js';
-const RETURNS = 'store/named/leases/returns.js';
+const SCHEDULER = 'store/named/replicated/leases/lanes/scheduler.js';
+const OUTCOMES = 'store/named/replicated/leases/outcomes.js';
+const RETURNS = 'store/named/replicated/leases/returns.js';
 
 export const MUTANTS: readonly Mutant[] = [
   {
     name: 'the catalog keeps no record of its changes',
     violation: /change applied twice:/,
     seeds: { sim_queues: 1 },
-    changes: [{ file: 'store/named/catalog/feature.js', from: 'changes.add(change);', to: '' }],
+    changes: [{ file: 'store/named/replicated/catalog/feature.js', from: 'changes.add(change);', to: '' }],
   },
   {
     name: 'a partition keeps no record of a purge, replay, redrive or drop',
     violation: /change applied twice: \w+(Group|Messages)/,
     seeds: { sim_queues: 7 },
-    changes: [{ file: 'store/named/changes/records.js', from: 'this.add(done);', to: '' }],
+    changes: [{ file: 'store/named/replicated/changes/records.js', from: 'this.add(done);', to: '' }],
   },
   {
     name: 'an expired lease counts as acknowledged',
@@ -24,7 +24,7 @@ export const MUTANTS: readonly Mutant[] = [
     seeds: { sim_queues: 1 },
     changes: [
       {
-        file: 'store/named/leases/settle.js',
+        file: 'store/named/replicated/leases/settle.js',
         from: 'unsettled.setState(leased, DeliveryState.WAITING);',
         to: "group.settle(leased, 'acknowledged');",
       },
@@ -34,7 +34,9 @@ export const MUTANTS: readonly Mutant[] = [
     name: 'an extension does not move the deadline',
     violation: /two leases of a message:/,
     seeds: { sim_queues: 2 },
-    changes: [{ file: 'store/named/leases/settle.js', from: 'now.clock_ms + lease_ms', to: 'delivery.due_ms' }],
+    changes: [
+      { file: 'store/named/replicated/leases/settle.js', from: 'now.clock_ms + lease_ms', to: 'delivery.due_ms' },
+    ],
   },
   {
     name: 'the clock of a new master is ahead, which ends the running leases',
@@ -54,7 +56,7 @@ export const MUTANTS: readonly Mutant[] = [
     seeds: { sim_queues: 2 },
     changes: [
       {
-        file: 'store/named/leases/lanes/lane_group.js',
+        file: 'store/named/replicated/leases/lanes/lane_group.js',
         from: 'if (!this.unsettled.setSuccessor(key_hash, next) && next !== 0)',
         to: 'if (next !== 0)',
       },
@@ -66,7 +68,7 @@ export const MUTANTS: readonly Mutant[] = [
     seeds: { sim_queues: 4 },
     changes: [
       {
-        file: 'store/named/leases/lanes/lane_group.js',
+        file: 'store/named/replicated/leases/lanes/lane_group.js',
         from: "if (to === 'ready')",
         to: `const successor = to === 'backoff' ? this.unsettled.successorOf(delivery.ref.key_hash) : 0;
           if (successor !== 0) this.unblocked(successor);
@@ -86,7 +88,7 @@ export const MUTANTS: readonly Mutant[] = [
     seeds: { sim_queues: 1 },
     changes: [
       {
-        file: 'store/named/leases/lanes/lane_group.js',
+        file: 'store/named/replicated/leases/lanes/lane_group.js',
         from: 'if (!is_blocked)',
         to: 'if (!is_blocked || lane % 16 === (9 ^ 4))',
       },
@@ -116,7 +118,7 @@ export const MUTANTS: readonly Mutant[] = [
     seeds: { sim_queues: 1 },
     changes: [
       {
-        file: 'store/named/leases/settle.js',
+        file: 'store/named/replicated/leases/settle.js',
         from: 'if (!isAcknowledgeable(delivery)',
         to: 'if (delivery.state !== DeliveryState.IN_FLIGHT) return true; if (!isAcknowledgeable(delivery)',
       },
@@ -128,7 +130,7 @@ export const MUTANTS: readonly Mutant[] = [
     seeds: { sim_queues: 1 },
     changes: [
       {
-        file: 'store/named/leases/append.js',
+        file: 'store/named/replicated/leases/append.js',
         from: 'dedup.find(digest, wall_ms - settings.dedup_window_ms) ?? ',
         to: '',
       },
@@ -138,20 +140,26 @@ export const MUTANTS: readonly Mutant[] = [
     name: "a partition ignores the producer's sequence numbers",
     violation: /retried send stored twice:/,
     seeds: { sim_queues: 1 },
-    changes: [{ file: 'store/named/leases/append.js', from: 'cursorOf?.(sequence)', to: 'undefined' }],
+    changes: [{ file: 'store/named/replicated/leases/append.js', from: 'cursorOf?.(sequence)', to: 'undefined' }],
   },
   {
     name: 'a dead-letter queue forgets what its sources have forwarded',
     violation: /dead letter stored twice:/,
     seeds: { sim_queues: 18 },
-    changes: [{ file: 'store/named/leases/append.js', from: 'partition.sources.get(send.source)', to: 'undefined' }],
+    changes: [
+      { file: 'store/named/replicated/leases/append.js', from: 'partition.sources.get(send.source)', to: 'undefined' },
+    ],
   },
   {
     name: 'the forwarder removes waiting sends that were not in its batch',
     violation: /send of an ack lost:/,
     seeds: { sim_queues: 2 },
     changes: [
-      { file: 'store/named/forwarding/waiting_sends.js', from: 'refs.removeBefore(number + 1)', to: 'refs.clear()' },
+      {
+        file: 'store/named/replicated/forwarding/waiting_sends.js',
+        from: 'refs.removeBefore(number + 1)',
+        to: 'refs.clear()',
+      },
     ],
   },
   {
@@ -160,7 +168,7 @@ export const MUTANTS: readonly Mutant[] = [
     seeds: { sim_queues: 2 },
     changes: [
       {
-        file: 'store/named/leases/append.js',
+        file: 'store/named/replicated/leases/append.js',
         from: 'partition.sources.get(send.source)',
         to: "(send.source.endsWith('/0') ? undefined : partition.sources.get(send.source))",
       },
@@ -171,9 +179,9 @@ export const MUTANTS: readonly Mutant[] = [
     violation: /send without its ack:/,
     seeds: { sim_queues: 2 },
     changes: [
-      { file: 'store/named/forwarding/waiting_send_methods.js', from: 'isOpen(index) && ', to: '' },
+      { file: 'store/named/master/forwarding/waiting_send_methods.js', from: 'isOpen(index) && ', to: '' },
       {
-        file: 'store/named/leases/settle.js',
+        file: 'store/named/replicated/leases/settle.js',
         from: 'return group.leases.endingOf(lease) === action;',
         to: 'return group.leases.endingOf(lease) === action || (admitAck?.(index, { ref: { key_hash: 0 } }), false);',
       },
@@ -183,13 +191,15 @@ export const MUTANTS: readonly Mutant[] = [
     name: 'a receipt of an earlier delivery settles a later one',
     violation: /stale receipt accepted:/,
     seeds: { sim_queues: 2 },
-    changes: [{ file: 'store/named/leases/settle.js', from: 'delivery?.lease !== lease', to: '!delivery?.lease' }],
+    changes: [
+      { file: 'store/named/replicated/leases/settle.js', from: 'delivery?.lease !== lease', to: '!delivery?.lease' },
+    ],
   },
   {
     name: 'a message survives the expiry of its last lease',
     violation: /too many attempts:/,
     seeds: { sim_queues: 3 },
-    changes: [{ file: 'store/named/leases/settle.js', from: 'isExhausted(group, leased)', to: 'false' }],
+    changes: [{ file: 'store/named/replicated/leases/settle.js', from: 'isExhausted(group, leased)', to: 'false' }],
   },
   {
     name: 'a restored checkpoint forgets when messages were first received',
@@ -197,7 +207,7 @@ export const MUTANTS: readonly Mutant[] = [
     seeds: { sim_queues: 3 },
     changes: [
       {
-        file: 'store/named/leases/unsettled.js',
+        file: 'store/named/replicated/leases/unsettled.js',
         from: 'for (const row of this.#rows.decode(reader))',
         to: 'for (const row of this.#rows.decode(reader)) if ((new Delivery(this.#rows, row).first_received_ms = 0) === 0)',
       },
@@ -208,7 +218,11 @@ export const MUTANTS: readonly Mutant[] = [
     violation: /false outcome:/,
     seeds: { sim_queues: 1 },
     changes: [
-      { file: 'store/named/leases/status.js', from: 'bulk[outcome].has(first.position)', to: 'bulk[outcome].has(0)' },
+      {
+        file: 'store/named/replicated/leases/status.js',
+        from: 'bulk[outcome].has(first.position)',
+        to: 'bulk[outcome].has(0)',
+      },
     ],
   },
   {
@@ -235,7 +249,7 @@ export const MUTANTS: readonly Mutant[] = [
     seeds: { sim_queues: 1 },
     changes: [
       {
-        file: 'store/named/leases/append.js',
+        file: 'store/named/replicated/leases/append.js',
         from: 'partition.sources.get(send.source)',
         to: '(send.returned ? undefined : partition.sources.get(send.source))',
       },
@@ -259,7 +273,7 @@ export const MUTANTS: readonly Mutant[] = [
     seeds: { sim_queues: 1 },
     changes: [
       {
-        file: 'store/named/schedules/run_sender.js',
+        file: 'store/named/master/schedules/run_sender.js',
         from: 'await this.#send(partition, schedule, command);',
         to: `await this.#send(partition, schedule, { ...command, next_ms: due_ms, run: { ...run, missed: 0 } });
           await this.#context.apply(targetOf(partition), 'schedule', { ...command, run: { due_ms, missed } });`,
@@ -269,12 +283,14 @@ export const MUTANTS: readonly Mutant[] = [
   {
     name: 'a run applies although its schedule has advanced',
     test_file: 'test/store/named/schedules/runs.test.js',
-    changes: [{ file: 'store/named/schedules/apply.js', from: 'run.due_ms !== schedule.next_ms', to: 'false' }],
+    changes: [
+      { file: 'store/named/replicated/schedules/apply.js', from: 'run.due_ms !== schedule.next_ms', to: 'false' },
+    ],
   },
   {
     name: 'a run that a full queue refuses is not counted',
     violation: /runs not accounted for:/,
     seeds: { sim_queues: 1 },
-    changes: [{ file: 'store/named/schedules/run_sender.js', from: 'missed + 1', to: 'missed' }],
+    changes: [{ file: 'store/named/master/schedules/run_sender.js', from: 'missed + 1', to: 'missed' }],
   },
 ];

@@ -2,9 +2,9 @@
 import { createHash } from 'node:crypto';
 import type { Command } from '../../src/ts/paxos/replicated_log.js';
 import { decode } from '../../src/ts/protocol/messages.js';
-import { CATALOG_GROUP } from '../../src/ts/store/named/catalog/feature.js';
-import { PARTITION_FORMAT } from '../../src/ts/store/named/leases/command.js';
-import { TableId } from '../../src/ts/store/named/leases/message_table.js';
+import { CATALOG_GROUP } from '../../src/ts/store/named/replicated/catalog/feature.js';
+import { PARTITION_FORMAT } from '../../src/ts/store/named/replicated/leases/command.js';
+import { TableId } from '../../src/ts/store/named/replicated/leases/message_table.js';
 import { Violation } from '../sim/checker.js';
 import type { Replica } from '../sim/replica.js';
 import type { World } from '../sim/world.js';

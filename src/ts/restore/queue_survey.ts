@@ -5,7 +5,7 @@
 import type { PartitionAddress, QueueEntry } from '../protocol/messages.js';
 import { EntryState } from '../protocol/queues/methods.js';
 import { settingsOf } from '../protocol/queues/settings.js';
-import { CATALOG_GROUP } from '../store/named/catalog/feature.js';
+import { CATALOG_GROUP } from '../store/named/replicated/catalog/feature.js';
 import { groupOfQueue } from '../store/shared/paxos_group.js';
 import type { GroupState } from '../store/state/group_state.js';
 

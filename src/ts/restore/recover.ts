@@ -4,7 +4,7 @@ import type { Member } from '../paxos/core/members_codec.js';
 import type { Gap } from '../paxos/storage/records.js';
 import { CATALOG_STORE } from '../protocol/store_list.js';
 import { refuse } from '../serve/options.js';
-import { CATALOG_GROUP } from '../store/named/catalog/feature.js';
+import { CATALOG_GROUP } from '../store/named/replicated/catalog/feature.js';
 import type { GroupState } from '../store/state/group_state.js';
 import { checkEmpty, inspectImages, type Summary, writeNewFolder } from './new_folder.js';
 import { NewestState } from './newest_state.js';

@@ -8,7 +8,7 @@ import { type ClusterMap, isWorthSharing, memberListOf, replicaSetOf } from '../
 import type { MemberList } from '../protocol/member_list.js';
 import { CATALOG_STORE, findListedStore } from '../protocol/store_list.js';
 import type { RpcAddress, RpcClient } from '../rpc/client/client.js';
-import { NAMED_QUEUES_LEVEL } from '../store/named/leases/command.js';
+import { NAMED_QUEUES_LEVEL } from '../store/named/replicated/leases/command.js';
 import { type Embedding, startStore } from '../store/store.js';
 import { nativeAvailable } from '../wal/open.js';
 import type { DataFolder, NodeRecord } from './data_folder.js';

@@ -7,9 +7,13 @@ import { EntryState } from '../protocol/queues/methods.js';
 import type { CurrentStores, StoresReply, StoresRequest } from '../protocol/store_list.js';
 import type { Running } from '../replica/replica_server.js';
 import type { RpcMethod } from '../rpc/server/server.js';
-import { CATALOG_GROUP } from '../store/named/catalog/feature.js';
-import type { Catalog } from '../store/named/catalog/state.js';
-import { encodeStoreListCommand, STORE_LIST_FEATURE, type StoreListChange } from '../store/named/catalog/store_list.js';
+import { CATALOG_GROUP } from '../store/named/replicated/catalog/feature.js';
+import type { Catalog } from '../store/named/replicated/catalog/state.js';
+import {
+  encodeStoreListCommand,
+  STORE_LIST_FEATURE,
+  type StoreListChange,
+} from '../store/named/replicated/catalog/store_list.js';
 import type { StoreStateMachine } from '../store/state/state_machine.js';
 import type { MapExchange } from './map_exchange.js';
 import { jsonMethod } from './members.js';

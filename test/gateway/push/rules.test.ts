@@ -11,11 +11,11 @@ import { failureReason, parseRetryAfter, RETRY_AFTER_MS_MAX } from '../../../src
 import { decode, encode } from '../../../src/ts/protocol/messages.js';
 import { PUSH_CLAIM_MS, PUSH_GROUPS_MAX, REPORTED_ERROR_LENGTH_MAX } from '../../../src/ts/protocol/queues/push.js';
 import { settingsOf } from '../../../src/ts/protocol/queues/settings.js';
-import { blankEntry } from '../../../src/ts/store/named/catalog/directory.js';
-import { backoffMs } from '../../../src/ts/store/named/leases/settle.js';
-import { checkRequestSize } from '../../../src/ts/store/named/methods/request_size.js';
-import { PushClaims } from '../../../src/ts/store/named/push/claims.js';
-import { setPush } from '../../../src/ts/store/named/push/settings_change.js';
+import { blankEntry } from '../../../src/ts/store/named/master/catalog/directory.js';
+import { checkRequestSize } from '../../../src/ts/store/named/master/methods/request_size.js';
+import { PushClaims } from '../../../src/ts/store/named/master/push/claims.js';
+import { setPush } from '../../../src/ts/store/named/master/push/settings_change.js';
+import { backoffMs } from '../../../src/ts/store/named/replicated/leases/settle.js';
 
 const words = (text: string): string[] => text.trim().split(/\s+/);
 const PUBLIC = words('8.8.8.8 172.32.0.1 100.128.0.1 2606:4700::1111 ::ffff:8.8.8.8 64:ff9b::808:808');

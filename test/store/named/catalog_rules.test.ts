@@ -8,9 +8,9 @@ import {
   putGroup,
   QUEUES_MAX,
   TOTAL_PARTITIONS_MAX,
-} from '../../../src/ts/store/named/catalog/changes.js';
-import { blankEntry, Directory } from '../../../src/ts/store/named/catalog/directory.js';
-import { Catalog } from '../../../src/ts/store/named/catalog/state.js';
+} from '../../../src/ts/store/named/master/catalog/changes.js';
+import { blankEntry, Directory } from '../../../src/ts/store/named/master/catalog/directory.js';
+import { Catalog } from '../../../src/ts/store/named/replicated/catalog/state.js';
 
 const storesOf = (...scales: number[]) => scales.map((scale, at) => ({ store_id: at + 1, addrs: [], scale }));
 const create = (directory: Directory, name: string, partitions = 1, stores = storesOf(1)) =>

@@ -1,6 +1,6 @@
 import test from 'ava';
-import { checkJobsLevel } from '../../../src/ts/store/named/jobs_level.js';
-import { startVirtual } from './background/virtual_store.js';
+import { checkJobsLevel } from '../../../src/ts/store/named/master/jobs_level.js';
+import { startVirtual } from './master/background/virtual_store.js';
 
 test('below feature level 3, a newer feature is refused with the command that raises the level', (t) => {
   const { store } = startVirtual(t);

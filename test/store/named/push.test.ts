@@ -2,10 +2,10 @@
 import { inspect } from 'node:util';
 import test, { type ExecutionContext } from 'ava';
 import { PUSH_GROUPS_MAX } from '../../../src/ts/protocol/queues/push.js';
-import { CATALOG_GROUP } from '../../../src/ts/store/named/catalog/feature.js';
-import { Catalog } from '../../../src/ts/store/named/catalog/state.js';
+import { CATALOG_GROUP } from '../../../src/ts/store/named/replicated/catalog/feature.js';
+import { Catalog } from '../../../src/ts/store/named/replicated/catalog/state.js';
 import { fullTest } from '../../support/tiers.js';
-import { startVirtual } from './background/virtual_store.js';
+import { startVirtual } from './master/background/virtual_store.js';
 
 const SECRET = `whsec_${'A'.repeat(32)}`;
 const credentials = { headers: [{ name: 'x-token', value: 'hidden-value' }] };

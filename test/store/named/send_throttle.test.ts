@@ -3,10 +3,10 @@ import { encode } from '../../../src/ts/protocol/messages.js';
 import { hasReason } from '../../../src/ts/protocol/queues/errors.js';
 import { formatMessageId } from '../../../src/ts/protocol/queues/ids.js';
 import { RetCode } from '../../../src/ts/protocol/ret_code.js';
-import { SEND_WORK_MAX, SendThrottle, workOf } from '../../../src/ts/store/named/methods/send_throttle.js';
+import { SEND_WORK_MAX, SendThrottle, workOf } from '../../../src/ts/store/named/master/methods/send_throttle.js';
 import { TOPIC_ID } from '../requests.js';
-import { holdSends, startVirtual } from './background/virtual_store.js';
 import { message, sendAll } from './fixture.js';
+import { holdSends, startVirtual } from './master/background/virtual_store.js';
 
 test('large sends to a queue with many groups are proposed one at a time, and another queue does not wait', async (t) => {
   const { client, store, run } = startVirtual(t);

@@ -1,10 +1,10 @@
 import test, { type ExecutionContext } from 'ava';
 import { BATCH_MESSAGES_MAX, GROUPS_MAX } from '../../../src/ts/common/api_limits.js';
-import { plainWork, SEND_WORK_MAX } from '../../../src/ts/store/named/methods/send_throttle.js';
+import { plainWork, SEND_WORK_MAX } from '../../../src/ts/store/named/master/methods/send_throttle.js';
 import { NO_HISTORY, retain } from '../../../src/ts/store/numbered/retention/retention.js';
 import { encodeCursors } from '../../../src/ts/store/state/command.js';
-import { holdSends, startVirtual } from '../named/background/virtual_store.js';
 import { bodiesOf } from '../named/fixture.js';
+import { holdSends, startVirtual } from '../named/master/background/virtual_store.js';
 import { testItem } from '../requests.js';
 import { trimAll } from '../trim_all.js';
 

@@ -6,7 +6,7 @@ import { GroupSequences, SEQUENCE_LIMITS } from '../../../src/ts/store/shared/pr
 import { encodeAdd } from '../../../src/ts/store/state/command.js';
 import { Random } from '../../sim/random.js';
 import { queueItem } from '../../support/items.js';
-import { startVirtual } from '../named/background/virtual_store.js';
+import { startVirtual } from '../named/master/background/virtual_store.js';
 
 const { producers_max, open_total_max, open_max, idle_ms_max } = SEQUENCE_LIMITS;
 const idOf = (producer: number) => producer.toString(16).padStart(16, '0');

@@ -1,11 +1,11 @@
 import type { Command } from '../../paxos/replicated_log.js';
 import { decode } from '../../protocol/messages.js';
 import { QueueError } from '../../protocol/queues/errors.js';
-import type { EncodedCatalogCommand } from '../named/catalog/feature.js';
-import { appendMessages } from '../named/leases/append.js';
-import type { StampedCommand } from '../named/leases/command.js';
-import { beginCommand } from '../named/leases/feature.js';
-import type { Partition } from '../named/leases/partition.js';
+import type { EncodedCatalogCommand } from '../named/replicated/catalog/feature.js';
+import { appendMessages } from '../named/replicated/leases/append.js';
+import type { StampedCommand } from '../named/replicated/leases/command.js';
+import { beginCommand } from '../named/replicated/leases/feature.js';
+import type { Partition } from '../named/replicated/leases/partition.js';
 import { CommandKind, decodeCommand } from '../state/command.js';
 import { StoreStateMachine } from '../state/state_machine.js';
 import { skipCursors } from './renewal.js';

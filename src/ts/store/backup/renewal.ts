@@ -1,9 +1,9 @@
 import { hash } from 'node:crypto';
 import { EntryState } from '../../protocol/queues/methods.js';
-import { CATALOG_GROUP } from '../named/catalog/feature.js';
-import { type Catalog, installedEntry } from '../named/catalog/state.js';
-import { DeliveryState } from '../named/leases/delivery.js';
-import type { LeaseGroup } from '../named/leases/lease_group.js';
+import { CATALOG_GROUP } from '../named/replicated/catalog/feature.js';
+import { type Catalog, installedEntry } from '../named/replicated/catalog/state.js';
+import { DeliveryState } from '../named/replicated/leases/delivery.js';
+import type { LeaseGroup } from '../named/replicated/leases/lease_group.js';
 import { groupOfQueue } from '../shared/paxos_group.js';
 import type { GroupState } from '../state/group_state.js';
 

@@ -1,6 +1,6 @@
 import type { PartitionCommand } from '../../protocol/messages.js';
-import type { CommandContext } from '../named/leases/command.js';
-import { changeSchedule } from '../named/schedules/apply.js';
+import type { CommandContext } from '../named/replicated/leases/command.js';
+import { changeSchedule } from '../named/replicated/schedules/apply.js';
 import type { FeatureStates } from '../state/features.js';
 
 /**

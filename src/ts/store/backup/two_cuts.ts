@@ -5,9 +5,9 @@
 import type { Command } from '../../paxos/replicated_log.js';
 import { decode, type SendResponse } from '../../protocol/messages.js';
 import { QueueError } from '../../protocol/queues/errors.js';
-import { repeatSend } from '../named/leases/append.js';
-import type { StampedCommand } from '../named/leases/command.js';
-import { beginCommand } from '../named/leases/feature.js';
+import { repeatSend } from '../named/replicated/leases/append.js';
+import type { StampedCommand } from '../named/replicated/leases/command.js';
+import { beginCommand } from '../named/replicated/leases/feature.js';
 import { CommandKind, decodeCommand } from '../state/command.js';
 import { StoreStateMachine } from '../state/state_machine.js';
 import { repeatScheduleCommand } from './schedules.js';

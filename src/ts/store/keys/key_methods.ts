@@ -1,11 +1,11 @@
 import type { Init, WatchKeysRequest, WatchKeysResponse } from '../../protocol/messages.js';
 import { checkArgument, checkInteger, QueueError } from '../../protocol/queues/errors.js';
 import { KEY_WATCH_MS_MAX, keyIdOf, needsJobsLevel } from '../../protocol/queues/keys.js';
-import type { CatalogMaster } from '../named/background/catalog_master.js';
-import { CATALOG_GROUP } from '../named/catalog/feature.js';
-import { createFirstKey, createKey, revokeKey } from '../named/catalog/key_changes.js';
 import type { QueueContext } from '../named/context.js';
-import { checkJobsLevel } from '../named/jobs_level.js';
+import type { CatalogMaster } from '../named/master/background/catalog_master.js';
+import { createFirstKey, createKey, revokeKey } from '../named/master/catalog/key_changes.js';
+import { checkJobsLevel } from '../named/master/jobs_level.js';
+import { CATALOG_GROUP } from '../named/replicated/catalog/feature.js';
 import type { Handlers } from '../named/service.js';
 
 /** Maximum number of waiting WatchKeys requests. Each gateway has one. */

@@ -17,15 +17,15 @@ import { groupOfQueue } from '../shared/paxos_group.js';
 import type { ProposeGate } from '../shared/propose_gate.js';
 import type { MemoryLimits } from '../shared/replica_resources.js';
 import type { StoreStateMachine } from '../state/state_machine.js';
-import { encodePartitionCommand, NAMED_QUEUES_LEVEL, type Times } from './leases/command.js';
-import type { PartitionResults } from './leases/feature.js';
-import type { Partition } from './leases/partition.js';
-import type { GroupPartitions } from './leases/state.js';
+import { SendThrottle } from './master/methods/send_throttle.js';
+import { Workers } from './master/methods/workers.js';
+import { Holders } from './master/results/holders.js';
+import { UnconfirmedLeases } from './master/subscriptions/unconfirmed_leases.js';
 import { MemoryBudget } from './memory/memory_budget.js';
-import { SendThrottle } from './methods/send_throttle.js';
-import { Workers } from './methods/workers.js';
-import { Holders } from './results/holders.js';
-import { UnconfirmedLeases } from './subscriptions/unconfirmed_leases.js';
+import { encodePartitionCommand, NAMED_QUEUES_LEVEL, type Times } from './replicated/leases/command.js';
+import type { PartitionResults } from './replicated/leases/feature.js';
+import type { Partition } from './replicated/leases/partition.js';
+import type { GroupPartitions } from './replicated/leases/state.js';
 
 /** The parts of a store that named queues use. The simulator supplies its own. */
 export interface NamedQueuesOptions {

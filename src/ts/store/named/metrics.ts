@@ -1,10 +1,10 @@
 /** The Prometheus metrics of named queues. Every replica of a store reports the sums over that store's partitions. */
 import type { ReplicaMetrics } from '../../replica/metrics.js';
-import type { Partition } from './leases/partition.js';
+import { type PartitionCounts, partitionStats } from './master/methods/stats.js';
 import type { Account } from './memory/accounts.js';
 import type { MemoryBudget } from './memory/memory_budget.js';
-import { type PartitionCounts, partitionStats } from './methods/stats.js';
 import type { NamedQueues } from './named_queues.js';
+import type { Partition } from './replicated/leases/partition.js';
 
 type Kind = 'gauge' | 'counter';
 type QueueField = Exclude<keyof PartitionCounts, 'groups'>;

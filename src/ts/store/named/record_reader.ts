@@ -2,7 +2,7 @@ import { PhxError } from '../../errors.js';
 import { QueueError } from '../../protocol/queues/errors.js';
 import { itemChecksum, viewOf } from '../shared/item_checksum.js';
 import type { QueueContext } from './context.js';
-import type { RecordLocation } from './leases/message_ref.js';
+import type { RecordLocation } from './replicated/leases/message_ref.js';
 
 /** Maximum number of disk reads that one request has in flight. */
 const READS_MAX = 8;

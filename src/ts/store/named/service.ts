@@ -8,8 +8,8 @@ import { RetCode, TransportResult } from '../../protocol/ret_code.js';
 import type { RpcCaller } from '../../rpc/server/connection.js';
 import type { RpcAnswer, RpcMethod } from '../../rpc/server/server.js';
 import { RefusalError } from './context.js';
-import { reserveReply } from './methods/reply_room.js';
-import { checkRequestSize } from './methods/request_size.js';
+import { reserveReply } from './master/methods/reply_room.js';
+import { checkRequestSize } from './master/methods/request_size.js';
 import type { NamedQueues } from './named_queues.js';
 
 /** The largest body of a Send request. It has space for the largest item of a pub, as a forwarded dead letter. */

@@ -1,10 +1,10 @@
 import { PhxError } from '../../errors.js';
 import { decode, type Init, type QItem, type QueueMessage, type SentMessage } from '../../protocol/messages.js';
 import { BATCH_MESSAGES_MAX, BODY_BYTES_MAX } from '../../protocol/queues/limits.js';
-import { BackgroundTasks } from '../named/background/background.js';
 import { type CommandTarget, type QueueContext, targetOf } from '../named/context.js';
-import type { Partition } from '../named/leases/partition.js';
-import { prepare, proposeSend } from '../named/methods/send.js';
+import { BackgroundTasks } from '../named/master/background/background.js';
+import { prepare, proposeSend } from '../named/master/methods/send.js';
+import type { Partition } from '../named/replicated/leases/partition.js';
 import type { IndexEntry, QueueIndex } from '../numbered/queue/queue_index.js';
 
 /**

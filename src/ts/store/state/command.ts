@@ -14,9 +14,9 @@
  */
 import { assert } from '../../errors.js';
 import { JOBS_LEVEL } from '../../paxos/features/levels.js';
-import { CATALOG_KIND } from '../named/catalog/feature.js';
-import { STORE_LIST_KIND } from '../named/catalog/store_list.js';
-import { PARTITION_KIND } from '../named/leases/command.js';
+import { CATALOG_KIND } from '../named/replicated/catalog/feature.js';
+import { STORE_LIST_KIND } from '../named/replicated/catalog/store_list.js';
+import { PARTITION_KIND } from '../named/replicated/leases/command.js';
 import { BURY_KIND, DROP_KIND } from '../numbered/dead_letters/command.js';
 import { DELAY_KIND } from '../numbered/delayed/command.js';
 import { FENCE_KIND } from '../numbered/fences/command.js';

@@ -3,7 +3,7 @@
  *
  *   section "cursor_gaps"  gaps u32 | gaps x (last cursor before the gap u64, last cursor in the gap u64)
  */
-import { NAMED_QUEUES_LEVEL } from '../named/leases/command.js';
+import { NAMED_QUEUES_LEVEL } from '../named/replicated/leases/command.js';
 import { SectionReader, SectionWriter } from '../shared/sections.js';
 import type { Feature } from './feature.js';
 

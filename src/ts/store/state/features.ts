@@ -1,9 +1,9 @@
 /** The registry of features. Command dispatch, snapshots and `GroupState` are all derived from this one table. */
-import { CATALOG_FEATURE } from '../named/catalog/feature.js';
-import { STORE_LIST_FEATURE } from '../named/catalog/store_list.js';
-import { CHANGES_FEATURE } from '../named/changes/records.js';
-import { COUNTER_FLOOR_FEATURE } from '../named/counter_floor.js';
-import { PARTITIONS_FEATURE } from '../named/leases/feature.js';
+import { CATALOG_FEATURE } from '../named/replicated/catalog/feature.js';
+import { STORE_LIST_FEATURE } from '../named/replicated/catalog/store_list.js';
+import { CHANGES_FEATURE } from '../named/replicated/changes/records.js';
+import { COUNTER_FLOOR_FEATURE } from '../named/replicated/counter_floor.js';
+import { PARTITIONS_FEATURE } from '../named/replicated/leases/feature.js';
 import { DEAD_LETTERS_FEATURE } from '../numbered/dead_letters/feature.js';
 import { DEDUP_FEATURE } from '../numbered/dedup/feature.js';
 import { DELAY_FEATURE } from '../numbered/delayed/feature.js';

@@ -5,7 +5,7 @@
  *   section "member_list"  revision u32 | content
  */
 import { PhxError } from '../../errors.js';
-import { NAMED_QUEUES_LEVEL } from '../named/leases/command.js';
+import { NAMED_QUEUES_LEVEL } from '../named/replicated/leases/command.js';
 import type { Feature } from './feature.js';
 
 /** The Paxos group that holds the member list. */

@@ -8,7 +8,7 @@
  */
 import { assert } from '../../errors.js';
 import type { Command, StateMachine } from '../../paxos/replicated_log.js';
-import type { PartitionListener } from '../named/leases/feature.js';
+import type { PartitionListener } from '../named/replicated/leases/feature.js';
 import { applyAdd } from '../numbered/add/apply_add.js';
 import { applyCursors } from '../numbered/get/apply_cursors.js';
 import type { QueueCursors } from '../numbered/queue/cursors.js';

@@ -9,9 +9,9 @@ import {
   keyIdOf,
   newSecret,
 } from '../../../../src/ts/protocol/queues/keys.js';
-import { createFirstKey, createKey, revokeKey } from '../../../../src/ts/store/named/catalog/key_changes.js';
-import { KeyTable, REVOKED_KEYS_MAX } from '../../../../src/ts/store/named/catalog/key_table.js';
-import { Catalog } from '../../../../src/ts/store/named/catalog/state.js';
+import { createFirstKey, createKey, revokeKey } from '../../../../src/ts/store/named/master/catalog/key_changes.js';
+import { KeyTable, REVOKED_KEYS_MAX } from '../../../../src/ts/store/named/replicated/catalog/key_table.js';
+import { Catalog } from '../../../../src/ts/store/named/replicated/catalog/state.js';
 
 const NOW_MS = 1_000;
 const idOf = (name: string) => keyIdOf(digestOf(name));

@@ -3,9 +3,9 @@ import test from 'ava';
 import type { Init, QueueEntry } from '../../../../src/ts/protocol/messages.js';
 import { FIRST_PARTITION_NUMBER } from '../../../../src/ts/protocol/queues/limits.js';
 import { EntryState } from '../../../../src/ts/protocol/queues/methods.js';
-import { encodeCatalogCommand } from '../../../../src/ts/store/named/catalog/feature.js';
-import { Catalog } from '../../../../src/ts/store/named/catalog/state.js';
-import { Replica, restoreFrom, snapshotOf } from '../leases/fixture.js';
+import { encodeCatalogCommand } from '../../../../src/ts/store/named/replicated/catalog/feature.js';
+import { Catalog } from '../../../../src/ts/store/named/replicated/catalog/state.js';
+import { Replica, restoreFrom, snapshotOf } from '../replicated/leases/fixture.js';
 
 function entry(name: string, queue_uid: number, ...numbers: number[]): Init<QueueEntry> {
   const partitions = numbers.map((number) => ({ store_id: 1, queue_id: FIRST_PARTITION_NUMBER + number }));

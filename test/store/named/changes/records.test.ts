@@ -3,12 +3,12 @@ import test, { type ExecutionContext } from 'ava';
 import { PhxError } from '../../../../src/ts/errors.js';
 import { digestOf, keyIdOf } from '../../../../src/ts/protocol/queues/keys.js';
 import type { RpcClient } from '../../../../src/ts/rpc/client/client.js';
-import { CHANGE_RECORDS_MAX } from '../../../../src/ts/store/named/changes/records.js';
+import { CHANGE_RECORDS_MAX } from '../../../../src/ts/store/named/replicated/changes/records.js';
 import { type CallOptions, QueueConnection } from '../../../../src/ts/store_client/queues/connection.js';
 import { QueueClient } from '../../../../src/ts/store_client/queues/queue_client.js';
 import { fullTest } from '../../../support/tiers.js';
 import { TOPIC_ID } from '../../requests.js';
-import { startVirtual } from '../background/virtual_store.js';
+import { startVirtual } from '../master/background/virtual_store.js';
 
 const BODY = { body: Buffer.from('pay') };
 

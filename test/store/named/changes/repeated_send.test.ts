@@ -2,7 +2,7 @@ import { SEQUENCE_LIMITS } from '../../../../src/ts/store/shared/producer_sequen
 import { QueueConnection } from '../../../../src/ts/store_client/queues/connection.js';
 import { fullTest } from '../../../support/tiers.js';
 import { TOPIC_ID } from '../../requests.js';
-import { startVirtual } from '../background/virtual_store.js';
+import { startVirtual } from '../master/background/virtual_store.js';
 
 fullTest('a queue with too many senders refuses an evicted repetition, and its neighbour recognises one', async (t) => {
   const { cluster, client, clock, run } = startVirtual(t);

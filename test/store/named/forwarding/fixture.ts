@@ -1,7 +1,7 @@
 /** Applies acks with sends to the state machine of ../leases/fixture.ts. */
 import type { ForwardedMessage } from '../../../../src/ts/protocol/messages.js';
 import { SettleAction } from '../../../../src/ts/protocol/queues/methods.js';
-import type { Leased, TestQueue } from '../leases/fixture.js';
+import type { Leased, TestQueue } from '../replicated/leases/fixture.js';
 
 /** A message for another queue. Replicas never decode a record, so the body alone serves as one. */
 export function forwarded(body: string, queue_uid = 7, partition = 0): ForwardedMessage {

@@ -5,9 +5,9 @@ import type { AckSend } from '../../../../src/ts/store_client/queues/ack_sends.j
 import type { NewQueueSettings } from '../../../../src/ts/store_client/queues/catalog_client.js';
 import { partitionOfKey } from '../../../../src/ts/store_client/queues/partitioning.js';
 import type { OutgoingMessage } from '../../../../src/ts/store_client/queues/sender.js';
-import { passThrough } from '../background/traffic.js';
-import { GARBAGE_BYTES_MIN, startVirtual } from '../background/virtual_store.js';
 import { bodiesOf, message, receiptsOf, receiveAll, sendAll } from '../fixture.js';
+import { passThrough } from '../master/background/traffic.js';
+import { GARBAGE_BYTES_MIN, startVirtual } from '../master/background/virtual_store.js';
 
 const toEmails = (body: string, fields?: OutgoingMessage): AckSend => ({
   queue: 'emails',

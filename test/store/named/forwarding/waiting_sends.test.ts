@@ -2,7 +2,7 @@
 import test from 'ava';
 import type { ForwardedMessage } from '../../../../src/ts/protocol/messages.js';
 import { ACK_SENDS_MAX, WAITING_SEND_LIMITS } from '../../../../src/ts/protocol/queues/limits.js';
-import { keyed, LEASE_MS, TestQueue } from '../leases/fixture.js';
+import { keyed, LEASE_MS, TestQueue } from '../replicated/leases/fixture.js';
 import { ackWith, forwarded, waitingBodies } from './fixture.js';
 
 const many = (count: number, queue_uid: number): ForwardedMessage[] =>

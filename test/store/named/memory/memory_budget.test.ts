@@ -1,7 +1,7 @@
 import test, { type ExecutionContext } from 'ava';
-import { DRAINING_LEASES_MAX } from '../../../../src/ts/store/named/leases/limits.js';
-import { KIB, MIB, startVirtual } from '../background/virtual_store.js';
+import { DRAINING_LEASES_MAX } from '../../../../src/ts/store/named/replicated/leases/limits.js';
 import { message, sendAll } from '../fixture.js';
+import { KIB, MIB, startVirtual } from '../master/background/virtual_store.js';
 import { BATCH, sendMany, sendUntilFull, settleAll } from './fixture.js';
 
 const HOUR_MS = 3_600_000;

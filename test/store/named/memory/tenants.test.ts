@@ -1,7 +1,7 @@
 /** A tenant takes far more memory than a message, and takes it only once a group schedules one of its messages. */
 import test, { type ExecutionContext } from 'ava';
-import { historySum } from '../../../../src/ts/store/named/leases/history.js';
-import { KIB, MIB, startVirtual } from '../background/virtual_store.js';
+import { historySum } from '../../../../src/ts/store/named/replicated/leases/history.js';
+import { KIB, MIB, startVirtual } from '../master/background/virtual_store.js';
 import { BATCH, sendMany, sendUntilFull, settleAll } from './fixture.js';
 
 const STATE_BYTES_MAX = 5 * MIB;

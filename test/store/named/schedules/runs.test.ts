@@ -3,10 +3,10 @@ import test, { type ExecutionContext } from 'ava';
 import { PhxError } from '../../../../src/ts/errors.js';
 import type { QueueSettings } from '../../../../src/ts/protocol/messages.js';
 import { targetOf } from '../../../../src/ts/store/named/context.js';
-import { CATCH_UP_RUNS_MAX } from '../../../../src/ts/store/named/schedules/plan.js';
+import { CATCH_UP_RUNS_MAX } from '../../../../src/ts/store/named/master/schedules/plan.js';
 import { partitionOfKey } from '../../../../src/ts/store_client/queues/partitioning.js';
-import { startVirtual } from '../background/virtual_store.js';
 import { message, receiptsOf, sendAll } from '../fixture.js';
+import { startVirtual } from '../master/background/virtual_store.js';
 import { definitionOf, headerOf, scheduledFor } from './fixture.js';
 
 const HOUR_MS = 3_600_000;

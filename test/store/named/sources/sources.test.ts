@@ -3,9 +3,9 @@ import { SOURCES_MAX } from '../../../../src/ts/protocol/queues/limits.js';
 import type { NewQueueSettings } from '../../../../src/ts/store_client/queues/catalog_client.js';
 import { partitionOfKey } from '../../../../src/ts/store_client/queues/partitioning.js';
 import type { OutgoingMessage } from '../../../../src/ts/store_client/queues/sender.js';
-import { startVirtual } from '../background/virtual_store.js';
 import { bodiesOf, message, receiptsOf, receiveAll, sendAll } from '../fixture.js';
-import { refusalOf, TestQueue } from '../leases/fixture.js';
+import { startVirtual } from '../master/background/virtual_store.js';
+import { refusalOf, TestQueue } from '../replicated/leases/fixture.js';
 
 async function withQueue(t: ExecutionContext, settings: NewQueueSettings = {}) {
   const rig = startVirtual(t);

@@ -1,6 +1,6 @@
 import type { QueueEntry } from '../../../protocol/messages.js';
 import type { QueueContext } from '../context.js';
-import type { Partition } from '../leases/partition.js';
+import type { Partition } from '../replicated/leases/partition.js';
 import { Usage, usageOf } from './usage.js';
 
 /** The memory of one queue's partitions in this store. */

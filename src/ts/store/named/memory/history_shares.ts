@@ -1,8 +1,8 @@
 /** Divides the disk and the memory for history among the queues, and each queue's share among its partitions. */
 import type { QueueContext } from '../context.js';
-import { historyBytes } from '../leases/history.js';
-import { SEND_STATE_BYTES_MAX } from '../leases/limits.js';
-import type { Partition } from '../leases/partition.js';
+import { historyBytes } from '../replicated/leases/history.js';
+import { SEND_STATE_BYTES_MAX } from '../replicated/leases/limits.js';
+import type { Partition } from '../replicated/leases/partition.js';
 import { HISTORY_SHARE } from './memory_budget.js';
 
 const MIB = 1024 * 1024;

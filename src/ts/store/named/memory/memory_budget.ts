@@ -9,10 +9,10 @@ import type { Init, PartitionCommand, QueueEntry, SentMessage } from '../../../p
 import { QueueError } from '../../../protocol/queues/errors.js';
 import type { MemoryLimits } from '../../shared/replica_resources.js';
 import type { QueueContext } from '../context.js';
-import { LaneGroup } from '../leases/lanes/lane_group.js';
-import type { LeaseGroup } from '../leases/lease_group.js';
-import { DRAINING_LEASES_MAX, SEND_STATE_BYTES_MAX, STATE_WEIGHTS } from '../leases/limits.js';
-import type { Partition } from '../leases/partition.js';
+import { LaneGroup } from '../replicated/leases/lanes/lane_group.js';
+import type { LeaseGroup } from '../replicated/leases/lease_group.js';
+import { DRAINING_LEASES_MAX, SEND_STATE_BYTES_MAX, STATE_WEIGHTS } from '../replicated/leases/limits.js';
+import type { Partition } from '../replicated/leases/partition.js';
 import { type Account, Accounts } from './accounts.js';
 import { tenantsOfCommand, tenantsOfEntry, unscheduledTenants } from './new_tenants.js';
 import { fixedBytes } from './usage.js';

@@ -3,9 +3,9 @@
  * nothing can refuse, and a tenant takes several times the memory of a message.
  */
 import type { Init, PartitionCommand, QueueEntry } from '../../../protocol/messages.js';
-import { LaneGroup } from '../leases/lanes/lane_group.js';
-import { INSTANCE_STEPS_MAX } from '../leases/limits.js';
-import type { Partition } from '../leases/partition.js';
+import { LaneGroup } from '../replicated/leases/lanes/lane_group.js';
+import { INSTANCE_STEPS_MAX } from '../replicated/leases/limits.js';
+import type { Partition } from '../replicated/leases/partition.js';
 
 /** The tenants that a replay or one step of a redrive adds to a group in a partition. */
 export function tenantsOfCommand(partition: Partition, command: Init<PartitionCommand>): number {

@@ -1,8 +1,8 @@
 /** Estimates the memory that partitions take on a replica. No replicated state depends on these estimates. */
-import { historySum } from '../leases/history.js';
-import { LIST_BYTES } from '../leases/lanes/lane_lists.js';
-import { STATE_WEIGHTS } from '../leases/limits.js';
-import type { Partition } from '../leases/partition.js';
+import { historySum } from '../replicated/leases/history.js';
+import { LIST_BYTES } from '../replicated/leases/lanes/lane_lists.js';
+import { STATE_WEIGHTS } from '../replicated/leases/limits.js';
+import type { Partition } from '../replicated/leases/partition.js';
 
 /** The objects of an empty partition and of an empty group, as measured. */
 const PARTITION_BYTES = 4 * 1024;

@@ -1,0 +1,263 @@
+import { PhxError } from '../../../../errors.js';
+import type { CatalogCommand, ChangeRecord, Init, KeyEntry, QueueEntry } from '../../../../protocol/messages.js';
+import { checkAwaited } from '../../../../protocol/queues/change_stamp.js';
+import { QueueError } from '../../../../protocol/queues/errors.js';
+import { EntryState } from '../../../../protocol/queues/methods.js';
+import type { QueueConnection } from '../../../../store_client/queues/connection.js';
+import type { QueueContext } from '../../context.js';
+import { CATALOG_GROUP, encodeCatalogCommand } from '../../replicated/catalog/feature.js';
+import type { KeyTable } from '../../replicated/catalog/key_table.js';
+import { type Catalog, installedEntry } from '../../replicated/catalog/state.js';
+import { countOf } from '../../replicated/changes/records.js';
+import { FullDiskAllowance } from '../catalog/allowance.js';
+import { followFiles } from '../catalog/changes.js';
+import { Directory } from '../catalog/directory.js';
+import { admit, type ChangeStep, refused } from '../change_admission.js';
+import { BackgroundTasks } from './background.js';
+
+/** A request waits this long for a partition to accept its new settings. The sweep continues afterwards. */
+const INSTALL_OPTIONS = { timeout_ms: 5_000 };
+/** Maximum number of partitions of one queue that are being installed at once. */
+const INSTALLS_MAX = 64;
+/** Maximum number of changes that wait for their turn. */
+const WAITING_CHANGES_MAX = 2_000;
+
+/** The step of a change that the master makes by itself. */
+const UNSTAMPED: ChangeStep = { stamp: undefined, name: '' };
+
+/** The outcome of a change. */
+export interface Change {
+  /** Undefined if the change was made before, and the queue no longer exists. */
+  readonly after: QueueEntry | undefined;
+  /** Whether the change created the entry or a group. */
+  readonly created: boolean;
+}
+
+/** Refuses an update of an outdated version. It gets no record, because the caller continues the same change. */
+export class VersionError extends QueueError {
+  constructor(name: string) {
+    super('queue_exists', `queue "${name}" has changed meanwhile: read it again`);
+  }
+}
+
+/**
+ * Carries out the changes of the catalog on its master: records the new entry, installs it in all partitions, and marks
+ * it as ready. Every step may be repeated, so the next master finishes a change that a crash has interrupted.
+ */
+export class CatalogMaster {
+  readonly #context: QueueContext;
+  readonly #connection: QueueConnection;
+  readonly #tasks: BackgroundTasks;
+  readonly #allowance: FullDiskAllowance;
+  /** The installations in progress, by the version that they install. */
+  readonly #installing = new Map<number, Promise<void>>();
+  /** The tail of the queue of catalog writes. Each decides on the state that the one before it has left. */
+  #writes: Promise<unknown> = Promise.resolve();
+  #waiting = 0;
+
+  constructor(context: QueueContext, connection: QueueConnection) {
+    this.#context = context;
+    this.#connection = connection;
+    this.#tasks = new BackgroundTasks(context, 'cannot finish a change of a queue; will retry');
+    this.#allowance = new FullDiskAllowance(() => context.options.hasSpace(CATALOG_GROUP));
+  }
+
+  /** The current queues. Throws unless this replica is the master of the catalog's Paxos group. */
+  directory(): Directory {
+    this.#context.checkMaster(CATALOG_GROUP);
+    return new Directory(this.#catalog, this.#context.options.view().pubs);
+  }
+
+  /**
+   * Makes a change, and resolves once all partitions have it. `decide` is one of the functions of changes.ts. If `step`
+   * was made before, the result has the current entry.
+   */
+  async change(name: string, decide: (directory: Directory) => QueueEntry, step = UNSTAMPED): Promise<Change> {
+    this.#checkLoad();
+    const stored = this.directory().stored(name);
+    // The name is free for a new queue only after the old one is gone.
+    if (stored?.state === EntryState.DELETING) await this.#finish(stored);
+    const { after, created } = await this.#serially(() => this.#record(name, decide, step));
+    if (after === undefined || after.state === EntryState.READY) return { after, created };
+    await this.#finish(after).catch((error: unknown) => {
+      if (!(error instanceof PhxError)) throw error;
+      const reason = error instanceof QueueError && !error.retryable ? error.reason : 'unavailable';
+      const problem = 'the change is recorded, but has not reached every partition yet';
+      throw new QueueError(reason, `${problem}: ${error.message}`, true);
+    });
+    return { after: { ...after, state: EntryState.READY }, created };
+  }
+
+  /**
+   * Stores the key that `decide` returns, and resolves to whether this or an earlier attempt did. `decide` is one of
+   * the functions of key_changes.ts.
+   */
+  changeKey(decide: (keys: KeyTable, now_ms: number) => KeyEntry | null, step: ChangeStep): Promise<boolean> {
+    this.#checkLoad();
+    return this.#serially(async () => {
+      const { environment } = this.#context.options;
+      const { catalog } = this.directory();
+      const based_on = catalog.version;
+      const { earlier, record } = admit(this.#context, CATALOG_GROUP, step);
+      if (earlier !== undefined) return countOf(earlier) > 0;
+      const key = await this.#decide(step, record, () => decide(catalog.keys, Math.floor(environment.wall_ms())));
+      if (key === null) {
+        await this.#writeRecord(step, record, based_on);
+        return false;
+      }
+      // A key is revoked once, so revocations cannot use up a full disk.
+      if (key.revoked_at_ms === 0) this.#allowance.require();
+      const cluster_id = catalog.cluster_id || (await this.#newClusterId(step));
+      const key_change = { key, cluster_id, revision: environment.random() + 1 };
+      await this.#write({ based_on, key_change, change: record && { ...record, count: 1 } });
+      return true;
+    });
+  }
+
+  /** Finishes interrupted changes, and adds the queues that pubs have gained in the files. */
+  sweep(): void {
+    const catalog = this.#catalog;
+    if (catalog.count === 0 || !this.#context.leads(CATALOG_GROUP)) return;
+    this.#allowance.refresh();
+    for (const name of catalog.pending) {
+      const entry = catalog.get(name);
+      if (entry !== undefined) this.#tasks.start(name, () => this.#finish(entry));
+    }
+    for (const { pub_id } of this.#context.options.view().pubs) {
+      const name = `pub-${pub_id}`;
+      if (catalog.get(name)?.state !== EntryState.READY) continue;
+      this.#tasks.start(name, async () => {
+        await this.change(name, (directory) => followFiles(directory, requireQueue(directory, name, 0)));
+      });
+    }
+  }
+
+  get #catalog(): Catalog {
+    return this.#context.options.machine.features(CATALOG_GROUP).catalog;
+  }
+
+  #checkLoad(): void {
+    if (this.#waiting < WAITING_CHANGES_MAX) return;
+    throw new QueueError('overloaded', 'too many changes of queues are waiting');
+  }
+
+  async #record(name: string, decide: (directory: Directory) => QueueEntry, step: ChangeStep): Promise<Change> {
+    const { environment } = this.#context.options;
+    const directory = this.directory();
+    const { version, last_queue_uid } = directory.catalog;
+    const before = directory.stored(name);
+    const { earlier, record } = admit(this.#context, CATALOG_GROUP, step);
+    if (earlier !== undefined) return { created: countOf(earlier) > 0, after: before ?? directory.find(name) };
+    if (before?.state === EntryState.DELETING) throw new QueueError('unavailable', `queue "${name}" is being deleted`);
+    const decided = await this.#decide(step, record, () => decide(directory));
+    if (decided === before || decided.state === EntryState.READY) {
+      await this.#writeRecord(step, record, version);
+      return { after: decided, created: false };
+    }
+    this.#allowance.requireFor(before, decided);
+    const cluster_id = directory.catalog.cluster_id || (await this.#newClusterId(step));
+    const now_ms = Math.floor(environment.wall_ms());
+    const after = { ...decided, cluster_id, version: version + 1, updated_at_ms: now_ms };
+    if (after.queue_uid === 0) {
+      Object.assign(after, { queue_uid: last_queue_uid + 1, nonce: environment.random(), created_at_ms: now_ms });
+    }
+    const created = before === undefined || after.last_group_id > before.last_group_id;
+    const change = record && { ...record, count: Number(created) };
+    await this.#write({ based_on: version, queue: after, remove: false, change });
+    return { after, created };
+  }
+
+  /** Runs a decision, and records a refusal before it passes it on. */
+  async #decide<Result>(step: ChangeStep, record: ChangeRecord | undefined, decide: () => Result): Promise<Result> {
+    try {
+      return decide();
+    } catch (error) {
+      if (error instanceof QueueError && !(error instanceof VersionError)) {
+        await this.#writeRecord(step, record && refused(record, error), this.#catalog.version);
+      }
+      throw error;
+    }
+  }
+
+  /** Records a step that changes nothing now, so that a late copy of it changes nothing either. */
+  async #writeRecord({ stamp }: ChangeStep, change: ChangeRecord | undefined, based_on: number): Promise<void> {
+    // Applications confirm their queues at every start, which must not use up the reserve of a full disk.
+    if (change === undefined || (stamp?.age_ms === 0 && !this.#context.options.hasSpace(CATALOG_GROUP))) return;
+    if (this.#allowance.take()) await this.#write({ based_on, change });
+  }
+
+  /** Returns the id for a new catalog, after checking that this is the store that should create it. */
+  async #newClusterId({ stamp }: ChangeStep): Promise<number> {
+    const { view, environment } = this.#context.options;
+    const { store_id } = await this.#connection.findCatalog(INSTALL_OPTIONS);
+    if (store_id !== view().store_id) throw new QueueError('no_catalog', `the catalog belongs in store ${store_id}`);
+    // The search may have outlasted the sender's patience.
+    if (stamp !== undefined) checkAwaited(stamp, environment.wall_ms());
+    return environment.random() + 1;
+  }
+
+  /** Installs an entry that is not ready, or joins the installation in progress. */
+  #finish(entry: QueueEntry): Promise<void> {
+    const { version } = entry;
+    const installing =
+      this.#installing.get(version) ?? this.#install(entry).finally(() => this.#installing.delete(version));
+    this.#installing.set(version, installing);
+    return installing;
+  }
+
+  async #install(queue: QueueEntry): Promise<void> {
+    const is_deleting = queue.state === EntryState.DELETING;
+    const summary = installedEntry(queue);
+    // A store that is lost may be removed before or while its partitions of a deleted queue are being closed.
+    const isRemoved = (index: number): boolean =>
+      this.#context.options.view().removed_stores?.includes(queue.partitions[index]?.store_id ?? 0) === true;
+    // The concurrent calls of `work` share this iterator.
+    const indexes = queue.partitions.keys();
+    const work = async (): Promise<void> => {
+      for (const index of indexes) {
+        if (isRemoved(index)) continue;
+        const config = { queue: summary, index };
+        const call = is_deleting
+          ? this.#connection.callPartition('ClosePartition', { queue, index }, {}, INSTALL_OPTIONS)
+          : this.#connection.callPartition('InstallPartition', { queue, index }, { config }, INSTALL_OPTIONS);
+        await call.catch((error: unknown) => (isRemoved(index) ? undefined : Promise.reject(error)));
+      }
+    };
+    await Promise.all(Array.from({ length: Math.min(INSTALLS_MAX, queue.partitions.length) }, work));
+    await this.#serially(async () => {
+      const { catalog } = this.directory();
+      const current = catalog.get(queue.name);
+      // A newer change has its own installation.
+      if (current?.version !== queue.version || current.state === EntryState.READY) return;
+      const ready = { ...current, state: EntryState.READY };
+      await this.#write({ based_on: catalog.version, queue: ready, remove: is_deleting });
+    });
+  }
+
+  async #write(command: Init<CatalogCommand>): Promise<void> {
+    const is_applied = await this.#context.propose(CATALOG_GROUP, encodeCatalogCommand(command));
+    // An earlier command, whose proposal had timed out, was chosen after all.
+    if (is_applied !== true) throw new QueueError('unavailable', 'the catalog changed during the request');
+  }
+
+  #serially<Result>(work: () => Promise<Result>): Promise<Result> {
+    this.#waiting += 1;
+    const result = this.#writes.then(work).finally(() => {
+      this.#waiting -= 1;
+    });
+    this.#writes = result.catch(() => undefined);
+    return result;
+  }
+}
+
+/** Returns the queue with this name. If `queue_uid` is not 0, the queue must have that id. */
+export function requireQueue(directory: Directory, name: string, queue_uid: number): QueueEntry {
+  const entry = directory.find(name);
+  if (entry === undefined || (queue_uid !== 0 && entry.queue_uid !== queue_uid)) throw queueNotFound(name);
+  return entry;
+}
+
+/** The error for a name that the catalog does not have. */
+export function queueNotFound(name: string): QueueError {
+  return new QueueError('queue_not_found', `there is no queue "${name.slice(0, 80)}": create it first`);
+}

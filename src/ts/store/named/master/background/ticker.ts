@@ -1,0 +1,146 @@
+import { hasReason } from '../../../../protocol/queues/errors.js';
+import { type QueueContext, targetOf } from '../../context.js';
+import { historyShares } from '../../memory/history_shares.js';
+import type { Times } from '../../replicated/leases/command.js';
+import { historyBytes } from '../../replicated/leases/history.js';
+import type { Partition } from '../../replicated/leases/partition.js';
+import { type Expired, hasExpiredData, timeToNextTimer } from '../../replicated/leases/tick.js';
+import { hasJobsLevel } from '../jobs_level.js';
+import { BackgroundTasks } from './background.js';
+
+/** Maximum number of ticks that a Paxos group has in flight. */
+const TICKS_MAX = 256;
+/** While leases or backoffs run, a sweep replicates a clock this old. A restart of all replicas loses the rest. */
+const CLOCK_REPLICATION_MS = 5_000;
+/** The sweep sets the timers that lie further ahead. */
+const TIMER_MS_MAX = 10_000;
+/** A sweep repeats its tick while a partition's history exceeds its share by more than this. */
+const HISTORY_MARGIN_BYTES = 1024 * 1024;
+
+/** The work that one periodic check of a Paxos group has found. */
+interface Sweep {
+  readonly now: Times;
+  /** The size of the history that a partition may keep. */
+  readonly historyShare: (partition: Partition) => number;
+  /** The partitions that still need a tick. */
+  readonly stale: Set<Partition>;
+}
+
+/**
+ * Proposes ticks in the Paxos groups that this replica leads, because time changes the replicated state only through
+ * commands. Leases, backoffs and delays end on a timer. Retention and history are checked in the periodic sweep.
+ */
+export class Ticker {
+  readonly #context: QueueContext;
+  readonly #tasks: BackgroundTasks;
+  /** By Paxos group; `at_ms` is on the local monotonic clock. */
+  readonly #timers = new Map<number, { readonly at_ms: number; readonly cancel: () => void }>();
+  /** The Paxos groups whose next round also checks retention and history, each with its `historyShare`. */
+  readonly #sweeps = new Map<number, Sweep['historyShare']>();
+
+  constructor(context: QueueContext) {
+    this.#context = context;
+    this.#tasks = new BackgroundTasks(context, 'cannot replicate the time of named queues; will retry');
+  }
+
+  /** Makes sure that a timer is set for the next deadline of a partition that has changed. */
+  changed(paxos_group: number, partition: Partition): void {
+    this.#arm(paxos_group, timeToNextTimer(partition, this.#context.now(paxos_group)));
+  }
+
+  /** Starts the periodic check of some Paxos groups that this replica leads. */
+  sweep(paxos_groups: readonly number[]): void {
+    if (paxos_groups.length === 0) return;
+    const { hasSpace, hasFullFollower } = this.#context.options;
+    const shares = historyShares(this.#context);
+    for (const paxos_group of paxos_groups) {
+      // A follower cannot trim the history by itself, so it would stay full after the others have found space.
+      const is_full = !hasSpace(paxos_group) || hasFullFollower?.(paxos_group) === true;
+      this.#sweeps.set(paxos_group, (partition) => (is_full ? 0 : (shares.get(partition) ?? Number.POSITIVE_INFINITY)));
+      this.#start(paxos_group);
+    }
+  }
+
+  stop(): void {
+    for (const { cancel } of this.#timers.values()) cancel();
+  }
+
+  #arm(paxos_group: number, wait_ms: number): void {
+    const { environment } = this.#context.options;
+    const at_ms = environment.monotonic_ms() + wait_ms;
+    const timer = this.#timers.get(paxos_group);
+    if (wait_ms > TIMER_MS_MAX || this.#context.is_stopped || (timer !== undefined && timer.at_ms <= at_ms)) return;
+    timer?.cancel();
+    const cancel = environment.after(Math.max(0, wait_ms), () => {
+      this.#timers.delete(paxos_group);
+      this.#start(paxos_group);
+    });
+    this.#timers.set(paxos_group, { at_ms, cancel });
+  }
+
+  #start(paxos_group: number): void {
+    this.#tasks.start(paxos_group, () => this.#run(paxos_group));
+  }
+
+  /** Ticks until nothing is due, and then sets the timer. */
+  async #run(paxos_group: number): Promise<void> {
+    const context = this.#context;
+    let sweep: Sweep | null = null;
+    while (context.leads(paxos_group)) {
+      const historyShare = this.#sweeps.get(paxos_group);
+      if (historyShare !== undefined) sweep = this.#planSweep(paxos_group, historyShare);
+      this.#sweeps.delete(paxos_group);
+      const now = context.now(paxos_group);
+      const partitions = [...context.state(paxos_group).values()];
+      const waits = partitions.map((each) => timeToNextTimer(each, now));
+      const stale = sweep?.stale ?? new Set();
+      const due = partitions.filter((each, index) => (waits[index] ?? 0) <= 0 || stale.has(each));
+      if (due.length === 0) {
+        const wait_ms = waits.reduce((shortest, each) => Math.min(shortest, each), Number.POSITIVE_INFINITY);
+        this.#arm(paxos_group, wait_ms);
+        return;
+      }
+      for (let start = 0; start < due.length; start += TICKS_MAX) {
+        await Promise.all(due.slice(start, start + TICKS_MAX).map((each) => this.#tick(each, sweep)));
+      }
+    }
+  }
+
+  #planSweep(paxos_group: number, historyShare: Sweep['historyShare']): Sweep {
+    const now = this.#context.now(paxos_group);
+    const state = this.#context.state(paxos_group);
+    const partitions = [...state.values()];
+    const stale = partitions.filter((each) => historyBytes(each) > historyShare(each) || hasExpiredData(each, now));
+    // A tick of any one partition replicates the clock of the whole Paxos group.
+    if (now.clock_ms - state.clock_ms >= CLOCK_REPLICATION_MS) stale.push(...partitions.filter(usesClock).slice(0, 1));
+    // It also converts the partitions after the Paxos group has reached feature level 3.
+    if (!state.has_lanes && hasJobsLevel(this.#context, paxos_group)) stale.push(...partitions.slice(0, 1));
+    return { now, historyShare, stale: new Set(stale) };
+  }
+
+  async #tick(partition: Partition, sweep: Sweep | null): Promise<void> {
+    const share = sweep?.stale.has(partition) === true ? sweep.historyShare(partition) : Number.POSITIVE_INFINITY;
+    const history_bytes_max = Number.isFinite(share) ? share : undefined;
+    const ticked = this.#context.apply(targetOf(partition), 'tick', { history_bytes_max });
+    const expired = await ticked.catch(ignoreDeletion);
+    for (const [group, messages] of expired) {
+      const fields = { queue: partition.queue.name, group: group || undefined, messages };
+      this.#context.options.logger.warn(fields, 'unconsumed messages expired after retention_ms');
+    }
+    if (sweep === null || !sweep.stale.has(partition)) return;
+    // The sweep's own time and a margin on the size keep steady traffic from prolonging the sweep.
+    const is_oversized = historyBytes(partition) > share + HISTORY_MARGIN_BYTES;
+    if (!is_oversized && !hasExpiredData(partition, sweep.now)) sweep.stale.delete(partition);
+  }
+}
+
+/** The deletion of one queue must not end the round, because other queues wait for its timer. */
+function ignoreDeletion(error: unknown): Expired {
+  if (!hasReason(error, 'queue_not_found')) throw error;
+  return new Map();
+}
+
+/** Whether a lease or a backoff is running. */
+function usesClock({ groups }: Partition): boolean {
+  return [...groups.values()].some(({ next_due_ms }) => Number.isFinite(next_due_ms));
+}

@@ -1,0 +1,236 @@
+/**
+ * The rules for changing the catalog. Each function returns the new entry, or the given one if nothing changes, and
+ * throws QueueError if the change is not allowed. The caller assigns the id, version and times of a new entry.
+ */
+import { isDeepStrictEqual } from 'node:util';
+import type { GroupEntry, QueueEntry, QueueSettings, Tag } from '../../../../protocol/messages.js';
+import { checkArgument, QueueError } from '../../../../protocol/queues/errors.js';
+import { GROUPS_MAX, PUB_PARTITIONS_MAX } from '../../../../protocol/queues/limits.js';
+import { EntryState } from '../../../../protocol/queues/methods.js';
+import {
+  checkName,
+  checkOverrides,
+  checkSettings,
+  DEFAULT_GROUP,
+  DEFAULT_SETTINGS,
+  fromPatch,
+  pubIdOfName,
+  SQS_TAG,
+  settingsOf,
+} from '../../../../protocol/queues/settings.js';
+import type { Catalog } from '../../replicated/catalog/state.js';
+import { blankEntry, type Directory } from './directory.js';
+import { placePartitions, type StoreShare } from './placement.js';
+
+/** Maximum number of entries in the catalog. */
+export const QUEUES_MAX = 10_000;
+/** Maximum number of partitions of all queues together. */
+export const TOTAL_PARTITIONS_MAX = 20_000;
+
+/** The arguments of a new queue. */
+export interface NewQueue {
+  readonly name: string;
+  readonly settings: Partial<QueueSettings>;
+  /** Null if the caller gave no groups. */
+  readonly groups: readonly string[] | null;
+}
+
+/** Creates a queue. If it exists with the given settings and groups, returns its entry. */
+export function createQueue(directory: Directory, stores: readonly StoreShare[], queue: NewQueue): QueueEntry {
+  const { name, groups } = queue;
+  checkName('queue', name);
+  checkSettings(queue.settings);
+  const existing = directory.find(name);
+  if (existing !== undefined) {
+    checkMatch(directory.describe(existing), queue);
+    return existing;
+  }
+  checkArgument(pubIdOfName(name) === null, 'names of the form pub-N are reserved for the pubs in the files', 'queue');
+  const settings = { ...DEFAULT_SETTINGS, ...queue.settings };
+  checkDeadLetterQueue(directory, name, settings.dead_letter_queue);
+  checkCapacity(directory.catalog, 1, settings.partitions);
+  const partitions = placePartitions(directory.catalog, stores, settings.partitions);
+  let entry: QueueEntry = { ...blankEntry(name), state: EntryState.CREATING, settings, partitions };
+  for (const group of new Set(groups ?? [DEFAULT_GROUP]))
+    entry = withNewGroup(entry, { ...NEW_GROUP, name: group }, 'groups');
+  return entry;
+}
+
+/** Changes some settings of a named queue. */
+export function updateQueue(directory: Directory, entry: QueueEntry, changes: Partial<QueueSettings>): QueueEntry {
+  checkNamed(entry);
+  const before = settingsOf(entry);
+  const { tags = before.tags } = changes;
+  // New tags replace the old ones, but deduplication depends on the SQS attributes.
+  const kept = tags.some(({ name }) => name === SQS_TAG) ? [] : before.tags.filter(({ name }) => name === SQS_TAG);
+  const settings = { ...before, ...changes, tags: [...tags, ...kept] };
+  checkSettings(settings);
+  checkArgument(
+    settings.partitions === before.partitions,
+    'the number of partitions is fixed when a queue is created',
+    'partitions',
+  );
+  if (isDeepStrictEqual(settings, before)) return entry;
+  checkDeadLetterQueue(directory, entry.name, settings.dead_letter_queue);
+  return updated(entry, { settings });
+}
+
+/** Starts the deletion of a named queue. */
+export function deleteQueue({ catalog }: Directory, entry: QueueEntry): QueueEntry {
+  checkNamed(entry);
+  const source = catalog
+    .entries()
+    .find(({ state, settings }) => state !== EntryState.DELETING && settings?.dead_letter_queue === entry.name);
+  if (source !== undefined) {
+    const problem = `queue "${entry.name}" is the dead_letter_queue of "${source.name}"`;
+    throw new QueueError('queue_in_use', `${problem}: change that setting first`);
+  }
+  return { ...entry, state: EntryState.DELETING };
+}
+
+/** Creates a group, or replaces the overrides of an existing one. */
+export function putGroup(directory: Directory, entry: QueueEntry, group: GroupEntry): QueueEntry {
+  const { name, starts_at_latest } = group;
+  checkLeaseGroupName(entry, name);
+  const listed = fromPatch(group.overrides);
+  checkOverrides(listed);
+  // The request's patch may hold further values, which nothing has checked.
+  const overrides = { values: { ...DEFAULT_SETTINGS, ...listed }, fields: Object.keys(listed) };
+  const existing = entry.groups.find((each) => each.name === name);
+  if (existing !== undefined) {
+    const is_same = isDeepStrictEqual(fromPatch(existing.overrides), listed);
+    return is_same ? entry : withGroup(entry, { ...existing, overrides });
+  }
+  if (entry.queue_uid === 0) checkPubCapacity(directory.catalog, 1, entry.partitions.length, entry.partitions.length);
+  return withNewGroup(entry, { ...NEW_GROUP, name, starts_at_latest, overrides });
+}
+
+/** Pauses or resumes a group. */
+export function pauseGroup(entry: QueueEntry, group: GroupEntry, paused: boolean): QueueEntry {
+  return group.paused === paused ? entry : withGroup(entry, { ...group, paused });
+}
+
+/** Deletes a group. A pub loses its entry with its last lease group, so that its items are no longer copied. */
+export function deleteGroup(entry: QueueEntry, group: GroupEntry): QueueEntry {
+  const groups = entry.groups.filter((each) => each !== group);
+  if (entry.pub_id !== 0 && groups.length === 0) return { ...entry, groups, state: EntryState.DELETING };
+  return updated(entry, { groups });
+}
+
+/** Adds to the entry of a pub the queues that the files have gained. Lost queues stay, as they may hold messages. */
+export function followFiles(directory: Directory, entry: QueueEntry): QueueEntry {
+  const known = new Set(entry.partitions.map(({ store_id, queue_id }) => `${store_id}:${queue_id}`));
+  const listed = directory.pubOf(entry)?.partitions ?? [];
+  const added = listed.filter(({ store_id, queue_id }) => !known.has(`${store_id}:${queue_id}`));
+  if (added.length === 0) return entry;
+  checkPubCapacity(directory.catalog, 0, added.length, known.size + added.length);
+  // The new queues may already hold items, which no group has seen.
+  const groups = entry.groups.map((group) => ({ ...group, starts_at_latest: false }));
+  return updated(entry, { groups, partitions: [...entry.partitions, ...added] });
+}
+
+/** Returns a lease group of a queue. If `group_id` is not 0, the group must have that id. */
+export function findGroup(entry: QueueEntry, name: string, group_id: number): GroupEntry {
+  checkLeaseGroupName(entry, name);
+  const group = entry.groups.find((each) => each.name === name && (group_id === 0 || each.group_id === group_id));
+  if (group === undefined) throw new QueueError('group_not_found', `queue "${entry.name}" has no group "${name}"`);
+  return group;
+}
+
+const NEW_GROUP: GroupEntry = {
+  group_id: 0,
+  name: '',
+  starts_at_latest: false,
+  paused: false,
+  overrides: undefined,
+  uses_cursors: false,
+  push: undefined,
+};
+
+function updated(entry: QueueEntry, changes: Partial<QueueEntry>): QueueEntry {
+  return { ...entry, ...changes, state: entry.state === EntryState.CREATING ? entry.state : EntryState.UPDATING };
+}
+
+/** Replaces a group of a queue with a new version of it. */
+export function withGroup(entry: QueueEntry, group: GroupEntry): QueueEntry {
+  return updated(entry, { groups: entry.groups.map((each) => (each.group_id === group.group_id ? group : each)) });
+}
+
+function withNewGroup(entry: QueueEntry, group: GroupEntry, field?: string): QueueEntry {
+  checkName('group', group.name);
+  if (entry.groups.length === GROUPS_MAX) {
+    throw new QueueError('too_many_groups', `a queue may have at most ${GROUPS_MAX} lease groups`, false, field);
+  }
+  const group_id = entry.last_group_id + 1;
+  return updated(entry, { last_group_id: group_id, groups: [...entry.groups, { ...group, group_id }] });
+}
+
+function checkNamed({ pub_id, name }: QueueEntry): void {
+  if (pub_id !== 0) throw new QueueError('defined_in_files', `"${name}" is a pub: change it in the topic's file`);
+}
+
+function checkLeaseGroupName({ pub_id }: QueueEntry, name: string): void {
+  checkName('group', name);
+  if (pub_id === 0 || !/^group-\d+$/.test(name)) return;
+  throw new QueueError('defined_in_files', "on a pub, the names group-N belong to the groups in the topic's file");
+}
+
+function checkMatch(entry: QueueEntry, { settings, groups }: NewQueue): void {
+  const sorted = (value: unknown): unknown =>
+    Array.isArray(value) ? value.toSorted((one: Tag, other: Tag) => (one.name < other.name ? -1 : 1)) : value;
+  const actual = new Map(Object.entries(settingsOf(entry)));
+  const setting = Object.entries(settings).find(([name, value]) => {
+    return !isDeepStrictEqual(sorted(value), sorted(actual.get(name)));
+  });
+  const group = groups?.find((name) => !entry.groups.some((each) => each.name === name));
+  if (setting === undefined && group === undefined) return;
+  const difference = setting === undefined ? 'without one of the given groups' : `with a different ${setting[0]}`;
+  throw new QueueError(
+    'queue_exists',
+    `queue "${entry.name}" exists ${difference}: update it, or use another name`,
+    false,
+    setting?.[0] ?? 'groups',
+  );
+}
+
+function checkDeadLetterQueue(directory: Directory, source: string, name: string): void {
+  if (name === '') return;
+  checkArgument(name !== source, 'a queue cannot be its own dead_letter_queue', 'dead_letter_queue');
+  const target = directory.show(name);
+  checkArgument(
+    target?.pub_id === 0,
+    `the dead_letter_queue "${name}" must be an existing named queue`,
+    'dead_letter_queue',
+  );
+  // In a cycle, a message that always fails would never come to rest.
+  const passed = new Set<string>();
+  for (let next = name; next !== '' && !passed.has(next); next = deadLetterQueueOf(directory, next)) {
+    checkArgument(
+      next !== source,
+      `the dead letters of "${name}" already move to "${source}", which would be a cycle`,
+      'dead_letter_queue',
+    );
+    passed.add(next);
+  }
+}
+
+function deadLetterQueueOf(directory: Directory, name: string): string {
+  return directory.find(name)?.settings?.dead_letter_queue ?? '';
+}
+
+function checkCapacity(catalog: Catalog, queues: number, partitions: number): void {
+  if (catalog.count + queues > QUEUES_MAX) {
+    throw new QueueError('too_many_queues', `a cluster may have at most ${QUEUES_MAX} queues: delete some`);
+  }
+  if (catalog.partition_count + partitions > TOTAL_PARTITIONS_MAX) {
+    const limit = `all queues together may have at most ${TOTAL_PARTITIONS_MAX} partitions`;
+    throw new QueueError('too_many_partitions', `${limit}: delete some queues`);
+  }
+}
+
+function checkPubCapacity(catalog: Catalog, queues: number, added: number, total: number): void {
+  checkArgument(total > 0, 'no store serves this pub');
+  checkCapacity(catalog, queues, added);
+  if (total <= PUB_PARTITIONS_MAX) return;
+  throw new QueueError('too_many_partitions', `a pub with lease groups may have at most ${PUB_PARTITIONS_MAX} queues`);
+}

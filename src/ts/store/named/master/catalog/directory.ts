@@ -1,0 +1,102 @@
+import type { GroupEntry, QueueEntry } from '../../../../protocol/messages.js';
+import { EntryState } from '../../../../protocol/queues/methods.js';
+import { withoutCredentials } from '../../../../protocol/queues/push.js';
+import { DEFAULT_SETTINGS, pubIdOfName } from '../../../../protocol/queues/settings.js';
+import type { PubView } from '../../../config/queue_view.js';
+import type { Catalog } from '../../replicated/catalog/state.js';
+
+/**
+ * Looks up queues by name in both the catalog and the files. A pub has a catalog entry only while it has lease groups,
+ * and otherwise gets a made-up one. If a named queue has the name that the files give a pub, the named queue wins.
+ */
+export class Directory {
+  readonly catalog: Catalog;
+  readonly #pubs: readonly PubView[];
+
+  constructor(catalog: Catalog, pubs: readonly PubView[]) {
+    this.catalog = catalog;
+    this.#pubs = pubs;
+  }
+
+  /** The stored entry for a name, in any state. */
+  stored(name: string): QueueEntry | undefined {
+    const pub = this.#pubNamed(name);
+    return this.catalog.get(name) ?? (pub === undefined ? undefined : this.catalog.get(`pub-${pub.pub_id}`));
+  }
+
+  /** The queue with this name, including one that is still being created, but not one that is being deleted. */
+  find(name: string): QueueEntry | undefined {
+    const entry = this.stored(name);
+    if (entry !== undefined && entry.state !== EntryState.DELETING) return entry;
+    const pub = this.#pubNamed(name);
+    return pub === undefined ? undefined : entryOfPub(pub);
+  }
+
+  /** Like `find`, but returns the queue as clients see it. They do not see a queue before it is installed. */
+  show(name: string): QueueEntry | undefined {
+    const entry = this.find(name);
+    return entry === undefined || entry.state === EntryState.CREATING ? undefined : this.describe(entry);
+  }
+
+  /** The names of all queues that `show` returns, sorted. */
+  names(): string[] {
+    const keys = [...this.catalog.entries().map(({ name }) => name), ...this.#pubs.map((pub) => `pub-${pub.pub_id}`)];
+    return [...new Set(keys)].flatMap((key) => this.show(key)?.name ?? []).sort();
+  }
+
+  pubOf({ pub_id }: QueueEntry): PubView | undefined {
+    return this.#pubs.find((pub) => pub.pub_id === pub_id);
+  }
+
+  /** Removes the credentials of push, and adds to the entry of a pub its name and its cursor groups from the files. */
+  describe(entry: QueueEntry): QueueEntry {
+    const pub = this.pubOf(entry);
+    if (pub === undefined) return withoutCredentials(entry);
+    const has_name = this.#pubNamed(pub.name) === pub && this.catalog.get(pub.name) === undefined;
+    const groups = [...pub.consumer_group_ids.map(cursorGroup), ...entry.groups];
+    const settings = { ...DEFAULT_SETTINGS, partitions: entry.partitions.length };
+    return { ...entry, name: has_name ? pub.name : entry.name, groups, settings };
+  }
+
+  #pubNamed(name: string): PubView | undefined {
+    if (name === '') return undefined;
+    const pub_id = pubIdOfName(name);
+    return this.#pubs.find((pub) => pub.pub_id === pub_id || pub.name === name);
+  }
+}
+
+function cursorGroup(group_id: number): GroupEntry {
+  const name = `group-${group_id}`;
+  return {
+    group_id,
+    name,
+    starts_at_latest: false,
+    paused: false,
+    overrides: undefined,
+    uses_cursors: true,
+    push: undefined,
+  };
+}
+
+function entryOfPub({ pub_id, partitions }: PubView): QueueEntry {
+  return { ...blankEntry(`pub-${pub_id}`), pub_id, partitions: [...partitions] };
+}
+
+/** An entry with default settings, and without id, groups or partitions. */
+export function blankEntry(name: string): QueueEntry {
+  return {
+    queue_uid: 0,
+    name,
+    version: 0,
+    state: EntryState.READY,
+    settings: DEFAULT_SETTINGS,
+    groups: [],
+    last_group_id: 0,
+    partitions: [],
+    pub_id: 0,
+    nonce: 0,
+    cluster_id: 0,
+    created_at_ms: 0,
+    updated_at_ms: 0,
+  };
+}

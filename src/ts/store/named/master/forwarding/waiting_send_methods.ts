@@ -1,0 +1,165 @@
+/** The master's side of waiting sends: it proposes the acks that bring them, and lists and drops them for operators. */
+import {
+  decode,
+  type ForwardedMessage,
+  type Init,
+  type ListSendsRequest,
+  type ListSendsResponse,
+  type QueueTarget,
+  type Settlement,
+  type SettleRequest,
+  type SettleResponse,
+} from '../../../../protocol/messages.js';
+import { checkArgument, checkInteger } from '../../../../protocol/queues/errors.js';
+import {
+  ACK_SENDS_MAX,
+  BATCH_BYTES_MAX,
+  BATCH_MESSAGES_MAX,
+  checkBatch,
+  checkMessage,
+  DELAY_MS_MAX,
+  PARTITIONS_MAX,
+} from '../../../../protocol/queues/limits.js';
+import { SettleAction } from '../../../../protocol/queues/methods.js';
+import { checkName } from '../../../../protocol/queues/settings.js';
+import type { QueueContext } from '../../context.js';
+import type { RecordReader } from '../../record_reader.js';
+import { countOf } from '../../replicated/changes/records.js';
+import { sendsOfEachAck } from '../../replicated/forwarding/ack_with_sends.js';
+import type { TargetSends } from '../../replicated/forwarding/waiting_sends.js';
+import type { MessageRef } from '../../replicated/leases/message_ref.js';
+import type { Handlers } from '../../service.js';
+import type { Forwarder } from '../background/forwarder.js';
+import { admitInPartition } from '../change_admission.js';
+import { checkJobsLevel } from '../jobs_level.js';
+
+/** The size of the largest valid message as a record, with room to spare. A larger record is not decoded. */
+const RECORD_BYTES_MAX = 1_200 * 1024;
+
+/** A partition accepts acks with messages while it has fewer waiting sends than this, however full its queue is. */
+const DRAINING_SENDS_MAX = 100;
+
+/** The names of the operators' methods of this file. */
+export type WaitingSendMethod = 'ListWaitingSends' | 'DropWaitingSends';
+
+/** Replicates a checked settlement together with the messages of its request. */
+export async function proposeAckWithSends(
+  context: QueueContext,
+  target: QueueTarget,
+  settlement: Init<Settlement>,
+  request: Pick<SettleRequest, 'send_counts' | 'sends'>,
+): Promise<Init<SettleResponse>> {
+  const { action, ids = [], leases = [] } = settlement;
+  const paxos_group = context.paxosGroupOf(target);
+  checkArgument(action === SettleAction.ACK, 'only an ack can send messages');
+  checkSends(request, ids.length, context.now(paxos_group).wall_ms);
+  checkJobsLevel(context, paxos_group, 'an ack that sends messages');
+  const partition = context.partition(target);
+  const { unsettled } = partition.group(target.group_id);
+  const has_space = context.options.hasSpace(paxos_group) && context.state(paxos_group).has_space;
+  // A queue that has used up its memory must still be able to drain, although all of its acks may have messages.
+  const has_memory = partition.waiting_sends.count < DRAINING_SENDS_MAX || context.memory.hasRoom(partition);
+  const isOpen = (index: number): boolean => unsettled.get(ids[index] ?? 0)?.lease === leases[index];
+  const sends = sendsOfEachAck(request);
+  // The replicas check again. This check keeps the bodies of refused and repeated acks out of the log.
+  const left_out = [...sends.keys()].filter((index) => {
+    const messages = sends[index] ?? [];
+    return (
+      messages.length > 0 && !(isOpen(index) && has_space && has_memory && partition.waiting_sends.hasRoom(messages))
+    );
+  });
+  if (left_out.length === ids.length && left_out.every(isOpen)) {
+    return { applied: ids.map(() => false), refused: left_out, is_store_full: !has_space };
+  }
+  for (const index of left_out) sends[index] = [];
+  const send_counts = sends.map(({ length }) => length);
+  const command = { settlement, send_counts, sends: sends.flat(), refused: left_out };
+  return { is_store_full: !has_space, ...(await context.apply(target, 'ack_with_sends', command)) };
+}
+
+/** Builds the handlers of the operators' methods. */
+export function waitingSendMethods(
+  context: QueueContext,
+  reader: RecordReader,
+  forwarder: Forwarder,
+): Pick<Handlers, WaitingSendMethod> {
+  return {
+    ListWaitingSends: (target, request) => listSends(context, reader, forwarder, target, request),
+    async DropWaitingSends(target, { all, queue, numbers, change }) {
+      checkBatch(numbers.length);
+      checkArgument(!all || numbers.length === 0, 'set either numbers or all, not both');
+      for (const number of numbers) checkInteger('each number', number, 1);
+      if (queue !== '') checkName('queue', queue);
+      const partition = context.partition(target);
+      const paxos_group = context.paxosGroupOf(target);
+      checkJobsLevel(context, paxos_group, 'a waiting send');
+      const name = `drop sends ${partition.queue.name} ${partition.index}`;
+      const { earlier, record } = admitInPartition(context, partition, { stamp: change, name });
+      if (earlier !== undefined) return { count: countOf(earlier) };
+      return { count: await context.apply(target, 'drop_sends', { all, queue, numbers, change: record }) };
+    },
+  };
+}
+
+/** Pages are in the order of the sends' numbers. */
+async function listSends(
+  context: QueueContext,
+  reader: RecordReader,
+  forwarder: Forwarder,
+  target: QueueTarget,
+  { queue, after, limit }: ListSendsRequest,
+): Promise<Init<ListSendsResponse>> {
+  checkInteger('limit', limit, 1, BATCH_MESSAGES_MAX);
+  checkInteger('after', after, 0);
+  const partition = context.partition(target);
+  const found: { readonly ref: MessageRef; readonly to: TargetSends }[] = [];
+  for (const to of partition.waiting_sends.targets()) {
+    if (queue !== '' && to.queue !== queue) continue;
+    let taken = 0;
+    for (const ref of to.refs.from(after + 1)) {
+      found.push({ ref, to });
+      taken += 1;
+      if (taken > limit) break;
+    }
+  }
+  found.sort((one, other) => one.ref.position - other.ref.position);
+  let bytes = 0;
+  const page = found.slice(0, limit).filter(({ ref }, at) => {
+    bytes += ref.length;
+    return at === 0 || bytes <= BATCH_BYTES_MAX;
+  });
+  const records = await reader.read(
+    target.queue_id,
+    page.map(({ ref }) => ref),
+  );
+  const sends = page.map(({ ref, to }, at) => {
+    const reason = forwarder.failureOf(to);
+    return { number: ref.position, queue: to.queue, since_ms: ref.time_ms, reason, record: records[at] };
+  });
+  return { sends, next: page.length < found.length ? page.at(-1)?.ref.position : 0 };
+}
+
+/** A message that its target would always refuse must never wait, because it would block the later ones. */
+function checkSends(request: Pick<SettleRequest, 'send_counts' | 'sends'>, acks: number, wall_ms: number): void {
+  const { send_counts, sends } = request;
+  checkArgument(send_counts.length === acks, 'the request needs one count of sends for each id');
+  for (const count of send_counts) checkInteger('each count of sends', count, 0, ACK_SENDS_MAX);
+  const total = send_counts.reduce((sum, count) => sum + count, 0);
+  checkArgument(total === sends.length, `the request needs ${total} sends`);
+  let bytes = 0;
+  for (const message of sends) {
+    bytes += checkSend(message, wall_ms);
+    checkBatch(acks, bytes);
+  }
+}
+
+/** Returns the size of the message. */
+function checkSend({ queue_uid, queue, partition, record }: ForwardedMessage, wall_ms: number): number {
+  checkName('queue', queue);
+  checkInteger('queue_uid', queue_uid, 1);
+  checkInteger('partition', partition, 0, PARTITIONS_MAX - 1);
+  checkInteger('the size of a record', record.length, 1, RECORD_BYTES_MAX);
+  const message = decode('QueueMessage', record);
+  checkInteger('deliver_at_ms', message.deliver_at_ms, 0, wall_ms + DELAY_MS_MAX);
+  return checkMessage(message);
+}

@@ -1,0 +1,183 @@
+/** The RPC methods of partitions that operators and other stores call, as opposed to senders and workers. */
+import type {
+  DeadMessagesRequest,
+  DeadMessagesResponse,
+  PartitionConfig,
+  QueueTarget,
+} from '../../../../protocol/messages.js';
+import { checkAwaited } from '../../../../protocol/queues/change_stamp.js';
+import { checkArgument, checkInteger, QueueError } from '../../../../protocol/queues/errors.js';
+import {
+  checkBatch,
+  FIRST_PARTITION_NUMBER,
+  GROUPS_MAX,
+  PUB_PARTITIONS_MAX,
+} from '../../../../protocol/queues/limits.js';
+import {
+  checkName,
+  checkOverrides,
+  checkSettings,
+  fromPatch,
+  jobsSettingOf,
+} from '../../../../protocol/queues/settings.js';
+import type { KeyMethod } from '../../../keys/key_methods.js';
+import type { QueueContext } from '../../context.js';
+import type { RecordReader } from '../../record_reader.js';
+import { countOf } from '../../replicated/changes/records.js';
+import type { Handlers } from '../../service.js';
+import { admitForGroup, refused } from '../change_admission.js';
+import type { WaitingSendMethod } from '../forwarding/waiting_send_methods.js';
+import { checkJobsLevel } from '../jobs_level.js';
+import type { PushMethod } from '../push/push_methods.js';
+import { messageNotFound } from '../results/reports.js';
+import type { StatusMethod } from '../results/status_methods.js';
+import type { ScheduleMethod } from '../schedules/service.js';
+import type { CatalogMethod } from './catalog_methods.js';
+import type { SourceMethod } from './source_methods.js';
+import { cursorStats, partitionStats } from './stats.js';
+import { listTenants, purgeMatching } from './tenants.js';
+
+type AdminMethod = Exclude<
+  keyof Handlers,
+  | CatalogMethod
+  | KeyMethod
+  | PushMethod
+  | StatusMethod
+  | ScheduleMethod
+  | SourceMethod
+  | WaitingSendMethod
+  | 'Send'
+  | 'Lease'
+  | 'Subscribe'
+  | 'Unsubscribe'
+  | 'Confirm'
+  | 'Watch'
+  | 'Settle'
+  | 'TakeRate'
+  | 'GetTotals'
+>;
+
+/** Builds the handlers of these methods. */
+export function adminMethods(context: QueueContext, reader: RecordReader): Pick<Handlers, AdminMethod> {
+  return {
+    async InstallPartition(target, { config }) {
+      checkConfig(target, config);
+      context.checkMaster(context.paxosGroupOf(target));
+      const setting = config?.queue && jobsSettingOf(config.queue);
+      if (setting !== undefined) checkJobsLevel(context, context.paxosGroupOf(target), setting);
+      await context.apply(target, 'install', config);
+      return {};
+    },
+    async ClosePartition(target) {
+      context.checkMaster(context.paxosGroupOf(target));
+      context.state(context.paxosGroupOf(target)).checkCluster(target.cluster_id);
+      await context.apply(target, 'close', true);
+      return {};
+    },
+    async ReplayGroup(target, { since_ms, change }) {
+      checkInteger('since_ms', since_ms, 0);
+      const { earlier, record } = admitForGroup(context, target, change, 'replay');
+      return {
+        count: earlier ? countOf(earlier) : await context.apply(target, 'replay', { since_ms, change: record }),
+      };
+    },
+    async PurgeGroup(target, { forget_dedup_ids, change }) {
+      const { earlier, record } = admitForGroup(context, target, change, 'purge');
+      if (earlier !== undefined) return { count: countOf(earlier) };
+      return { count: await context.apply(target, 'purge', { forget_dedup_ids, change: record }) };
+    },
+    PurgeMatching: (target, request) => purgeMatching(context, target, request),
+    ListTenants: (target, request) => listTenants(context, reader, target, request),
+    RedriveMessages: (target, request) => removeDeadLetters(context, target, request, true),
+    DropMessages: (target, request) => removeDeadLetters(context, target, request, false),
+    async CancelMessage(target, { id, change }) {
+      checkInteger('id', id, 1);
+      const partition = context.partition(target);
+      // A message never returns and its id is never reused, so a repetition is harmless and needs no record.
+      if (change !== undefined) checkAwaited(change, context.options.environment.wall_ms());
+      const count = await context.apply(target, 'cancel', id);
+      if (count === 0) throw messageNotFound(partition);
+      return { count };
+    },
+    ReportWorkers(target, { workers }) {
+      context.partition(target).group(target.group_id);
+      context.workers.report(target, workers);
+      return {};
+    },
+    GetStats(target) {
+      const { machine, view } = context.options;
+      const paxos_group = context.paxosGroupOf(target);
+      if (target.queue_uid !== 0) {
+        const { groups, ...totals } = partitionStats(context.partition(target), context.now(paxos_group).wall_ms);
+        const workersOf = (group_id: number): number => context.workers.count({ ...target, group_id });
+        return { groups: groups.map((stats) => ({ workers: workersOf(stats.group_id), ...stats })), ...totals };
+      }
+      context.checkMaster(paxos_group);
+      const group_ids = new Set(view().pubs.flatMap(({ consumer_group_ids }) => consumer_group_ids));
+      return cursorStats(machine.queue(target.queue_id), [...group_ids]);
+    },
+  };
+}
+
+async function removeDeadLetters(
+  context: QueueContext,
+  target: QueueTarget,
+  request: DeadMessagesRequest,
+  redrive: boolean,
+): Promise<DeadMessagesResponse> {
+  const { ids, all } = request;
+  checkBatch(ids.length);
+  checkArgument(!all || ids.length === 0, 'set either ids or all, not both');
+  for (const id of ids) checkInteger('each id', id, 1);
+  checkInteger('before', request.before, 0);
+  const step = `${redrive ? 'redrive' : 'drop'} ${request.step}`;
+  const { earlier, record } = admitForGroup(context, target, request.change, step);
+  const progressOf = (count: number, before: number): DeadMessagesResponse => {
+    const oldest = context.find(target)?.groups.get(target.group_id)?.dead.first;
+    return { count, next: oldest !== undefined && oldest.position < before ? before : 0 };
+  };
+  if (earlier !== undefined) return progressOf(countOf(earlier), earlier.before);
+  const partition = context.partition(target);
+  const is_empty = partition.group(target.group_id).dead.count === 0;
+  if (is_empty && record === undefined) return { count: 0, next: 0 };
+  const { dead_letter_queue } = partition.settings;
+  // The dead letter may already have a copy there, and a redrive would leave the message in both queues.
+  if (redrive && dead_letter_queue !== '' && !is_empty) {
+    const detail = `the dead letters are moving to queue "${dead_letter_queue}": receive them there`;
+    const error = new QueueError('queue_in_use', detail);
+    if (record === undefined) throw error;
+    const recording = context.apply(target, 'dead_letters', { change: refused(record, error) });
+    // Only a repetition can have an abandoned copy, so a first attempt learns the reason even if the log is busy.
+    return {
+      count: await (request.change?.age_ms === 0 ? recording.catch(() => Promise.reject(error)) : recording),
+      next: 0,
+    };
+  }
+  const before = all && !is_empty ? request.before || partition.end_position : 0;
+  const command = { redrive, ids: is_empty ? [] : ids, before, change: record && { ...record, before } };
+  return progressOf(await context.apply(target, 'dead_letters', command), before);
+}
+
+/** The replicas apply a configuration without checking it, so an invalid one must never reach the log. */
+function checkConfig(target: QueueTarget, config: PartitionConfig | undefined): void {
+  const queue = config?.queue;
+  checkArgument(config !== undefined && queue?.settings !== undefined, 'the request needs a queue with settings');
+  const { queue_uid, cluster_id, pub_id, groups, partitions } = queue;
+  checkArgument(queue_uid === target.queue_uid && cluster_id === target.cluster_id, 'the queue must match the target');
+  // The files may give the queue of a pub any number.
+  checkArgument(pub_id !== 0 || target.queue_id >= FIRST_PARTITION_NUMBER, 'the partition number is out of range');
+  checkArgument(partitions.length === 1, 'the queue must list only its first partition');
+  checkName('queue', queue.name);
+  checkSettings(queue.settings);
+  for (const field of ['queue_uid', 'cluster_id', 'version'] as const) checkInteger(field, queue[field], 1);
+  for (const field of ['nonce', 'created_at_ms', 'updated_at_ms'] as const) checkInteger(field, queue[field], 0);
+  checkInteger('index', config.index, 0, PUB_PARTITIONS_MAX - 1);
+  checkInteger('the number of groups', groups.length, 0, GROUPS_MAX);
+  let previous_id = 0;
+  for (const { group_id, name, overrides } of groups) {
+    checkInteger('each group id', group_id, previous_id + 1, queue.last_group_id);
+    checkName('group', name);
+    checkOverrides(fromPatch(overrides));
+    previous_id = group_id;
+  }
+}

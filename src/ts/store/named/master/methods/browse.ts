@@ -1,0 +1,121 @@
+/** The ListMessages method, which shows messages without leasing them. */
+import { assert } from '../../../../errors.js';
+import type { Init, ListMessagesRequest, MessagesResponse, QueueTarget } from '../../../../protocol/messages.js';
+import { checkArgument, checkInteger } from '../../../../protocol/queues/errors.js';
+import { BATCH_BYTES_MAX, BATCH_MESSAGES_MAX, checkKey } from '../../../../protocol/queues/limits.js';
+import { LISTED_STATES, type MessageState } from '../../../../protocol/queues/methods.js';
+import type { QueueContext } from '../../context.js';
+import type { RecordReader } from '../../record_reader.js';
+import type { Times } from '../../replicated/leases/command.js';
+import { Delivery, DeliveryState } from '../../replicated/leases/delivery.js';
+import { scopedKeyHash, tenantHash, tenantOf } from '../../replicated/leases/lanes/lane.js';
+import type { LeaseGroup } from '../../replicated/leases/lease_group.js';
+import type { MessageRef } from '../../replicated/leases/message_ref.js';
+import type { Partition } from '../../replicated/leases/partition.js';
+import { type MessageStatus, statusOf, statusOfDeadLetter } from '../../replicated/leases/status.js';
+import { searchDeadLetters } from '../results/dead_letter_search.js';
+import { type Report, type Reporter, textsOf } from '../results/reports.js';
+
+/** Maximum number of messages that one request examines in each table, so that a search by key stays short. */
+const SCANNED_MAX = 200_000;
+
+const STATE_OF_DELIVERY: Readonly<Record<DeliveryState, MessageState>> = {
+  [DeliveryState.WAITING]: 'ready',
+  [DeliveryState.IN_FLIGHT]: 'in_flight',
+  [DeliveryState.BACKOFF]: 'delayed',
+};
+
+/** Handles a ListMessages request. Pages are in the order of the messages' positions. */
+export async function listMessages(
+  context: QueueContext,
+  reader: RecordReader,
+  reporter: Reporter,
+  target: QueueTarget,
+  request: ListMessagesRequest,
+): Promise<Init<MessagesResponse>> {
+  const { after, limit, reason } = request;
+  const state = LISTED_STATES.find((each) => each === request.state);
+  checkArgument(state !== undefined, `state must be one of ${LISTED_STATES.join(', ')}`);
+  checkArgument(reason === '' || state === 'dead', 'only dead letters can be selected by their error', 'reason');
+  checkInteger('limit', limit, 1, BATCH_MESSAGES_MAX);
+  checkInteger('after', after, 0);
+  checkKey('key', request.key);
+  checkKey('tenant', request.tenant);
+  const partition = context.partition(target);
+  const group = target.group_id === 0 ? undefined : partition.group(target.group_id);
+  const search = { from: after + 1, before: Number.POSITIVE_INFINITY, reason };
+  let [matches, end] =
+    reason === '' || group === undefined
+      ? select(partition, sourcesOf(partition, group, state, after + 1), request)
+      : await searchDeadLetters(reader, target, group, search);
+  const now = context.now(context.paxosGroupOf(target));
+  const page: Report[] = [];
+  let bytes = 0;
+  for (const ref of matches) {
+    const status = state === 'dead' ? statusOfDeadLetter(group, ref) : listedStatus(partition, group, ref, state, now);
+    bytes += textsOf(status).reduce((sum, { length }) => sum + length, ref.length);
+    if (page.length === limit || (page.length > 0 && bytes > BATCH_BYTES_MAX)) end = Math.min(end, ref.position);
+    if (ref.position >= end) break;
+    // A dead letter may have been removed while the search read the errors.
+    if (state !== 'dead' || group?.dead.has(ref.position) === true) page.push(reporter.report(group, status));
+  }
+  const messages = await reporter.read(target, page, page.length);
+  return { messages, next: end === Number.POSITIVE_INFINITY ? 0 : end - 1 };
+}
+
+/** Returns the first matching messages of some lists in order, and the position up to which the result is complete. */
+function select(
+  { queue: { nonce } }: Partition,
+  sources: readonly Iterable<MessageRef | Delivery>[],
+  { state, key, tenant, limit }: ListMessagesRequest,
+): [matches: MessageRef[], end: number] {
+  const [key_hash, tenant_hash] = [scopedKeyHash(key, tenant, nonce), tenantHash(tenant, nonce)];
+  const matches: MessageRef[] = [];
+  let end = Number.POSITIVE_INFINITY;
+  for (const source of sources) {
+    let [scanned, matched] = [0, 0];
+    for (const each of source) {
+      if (matched === limit || scanned === SCANNED_MAX) {
+        end = Math.min(end, each.position);
+        break;
+      }
+      scanned += 1;
+      if (each instanceof Delivery && STATE_OF_DELIVERY[each.state] !== state) continue;
+      const ref = each instanceof Delivery ? each.ref : each;
+      if (key_hash !== 0 && ref.key_hash !== key_hash) continue;
+      if (tenant_hash !== 0 && tenantOf(ref.lane) !== tenant_hash) continue;
+      matched += 1;
+      matches.push(ref);
+    }
+  }
+  return [matches.sort((one, other) => one.position - other.position), end];
+}
+
+function listedStatus(
+  partition: Partition,
+  group: LeaseGroup | undefined,
+  ref: MessageRef,
+  state: MessageState,
+  now: Times,
+): MessageStatus {
+  const is_delayed = state === 'delayed' && partition.delayed.table.has(ref.position);
+  const copies = { delayed: is_delayed ? ref : undefined, shared: [ref] };
+  const status = statusOf(partition, group, ref.id, copies, undefined, now);
+  assert(status !== undefined, 'a listed message has a status');
+  // A message that was both redriven and replayed has a second copy, which waits for the first.
+  return status.state === state ? status : { ...status, state, ref, waiting_for: 'worker', due_ms: 0 };
+}
+
+/** The lists that may hold messages in a state, each in ascending order from a position on. */
+function sourcesOf(
+  partition: Partition,
+  group: LeaseGroup | undefined,
+  state: MessageState,
+  from: number,
+): Iterable<MessageRef | Delivery>[] {
+  if (state === 'dead') return [group?.dead.from(from) ?? []];
+  const unsettled = group?.unsettledFrom(from) ?? [];
+  if (state === 'in_flight') return [unsettled];
+  if (state === 'delayed') return [unsettled, partition.delayed.table.from(from)];
+  return [unsettled, ...(group?.backlogFrom(from) ?? [partition.messages.from(Math.max(from, partition.history_end))])];
+}

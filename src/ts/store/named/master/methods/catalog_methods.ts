@@ -1,0 +1,133 @@
+/** The RPC methods that read and change the catalog. */
+import { JOBS_LEVEL } from '../../../../paxos/features/levels.js';
+import type {
+  GroupEntry,
+  GroupRequest,
+  QueueEntry,
+  QueueResponse,
+  QueueTarget,
+} from '../../../../protocol/messages.js';
+import { checkArgument, checkInteger, QueueError } from '../../../../protocol/queues/errors.js';
+import { BATCH_MESSAGES_MAX } from '../../../../protocol/queues/limits.js';
+import { withoutCredentials } from '../../../../protocol/queues/push.js';
+import { fromPatch, jobsSettingOf } from '../../../../protocol/queues/settings.js';
+import type { QueueContext } from '../../context.js';
+import { CATALOG_GROUP } from '../../replicated/catalog/feature.js';
+import type { Handlers } from '../../service.js';
+import {
+  type CatalogMaster,
+  type Change,
+  queueNotFound,
+  requireQueue,
+  VersionError,
+} from '../background/catalog_master.js';
+import * as changes from '../catalog/changes.js';
+import { Directory } from '../catalog/directory.js';
+import { checkPlacement, storesForQueue } from '../catalog/placement.js';
+import { checkJobsLevel, hasJobsLevel } from '../jobs_level.js';
+
+/** The methods that the catalog's master serves. */
+export type CatalogMethod =
+  | 'CreateQueue'
+  | 'GetQueue'
+  | 'UpdateQueue'
+  | 'DeleteQueue'
+  | 'ListQueues'
+  | 'PutGroup'
+  | 'PauseGroup'
+  | 'DeleteGroup';
+
+/** Builds the handlers of the catalog's methods. */
+export function catalogMethods(context: QueueContext, master: CatalogMaster): Pick<Handlers, CatalogMethod> {
+  const { machine, view } = context.options;
+  const reply = ({ after, created }: Change): QueueResponse => {
+    if (after === undefined) {
+      throw new QueueError(
+        'queue_not_found',
+        'an earlier attempt made this change, but the queue has been deleted since',
+        true,
+      );
+    }
+    // The change is complete, so the reply does not depend on this replica still being the master.
+    const directory = new Directory(machine.features(CATALOG_GROUP).catalog, view().pubs);
+    return { queue: directory.describe(after), created };
+  };
+  const checkLevel = (entry: QueueEntry): QueueEntry => {
+    const setting = jobsSettingOf(entry);
+    if (setting !== undefined) checkJobsLevel(context, CATALOG_GROUP, setting);
+    return entry;
+  };
+  const changeGroup = (
+    method: CatalogMethod,
+    { queue_uid }: QueueTarget,
+    { queue, group, change }: GroupRequest,
+    decide: (directory: Directory, entry: QueueEntry, group: GroupEntry) => QueueEntry,
+  ): Promise<Change> => {
+    checkArgument(group !== undefined, 'the request needs a group');
+    const step = { stamp: change, name: `${method} ${queue} ${group.name}` };
+    return master.change(
+      queue,
+      (directory) => checkLevel(decide(directory, requireQueue(directory, queue, queue_uid), group)),
+      step,
+    );
+  };
+  return {
+    async CreateQueue(_target, { name, settings, groups, has_groups, stores, change }) {
+      const queue = { name, settings: fromPatch(settings), groups: has_groups ? groups : null };
+      const decide = (directory: Directory): QueueEntry => {
+        const existing = directory.find(name);
+        if (existing !== undefined) checkPlacement(existing, stores);
+        const { list } = machine.features(CATALOG_GROUP).store_list;
+        const shares = existing === undefined ? storesForQueue(list, view().stores, stores) : [];
+        return checkLevel(context.memory.checkEntry(existing, changes.createQueue(directory, shares, queue)));
+      };
+      return reply(await master.change(name, decide, { stamp: change, name: `CreateQueue ${name}` }));
+    },
+    GetQueue(_target, { name, include_creating }) {
+      const directory = master.directory();
+      const queue = directory.show(name) ?? (include_creating ? directory.find(name) : undefined);
+      if (queue === undefined) throw queueNotFound(name);
+      return { queue: withoutCredentials(queue) };
+    },
+    async UpdateQueue({ queue_uid }, { name, settings, if_version, change }) {
+      const decide = (directory: Directory): QueueEntry => {
+        const entry = requireQueue(directory, name, queue_uid);
+        if (if_version !== 0 && entry.version !== if_version) throw new VersionError(name);
+        return checkLevel(changes.updateQueue(directory, entry, fromPatch(settings)));
+      };
+      return reply(await master.change(name, decide, { stamp: change, name: `UpdateQueue ${name}` }));
+    },
+    async DeleteQueue({ queue_uid }, { name, change }) {
+      const decide = (directory: Directory): QueueEntry =>
+        changes.deleteQueue(directory, requireQueue(directory, name, queue_uid));
+      await master.change(name, decide, { stamp: change, name: `DeleteQueue ${name}` });
+      return {};
+    },
+    ListQueues(_target, { after, limit }) {
+      checkInteger('limit', limit, 0, BATCH_MESSAGES_MAX);
+      const directory = master.directory();
+      const names = limit === 0 ? [] : directory.names().filter((name) => name > after);
+      const queues = names.slice(0, limit).flatMap((name) => directory.show(name) ?? []);
+      const next = names.length > limit ? names[limit - 1] : '';
+      const groups = Array.from({ length: context.options.log.groups }, (_, paxos_group) => paxos_group);
+      const records_changes = groups.every((paxos_group) => hasJobsLevel(context, paxos_group));
+      const has_jobs_level = records_changes || (context.options.log.initial_level ?? 0) >= JOBS_LEVEL;
+      return { queues, next, has_catalog: directory.catalog.cluster_id !== 0, records_changes, has_jobs_level };
+    },
+    async PutGroup(target, request) {
+      const decide = (directory: Directory, entry: QueueEntry, group: GroupEntry): QueueEntry =>
+        context.memory.checkEntry(entry, changes.putGroup(directory, entry, group));
+      return reply(await changeGroup('PutGroup', target, request, decide));
+    },
+    async PauseGroup(target, request) {
+      const decide = (_directory: Directory, entry: QueueEntry, { name, paused }: GroupEntry): QueueEntry =>
+        changes.pauseGroup(entry, changes.findGroup(entry, name, target.group_id), paused);
+      return reply(await changeGroup('PauseGroup', target, request, decide));
+    },
+    async DeleteGroup(target, request) {
+      const decide = (_directory: Directory, entry: QueueEntry, { name }: GroupEntry): QueueEntry =>
+        changes.deleteGroup(entry, changes.findGroup(entry, name, target.group_id));
+      return reply(await changeGroup('DeleteGroup', target, request, decide));
+    },
+  };
+}

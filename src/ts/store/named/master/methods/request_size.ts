@@ -1,0 +1,73 @@
+/**
+ * Limits the size of a request before it is decoded. Two bytes on the wire can become an object of hundreds of bytes,
+ * so a request within the limit on bodies could otherwise exhaust the heap, or stall the master for many seconds.
+ */
+import { QueueError } from '../../../../protocol/queues/errors.js';
+import { ACK_SENDS_MAX, checkBatch, HEADER_OVERHEAD_BYTES } from '../../../../protocol/queues/limits.js';
+import type { QueueMethod } from '../../../../protocol/queues/methods.js';
+import { WireReader, WireType } from '../../../../protocol/wire_reader.js';
+
+/** Maximum size of a request, not counting the messages of a Send, or the messages and results of acks. */
+const REQUEST_BYTES_MAX = 128 * 1024;
+/** A decoded header takes as much memory as this many bytes of a body, with all of their copies. */
+const DECODED_HEADER_BYTES = 64;
+/** The tags of `SendRequest.messages` and `QueueMessage.headers`. */
+const MESSAGE_TAG = 2 * 8 + WireType.BYTES;
+const HEADER_TAG = 3 * 8 + WireType.BYTES;
+/** The tags of `SettleRequest.settlement`, `Settlement.results` and `SettleRequest.sends`. */
+const SETTLEMENT_TAG = 2 * 8 + WireType.BYTES;
+const RESULT_TAG = 32 * 8 + WireType.BYTES;
+const ACK_SEND_TAG = 72 * 8 + WireType.BYTES;
+
+/**
+ * Returns the size of a request, with an allowance for the headers of a large one. Throws QueueError
+ * `request_too_large`, or PhxError PROTOBUF_PARSE for a large request that is malformed.
+ */
+export function checkRequestSize(method: QueueMethod, body: Uint8Array): number {
+  if (body.length <= REQUEST_BYTES_MAX) return body.length;
+  if (method !== 'Send' && method !== 'Settle') throw tooLarge();
+  const reader = new WireReader(body);
+  let [messages, headers, results, other_bytes] = [0, 0, 0, 0];
+  while (reader.pos < reader.end) {
+    const start = reader.pos;
+    const tag = reader.tag();
+    if (method === 'Settle' && tag === ACK_SEND_TAG) {
+      messages += 1;
+      checkBatch(Math.ceil(messages / ACK_SENDS_MAX));
+      reader.skip(tag);
+    } else if (method === 'Settle' && tag === SETTLEMENT_TAG) {
+      const [count, bytes] = measure(new WireReader(reader.content()), RESULT_TAG);
+      results += count;
+      checkBatch(results);
+      other_bytes += reader.pos - start - bytes;
+    } else if (method === 'Send' && tag === MESSAGE_TAG) {
+      messages += 1;
+      headers += measure(new WireReader(reader.content()), HEADER_TAG)[0];
+      // Each header counts with its overhead and a name of at least one byte.
+      checkBatch(messages, headers * (HEADER_OVERHEAD_BYTES + 1));
+    } else {
+      reader.skip(tag);
+      other_bytes += reader.pos - start;
+    }
+    if (other_bytes > REQUEST_BYTES_MAX) throw tooLarge();
+  }
+  return body.length + DECODED_HEADER_BYTES * headers;
+}
+
+/** The number and the size of the fields of a message that have one tag. */
+function measure(message: WireReader, wanted_tag: number): [count: number, bytes: number] {
+  let [count, bytes] = [0, 0];
+  while (message.pos < message.end) {
+    const start = message.pos;
+    const tag = message.tag();
+    message.skip(tag);
+    if (tag !== wanted_tag) continue;
+    count += 1;
+    bytes += message.pos - start;
+  }
+  return [count, bytes];
+}
+
+function tooLarge(): QueueError {
+  return new QueueError('request_too_large', `a request may have ${REQUEST_BYTES_MAX} bytes besides its messages`);
+}

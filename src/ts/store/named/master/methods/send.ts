@@ -1,0 +1,233 @@
+/** The Send method: validates messages, and prepares everything that the replicas need to store them. */
+import { DELAY_MS_MAX } from '../../../../protocol/limits.js';
+import {
+  encode,
+  type Init,
+  type QueueMessage,
+  type QueueTarget,
+  type SendCommand,
+  type SendRequest,
+  type SendResponse,
+  type SentMessage,
+} from '../../../../protocol/messages.js';
+import { checkArgument, checkInteger, hasReason, QueueError } from '../../../../protocol/queues/errors.js';
+import {
+  checkBatch,
+  checkKey,
+  checkMessage,
+  DEFAULT_PRIORITY,
+  PRIORITY_MAX,
+} from '../../../../protocol/queues/limits.js';
+import { RetCode } from '../../../../protocol/ret_code.js';
+import { refusal } from '../../../../replica/leadership/mastership.js';
+import { type QueueContext, RefusalError, targetOf } from '../../context.js';
+import { checkSend } from '../../replicated/leases/append.js';
+import { digestOf, digestText } from '../../replicated/leases/digests.js';
+import { laneOf, scopedKeyHash, tenantHash } from '../../replicated/leases/lanes/lane.js';
+import type { Partition } from '../../replicated/leases/partition.js';
+import { checkJobsLevel, hasJobsLevel } from '../jobs_level.js';
+import { plainWork, workOf } from './send_throttle.js';
+import { checkDurableSource } from './source_methods.js';
+import type { Watches } from './watches.js';
+
+const NO_DIGEST = new Uint8Array(0);
+const TOO_LATE = `deliver_at_ms must be at most ${DELAY_MS_MAX} ms ahead`;
+
+/** Returns the handler of Send requests. */
+export function sendMethod(
+  context: QueueContext,
+  watches: Watches,
+): (target: QueueTarget, request: SendRequest) => Promise<SendResponse> {
+  return (target, request) => {
+    const work = workOf(request.messages, context.find(target)?.groups.size ?? 0);
+    return context.throttle.run(target.queue_uid, work, () => send(context, watches, target, request));
+  };
+}
+
+async function send(
+  context: QueueContext,
+  watches: Watches,
+  target: QueueTarget,
+  request: SendRequest,
+): Promise<SendResponse> {
+  const { messages, producer_id, sequences, settled_below, source, durable_source, waiting_source } = request;
+  checkSequences(request);
+  // A forwarded dead letter may be an item of a pub, which can exceed the limits of named queues.
+  checkBatch(messages.length, source === '' ? messages.reduce((sum, each) => sum + checkMessage(each), 0) : 0);
+  const partition = context.partition(target);
+  if (partition.queue.pub_id !== 0) throw new QueueError('defined_in_files', 'send to a pub with the Add method');
+  if (durable_source !== undefined) checkJobsLevel(context, context.paxosGroupOf(target), 'a source');
+  else if (waiting_source !== '') checkJobsLevel(context, context.paxosGroupOf(target), 'a forwarded send');
+  if (messages.length === 0 && durable_source === undefined) return { ids: [], duplicates: [] };
+  const { wall_ms } = context.now(context.paxosGroupOf(target));
+  const prepared = messages.map((message, index) => {
+    const sequence = sequences[index] ?? 0;
+    if (source === '') return prepareNew(partition, message, sequence, wall_ms);
+    const { body, key, headers, origin, buffer_type, priority, tenant } = message;
+    checkInteger('priority', priority, 0, PRIORITY_MAX);
+    return prepare(
+      partition,
+      { body, key, headers, origin, buffer_type, priority, tenant, sent_at_ms: wall_ms },
+      sequence,
+    );
+  });
+  if (prepared.some(({ lane }) => lane !== 0))
+    checkJobsLevel(context, context.paxosGroupOf(target), 'a priority or a tenant');
+  const has_shares = producer_id !== 0n && hasJobsLevel(context, context.paxosGroupOf(target));
+  const attempt = has_shares ? { age_ms: request.age_ms } : undefined;
+  const command = {
+    messages: prepared,
+    producer_id,
+    settled_below,
+    source: source || waiting_source,
+    copied_through: 0,
+    attempt,
+    durable_source,
+    schedule: undefined,
+    returned: undefined,
+  };
+  try {
+    const onProposed = (): void => {
+      const due = prepared.reduce((count, { due_ms }) => count + Number(due_ms === 0), 0);
+      if (due > 0) watches.sendProposed(partition, due);
+    };
+    return await proposeSend(context, partition, command, onProposed);
+  } catch (error) {
+    if (command.source === '' && hasReason(error, 'queue_full')) checkFitsEmptyPartition(partition, prepared);
+    throw error;
+  }
+}
+
+/** Turns a message into the part of a send command that stores it without delay or deduplication. */
+export function prepare({ queue }: Partition, message: Init<QueueMessage>, sequence: number): SentMessage {
+  const { key = '', tenant = '', priority = DEFAULT_PRIORITY } = message;
+  const key_hash = scopedKeyHash(key, tenant, queue.nonce);
+  const lane = laneOf(tenantHash(tenant, queue.nonce), priority);
+  return {
+    record: encode('QueueMessage', message),
+    key_hash,
+    due_ms: 0,
+    dedup_digest: NO_DIGEST,
+    sequence,
+    lane,
+    schedule: '',
+  };
+}
+
+/** The digest by which a partition knows a `dedup_id`. */
+export function dedupDigest(
+  { settings }: Partition,
+  { dedup_id, key, tenant }: Pick<QueueMessage, 'dedup_id' | 'key' | 'tenant'>,
+): Uint8Array {
+  // A tenant's messages are all in one partition. The prefix keeps its ids apart from those of a key with its name.
+  if (tenant !== '') return digestOf(`t${tenant.length}:${tenant}${dedup_id}`);
+  // With several partitions, equal ids with different keys may be in different partitions, so they never match.
+  const scope = settings.partitions === 1 ? '' : key;
+  return digestOf(`${scope.length}:${scope}${dedup_id}`);
+}
+
+/** Replicates a send, unless the partition or the store has no capacity for it. */
+export function proposeSend(
+  context: QueueContext,
+  partition: Partition,
+  command: SendCommand,
+  onProposed?: () => void,
+): Promise<SendResponse> {
+  if (command.copied_through === 0) return proposeNow(context, partition, command, onProposed);
+  // The copies of a pub's items come from no request, so they have not waited for their turn yet.
+  const work = plainWork(command.messages.length, partition.groups.size);
+  return context.throttle.run(partition.queue.queue_uid, work, () =>
+    proposeNow(context, partition, command, onProposed),
+  );
+}
+
+async function proposeNow(
+  context: QueueContext,
+  partition: Partition,
+  command: SendCommand,
+  onProposed?: () => void,
+): Promise<SendResponse> {
+  const { gate, view, hasSpace } = context.options;
+  const paxos_group = context.paxosGroupOf(partition);
+  // The replicas check again. This check keeps the bodies of refused sends out of the log.
+  const originals = checkSend(context.state(paxos_group), partition, command, context.now(paxos_group).wall_ms);
+  if (!hasSpace(paxos_group)) throw new QueueError('store_full', 'the disks of the store are full: free some space');
+  if (gate.isStuck(paxos_group, view().propose_wait_threshold_ms)) {
+    throw new RefusalError(refusal(RetCode.PROPOSE_FAST_REJECT));
+  }
+  // A repeated send must learn that its messages are stored, also if the queue has become full since.
+  const held_bytes = originals.includes(undefined) ? context.memory.beginSend(partition, command.messages) : 0;
+  const proposal = gate.begin(paxos_group);
+  try {
+    const stored = context.apply(targetOf(partition), 'send', command);
+    onProposed?.();
+    return await stored;
+  } finally {
+    gate.end(paxos_group, proposal);
+    context.memory.endSend(partition, held_bytes);
+  }
+}
+
+/** `queue_full` invites a retry, which could never succeed for such a message. */
+function checkFitsEmptyPartition({ queue, settings }: Partition, messages: readonly SentMessage[]): void {
+  const share = Math.floor(settings.max_bytes / settings.partitions);
+  if (settings.max_bytes === 0 || messages.every(({ record }) => record.length <= share)) return;
+  const problem = `a message exceeds the ${share} bytes that a partition of queue "${queue.name}" may hold`;
+  throw new QueueError('message_too_large', `${problem}: raise max_bytes`);
+}
+
+/** Like `prepare`, with the message's delay and `dedup_id`. */
+export function prepareNew(
+  partition: Partition,
+  message: QueueMessage,
+  sequence: number,
+  wall_ms: number,
+): SentMessage {
+  const { body, key, headers, dedup_id, deliver_at_ms, priority, tenant } = message;
+  const { settings } = partition;
+  checkArgument(deliver_at_ms <= wall_ms + DELAY_MS_MAX, TOO_LATE);
+  const stored = {
+    body,
+    key: key || undefined,
+    headers,
+    dedup_id: dedup_id || undefined,
+    priority,
+    tenant,
+    sent_at_ms: wall_ms,
+  };
+  const prepared = prepare(partition, stored, sequence);
+  const delay_ms = message.delay_ms < 0 ? settings.delay_ms : message.delay_ms;
+  prepared.due_ms = deliver_at_ms || (delay_ms === 0 ? 0 : wall_ms + delay_ms);
+  if (dedup_id !== '')
+    prepared.dedup_digest = formerDigest(partition, message, wall_ms) ?? dedupDigest(partition, message);
+  if (message.origin !== undefined && partition.shared !== null) {
+    checkKey('schedule', message.origin.schedule);
+    prepared.schedule = message.origin.schedule;
+  }
+  return prepared;
+}
+
+/** The digest of a message's `former_dedup_id`, if the partition still remembers a message with that id. */
+function formerDigest(partition: Partition, message: QueueMessage, wall_ms: number): Uint8Array | undefined {
+  const { former_dedup_id: dedup_id, key, tenant } = message;
+  if (dedup_id === '') return undefined;
+  const digest = dedupDigest(partition, { dedup_id, key, tenant });
+  const original = partition.dedup.find(digestText(digest), wall_ms - partition.settings.dedup_window_ms);
+  return original === undefined ? undefined : digest;
+}
+
+function checkSequences(request: SendRequest): void {
+  const { messages, producer_id, sequences, settled_below, source, durable_source, waiting_source } = request;
+  checkKey('source', source || waiting_source);
+  const senders = [producer_id, source, durable_source, waiting_source].filter(Boolean).length;
+  checkArgument(senders <= 1, 'set either producer_id or source, not both');
+  if (durable_source !== undefined) checkDurableSource(durable_source, sequences);
+  const expected = senders === 0 ? 0 : messages.length;
+  checkArgument(sequences.length === expected, `the request needs ${expected} sequence numbers`);
+  checkInteger('settled_below', settled_below, 0, sequences[0]);
+  let previous = 0;
+  for (const sequence of sequences) {
+    checkInteger('each sequence number', sequence, previous + 1, Number.MAX_SAFE_INTEGER - 1);
+    previous = sequence;
+  }
+}

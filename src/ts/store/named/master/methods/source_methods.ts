@@ -1,0 +1,38 @@
+/** The RPC methods that show and forget durable sources, and the check of a send that has one. */
+import type { DurableSource, QueueTarget } from '../../../../protocol/messages.js';
+import { checkArgument, checkInteger } from '../../../../protocol/queues/errors.js';
+import { checkKey } from '../../../../protocol/queues/limits.js';
+import type { QueueContext } from '../../context.js';
+import type { DurableSources } from '../../replicated/durable_sources.js';
+import type { Handlers } from '../../service.js';
+import { checkJobsLevel } from '../jobs_level.js';
+
+/** The names of the methods of this file. */
+export type SourceMethod = 'ListSources' | 'DeleteSource';
+
+/** Builds the handlers of these methods. */
+export function sourceMethods(context: QueueContext): Pick<Handlers, SourceMethod> {
+  const sourcesOf = (target: QueueTarget): DurableSources => {
+    const { durable_sources } = context.partition(target);
+    checkJobsLevel(context, context.paxosGroupOf(target), 'a source');
+    return durable_sources;
+  };
+  return {
+    ListSources(target, { id: wanted }) {
+      const { sequences } = sourcesOf(target);
+      const ids = wanted === '' ? [...sequences.keys()] : [wanted].filter((id) => sequences.has(id));
+      return { sources: ids.map((id) => ({ id, last_sequence: sequences.get(id) })) };
+    },
+    async DeleteSource(target, { id }) {
+      return { count: sourcesOf(target).sequences.has(id) ? await context.apply(target, 'delete_source', id) : 0 };
+    },
+  };
+}
+
+/** Throws QueueError unless the source of a send fits the ascending numbers of its messages. */
+export function checkDurableSource(source: DurableSource, sequences: readonly number[]): void {
+  checkArgument(source.id !== '', 'the source needs an id');
+  checkKey('source.id', source.id);
+  checkInteger('source.last_sequence', source.last_sequence, sequences.at(-1) ?? 1);
+  checkInteger('source.previous_sequence', source.previous_sequence, 0, (sequences[0] ?? source.last_sequence) - 1);
+}

@@ -1,0 +1,62 @@
+/** The counts of partitions and groups. All of them are kept up to date, so reading them scans no messages. */
+import type { GroupStats, Init, PartitionStats } from '../../../../protocol/messages.js';
+import type { QueueState } from '../../../state/state_machine.js';
+import { historyBytes, oldestInHistory } from '../../replicated/leases/history.js';
+import { LaneGroup } from '../../replicated/leases/lanes/lane_group.js';
+import type { LeaseGroup } from '../../replicated/leases/lease_group.js';
+import type { Partition } from '../../replicated/leases/partition.js';
+
+/** The counts of a group that follow from the replicated state. */
+type ReplicatedStats = Omit<GroupStats, 'workers'>;
+
+/** The counts of a partition that follow from the replicated state. */
+export type PartitionCounts = Omit<PartitionStats, 'groups'> & { groups: ReplicatedStats[] };
+
+/** The counts of a partition of a named queue, or of the lease groups of a pub. */
+export function partitionStats(partition: Partition, wall_ms: number): PartitionCounts {
+  const { sent, unconsumed_bytes: bytes, expired } = partition;
+  const groups = Array.from(partition.groups.values(), (group) => groupStats(partition, group, wall_ms));
+  const { count: waiting_sends, oldest_ms } = partition.waiting_sends;
+  const [history_bytes, history_since_ms] = [historyBytes(partition), oldestInHistory(partition)?.time_ms ?? 0];
+  return {
+    sent,
+    bytes,
+    expired,
+    groups,
+    history_bytes,
+    history_since_ms,
+    waiting_sends,
+    oldest_waiting_send_age_ms: Math.max(0, wall_ms - oldest_ms),
+  };
+}
+
+/** The counts of a pub's queue for its cursor groups, which have only a backlog. */
+export function cursorStats(queue: QueueState | undefined, group_ids: readonly number[]): Init<PartitionStats> {
+  const groups = group_ids.map((group_id) => {
+    return { group_id, ready: queue?.index.countAfter(queue.cursors.of(group_id).prev) };
+  });
+  return { sent: queue?.added_items, groups };
+}
+
+/** The counts of one lease group in a partition. */
+export function groupStats(partition: Partition, group: LeaseGroup, wall_ms: number): ReplicatedStats {
+  const { ready, blocked, in_flight, backoff } = group.unsettled;
+  const { acknowledged, dead_lettered, expired, discarded } = group.ledger.outcomes;
+  const ready_times = [ready.first?.ref, blocked.first?.ref, ...group.backlogFrom(0).map(([first]) => first)].map(
+    (ref) => ref?.time_ms ?? wall_ms,
+  );
+  return {
+    group_id: group.entry.group_id,
+    ready: group.backlog_count + ready.size + blocked.size,
+    in_flight: in_flight.size,
+    delayed: partition.delayed.table.count + backoff.size,
+    dead: group.dead.count,
+    oldest_ready_age_ms: Math.max(0, wall_ms - Math.min(...ready_times)),
+    received: group.leases.issued,
+    acknowledged,
+    failed: group instanceof LaneGroup ? group.outcomes.failed_count : 0,
+    dead_lettered,
+    expired,
+    discarded,
+  };
+}

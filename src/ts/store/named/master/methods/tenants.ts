@@ -1,0 +1,129 @@
+/** The RPC methods by which an operator sees the tenants of a group, and purges one tenant or key. */
+import {
+  type ChangeRecord,
+  decode,
+  type ListTenantsRequest,
+  type ListTenantsResponse,
+  type PurgeMatchingRequest,
+  type PurgeMatchingResponse,
+  type QueueTarget,
+  type TenantCounts,
+} from '../../../../protocol/messages.js';
+import { checkArgument, checkInteger } from '../../../../protocol/queues/errors.js';
+import { BATCH_MESSAGES_MAX, checkKey, PRIORITY_MAX } from '../../../../protocol/queues/limits.js';
+import { compareTenants } from '../../../../protocol/queues/methods.js';
+import type { QueueContext } from '../../context.js';
+import type { RecordReader } from '../../record_reader.js';
+import { Heap } from '../../replicated/leases/collections/heap.js';
+import { laneOf, scopedKeyHash, tenantHash } from '../../replicated/leases/lanes/lane.js';
+import { LaneGroup } from '../../replicated/leases/lanes/lane_group.js';
+import type { Tenant } from '../../replicated/leases/lanes/tenant.js';
+import type { MessageRef } from '../../replicated/leases/message_ref.js';
+import type { Partition } from '../../replicated/leases/partition.js';
+import { admitForGroup, notesOf, withNotes } from '../change_admission.js';
+import { checkJobsLevel } from '../jobs_level.js';
+
+/** The number of messages that a listing reads at once. Each may have 1 MiB. */
+const NAMES_PER_READ = 8;
+
+/** Handles a ListTenants request. The state has only the hashes of tenants, so each name comes from a message. */
+export async function listTenants(
+  context: QueueContext,
+  reader: RecordReader,
+  target: QueueTarget,
+  { after, limit }: ListTenantsRequest,
+): Promise<ListTenantsResponse> {
+  checkInteger('limit', limit, 1, BATCH_MESSAGES_MAX);
+  const group = context.partition(target).group(target.group_id);
+  const found = group instanceof LaneGroup ? largestTenants(group, after, limit + 1) : [];
+  const page = found
+    .slice(0, limit)
+    .map(({ hash, ready, in_flight, backoff }) => ({ hash, ready, in_flight, delayed: backoff }));
+  const tenants: TenantCounts[] = [];
+  for (let start = 0; start < page.length; start += NAMES_PER_READ) {
+    const partition = context.partition(target);
+    const named = page.slice(start, start + NAMES_PER_READ).flatMap((counts) => {
+      const ref = anyMessageOf(partition, counts.hash);
+      return ref === undefined ? [] : [{ counts, ref }];
+    });
+    const records = await reader.read(
+      target.queue_id,
+      named.map(({ ref }) => ref),
+    );
+    for (const [at, { counts }] of named.entries()) {
+      tenants.push({ name: decode('QueueMessage', records[at] ?? new Uint8Array(0)).tenant, ...counts });
+    }
+  }
+  return { tenants, has_more: found.length > limit };
+}
+
+/** Handles one step of a PurgeMatching request. The first step fixes the range, and a repeated step gets its first reply. */
+export async function purgeMatching(
+  context: QueueContext,
+  target: QueueTarget,
+  { tenant, key, from, before, change }: PurgeMatchingRequest,
+): Promise<PurgeMatchingResponse> {
+  checkKey('tenant', tenant);
+  checkKey('key', key);
+  checkArgument(tenant !== '' || key !== '', 'the request needs a tenant or a key');
+  checkInteger('before', before, 0);
+  // The search for delayed messages that have moved continues beyond `before`.
+  checkInteger('from', from, 0, before === 0 ? 0 : Number.MAX_SAFE_INTEGER);
+  const partition = context.partition(target);
+  checkJobsLevel(context, context.paxosGroupOf(target), 'purging a tenant or a key');
+  if (before === 0) return { count: 0, from: 1, before: await fixRange(context, target, change) };
+  const { earlier, record } = admitForGroup(context, target, change, `purge matching from ${from}`);
+  if (earlier !== undefined) return { count: notesOf(earlier).count ?? 0, from: earlier.before, before };
+  const { nonce } = partition.queue;
+  const command = { tenant_hash: tenantHash(tenant, nonce), key_hash: scopedKeyHash(key, tenant, nonce), from, before };
+  const { count, next } = await context.apply(target, 'purge_matching', command);
+  // The command has no field for a record. A step that has made no progress is repeated under the same name.
+  if (record !== undefined && next !== from) {
+    await storeRecord(context, target, withNotes({ ...record, before: next }, { count }));
+  }
+  return { count, from: next, before };
+}
+
+/** A command that selects no dead letter changes nothing but the records. */
+function storeRecord(context: QueueContext, target: QueueTarget, change: ChangeRecord): Promise<unknown> {
+  return context.apply(target, 'dead_letters', { change });
+}
+
+/** Resolves to the position at which a purge ends. A repeated purge gets that of its first attempt. */
+async function fixRange(
+  context: QueueContext,
+  target: QueueTarget,
+  change: PurgeMatchingRequest['change'],
+): Promise<number> {
+  const { earlier, record } = admitForGroup(context, target, change, 'purge matching');
+  if (earlier !== undefined) return earlier.before;
+  const before = context.partition(target).end_position;
+  if (record === undefined) return before;
+  await storeRecord(context, target, { ...record, before });
+  // A concurrent attempt may have stored its own record first.
+  return admitForGroup(context, target, change, 'purge matching').earlier?.before ?? before;
+}
+
+/** The `count` largest tenants after `after`. It uses a heap, because sorting 100,000 would hold up the other queues. */
+function largestTenants({ scheduler }: LaneGroup, after: TenantCounts | undefined, count: number): Readonly<Tenant>[] {
+  const worst_first = new Heap<Readonly<Tenant>>({
+    isBefore: (one, other) => compareTenants(one, other) > 0,
+    moved: () => undefined,
+  });
+  for (const tenant of scheduler.tenants()) {
+    if (tenant.hash === 0 || tenant.is_idle || (after !== undefined && compareTenants(tenant, after) <= 0)) continue;
+    worst_first.add(tenant);
+    if (worst_first.size > count) worst_first.removeAt(0);
+  }
+  const tenants: Readonly<Tenant>[] = [];
+  for (; worst_first.first !== undefined; worst_first.removeAt(0)) tenants.push(worst_first.first);
+  return tenants.reverse();
+}
+
+function anyMessageOf({ shared, messages }: Partition, hash: number): MessageRef | undefined {
+  for (let priority = 0; priority <= PRIORITY_MAX; priority += 1) {
+    const position = shared?.lanes.newest(laneOf(hash, priority));
+    if (position !== undefined) return messages.get(position);
+  }
+  return undefined;
+}

@@ -1,0 +1,71 @@
+/** The GetTotals method: the counts of all partitions that a replica leads, in one reply. */
+import type { Init, PartitionTotals, TotalsResponse } from '../../../../protocol/messages.js';
+import type { PubView } from '../../../config/queue_view.js';
+import { type QueueContext, targetOf } from '../../context.js';
+import { CATALOG_GROUP } from '../../replicated/catalog/feature.js';
+import type { Partition } from '../../replicated/leases/partition.js';
+import { cursorStats, groupStats } from './stats.js';
+import type { Watches } from './watches.js';
+
+/** Reads the counts of the Paxos groups that this replica leads. It scans no messages. */
+export function ledTotals(context: QueueContext, watches: Watches): Init<TotalsResponse> {
+  const { log, view } = context.options;
+  const { pubs, store_id } = view();
+  const led = new Map<number, Init<PartitionTotals>[]>();
+  for (let paxos_group = 0; paxos_group < log.groups; paxos_group += 1) {
+    if (!context.leads(paxos_group)) continue;
+    const { wall_ms } = context.now(paxos_group);
+    const totals = Array.from(context.state(paxos_group).values(), (partition) => {
+      const { name, pub_id } = partition.queue;
+      const pub = pubs.find((each) => each.pub_id === pub_id);
+      return leaseTotals(context, watches, partition, pub === undefined ? name : nameOf(context, pub), wall_ms);
+    });
+    led.set(paxos_group, totals);
+  }
+  for (const pub of pubs) {
+    for (const address of pub.partitions) {
+      if (address.store_id === store_id)
+        led.get(context.paxosGroupOf(address))?.push(cursorTotals(context, pub, address.queue_id));
+    }
+  }
+  return {
+    paxos_groups: log.groups,
+    led: Array.from(led, ([paxos_group, partitions]) => ({ paxos_group, partitions })),
+  };
+}
+
+function leaseTotals(
+  context: QueueContext,
+  watches: Watches,
+  partition: Partition,
+  queue: string,
+  wall_ms: number,
+): Init<PartitionTotals> {
+  const { queue_uid, pub_id } = partition.queue;
+  const groups = Array.from(partition.groups.values(), (group) => {
+    const { group_id, name, paused } = group.entry;
+    const workers = context.workers.count({ queue_uid, queue_id: partition.queue_id, group_id });
+    const stats = { workers, ...groupStats(partition, group, wall_ms) };
+    const deliverable = stats.ready > 0 && watches.available(targetOf(partition, group_id)) > 0;
+    return { name, paused, deliverable, stats };
+  });
+  return { queue, queue_uid, queue_id: partition.queue_id, pub_id, sent: pub_id === 0 ? partition.sent : 0, groups };
+}
+
+function cursorTotals(context: QueueContext, pub: PubView, queue_id: number): Init<PartitionTotals> {
+  const { sent = 0, groups = [] } = cursorStats(context.options.machine.queue(queue_id), pub.consumer_group_ids);
+  const totals = groups.map(({ group_id, ready = 0 }) => {
+    return {
+      name: `group-${group_id}`,
+      deliverable: ready > 0,
+      stats: { group_id, ready, acknowledged: sent - ready },
+    };
+  });
+  return { queue: nameOf(context, pub), queue_id, pub_id: pub.pub_id, sent, groups: totals };
+}
+
+/** A named queue keeps its name if the files give it to a pub as well. */
+function nameOf(context: QueueContext, { name, pub_id }: PubView): string {
+  const { catalog } = context.options.machine.features(CATALOG_GROUP);
+  return name === '' || catalog.get(name) !== undefined ? `pub-${pub_id}` : name;
+}

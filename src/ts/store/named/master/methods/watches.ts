@@ -1,0 +1,328 @@
+import type { Init, QueueTarget, WatchRequest, WatchResponse } from '../../../../protocol/messages.js';
+import { checkArgument, checkInteger, QueueError } from '../../../../protocol/queues/errors.js';
+import { DEFAULT_PRIORITY, PUB_PARTITIONS_MAX, RECEIVE_WAIT_MS_MAX } from '../../../../protocol/queues/limits.js';
+import type { RpcCaller } from '../../../../rpc/server/connection.js';
+import type { CommandTarget, QueueContext } from '../../context.js';
+import { LaneGroup } from '../../replicated/leases/lanes/lane_group.js';
+import type { LeaseGroup } from '../../replicated/leases/lease_group.js';
+import type { Partition } from '../../replicated/leases/partition.js';
+import { Supply } from '../subscriptions/supply.js';
+import type { RateLimits } from './rate_limits.js';
+
+/** After it has woken a watch, the store gives its client this long to lease before it serves the next in line. */
+const TURN_MS = 20;
+/** The part of `waits_max` that subscriptions may take. A client that is refused one needs a watch. */
+const SUBSCRIPTIONS_SHARE = 3 / 4;
+
+/** The wait of a subscription. The times are by the local monotonic clock. */
+export interface CreditWait {
+  /** The most messages that the worker can start. */
+  readonly credit: number;
+  readonly per_key: number;
+  readonly since_ms: number;
+  readonly until_ms: number;
+}
+
+/** The messages that a subscription may lease now. Call `end` once its command has been applied or has failed. */
+export interface Share {
+  /** 0 if the subscription was woken only to learn that its partition or group is gone from this master. */
+  readonly count: number;
+  readonly end: () => void;
+}
+
+/** A watch or a subscription. */
+interface Waiter {
+  readonly queue_ids: readonly number[];
+  /** When the client began to wait. */
+  readonly since_ms: number;
+  /** Null for a watch. */
+  readonly wait: CreditWait | null;
+  /** Takes the waiter out of its line. `counts` has a number of messages for each partition, or is empty. */
+  readonly answer: (counts: number[], onLeased?: () => void) => void;
+}
+
+/** The waiters of one group of one queue. */
+interface Line {
+  readonly queue_uid: number;
+  readonly group_id: number;
+  /** The longest-waiting one comes first. */
+  readonly waiters: Waiter[];
+  /** Whether the client of a woken watch has the turn. */
+  has_turn: boolean;
+  /** Cancels the timer that ends the turn or the wait for a rate limit. */
+  cancelTimer: (() => void) | null;
+}
+
+/**
+ * The requests that wait for messages, served longest-waiting first. A subscription gets a share of the messages of its
+ * partition. A watch leases nothing, and only learns which partitions have messages. Every replica holds watches, but
+ * reports only the partitions that it leads, so a watch outlasts a failover.
+ */
+export class Watches {
+  readonly #context: QueueContext;
+  readonly #rates: RateLimits;
+  /** By queue uid and group id. */
+  readonly #lines = new Map<number, Map<number, Line>>();
+  readonly #supplies = new WeakMap<LeaseGroup, Supply>();
+  #count = 0;
+  #is_closed = false;
+
+  constructor(context: QueueContext, rates: RateLimits) {
+    this.#context = context;
+    this.#rates = rates;
+  }
+
+  /** The number of watches and subscriptions that wait. */
+  get count(): number {
+    return this.#count;
+  }
+
+  /** Handles a Watch request. The reply is empty if the time is up. */
+  async watch(target: QueueTarget, request: WatchRequest, caller: RpcCaller): Promise<Init<WatchResponse>> {
+    const { environment, wait_limits } = this.#context.options;
+    const { queue_ids, wait_ms, waited_ms } = request;
+    checkInteger('wait_ms', wait_ms, 1, RECEIVE_WAIT_MS_MAX);
+    checkInteger('waited_ms', waited_ms, 0);
+    checkInteger('the number of partitions', queue_ids.length, 1, PUB_PARTITIONS_MAX);
+    checkArgument(Math.min(...queue_ids) >= 0, 'a partition number cannot be negative');
+    this.#checkRoom(wait_limits.waits_max);
+    const waiter = { queue_ids, since_ms: environment.monotonic_ms() - waited_ms, wait: null };
+    let forgetCaller = (): void => undefined;
+    const available = await new Promise<number[]>((resolve) => {
+      forgetCaller = caller.onGone(this.#enter(target, waiter, Math.min(wait_ms, wait_limits.wait_max_ms), resolve));
+    });
+    forgetCaller();
+    const priorities = available.map((_, at) => this.nextPriority({ ...target, queue_id: queue_ids[at] ?? 0 }));
+    return { available, priorities: priorities.some((each) => each !== DEFAULT_PRIORITY) ? priorities : [] };
+  }
+
+  /** Puts a subscription in line. `onEnd` gets null if the time is up, or if the returned function is called. */
+  waitForShare(target: QueueTarget, wait: CreditWait, onEnd: (share: Share | null) => void): () => void {
+    const { environment, wait_limits } = this.#context.options;
+    this.#checkRoom(wait_limits.waits_max * SUBSCRIPTIONS_SHARE);
+    const waiter = { queue_ids: [target.queue_id], since_ms: wait.since_ms, wait };
+    return this.#enter(target, waiter, wait.until_ms - environment.monotonic_ms(), ([count], onLeased) => {
+      const end = (): void => {
+        onLeased?.();
+        this.leaseFinished(target);
+      };
+      onEnd(count === undefined ? null : { count, end });
+    });
+  }
+
+  /** Serves the subscriptions of all groups, right after a send has been proposed whose messages are due at once. */
+  sendProposed(partition: Partition, count: number): void {
+    for (const { group_id } of this.#lines.get(partition.queue.queue_uid)?.values() ?? []) {
+      const group = partition.groups.get(group_id);
+      if (group !== undefined) this.expect(partition, group, count);
+    }
+  }
+
+  /** Serves a group's subscriptions right after a command has been proposed that may make `count` messages ready. */
+  expect(partition: Partition, group: LeaseGroup, count: number): void {
+    // A rate-limited group must take its tokens before it leases, which needs the messages to be ready.
+    if (group.entry.paused || group.settings.rate_per_s > 0) return;
+    this.#supplyOf(partition, group).expect(count);
+    const line = this.#lines.get(partition.queue.queue_uid)?.get(group.entry.group_id);
+    if (line !== undefined) this.#serve(line);
+  }
+
+  /** An upper bound on the messages that a group can lease from a partition now. The caller checks mastership. */
+  available(target: Required<CommandTarget>): number {
+    const partition = this.#context.find(target);
+    const group = partition?.groups.get(target.group_id);
+    if (partition === undefined || group === undefined || this.#rates.throttledMs(group) > 0) return 0;
+    return this.#context.memory.available(partition, group);
+  }
+
+  /**
+   * Like `available`, but at least 1 if a tenant's rate limit has ended since the group's last command. The replicated
+   * state still has the time of that command, and the next lease command advances it.
+   */
+  availableNow(target: Required<CommandTarget>): number {
+    const available = this.available(target);
+    const group = available > 0 ? undefined : this.#context.find(target)?.groups.get(target.group_id);
+    if (!(group instanceof LaneGroup) || group.entry.paused || this.#rates.throttledMs(group) > 0) return available;
+    return Number(group.scheduler.next_due_ms <= this.#context.now(this.#context.paxosGroupOf(target)).clock_ms);
+  }
+
+  /** The priority of the message that a group would lease next from a partition, or the default if there is none. */
+  nextPriority(target: Required<CommandTarget>): number {
+    const group = this.#context.find(target)?.groups.get(target.group_id);
+    return (group instanceof LaneGroup ? group.scheduler.next?.priority : undefined) ?? DEFAULT_PRIORITY;
+  }
+
+  /** Serves the waiters of a queue whose partitions have changed. */
+  changed(queue_uid: number): void {
+    for (const line of this.#lines.get(queue_uid)?.values() ?? []) this.#serve(line);
+  }
+
+  /** Checks all waiters again, after this replica has gained or lost some partitions. */
+  recheck(): void {
+    for (const queue_uid of this.#lines.keys()) this.changed(queue_uid);
+  }
+
+  /** Ends the turn of a woken watch, because a lease for its group has finished. */
+  leaseFinished({ queue_uid, group_id }: QueueTarget): void {
+    const line = this.#lines.get(queue_uid)?.get(group_id);
+    if (line !== undefined) this.#resume(line);
+  }
+
+  /** Ends all waits, and refuses new ones. */
+  close(): void {
+    this.#is_closed = true;
+    for (const line of [...this.#lines.values()].flatMap((lines) => [...lines.values()])) {
+      for (const { answer } of [...line.waiters]) answer([]);
+      this.#resume(line);
+    }
+  }
+
+  #checkRoom(count_max: number): void {
+    if (this.#is_closed) throw new QueueError('unavailable', 'this replica is stopping');
+    if (this.#count >= count_max) throw new QueueError('overloaded', `this replica already has ${this.#count} watches`);
+  }
+
+  /** Returns a function that ends the wait. */
+  #enter(
+    target: QueueTarget,
+    { queue_ids, since_ms, wait }: Omit<Waiter, 'answer'>,
+    wait_ms: number,
+    onEnd: Waiter['answer'],
+  ): () => void {
+    const line = this.#lineOf(target);
+    let cancelTimeout: (() => void) | undefined;
+    let has_ended = false;
+    const answer: Waiter['answer'] = (counts, onLeased) => {
+      if (has_ended) return;
+      has_ended = true;
+      line.waiters.splice(line.waiters.indexOf(waiter), 1);
+      this.#count -= 1;
+      cancelTimeout?.();
+      this.#removeIfIdle(line);
+      onEnd(counts, onLeased);
+    };
+    const leave = (): void => answer([]);
+    const waiter = { queue_ids, since_ms, wait, answer };
+    line.waiters.splice(line.waiters.findLastIndex((other) => other.since_ms <= since_ms) + 1, 0, waiter);
+    this.#count += 1;
+    this.#serve(line);
+    if (!has_ended) cancelTimeout = this.#context.options.environment.after(Math.max(0, wait_ms), leave);
+    return leave;
+  }
+
+  #serve(line: Line): void {
+    if (line.has_turn) return;
+    const { queue_uid, group_id, waiters } = line;
+    /** The partitions that have nothing for subscriptions, and the counts that watches are told. */
+    const [exhausted, reported] = [new Set<number>(), new Map<number, number>()];
+    for (let at = 0; at < waiters.length && !line.has_turn; ) {
+      const waiter = waiters[at];
+      const [queue_id = 0] = waiter?.queue_ids ?? [];
+      if (waiter?.wait === null) this.#serveWatch(line, waiter, reported);
+      else if (waiter !== undefined && !exhausted.has(queue_id)) {
+        // A watch of this partition has waited longer, and learns of a message only after its commit.
+        const rivals = reported.has(queue_id) ? null : waiters.length - at;
+        if (this.#serveSubscription({ queue_uid, queue_id, group_id }, waiter, waiter.wait, rivals)) continue;
+        exhausted.add(queue_id);
+      }
+      at += 1;
+    }
+    this.#removeIfIdle(line);
+    if (line.has_turn || waiters.length === 0) return;
+    let throttled_ms = Number.POSITIVE_INFINITY;
+    for (const queue_id of [...exhausted, ...reported.keys()]) {
+      const group = this.#context.find({ queue_uid, queue_id })?.groups.get(group_id);
+      throttled_ms = Math.min(throttled_ms, (group && this.#rates.throttledMs(group)) || throttled_ms);
+    }
+    if (throttled_ms < Number.POSITIVE_INFINITY) this.#resumeAfter(line, Math.ceil(throttled_ms));
+  }
+
+  /**
+   * Returns whether the subscription has left the line. `rivals` counts it and the waiters behind it, and is null if it
+   * is not the subscription's turn.
+   */
+  #serveSubscription(
+    target: Required<CommandTarget>,
+    { answer }: Waiter,
+    wait: CreditWait,
+    rivals: number | null,
+  ): boolean {
+    const partition = this.#context.find(target);
+    const group = partition?.groups.get(target.group_id);
+    if (partition === undefined || group === undefined || !this.#context.leads(this.#context.paxosGroupOf(target))) {
+      answer([0]);
+      return true;
+    }
+    if (rivals === null) return false;
+    const supply = this.#supplyOf(partition, group);
+    const available = this.available(target);
+    const free = supply.free(available);
+    if (free === 0) return false;
+    // The count leaves out the later messages of a key, so a worker that takes those too is not held to its part.
+    const count = rivals === 1 || wait.per_key > 1 ? wait.credit : Math.min(wait.credit, Math.ceil(free / rivals));
+    answer([count], supply.promise(Math.min(count, free), available));
+    return true;
+  }
+
+  #serveWatch(line: Line, { queue_ids, answer }: Waiter, reported: Map<number, number>): void {
+    const { queue_uid, group_id } = line;
+    const counts = queue_ids.map((queue_id) => {
+      const count = reported.get(queue_id) ?? this.#report({ queue_uid, queue_id, group_id });
+      reported.set(queue_id, count);
+      return count;
+    });
+    if (counts.every((count) => count === 0)) return;
+    line.has_turn = true;
+    this.#resumeAfter(line, TURN_MS);
+    answer(counts);
+  }
+
+  /** The number of messages that a watch is told for a partition. */
+  #report(target: Required<CommandTarget>): number {
+    const partition = this.#context.find(target);
+    const paxos_group = this.#context.paxosGroupOf(target);
+    const is_deleted =
+      partition === undefined
+        ? this.#context.state(paxos_group).isClosed(target.queue_uid)
+        : !partition.groups.has(target.group_id) && target.group_id <= partition.queue.last_group_id;
+    // The watch of a deleted queue or group is woken, so that a Lease request tells its client the reason.
+    const count = is_deleted ? 1 : this.available(target);
+    return count > 0 && this.#context.leads(paxos_group) ? count : 0;
+  }
+
+  #supplyOf(partition: Partition, group: LeaseGroup): Supply {
+    let supply = this.#supplies.get(group);
+    if (supply === undefined) {
+      supply = new Supply(this.#context.options.log, this.#context.paxosGroupOf(partition));
+      this.#supplies.set(group, supply);
+    }
+    return supply;
+  }
+
+  #resumeAfter(line: Line, delay_ms: number): void {
+    line.cancelTimer?.();
+    line.cancelTimer = this.#context.options.environment.after(delay_ms, () => this.#resume(line));
+  }
+
+  #resume(line: Line): void {
+    line.cancelTimer?.();
+    line.cancelTimer = null;
+    line.has_turn = false;
+    this.#serve(line);
+  }
+
+  #lineOf({ queue_uid, group_id }: QueueTarget): Line {
+    const lines = this.#lines.get(queue_uid) ?? new Map<number, Line>();
+    const line = lines.get(group_id) ?? { queue_uid, group_id, waiters: [], has_turn: false, cancelTimer: null };
+    this.#lines.set(queue_uid, lines.set(group_id, line));
+    return line;
+  }
+
+  #removeIfIdle({ queue_uid, group_id, waiters, has_turn, cancelTimer }: Line): void {
+    if (waiters.length > 0 || has_turn) return;
+    cancelTimer?.();
+    const lines = this.#lines.get(queue_uid);
+    lines?.delete(group_id);
+    if (lines?.size === 0) this.#lines.delete(queue_uid);
+  }
+}

@@ -1,0 +1,120 @@
+/**
+ * This folder holds the store's part of push delivery (docs/internals/push.md): a group's push settings, which are part
+ * of its catalog entry, and the assignment of groups to gateways. This file has the RPC methods.
+ */
+import type {
+  ClaimPushesRequest,
+  ClaimPushesResponse,
+  GroupEntry,
+  Init,
+  PushResponse,
+  QueueEntry,
+  SetPushRequest,
+} from '../../../../protocol/messages.js';
+import { checkArgument, checkInteger } from '../../../../protocol/queues/errors.js';
+import { checkKey } from '../../../../protocol/queues/limits.js';
+import { EntryState } from '../../../../protocol/queues/methods.js';
+import { groupKey, PUSH_GROUPS_MAX, withoutCredentials } from '../../../../protocol/queues/push.js';
+import { settingsOf } from '../../../../protocol/queues/settings.js';
+import type { QueueContext } from '../../context.js';
+import { CATALOG_GROUP } from '../../replicated/catalog/feature.js';
+import type { Handlers } from '../../service.js';
+import { type CatalogMaster, queueNotFound, requireQueue } from '../background/catalog_master.js';
+import { findGroup } from '../catalog/changes.js';
+import type { Directory } from '../catalog/directory.js';
+import { checkJobsLevel } from '../jobs_level.js';
+import { PushClaims } from './claims.js';
+import { changeDigestOf, setPush } from './settings_change.js';
+
+/** The most ports that a gateway may report. */
+const PORTS_MAX = 16;
+
+/** The RPC methods of push delivery. */
+export type PushMethod = 'SetPush' | 'GetPush' | 'ClaimPushes';
+
+type PushGroups = ReadonlyMap<string, { readonly queue: QueueEntry; readonly group: GroupEntry }>;
+
+/** Serves the methods of push delivery on the catalog's master. */
+export class PushMethods {
+  readonly handlers: Pick<Handlers, PushMethod> = {
+    SetPush: (_target, request) => this.#set(request),
+    GetPush: (_target, { queue, group }) =>
+      this.#describe(requireQueue(this.#master.directory(), queue, 0), group?.name ?? ''),
+    ClaimPushes: (_target, request, caller) => this.#claim(request, caller.address ?? ''),
+  };
+  readonly #context: QueueContext;
+  readonly #master: CatalogMaster;
+  readonly #claims = new PushClaims();
+  /** The groups that push, by group key, as of one version of the catalog. */
+  #listed: { readonly version: number; readonly groups: PushGroups } = { version: 0, groups: new Map() };
+
+  constructor(context: QueueContext, master: CatalogMaster) {
+    this.#context = context;
+    this.#master = master;
+  }
+
+  async #set(request: SetPushRequest): Promise<Init<PushResponse>> {
+    const { queue, group, push, change } = request;
+    const { environment } = this.#context.options;
+    if (push !== undefined) this.#checkLevel(requireQueue(this.#master.directory(), queue, 0));
+    let is_new = false;
+    const decide = (directory: Directory): QueueEntry => {
+      const entry = requireQueue(directory, queue, 0);
+      const after = setPush(entry, request, this.#pushGroups(directory).size, environment);
+      is_new = push !== undefined && findGroup(entry, group, 0).push === undefined;
+      return after;
+    };
+    const { after } = await this.#master.change(queue, decide, { stamp: change, name: `SetPush ${queue} ${group}` });
+    if (after === undefined) throw queueNotFound(queue);
+    const { group_id, push: stored } = findGroup(after, group, 0);
+    if (is_new) this.#claims.noteNewGroup(groupKey(after.queue_uid, group_id), environment.monotonic_ms());
+    // Every attempt of the change gets the secret, because the reply to an earlier one may have been lost.
+    const is_generated = change !== undefined && stored?.credentials?.generated_by === changeDigestOf(request);
+    return { ...this.#describe(after, group), secret: is_generated ? stored?.credentials?.secret : undefined };
+  }
+
+  /** A partition that refused the new entry would leave the queue's change unfinished until an upgrade. */
+  #checkLevel({ partitions }: QueueEntry): void {
+    const { store_id } = this.#context.options.view();
+    const own = partitions.filter((partition) => partition.store_id === store_id);
+    for (const paxos_group of [CATALOG_GROUP, ...own.map((partition) => this.#context.paxosGroupOf(partition))]) {
+      checkJobsLevel(this.#context, paxos_group, 'push delivery');
+    }
+  }
+
+  #describe(queue: QueueEntry, name: string): Init<PushResponse> {
+    const group = findGroup(withoutCredentials(queue), name, 0);
+    const now_ms = this.#context.options.environment.monotonic_ms();
+    const report = this.#claims.reportOn(groupKey(queue.queue_uid, group.group_id), now_ms);
+    return { group, report: report?.revision === group.push?.revision ? report : undefined };
+  }
+
+  #claim(request: ClaimPushesRequest, address: string): Init<ClaimPushesResponse> {
+    checkArgument(request.gateway !== '', 'the request needs the id of a gateway');
+    checkKey('gateway', request.gateway);
+    checkInteger('the number of ports', request.ports.length, 0, PORTS_MAX);
+    checkInteger('the number of reports', request.reports.length, 0, PUSH_GROUPS_MAX);
+    const groups = this.#pushGroups(this.#master.directory());
+    const held = this.#claims.claim(request, address, groups.keys(), this.#context.options.environment.monotonic_ms());
+    const assignments = [...groups].flatMap(([key, { queue, group }]) => {
+      if (!held.has(key)) return [];
+      const { max_attempts, backoff_min_ms, backoff_max_ms } = settingsOf(queue, group);
+      const push = held.get(key)?.revision === group.push?.revision ? undefined : group.push;
+      const names = { queue_uid: queue.queue_uid, group_id: group.group_id, queue: queue.name, group: group.name };
+      return { ...names, push, max_attempts, backoff_min_ms, backoff_max_ms };
+    });
+    return { assignments, gateways: this.#claims.endpoints(), is_used: groups.size > 0 };
+  }
+
+  #pushGroups({ catalog }: Directory): PushGroups {
+    if (this.#listed.version === catalog.version) return this.#listed.groups;
+    const groups = new Map<string, { queue: QueueEntry; group: GroupEntry }>();
+    for (const queue of catalog.entries()) {
+      for (const group of queue.state === EntryState.DELETING ? [] : queue.groups) {
+        if (group.push !== undefined) groups.set(groupKey(queue.queue_uid, group.group_id), { queue, group });
+      }
+    }
+    this.#listed = { version: catalog.version, groups };
+    return groups;
+  }
+}

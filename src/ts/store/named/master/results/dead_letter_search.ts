@@ -1,0 +1,82 @@
+/** Finds, redrives and drops the dead letters whose last error contains a text. */
+import { withoutStack } from '../../../../common/error_text.js';
+import type { Init, MatchingDeadRequest, QueueTarget, ScanResponse } from '../../../../protocol/messages.js';
+import { checkInteger, QueueError } from '../../../../protocol/queues/errors.js';
+import { BATCH_MESSAGES_MAX, checkBatch } from '../../../../protocol/queues/limits.js';
+import type { QueueContext } from '../../context.js';
+import type { RecordReader } from '../../record_reader.js';
+import type { LeaseGroup } from '../../replicated/leases/lease_group.js';
+import type { MessageRef } from '../../replicated/leases/message_ref.js';
+import { checkJobsLevel } from '../jobs_level.js';
+import { LEASE_EXPIRED } from './reports.js';
+import { takeStep } from './scan.js';
+
+/** The positions to search, and what to look for. */
+interface Search {
+  readonly from: number;
+  readonly before: number;
+  readonly reason: string;
+}
+
+/**
+ * Examines the next 1,000 dead letters. Resolves to those that match, and to the first position that it has not examined.
+ * The stack of an error does not count, because its frames would match many texts by accident.
+ */
+export async function searchDeadLetters(
+  reader: RecordReader,
+  target: QueueTarget,
+  group: LeaseGroup,
+  { from, before, reason }: Search,
+): Promise<[matches: MessageRef[], next: number]> {
+  const examined: MessageRef[] = [];
+  let next = before;
+  for (const ref of group.dead.from(from)) {
+    if (examined.length === BATCH_MESSAGES_MAX) next = Math.min(before, ref.position);
+    if (ref.position >= next) break;
+    examined.push(ref);
+  }
+  const errors = await readLastErrors(reader, target, group, examined);
+  return [examined.filter((_, at) => withoutStack(errors[at] ?? '').includes(reason)), next];
+}
+
+/** Reads the last error of each of some dead letters. */
+export async function readLastErrors(
+  reader: RecordReader,
+  { queue_id }: Pick<QueueTarget, 'queue_id'>,
+  group: LeaseGroup,
+  dead: readonly MessageRef[],
+): Promise<string[]> {
+  const stored = dead.flatMap(({ position }) => group.reasons.get(position) ?? []);
+  const records = await reader.read(queue_id, stored);
+  const errors = new Map(stored.map(({ position }, at) => [position, Buffer.from(records[at] ?? []).toString()]));
+  return dead.map(({ position }) => errors.get(position) ?? LEASE_EXPIRED);
+}
+
+/** Handles a RemoveMatchingDead request. */
+export function removeMatchingDead(
+  context: QueueContext,
+  reader: RecordReader,
+  target: QueueTarget,
+  { redrive, reason, ids, progress, change }: MatchingDeadRequest,
+): Promise<Init<ScanResponse>> {
+  checkBatch(ids.length);
+  for (const id of ids) checkInteger('each id', id, 1);
+  const group = context.partition(target).group(target.group_id);
+  checkJobsLevel(context, context.paxosGroupOf(target), 'selecting dead letters by their error');
+  const wanted = new Set(ids);
+  return takeStep(context, target, {
+    name: `${redrive ? 'redrive' : 'drop'} matching ${group.entry.name}`,
+    progress,
+    change,
+    async step(partition, from, before, record) {
+      const [matches, next] = await searchDeadLetters(reader, target, group, { from, before, reason });
+      const positions = matches.flatMap(({ id, position }) => (wanted.size === 0 || wanted.has(id) ? position : []));
+      const { dead_letter_queue } = partition.settings;
+      // A dead letter may already have a copy there, and a redrive would leave the message in both queues.
+      if (redrive && dead_letter_queue !== '' && positions.length > 0) {
+        throw new QueueError('queue_in_use', `the dead letters are moving to queue "${dead_letter_queue}": try again`);
+      }
+      return [await context.apply(target, 'dead_letters', { redrive, positions, change: record }), next];
+    },
+  });
+}

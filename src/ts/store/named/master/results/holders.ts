@@ -1,0 +1,90 @@
+import type { LeaseGrant } from '../../replicated/leases/grant.js';
+import type { LeaseGroup } from '../../replicated/leases/lease_group.js';
+
+/** Maximum number of progress texts that a replica keeps. It forgets those that were reported longest ago. */
+const PROGRESS_TEXTS_MAX = 20_000;
+/** A group keeps this many ranges more than twice its messages in flight, so that it rarely has to search them. */
+const SPARE_RANGES = 64;
+
+/** The leases that one request has obtained. Their numbers are consecutive. */
+interface Range {
+  readonly first: number;
+  readonly last: number;
+  readonly worker: string;
+}
+
+/** A text, and the lease that it belongs to. */
+interface Progress {
+  readonly group: WeakRef<LeaseGroup>;
+  readonly id: number;
+  readonly lease: number;
+  readonly text: string;
+}
+
+/** The worker that holds each lease, and its last report. Only the master's memory has this, so a failover loses it. */
+export class Holders {
+  /** In ascending order. */
+  readonly #ranges = new WeakMap<LeaseGroup, Range[]>();
+  /** By `#keyOf`, oldest report first. */
+  readonly #progress = new Map<string, Progress>();
+  readonly #numbers = new WeakMap<LeaseGroup, number>();
+  #last_number = 0;
+
+  /** Records the worker that has obtained the leases of one command. */
+  granted(group: LeaseGroup | undefined, grants: readonly Pick<LeaseGrant, 'lease'>[], worker: string): void {
+    const [first, last] = [grants[0]?.lease, grants.at(-1)?.lease];
+    if (group === undefined || worker === '' || first === undefined || last === undefined) return;
+    let ranges = this.#ranges.get(group) ?? [];
+    if (ranges.length > 2 * group.unsettled.in_flight.size + SPARE_RANGES) ranges = rangesInUse(group, ranges);
+    const at = indexOf(ranges, first);
+    // A repeated request returns leases that are known already.
+    if ((ranges[at]?.first ?? Number.POSITIVE_INFINITY) > last) ranges.splice(at, 0, { first, last, worker });
+    this.#ranges.set(group, ranges);
+  }
+
+  /** Records the progress that the holder of a lease has reported. */
+  reported(group: LeaseGroup, id: number, lease: number, text: string): void {
+    const key = this.#keyOf(group, lease);
+    this.#progress.delete(key);
+    this.#progress.set(key, { group: new WeakRef(group), id, lease, text });
+    const [oldest] = this.#progress.size > PROGRESS_TEXTS_MAX ? this.#progress.keys() : [];
+    if (oldest !== undefined) this.#progress.delete(oldest);
+  }
+
+  /** The holder of a lease and its progress. Each is empty if it is not known. */
+  of(group: LeaseGroup, lease: number): { worker: string; progress: string } {
+    const ranges = this.#ranges.get(group) ?? [];
+    const range = ranges[indexOf(ranges, lease)];
+    const worker = range !== undefined && range.first <= lease ? range.worker : '';
+    return { worker, progress: this.#progress.get(this.#keyOf(group, lease))?.text ?? '' };
+  }
+
+  /** Forgets the progress of the leases that have ended. */
+  sweep(): void {
+    for (const [key, { group, id, lease }] of this.#progress) {
+      if (group.deref()?.unsettled.get(id)?.lease !== lease) this.#progress.delete(key);
+    }
+  }
+
+  #keyOf(group: LeaseGroup, lease: number): string {
+    if (!this.#numbers.has(group)) this.#numbers.set(group, ++this.#last_number);
+    return `${this.#numbers.get(group)}/${lease}`;
+  }
+}
+
+/** The index of the first range that reaches a lease number. */
+function indexOf(ranges: readonly Range[], lease: number): number {
+  let [low, high] = [0, ranges.length];
+  while (low < high) {
+    const middle = (low + high) >>> 1;
+    if ((ranges[middle]?.last ?? 0) < lease) low = middle + 1;
+    else high = middle;
+  }
+  return low;
+}
+
+function rangesInUse({ unsettled }: LeaseGroup, ranges: readonly Range[]): Range[] {
+  const used = new Set<number>();
+  for (const { lease } of unsettled.in_flight.values()) used.add(indexOf(ranges, lease));
+  return ranges.filter((_, index) => used.has(index));
+}

@@ -1,0 +1,181 @@
+import type { QueueTarget } from '../../../../protocol/messages.js';
+import { checkInteger, QueueError } from '../../../../protocol/queues/errors.js';
+import { RECEIVE_WAIT_MS_MAX } from '../../../../protocol/queues/limits.js';
+import type { RpcCaller } from '../../../../rpc/server/connection.js';
+import type { QueueContext } from '../../context.js';
+import { LaneGroup } from '../../replicated/leases/lanes/lane_group.js';
+import { checkJobsLevel } from '../jobs_level.js';
+import { messageNotFound, type Report, type Reporter } from './reports.js';
+
+/**
+ * A message stays watched this long after its last caller has left. A caller that waits in several requests therefore
+ * gets an outcome that arises between two of them, even if the queue keeps no history.
+ */
+const LINGER_MS = 5_000;
+/** The waits may use this multiple of the limit on watches, which leaves room for the store's other requests. */
+const WAITS_SHARE = 1.5;
+
+type Ending = readonly Report[] | QueueError;
+
+/** A message that is watched in one group. */
+interface Watched {
+  readonly callers: Set<(ending: Ending | null) => void>;
+  /** By the local monotonic clock: when the message is forgotten, unless it has callers. */
+  until_ms: number;
+  /** Its status when it last had an outcome. */
+  last: readonly Report[] | undefined;
+}
+
+/** The watched messages of one group in one partition. */
+interface WatchedGroup {
+  readonly target: QueueTarget;
+  readonly group: LaneGroup;
+  readonly messages: Map<number, Watched>;
+  /** The messages that the current command has settled. */
+  readonly settled: Set<number>;
+}
+
+/** The AwaitMessage method: long polls that end when a group has an outcome for a message, or when the message is gone. */
+export class OutcomeWaits {
+  readonly #context: QueueContext;
+  readonly #reporter: Reporter;
+  /** By queue uid. */
+  readonly #queues = new Map<number, Map<LaneGroup, WatchedGroup>>();
+  #count = 0;
+  #is_closed = false;
+
+  constructor(context: QueueContext, reporter: Reporter) {
+    this.#context = context;
+    this.#reporter = reporter;
+  }
+
+  /** The number of waits in progress. */
+  get count(): number {
+    return this.#count;
+  }
+
+  /** Resolves to the status of a message in all groups, once the target's group has an outcome or the time is up. */
+  async wait(target: QueueTarget, id: number, wait_ms: number, caller: RpcCaller): Promise<readonly Report[]> {
+    checkInteger('wait_ms', wait_ms, 1, RECEIVE_WAIT_MS_MAX);
+    const partition = this.#context.partition(target);
+    const group = partition.group(target.group_id);
+    checkJobsLevel(this.#context, this.#context.paxosGroupOf(target), 'waiting for an outcome');
+    if (!(group instanceof LaneGroup)) throw new QueueError('unavailable', 'the queue is being upgraded');
+    const reports = this.#reporter.reportAll(partition, id);
+    if (reports.length === 0) {
+      const last = this.#queues.get(target.queue_uid)?.get(group)?.messages.get(id)?.last;
+      if (last === undefined) throw messageNotFound(partition);
+      return last;
+    }
+    if (outcomeIn(reports, target) !== undefined) return reports;
+    const ending = await this.#hold(target, group, id, wait_ms, caller);
+    if (ending instanceof QueueError) throw ending;
+    return ending ?? this.#reporter.reportAll(this.#context.partition(target), id);
+  }
+
+  /** Ends the waits that a command has decided. It runs before the next command, which may remove their messages. */
+  applied(queue_uid: number): void {
+    for (const watched of this.#queues.get(queue_uid)?.values() ?? []) {
+      const { target, group, messages, settled } = watched;
+      const partition = this.#context.find(target);
+      if (partition === undefined)
+        this.#endAll(watched, new QueueError('queue_not_found', 'the queue has been deleted'));
+      else if (partition.groups.get(target.group_id) !== group) {
+        this.#endAll(watched, new QueueError('group_not_found', `the group "${group.entry.name}" has been deleted`));
+      } else if (settled.size > 0) {
+        for (const id of settled) {
+          const message = messages.get(id);
+          if (message === undefined) continue;
+          const reports = this.#reporter.reportAll(partition, id);
+          if (reports.length > 0 && outcomeIn(reports, target) === undefined) continue;
+          if (reports.length > 0) message.last = reports;
+          for (const end of message.callers) end(message.last ?? messageNotFound(partition));
+        }
+        settled.clear();
+      }
+    }
+  }
+
+  /** Sends away the callers of partitions that this replica no longer serves, and forgets what no caller waits for. */
+  sweep(restored_paxos_group?: number): void {
+    const now_ms = this.#context.options.environment.monotonic_ms();
+    for (const groups of this.#queues.values()) {
+      for (const watched of groups.values()) {
+        const paxos_group = this.#context.paxosGroupOf(watched.target);
+        for (const [id, { callers, until_ms }] of watched.messages) {
+          if (callers.size === 0 && until_ms <= now_ms) watched.messages.delete(id);
+        }
+        const is_served = !this.#is_closed && paxos_group !== restored_paxos_group && this.#context.leads(paxos_group);
+        if (is_served && watched.messages.size > 0) continue;
+        this.#endAll(watched, new QueueError('unavailable', 'this replica no longer serves the partition'));
+      }
+    }
+  }
+
+  /** Ends all waits, and refuses new ones. */
+  close(): void {
+    this.#is_closed = true;
+    this.sweep();
+  }
+
+  /** Resolves to null if the time is up or the caller has left. */
+  #hold(target: QueueTarget, group: LaneGroup, id: number, wait_ms: number, caller: RpcCaller): Promise<Ending | null> {
+    const { environment, wait_limits } = this.#context.options;
+    const waits_max = WAITS_SHARE * wait_limits.waits_max;
+    if (this.#is_closed) throw new QueueError('unavailable', 'this replica is stopping');
+    if (this.#count >= waits_max)
+      throw new QueueError('overloaded', `${waits_max} callers already wait on this replica`);
+    const { messages } = this.#watch(target, group);
+    const message: Watched = messages.get(id) ?? { callers: new Set(), until_ms: 0, last: undefined };
+    message.last = undefined;
+    messages.set(id, message);
+    return new Promise((resolve) => {
+      const end = (ending: Ending | null): void => {
+        if (!message.callers.delete(end)) return;
+        this.#count -= 1;
+        cancelTimeout();
+        unsubscribe();
+        if (ending === null) message.until_ms = environment.monotonic_ms() + LINGER_MS;
+        const is_wanted = message.until_ms > environment.monotonic_ms() && messages.size <= 2 * waits_max;
+        if (message.callers.size === 0 && !is_wanted) messages.delete(id);
+        resolve(ending);
+      };
+      const cancelTimeout = environment.after(Math.min(wait_ms, wait_limits.wait_max_ms), () => end(null));
+      const unsubscribe = caller.onGone(() => end(null));
+      message.callers.add(end);
+      this.#count += 1;
+    });
+  }
+
+  #watch(target: QueueTarget, group: LaneGroup): WatchedGroup {
+    const groups = this.#queues.get(target.queue_uid) ?? new Map<LaneGroup, WatchedGroup>();
+    const watched = groups.get(group) ?? { target, group, messages: new Map(), settled: new Set() };
+    this.#queues.set(target.queue_uid, groups.set(group, watched));
+    group.onSettled ??= this.#noteSettled.bind(this, watched);
+    return watched;
+  }
+
+  #noteSettled({ target, group, messages, settled }: WatchedGroup, id: number): void {
+    if (id === 0) for (const each of messages.keys()) settled.add(each);
+    const message = messages.get(id);
+    if (message === undefined) return;
+    settled.add(id);
+    const partition = this.#context.find(target);
+    if (partition === undefined || group.settings.retention_ms === 0) return;
+    // The tick that expires a message may also remove it from the history.
+    const reports = this.#reporter.reportAll(partition, id);
+    if (outcomeIn(reports, target) === 'expired') message.last = reports;
+  }
+
+  #endAll({ target, group, messages }: WatchedGroup, error: QueueError): void {
+    for (const { callers } of messages.values()) for (const end of callers) end(error);
+    group.onSettled = null;
+    const groups = this.#queues.get(target.queue_uid);
+    groups?.delete(group);
+    if (groups?.size === 0) this.#queues.delete(target.queue_uid);
+  }
+}
+
+function outcomeIn(reports: readonly Report[], { group_id }: QueueTarget): string | undefined {
+  return reports.find((report) => report.group_id === group_id)?.status.outcome;
+}

@@ -1,0 +1,94 @@
+/**
+ * This folder serves what has happened to messages: their status, errors and results, the waits for an outcome, and the
+ * changes that an operator makes because of them. This file turns a status into the element of a reply.
+ */
+import type { Init, MessageDetails, QueueTarget, StoredMessage } from '../../../../protocol/messages.js';
+import { QueueError } from '../../../../protocol/queues/errors.js';
+import type { QueueContext } from '../../context.js';
+import type { RecordReader } from '../../record_reader.js';
+import type { LeaseGroup } from '../../replicated/leases/lease_group.js';
+import type { RecordLocation } from '../../replicated/leases/message_ref.js';
+import type { Partition } from '../../replicated/leases/partition.js';
+import { type MessageStatus, statusesOf } from '../../replicated/leases/status.js';
+import type { RateLimits } from '../methods/rate_limits.js';
+import { reasonOf } from './settlement.js';
+
+/** The error of an attempt that has no stored one. */
+export const LEASE_EXPIRED = 'the lease expired';
+
+/** The status of a message in one group at one moment. It stays valid when the state changes. */
+export interface Report {
+  /** 0 if the queue has no group. */
+  readonly group_id: number;
+  readonly status: MessageStatus;
+  /** What only the master knows. */
+  readonly local: Init<Pick<MessageDetails, 'waiting_for' | 'worker' | 'progress'>>;
+}
+
+/** Makes reports, and reads their texts from the log. */
+export class Reporter {
+  readonly #context: QueueContext;
+  readonly #reader: RecordReader;
+  readonly #rates: RateLimits;
+
+  constructor(context: QueueContext, reader: RecordReader, rates: RateLimits) {
+    this.#context = context;
+    this.#reader = reader;
+    this.#rates = rates;
+  }
+
+  /** Adds what the master knows to a status. */
+  report(group: LeaseGroup | undefined, status: MessageStatus): Report {
+    let local: Report['local'] = {};
+    if (group !== undefined && status.state === 'in_flight') {
+      local = this.#context.holders.of(group, group.unsettled.get(status.ref.id)?.lease ?? 0);
+    } else if (group !== undefined && status.waiting_for === 'worker' && this.#rates.throttledMs(group) > 0) {
+      local = { waiting_for: 'rate' };
+    }
+    return { group_id: group?.entry.group_id ?? 0, status, local };
+  }
+
+  /** Reports on a message in every group. There is no report if the partition does not have the message. */
+  reportAll(partition: Partition, id: number): Report[] {
+    const now = this.#context.now(this.#context.paxosGroupOf(partition));
+    return statusesOf(partition, id, now).map(({ group, status }) => this.report(group, status));
+  }
+
+  /** Converts reports for a reply. The first `with_record` of them get the record of their message. */
+  async read(
+    { queue_id }: Pick<QueueTarget, 'queue_id'>,
+    reports: readonly Report[],
+    with_record: number,
+  ): Promise<Init<StoredMessage>[]> {
+    const bodies = reports.slice(0, with_record).map(({ status }) => status.ref);
+    const locations = [...bodies, ...reports.flatMap(({ status }) => textsOf(status))];
+    const records = await this.#reader.read(queue_id, locations);
+    const contents = new Map(locations.map((location, at) => [location, records[at] ?? new Uint8Array(0)]));
+    const errorAt = (location: RecordLocation | null): string =>
+      location === null ? LEASE_EXPIRED : Buffer.from(contents.get(location) ?? []).toString();
+    return reports.map(({ group_id, status, local }, at) => {
+      const { state, ref, outcome, waiting_for, due_ms, failures, errors_omitted, note, reason = null } = status;
+      const errors = failures.map(({ attempt, at_ms, location }) => ({ attempt, at_ms, reason: errorAt(location) }));
+      const result = status.result === null ? undefined : contents.get(status.result);
+      return {
+        id: ref.id,
+        group_id,
+        state,
+        attempts: ref.attempts,
+        reason: state === 'dead' ? reasonOf(errorAt(reason)) : '',
+        message: at < with_record ? records[at] : undefined,
+        details: { outcome, waiting_for, due_ms, errors, errors_omitted, result_note: note, result, ...local },
+      };
+    });
+  }
+}
+
+/** The places in the log of the errors and the result of a status. */
+export function textsOf({ failures, reason, result }: MessageStatus): RecordLocation[] {
+  return [...failures.map(({ location }) => location), reason, result].flatMap((location) => location ?? []);
+}
+
+/** The error for an id that a partition does not have. */
+export function messageNotFound({ queue }: Partition): QueueError {
+  return new QueueError('message_not_found', `queue "${queue.name}" does not have this message, or no longer has it`);
+}

@@ -1,0 +1,65 @@
+/** A master's checks of the results, errors and progress in a settlement, and its choice of what to replicate. */
+import { cutText, withoutStack } from '../../../../common/error_text.js';
+import type { Init, QueueTarget, Settlement } from '../../../../protocol/messages.js';
+import { checkArgument, checkInteger } from '../../../../protocol/queues/errors.js';
+import {
+  checkBatch,
+  ERROR_BYTES_MAX,
+  PROGRESS_BYTES_MAX,
+  REASON_BYTES_MAX,
+  RESULT_BYTES_MAX,
+} from '../../../../protocol/queues/limits.js';
+import { ResultNote, SettleAction } from '../../../../protocol/queues/methods.js';
+import type { QueueContext } from '../../context.js';
+import { checkJobsLevel, hasJobsLevel } from '../jobs_level.js';
+
+/** Distinguishes a dead letter that was rejected from one whose last lease expired, which has no stored reason. */
+const DEFAULT_REASON = Buffer.from('the worker rejected the message');
+const OMITTED_REASON = Buffer.from('the store had no space for the error');
+
+/**
+ * Checks a settlement that is about to be proposed, and returns its fields `reason`, `notes` and `results` for the command.
+ * Throws QueueError.
+ */
+export function detailsOf(context: QueueContext, target: QueueTarget, settlement: Settlement): Init<Settlement> {
+  const { action, ids, notes, results, reason, progress, duration_ms } = settlement;
+  const paxos_group = context.paxosGroupOf(target);
+  checkInteger('the size of the reason', reason.length, 0, ERROR_BYTES_MAX);
+  checkInteger('the size of the progress', Buffer.byteLength(progress), 0, PROGRESS_BYTES_MAX);
+  if (action === SettleAction.RELEASE && duration_ms > 0) checkJobsLevel(context, paxos_group, 'postponing a message');
+  if (action === SettleAction.NACK) {
+    if (!hasJobsLevel(context, paxos_group))
+      return { reason: reason.length === 0 ? DEFAULT_REASON : shortened(reason) };
+    if (!hasRoomForDetails(context, target))
+      return { reason: OMITTED_REASON, notes: ids.map(() => ResultNote.NO_SPACE) };
+    return { reason: reason.length === 0 ? DEFAULT_REASON : reason };
+  }
+  if (action !== SettleAction.ACK || notes.length === 0) return {};
+  checkArgument(notes.length === ids.length && results.length === ids.length, 'each id needs a note and a result');
+  for (const note of notes) checkInteger('each note', note, ResultNote.NONE, ResultNote.NOT_ENCODABLE);
+  for (const { length } of results) checkInteger('the size of a result', length, 0, RESULT_BYTES_MAX);
+  checkBatch(
+    ids.length,
+    results.reduce((sum, { length }) => sum + length, 0),
+  );
+  checkJobsLevel(context, paxos_group, 'a result');
+  if (hasRoomForDetails(context, target)) return { notes, results };
+  return { notes: notes.map((note) => (note === ResultNote.STORED ? ResultNote.NO_SPACE : note)) };
+}
+
+/** The form of an error that dead letters have as their `reason`: no stack, and at most 1 KiB. */
+export function reasonOf(error: string): string {
+  return cutText(withoutStack(error), REASON_BYTES_MAX);
+}
+
+/** Whether errors and results may be stored. A settlement applies without them too, so that workers can drain a queue. */
+function hasRoomForDetails(context: QueueContext, target: QueueTarget): boolean {
+  const paxos_group = context.paxosGroupOf(target);
+  const has_space = context.options.hasSpace(paxos_group) && context.state(paxos_group).has_space;
+  return has_space && context.memory.hasRoom(context.partition(target));
+}
+
+function shortened(error: Uint8Array): Uint8Array {
+  const reason = reasonOf(Buffer.from(error).toString());
+  return reason === '' ? DEFAULT_REASON : Buffer.from(reason);
+}

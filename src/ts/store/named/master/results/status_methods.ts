@@ -1,0 +1,118 @@
+import { DELAY_MS_MAX } from '../../../../protocol/limits.js';
+import type {
+  Init,
+  MessageRequest,
+  MessagesResponse,
+  QueueTarget,
+  RescheduleRequest,
+} from '../../../../protocol/messages.js';
+import { checkArgument, checkInteger, QueueError } from '../../../../protocol/queues/errors.js';
+import { checkKey } from '../../../../protocol/queues/limits.js';
+import type { RpcCaller } from '../../../../rpc/server/connection.js';
+import type { QueueConnection } from '../../../../store_client/queues/connection.js';
+import type { QueueContext } from '../../context.js';
+import type { RecordReader } from '../../record_reader.js';
+import { countOf } from '../../replicated/changes/records.js';
+import { digestText } from '../../replicated/leases/digests.js';
+import type { Handlers } from '../../service.js';
+import { admitInPartition } from '../change_admission.js';
+import { checkJobsLevel } from '../jobs_level.js';
+import { listMessages } from '../methods/browse.js';
+import type { RateLimits } from '../methods/rate_limits.js';
+import { reserveReply } from '../methods/reply_room.js';
+import { dedupDigest } from '../methods/send.js';
+import { removeMatchingDead } from './dead_letter_search.js';
+import { OutcomeWaits } from './outcome_waits.js';
+import { messageNotFound, type Report, Reporter, textsOf } from './reports.js';
+import { Returner } from './returner.js';
+
+/** The RPC methods that show what has happened to messages, and that act on it. */
+export type StatusMethod =
+  | 'FindMessage'
+  | 'AwaitMessage'
+  | 'ListMessages'
+  | 'ListWorkers'
+  | 'RescheduleMessage'
+  | 'RemoveMatchingDead'
+  | 'ReturnMessages';
+
+/** Serves these methods on the masters of partitions. */
+export class StatusMethods {
+  readonly handlers: Pick<Handlers, StatusMethod>;
+  readonly waits: OutcomeWaits;
+  readonly returner: Returner;
+  readonly #context: QueueContext;
+  readonly #reporter: Reporter;
+
+  constructor(context: QueueContext, connection: QueueConnection, reader: RecordReader, rates: RateLimits) {
+    const reporter = new Reporter(context, reader, rates);
+    this.#context = context;
+    this.#reporter = reporter;
+    this.waits = new OutcomeWaits(context, reporter);
+    this.returner = new Returner(context, connection, reader);
+    this.handlers = {
+      FindMessage: (target, request, caller) => {
+        const id = this.#idOf(target, request);
+        return this.#reply(target, reporter.reportAll(context.partition(target), id), caller);
+      },
+      AwaitMessage: async (target, request, caller) => {
+        const reports = await this.waits.wait(target, this.#idOf(target, request), request.wait_ms, caller);
+        return this.#reply(target, reports, caller);
+      },
+      ListMessages: (target, request) => listMessages(context, reader, reporter, target, request),
+      ListWorkers(target) {
+        context.partition(target).group(target.group_id);
+        return { workers: context.workers.names(target) };
+      },
+      RescheduleMessage: async (target, request) => ({ count: await this.#reschedule(target, request) }),
+      RemoveMatchingDead: (target, request) => removeMatchingDead(context, reader, target, request),
+      ReturnMessages: (target, request) => this.returner.returnMessages(target, request),
+    };
+  }
+
+  #idOf(target: QueueTarget, request: MessageRequest): number {
+    if (request.dedup_id === '') return request.id;
+    for (const field of ['dedup_id', 'key', 'tenant'] as const) checkKey(field, request[field]);
+    const partition = this.#context.partition(target);
+    const { dedup, settings, queue } = partition;
+    const { wall_ms } = this.#context.now(this.#context.paxosGroupOf(target));
+    const id = dedup.find(digestText(dedupDigest(partition, request)), wall_ms - settings.dedup_window_ms);
+    if (id !== undefined) return id;
+    const problem = `queue "${queue.name}" has stored no message with this dedup_id in the last ${settings.dedup_window_ms} ms`;
+    throw new QueueError('message_not_found', `${problem}: check the message's key and tenant, or use its id`);
+  }
+
+  async #reply(target: QueueTarget, reports: readonly Report[], caller: RpcCaller): Promise<Init<MessagesResponse>> {
+    const [first] = reports;
+    if (first === undefined) throw messageNotFound(this.#context.partition(target));
+    const locations = [first.status.ref, ...reports.flatMap(({ status }) => textsOf(status))];
+    await reserveReply(
+      caller,
+      target,
+      locations.reduce((sum, { length }) => sum + length, 0),
+    );
+    return { messages: await this.#reporter.read(target, reports, 1) };
+  }
+
+  /** Resolves to the number of waits that have changed. */
+  async #reschedule(target: QueueTarget, { id, delay_ms, deliver_at_ms, change }: RescheduleRequest): Promise<number> {
+    const context = this.#context;
+    const partition = context.partition(target);
+    const paxos_group = context.paxosGroupOf(target);
+    const { wall_ms } = context.now(paxos_group);
+    checkInteger('id', id, 1);
+    checkInteger('delay_ms', delay_ms, 0, DELAY_MS_MAX);
+    checkInteger('deliver_at_ms', deliver_at_ms, 0);
+    checkArgument(
+      deliver_at_ms <= wall_ms + DELAY_MS_MAX,
+      `deliver_at must be at most ${DELAY_MS_MAX} ms ahead`,
+      'deliver_at',
+    );
+    checkJobsLevel(context, paxos_group, 'rescheduling a message');
+    const name = `reschedule ${partition.queue.name} ${partition.index} ${id}`;
+    const { earlier, record } = admitInPartition(context, partition, { stamp: change, name });
+    if (earlier !== undefined) return countOf(earlier);
+    if (this.#reporter.reportAll(partition, id).length === 0) throw messageNotFound(partition);
+    return context.apply(target, 'reschedule', { id, due_ms: deliver_at_ms || wall_ms + delay_ms, change: record });
+  }
+}

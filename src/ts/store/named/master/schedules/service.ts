@@ -1,0 +1,165 @@
+import type {
+  ListSchedulesRequest,
+  ListSchedulesResponse,
+  QueueTarget,
+  ScheduleCommand,
+  ScheduleRequest,
+  ScheduleResponse,
+} from '../../../../protocol/messages.js';
+import { checkInteger, QueueError } from '../../../../protocol/queues/errors.js';
+import { BATCH_MESSAGES_MAX, checkMessage } from '../../../../protocol/queues/limits.js';
+import { checkDefinition, firstRun } from '../../../../protocol/queues/schedules.js';
+import { checkName } from '../../../../protocol/queues/settings.js';
+import { timetableOf } from '../../../../protocol/queues/timetable.js';
+import { checkClearTimes } from '../../../../protocol/queues/unclear_times.js';
+import type { QueueConnection } from '../../../../store_client/queues/connection.js';
+import type { QueueContext } from '../../context.js';
+import { countOf } from '../../replicated/changes/records.js';
+import type { Partition } from '../../replicated/leases/partition.js';
+import { checkScheduleCommand, isSameDefinition, requireSchedule } from '../../replicated/schedules/apply.js';
+import { type Schedule, sizeOfSchedule } from '../../replicated/schedules/state.js';
+import type { Handlers } from '../../service.js';
+import { type Admission, admitInPartition } from '../change_admission.js';
+import { checkJobsLevel } from '../jobs_level.js';
+import { NO_CHANGE, RunSender } from './run_sender.js';
+import { ScheduleRunner } from './runner.js';
+
+/** A page of one partition ends once the messages of its schedules have this size. */
+const PAGE_BYTES_MAX = 256 * 1024;
+
+/** The RPC methods of schedules. */
+export type ScheduleMethod =
+  | 'PutSchedule'
+  | 'GetSchedule'
+  | 'ListSchedules'
+  | 'PauseSchedule'
+  | 'RunSchedule'
+  | 'DeleteSchedule'
+  | 'CheckRun';
+
+/** Serves the RPC methods of schedules, and runs those of the Paxos groups that this replica leads. */
+export class ScheduleService {
+  readonly handlers: Pick<Handlers, ScheduleMethod> = {
+    PutSchedule: (target, request) => this.#put(target, request),
+    GetSchedule: (target, { name }) => ({ schedule: requireSchedule(this.#context.partition(target), name) }),
+    ListSchedules: (target, request) => listSchedules(this.#context.partition(target), request),
+    PauseSchedule: (target, request) => this.#pause(target, request),
+    RunSchedule: (target, request) => this.#run(target, request),
+    DeleteSchedule: (target, request) => this.#delete(target, request),
+    CheckRun: (target, { name, message }) => {
+      if (message !== undefined) checkMessage(message);
+      return this.#sender.checkRun(this.#context.partition(target), name, message);
+    },
+  };
+  readonly #context: QueueContext;
+  readonly #sender: RunSender;
+  /** By Paxos group. */
+  readonly #runners: readonly ScheduleRunner[];
+
+  constructor(context: QueueContext, connection: QueueConnection) {
+    const sender = new RunSender(context, connection);
+    this.#context = context;
+    this.#sender = sender;
+    this.#runners = Array.from(
+      { length: context.options.log.groups },
+      (_, id) => new ScheduleRunner(context, sender, id),
+    );
+  }
+
+  /** Call it for a partition that this replica leads, after each change and in each sweep. */
+  check(partition: Partition): void {
+    if (partition.schedules !== null) this.#runners[this.#context.paxosGroupOf(partition)]?.check(partition);
+  }
+
+  stop(): void {
+    for (const runner of this.#runners) runner.stop();
+  }
+
+  async #put(target: QueueTarget, request: ScheduleRequest): Promise<ScheduleResponse> {
+    const { name, definition } = request;
+    checkDefinition(definition);
+    const { partition, earlier, record } = this.#admit(target, request, 'put');
+    if (earlier !== undefined) return this.#reply(target, name, { created: countOf(earlier) === 1 });
+    const stored = partition.schedules?.get(name);
+    // Every process may declare its schedules at its start. Only a repetition can have an earlier copy to cancel.
+    if (stored && isSameDefinition(stored.definition, definition) && !request.change?.age_ms) {
+      return this.#reply(target, name);
+    }
+    checkClearTimes(definition.times, stored?.definition.times);
+    const next_ms = firstRun(definition.times, this.#wallMs(target));
+    const growth = sizeOfSchedule(definition) - (stored ? sizeOfSchedule(stored.definition) : 0);
+    if (growth > 0) this.#context.memory.checkRoom(partition, growth);
+    const count = await this.#apply(target, { name, definition, next_ms, change: record });
+    return this.#reply(target, name, { created: count === 1 });
+  }
+
+  async #pause(target: QueueTarget, request: ScheduleRequest): Promise<ScheduleResponse> {
+    const { name, paused } = request;
+    const { partition, earlier, record } = this.#admit(target, request, 'pause');
+    if (earlier !== undefined) return this.#reply(target, name);
+    const { version, definition, next_ms } = requireSchedule(partition, name);
+    const resumption = (): Partial<ScheduleCommand> => ({
+      version,
+      next_ms: timetableOf(definition.times, next_ms).next(this.#wallMs(target)),
+    });
+    await this.#apply(target, { name, change: record, ...(paused ? { pause: true } : resumption()) });
+    return this.#reply(target, name);
+  }
+
+  async #run(target: QueueTarget, request: ScheduleRequest): Promise<ScheduleResponse> {
+    const { name } = request;
+    const { partition, earlier, record } = this.#admit(target, request, 'run');
+    const id = earlier
+      ? countOf(earlier)
+      : await this.#sender.runNow(partition, requireSchedule(partition, name), record);
+    return this.#reply(target, name, { id });
+  }
+
+  async #delete(target: QueueTarget, request: ScheduleRequest): Promise<Partial<ScheduleResponse>> {
+    const { earlier, record } = this.#admit(target, request, 'delete');
+    if (earlier === undefined) await this.#apply(target, { name: request.name, remove: true, change: record });
+    return {};
+  }
+
+  #admit(
+    target: QueueTarget,
+    { name, change }: ScheduleRequest,
+    operation: string,
+  ): Admission & { partition: Partition } {
+    checkName('schedule', name);
+    const partition = this.#context.partition(target);
+    const paxos_group = this.#context.paxosGroupOf(target);
+    if (partition.queue.pub_id !== 0) throw new QueueError('defined_in_files', 'only named queues have schedules');
+    checkJobsLevel(this.#context, paxos_group, 'a schedule');
+    const step = { stamp: change, name: `${operation} schedule ${partition.queue.name} ${name}` };
+    return { partition, ...admitInPartition(this.#context, partition, step) };
+  }
+
+  #apply(target: QueueTarget, fields: Partial<ScheduleCommand> & { readonly name: string }): Promise<number> {
+    const context = this.#context;
+    const command = { ...NO_CHANGE, ...fields };
+    // The replicas check again. This check keeps refused commands out of the log.
+    checkScheduleCommand(context.state(context.paxosGroupOf(target)), context.partition(target), command);
+    return context.apply(target, 'schedule', command);
+  }
+
+  #reply(target: QueueTarget, name: string, { created = false, id = 0 } = {}): ScheduleResponse {
+    return { schedule: this.#context.find(target)?.schedules?.get(name), created, id };
+  }
+
+  #wallMs(target: QueueTarget): number {
+    return this.#context.now(this.#context.paxosGroupOf(target)).wall_ms;
+  }
+}
+
+function listSchedules(partition: Partition, { after, limit }: ListSchedulesRequest): ListSchedulesResponse {
+  checkInteger('limit', limit, 1, BATCH_MESSAGES_MAX);
+  const schedules: Schedule[] = [];
+  let bytes = 0;
+  for (const schedule of partition.schedules?.after(after) ?? []) {
+    if (schedules.length === limit || bytes >= PAGE_BYTES_MAX) return { schedules, has_more: true };
+    schedules.push(schedule);
+    bytes += schedule.definition.message.length;
+  }
+  return { schedules, has_more: false };
+}

@@ -1,0 +1,112 @@
+/**
+ * The snapshot section "catalog":
+ *
+ *   version u64 | cluster id u64 | last queue uid u32 | stores u32 |
+ *   stores x (store id i32, last partition number i32) |
+ *   queues u32 | queues x (bytes u32, a QueueEntry of proto/queues.proto)
+ */
+import { type CatalogCommand, decode, encode, type QueueEntry } from '../../../../protocol/messages.js';
+import { EntryState } from '../../../../protocol/queues/methods.js';
+import { withoutCredentials } from '../../../../protocol/queues/push.js';
+import { settingsOf } from '../../../../protocol/queues/settings.js';
+import { SectionReader, SectionWriter } from '../../../shared/sections.js';
+import { KeyTable } from './key_table.js';
+
+/**
+ * The replicated list of queues, their groups and the API keys. It only stores entries: the master decides on each
+ * change (changes.ts, key_changes.ts), and a command takes effect only if the catalog has not changed since then.
+ */
+export class Catalog {
+  /** The number of changes so far. */
+  version = 0;
+  /** 0 if this Paxos group holds no catalog. */
+  cluster_id = 0;
+  last_queue_uid = 0;
+  /** The number of partitions of all queues. */
+  partition_count = 0;
+  /** The highest partition number that was ever used, by store id. */
+  readonly last_partitions = new Map<number, number>();
+  /** The names of the entries that are not ready. */
+  readonly pending = new Set<string>();
+  /** Saved in a snapshot section of its own. */
+  keys = new KeyTable();
+  /** By name. Each entry is kept with its encoding, so that a snapshot need not encode thousands of them. */
+  readonly #entries = new Map<string, { readonly entry: QueueEntry; readonly bytes: Uint8Array }>();
+
+  get count(): number {
+    return this.#entries.size;
+  }
+
+  /** The entry of a pub has the name `pub-N`, whatever name the files give the pub. */
+  get(name: string): QueueEntry | undefined {
+    return this.#entries.get(name)?.entry;
+  }
+
+  entries(): QueueEntry[] {
+    return Array.from(this.#entries.values(), ({ entry }) => entry);
+  }
+
+  /** Returns whether the command took effect. */
+  apply({ based_on, queue, remove, key_change }: Omit<CatalogCommand, 'change'>): boolean {
+    if (based_on !== this.version) return false;
+    if (key_change?.key !== undefined) {
+      this.version += 1;
+      this.cluster_id = key_change.cluster_id;
+      this.keys.put(key_change.key, key_change.revision);
+      return true;
+    }
+    if (queue === undefined) return false;
+    this.version += 1;
+    this.cluster_id = queue.cluster_id;
+    this.last_queue_uid = Math.max(this.last_queue_uid, queue.queue_uid);
+    for (const { store_id, queue_id } of queue.pub_id === 0 ? queue.partitions : []) {
+      this.last_partitions.set(store_id, Math.max(this.last_partitions.get(store_id) ?? 0, queue_id));
+    }
+    this.partition_count -= this.get(queue.name)?.partitions.length ?? 0;
+    this.pending.delete(queue.name);
+    this.#entries.delete(queue.name);
+    if (!remove) this.#add(queue, encode('QueueEntry', queue));
+    return true;
+  }
+
+  encode(): Uint8Array[] {
+    if (this.version === 0) return [];
+    const writer = new SectionWriter(28 + 8 * this.last_partitions.size);
+    writer.u64(this.version).u64(this.cluster_id).u32(this.last_queue_uid).u32(this.last_partitions.size);
+    for (const [store_id, queue_id] of this.last_partitions) writer.i32(store_id).i32(queue_id);
+    writer.u32(this.count);
+    for (const { bytes } of this.#entries.values()) writer.sized(bytes);
+    return writer.parts();
+  }
+
+  /** Decodes the sections "catalog" and "keys", which may be absent. Throws LOG_CORRUPT. */
+  static decode(section: Uint8Array | undefined, keys_section?: Uint8Array): Catalog {
+    const catalog = new Catalog();
+    catalog.keys = KeyTable.decode(keys_section);
+    if (section === undefined) return catalog;
+    const reader = new SectionReader(section, 'snapshot');
+    catalog.version = reader.u64();
+    catalog.cluster_id = reader.u64();
+    catalog.last_queue_uid = reader.u32();
+    for (let left = reader.u32(); left > 0; left -= 1) catalog.last_partitions.set(reader.i32(), reader.i32());
+    for (let left = reader.u32(); left > 0; left -= 1) {
+      const bytes = reader.sized();
+      catalog.#add(decode('QueueEntry', bytes), bytes);
+    }
+    reader.end();
+    return catalog;
+  }
+
+  #add(entry: QueueEntry, bytes: Uint8Array): void {
+    // The copy lets go of the larger buffer that `bytes` is a view of.
+    this.#entries.set(entry.name, { entry, bytes: Uint8Array.from(bytes) });
+    this.partition_count += entry.partitions.length;
+    if (entry.state !== EntryState.READY) this.pending.add(entry.name);
+  }
+}
+
+/** The entry as its partitions get it. Each keeps it in its replicated state, so it holds only what they need. */
+export function installedEntry(queue: QueueEntry): QueueEntry {
+  const settings = { ...settingsOf(queue), tags: [] };
+  return { ...withoutCredentials(queue), state: EntryState.READY, settings, partitions: queue.partitions.slice(0, 1) };
+}

@@ -1,0 +1,84 @@
+/**
+ * This folder makes an administrative change take effect at most once. This file has the replicated record of the latest
+ * changes of a Paxos group. The command that makes a change also stores its record.
+ *
+ *   section "changes"  forgotten_ms u64 | records u32 | records x (bytes u32, a ChangeRecord), oldest first
+ */
+import { JOBS_LEVEL } from '../../../../paxos/features/levels.js';
+import { type ChangeRecord, decode, encode } from '../../../../protocol/messages.js';
+import { isKnownReason, QueueError } from '../../../../protocol/queues/errors.js';
+import { SectionReader, SectionWriter } from '../../../shared/sections.js';
+import type { Feature } from '../../../state/feature.js';
+import { digestText } from '../leases/digests.js';
+
+/** A Paxos group remembers this many changes. All replicas must use the same number. */
+export const CHANGE_RECORDS_MAX = 10_000;
+
+/** The outcomes of the latest changes, including those that changed nothing or were refused. */
+export class ChangeRecords {
+  /** The time of the last record that was dropped, or 0. */
+  forgotten_ms = 0;
+  /** The encoded records by key, oldest first. */
+  readonly #records = new Map<string, Uint8Array>();
+
+  get count(): number {
+    return this.#records.size;
+  }
+
+  find(key: Uint8Array): ChangeRecord | undefined {
+    const bytes = this.#records.get(digestText(key));
+    return bytes && decode('ChangeRecord', bytes);
+  }
+
+  /** Stores a record, and drops the oldest one beyond the limit. */
+  add(record: ChangeRecord): void {
+    // The copy lets go of the encoder's larger buffer.
+    this.#records.set(digestText(record.key), Uint8Array.from(encode('ChangeRecord', record)));
+    for (const [key, bytes] of this.#records) {
+      if (this.#records.size <= CHANGE_RECORDS_MAX) break;
+      this.#records.delete(key);
+      this.forgotten_ms = decode('ChangeRecord', bytes).time_ms;
+    }
+  }
+
+  /** Runs an operation that counts messages, unless it has a record. A record of a refusal is only stored. */
+  applyOnce(record: ChangeRecord, run: () => number): number {
+    const earlier = this.find(record.key);
+    if (earlier !== undefined) return countOf(earlier);
+    const done = record.reason === '' ? { ...record, count: run() } : record;
+    this.add(done);
+    return countOf(done);
+  }
+
+  encode(): Uint8Array[] {
+    if (this.count === 0) return [];
+    const writer = new SectionWriter(12).u64(this.forgotten_ms).u32(this.count);
+    for (const bytes of this.#records.values()) writer.sized(bytes);
+    return writer.parts();
+  }
+
+  /** Decodes the section, which may be absent. Throws LOG_CORRUPT. */
+  static decode(section: Uint8Array | undefined): ChangeRecords {
+    const records = new ChangeRecords();
+    if (section === undefined) return records;
+    const reader = new SectionReader(section, 'snapshot');
+    records.forgotten_ms = reader.u64();
+    for (let left = reader.u32(); left > 0; left -= 1) records.add(decode('ChangeRecord', reader.sized()));
+    reader.end();
+    return records;
+  }
+}
+
+/** Returns the count of a recorded change, or throws the QueueError with which it was refused. */
+export function countOf({ count, reason, detail, field }: ChangeRecord): number {
+  if (reason === '') return count;
+  throw new QueueError(isKnownReason(reason) ? reason : 'invalid_argument', detail, false, field || undefined);
+}
+
+/** Registers the snapshot section "changes". The commands of the catalog and of partitions write the records. */
+export const CHANGES_FEATURE: Feature<ChangeRecords> = {
+  level: JOBS_LEVEL,
+  commands: [],
+  sections: { changes: ({ features }) => features.changes.encode() },
+  decode: (sections) => ChangeRecords.decode(sections.get('changes')),
+};

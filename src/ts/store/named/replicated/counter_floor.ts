@@ -1,0 +1,36 @@
+/**
+ * After a restore, the number at which the message ids and leases of new partitions and groups start. The old cluster,
+ * or another restore of its backup, may have had the same partition or group, whose receipts and ids must not match.
+ *
+ *   section "counter_floor"  floor u64
+ */
+import { JOBS_LEVEL } from '../../../paxos/features/levels.js';
+import { SectionReader, SectionWriter } from '../../shared/sections.js';
+import type { Feature } from '../../state/feature.js';
+import type { Partition } from './leases/partition.js';
+
+/** `floor` is 0 in a cluster that was not restored. */
+export interface CounterFloor {
+  floor: number;
+}
+
+/** Registers the snapshot section, which only a restore writes. */
+export const COUNTER_FLOOR_FEATURE: Feature<CounterFloor> = {
+  level: JOBS_LEVEL,
+  commands: [],
+  sections: {
+    counter_floor: ({ features: { counter_floor } }) =>
+      counter_floor.floor === 0 ? [] : new SectionWriter(8).u64(counter_floor.floor).parts(),
+  },
+  decode(sections) {
+    const section = sections.get('counter_floor');
+    return { floor: section === undefined ? 0 : new SectionReader(section, 'snapshot').u64() };
+  },
+};
+
+/** Raises the counters of a partition and its groups that have not been used yet. */
+export function startAtFloor(partition: Partition | undefined, { floor }: CounterFloor): void {
+  if (partition === undefined || floor === 0) return;
+  if (partition.end_position === 1) partition.skipPositions(floor);
+  for (const { leases } of partition.groups.values()) if (leases.last === 0) leases.skipThrough(floor);
+}

@@ -1,0 +1,202 @@
+/** Stores the messages of a send, without duplicates. A send that exceeds a limit stores nothing. */
+import type { SequenceRun } from '../../../../protocol/add_sequences.js';
+import type { SendCommand, SendResponse, SentMessage } from '../../../../protocol/messages.js';
+import { QueueError } from '../../../../protocol/queues/errors.js';
+import type { GroupSequences } from '../../../shared/producer_sequences.js';
+import { checkRemembered } from '../changes/repeated_send.js';
+import { noteLastMessage } from '../schedules/last_messages.js';
+import type { CommandContext } from './command.js';
+import { digestText } from './digests.js';
+import { DEDUP_IDS_MAX, SEND_STATE_BYTES_MAX, STATE_BYTES_MAX } from './limits.js';
+import type { Partition } from './partition.js';
+import { storeReturned } from './returns.js';
+import { Steps } from './steps.js';
+
+/** The part of a Paxos group's state that a send needs besides its partition. */
+export interface SendState {
+  /** The sequence numbers of the producers. */
+  readonly sequences: GroupSequences;
+  readonly state_bytes: number;
+}
+
+/** The kind of a send: an application's messages, forwarded dead letters or waiting sends, or copies of a pub's items. */
+function kindOf({ source, copied_through }: SendCommand): 'client' | 'forwarded' | 'pub_copy' {
+  if (copied_through !== 0) return 'pub_copy';
+  return source === '' ? 'client' : 'forwarded';
+}
+
+/** Applies a send. Throws QueueError if it stores nothing. */
+export function appendMessages(
+  state: SendState,
+  partition: Partition,
+  send: SendCommand,
+  now: CommandContext,
+): SendResponse {
+  const { messages } = send;
+  const { wall_ms } = now;
+  const { dedup, settings } = partition;
+  dedup.expire(wall_ms - settings.dedup_window_ms, new Steps(2 * messages.length));
+  const originals = checkSend(state, partition, send, wall_ms);
+  // Messages that are already due must not be overtaken by later ones with the same due time.
+  partition.releaseDue(now);
+  // A copy of a pub's item has the item's cursor as its id.
+  const is_copy = kindOf(send) === 'pub_copy';
+  const ids: number[] = [];
+  for (const [index, message] of messages.entries()) {
+    const original = originals[index];
+    if (original === undefined && send.returned !== undefined) ids.push(storeReturned(partition, send, index, now));
+    else if (original === undefined) ids.push(store(partition, message, is_copy ? message.sequence : undefined, now));
+    else ids.push(typeof original === 'number' ? original : (ids[original.index] ?? 0));
+  }
+  recordSequences(state, partition, send, ids, wall_ms);
+  return { ids, duplicates: originals.map((original) => original !== undefined) };
+}
+
+/** Stores the messages that a send has stored in another copy of the partition, under the same ids, without limits. */
+export function repeatSend(
+  state: SendState,
+  partition: Partition,
+  send: SendCommand,
+  { ids, duplicates }: SendResponse,
+  now: CommandContext,
+): void {
+  partition.releaseDue(now);
+  for (const [index, message] of send.messages.entries()) {
+    if (duplicates[index]) continue;
+    if (send.returned === undefined) store(partition, message, ids[index], now);
+    else storeReturned(partition, send, index, now);
+  }
+  recordSequences(state, partition, send, ids, now.wall_ms);
+}
+
+/** Remembers the sequence numbers of a send, by which a repetition is recognized. */
+function recordSequences(
+  state: SendState,
+  partition: Partition,
+  send: SendCommand,
+  ids: readonly number[],
+  wall_ms: number,
+): void {
+  const { messages, source, copied_through } = send;
+  if (send.producer_id !== 0n) {
+    const sequences = { producer: producerOf(send), settled_below: send.settled_below, runs: runsOf(messages, ids) };
+    state.sequences.take(
+      partition.queue_id,
+      sequences,
+      wall_ms,
+      (index) => ids[index] ?? 0,
+      send.attempt && partition.queue.queue_uid,
+    );
+  }
+  if (kindOf(send) === 'forwarded') {
+    partition.sources.set(source, Math.max(partition.sources.get(source) ?? 0, messages.at(-1)?.sequence ?? 0));
+  }
+  if (send.durable_source !== undefined) partition.durable_sources.advance(send.durable_source);
+  partition.copied_through = Math.max(partition.copied_through, copied_through);
+}
+
+/** Groups the messages whose sequence numbers and ids are both consecutive. A send usually makes one run. */
+function runsOf(messages: readonly SentMessage[], ids: readonly number[]): SequenceRun[] {
+  const runs: { first: number; items: number }[] = [];
+  for (const [index, { sequence }] of messages.entries()) {
+    const run = runs.at(-1);
+    const continues =
+      run !== undefined && sequence === run.first + run.items && ids[index] === (ids[index - 1] ?? 0) + 1;
+    if (continues) run.items += 1;
+    else runs.push({ first: sequence, items: 1 });
+  }
+  return runs;
+}
+
+/** The id of the message that another one duplicates, or its index if it is in the same send. An unknown id is 0. */
+type Original = number | { readonly index: number };
+
+/**
+ * Finds the duplicates in a send, and checks that the other messages fit. Returns the original of each message, or
+ * undefined for a new one. Throws QueueError. This changes nothing, so the master also calls it before it proposes.
+ */
+export function checkSend(
+  state: SendState,
+  partition: Partition,
+  send: SendCommand,
+  wall_ms: number,
+): (Original | undefined)[] {
+  const { dedup, settings, queue } = partition;
+  const kind = kindOf(send);
+  const producer = send.producer_id === 0n ? null : producerOf(send);
+  const cursorOf = producer === null ? null : state.sequences.lookup(partition.queue_id, producer);
+  // Copied items and the messages of a source arrive in ascending order, so one number identifies all duplicates.
+  const source_through = send.durable_source && partition.durable_sources.admit(send.durable_source, queue.name);
+  const stored_through =
+    kind === 'pub_copy' ? partition.copied_through : (source_through ?? partition.sources.get(send.source));
+  const new_digests = new Map<string, Original>();
+  let new_bytes = 0;
+  const originals = send.messages.map(({ record, sequence, dedup_digest }, index) => {
+    if (stored_through !== undefined && sequence <= stored_through) return 0;
+    const resent = cursorOf?.(sequence);
+    if (resent === 0) {
+      const detail = `sequence number ${sequence} is below the producer's settled_below, so it cannot be sent again`;
+      throw new QueueError('sequence_settled', detail);
+    }
+    if (resent !== undefined) return resent;
+    const digest = settings.dedup_window_ms === 0 ? '' : digestText(dedup_digest);
+    if (digest !== '') {
+      const original = dedup.find(digest, wall_ms - settings.dedup_window_ms) ?? new_digests.get(digest);
+      if (original !== undefined) return original;
+      new_digests.set(digest, { index });
+    }
+    new_bytes += record.length;
+    return undefined;
+  });
+  if (new_bytes === 0) return originals;
+  if (producer !== null) checkRemembered(state.sequences, partition, producer, send, wall_ms);
+  const share = settings.max_bytes / settings.partitions;
+  // A forwarded message that could never fit would block all later ones, so it needs only a partition that is not full.
+  const is_oversized = kind === 'forwarded' && send.messages.length === 1 && new_bytes > share;
+  // Like any redrive, a return from a dead-letter queue may exceed the limit.
+  if (
+    settings.max_bytes > 0 &&
+    send.returned === undefined &&
+    partition.unconsumed_bytes + (is_oversized ? 1 : new_bytes) > share
+  ) {
+    const remedy = 'consume or purge messages, or raise max_bytes';
+    throw new QueueError(
+      'queue_full',
+      `queue "${queue.name}" has no space within ${settings.max_bytes} bytes: ${remedy}`,
+    );
+  }
+  if (new_digests.size > 0 && dedup.count + new_digests.size > DEDUP_IDS_MAX) {
+    const problem = `a partition of queue "${queue.name}" already remembers ${DEDUP_IDS_MAX} dedup ids`;
+    throw new QueueError('dedup_table_full', `${problem}: wait, or shorten dedup_window_ms`);
+  }
+  // Forwarding a message frees at least as much state as it adds, so it may continue when sends are refused.
+  if (state.state_bytes >= (kind === 'forwarded' ? STATE_BYTES_MAX : SEND_STATE_BYTES_MAX)) {
+    const problem = `the Paxos group of queue "${queue.name}" holds the maximum number of messages`;
+    throw new QueueError('store_full', `${problem}: consume messages, or drop dead letters`);
+  }
+  return originals;
+}
+
+/** Returns the id of the message, which is its first position unless one is given. */
+function store(partition: Partition, message: SentMessage, given_id: number | undefined, now: CommandContext): number {
+  const { record, key_hash, due_ms, dedup_digest, lane } = message;
+  const { instance, offset, length, checksum } = now.locate(record);
+  const position = partition.newPosition();
+  const id = given_id ?? position;
+  const time_ms = Math.max(due_ms, now.wall_ms);
+  const ref = { position, id, key_hash, time_ms, instance, offset, length, checksum, attempts: 0, lane };
+  // A message that is already due still waits for the due messages that one command could not release.
+  const must_wait = due_ms > now.wall_ms || (due_ms > 0 && partition.delayed.next_due_ms <= now.wall_ms);
+  if (must_wait) partition.delayed.add(ref);
+  else partition.makeReady(ref);
+  if (dedup_digest.length > 0 && partition.settings.dedup_window_ms > 0) {
+    partition.dedup.add(digestText(dedup_digest), id, now.wall_ms);
+  }
+  if (message.schedule !== '') noteLastMessage(partition, message.schedule, id);
+  partition.sent += 1;
+  return id;
+}
+
+function producerOf({ producer_id }: SendCommand): string {
+  return producer_id.toString(16).padStart(16, '0');
+}

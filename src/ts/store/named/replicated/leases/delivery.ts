@@ -1,0 +1,306 @@
+/** The storage of a group's unsettled messages. Each is a row in a buffer, so a million retries cost no objects. */
+import { assert } from '../../../../errors.js';
+import type { SectionReader, SectionWriter } from '../../../shared/sections.js';
+import { PositionSet } from './collections/position_set.js';
+import { type MessageRef, RefField, readRef, writeRef } from './message_ref.js';
+
+/** The states of a {@link Delivery}. Snapshots store these numbers. */
+export const DeliveryState = { WAITING: 0, IN_FLIGHT: 1, BACKOFF: 2 } as const;
+
+/** One of the values of `DeliveryState`. */
+export type DeliveryState = (typeof DeliveryState)[keyof typeof DeliveryState];
+
+/** The leases that one receive request obtained. */
+export interface LeaseBatch {
+  /** The digest of the request id, one character per byte. */
+  readonly request: string;
+  /** Up to half of these rows have left the batch. A row still belongs to it only if its `batch` points here. */
+  rows: number[];
+  /** The number of rows that still belong to the batch. */
+  in_flight: number;
+  /** Whether the request has been repeated, so that several replies hold these leases. */
+  is_repeated: boolean;
+}
+
+/**
+ * The byte offset of each field that follows the reference in a row. The first five are f64, and the rest u32.
+ * `previous` and `next` are the neighbouring rows of the same key, and `earlier` and `later` those in the order in which
+ * the messages were taken. Row 0 stands for none.
+ */
+export const RowField = {
+  lane: 56,
+  due_ms: 64,
+  lease: 72,
+  first_received_ms: 80,
+  successor: 88,
+  state: 96,
+  expiries: 100,
+  previous: 104,
+  next: 108,
+  earlier: 112,
+  later: 116,
+} as const;
+/** The size of an encoded row. */
+export const ROW_BYTES = 120;
+/** The bit of the field `state` that marks a postponed message. */
+const POSTPONED = 0x100;
+const PAGE_ROWS = 32;
+const PAGE_BYTES = PAGE_ROWS * ROW_BYTES;
+/** A group whose workers keep up loses its pages with each batch, so empty pages are used again. */
+const spare_pages: Page[] = [];
+const SPARE_PAGES_MAX = 256;
+
+class Page {
+  view = new DataView(new ArrayBuffer(PAGE_BYTES));
+  /** One bit for each row that is in use. */
+  used = 0;
+  /** Whether a snapshot refers to the buffer, which must then be copied before it changes. */
+  is_shared = false;
+  /** The index of each row in its heap, and its batch. Neither is part of the buffer that a snapshot shares. */
+  readonly heap_indexes = new Array<number>(PAGE_ROWS).fill(0);
+  readonly batches = new Array<LeaseBatch | null>(PAGE_ROWS).fill(null);
+}
+
+/** Numbered rows. A new row gets the lowest free number, so all replicas number them alike, and high pages empty. */
+export class DeliveryRows {
+  readonly #pages: (Page | undefined)[] = [];
+  /** The numbers of the pages that have a free row, including the missing pages before the last one. */
+  readonly #open = new PositionSet();
+
+  /** Stores a reference in a free row whose other fields are 0, and returns the row's number. */
+  allocate(ref: MessageRef): number {
+    const number = Math.min(this.#open.first, this.#pages.length);
+    const page = this.#pages[number] ?? this.#addPage(number);
+    const index = 31 - Math.clz32(~page.used & (page.used + 1));
+    page.used |= 1 << index;
+    if (page.used === -1) this.#open.delete(number);
+    const row = number * PAGE_ROWS + index + 1;
+    writeRef(this.#writable(row), offsetOf(row), ref);
+    this.setFloat(row, RowField.lane, ref.lane);
+    return row;
+  }
+
+  free(row: number): void {
+    const [page, view, at] = [this.#pageOf(row), this.#writable(row), offsetOf(row)];
+    for (let field = 0; field < ROW_BYTES; field += 8) view.setFloat64(at + field, 0);
+    if (page.used === -1) this.#open.add(pageNumberOf(row));
+    page.used &= ~(1 << (row - 1));
+    if (page.used !== 0) return;
+    this.#pages[pageNumberOf(row)] = undefined;
+    if (spare_pages.length < SPARE_PAGES_MAX) spare_pages.push(page);
+    while (this.#pages.length > 0 && this.#pages.at(-1) === undefined) {
+      this.#pages.pop();
+      this.#open.delete(this.#pages.length);
+    }
+  }
+
+  ref(row: number): MessageRef {
+    return readRef(this.#pageOf(row).view, offsetOf(row), this.float(row, RowField.lane));
+  }
+
+  float(row: number, field: number): number {
+    return this.#pageOf(row).view.getFloat64(offsetOf(row) + field, true);
+  }
+
+  setFloat(row: number, field: number, value: number): void {
+    this.#writable(row).setFloat64(offsetOf(row) + field, value, true);
+  }
+
+  uint(row: number, field: number): number {
+    return this.#pageOf(row).view.getUint32(offsetOf(row) + field, true);
+  }
+
+  setUint(row: number, field: number, value: number): void {
+    this.#writable(row).setUint32(offsetOf(row) + field, value, true);
+  }
+
+  state(row: number): DeliveryState {
+    return (this.uint(row, RowField.state) & ~POSTPONED) as DeliveryState;
+  }
+
+  heapIndex(row: number): number {
+    return this.#pageOf(row).heap_indexes[indexOf(row)] ?? 0;
+  }
+
+  setHeapIndex(row: number, index: number): void {
+    this.#pageOf(row).heap_indexes[indexOf(row)] = index;
+  }
+
+  /** The batch of a row, or null if it has none or is free. */
+  batch(row: number): LeaseBatch | null {
+    return this.#pages[pageNumberOf(row)]?.batches[indexOf(row)] ?? null;
+  }
+
+  setBatch(row: number, batch: LeaseBatch | null): void {
+    this.#pageOf(row).batches[indexOf(row)] = batch;
+  }
+
+  /** Writes `pages u32 | pages x bits of the used rows u32`, and then the 32 rows of each page that has a used one. */
+  encode(writer: SectionWriter): void {
+    writer.reserve(4 + 4 * this.#pages.length);
+    writer.u32(this.#pages.length);
+    for (const page of this.#pages) writer.i32(page?.used ?? 0);
+    for (const page of this.#pages) {
+      if (page === undefined) continue;
+      page.is_shared = true;
+      writer.attach(new Uint8Array(page.view.buffer));
+    }
+  }
+
+  /** Fills an empty collection, and returns the numbers of the used rows. Throws LOG_CORRUPT. */
+  decode(reader: SectionReader): number[] {
+    const [masks, rows]: [number[], number[]] = [[], []];
+    for (let left = reader.u32(); left > 0; left -= 1) masks.push(reader.i32());
+    for (const [number, used] of masks.entries()) {
+      this.#pages.push(undefined);
+      if (used !== -1) this.#open.add(number);
+      if (used === 0) continue;
+      const page = new Page();
+      page.used = used;
+      new Uint8Array(page.view.buffer).set(reader.bytes(PAGE_BYTES));
+      this.#pages[number] = page;
+      for (let index = 0; index < PAGE_ROWS; index += 1)
+        if (used & (1 << index)) rows.push(number * PAGE_ROWS + index + 1);
+    }
+    return rows;
+  }
+
+  #addPage(number: number): Page {
+    const page = spare_pages.pop() ?? new Page();
+    this.#pages[number] = page;
+    this.#open.add(number);
+    return page;
+  }
+
+  #pageOf(row: number): Page {
+    const page = this.#pages[pageNumberOf(row)];
+    assert(page !== undefined, 'the row is in use');
+    return page;
+  }
+
+  #writable(row: number): DataView {
+    const page = this.#pageOf(row);
+    if (page.is_shared) {
+      page.view = new DataView(page.view.buffer.slice(0));
+      page.is_shared = false;
+    }
+    return page.view;
+  }
+}
+
+function pageNumberOf(row: number): number {
+  return (row - 1) >>> 5;
+}
+
+function indexOf(row: number): number {
+  return (row - 1) & (PAGE_ROWS - 1);
+}
+
+function offsetOf(row: number): number {
+  return indexOf(row) * ROW_BYTES;
+}
+
+/**
+ * A view of a message that a group has taken from its backlog and has not settled yet. It is valid until the message is
+ * settled, so copy `ref` before that, and before an `await`.
+ */
+export class Delivery {
+  readonly row: number;
+  readonly #rows: DeliveryRows;
+
+  constructor(rows: DeliveryRows, row: number) {
+    this.#rows = rows;
+    this.row = row;
+  }
+
+  /** A copy of the message's reference. */
+  get ref(): MessageRef {
+    return this.#rows.ref(this.row);
+  }
+
+  get id(): number {
+    return this.#rows.float(this.row, RefField.id);
+  }
+
+  get position(): number {
+    return this.#rows.float(this.row, RefField.position);
+  }
+
+  get lane(): number {
+    return this.#rows.float(this.row, RowField.lane);
+  }
+
+  get state(): DeliveryState {
+    return this.#rows.state(this.row);
+  }
+
+  /** Whether the message is in backoff because its worker postponed it. The next change of state clears this. */
+  get is_postponed(): boolean {
+    return (this.#rows.uint(this.row, RowField.state) & POSTPONED) !== 0;
+  }
+
+  set is_postponed(value: boolean) {
+    this.#rows.setUint(this.row, RowField.state, this.state | (value ? POSTPONED : 0));
+  }
+
+  /** By the Paxos group's clock: when the lease or the backoff ends. 0 while the message is waiting. */
+  get due_ms(): number {
+    return this.#rows.float(this.row, RowField.due_ms);
+  }
+
+  /** The number of deliveries that count against `max_attempts`. */
+  get attempts(): number {
+    return this.#rows.uint(this.row, RefField.attempts);
+  }
+
+  set attempts(value: number) {
+    this.#rows.setUint(this.row, RefField.attempts, value);
+  }
+
+  /** The number of the lease that can settle the message, or 0. It outlasts its deadline, to allow a late ack. */
+  get lease(): number {
+    return this.#rows.float(this.row, RowField.lease);
+  }
+
+  set lease(value: number) {
+    this.#rows.setFloat(this.row, RowField.lease, value);
+  }
+
+  /** How many leases in a row have expired. */
+  get expiries(): number {
+    return this.#rows.uint(this.row, RowField.expiries);
+  }
+
+  set expiries(value: number) {
+    this.#rows.setUint(this.row, RowField.expiries, value);
+  }
+
+  /** By the wall clock; 0 before the first delivery. */
+  get first_received_ms(): number {
+    return this.#rows.float(this.row, RowField.first_received_ms);
+  }
+
+  set first_received_ms(value: number) {
+    this.#rows.setFloat(this.row, RowField.first_received_ms, value);
+  }
+
+  /** Set while the message is in flight, if the request that leased it had an id. */
+  get batch(): LeaseBatch | null {
+    return this.#rows.batch(this.row);
+  }
+
+  /** The unsettled message with the same key that comes directly before this one. */
+  get previous(): Delivery | null {
+    return this.#linked(RowField.previous);
+  }
+
+  /** The unsettled message with the same key that comes directly after this one. */
+  get next(): Delivery | null {
+    return this.#linked(RowField.next);
+  }
+
+  #linked(field: number): Delivery | null {
+    const row = this.#rows.uint(this.row, field);
+    return row === 0 ? null : new Delivery(this.#rows, row);
+  }
+}

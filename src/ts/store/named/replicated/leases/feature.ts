@@ -1,0 +1,238 @@
+/**
+ * This folder holds the replicated state of the partitions of named queues: their messages, and the leases, retries and
+ * dead letters of their groups (docs/internals/named-queues.md). Like the whole state machine, it is deterministic.
+ * ../methods/ serves requests and proposes the commands. This file applies them.
+ */
+import { assert } from '../../../../errors.js';
+import {
+  type CarryCommand,
+  type DeadLetterCommand,
+  decode,
+  type PartitionCommand,
+  type SendResponse,
+} from '../../../../protocol/messages.js';
+import { QueueError } from '../../../../protocol/queues/errors.js';
+import { itemChecksum, viewOf } from '../../../shared/item_checksum.js';
+import type { Feature } from '../../../state/feature.js';
+import type { GroupState } from '../../../state/group_state.js';
+import type { StoreStateMachine } from '../../../state/state_machine.js';
+import { startAtFloor } from '../counter_floor.js';
+import { type AckOutcomes, ackWithSends } from '../forwarding/ack_with_sends.js';
+import { applyScheduleCommand, applyScheduledSend } from '../schedules/apply.js';
+import { appendMessages } from './append.js';
+import { type CommandContext, NAMED_QUEUES_LEVEL, PARTITION_FORMAT, type StampedCommand } from './command.js';
+import { grantLeases, type LeaseGrant } from './grant.js';
+import { type Purged, purgeMatching } from './lanes/purge_matching.js';
+import type { LeaseGroup } from './lease_group.js';
+import { STEP_MESSAGES_MAX } from './limits.js';
+import type { Partition } from './partition.js';
+import { applyReturn } from './returns.js';
+import { endDueTimers, settleLeases } from './settle.js';
+import { GroupPartitions } from './state.js';
+import { Steps } from './steps.js';
+import { type Expired, tick } from './tick.js';
+
+/** What the proposer receives for each operation of a `PartitionCommand`. A refused command gives a QueueError. */
+export interface PartitionResults {
+  readonly install: null;
+  readonly close: null;
+  readonly carry: null;
+  readonly send: SendResponse;
+  readonly lease: readonly LeaseGrant[];
+  readonly settle: boolean[];
+  readonly ack_with_sends: AckOutcomes;
+  readonly tick: Expired;
+  readonly purge_matching: Purged;
+  /** 1 if the command created a schedule. */
+  readonly schedule: number;
+  /** The others give the number of affected messages. */
+  readonly dead_letters: number;
+  readonly reschedule: number;
+  readonly returns: number;
+  readonly replay: number;
+  readonly purge: number;
+  readonly cancel: number;
+  readonly forwarded: number;
+  readonly drop_sends: number;
+  readonly delete_source: number;
+}
+
+/** Is told about changes of the partitions, on every replica. Its methods must not throw or propose. */
+export interface PartitionListener {
+  /** Called after each command. `stamped_by` is the id of the process that proposed it. */
+  applied(paxos_group: number, stamped_by: number, queue_uid: number, queue_id: number): void;
+  /** Called after a checkpoint has replaced the partitions of a Paxos group. */
+  restored(paxos_group: number): void;
+}
+
+type Result = PartitionResults[keyof PartitionResults];
+
+/** Registers the partition command and its snapshot sections. */
+export const PARTITIONS_FEATURE: Feature<GroupPartitions, StampedCommand> = {
+  level: NAMED_QUEUES_LEVEL,
+  commands: [{ apply: applyStamped, ...PARTITION_FORMAT }],
+  sections: {
+    partitions: ({ features: { partitions } }) => (partitions.has_lanes ? [] : partitions.encode()),
+    lane_partitions: ({ features: { partitions } }) => (partitions.has_lanes ? partitions.encode() : []),
+  },
+  decode: (sections) =>
+    GroupPartitions.decode(
+      sections.get('lane_partitions') ?? sections.get('partitions'),
+      sections.has('lane_partitions'),
+    ),
+  restored: ({ id }, machine) => machine.partition_listener?.restored(id),
+};
+
+/** Advances a Paxos group's clocks to the times of a command, and returns the command's context. */
+export function beginCommand(
+  stamped: StampedCommand,
+  paxos_group: GroupState,
+  instance: number,
+  offset: number,
+): CommandContext {
+  const { body, body_offset } = stamped;
+  const state = paxos_group.features.partitions;
+  state.clock_ms = Math.max(state.clock_ms, stamped.clock_ms);
+  state.wall_ms = Math.max(state.wall_ms, stamped.wall_ms, 1);
+  paxos_group.timeline.note(instance, stamped.wall_ms, body_offset + body.length);
+  if (stamped.has_lanes && !state.has_lanes) state.upgrade();
+  const budget = state.has_lanes ? state.budget : null;
+  budget?.begin(instance);
+  const view = viewOf(body);
+  return {
+    budget,
+    steps: () => budget?.steps ?? new Steps(STEP_MESSAGES_MAX),
+    clock_ms: state.clock_ms,
+    wall_ms: state.wall_ms,
+    locate({ buffer, byteOffset, length }) {
+      assert(buffer === body.buffer, 'a decoded field is a view of its command');
+      const start = byteOffset - body.byteOffset;
+      const checksum = itemChecksum(view, start, start + length);
+      return { instance, offset: offset + body_offset + start, length, checksum };
+    },
+  };
+}
+
+function applyStamped(
+  stamped: StampedCommand,
+  paxos_group: GroupState,
+  machine: StoreStateMachine,
+  instance: number,
+  offset: number,
+): Result | QueueError {
+  const state = paxos_group.features.partitions;
+  const now = beginCommand(stamped, paxos_group, instance, offset);
+  const command = decode('PartitionCommand', stamped.body);
+  const { queue_uid, queue_id, install } = command;
+  try {
+    if (command.close) state.close(queue_uid);
+    else if (install !== undefined) {
+      state.install(queue_id, install, machine.queue(queue_id)?.index.lastCursor ?? 0);
+      const partition = state.find(queue_uid, queue_id);
+      if (partition !== undefined) state.change(partition, () => partition.shared?.catchUp(now.steps()));
+    } else {
+      const partition = state.get(queue_uid, queue_id);
+      now.budget?.serve(partition);
+      const { features } = paxos_group;
+      const run = (): Result => state.change(partition, () => applyToPartition(features, partition, command, now));
+      const change = (
+        command.replay ??
+        command.purge ??
+        command.reschedule ??
+        command.returns ??
+        command.dead_letters ??
+        command.drop_sends
+      )?.change;
+      return change === undefined ? run() : features.changes.applyOnce(change, () => Number(run()));
+    }
+    startAtFloor(state.find(queue_uid, queue_id), paxos_group.features.counter_floor);
+    return null;
+  } catch (error) {
+    if (error instanceof QueueError) return error;
+    throw error;
+  } finally {
+    machine.partition_listener?.applied(paxos_group.id, stamped.stamped_by, queue_uid, queue_id);
+  }
+}
+
+function applyToPartition(
+  features: GroupState['features'],
+  partition: Partition,
+  command: PartitionCommand,
+  now: CommandContext,
+): Result {
+  const { send, lease, settle, carry, replay, purge, purge_matching, reschedule, dead_letters } = command;
+  const state = features.partitions;
+  if (command.schedule !== undefined) return applyScheduleCommand(features, partition, command.schedule, now);
+  if (send?.schedule !== undefined) return applyScheduledSend(features, partition, send, send.schedule, now);
+  if (send !== undefined) return appendMessages(state, partition, send, now);
+  if (command.tick !== undefined) return tick(partition, command.tick.history_bytes_max, now);
+  if (carry !== undefined) return relocate(partition, carry, now);
+  if (command.cancel !== 0) return partition.cancel(command.cancel) ? 1 : 0;
+  const { forwarded, drop_sends, ack_with_sends, delete_source } = command;
+  if (forwarded?.target !== undefined)
+    return partition.waiting_sends.removeThrough(forwarded.target, forwarded.through);
+  if (drop_sends !== undefined) return partition.waiting_sends.drop(drop_sends);
+  if (delete_source !== '') return Number(partition.durable_sources.sequences.delete(delete_source));
+  if (command.returns !== undefined) return applyReturn(partition, command.returns, now);
+  if (reschedule !== undefined) {
+    const groups = command.group_id === 0 ? partition.groups.values() : [partition.group(command.group_id)];
+    return partition.reschedule(reschedule.id, reschedule.due_ms, groups, now);
+  }
+  const group = partition.group(command.group_id);
+  if (lease !== undefined) {
+    // At level 3, the group's timers go first, because they share their steps with the due messages.
+    if (partition.shared !== null) endDueTimers(group, now);
+    partition.releaseDue(now);
+    endDueTimers(group, now);
+    return grantLeases(group, lease, now, state.has_space);
+  }
+  if (settle?.settlement !== undefined) return settleLeases(group, settle.settlement, settle.jitter_seed, now);
+  if (ack_with_sends !== undefined)
+    return ackWithSends(partition.waiting_sends, group, ack_with_sends, now, state.has_space);
+  if (replay !== undefined) {
+    const count = group.rewind(partition.messages.firstSince(replay.since_ms)?.position ?? Number.POSITIVE_INFINITY);
+    partition.shared?.catchUp(now.steps());
+    return count;
+  }
+  if (purge !== undefined) {
+    if (purge.forget_dedup_ids) partition.dedup.clear();
+    const count = partition.purge(group);
+    partition.shared?.catchUp(now.steps());
+    return count;
+  }
+  if (purge_matching !== undefined) {
+    return purgeMatching(partition, partition.laneGroup(command.group_id), purge_matching, now.steps());
+  }
+  assert(dead_letters !== undefined, 'a partition command has an operation');
+  return removeDeadLetters(group, dead_letters, now);
+}
+
+function relocate(partition: Partition, { records }: CarryCommand, now: CommandContext): null {
+  const tables = [...partition.tables()];
+  for (const { table, group_id, position, id, record } of records) {
+    const found = tables.find((each) => each.table === table && each.group_id === group_id);
+    if (found !== undefined) partition.relocate(found, { position, id, ...now.locate(record) });
+  }
+  return null;
+}
+
+function removeDeadLetters(
+  group: LeaseGroup,
+  { redrive, ids, positions, before }: DeadLetterCommand,
+  now: CommandContext,
+): number {
+  // The loop adds the dead letters below `before`, so they are left out here.
+  const selected = group.dead.withIds(ids).filter((ref) => ref.position >= before);
+  selected.push(...positions.flatMap((position) => group.dead.get(position) ?? []));
+  const steps = now.steps();
+  steps.take(selected.length);
+  for (const ref of group.dead.from(0)) {
+    if (ref.position >= before || !steps.take()) break;
+    selected.push(ref);
+  }
+  // Redriven messages of one key keep the order in which they died.
+  selected.sort((one, other) => one.position - other.position);
+  for (const ref of selected) group.removeDeadLetter(ref, redrive, now.wall_ms);
+  return selected.length;
+}

@@ -1,0 +1,113 @@
+/** Leases the messages for a receive. Every replica runs this, so the LEASE command names no messages. */
+import type { LeaseCommand } from '../../../../protocol/messages.js';
+import { BATCH_BYTES_MAX } from '../../../../protocol/queues/limits.js';
+import type { CommandContext } from './command.js';
+import { type Delivery, DeliveryState } from './delivery.js';
+import { digestText } from './digests.js';
+import type { LeaseGroup } from './lease_group.js';
+import { ISOLATE_AFTER_EXPIRIES } from './limits.js';
+import type { MessageRef, RecordLocation } from './message_ref.js';
+import { revokeSuccessors } from './settle.js';
+
+/** A lease at the moment when it was granted. */
+export interface LeaseGrant extends RecordLocation {
+  readonly id: number;
+  readonly lease: number;
+  readonly attempt: number;
+  readonly isolate: boolean;
+  readonly first_received_at_ms: number;
+}
+
+/** Leases messages of a group. `has_space` is false once the Paxos group's state has reached its limit. */
+export function grantLeases(
+  group: LeaseGroup,
+  command: LeaseCommand,
+  now: CommandContext,
+  has_space: boolean,
+): LeaseGrant[] {
+  const { unsettled } = group;
+  const reply = new LeaseReply(group, command, now);
+  const repeated = unsettled.leasedBy(reply.request);
+  if (repeated.length > 0 || group.entry.paused) {
+    for (const delivery of repeated) {
+      unsettled.setState(delivery, DeliveryState.IN_FLIGHT, Math.max(delivery.due_ms, reply.deadline_ms));
+      if (delivery.batch !== null) delivery.batch.is_repeated = true;
+    }
+    return repeated.map((delivery) => toGrant(delivery, delivery.ref));
+  }
+  group.fill(reply, now, has_space);
+  now.budget?.countLeases(reply.grants.length);
+  return reply.grants;
+}
+
+/** Collects the leases of one command. The group selects the messages, and this class applies the command's limits. */
+export class LeaseReply {
+  readonly grants: LeaseGrant[] = [];
+  readonly request: string;
+  readonly deadline_ms: number;
+  readonly #group: LeaseGroup;
+  readonly #per_key: number;
+  readonly #wall_ms: number;
+  readonly #granted_by_key = new Map<number, number>();
+  #max: number;
+  #bytes = 0;
+
+  constructor(group: LeaseGroup, command: LeaseCommand, now: CommandContext) {
+    this.request = digestText(command.request_digest);
+    this.deadline_ms = now.clock_ms + (command.lease_ms || group.settings.lease_ms);
+    this.#group = group;
+    this.#per_key = command.per_key;
+    this.#wall_ms = now.wall_ms;
+    this.#max = Math.min(command.max, now.budget?.leases_max ?? command.max);
+  }
+
+  get is_full(): boolean {
+    return this.grants.length >= this.#max;
+  }
+
+  /** Whether the reply has some messages of a key, and may have more. */
+  wantsMoreOf(key_hash: number): boolean {
+    return this.#per_key > 1 && (this.#granted_by_key.get(key_hash) ?? this.#per_key) < this.#per_key;
+  }
+
+  /** Whether an unsettled message may go out in this reply together with the earlier messages of its key. */
+  mayFollow(delivery: Delivery): boolean {
+    return (
+      delivery.state === DeliveryState.WAITING &&
+      delivery.previous?.state === DeliveryState.IN_FLIGHT &&
+      this.wantsMoreOf(delivery.ref.key_hash)
+    );
+  }
+
+  /** Whether the reply has space for a message, of which `expiries` leases in a row have expired. */
+  admits({ length }: MessageRef, expiries: number): boolean {
+    return this.grants.length === 0 || (!isIsolated(expiries) && this.#bytes + length <= BATCH_BYTES_MAX);
+  }
+
+  /** Leases a message that the reply admits. */
+  add(delivery: Delivery, ref: MessageRef): void {
+    const group = this.#group;
+    // Expired leases of this key could still be acknowledged until now.
+    group.endLease(delivery);
+    revokeSuccessors(group, delivery);
+    delivery.lease = group.leases.issue();
+    delivery.attempts += 1;
+    delivery.first_received_ms ||= this.#wall_ms;
+    group.unsettled.setState(delivery, DeliveryState.IN_FLIGHT, this.deadline_ms);
+    if (this.request !== '') group.unsettled.joinBatch(delivery, this.request);
+    this.grants.push(toGrant(delivery, ref));
+    this.#bytes += ref.length;
+    if (isIsolated(delivery.expiries)) this.#max = 0;
+    if (this.#per_key > 1) this.#granted_by_key.set(ref.key_hash, (this.#granted_by_key.get(ref.key_hash) ?? 0) + 1);
+  }
+}
+
+function isIsolated(expiries: number): boolean {
+  return expiries >= ISOLATE_AFTER_EXPIRIES;
+}
+
+function toGrant(delivery: Delivery, { id, instance, offset, length, checksum }: MessageRef): LeaseGrant {
+  const { lease, attempts: attempt, first_received_ms: first_received_at_ms } = delivery;
+  const isolate = isIsolated(delivery.expiries);
+  return { id, lease, attempt, isolate, first_received_at_ms, instance, offset, length, checksum };
+}

@@ -1,0 +1,474 @@
+import { assert } from '../../../../../errors.js';
+import type { GroupEntry, QueueSettings } from '../../../../../protocol/messages.js';
+import type { SectionReader, SectionWriter } from '../../../../shared/sections.js';
+import { PositionSet } from '../collections/position_set.js';
+import type { CommandContext } from '../command.js';
+import { type Delivery, DeliveryState } from '../delivery.js';
+import type { LeaseReply } from '../grant.js';
+import { LeaseGroup, type MessageSource } from '../lease_group.js';
+import type { Outcome } from '../ledger.js';
+import { DRAINING_LEASES_MAX, ENDED_LEASES_MAX, RECONCILED_READS_MAX, UNSETTLED_MAX } from '../limits.js';
+import { type MessageRef, MessageSum } from '../message_ref.js';
+import type { Relocatable } from '../message_table.js';
+import { BULK_OUTCOMES, type Details, NO_DETAILS, Outcomes } from '../outcomes.js';
+import { Steps } from '../steps.js';
+import { type Place, placeOf, Unsettled, type UnsettledListener } from '../unsettled.js';
+import { Scheduler, type TenantCount } from './scheduler.js';
+import type { SharedBacklog } from './shared_backlog.js';
+
+const NONE = Number.POSITIVE_INFINITY;
+/** The cost in steps of scheduling a message. */
+const SCHEDULE_COST = 0.25;
+/** The cost in steps of finding a message by its id. */
+const SEARCH_COST = 4;
+
+/**
+ * A group whose backlog is a set of the partition's messages. Of each key, only the first message of the backlog is
+ * known to the scheduler, or to the unsettled messages that block it. The others wait in the key's shared chain.
+ */
+export class LaneGroup extends LeaseGroup implements UnsettledListener {
+  /** The positions of the backlog, and those of the unsettled messages. */
+  readonly waiting = new PositionSet();
+  readonly taken = new PositionSet();
+  readonly scheduler: Scheduler;
+  readonly outcomes = new Outcomes();
+  /**
+   * Is told the id of each message that leaves the group, or 0 if many have left. It is not replicated, and must neither
+   * throw nor change the state.
+   */
+  onSettled: ((id: number) => void) | null = null;
+  readonly #shared: SharedBacklog;
+  #waiting_sum = new MessageSum();
+  /** The messages of the backlog from this position on have not been scheduled yet. See `catchUp`. */
+  #unscheduled_from = NONE;
+  /** The unsettled messages that the scheduler does not know yet. A replay may have put them in the backlog too. */
+  readonly #unscheduled_taken = new PositionSet();
+
+  constructor(source: MessageSource, shared: SharedBacklog, entry: GroupEntry, settings: QueueSettings) {
+    super(source, entry, settings);
+    this.#shared = shared;
+    this.scheduler = new Scheduler(shared.lanes, settings);
+    this.unsettled.listener = this;
+  }
+
+  override get state_bytes(): number {
+    const { waiting, taken, scheduler, outcomes } = this;
+    return (
+      super.state_bytes +
+      waiting.bytes +
+      taken.bytes +
+      this.#unscheduled_taken.bytes +
+      scheduler.state_bytes +
+      outcomes.state_bytes
+    );
+  }
+
+  get oldest_ms(): number {
+    return this.#oldest()?.time_ms ?? NONE;
+  }
+
+  /** Whether some messages have yet to be scheduled. */
+  get is_behind(): boolean {
+    return this.#unscheduled_from !== NONE || this.#unscheduled_taken.count > 0;
+  }
+
+  settledBefore(): number {
+    return Math.min(this.waiting.first, this.taken.first, this.source.messages.last_position + 1);
+  }
+
+  /** Whether the group has yet to settle the message at a position. */
+  holds(position: number): boolean {
+    return this.waiting.has(position) || this.taken.has(position);
+  }
+
+  /** Whether a redrive has added the partition's reference at a position. */
+  isRedriven(position: number): boolean {
+    return this.#shared.redriven.has(position);
+  }
+
+  /** Whether a message of the backlog waits behind another one there. The group must not be behind. */
+  isQueuedBehind({ position, key_hash, lane }: MessageRef): boolean {
+    if (!this.waiting.has(position) || this.scheduler.isEligible(lane, position)) return false;
+    return this.unsettled.successorOf(key_hash) !== position;
+  }
+
+  available(has_space: boolean): number {
+    return this.entry.paused || !this.#canLease(has_space) ? 0 : this.scheduler.available;
+  }
+
+  backlogFrom(position: number): Iterable<MessageRef>[] {
+    return [this.refsIn(this.waiting, position)];
+  }
+
+  /** Iterates over the references of some held messages, from a position on. */
+  *refsIn(positions: PositionSet, from: number): Generator<MessageRef> {
+    for (const position of positions.from(from)) yield this.#shared.at(position);
+  }
+
+  *unsettledFrom(position: number): Generator<Delivery> {
+    for (const { id } of this.refsIn(this.taken, position)) {
+      const delivery = this.unsettled.get(id);
+      if (delivery !== undefined) yield delivery;
+    }
+  }
+
+  backlogWith(_id: number, shared: readonly MessageRef[]): MessageRef[] {
+    return shared.filter(({ position }) => this.waiting.has(position));
+  }
+
+  override configure(entry: GroupEntry, settings: QueueSettings): void {
+    super.configure(entry, settings);
+    this.scheduler.configure(settings);
+  }
+
+  start(at_latest: boolean): void {
+    if (at_latest) this.outcomes.bulk.skipped.addAll(this.#replayable(0));
+    else this.rewind(0);
+  }
+
+  /** Adds the partition's newest message to the backlog. */
+  enter(ref: MessageRef): void {
+    this.waiting.add(ref.position);
+    this.#waiting_sum.add(ref);
+    if (!this.is_behind) this.#schedule(ref);
+    else {
+      this.#unscheduled_from = Math.min(this.#unscheduled_from, ref.position);
+      // Sends take no steps, so they could otherwise add messages faster than ticks schedule them.
+      this.catchUp(new Steps(2 * SCHEDULE_COST));
+    }
+  }
+
+  /** Adds messages of the table to the backlog, and returns their sum. `catchUp` then schedules all messages again. */
+  enterAll(positions: PositionSet): MessageSum {
+    const sum = this.#shared.sumOf(positions);
+    this.waiting.addAll(positions);
+    this.#waiting_sum.merge(sum);
+    this.#shared.hold(positions);
+    this.scheduler.clear();
+    this.#unscheduled_from = this.waiting.first;
+    this.#unscheduled_taken.addAll(this.taken);
+    return sum;
+  }
+
+  /** Schedules more messages, the unsettled ones first. One command could not do that for millions of them. */
+  catchUp(steps: Steps): void {
+    while (this.#unscheduled_taken.count > 0 && steps.take()) this.#scheduleTaken(this.#unscheduled_taken.first, steps);
+    while (this.is_behind && steps.take(SCHEDULE_COST)) {
+      const position = this.#unscheduled_from;
+      this.#unscheduled_from = this.waiting.firstFrom(position + 1);
+      if (!this.waiting.has(position)) continue;
+      const ref = this.#shared.at(position);
+      if (ref.key_hash !== 0) this.#shared.chains.link(position, ref.key_hash);
+      // A replay clears the outcome. A redriven message keeps its summary, which shows that it is this group's.
+      if (this.outcomes.summary(ref.id)?.ending !== 'open') this.outcomes.clear(ref.id);
+      this.#schedule(ref);
+    }
+  }
+
+  fill(reply: LeaseReply, now: CommandContext, has_space: boolean): void {
+    const { scheduler, unsettled } = this;
+    this.catchUp(now.steps());
+    scheduler.advance(now.clock_ms);
+    for (let last: MessageRef | undefined; !reply.is_full && this.#canLease(has_space); ) {
+      const ref = this.#follower(reply, last) ?? this.#next();
+      if (ref === undefined) return;
+      const is_new = this.waiting.has(ref.position);
+      const earlier = unsettled.get(ref.id);
+      last = undefined;
+      if (is_new && earlier !== undefined) {
+        // The message was both redriven and replayed, and its other copy has yet to be settled.
+        this.discard(ref, 'superseded');
+        continue;
+      }
+      if (!reply.admits(ref, earlier?.expiries ?? 0)) return;
+      const delivery = earlier ?? unsettled.add(ref, DeliveryState.IN_FLIGHT, reply.deadline_ms);
+      if (is_new) this.#leaveBacklog(ref);
+      reply.add(delivery, ref);
+      scheduler.serve(ref.lane);
+      last = ref;
+    }
+  }
+
+  rewind(position: number): number {
+    const replayed = this.#replayable(position).deleteAll(this.waiting);
+    if (replayed.count === 0) return 0;
+    for (const outcome of BULK_OUTCOMES) this.outcomes.bulk[outcome].deleteAll(replayed);
+    this.ledger.entered.merge(this.enterAll(replayed));
+    return replayed.count;
+  }
+
+  purge(): number {
+    const count = this.ledger.open_count;
+    this.#endAllLeases();
+    this.ledger.settleAll(this.#waiting_sum.merge(this.unsettled.sum), 'discarded');
+    const purged = this.dropAll();
+    this.outcomes.bulk.purged.addAll(purged.deleteAll(this.#shared.redriven));
+    this.onSettled?.(0);
+    return count;
+  }
+
+  /** Forgets the backlog and the unsettled messages, and returns their positions. */
+  dropAll(): PositionSet {
+    const positions = new PositionSet().addAll(this.waiting).addAll(this.taken);
+    this.#shared.drop(positions);
+    for (const part of [this.waiting, this.taken, this.#unscheduled_taken, this.scheduler]) part.clear();
+    this.#waiting_sum = new MessageSum();
+    this.#unscheduled_from = NONE;
+    this.unsettled = new Unsettled();
+    this.unsettled.listener = this;
+    return positions;
+  }
+
+  expire(through_ms: number, steps: Steps): number {
+    for (let count = 0; ; count += 1) {
+      const ref = this.#oldest();
+      if (ref === undefined || ref.time_ms > through_ms || !steps.take()) return count;
+      this.discard(ref, 'expired');
+    }
+  }
+
+  /** Removes a message that the group holds. The earlier messages of its key must be gone or unsettled. */
+  discard(ref: MessageRef, outcome: Outcome): void {
+    const delivery = this.taken.has(ref.position) ? this.unsettled.get(ref.id) : undefined;
+    if (delivery !== undefined) {
+      this.#keepAttempts(delivery);
+      this.settle(delivery, outcome);
+    }
+    if (this.waiting.has(ref.position)) {
+      this.#leaveBacklog(ref);
+      this.ledger.settle(ref, outcome);
+      this.#finish(ref, outcome, NO_DETAILS);
+    }
+  }
+
+  override revive(delivery: Delivery, now: CommandContext): void {
+    const { state, previous, lane } = delivery;
+    if (this.#unscheduled_taken.count > 0) return;
+    // A worker that asks for this uses the end of its lease as a backoff, which is no sign of a poison message.
+    if (state === DeliveryState.IN_FLIGHT) delivery.expiries = 0;
+    if (state !== DeliveryState.WAITING || (previous !== null && previous.state !== DeliveryState.IN_FLIGHT)) return;
+    const tenant = this.scheduler.tenantOf(lane);
+    if (tenant === undefined || this.scheduler.isSaturated(tenant)) return;
+    // A successor was withdrawn without using an attempt when the lease before it expired.
+    if (previous !== null || delivery.expiries === 0) delivery.attempts += 1;
+    delivery.expiries = 0;
+    delivery.first_received_ms ||= now.wall_ms;
+    this.unsettled.setState(delivery, DeliveryState.IN_FLIGHT, now.clock_ms);
+  }
+
+  override failed({ ref }: Delivery, wall_ms: number, error: Details): void {
+    this.outcomes.fail(ref, wall_ms, error);
+  }
+
+  override settle(delivery: Delivery, outcome: Outcome, result = NO_DETAILS): MessageRef {
+    const ref = super.settle(delivery, outcome);
+    this.#finish(ref, outcome, result);
+    return ref;
+  }
+
+  /** Forgets what happened to a message that has left the table. Returns the log space that this frees. */
+  forget({ position, id }: MessageRef, is_redriven: boolean): number {
+    const { outcomes } = this;
+    outcomes.clearBulk(position);
+    if (!outcomes.has_rows || this.unsettled.get(id) !== undefined) return 0;
+    // Another group may still hold the original, which then needs this group's outcome.
+    if (is_redriven && this.source.messages.firstWithId(id, position) !== undefined) return 0;
+    const other = outcomes.summary(id)?.position ?? position;
+    return other !== position && this.source.messages.has(other) ? 0 : outcomes.forget(id);
+  }
+
+  moved(delivery: Delivery, from: Place | null, to: Place | null): void {
+    const { lane, position } = delivery;
+    if (from === null) this.taken.add(position);
+    else if (to === null) this.taken.delete(position);
+    if (this.#unscheduled_taken.count > 0 && this.#unscheduled_taken.has(position)) {
+      if (to === null) this.#unscheduled_taken.delete(position);
+      return;
+    }
+    if (from === 'ready') this.scheduler.withdraw(lane, position);
+    this.scheduler.count(lane, countOf(from), countOf(to));
+    if (to === 'ready') this.scheduler.offer(lane, position, false);
+  }
+
+  unblocked(position: number): void {
+    // A successor from before a replay is scheduled again with the rest of the backlog.
+    if (position < this.#unscheduled_from && this.waiting.has(position))
+      this.scheduler.offer(this.#shared.at(position).lane, position, false);
+  }
+
+  /** The partition's table has the unsettled messages too, so they need no table of their own here. */
+  override *tables(): Generator<[table: number, refs: Relocatable]> {
+    yield* super.tables();
+    yield* this.outcomes.tables();
+  }
+
+  /** Writes `unscheduled_from f64`, the scheduler, and the parts that `#parts` lists. */
+  encode(writer: SectionWriter): void {
+    writer.reserve(8);
+    writer.f64(this.#unscheduled_from);
+    this.scheduler.encode(writer);
+    for (const part of this.#parts()) part.encode(writer);
+  }
+
+  decode(reader: SectionReader): void {
+    this.#unscheduled_from = reader.f64();
+    // The scheduler finds the eligible messages in the shared lists, which have the unsettled ones too.
+    this.scheduler.decode(reader, this.source.messages.last_position);
+    for (const part of this.#parts()) part.decode(reader);
+  }
+
+  protected redrive(ref: MessageRef): void {
+    const has_bulk = BULK_OUTCOMES.some((outcome) => this.outcomes.bulk[outcome].count > 0);
+    const original = has_bulk ? this.source.messages.firstWithId(ref.id) : undefined;
+    if (original !== undefined) this.outcomes.clearBulk(original.position);
+    this.outcomes.summarize(ref, 'open', NO_DETAILS);
+    this.#shared.redriven.add(ref.position);
+    this.#shared.append(ref, [this]);
+  }
+
+  protected withdraw(ref: MessageRef): void {
+    this.#leaveBacklog(ref);
+  }
+
+  protected backlogSum(): MessageSum {
+    return this.source.messages.sumOf(this.waiting, RECONCILED_READS_MAX) ?? this.#waiting_sum;
+  }
+
+  #parts(): { encode(writer: SectionWriter): void; decode(reader: SectionReader): void }[] {
+    const { ledger, leases, waiting, taken, unsettled, dead, reasons, outcomes } = this;
+    return [
+      ledger,
+      leases,
+      this.#waiting_sum,
+      waiting,
+      taken,
+      this.#unscheduled_taken,
+      unsettled,
+      dead,
+      reasons,
+      outcomes,
+    ];
+  }
+
+  #canLease(has_space: boolean): boolean {
+    const { in_flight, backoff } = this.unsettled;
+    // An unscheduled message may have a higher priority, or belong to a tenant whose turn it is.
+    if (this.#unscheduled_taken.count > 0 || (this.is_behind && this.source.messages.lane_count > 0)) return false;
+    return has_space ? in_flight.size < UNSETTLED_MAX : in_flight.size + backoff.size < DRAINING_LEASES_MAX;
+  }
+
+  #oldest(): MessageRef | undefined {
+    const position = Math.min(this.waiting.first, this.taken.first);
+    return position === NONE ? undefined : this.#shared.at(position);
+  }
+
+  #next(): MessageRef | undefined {
+    const lane = this.scheduler.next;
+    return lane === undefined ? undefined : this.#shared.at(lane.head);
+  }
+
+  /** The next message of the key that was leased last, if it may go out in the same reply. */
+  #follower(reply: LeaseReply, last: MessageRef | undefined): MessageRef | undefined {
+    if (last === undefined || last.key_hash === 0 || !reply.wantsMoreOf(last.key_hash)) return undefined;
+    const next = this.unsettled.get(last.id)?.next ?? null;
+    if (next !== null && !reply.mayFollow(next)) return undefined;
+    const position = next?.position ?? this.unsettled.successorOf(last.key_hash);
+    const ref = position === 0 ? undefined : this.#shared.at(position);
+    return ref !== undefined && this.scheduler.allows(ref.lane) ? ref : undefined;
+  }
+
+  /** The positions from `first` on that a replay or a new group delivers. */
+  #replayable(first: number): PositionSet {
+    return this.source.messages.positionsFrom(first, new PositionSet()).deleteAll(this.#shared.redriven);
+  }
+
+  /** Makes an unsettled message known to the scheduler, or revokes it if a replay delivers it again. */
+  #scheduleTaken(position: number, steps: Steps): void {
+    const ref = this.#shared.at(position);
+    const delivery = this.unsettled.get(ref.id);
+    assert(delivery !== undefined, 'a taken message is unsettled');
+    if (ref.key_hash !== 0) this.unsettled.setSuccessor(ref.key_hash, 0);
+    const is_redriven = this.isRedriven(position);
+    if (is_redriven) steps.take(SEARCH_COST);
+    const originals = is_redriven
+      ? this.source.messages.withId(ref.id).filter((each) => !this.isRedriven(each.position))
+      : [ref];
+    if (originals.some((each) => this.waiting.has(each.position))) this.settle(delivery, 'superseded');
+    else {
+      this.#unscheduled_taken.delete(position);
+      this.moved(delivery, null, placeOf(delivery.state, delivery.previous !== null));
+    }
+  }
+
+  /** Makes a message of the backlog known to the scheduler, after all earlier ones. */
+  #schedule({ position, key_hash, lane }: MessageRef): void {
+    this.scheduler.count(lane, null, 'ready');
+    const is_blocked =
+      key_hash !== 0 && (this.#waitsBehind(position) || this.unsettled.setSuccessor(key_hash, position));
+    if (!is_blocked) this.scheduler.offer(lane, position, true);
+  }
+
+  /** Whether the backlog has an earlier message of the same key. A group takes the messages of a key in their order. */
+  #waitsBehind(position: number): boolean {
+    const { chains, redriven } = this.#shared;
+    let previous = chains.previous(position);
+    // The chain also has the messages that other groups have redriven.
+    while (previous !== 0 && !this.waiting.has(previous) && redriven.has(previous))
+      previous = chains.previous(previous);
+    return previous !== 0 && this.waiting.has(previous);
+  }
+
+  /** Removes a message from the backlog. If it was the first of its key there, the next one takes its place. */
+  #leaveBacklog(ref: MessageRef): void {
+    const { position, key_hash, lane } = ref;
+    assert(this.waiting.delete(position), 'the message is in the backlog');
+    this.#waiting_sum.add(ref, -1);
+    if (position >= this.#unscheduled_from) return;
+    const was_eligible = this.scheduler.withdraw(lane, position);
+    this.scheduler.count(lane, 'ready', null);
+    if (key_hash === 0 || (!was_eligible && this.unsettled.successorOf(key_hash) !== position)) return;
+    const { chains } = this.#shared;
+    let next = chains.next(position);
+    while (next !== 0 && !this.waiting.has(next)) next = chains.next(next);
+    if (next >= this.#unscheduled_from) next = 0;
+    if (!this.unsettled.setSuccessor(key_hash, next) && next !== 0) this.unblocked(next);
+  }
+
+  /** Prepares a purge of all unsettled messages. */
+  #endAllLeases(): void {
+    const { unsettled, leases } = this;
+    // The summaries are ordered by id, and appending one is much cheaper than inserting it.
+    const ids = new Float64Array(unsettled.in_flight.size);
+    let at = 0;
+    for (const { id } of unsettled.in_flight.values()) ids[at++] = id;
+    for (const id of ids.sort()) {
+      const delivery = unsettled.get(id);
+      if (delivery !== undefined) this.#keepAttempts(delivery);
+    }
+    // So many endings would displace all earlier ones anyway. A message in backoff has no lease.
+    if (unsettled.count - unsettled.backoff.size > ENDED_LEASES_MAX) leases.forgetAll();
+    else for (const delivery of unsettled.leased()) this.endLease(delivery);
+  }
+
+  /** A bulk outcome has no number of attempts, and no error tells of the attempt that is in flight. */
+  #keepAttempts(delivery: Delivery): void {
+    if (delivery.state === DeliveryState.IN_FLIGHT) this.outcomes.summarize(delivery.ref, 'open', NO_DETAILS);
+  }
+
+  /** Records how a message has left the group. */
+  #finish(ref: MessageRef, outcome: Outcome, result: Details): void {
+    const { outcomes } = this;
+    const is_redriven = this.isRedriven(ref.position);
+    this.#shared.release(ref);
+    if (outcome === 'superseded') return;
+    if (outcome === 'acknowledged') outcomes.acknowledge(ref, result, is_redriven);
+    else if (outcome === 'dead_lettered') outcomes.summarize(ref, outcome, NO_DETAILS);
+    else if (!is_redriven) outcomes.bulk[outcome === 'expired' ? 'expired' : 'purged'].add(ref.position);
+    else if (outcome === 'expired') outcomes.summarize(ref, outcome, NO_DETAILS);
+    this.onSettled?.(ref.id);
+  }
+}
+
+function countOf(place: Place | null): TenantCount | null {
+  return place === 'blocked' ? 'ready' : place;
+}

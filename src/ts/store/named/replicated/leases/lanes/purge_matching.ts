@@ -1,0 +1,68 @@
+import type { PurgeMatchingCommand } from '../../../../../protocol/messages.js';
+import { PositionSet } from '../collections/position_set.js';
+import type { MessageRef } from '../message_ref.js';
+import type { Partition } from '../partition.js';
+import type { Steps } from '../steps.js';
+import { tenantOf } from './lane.js';
+import type { LaneGroup } from './lane_group.js';
+
+/** The cost in steps of examining a message. */
+const EXAMINE_COST = 0.05;
+
+/** The progress of a purge. */
+export interface Purged {
+  readonly count: number;
+  /** The position at which the next command continues, or 0 if the purge is complete. */
+  readonly next: number;
+}
+
+/**
+ * Discards the messages of one tenant or key whose positions lie from `from` to below `before`, oldest first, as far as
+ * the steps go. Delayed messages stay if another group needs them. A key that a replay has restarted since an earlier step
+ * keeps its messages, because a group relies on a key's backlog having no gaps.
+ *
+ * A delayed message gets a new position when it falls due or is rescheduled. If the purge covers delayed messages, it
+ * therefore continues to the end of the partition, and recognises them there by their ids.
+ */
+export function purgeMatching(
+  partition: Partition,
+  group: LaneGroup,
+  command: PurgeMatchingCommand,
+  steps: Steps,
+): Purged {
+  const { tenant_hash, key_hash, from, before } = command;
+  const { delayed, groups } = partition;
+  group.catchUp(steps);
+  if (group.is_behind) return { count: 0, next: Math.max(from, 1) };
+  const open = new PositionSet().addAll(group.waiting).addAll(group.taken);
+  // The items of a pub have no delays, and their ids are cursors.
+  const covers_delayed = groups.size === 1 && partition.queue.pub_id === 0;
+  const nextDelayed = (position: number): MessageRef | undefined =>
+    covers_delayed ? delayed.table.firstFrom(position) : undefined;
+  const isCovered = (ref: MessageRef): boolean =>
+    ref.position < before ? !group.isQueuedBehind(ref) : ref.id < before && !group.isRedriven(ref.position);
+  const ready = group.refsIn(open, from);
+  let [held, later]: (MessageRef | undefined)[] = [ready.next().value, nextDelayed(from)];
+  for (let count = 0; ; ) {
+    const ref = later !== undefined && (held === undefined || later.position < held.position) ? later : held;
+    if (ref === undefined || (ref.position >= before && !covers_delayed)) return { count, next: 0 };
+    const is_selected = tenantOf(ref.lane) === tenant_hash && (key_hash === 0 || ref.key_hash === key_hash);
+    const matches = is_selected && isCovered(ref);
+    if (!steps.take(matches ? 1 : EXAMINE_COST)) return { count, next: ref.position };
+    if (matches) count += 1;
+    if (ref === held) {
+      if (matches) discardHeld(partition, group, ref);
+      held = ready.next().value;
+    } else {
+      if (matches) partition.discardDelayed(ref);
+      later = nextDelayed(ref.position + 1);
+    }
+  }
+}
+
+/** A message that has fallen due may wait behind a newer one. It leaves the history too, or its key would have a gap. */
+function discardHeld({ shared }: Partition, group: LaneGroup, ref: MessageRef): void {
+  const leaves_gap = group.isQueuedBehind(ref);
+  group.discard(ref, 'discarded');
+  if (leaves_gap) shared?.remove(ref);
+}

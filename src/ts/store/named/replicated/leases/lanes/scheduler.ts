@@ -1,0 +1,293 @@
+import type { QueueSettings } from '../../../../../protocol/messages.js';
+import type { SectionReader, SectionWriter } from '../../../../shared/sections.js';
+import { ASCENDING, Heap } from '../collections/heap.js';
+import { PositionSet } from '../collections/position_set.js';
+import { STATE_WEIGHTS, TENANT_BURST_MS, TENANT_HEAD_START } from '../limits.js';
+import { priorityOf, tenantOf } from './lane.js';
+import type { LaneLists } from './lane_lists.js';
+import { LaneQueue, Tenant } from './tenant.js';
+
+const NONE = Number.POSITIVE_INFINITY;
+/** Maximum number of idle tenants that one command forgets. */
+const FORGOTTEN_MAX = 2_000;
+
+/** The counts of a tenant. */
+export type TenantCount = 'ready' | 'in_flight' | 'backoff';
+
+/** The settings that limit each tenant. 0 means no limit. */
+export type TenantLimits = Pick<QueueSettings, 'tenant_concurrency' | 'tenant_rate_per_s'>;
+
+/**
+ * Decides which message a group leases next. A message is eligible if it waits and is the oldest unsettled one of its
+ * key. Among those whose tenant is within its limits, the highest priority goes first, then the tenant with the fewest
+ * messages in flight, then the tenant that was served longest ago, and then the oldest message.
+ */
+export class Scheduler {
+  readonly #lists: LaneLists;
+  /** The eligible messages of lane 0, which has no shared list, and those of all other lanes. */
+  readonly #plain = new PositionSet();
+  readonly #laned = new PositionSet();
+  #tenants = new Map<number, Tenant>();
+  /** A tenant is in at most one of these. It is in none while it has no eligible message or is at its concurrency. */
+  readonly #competing = tenantHeap(isServedBefore);
+  readonly #throttled = tenantHeap((one, other) => one.paced_ms < other.paced_ms);
+  readonly #idle = tenantHeap((one, other) => (one.served - other.served || one.hash - other.hash) < 0);
+  /** The tenant that was changed last. It stays out of the heaps, because its next change usually follows at once. */
+  #changed: Tenant | null = null;
+  /** The number of leases so far. It starts high enough for the first tenant's head start. */
+  #serial = TENANT_HEAD_START;
+  #clock_ms = 0;
+  #concurrency = NONE;
+  #interval_ms = 0;
+
+  constructor(lists: LaneLists, limits: TenantLimits) {
+    this.#lists = lists;
+    this.configure(limits);
+  }
+
+  /** The size with which the scheduler counts against `STATE_BYTES_MAX`. */
+  get state_bytes(): number {
+    return this.#plain.bytes + this.#laned.bytes + this.#tenants.size * STATE_WEIGHTS.tenant;
+  }
+
+  /** An upper bound on the messages that can be leased now. It is 0 only if there is none. */
+  get available(): number {
+    return this.next === undefined ? 0 : this.#plain.count + this.#laned.count;
+  }
+
+  /** The lane whose head is leased next. */
+  get next(): LaneQueue | undefined {
+    this.#place();
+    return this.#competing.first?.lane ?? undefined;
+  }
+
+  /** By the Paxos group's clock: when the rate limit lets the next tenant continue, or Infinity. */
+  get next_due_ms(): number {
+    this.#place();
+    const tenant = this.#throttled.first;
+    return tenant === undefined ? NONE : this.allowedAt(tenant);
+  }
+
+  /** The number of tenants that have unsettled or waiting messages. */
+  get tenant_count(): number {
+    this.#place();
+    return this.#tenants.size - this.#idle.size - Number(this.#tenants.has(0));
+  }
+
+  /** The tenants, including some that have no messages any more. */
+  tenants(): Iterable<Readonly<Tenant>> {
+    return this.#tenants.values();
+  }
+
+  tenantOf(lane: number): Readonly<Tenant> | undefined {
+    return this.#tenants.get(tenantOf(lane));
+  }
+
+  /** By the Paxos group's clock: the time from which the rate limit allows a tenant's next lease. */
+  allowedAt({ hash, paced_ms }: Readonly<Tenant>): number {
+    return hash === 0 || this.#interval_ms === 0 ? 0 : Math.floor(paced_ms + this.#interval_ms - TENANT_BURST_MS) + 1;
+  }
+
+  /** Whether a tenant has as many messages in flight as it may. */
+  isSaturated({ hash, in_flight }: Readonly<Tenant>): boolean {
+    return hash !== 0 && in_flight >= this.#concurrency;
+  }
+
+  /** Whether a message may be leased out of turn: its tenant is within its limits, and no higher priority competes. */
+  allows(lane: number): boolean {
+    const tenant = this.tenantOf(lane);
+    if (tenant === undefined || this.isSaturated(tenant) || this.allowedAt(tenant) > this.#clock_ms) return false;
+    return priorityOf(lane) >= (this.next?.priority ?? 0);
+  }
+
+  isEligible(lane: number, position: number): boolean {
+    return (lane === 0 ? this.#plain : this.#laned).has(position);
+  }
+
+  configure({ tenant_concurrency, tenant_rate_per_s }: TenantLimits): void {
+    const [concurrency, interval_ms] = [tenant_concurrency || NONE, tenant_rate_per_s && 1_000 / tenant_rate_per_s];
+    if (concurrency === this.#concurrency && interval_ms === this.#interval_ms) return;
+    [this.#concurrency, this.#interval_ms] = [concurrency, interval_ms];
+    for (const tenant of this.#tenants.values()) if (tenant.heap !== this.#heapFor(tenant)) this.#change(tenant);
+  }
+
+  /** Moves on to the time of a command. A selection is valid only after this. */
+  advance(clock_ms: number): void {
+    this.#clock_ms = clock_ms;
+    while (this.next_due_ms <= clock_ms && this.#throttled.first !== undefined) this.#change(this.#throttled.first);
+    for (let left = FORGOTTEN_MAX; left > 0 && this.#hasForgettable(clock_ms); left -= 1) {
+      this.#tenants.delete(this.#idle.first?.hash ?? 0);
+      this.#idle.removeAt(0);
+    }
+  }
+
+  /** Whether `advance` would forget idle tenants, of which there are more than leases alone leave behind. */
+  hasTooManyIdle(clock_ms: number): boolean {
+    return this.#hasForgettable(clock_ms) && this.#idle.size > TENANT_HEAD_START;
+  }
+
+  /** Whether an idle tenant has nothing left that distinguishes it from a new one. */
+  #hasForgettable(clock_ms: number): boolean {
+    this.#place();
+    const tenant = this.#idle.first;
+    if (tenant === undefined || this.#isPaced(tenant, clock_ms)) return false;
+    // Tenants that were purged before their turn would otherwise stay for as long as the group leases nothing.
+    return !this.#wasServedRecently(tenant) || this.#idle.size > TENANT_HEAD_START;
+  }
+
+  /** Whether the rate limit still counts a tenant's last lease. */
+  #isPaced(tenant: Tenant, clock_ms: number): boolean {
+    return tenant.paced_ms + this.#interval_ms > clock_ms;
+  }
+
+  #wasServedRecently(tenant: Tenant): boolean {
+    return tenant.served > this.#serial - TENANT_HEAD_START;
+  }
+
+  /** Moves a message between two counts of its tenant. Null means that the message arrives or leaves. */
+  count(lane: number, from: TenantCount | null, to: TenantCount | null): void {
+    if (from === to) return;
+    const tenant = this.#ensureTenant(lane);
+    // The ranks do not depend on `ready`, unless the tenant was idle or becomes idle.
+    const is_same_rank = (from ?? to) === 'ready' && (from === null || to === null) && tenant.ready > 1;
+    if (!is_same_rank) this.#change(tenant);
+    // A new tenant goes ahead of those that were served recently. It does not go ahead of all, or they could starve.
+    if (tenant.is_idle) tenant.served = Math.max(tenant.served, this.#serial - TENANT_HEAD_START);
+    if (from !== null) tenant[from] -= 1;
+    if (to !== null) tenant[to] += 1;
+  }
+
+  /** Counts a lease against its tenant's turn and rate. */
+  serve(lane: number): void {
+    const tenant = this.#change(this.#ensureTenant(lane));
+    this.#serial += 1;
+    tenant.served = this.#serial;
+    if (this.#interval_ms > 0) tenant.paced_ms = Math.max(tenant.paced_ms + this.#interval_ms, this.#clock_ms);
+  }
+
+  /** Makes a message eligible. `is_newest` means that no later message of its lane has been offered with this flag. */
+  offer(lane: number, position: number, is_newest: boolean): void {
+    const tenant = this.#ensureTenant(lane);
+    const priority = priorityOf(lane);
+    const queue = tenant.find(priority) ?? this.#change(tenant).insert(new LaneQueue(priority, position));
+    if (position < queue.head) {
+      this.#change(tenant);
+      queue.head = position;
+    }
+    (lane === 0 ? this.#plain : this.#laned).add(position);
+    if (lane === 0) return;
+    if (is_newest) {
+      queue.cursor = Math.min(queue.cursor, position);
+      queue.last = Math.max(queue.last, position);
+    } else {
+      queue.unblocked ??= new Heap(ASCENDING);
+      queue.unblocked.add(position);
+    }
+  }
+
+  /** Makes a message ineligible. Returns false if it was not eligible. */
+  withdraw(lane: number, position: number): boolean {
+    if (!(lane === 0 ? this.#plain : this.#laned).delete(position)) return false;
+    const tenant = this.#ensureTenant(lane);
+    const queue = tenant.find(priorityOf(lane));
+    if (queue?.head !== position) return true;
+    this.#change(tenant);
+    queue.head = lane === 0 ? this.#plain.first : this.#findHead(lane, queue);
+    if (queue.head === NONE) tenant.remove(queue);
+    return true;
+  }
+
+  /** Forgets all messages, and the tenants that then equal new ones. The others keep their turns and their rates. */
+  clear(): void {
+    this.#plain.clear();
+    this.#laned.clear();
+    this.#changed = null;
+    for (const heap of [this.#competing, this.#throttled, this.#idle]) heap.clear();
+    const tenants = this.#tenants;
+    this.#tenants = new Map();
+    for (const tenant of tenants.values()) {
+      if (!this.#wasServedRecently(tenant) && !this.#isPaced(tenant, this.#clock_ms)) continue;
+      tenant.ready = tenant.in_flight = tenant.backoff = 0;
+      tenant.lane = tenant.heap = null;
+      this.#tenants.set(tenant.hash, this.#change(tenant));
+    }
+  }
+
+  /** Writes the two sets, and `serial u64 | clock_ms u64 | tenants u32 | tenants x tenant`. */
+  encode(writer: SectionWriter): void {
+    for (const set of [this.#plain, this.#laned]) set.encode(writer);
+    writer.reserve(20);
+    writer.u64(this.#serial).u64(this.#clock_ms).u32(this.#tenants.size);
+    Tenant.encodeAll(this.#tenants.values(), this.#tenants.size, writer);
+  }
+
+  /** Fills a new scheduler. `last_position` is the highest position in the partition's table. Throws LOG_CORRUPT. */
+  decode(reader: SectionReader, last_position: number): void {
+    for (const set of [this.#plain, this.#laned]) set.decode(reader);
+    [this.#serial, this.#clock_ms] = [reader.u64(), reader.u64()];
+    for (let left = reader.u32(); left > 0; left -= 1) {
+      const tenant = Tenant.decode(reader, last_position);
+      this.#tenants.set(tenant.hash, this.#change(tenant));
+    }
+  }
+
+  /** The cursor only moves forward, so it passes each blocked message once. */
+  #findHead(lane: number, queue: LaneQueue): number {
+    const { unblocked } = queue;
+    while (unblocked?.first !== undefined && !this.#laned.has(unblocked.first)) unblocked.removeAt(0);
+    if (queue.cursor !== NONE) queue.cursor = this.#lists.firstIn(lane, queue.cursor, queue.last, this.#laned);
+    return Math.min(queue.cursor, unblocked?.first ?? NONE);
+  }
+
+  #ensureTenant(lane: number): Tenant {
+    const hash = tenantOf(lane);
+    if (this.#changed?.hash === hash) return this.#changed;
+    const tenant = this.#tenants.get(hash);
+    if (tenant !== undefined) return tenant;
+    const added = new Tenant(hash);
+    this.#tenants.set(hash, added);
+    return this.#change(added);
+  }
+
+  /** Takes a tenant out of its heap, which must happen before its rank changes. */
+  #change(tenant: Tenant): Tenant {
+    if (this.#changed === tenant) return tenant;
+    this.#place();
+    tenant.heap?.removeAt(tenant.heap_index);
+    tenant.heap = null;
+    this.#changed = tenant;
+    return tenant;
+  }
+
+  /** Puts the changed tenant into the heap that it belongs in. */
+  #place(): void {
+    const tenant = this.#changed;
+    if (tenant === null) return;
+    this.#changed = null;
+    tenant.heap = this.#heapFor(tenant);
+    tenant.heap?.add(tenant);
+  }
+
+  #heapFor(tenant: Tenant): Heap<Tenant> | null {
+    if (tenant.lane === null) return tenant.is_idle && tenant.hash !== 0 ? this.#idle : null;
+    if (this.isSaturated(tenant)) return null;
+    return this.allowedAt(tenant) > this.#clock_ms ? this.#throttled : this.#competing;
+  }
+}
+
+function tenantHeap(isBefore: (one: Tenant, other: Tenant) => boolean): Heap<Tenant> {
+  return new Heap({ isBefore, moved: noteIndex });
+}
+
+function noteIndex(tenant: Tenant, index: number): void {
+  tenant.heap_index = index;
+}
+
+function isServedBefore(one: Tenant, other: Tenant): boolean {
+  const difference =
+    (other.lane?.priority ?? 0) - (one.lane?.priority ?? 0) ||
+    one.in_flight - other.in_flight ||
+    one.served - other.served ||
+    (one.lane?.head ?? 0) - (other.lane?.head ?? 0);
+  return difference < 0;
+}

@@ -1,0 +1,136 @@
+/**
+ * This folder holds the backlog of feature level 3. A waiting message stays in the partition's table, however long its
+ * key, its tenant or a retry holds it up, and costs each group a bit. This file has the part that all groups share.
+ */
+import { assert } from '../../../../../errors.js';
+import type { SectionReader, SectionWriter } from '../../../../shared/sections.js';
+import { PositionSet } from '../collections/position_set.js';
+import { type MessageRef, MessageSum } from '../message_ref.js';
+import type { MessageTable } from '../message_table.js';
+import type { Steps } from '../steps.js';
+import { KeyChains } from './key_chains.js';
+import type { LaneGroup } from './lane_group.js';
+import { LaneLists } from './lane_lists.js';
+
+/** The estimated memory of a key's entry in a `NumberMap`. */
+const KEY_BYTES = 32;
+/** The cost in steps of releasing a purged message. */
+const RELEASE_COST = 0.25;
+
+/** The indexes of a partition's table, and the division of that table into held messages and history. */
+export class SharedBacklog {
+  groups: readonly LaneGroup[] = [];
+  readonly chains: KeyChains;
+  readonly lanes: LaneLists;
+  /** The messages that a group has not settled, or that are in `#dropped`. The other messages are the history. */
+  readonly held = new PositionSet();
+  readonly held_sum = new MessageSum();
+  /** The references that a redrive has added for one group. No replay and no new group delivers them. */
+  readonly redriven = new PositionSet();
+  /** The messages of purged and deleted groups, which ticks release a few at a time. */
+  readonly #dropped = new PositionSet();
+  readonly #messages: MessageTable;
+
+  constructor(messages: MessageTable) {
+    this.#messages = messages;
+    this.chains = new KeyChains(messages);
+    this.lanes = new LaneLists(messages);
+  }
+
+  /** The size with which the sets count against `STATE_BYTES_MAX`. */
+  get state_bytes(): number {
+    return this.held.bytes + this.redriven.bytes + this.#dropped.bytes;
+  }
+
+  /** The estimated memory of the indexes, which no snapshot has. */
+  get index_bytes(): number {
+    return this.chains.key_count * KEY_BYTES + this.lanes.memory_bytes;
+  }
+
+  /** Whether `catchUp` has work. */
+  get is_behind(): boolean {
+    return this.#dropped.count > 0 || this.groups.some((group) => group.is_behind);
+  }
+
+  /** Appends a message to the table and to the backlogs of some groups. */
+  append(ref: MessageRef, groups: readonly LaneGroup[]): void {
+    const { position, key_hash, lane } = ref;
+    this.#messages.append(ref);
+    if (lane !== 0) this.lanes.added(lane, position);
+    if (groups.length === 0) return;
+    this.held.add(position);
+    this.held_sum.add(ref);
+    if (key_hash !== 0) this.chains.link(position, key_hash);
+    for (const group of groups) group.enter(ref);
+  }
+
+  /** Notes that a group needs some messages of the table. */
+  hold(positions: PositionSet): void {
+    const added = new PositionSet().addAll(positions).deleteAll(this.held);
+    this.held_sum.merge(this.sumOf(added));
+    this.held.addAll(added);
+  }
+
+  /** Notes that a group has finished with a message, which becomes history unless another group needs it. */
+  release(ref: MessageRef): void {
+    const { position, key_hash } = ref;
+    for (const group of this.groups) if (group.holds(position)) return;
+    if (!this.held.delete(position)) return;
+    this.held_sum.add(ref, -1);
+    if (this.#dropped.count > 0) this.#dropped.delete(position);
+    if (key_hash !== 0) this.chains.unlink(position, key_hash);
+  }
+
+  /** Like `release`, for any number of messages. It takes effect in later steps. */
+  drop(positions: PositionSet): void {
+    this.#dropped.addAll(positions);
+  }
+
+  /** Continues the work that a purge, a replay, a new group or an upgrade has left. */
+  catchUp(steps: Steps): void {
+    for (const group of this.groups) group.catchUp(steps);
+    if (!this.groups.some((group) => group.is_behind)) this.chains.dropHints();
+    while (this.#dropped.count > 0 && steps.take(RELEASE_COST)) {
+      const position = this.#dropped.first;
+      this.#dropped.delete(position);
+      this.release(this.at(position));
+    }
+  }
+
+  /** Removes a message that no group needs from the table. Returns the log space of its results and errors. */
+  remove(ref: MessageRef): number {
+    const { position, lane } = ref;
+    this.release(ref);
+    this.#messages.remove(position);
+    const is_redriven = this.redriven.count > 0 && this.redriven.delete(position);
+    if (lane !== 0) this.lanes.removed(lane, position);
+    let bytes = 0;
+    for (const group of this.groups) bytes += group.forget(ref, is_redriven);
+    return bytes;
+  }
+
+  /** The reference of a held message. */
+  at(position: number): MessageRef {
+    const ref = this.#messages.get(position);
+    assert(ref !== undefined, 'a held message is in the table');
+    return ref;
+  }
+
+  sumOf(positions: PositionSet): MessageSum {
+    return this.#messages.sumOf(positions) ?? new MessageSum();
+  }
+
+  /** Writes the sum of the held messages and the three sets. */
+  encode(writer: SectionWriter): void {
+    for (const part of [this.held_sum, this.held, this.redriven, this.#dropped]) part.encode(writer);
+  }
+
+  /** Fills a new backlog, and builds the indexes of the decoded table. Throws LOG_CORRUPT. */
+  decode(reader: SectionReader): void {
+    for (const part of [this.held_sum, this.held, this.redriven, this.#dropped]) part.decode(reader);
+    this.#messages.scan((position, key_hash, lane) => {
+      if (lane !== 0) this.lanes.added(lane, position);
+      if (key_hash !== 0 && this.held.has(position)) this.chains.link(position, key_hash);
+    });
+  }
+}

@@ -1,0 +1,196 @@
+import type { GroupEntry, QueueSettings } from '../../../../protocol/messages.js';
+import type { SectionReader, SectionWriter } from '../../../shared/sections.js';
+import type { CommandContext } from './command.js';
+import type { Delivery } from './delivery.js';
+import type { LeaseReply } from './grant.js';
+import { LeaseNumbers, LOST } from './lease_numbers.js';
+import { Ledger, type Outcome } from './ledger.js';
+import { RECONCILED_READS_MAX, STATE_WEIGHTS } from './limits.js';
+import { type MessageRef, MessageSum, movedRef, type RecordLocation } from './message_ref.js';
+import { MessageTable, type Relocatable, TableId } from './message_table.js';
+import type { Details } from './outcomes.js';
+import type { Steps } from './steps.js';
+import { Unsettled } from './unsettled.js';
+
+/** The part of a partition that its groups use. */
+export interface MessageSource {
+  /** The messages that have become ready, in that order. */
+  readonly messages: MessageTable;
+  /** Returns a position that is higher than all earlier ones. */
+  newPosition(): number;
+}
+
+/**
+ * The progress of one consumer group through one partition. A message is first in the backlog, then unsettled, and
+ * finally either gone or a dead letter. grant.ts and settle.ts change the states of the unsettled messages. The backlog
+ * depends on the feature level: `LaneGroup` has that of level 3, and `LineGroup` that of level 2.
+ */
+export abstract class LeaseGroup {
+  entry: GroupEntry;
+  /** The queue's settings with the group's overrides. */
+  settings: QueueSettings;
+  unsettled = new Unsettled();
+  dead = new MessageTable();
+  /** The last error of each dead letter, at the dead letter's position. It is missing if the last lease expired. */
+  reasons = new MessageTable();
+  leases = new LeaseNumbers();
+  ledger = new Ledger();
+  protected readonly source: MessageSource;
+
+  constructor(source: MessageSource, entry: GroupEntry, settings: QueueSettings) {
+    this.source = source;
+    this.entry = entry;
+    this.settings = settings;
+  }
+
+  get backlog_count(): number {
+    return this.ledger.open_count - this.unsettled.count;
+  }
+
+  /** The size with which the group counts against `STATE_BYTES_MAX`. */
+  get state_bytes(): number {
+    const { group, unsettled, ended_lease } = STATE_WEIGHTS;
+    const dead_bytes = this.dead.state_bytes + this.reasons.state_bytes;
+    return group + dead_bytes + this.unsettled.count * unsettled + this.leases.size * ended_lease;
+  }
+
+  /** By the Paxos group's clock: when the next lease or backoff ends, or Infinity if none is running. */
+  get next_due_ms(): number {
+    const { in_flight, backoff } = this.unsettled;
+    const never = Number.POSITIVE_INFINITY;
+    return Math.min(in_flight.first?.due_ms ?? never, backoff.first?.due_ms ?? never);
+  }
+
+  /** When the oldest message that is not settled became ready, or Infinity if there is none. */
+  abstract get oldest_ms(): number;
+
+  /** The group has settled all of the partition's messages before this position. */
+  abstract settledBefore(): number;
+
+  /** An upper bound on the messages that can be leased now. `has_space` is false at `STATE_BYTES_MAX`. */
+  abstract available(has_space: boolean): number;
+
+  /** The lists that hold the backlog, each in ascending order from a position on. */
+  abstract backlogFrom(position: number): Iterable<MessageRef>[];
+
+  /** The unsettled messages, in ascending order from a position on. */
+  abstract unsettledFrom(position: number): Iterable<Delivery>;
+
+  /** The references to a message in the backlog. `shared` is those that the partition has. */
+  abstract backlogWith(id: number, shared: readonly MessageRef[]): MessageRef[];
+
+  /** Sets up a new group, whose backlog is empty or has all messages that the partition keeps. */
+  abstract start(at_latest: boolean, end_position: number): void;
+
+  /** Selects and leases messages until the reply is full. */
+  abstract fill(reply: LeaseReply, now: CommandContext, has_space: boolean): void;
+
+  /**
+   * Rewinds the backlog to a position, and returns the number of messages that this adds to it. Replayed messages
+   * that are unsettled lose their leases, because each key must restart from its earliest replayed message.
+   */
+  abstract rewind(position: number): number;
+
+  /** Discards the backlog and the unsettled messages, and returns their number. Dead letters stay. */
+  abstract purge(): number;
+
+  /** Discards some of the messages that became ready at or before `through_ms`, and returns their number. */
+  abstract expire(through_ms: number, steps: Steps): number;
+
+  abstract encode(writer: SectionWriter): void;
+
+  /** Fills a new group. Throws LOG_CORRUPT. */
+  abstract decode(reader: SectionReader): void;
+
+  /** Adds a dead letter's message to the end of the backlog. */
+  protected abstract redrive(ref: MessageRef): void;
+
+  /** Removes a message from the backlog. The caller accounts for it, and removes the partition's reference. */
+  protected abstract withdraw(ref: MessageRef): void;
+
+  protected abstract backlogSum(): MessageSum;
+
+  /** Adopts a version of the group. */
+  configure(entry: GroupEntry, settings: QueueSettings): void {
+    this.entry = entry;
+    this.settings = settings;
+  }
+
+  /** The group's collections that refer to records in the log, by `TableId`. */
+  *tables(): Generator<[table: number, refs: Relocatable]> {
+    yield [TableId.DEAD, this.dead];
+    yield [TableId.REASONS, this.reasons];
+  }
+
+  /** Ends the lease of a message, if it has one, without an ack. */
+  endLease(delivery: Delivery, ending = LOST): void {
+    if (delivery.lease === 0) return;
+    this.leases.end(delivery.lease, ending);
+    delivery.lease = 0;
+  }
+
+  /** Puts a message whose lease has expired in flight again under that lease, if the feature level and its key allow. */
+  revive(_delivery: Delivery, _now: CommandContext): void {}
+
+  /** Records a failed attempt, if the feature level keeps them. */
+  failed(_delivery: Delivery, _wall_ms: number, _error: Details): void {}
+
+  /**
+   * Removes an unsettled message, and returns its reference. A lease that it still has counts as lost, unless the
+   * outcome is an ack.
+   */
+  settle(delivery: Delivery, outcome: Outcome, _result?: Details): MessageRef {
+    if (outcome === 'acknowledged') this.leases.acknowledge(delivery.lease);
+    else this.endLease(delivery);
+    const ref = this.unsettled.remove(delivery);
+    this.ledger.settle(ref, outcome);
+    return ref;
+  }
+
+  /** Turns an unsettled message into a dead letter. */
+  deadLetter(delivery: Delivery, wall_ms: number, reason: RecordLocation | null): void {
+    const ref = movedRef(delivery.ref, this.source.newPosition(), wall_ms, delivery.attempts);
+    this.dead.append(ref);
+    if (reason !== null) this.reasons.append({ ...ref, lane: 0, ...reason });
+    this.settle(delivery, 'dead_lettered');
+  }
+
+  /** Deletes a dead letter. With `redrive`, its message joins the end of the backlog with no attempts. */
+  removeDeadLetter(ref: MessageRef, redrive: boolean, wall_ms: number): void {
+    this.dead.remove(ref.position);
+    this.reasons.remove(ref.position);
+    if (redrive) this.enterAgain(ref, wall_ms);
+  }
+
+  /** Adds a message that this group has had before to the end of its backlog, with its id and no attempts. */
+  enterAgain(ref: MessageRef, wall_ms: number): void {
+    this.ledger.entered.add(ref);
+    this.redrive(movedRef(ref, this.source.newPosition(), wall_ms));
+  }
+
+  /**
+   * Removes a message from the group's own tables, and returns whether the group had not finished with it. `shared` is
+   * the partition's references to the message, which the caller removes.
+   */
+  cancel(id: number, shared: readonly MessageRef[]): boolean {
+    const waiting = this.backlogWith(id, shared);
+    for (const ref of waiting) {
+      this.withdraw(ref);
+      this.ledger.settle(ref, 'discarded');
+    }
+    const dead = this.dead.withId(id);
+    for (const ref of dead) this.removeDeadLetter(ref, false, 0);
+    const delivery = this.unsettled.get(id);
+    if (delivery !== undefined) this.settle(delivery, 'discarded');
+    return waiting.length > 0 || dead.length > 0 || delivery !== undefined;
+  }
+
+  /** The messages that were settled or are in the group's tables. This must equal `ledger.entered`. */
+  accountedFor(): MessageSum {
+    const sum = new MessageSum().merge(this.ledger.settled).merge(this.backlogSum());
+    // Reading a million retries every second would hold up the other queues.
+    if (this.unsettled.count > RECONCILED_READS_MAX) return sum.merge(this.unsettled.sum);
+    for (const { ref } of this.unsettled.values()) sum.add(ref);
+    return sum;
+  }
+}

@@ -1,0 +1,440 @@
+import { assert } from '../../../../errors.js';
+import type { SectionReader, SectionWriter } from '../../../shared/sections.js';
+import type { PositionSet } from './collections/position_set.js';
+import { type MessageRef, MessageSum, REF_BYTES, RefField } from './message_ref.js';
+import { CHUNK_REFS_MAX, LANE_BYTES, RefChunk } from './ref_chunk.js';
+
+/**
+ * Identifies a collection of references within a partition, in CARRY commands. All but the first two and the last
+ * belong to a group. The tables of errors have the numbers from `ERRORS` on.
+ */
+export const TableId = {
+  MESSAGES: 1,
+  DELAYED: 2,
+  UNSETTLED: 3,
+  REDRIVEN: 4,
+  DEAD: 5,
+  REASONS: 6,
+  SUMMARIES: 7,
+  ERRORS: 8,
+  RETURNING: 50,
+  WAITING_SENDS: 70,
+} as const;
+
+/** The bit of the encoded count that announces the lanes. */
+const HAS_LANES = 2 ** 31;
+/** Two neighbouring chunks become one once they have no more references than this together. */
+const MERGED_REFS_MAX = CHUNK_REFS_MAX / 4;
+/** For more ids than this, one scan of the table costs less than a search for each. */
+const FILTERED_IDS_MAX = 32;
+/** The estimated memory of a chunk besides its buffers. */
+const CHUNK_OVERHEAD_BYTES = 400;
+
+/** A collection of references whose records can be moved within the log. */
+export interface Relocatable {
+  /** The number and size of the referenced records. */
+  readonly sum: MessageSum;
+  /** The lowest instance that holds a referenced record, or Infinity if there is none. */
+  firstInstance(): number;
+  /** The references to records in instances below `instance`. */
+  olderThan(instance: number): Iterable<MessageRef>;
+  /** Points the reference with the position, id and checksum of `copy` to the location of `copy`, if it exists. */
+  relocate(copy: RecordCopy): void;
+}
+
+/** A record that a CARRY command has written again, and the reference that it was read for. */
+export type RecordCopy = Pick<MessageRef, 'position' | 'id' | 'instance' | 'offset' | 'checksum'>;
+
+/**
+ * A list of message references in ascending order of position. References can be added and removed
+ * anywhere. They are stored in their snapshot encoding, so millions of them cost no JavaScript objects, and a snapshot
+ * copies none of them. No result depends on how they are divided into chunks, which differs between replicas.
+ */
+export class MessageTable implements Relocatable {
+  sum = new MessageSum();
+  /** The number of references whose lane is not 0. */
+  lane_count = 0;
+  #chunks: RefChunk[] = [];
+  /** The number of the chunk in which `#seek` ended. The next search usually ends there too. */
+  #number = 0;
+
+  get count(): number {
+    return this.sum.count;
+  }
+
+  get first(): MessageRef | undefined {
+    return this.#chunks[0]?.at(0);
+  }
+
+  /** The size with which the table counts against `STATE_BYTES_MAX`. */
+  get state_bytes(): number {
+    return this.count * (REF_BYTES + (this.lane_count > 0 ? LANE_BYTES : 0));
+  }
+
+  /** The memory that the table takes on this replica. */
+  get memory_bytes(): number {
+    return this.#chunks.reduce((sum, chunk) => sum + CHUNK_OVERHEAD_BYTES + chunk.memory_bytes, 0);
+  }
+
+  /** The highest position, or 0 if the table is empty. */
+  get last_position(): number {
+    const chunk = this.#chunks.at(-1);
+    return chunk === undefined ? 0 : lastOf(chunk, RefField.position);
+  }
+
+  append(ref: MessageRef): void {
+    assert(this.last_position < ref.position, 'positions increase');
+    let chunk = this.#chunks.at(-1);
+    if (chunk === undefined || chunk.count === CHUNK_REFS_MAX) {
+      // A table that has filled a chunk will probably fill the next. Growing that one would leave holes in the heap.
+      chunk = chunk === undefined ? new RefChunk() : new RefChunk(CHUNK_REFS_MAX);
+      this.#chunks.push(chunk);
+    }
+    chunk.insert(chunk.count, ref);
+    this.#count(ref, 1);
+  }
+
+  /** Adds a reference at any position, in place of the one that has that position. */
+  put(ref: MessageRef): void {
+    const { position } = ref;
+    this.remove(position);
+    const number = this.#chunkWith(RefField.position, position);
+    const chunk = this.#chunks[number];
+    if (chunk === undefined) this.append(ref);
+    else if (chunk.count < CHUNK_REFS_MAX) {
+      chunk.insert(indexWith(chunk, RefField.position, position), ref);
+      this.#count(ref, 1);
+    } else {
+      // References usually arrive almost in order. The first part then gets no more of them, so it stays nearly full.
+      const later = new RefChunk();
+      chunk.moveTo(later, Math.max(CHUNK_REFS_MAX / 2, indexWith(chunk, RefField.position, position)));
+      this.#chunks.splice(number + 1, 0, later);
+      this.put(ref);
+    }
+  }
+
+  /** The reference at this position. */
+  get(position: number): MessageRef | undefined {
+    const index = this.#seek(position);
+    return index < 0 ? undefined : this.#chunks[this.#number]?.at(index);
+  }
+
+  has(position: number): boolean {
+    return this.#seek(position) >= 0;
+  }
+
+  /** One of the links (see `Link`) of the reference at this position. Links are not replicated, and start as 0. */
+  link(position: number, link: number): number {
+    const index = this.#seek(position);
+    return index < 0 ? 0 : (this.#chunks[this.#number]?.link(index, link) ?? 0);
+  }
+
+  setLink(position: number, link: number, target: number): void {
+    const index = this.#seek(position);
+    assert(index >= 0, 'a linked message is in the table');
+    this.#chunks[this.#number]?.setLink(index, link, target);
+  }
+
+  /** The first reference at or after this position. */
+  firstFrom(position: number): MessageRef | undefined {
+    return this.#firstWith(RefField.position, position);
+  }
+
+  /** The first reference whose time is at least `time_ms`. The times in the table must not decrease. */
+  firstSince(time_ms: number): MessageRef | undefined {
+    return this.#firstWith(RefField.time_ms, time_ms);
+  }
+
+  /** Iterates over the references at or after this position. The table must not change meanwhile. */
+  *from(position: number): Generator<MessageRef> {
+    for (const chunk of this.#chunks.slice(this.#chunkWith(RefField.position, position))) {
+      for (let index = indexWith(chunk, RefField.position, position); index < chunk.count; index += 1) {
+        yield chunk.at(index);
+      }
+    }
+  }
+
+  /**
+   * Iterates over the references that are not in a set, until one of them is later than `through_ms`. The table may
+   * change meanwhile. The set must not have positions that the table lacks.
+   */
+  *outside(set: PositionSet, through_ms = Number.POSITIVE_INFINITY): Generator<MessageRef> {
+    for (let from = 0; ; ) {
+      const chunk = this.#chunks[this.#chunkWith(RefField.position, from)];
+      if (chunk === undefined || chunk.field(0, RefField.time_ms) > through_ms) return;
+      const found: MessageRef[] = [];
+      if (membersIn(chunk, set) < chunk.count) {
+        for (let index = indexWith(chunk, RefField.position, from); index < chunk.count; index += 1) {
+          if (!set.has(chunk.field(index, RefField.position))) found.push(chunk.at(index));
+        }
+      }
+      from = lastOf(chunk, RefField.position) + 1;
+      for (const ref of found) {
+        if (ref.time_ms > through_ms) return;
+        yield ref;
+      }
+    }
+  }
+
+  /** Calls a function with the position, key hash and lane of each reference. It creates no objects. */
+  scan(visit: (position: number, key_hash: number, lane: number) => void): void {
+    for (const chunk of this.#chunks) {
+      for (let index = 0; index < chunk.count; index += 1) {
+        visit(chunk.field(index, RefField.position), chunk.field(index, RefField.key_hash), chunk.lane(index));
+      }
+    }
+  }
+
+  /** Adds the positions from `first` on to a set, and returns the set. */
+  positionsFrom(first: number, set: PositionSet): PositionSet {
+    for (const chunk of this.#chunks.slice(this.#chunkWith(RefField.position, first))) {
+      const [low, high] = [chunk.field(0, RefField.position), lastOf(chunk, RefField.position)];
+      if (isDense(chunk)) set.addRange(Math.max(low, first), high);
+      else {
+        for (let index = indexWith(chunk, RefField.position, first); index < chunk.count; index += 1) {
+          set.add(chunk.field(index, RefField.position));
+        }
+      }
+    }
+    return set;
+  }
+
+  /**
+   * The sum of the references in a set. With `reads_max`, it is null if it would need more reads of single references.
+   * Without, the set must not have positions that the table lacks.
+   */
+  sumOf(set: PositionSet, reads_max = Number.POSITIVE_INFINITY): MessageSum | null {
+    const sum = new MessageSum();
+    let reads = 0;
+    for (const chunk of this.#chunks) {
+      const members = membersIn(chunk, set);
+      if (members === chunk.count && (reads_max === Number.POSITIVE_INFINITY || isDense(chunk))) sum.merge(chunk.sum);
+      else if (members > 0) {
+        reads += chunk.count;
+        if (reads > reads_max) return null;
+        for (let index = 0; index < chunk.count; index += 1) {
+          if (set.has(chunk.field(index, RefField.position))) sum.add(chunk.at(index));
+        }
+      }
+    }
+    return sum;
+  }
+
+  /** The references to a message. The search reads about 1 in 200 of the chunks that do not have it. */
+  withId(id: number): MessageRef[] {
+    const found: MessageRef[] = [];
+    for (const chunk of this.#chunks) {
+      if (!chunk.mayHaveId(id)) continue;
+      for (let index = 0; index < chunk.count; index += 1) {
+        if (chunk.field(index, RefField.id) === id) found.push(chunk.at(index));
+      }
+    }
+    return found;
+  }
+
+  /** The first reference to a message below a position. A message that was never delayed is found at once. */
+  firstWithId(id: number, before = Number.POSITIVE_INFINITY): MessageRef | undefined {
+    const usual = id < before ? this.get(id) : undefined;
+    if (usual?.id === id) return usual;
+    for (const chunk of this.#chunks) {
+      if (chunk.field(0, RefField.position) >= before) break;
+      if (!chunk.mayHaveId(id)) continue;
+      for (let index = 0; index < chunk.count && chunk.field(index, RefField.position) < before; index += 1) {
+        if (chunk.field(index, RefField.id) === id) return chunk.at(index);
+      }
+    }
+    return undefined;
+  }
+
+  /**
+   * The references to some messages, in the order of their positions. A search for many ids reads each chunk at most
+   * once. Ids usually follow positions, and then it skips most chunks.
+   */
+  withIds(ids: readonly number[]): MessageRef[] {
+    if (ids.length <= FILTERED_IDS_MAX) {
+      return [...new Set(ids)].flatMap((id) => this.withId(id)).sort((one, other) => one.position - other.position);
+    }
+    const wanted = new Set(ids);
+    const sorted = Float64Array.from(ids).sort();
+    const found: MessageRef[] = [];
+    for (const chunk of this.#chunks) {
+      if (firstAtLeast(sorted, chunk.id_min) > chunk.id_max) continue;
+      for (let index = 0; index < chunk.count; index += 1) {
+        if (wanted.has(chunk.field(index, RefField.id))) found.push(chunk.at(index));
+      }
+    }
+    return found;
+  }
+
+  /** The sum of the references before this position. */
+  sumBefore(position: number): MessageSum {
+    const sum = new MessageSum();
+    for (const chunk of this.#chunks) {
+      if (lastOf(chunk, RefField.position) < position) sum.merge(chunk.sum);
+      else {
+        const end = indexWith(chunk, RefField.position, position);
+        for (let index = 0; index < end; index += 1) sum.add(chunk.at(index));
+        break;
+      }
+    }
+    return sum;
+  }
+
+  /** The sum of the references at or after this position. */
+  sumFrom(position: number): MessageSum {
+    return new MessageSum().merge(this.sum).merge(this.sumBefore(position), -1);
+  }
+
+  /** Removes the reference at this position, if there is one. */
+  remove(position: number): void {
+    const index = this.#seek(position);
+    const chunk = this.#chunks[this.#number];
+    if (index < 0 || chunk === undefined) return;
+    this.#count(chunk.remove(index), -1);
+    const earlier = this.#chunks[this.#number - 1];
+    if (earlier !== undefined && earlier.count + chunk.count <= MERGED_REFS_MAX) chunk.moveTo(earlier, 0);
+    if (chunk.count === 0) this.#chunks.splice(this.#number, 1);
+  }
+
+  /** Removes the references before this position. Their lanes must be 0. */
+  removeBefore(position: number): void {
+    for (const { sum } of this.#chunks.splice(0, this.#chunkWith(RefField.position, position))) this.sum.merge(sum, -1);
+    const [chunk] = this.#chunks;
+    while (chunk !== undefined && chunk.field(0, RefField.position) < position) this.#count(chunk.remove(0), -1);
+  }
+
+  clear(): void {
+    this.#chunks = [];
+    this.sum = new MessageSum();
+    this.lane_count = 0;
+  }
+
+  firstInstance(): number {
+    return this.#chunks.reduce((lowest, chunk) => Math.min(lowest, chunk.first_instance), Number.POSITIVE_INFINITY);
+  }
+
+  *olderThan(instance: number): Generator<MessageRef> {
+    for (const chunk of this.#chunks) {
+      if (chunk.first_instance >= instance) continue;
+      for (let index = 0; index < chunk.count; index += 1) {
+        if (chunk.field(index, RefField.instance) < instance) yield chunk.at(index);
+      }
+    }
+  }
+
+  relocate({ position, instance, offset, checksum }: RecordCopy): void {
+    if (this.get(position)?.checksum === checksum)
+      this.#chunks[this.#number]?.relocate(this.#seek(position), instance, offset);
+  }
+
+  /**
+   * Writes `count u32 | count x reference`. If some lane is not 0, the top bit of `count` is set, and
+   * `lane_count u32 | count x lane f64` follows it.
+   */
+  encode(writer: SectionWriter): void {
+    writer.reserve(8);
+    if (this.lane_count === 0) writer.u32(this.count);
+    else {
+      writer.u32(HAS_LANES + this.count).u32(this.lane_count);
+      for (const chunk of this.#chunks) writer.attach(chunk.shareLanes());
+    }
+    for (const chunk of this.#chunks) writer.attach(chunk.shareRefs());
+  }
+
+  /** Fills an empty table. Throws LOG_CORRUPT. */
+  decode(reader: SectionReader): void {
+    const head = reader.u32();
+    const count = head % HAS_LANES;
+    if (head >= HAS_LANES) this.lane_count = reader.u32();
+    const lanes = reader.bytes(head >= HAS_LANES ? count * LANE_BYTES : 0);
+    const refs = reader.bytes(count * REF_BYTES);
+    for (let first = 0; first < count; first += CHUNK_REFS_MAX) {
+      const rows = (bytes: Uint8Array, size: number): Uint8Array =>
+        bytes.subarray(first * size, (first + CHUNK_REFS_MAX) * size);
+      const chunk = RefChunk.decode(rows(refs, REF_BYTES), rows(lanes, LANE_BYTES));
+      this.#chunks.push(chunk);
+      this.sum.merge(chunk.sum);
+    }
+  }
+
+  #count(ref: MessageRef, sign: 1 | -1): void {
+    this.sum.add(ref, sign);
+    if (ref.lane !== 0) this.lane_count += sign;
+  }
+
+  /** Returns the index of a position in the chunk `#number`, or -1 if the table does not have the position. */
+  #seek(position: number): number {
+    let chunk = this.#number < this.#chunks.length ? this.#chunks[this.#number] : undefined;
+    if (
+      chunk === undefined ||
+      position < chunk.field(0, RefField.position) ||
+      position > lastOf(chunk, RefField.position)
+    ) {
+      this.#number = this.#chunkWith(RefField.position, position);
+      chunk = this.#chunks[this.#number];
+      if (chunk === undefined) return -1;
+    }
+    // Positions are usually consecutive.
+    const guess = position - chunk.field(0, RefField.position);
+    if (guess < 0) return -1;
+    if (guess < chunk.count && chunk.field(guess, RefField.position) === position) return guess;
+    const index = indexWith(chunk, RefField.position, position);
+    return chunk.field(index, RefField.position) === position ? index : -1;
+  }
+
+  #firstWith(field: number, value: number): MessageRef | undefined {
+    const chunk = this.#chunks[this.#chunkWith(field, value)];
+    return chunk?.at(indexWith(chunk, field, value));
+  }
+
+  /** The number of the first chunk in which an ascending field reaches `value`. */
+  #chunkWith(field: number, value: number): number {
+    let low = 0;
+    let high = this.#chunks.length;
+    while (low < high) {
+      const middle = (low + high) >>> 1;
+      const chunk = this.#chunks[middle];
+      if (chunk !== undefined && lastOf(chunk, field) < value) low = middle + 1;
+      else high = middle;
+    }
+    return low;
+  }
+}
+
+/** The first of some ascending numbers that reaches `value`, or Infinity if none does. */
+function firstAtLeast(sorted: Float64Array, value: number): number {
+  let low = 0;
+  let high = sorted.length;
+  while (low < high) {
+    const middle = (low + high) >>> 1;
+    if ((sorted[middle] ?? 0) < value) low = middle + 1;
+    else high = middle;
+  }
+  return sorted[low] ?? Number.POSITIVE_INFINITY;
+}
+
+/** The number of a set's members that lie within a chunk. */
+function membersIn(chunk: RefChunk, set: PositionSet): number {
+  return set.countIn(chunk.field(0, RefField.position), lastOf(chunk, RefField.position));
+}
+
+/** Whether a chunk's positions are consecutive. */
+function isDense(chunk: RefChunk): boolean {
+  return lastOf(chunk, RefField.position) - chunk.field(0, RefField.position) + 1 === chunk.count;
+}
+
+function lastOf(chunk: RefChunk, field: number): number {
+  return chunk.field(chunk.count - 1, field);
+}
+
+/** The index of the first reference of a chunk in which an ascending field reaches `value`. */
+function indexWith(chunk: RefChunk, field: number, value: number): number {
+  let low = 0;
+  let high = chunk.count;
+  while (low < high) {
+    const middle = (low + high) >>> 1;
+    if (chunk.field(middle, field) < value) low = middle + 1;
+    else high = middle;
+  }
+  return low;
+}

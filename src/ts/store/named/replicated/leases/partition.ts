@@ -1,0 +1,336 @@
+import { assert } from '../../../../errors.js';
+import {
+  decode,
+  encode,
+  type GroupEntry,
+  type PartitionConfig,
+  type QueueEntry,
+  type QueueSettings,
+} from '../../../../protocol/messages.js';
+import { QueueError } from '../../../../protocol/queues/errors.js';
+import { settingsOf } from '../../../../protocol/queues/settings.js';
+import type { SectionReader, SectionWriter } from '../../../shared/sections.js';
+import { DurableSources } from '../durable_sources.js';
+import { WaitingSends } from '../forwarding/waiting_sends.js';
+import { Schedules } from '../schedules/state.js';
+import type { CommandContext } from './command.js';
+import { DedupWindow } from './dedup_window.js';
+import { DelayedMessages } from './delayed_messages.js';
+import { DeliveryState } from './delivery.js';
+import { LaneGroup } from './lanes/lane_group.js';
+import { SharedBacklog } from './lanes/shared_backlog.js';
+import type { LeaseGroup, MessageSource } from './lease_group.js';
+import { LineGroup } from './level_2/line_group.js';
+import { type GroupPair, upgradeGroups } from './level_2/upgrade.js';
+import { STATE_WEIGHTS } from './limits.js';
+import { type MessageRef, movedRef } from './message_ref.js';
+import { MessageTable, type RecordCopy, type Relocatable, TableId } from './message_table.js';
+
+/** The cost in steps that each group adds to making a message ready. */
+const ENTER_COST = 1 / 8;
+
+/** A collection of references, with the numbers by which a CARRY command names it. */
+export interface NamedTable {
+  readonly table: number;
+  /** 0 for the partition's own tables. */
+  readonly group_id: number;
+  readonly refs: Relocatable;
+}
+
+/** The replicated state of one partition of a named queue, or of one queue of a pub that has lease groups. */
+export class Partition implements MessageSource {
+  /** The partition's number in its store. */
+  readonly queue_id: number;
+  /** The position of the partition among those of its queue. */
+  readonly index: number;
+  /** The queue as of the last install, with only the first of its partitions. */
+  queue: QueueEntry;
+  settings: QueueSettings;
+  readonly messages = new MessageTable();
+  /** Null at feature level 2. */
+  shared: SharedBacklog | null = null;
+  readonly delayed = new DelayedMessages();
+  /** The messages that are being returned to the queue whose dead letters they are (returns.ts). */
+  readonly returning = new MessageTable();
+  readonly dedup = new DedupWindow();
+  /** By id, in the order of the catalog. */
+  readonly groups = new Map<number, LeaseGroup>();
+  /** For each group or partition that forwards messages to this one, the highest sequence number that it has sent. */
+  readonly sources = new Map<string, number>();
+  readonly durable_sources = new DurableSources();
+  readonly waiting_sends = new WaitingSends(this);
+  /** Null until a schedule has used the partition. */
+  schedules: Schedules | null = null;
+  /** For a pub: the items up to this cursor were there before a first group that started at the latest. */
+  copied_after = 0;
+  /** For a pub: all items up to this cursor have been copied into the partition or skipped. */
+  copied_through = 0;
+  /** The number of messages ever stored. */
+  sent = 0;
+  /** The number of messages that expired while the queue had no group. */
+  expired = 0;
+  #last_position = 0;
+  /** The `history_end` while the queue has no group: its last groups had settled all messages before this position. */
+  #groupless_history_end = 0;
+
+  constructor(queue_id: number, { queue, index }: PartitionConfig, has_lanes: boolean) {
+    assert(queue !== undefined, 'the configuration of a partition has its queue');
+    this.queue_id = queue_id;
+    this.index = index;
+    this.queue = queue;
+    this.settings = settingsOf(queue);
+    if (has_lanes) this.shared = new SharedBacklog(this.messages);
+    this.configure(queue);
+  }
+
+  /** The size with which the partition counts against `STATE_BYTES_MAX`. */
+  get state_bytes(): number {
+    const { partition, dedup_id } = STATE_WEIGHTS;
+    let bytes =
+      partition + this.messages.state_bytes + this.delayed.table.state_bytes + (this.shared?.state_bytes ?? 0);
+    for (const group of this.groups.values()) bytes += group.state_bytes;
+    bytes += this.returning.state_bytes + this.delayed_tenant_bytes;
+    bytes += this.durable_sources.state_bytes + this.waiting_sends.state_bytes + (this.schedules?.state_bytes ?? 0);
+    return bytes + (this.dedup.count + this.sources.size) * dedup_id;
+  }
+
+  /** The state that the tenants of the delayed messages will take. It counts at once, because nothing can refuse it later. */
+  get delayed_tenant_bytes(): number {
+    return this.delayed.lane_count * this.groups.size * STATE_WEIGHTS.tenant;
+  }
+
+  /** The size that counts against `max_bytes`: delayed messages, and those that the slowest group has not settled. */
+  get unconsumed_bytes(): number {
+    let bytes = this.groups.size === 0 ? this.messages.sumFrom(this.history_end).bytes : 0;
+    for (const { ledger } of this.groups.values()) bytes = Math.max(bytes, ledger.open_bytes);
+    return bytes + this.delayed.table.sum.bytes;
+  }
+
+  /** The history is the messages before this position that no group holds. */
+  get history_end(): number {
+    let end = this.groups.size === 0 ? this.#groupless_history_end : Number.POSITIVE_INFINITY;
+    for (const group of this.groups.values()) if (group instanceof LineGroup) end = Math.min(end, group.next_position);
+    return end;
+  }
+
+  /** A position that is higher than all positions so far. */
+  get end_position(): number {
+    return this.#last_position + 1;
+  }
+
+  newPosition(): number {
+    this.#last_position += 1;
+    return this.#last_position;
+  }
+
+  /** Continues the positions, and so the message ids, after a higher one. */
+  skipPositions(through: number): void {
+    this.#last_position = through;
+  }
+
+  /** Returns a group. Throws QueueError if it has been deleted or has not been installed yet. */
+  group(group_id: number): LeaseGroup {
+    const group = this.groups.get(group_id);
+    if (group !== undefined) return group;
+    const { name, last_group_id } = this.queue;
+    if (group_id > last_group_id) throw new QueueError('unavailable', `a group of queue "${name}" is being created`);
+    throw new QueueError('group_not_found', `the group of queue "${name}" has been deleted`);
+  }
+
+  /** Like `group`, for a command that exists only from feature level 3 on. */
+  laneGroup(group_id: number): LaneGroup {
+    const group = this.group(group_id);
+    assert(group instanceof LaneGroup, 'the partition is at feature level 3');
+    return group;
+  }
+
+  /** Adopts a version of the queue: updates the settings, and creates and deletes groups. */
+  configure(queue: QueueEntry): void {
+    this.queue = queue;
+    this.settings = settingsOf(queue);
+    const earlier = new Map(this.groups);
+    if (queue.groups.length === 0 && earlier.size > 0) {
+      this.#groupless_history_end = Math.min(...Array.from(earlier.values(), (group) => group.settledBefore()));
+    }
+    this.groups.clear();
+    for (const entry of queue.groups) {
+      const settings = settingsOf(queue, entry);
+      const group = earlier.get(entry.group_id) ?? this.#newGroup(entry, settings);
+      if (!earlier.delete(entry.group_id)) group.start(entry.starts_at_latest, this.end_position);
+      group.configure(entry, settings);
+      this.groups.set(entry.group_id, group);
+    }
+    for (const deleted of earlier.values()) if (deleted instanceof LaneGroup) deleted.dropAll();
+    this.#listLaneGroups();
+  }
+
+  /** Converts the partition from feature level 2 to level 3. */
+  upgrade(): void {
+    const shared = new SharedBacklog(this.messages);
+    this.shared = shared;
+    const pairs: GroupPair[] = [];
+    for (const [group_id, old] of this.groups) {
+      assert(old instanceof LineGroup, 'a partition is converted once');
+      const next = new LaneGroup(this, shared, old.entry, old.settings);
+      pairs.push([old, next]);
+      this.groups.set(group_id, next);
+    }
+    this.#listLaneGroups();
+    upgradeGroups(pairs, this.messages, shared);
+  }
+
+  /** Appends a message to the backlog of every group. */
+  makeReady(ref: MessageRef): void {
+    if (this.shared === null) this.messages.append(ref);
+    else this.shared.append(ref, this.shared.groups);
+    for (const { ledger } of this.groups.values()) ledger.entered.add(ref);
+  }
+
+  /** Makes some of the delayed messages that are due ready, in the order of their due times. */
+  releaseDue(now: CommandContext): void {
+    const { wall_ms } = now;
+    const cost = 1 + ENTER_COST * (this.shared?.groups.length ?? 0);
+    for (const steps = now.steps(); this.delayed.next_due_ms <= wall_ms && steps.take(cost); ) {
+      const ref = this.delayed.takeDue(wall_ms);
+      if (ref !== undefined) this.makeReady(movedRef(ref, this.newPosition(), wall_ms));
+    }
+  }
+
+  /** Discards a group's messages, and returns their number. Delayed messages stay if another group needs them. */
+  purge(group: LeaseGroup): number {
+    const delayed = this.groups.size === 1 ? this.delayed.table.sum : null;
+    if (delayed === null) return group.purge();
+    group.ledger.entered.merge(delayed);
+    group.ledger.settleAll(delayed, 'discarded');
+    this.delayed.clear();
+    return delayed.count + group.purge();
+  }
+
+  /** Removes a delayed message for all groups. */
+  discardDelayed(ref: MessageRef): void {
+    for (const { ledger } of this.groups.values()) {
+      ledger.entered.add(ref);
+      ledger.settle(ref, 'discarded');
+    }
+    this.delayed.remove(ref.position);
+    this.#announceRemoval(ref.id);
+  }
+
+  /** Removes a message for all groups, also from the history. Returns false if the partition does not have it. */
+  cancel(id: number): boolean {
+    const [delayed] = this.delayed.table.withId(id);
+    const refs = this.messages.withId(id).slice(0, this.shared === null ? 1 : undefined);
+    let is_found = delayed !== undefined || refs.length > 0;
+    if (delayed !== undefined) this.discardDelayed(delayed);
+    for (const group of this.groups.values()) if (group.cancel(id, refs)) is_found = true;
+    for (const ref of refs) {
+      if (this.shared === null) this.messages.remove(ref.position);
+      else this.shared.remove(ref);
+    }
+    this.#announceRemoval(id);
+    return is_found;
+  }
+
+  /**
+   * Moves the end of a message's delay, or else of its wait for a retry in some groups, to a time on the wall clock.
+   * Returns the number of waits that it has changed.
+   */
+  reschedule(id: number, due_ms: number, groups: Iterable<LeaseGroup>, now: CommandContext): number {
+    const [delayed] = this.delayed.table.withId(id);
+    if (delayed !== undefined) {
+      this.delayed.remove(delayed.position);
+      if (due_ms > now.wall_ms) this.delayed.add(movedRef(delayed, this.newPosition(), due_ms));
+      else this.makeReady(movedRef(delayed, this.newPosition(), now.wall_ms));
+      return 1;
+    }
+    let count = 0;
+    for (const { unsettled } of groups) {
+      const delivery = unsettled.get(id);
+      if (delivery?.state !== DeliveryState.BACKOFF) continue;
+      const { is_postponed } = delivery;
+      if (due_ms <= now.wall_ms) unsettled.setState(delivery, DeliveryState.WAITING);
+      else {
+        unsettled.setState(delivery, DeliveryState.BACKOFF, now.clock_ms + due_ms - now.wall_ms);
+        delivery.is_postponed = is_postponed;
+      }
+      count += 1;
+    }
+    return count;
+  }
+
+  /** Points the references of one of `tables` to a copy of their record. */
+  relocate({ table, refs }: NamedTable, copy: RecordCopy): void {
+    refs.relocate(copy);
+    if (table !== TableId.MESSAGES) return;
+    for (const { taken, unsettled } of this.shared?.groups ?? [])
+      if (taken.has(copy.position)) unsettled.relocate(copy);
+  }
+
+  /** Every collection that refers to records in the log. */
+  *tables(): Generator<NamedTable> {
+    yield { table: TableId.MESSAGES, group_id: 0, refs: this.messages };
+    yield { table: TableId.DELAYED, group_id: 0, refs: this.delayed.table };
+    if (this.returning.count > 0) yield { table: TableId.RETURNING, group_id: 0, refs: this.returning };
+    if (this.waiting_sends.count > 0) yield { table: TableId.WAITING_SENDS, group_id: 0, refs: this.waiting_sends };
+    for (const [group_id, group] of this.groups)
+      for (const [table, refs] of group.tables()) yield { table, group_id, refs };
+  }
+
+  /**
+   * Writes `queue_id i32 | PartitionConfig | last position, copied_through, sent, expired, end of the history without
+   * groups, copied_after: 6 x u64 | sources u32 | sources x (name, sequence u64)`, and then the messages, the delayed
+   * messages, the `dedup_id`s, from level 3 on the shared backlog, and each group. From level 3 on, the durable
+   * sources, the waiting sends and the schedules follow.
+   */
+  encode(writer: SectionWriter): void {
+    writer.reserve(4);
+    writer.i32(this.queue_id).sized(encode('PartitionConfig', { queue: this.queue, index: this.index }));
+    writer.reserve(52);
+    writer.u64(this.#last_position).u64(this.copied_through).u64(this.sent).u64(this.expired);
+    writer.u64(this.#groupless_history_end).u64(this.copied_after).u32(this.sources.size);
+    for (const [name, sequence] of this.sources) {
+      writer.sized(Buffer.from(name)).reserve(8);
+      writer.u64(sequence);
+    }
+    for (const part of [this.messages, this.delayed.table, this.dedup, this.shared, ...this.groups.values()])
+      part?.encode(writer);
+    if (this.shared !== null)
+      for (const part of [this.durable_sources, this.waiting_sends, this.returning]) part.encode(writer);
+    if (this.shared !== null) Schedules.encode(this.schedules, writer);
+  }
+
+  /** Throws LOG_CORRUPT. */
+  static decode(reader: SectionReader, has_lanes: boolean): Partition {
+    const partition = new Partition(reader.i32(), decode('PartitionConfig', reader.sized()), has_lanes);
+    partition.#last_position = reader.u64();
+    partition.copied_through = reader.u64();
+    partition.sent = reader.u64();
+    partition.expired = reader.u64();
+    partition.#groupless_history_end = reader.u64();
+    partition.copied_after = reader.u64();
+    for (let left = reader.u32(); left > 0; left -= 1) {
+      partition.sources.set(Buffer.from(reader.sized()).toString(), reader.u64());
+    }
+    const { messages, delayed, dedup, shared, groups } = partition;
+    for (const part of [messages, delayed, dedup, shared, ...groups.values()]) part?.decode(reader);
+    if (has_lanes)
+      for (const part of [partition.durable_sources, partition.waiting_sends, partition.returning]) part.decode(reader);
+    if (has_lanes) partition.schedules = Schedules.decode(reader);
+    return partition;
+  }
+
+  #newGroup(entry: GroupEntry, settings: QueueSettings): LeaseGroup {
+    return this.shared === null
+      ? new LineGroup(this, entry, settings)
+      : new LaneGroup(this, this.shared, entry, settings);
+  }
+
+  #listLaneGroups(): void {
+    if (this.shared !== null)
+      this.shared.groups = [...this.groups.values()].filter((group) => group instanceof LaneGroup);
+  }
+
+  #announceRemoval(id: number): void {
+    for (const { onSettled } of this.shared?.groups ?? []) onSettled?.(id);
+  }
+}

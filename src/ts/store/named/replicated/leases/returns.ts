@@ -1,0 +1,58 @@
+/**
+ * The replicated part of the way back from a dead-letter queue. One command takes a message from all groups of that queue
+ * and puts it in the partition's table `returning`. The master sends it from there to the queue that it came from, and a
+ * second command then removes it. So the message is always in exactly one place from which it can be delivered.
+ */
+import { assert } from '../../../../errors.js';
+import type { ReturnCommand, SendCommand } from '../../../../protocol/messages.js';
+import type { CommandContext, Times } from './command.js';
+import { type MessageRef, movedRef } from './message_ref.js';
+import type { Partition } from './partition.js';
+import { statusesOf } from './status.js';
+
+/** The reference of a message that still waits in a group, and that no group holds or may have acknowledged. */
+export function returnableRef(partition: Partition, id: number, now: Times): MessageRef | undefined {
+  let waiting: MessageRef | undefined;
+  for (const { status } of statusesOf(partition, id, now)) {
+    if (status.state === 'in_flight' || status.outcome === 'acknowledged' || status.outcome === 'unknown')
+      return undefined;
+    // Such a dead letter may already have a copy in a third queue.
+    if (status.state === 'dead' && partition.settings.dead_letter_queue !== '') return undefined;
+    if (status.state !== 'settled') waiting = status.ref;
+  }
+  return waiting;
+}
+
+/** Applies a command, and returns the number of messages that it has taken from the groups. */
+export function applyReturn(partition: Partition, command: ReturnCommand, now: CommandContext): number {
+  const { returning } = partition;
+  const refused = new Set(command.refused);
+  for (let ref = returning.first; ref !== undefined && ref.position < command.sent_before; ref = returning.first) {
+    returning.remove(ref.position);
+    if (refused.has(ref.position)) partition.makeReady(movedRef(ref, partition.newPosition(), now.wall_ms));
+  }
+  let count = 0;
+  for (const id of command.take) {
+    const ref = returnableRef(partition, id, now);
+    if (ref === undefined) continue;
+    partition.cancel(id);
+    returning.append(movedRef(ref, partition.newPosition(), now.wall_ms));
+    count += 1;
+  }
+  now.steps().take(command.take.length);
+  return count;
+}
+
+/** Adds a message of a send with `returned` to the backlog of the group in which it failed, and returns its id. */
+export function storeReturned(partition: Partition, send: SendCommand, index: number, now: CommandContext): number {
+  const [message, id, group_id] = [send.messages[index], send.returned?.ids[index], send.returned?.group_ids[index]];
+  assert(
+    message !== undefined && id !== undefined && group_id !== undefined,
+    'a returned message has an id and a group',
+  );
+  const { record, key_hash, lane } = message;
+  const copy = { position: 0, id, key_hash, time_ms: 0, attempts: 0, lane, ...now.locate(record) };
+  // The original record, if the history still has it, also has the fields that the copy has lost.
+  partition.groups.get(group_id)?.enterAgain(partition.messages.firstWithId(id) ?? copy, now.wall_ms);
+  return id;
+}

@@ -1,0 +1,138 @@
+/**
+ * The ends of leases: ack, nack, release, extension and expiry. The in-flight messages of a key are always the first of
+ * its list and come from one receive. When one of them fails, the later ones are withdrawn, which keeps the key in
+ * order. The later messages of a key are called the successors of an earlier one.
+ */
+import type { QueueSettings, Settlement } from '../../../../protocol/messages.js';
+import { ResultNote, SettleAction } from '../../../../protocol/queues/methods.js';
+import type { CommandContext } from './command.js';
+import { type Delivery, DeliveryState } from './delivery.js';
+import { mix } from './digests.js';
+import type { LeaseGroup } from './lease_group.js';
+import { type Details, NO_DETAILS } from './outcomes.js';
+
+/** The longest wait before a retry is this multiple of the shortest. */
+const JITTER_FACTOR = 1.5;
+
+/**
+ * Applies an action to some leases. Returns for each whether the action took effect, now or in an earlier command.
+ * `admitAck` is called just before an ack takes effect, and can refuse it.
+ */
+export function settleLeases(
+  group: LeaseGroup,
+  settlement: Settlement,
+  seed: number,
+  now: CommandContext,
+  admitAck?: (index: number, delivery: Delivery) => boolean,
+): boolean[] {
+  const { action, ids, leases, duration_ms, dead, deadlines, unless_repeated } = settlement;
+  const reason = settlement.reason.length === 0 ? null : now.locate(settlement.reason);
+  return ids.map((id, index) => {
+    const lease = leases[index] ?? 0;
+    const delivery = group.unsettled.get(id);
+    if (delivery?.lease !== lease || lease === 0) return group.leases.endingOf(lease) === action;
+    if (action === SettleAction.ACK) {
+      if (!isAcknowledgeable(delivery) || admitAck?.(index, delivery) === false) return false;
+      // A late ack shows that a withdrawn attempt has run after all. Only level 3 keeps the number.
+      const was_withdrawn = delivery.state === DeliveryState.WAITING && delivery.expiries === 0;
+      if (was_withdrawn && now.budget !== null) delivery.attempts += 1;
+      group.settle(delivery, 'acknowledged', resultOf(settlement, index, now));
+      return true;
+    }
+    if (action === SettleAction.EXTEND && settlement.revives) group.revive(delivery, now);
+    if (delivery.state !== DeliveryState.IN_FLIGHT) return false;
+    if (action === SettleAction.EXTEND) {
+      const lease_ms = duration_ms < 0 ? group.settings.lease_ms : duration_ms;
+      const due_ms = now.clock_ms + lease_ms;
+      // A request that does not name the current deadline may be a late duplicate, which must not shorten the lease.
+      if (due_ms > delivery.due_ms || deadlines[index] === delivery.due_ms) {
+        group.unsettled.setState(delivery, DeliveryState.IN_FLIGHT, due_ms);
+      }
+      return true;
+    }
+    if (unless_repeated && delivery.batch?.is_repeated === true) return false;
+    group.endLease(delivery, action);
+    withdrawSuccessors(group, delivery);
+    if (action === SettleAction.RELEASE) {
+      // The worker usually releases the later messages too, and that should succeed.
+      revokeSuccessors(group, delivery, action);
+      withdraw(group, delivery);
+      if (duration_ms > 0 && now.budget !== null) {
+        group.unsettled.setState(delivery, DeliveryState.BACKOFF, now.clock_ms + duration_ms);
+        delivery.is_postponed = true;
+      }
+      return true;
+    }
+    revokeSuccessors(group, delivery);
+    delivery.expiries = 0;
+    group.failed(delivery, now.wall_ms, { location: reason, note: settlement.notes[index] ?? ResultNote.NONE });
+    if (dead || isExhausted(group, delivery)) group.deadLetter(delivery, now.wall_ms, reason);
+    else {
+      const wait_ms = duration_ms < 0 ? backoffMs(group.settings, delivery.attempts, mix(seed ^ id)) : duration_ms;
+      if (wait_ms === 0) group.unsettled.setState(delivery, DeliveryState.WAITING);
+      else group.unsettled.setState(delivery, DeliveryState.BACKOFF, now.clock_ms + wait_ms);
+    }
+    return true;
+  });
+}
+
+/** Ends the leases and backoffs that are due. A message whose lease has expired is ready again at once. */
+export function endDueTimers(group: LeaseGroup, now: CommandContext): void {
+  const { unsettled } = group;
+  for (const steps = now.steps(); group.next_due_ms <= now.clock_ms && steps.take(); ) {
+    const leased = unsettled.in_flight.first;
+    if (leased === undefined || leased.due_ms > now.clock_ms) {
+      const retried = unsettled.backoff.first;
+      if (retried !== undefined) unsettled.setState(retried, DeliveryState.WAITING);
+      continue;
+    }
+    withdrawSuccessors(group, leased);
+    leased.expiries += 1;
+    group.failed(leased, now.wall_ms, NO_DETAILS);
+    if (isExhausted(group, leased)) group.deadLetter(leased, now.wall_ms, null);
+    else unsettled.setState(leased, DeliveryState.WAITING);
+  }
+}
+
+/** Ends the leases that the later messages of a key still have after they were withdrawn. */
+export function revokeSuccessors(group: LeaseGroup, delivery: Delivery, ending?: number): void {
+  for (let next = delivery.next; next !== null && next.lease !== 0; next = next.next) group.endLease(next, ending);
+}
+
+/**
+ * The wait before a retry, after `attempts` failures. It doubles with each failure, and has jitter within the limits of
+ * the settings. `random` is a 32-bit integer.
+ */
+export function backoffMs({ backoff_min_ms, backoff_max_ms }: QueueSettings, attempts: number, random: number): number {
+  const doubled_ms = backoff_min_ms * 2 ** Math.min(attempts - 1, 52);
+  const longest_ms = Math.min(backoff_max_ms, doubled_ms * JITTER_FACTOR);
+  const shortest_ms = Math.min(longest_ms, Math.max(backoff_min_ms, longest_ms / JITTER_FACTOR));
+  return Math.round(shortest_ms + ((longest_ms - shortest_ms) * (random >>> 0)) / 2 ** 32);
+}
+
+function resultOf({ notes, results }: Settlement, index: number, now: CommandContext): Details {
+  const [note = ResultNote.NONE, result] = [notes[index], results[index]];
+  if (note === ResultNote.NONE) return NO_DETAILS;
+  return { note, location: note === ResultNote.STORED && result !== undefined ? now.locate(result) : null };
+}
+
+/** After its lease has expired, a message must not overtake an earlier one of its key that waits for a retry. */
+function isAcknowledgeable({ previous }: Delivery): boolean {
+  return previous === null || previous.state === DeliveryState.IN_FLIGHT;
+}
+
+function isExhausted({ settings }: LeaseGroup, { attempts }: Delivery): boolean {
+  return settings.max_attempts > 0 && attempts >= settings.max_attempts;
+}
+
+/** The successors keep their lease numbers, so that a late ack can still succeed. `revokeSuccessors` ends that. */
+function withdrawSuccessors(group: LeaseGroup, delivery: Delivery): void {
+  for (let next = delivery.next; next?.state === DeliveryState.IN_FLIGHT; next = next.next) withdraw(group, next);
+}
+
+/** Takes a message back from its worker without counting the attempt. */
+function withdraw(group: LeaseGroup, delivery: Delivery): void {
+  delivery.attempts -= 1;
+  if (delivery.attempts === 0) delivery.first_received_ms = 0;
+  group.unsettled.setState(delivery, DeliveryState.WAITING);
+}

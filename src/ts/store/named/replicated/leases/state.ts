@@ -1,0 +1,185 @@
+/**
+ * The snapshot section "partitions" of feature level 2, and "lane_partitions" of level 3. Each class documents the
+ * encoding of its own part.
+ *
+ *   clock_ms u64 | wall_ms u64 | cluster id u64 | producer sequences (dedup/state.ts) | closed u32 |
+ *   closed x queue uid u32 | partitions u32 | partitions x partition, in the order of their creation
+ */
+import type { PartitionConfig } from '../../../../protocol/messages.js';
+import { QueueError } from '../../../../protocol/queues/errors.js';
+import { GroupSequences } from '../../../shared/producer_sequences.js';
+import { SectionReader, SectionWriter } from '../../../shared/sections.js';
+import type { SendState } from './append.js';
+import type { Times } from './command.js';
+import { STATE_BYTES_MAX } from './limits.js';
+import { Partition } from './partition.js';
+import { InstanceBudget } from './steps.js';
+
+/** The partitions that one Paxos group replicates. */
+export class GroupPartitions implements Times, SendState {
+  /** The highest times among the applied commands. */
+  clock_ms = 0;
+  wall_ms = 0;
+  /** The catalog that installed the partitions, or 0 before the first install. */
+  cluster_id = 0;
+  sequences = new GroupSequences();
+  /** The sum of the partitions' `state_bytes`. */
+  state_bytes = 0;
+  /** Whether a command of feature level 3 has been applied. */
+  has_lanes = false;
+  readonly budget = new InstanceBudget();
+  /** By `keyOf`. */
+  readonly #partitions = new Map<string, Partition>();
+  /** The partitions that copy the items of pubs. */
+  readonly #of_pubs = new Set<Partition>();
+  /** The uids of deleted queues, so that a late install cannot create a partition again. */
+  readonly #closed = new Set<number>();
+
+  get count(): number {
+    return this.#partitions.size;
+  }
+
+  /** Whether groups may take more messages from their backlogs. */
+  get has_space(): boolean {
+    return this.state_bytes < STATE_BYTES_MAX;
+  }
+
+  /** The uids of the deleted queues. */
+  get closed_uids(): ReadonlySet<number> {
+    return this.#closed;
+  }
+
+  values(): IterableIterator<Partition> {
+    return this.#partitions.values();
+  }
+
+  /** The partitions that copy the items of pubs. */
+  ofPubs(): ReadonlySet<Partition> {
+    return this.#of_pubs;
+  }
+
+  find(queue_uid: number, queue_id: number): Partition | undefined {
+    return this.#partitions.get(keyOf(queue_uid, queue_id));
+  }
+
+  isClosed(queue_uid: number): boolean {
+    return this.#closed.has(queue_uid);
+  }
+
+  /** Returns a partition. Throws QueueError if it has been deleted or has not been installed yet. */
+  get(queue_uid: number, queue_id: number): Partition {
+    const partition = this.find(queue_uid, queue_id);
+    if (partition !== undefined) return partition;
+    if (this.isClosed(queue_uid)) throw new QueueError('queue_not_found', 'the queue has been deleted');
+    throw new QueueError('unavailable', 'the queue is being created');
+  }
+
+  /** Throws QueueError if another catalog has installed partitions in this Paxos group. */
+  checkCluster(cluster_id: number): void {
+    if (this.cluster_id === 0 || this.cluster_id === cluster_id) return;
+    throw new QueueError('wrong_store', 'this store holds the queues of another cluster: check the list of stores');
+  }
+
+  /**
+   * Creates a partition, or updates it unless it has a newer version. `last_cursor` is that of the pub's queue, for a
+   * partition that copies one.
+   */
+  install(queue_id: number, config: PartitionConfig, last_cursor: number): void {
+    const { queue } = config;
+    if (queue === undefined || this.isClosed(queue.queue_uid)) return;
+    this.checkCluster(queue.cluster_id);
+    this.cluster_id = queue.cluster_id;
+    const existing = this.find(queue.queue_uid, queue_id);
+    if (existing !== undefined) {
+      if (queue.version > existing.queue.version) this.change(existing, () => existing.configure(queue));
+      return;
+    }
+    const partition = new Partition(queue_id, config, this.has_lanes);
+    if (queue.groups.every(({ starts_at_latest }) => starts_at_latest)) partition.copied_after = last_cursor;
+    partition.copied_through = partition.copied_after;
+    this.#add(partition);
+  }
+
+  /** Converts all partitions to feature level 3. */
+  upgrade(): void {
+    this.has_lanes = true;
+    for (const partition of this.values()) this.change(partition, () => partition.upgrade());
+  }
+
+  /** Deletes the partitions of a queue for good. */
+  close(queue_uid: number): void {
+    this.#closed.add(queue_uid);
+    for (const [key, partition] of this.#partitions) {
+      if (partition.queue.queue_uid !== queue_uid) continue;
+      this.#partitions.delete(key);
+      this.#of_pubs.delete(partition);
+      this.state_bytes -= partition.state_bytes;
+    }
+  }
+
+  /** Runs a change of a partition, and keeps `state_bytes` current. */
+  change<Result>(partition: Partition, run: () => Result): Result {
+    const before = partition.state_bytes;
+    try {
+      return run();
+    } finally {
+      this.state_bytes += partition.state_bytes - before;
+    }
+  }
+
+  /** The cursor up to which no lease group needs the items of a pub's queue any more. */
+  copiedThrough(queue_id: number): number {
+    let through = Number.POSITIVE_INFINITY;
+    for (const each of this.#of_pubs) if (each.queue_id === queue_id) through = Math.min(through, each.copied_through);
+    return through;
+  }
+
+  /** The lowest instance that holds a record of a partition, or Infinity if there is none. */
+  firstNeeded(): number {
+    let lowest = Number.POSITIVE_INFINITY;
+    for (const partition of this.values()) {
+      for (const { refs } of partition.tables()) lowest = Math.min(lowest, refs.firstInstance());
+    }
+    return lowest;
+  }
+
+  /** Returns no parts before the first command. */
+  encode(): Uint8Array[] {
+    if (this.wall_ms === 0) return [];
+    const writer = new SectionWriter(24);
+    writer.u64(this.clock_ms).u64(this.wall_ms).u64(this.cluster_id).sized(this.sequences.encode());
+    writer.reserve(8 + 4 * this.#closed.size);
+    writer.u32(this.#closed.size);
+    for (const queue_uid of this.#closed) writer.u32(queue_uid);
+    writer.u32(this.count);
+    for (const partition of this.values()) partition.encode(writer);
+    return writer.parts();
+  }
+
+  /** Decodes the section, which may be absent. Throws LOG_CORRUPT. */
+  static decode(section: Uint8Array | undefined, has_lanes = false): GroupPartitions {
+    const state = new GroupPartitions();
+    if (section === undefined) return state;
+    state.has_lanes = has_lanes;
+    const reader = new SectionReader(section, 'snapshot');
+    state.clock_ms = reader.u64();
+    state.wall_ms = reader.u64();
+    state.cluster_id = reader.u64();
+    state.sequences = GroupSequences.decode(reader.sized());
+    for (let left = reader.u32(); left > 0; left -= 1) state.#closed.add(reader.u32());
+    for (let left = reader.u32(); left > 0; left -= 1) state.#add(Partition.decode(reader, has_lanes));
+    reader.end();
+    return state;
+  }
+
+  #add(partition: Partition): void {
+    this.#partitions.set(keyOf(partition.queue.queue_uid, partition.queue_id), partition);
+    if (partition.queue.pub_id !== 0) this.#of_pubs.add(partition);
+    this.state_bytes += partition.state_bytes;
+  }
+}
+
+/** Several pubs may share a queue, so the partition's number alone is not unique. */
+function keyOf(queue_uid: number, queue_id: number): string {
+  return `${queue_uid}:${queue_id}`;
+}

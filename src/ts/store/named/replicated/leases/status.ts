@@ -1,0 +1,166 @@
+/** Derives the status of a message from the replicated state. It changes nothing. */
+import { ResultNote } from '../../../../protocol/queues/methods.js';
+import type { Times } from './command.js';
+import { type Delivery, DeliveryState } from './delivery.js';
+import { LaneGroup } from './lanes/lane_group.js';
+import type { LeaseGroup } from './lease_group.js';
+import type { MessageRef, RecordLocation } from './message_ref.js';
+import { BULK_OUTCOMES, type Failure } from './outcomes.js';
+import type { Partition } from './partition.js';
+
+/** The references that a partition has for one message id. */
+export interface MessageCopies {
+  readonly delayed: MessageRef | undefined;
+  /** In the order of their positions. All but the first come from redrives. */
+  readonly shared: readonly MessageRef[];
+}
+
+/** The status of a message in one group. */
+export interface MessageStatus {
+  readonly state: 'ready' | 'in_flight' | 'delayed' | 'dead' | 'settled';
+  /** Has the location of the message's record, and its number of attempts. */
+  readonly ref: MessageRef;
+  /** Set if the group is done with the message. */
+  readonly outcome?: 'acknowledged' | 'dead_lettered' | (typeof BULK_OUTCOMES)[number];
+  readonly waiting_for?: 'delay' | 'retry' | 'key' | 'tenant' | 'pause' | 'worker';
+  /** By the wall clock: the end of the delay, the backoff or the lease. */
+  readonly due_ms?: number;
+  /** The last failed attempts, oldest first. */
+  readonly failures: readonly Failure[];
+  /** Whether the store had no space for some errors. */
+  readonly errors_omitted: boolean;
+  /** The last error of a dead letter, unless its last lease expired. */
+  readonly reason?: RecordLocation | undefined;
+  /** A `ResultNote` about the result. */
+  readonly note: number;
+  readonly result: RecordLocation | null;
+}
+
+/** A status, and the group that it is for. A queue without groups has one status, which is for no group. */
+export interface GroupStatus {
+  readonly group: LeaseGroup | undefined;
+  readonly status: MessageStatus;
+}
+
+type Progress = Omit<MessageStatus, 'failures' | 'errors_omitted' | 'note' | 'result'>;
+
+/**
+ * The status of a message in each group, or nothing if the partition does not have the message. This scans the parts of
+ * the tables that may have its id.
+ */
+export function statusesOf(partition: Partition, id: number, now: Times): GroupStatus[] {
+  const copies = { delayed: partition.delayed.table.firstWithId(id), shared: partition.messages.withId(id) };
+  const groups = partition.groups.size === 0 ? [undefined] : [...partition.groups.values()];
+  const statuses = groups.map((group) => statusOf(partition, group, id, copies, group?.dead.withId(id).at(-1), now));
+  const any = statuses.find((status) => status !== undefined);
+  if (any === undefined) return [];
+  // Only another group's dead letter is left of the message, so this group's outcome has left the history.
+  const forgotten = withDetails(undefined, { state: 'settled', ref: { ...any.ref, attempts: 0 }, outcome: 'unknown' });
+  return groups.map((group, at) => ({ group, status: statuses[at] ?? forgotten }));
+}
+
+/** The status of one of a group's dead letters, whatever has happened to a replay of its message. */
+export function statusOfDeadLetter(group: LeaseGroup | undefined, dead: MessageRef): MessageStatus {
+  return withDetails(group, deadStatus(group, dead), dead);
+}
+
+/**
+ * The status of a message in a group, or in none if the queue has no group. Undefined if neither the partition nor the
+ * group has the message. `dead` is the group's dead letter for it, if there is one.
+ */
+export function statusOf(
+  partition: Partition,
+  group: LeaseGroup | undefined,
+  id: number,
+  copies: MessageCopies,
+  dead: MessageRef | undefined,
+  now: Times,
+): MessageStatus | undefined {
+  const unsettled = unsettledStatus(partition, group, id, copies, now);
+  if (unsettled !== undefined) return withDetails(group, unsettled);
+  const settled = settledStatus(group, id, copies.shared);
+  if (dead === undefined) return settled && withDetails(group, settled);
+  // A replay leaves the dead letter in its list, but can give the message another outcome.
+  const is_replayed =
+    settled?.outcome === 'acknowledged' || settled?.outcome === 'purged' || settled?.outcome === 'expired';
+  return withDetails(group, { ...deadStatus(group, dead), ...(is_replayed && { outcome: settled.outcome }) }, dead);
+}
+
+function deadStatus(group: LeaseGroup | undefined, dead: MessageRef): Progress {
+  return { state: 'dead', ref: dead, outcome: 'dead_lettered', reason: group?.reasons.get(dead.position) };
+}
+
+function withDetails(group: LeaseGroup | undefined, progress: Progress, dead?: MessageRef): MessageStatus {
+  const { id } = progress.ref;
+  const outcomes = group instanceof LaneGroup ? group.outcomes : undefined;
+  const summary = outcomes?.summary(id);
+  const has_result = summary?.ending === 'acknowledged' && progress.outcome === 'acknowledged';
+  const failures = outcomes?.failures(id) ?? [];
+  if (dead !== undefined && failures.length === 0) {
+    // A dead letter outlasts the history, and then has only its last error.
+    failures.push({ attempt: dead.attempts, at_ms: dead.time_ms, location: progress.reason ?? null });
+  }
+  const [note, result] = has_result ? [summary.note, summary.location] : [ResultNote.NONE, null];
+  return { failures, errors_omitted: summary?.errors_omitted ?? false, note, result, ...progress };
+}
+
+function unsettledStatus(
+  partition: Partition,
+  group: LeaseGroup | undefined,
+  id: number,
+  { delayed, shared }: MessageCopies,
+  now: Times,
+): Progress | undefined {
+  if (delayed !== undefined) return { state: 'delayed', ref: delayed, waiting_for: 'delay', due_ms: delayed.time_ms };
+  if (group === undefined) {
+    const ref = shared.find(({ position }) => position >= partition.history_end);
+    return ref && { state: 'ready', ref, waiting_for: 'worker' };
+  }
+  const delivery = group.unsettled.get(id);
+  const ref = delivery?.ref ?? group.backlogWith(id, shared)[0];
+  if (ref === undefined) return undefined;
+  if (delivery === undefined || delivery.state === DeliveryState.WAITING) {
+    return { state: 'ready', ref, waiting_for: readyReason(group, ref, delivery, now) };
+  }
+  const due_ms = now.wall_ms + delivery.due_ms - now.clock_ms;
+  if (delivery.state === DeliveryState.IN_FLIGHT) return { state: 'in_flight', ref, due_ms };
+  return { state: 'delayed', ref, due_ms, waiting_for: delivery.is_postponed ? 'delay' : 'retry' };
+}
+
+function readyReason(
+  group: LeaseGroup,
+  ref: MessageRef,
+  delivery: Delivery | undefined,
+  { clock_ms }: Times,
+): 'key' | 'tenant' | 'pause' | 'worker' {
+  if (group.entry.paused) return 'pause';
+  if (!(group instanceof LaneGroup) || group.is_behind) return delivery?.previous ? 'key' : 'worker';
+  const { scheduler } = group;
+  if (!scheduler.isEligible(ref.lane, ref.position)) return 'key';
+  const tenant = scheduler.tenantOf(ref.lane);
+  return tenant !== undefined && (scheduler.isSaturated(tenant) || scheduler.allowedAt(tenant) > clock_ms)
+    ? 'tenant'
+    : 'worker';
+}
+
+function settledStatus(group: LeaseGroup | undefined, id: number, shared: readonly MessageRef[]): Progress | undefined {
+  const [first] = shared;
+  if (first === undefined) return undefined;
+  const settled = (outcome: NonNullable<Progress['outcome']>, attempts: number): Progress => ({
+    state: 'settled',
+    ref: { ...first, attempts },
+    outcome,
+  });
+  if (!(group instanceof LaneGroup)) return settled('unknown', 0);
+  const { outcomes } = group;
+  const summary = outcomes.summary(id);
+  // An open summary has the attempts of a message that was in flight when it was purged or expired.
+  const failed = (summary?.ending === 'open' && summary.attempts) || (outcomes.failures(id).at(-1)?.attempt ?? 0);
+  const bulk = BULK_OUTCOMES.find((outcome) => outcomes.bulk[outcome].has(first.position));
+  if (bulk !== undefined) return settled(bulk, failed);
+  // A redriven message keeps its open summary if it is purged.
+  if (summary?.ending === 'open') return settled('purged', failed);
+  if (summary !== undefined) return settled(summary.ending, summary.attempts);
+  // Only another group's redrive is left of the message, so this group's outcome has left the history.
+  return group.isRedriven(first.position) ? settled('unknown', 0) : settled('acknowledged', 1);
+}

@@ -1,0 +1,261 @@
+import type { SectionReader, SectionWriter } from '../../../shared/sections.js';
+import { NumberMap } from './collections/number_map.js';
+import { Delivery, DeliveryRows, DeliveryState, type LeaseBatch, RowField } from './delivery.js';
+import { DeliveryHeap } from './delivery_heap.js';
+import { digestText } from './digests.js';
+import { type MessageRef, MessageSum, RefField } from './message_ref.js';
+import type { RecordCopy, Relocatable } from './message_table.js';
+
+/** The name of one of the four heaps of {@link Unsettled}. */
+export type Place = 'ready' | 'blocked' | 'in_flight' | 'backoff';
+
+/** Is told about the changes of a group's unsettled messages. */
+export interface UnsettledListener {
+  /** A message has moved between two heaps. Null means that it is added or removed. */
+  moved(delivery: Delivery, from: Place | null, to: Place | null): void;
+  /** The last unsettled message of a key has been removed, and this was the key's successor. */
+  unblocked(position: number): void;
+}
+
+/**
+ * The messages that a group has taken from its backlog and has not settled yet. The messages of one key form a list in
+ * the order in which they were taken, and only the first of that list can be ready. Each message is in exactly one of
+ * the four heaps. Callers read the heaps, but change them only through the methods of this class.
+ */
+export class Unsettled implements Relocatable {
+  readonly #rows = new DeliveryRows();
+  /** Waiting messages that no other message blocks. */
+  readonly ready = new DeliveryHeap(this.#rows);
+  /** Messages that wait for an earlier message of their key. */
+  readonly blocked = new DeliveryHeap(this.#rows);
+  readonly in_flight = new DeliveryHeap(this.#rows);
+  readonly backoff = new DeliveryHeap(this.#rows);
+  readonly sum = new MessageSum();
+  listener: UnsettledListener | null = null;
+  readonly #row_of_id = new NumberMap();
+  readonly #last_of_key = new NumberMap();
+  readonly #batches = new Map<string, LeaseBatch>();
+  /** The ends of the list of all rows, which is in the order in which the messages were taken. */
+  #earliest = 0;
+  #latest = 0;
+
+  get count(): number {
+    return this.sum.count;
+  }
+
+  /** The number of receives that have messages in flight. */
+  get batch_count(): number {
+    return this.#batches.size;
+  }
+
+  get(id: number): Delivery | undefined {
+    const row = id > 0 ? this.#row_of_id.get(id) : 0;
+    return row === 0 ? undefined : new Delivery(this.#rows, row);
+  }
+
+  /** Iterates in the order in which the messages were taken. The caller may remove the current message. */
+  *values(): Generator<Delivery> {
+    for (let row = this.#earliest; row !== 0; ) {
+      const delivery = new Delivery(this.#rows, row);
+      row = this.#rows.uint(row, RowField.later);
+      yield delivery;
+    }
+  }
+
+  /** Iterates over the messages that have a lease, live or expired. It creates no object for the others. */
+  *leased(): Generator<Delivery> {
+    for (let row = this.#earliest; row !== 0; row = this.#rows.uint(row, RowField.later)) {
+      if (this.#rows.float(row, RowField.lease) !== 0) yield new Delivery(this.#rows, row);
+    }
+  }
+
+  /** Adds a message after all others of its key. */
+  add(ref: MessageRef, state: DeliveryState = DeliveryState.WAITING, due_ms = 0): Delivery {
+    const rows = this.#rows;
+    const row = rows.allocate(ref);
+    const previous = ref.key_hash === 0 ? 0 : this.#last_of_key.get(ref.key_hash);
+    rows.setUint(row, RowField.state, state);
+    rows.setFloat(row, RowField.due_ms, due_ms);
+    this.#join(previous, row, RowField.previous, RowField.next);
+    this.#passSuccessor(previous, row);
+    this.#join(this.#latest, row, RowField.earlier, RowField.later);
+    this.#index(row, ref);
+    const delivery = new Delivery(rows, row);
+    this.listener?.moved(delivery, null, this.#placeOf(row));
+    return delivery;
+  }
+
+  /** Removes a message, which unblocks the next one of its key if it was the first. Returns its reference. */
+  remove(delivery: Delivery): MessageRef {
+    const rows = this.#rows;
+    const { row, ref } = delivery;
+    const place = this.#placeOf(row);
+    this[place].remove(row);
+    this.#leaveBatch(row);
+    this.#row_of_id.set(ref.id, 0);
+    this.sum.add(ref, -1);
+    const [earlier, later] = [rows.uint(row, RowField.earlier), rows.uint(row, RowField.later)];
+    this.#join(earlier, later, RowField.earlier, RowField.later);
+    if (earlier === 0) this.#earliest = later;
+    if (later === 0) this.#latest = earlier;
+    if (ref.key_hash !== 0) this.#leaveKey(row, ref.key_hash);
+    this.listener?.moved(delivery, place, null);
+    rows.free(row);
+    return ref;
+  }
+
+  setState(delivery: Delivery, state: DeliveryState, due_ms = 0): void {
+    const { row } = delivery;
+    if (delivery.state === state && delivery.due_ms === due_ms) return;
+    const from = this.#placeOf(row);
+    if (state !== DeliveryState.IN_FLIGHT) this.#leaveBatch(row);
+    this.#rows.setUint(row, RowField.state, state);
+    this.#rows.setFloat(row, RowField.due_ms, due_ms);
+    this.#move(row, from);
+  }
+
+  /** The position of the backlog's first message of a key, if unsettled messages block it. Otherwise 0. */
+  successorOf(key_hash: number): number {
+    const row = this.#last_of_key.get(key_hash);
+    return row === 0 ? 0 : this.#rows.float(row, RowField.successor);
+  }
+
+  /** Sets the result of `successorOf`. Returns false if no unsettled message has the key. */
+  setSuccessor(key_hash: number, position: number): boolean {
+    const row = this.#last_of_key.get(key_hash);
+    if (row !== 0) this.#rows.setFloat(row, RowField.successor, position);
+    return row !== 0;
+  }
+
+  /** Records that the request with this digest leased a message. */
+  joinBatch({ row }: Delivery, request: string): LeaseBatch {
+    let batch = this.#batches.get(request);
+    if (batch === undefined) {
+      batch = { request, rows: [row], in_flight: 0, is_repeated: false };
+      this.#batches.set(request, batch);
+    } else batch.rows.push(row);
+    batch.in_flight += 1;
+    this.#rows.setBatch(row, batch);
+    return batch;
+  }
+
+  /** The messages that the request with this digest leased, and that are still in flight, in their original order. */
+  leasedBy(request: string): Delivery[] {
+    const batch = this.#batches.get(request);
+    if (batch === undefined) return [];
+    // A restored batch is in the order of the snapshot. Sorting makes all replicas agree.
+    const members = this.#membersOf(batch).map((row) => new Delivery(this.#rows, row));
+    return members.sort((one, other) => one.lease - other.lease);
+  }
+
+  firstInstance(): number {
+    let lowest = Number.POSITIVE_INFINITY;
+    for (let row = this.#earliest; row !== 0; row = this.#rows.uint(row, RowField.later)) {
+      lowest = Math.min(lowest, this.#rows.float(row, RefField.instance));
+    }
+    return lowest;
+  }
+
+  *olderThan(instance: number): Generator<MessageRef> {
+    for (const { row } of this.values())
+      if (this.#rows.float(row, RefField.instance) < instance) yield this.#rows.ref(row);
+  }
+
+  relocate({ id, instance, offset, checksum }: RecordCopy): void {
+    const delivery = this.get(id);
+    if (delivery?.ref.checksum !== checksum) return;
+    this.#rows.setFloat(delivery.row, RefField.instance, instance);
+    this.#rows.setUint(delivery.row, RefField.offset, offset);
+  }
+
+  /** Writes the rows, and `batches u32 | batches x (request digest | is_repeated u32 | count u32 | count x row u32)`. */
+  encode(writer: SectionWriter): void {
+    this.#rows.encode(writer);
+    writer.reserve(4);
+    writer.u32(this.#batches.size);
+    for (const batch of this.#batches.values()) {
+      writer.sized(Buffer.from(batch.request, 'latin1')).reserve(8 + 4 * batch.in_flight);
+      writer.u32(Number(batch.is_repeated)).u32(batch.in_flight);
+      for (const row of this.#membersOf(batch)) writer.u32(row);
+    }
+  }
+
+  /** Fills an empty collection, and does not tell the listener. Throws LOG_CORRUPT. */
+  decode(reader: SectionReader): void {
+    for (const row of this.#rows.decode(reader)) this.#index(row, this.#rows.ref(row));
+    for (let batches = reader.u32(); batches > 0; batches -= 1) {
+      const [request, is_repeated] = [digestText(reader.sized()), reader.u32() !== 0];
+      for (let left = reader.u32(); left > 0; left -= 1) {
+        this.joinBatch(new Delivery(this.#rows, reader.u32()), request).is_repeated = is_repeated;
+      }
+    }
+  }
+
+  /** Adds a row whose links are set to the maps and its heap. */
+  #index(row: number, ref: MessageRef): void {
+    const rows = this.#rows;
+    this.#row_of_id.set(ref.id, row);
+    this.sum.add(ref);
+    if (ref.key_hash !== 0 && rows.uint(row, RowField.next) === 0) this.#last_of_key.set(ref.key_hash, row);
+    if (rows.uint(row, RowField.earlier) === 0) this.#earliest = row;
+    if (rows.uint(row, RowField.later) === 0) this.#latest = row;
+    this[this.#placeOf(row)].add(row);
+  }
+
+  #leaveKey(row: number, key_hash: number): void {
+    const [previous, next] = [this.#rows.uint(row, RowField.previous), this.#rows.uint(row, RowField.next)];
+    const place = next === 0 ? null : this.#placeOf(next);
+    this.#join(previous, next, RowField.previous, RowField.next);
+    if (place !== null) {
+      if (place !== this.#placeOf(next)) this.#move(next, place);
+      return;
+    }
+    this.#last_of_key.set(key_hash, previous);
+    const successor = this.#rows.float(row, RowField.successor);
+    if (previous !== 0) this.#passSuccessor(row, previous);
+    else if (successor !== 0) this.listener?.unblocked(successor);
+  }
+
+  /** Makes two rows neighbours in one of the two lists. Either may be 0. */
+  #join(first: number, second: number, backward: number, forward: number): void {
+    if (first !== 0) this.#rows.setUint(first, forward, second);
+    if (second !== 0) this.#rows.setUint(second, backward, first);
+  }
+
+  /** The last row of a key holds the key's successor. */
+  #passSuccessor(from: number, to: number): void {
+    if (from === 0) return;
+    this.#rows.setFloat(to, RowField.successor, this.#rows.float(from, RowField.successor));
+    this.#rows.setFloat(from, RowField.successor, 0);
+  }
+
+  #move(row: number, from: Place): void {
+    const to = this.#placeOf(row);
+    this[from].remove(row);
+    this[to].add(row);
+    if (to !== from) this.listener?.moved(new Delivery(this.#rows, row), from, to);
+  }
+
+  #placeOf(row: number): Place {
+    return placeOf(this.#rows.state(row), this.#rows.uint(row, RowField.previous) !== 0);
+  }
+
+  #leaveBatch(row: number): void {
+    const batch = this.#rows.batch(row);
+    if (batch === null) return;
+    this.#rows.setBatch(row, null);
+    batch.in_flight -= 1;
+    if (batch.in_flight === 0) this.#batches.delete(batch.request);
+    else if (batch.rows.length > 2 * batch.in_flight) batch.rows = this.#membersOf(batch);
+  }
+
+  #membersOf(batch: LeaseBatch): number[] {
+    return batch.rows.filter((row) => this.#rows.batch(row) === batch);
+  }
+}
+
+/** The heap of a message in this state. */
+export function placeOf(state: DeliveryState, has_previous: boolean): Place {
+  if (state === DeliveryState.WAITING) return has_previous ? 'blocked' : 'ready';
+  return state === DeliveryState.IN_FLIGHT ? 'in_flight' : 'backoff';
+}

@@ -1,0 +1,51 @@
+/** The compact structures that hold references, against plain models. */
+import test from 'ava';
+import { DeliveryRows, RowField } from '../../../../../src/ts/store/named/replicated/leases/delivery.js';
+import { DeliveryHeap } from '../../../../../src/ts/store/named/replicated/leases/delivery_heap.js';
+import { MessageTable } from '../../../../../src/ts/store/named/replicated/leases/message_table.js';
+import { Link } from '../../../../../src/ts/store/named/replicated/leases/ref_chunk.js';
+import { fc } from '../../../../support/seeded.js';
+
+const EMPTY = { key_hash: 0, time_ms: 0, instance: 1, offset: 0, length: 1, checksum: 0, attempts: 0, lane: 0 };
+const refAt = (position: number) => ({ position, id: position, ...EMPTY });
+
+test('a heap of deliveries yields the earliest one, whether they arrive in order or not', (t) => {
+  const step = fc.record({ added: fc.nat(100), lease_ms: fc.nat(3), removed: fc.nat(100), stride: fc.nat(3) });
+  const property = fc.property(fc.array(step, { maxLength: 12 }), (steps) => {
+    const rows = new DeliveryRows();
+    const heap = new DeliveryHeap(rows);
+    const model: { row: number; due_ms: number; position: number }[] = [];
+    let position = 0;
+    for (const [now_ms, { added, lease_ms, removed, stride }] of steps.entries()) {
+      for (let left = added; left > 0; left -= 1) {
+        const [row, due_ms] = [rows.allocate(refAt(++position)), now_ms + lease_ms];
+        rows.setFloat(row, RowField.due_ms, due_ms);
+        heap.add(row);
+        model.push({ row, due_ms, position });
+      }
+      model.sort((one, other) => one.due_ms - other.due_ms || one.position - other.position);
+      for (let count = 0; count < removed && model.length > 0; count += 1) {
+        const [{ row = 0 } = {}] = model.splice((count * stride) % model.length, 1);
+        heap.remove(row);
+        rows.free(row);
+        if (heap.first?.row !== model[0]?.row) t.fail('the first delivery is not the earliest');
+      }
+      t.is(heap.size, model.length);
+      t.deepEqual(Array.from(heap.values(), ({ row }) => row).sort(), model.map(({ row }) => row).sort());
+    }
+  });
+  fc.assert(property, { numRuns: 200 });
+});
+
+test('a link keeps a distance beyond 32 bits, also when its chunk grows and shrinks', (t) => {
+  const [table, far] = [new MessageTable(), 2 ** 40];
+  for (const position of [1, 2, 3, far]) table.append(refAt(position));
+  table.setLink(2, Link.next, 3);
+  table.setLink(3, Link.next, far);
+  table.setLink(far, Link.previous, 3);
+  for (let position = far + 1; position < far + 100; position += 1) table.append(refAt(position));
+  for (let position = far + 1; position < far + 100; position += 1) table.remove(position);
+  table.remove(1);
+  t.deepEqual([table.link(2, Link.next), table.link(3, Link.next), table.link(far, Link.previous)], [3, far, 3]);
+  t.is(table.link(2, Link.previous), 0);
+});
