@@ -1,6 +1,6 @@
 /**
- * This folder holds durable sources: senders whose messages a partition recognizes by their numbers, however much later
- * they are repeated (docs/internals/forwarding.md). This file has the replicated state.
+ * The replicated state of durable sources: senders whose messages a partition recognises by their sequence numbers,
+ * however much later they are repeated (docs/internals/forwarding.md).
  */
 import type { DurableSource } from '../../../protocol/messages.js';
 import { QueueError } from '../../../protocol/queues/errors.js';

@@ -1,6 +1,6 @@
 /**
- * This folder makes an administrative change take effect at most once. This file has the replicated record of the latest
- * changes of a Paxos group. The command that makes a change also stores its record.
+ * This folder makes an administrative change take effect at most once. This file has the replicated records of a Paxos
+ * group's latest changes. The command that makes a change also stores its record.
  *
  *   section "changes"  forgotten_ms u64 | records u32 | records x (bytes u32, a ChangeRecord), oldest first
  */
@@ -32,7 +32,7 @@ export class ChangeRecords {
 
   /** Stores a record, and drops the oldest one beyond the limit. */
   add(record: ChangeRecord): void {
-    // The copy lets go of the encoder's larger buffer.
+    // Copy the bytes, so that the record does not keep the encoder's larger buffer alive.
     this.#records.set(digestText(record.key), Uint8Array.from(encode('ChangeRecord', record)));
     for (const [key, bytes] of this.#records) {
       if (this.#records.size <= CHANGE_RECORDS_MAX) break;

@@ -1,6 +1,6 @@
 /**
- * This folder moves messages from one partition to another exactly once (docs/internals/forwarding.md). This file has
- * the replicated state: the messages that a partition has accepted for others, which are called waiting sends.
+ * This folder holds the waiting sends: messages that a partition has accepted for other partitions. The master moves
+ * each of them to its target exactly once (docs/internals/forwarding.md).
  */
 import type { DropSendsCommand, ForwardedMessage, ForwardingTarget } from '../../../../protocol/messages.js';
 import { decode, encode } from '../../../../protocol/messages.js';

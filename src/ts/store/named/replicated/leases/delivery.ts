@@ -46,7 +46,7 @@ export const ROW_BYTES = 120;
 const POSTPONED = 0x100;
 const PAGE_ROWS = 32;
 const PAGE_BYTES = PAGE_ROWS * ROW_BYTES;
-/** A group whose workers keep up loses its pages with each batch, so empty pages are used again. */
+/** A pool of empty pages. Without it, a group whose workers keep up would allocate new pages for every batch. */
 const spare_pages: Page[] = [];
 const SPARE_PAGES_MAX = 256;
 
@@ -61,7 +61,7 @@ class Page {
   readonly batches = new Array<LeaseBatch | null>(PAGE_ROWS).fill(null);
 }
 
-/** Numbered rows. A new row gets the lowest free number, so all replicas number them alike, and high pages empty. */
+/** Numbered rows. A new row gets the lowest free number, so replicas agree on it and the last pages can be freed. */
 export class DeliveryRows {
   readonly #pages: (Page | undefined)[] = [];
   /** The numbers of the pages that have a free row, including the missing pages before the last one. */

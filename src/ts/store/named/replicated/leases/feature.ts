@@ -1,7 +1,7 @@
 /**
  * This folder holds the replicated state of the partitions of named queues: their messages, and the leases, retries and
  * dead letters of their groups (docs/internals/named-queues.md). Like the whole state machine, it is deterministic.
- * ../methods/ serves requests and proposes the commands. This file applies them.
+ * ../../master/methods/ serves requests and proposes the commands. This file applies them.
  */
 import { assert } from '../../../../errors.js';
 import {

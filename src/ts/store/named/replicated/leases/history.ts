@@ -1,4 +1,4 @@
-/** The history of a partition: the messages that it keeps for replays and for their status, after all groups are done. */
+/** A partition's history: the messages that all groups have settled, kept for replays and for status queries. */
 import { RECORD_OVERHEAD_BYTES, STEP_MESSAGES_MAX } from './limits.js';
 import { type MessageRef, MessageSum } from './message_ref.js';
 import type { Partition } from './partition.js';
@@ -57,7 +57,10 @@ export function trimHistory(partition: Partition, bytes_max: number, wall_ms: nu
   }
 }
 
-/** Removes the messages of a queue without groups that became ready at or before `through_ms`. Returns the number of unconsumed ones. */
+/**
+ * In a queue without groups, removes the messages that became ready at or before `through_ms`. Returns how many of them
+ * were never consumed.
+ */
 export function expireWithoutGroups(partition: Partition, through_ms: number, steps: Steps): number {
   const { messages, history_end, shared } = partition;
   const before = messages.sumFrom(history_end).count;

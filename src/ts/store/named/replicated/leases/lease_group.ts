@@ -110,7 +110,7 @@ export abstract class LeaseGroup {
 
   protected abstract backlogSum(): MessageSum;
 
-  /** Adopts a version of the group. */
+  /** Applies the group's current catalog entry and settings. */
   configure(entry: GroupEntry, settings: QueueSettings): void {
     this.entry = entry;
     this.settings = settings;

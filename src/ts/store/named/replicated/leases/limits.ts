@@ -20,10 +20,10 @@ export const STATE_BYTES_MAX = 576 * MIB;
 export const DRAINING_LEASES_MAX = 1_000;
 /** At level 2: maximum number of messages that each part of a command moves. */
 export const STEP_MESSAGES_MAX = 10_000;
-/** From level 3 on: the steps (see `Steps`) of one Paxos instance, and those that each of its partitions gets anyway. */
+/** From level 3 on: the work budget of one Paxos instance (see `Steps`), and the minimum for each partition in it. */
 export const INSTANCE_STEPS_MAX = 1_000;
 export const PARTITION_STEPS_MIN = 64;
-/** From level 3 on: the leases of one Paxos instance, and those that each of its commands may grant anyway. */
+/** From level 3 on: the leases that one Paxos instance may grant, and the minimum allowed to each command in it. */
 export const INSTANCE_LEASES_MAX = 10_000;
 export const LEASES_MIN = 1;
 /** A new or returning tenant counts as served this many leases ago. */

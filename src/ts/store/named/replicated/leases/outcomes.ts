@@ -42,8 +42,8 @@ export interface Failure {
 }
 
 /**
- * What has happened to the messages of one group, for as long as the partition keeps them. It stores only exceptions: a
- * message that was acknowledged at its first attempt, without a result, has no entry. Errors and results stay in the log,
+ * What has happened to the messages of one group, for as long as the partition keeps them. The usual case needs no
+ * entry: a message that was acknowledged at its first attempt, without a result. Errors and results stay in the log,
  * inside the commands that settled their attempts. The tables are ordered by message id instead of position.
  */
 export class Outcomes {

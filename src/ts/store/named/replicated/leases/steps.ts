@@ -1,6 +1,6 @@
 import { INSTANCE_LEASES_MAX, INSTANCE_STEPS_MAX, LEASES_MIN, PARTITION_STEPS_MIN } from './limits.js';
 
-/** An allowance of work, counted in messages moved. It counts no time, so all replicas stop at the same place. */
+/** A work budget. One step is the cost of moving one message. Unlike a time limit, it stops all replicas alike. */
 export class Steps {
   left: number;
 
@@ -32,7 +32,7 @@ export class InstanceBudget {
     this.#served.clear();
   }
 
-  /** Gives each partition a few steps, even if an earlier one has used up the instance's. */
+  /** Guarantees each partition a few steps, even if earlier partitions have used up the instance's budget. */
   serve(partition: object): void {
     if (this.#served.has(partition)) return;
     this.#served.add(partition);

@@ -153,7 +153,7 @@ function checkRoom(state: SendState, { schedules, queue }: Partition, name: stri
   throw new QueueError('store_full', `${problem}: consume messages, or drop dead letters`);
 }
 
-/** The reason makes a client repeat its request, which then meets the current state. */
+/** The error for a command that is based on an old version. Its reason makes the client repeat the request. */
 function outdated(name: string): QueueError {
   return new QueueError('unavailable', `schedule "${name}" has changed meanwhile: try again`);
 }

@@ -5,7 +5,7 @@
 import type { Partition } from '../leases/partition.js';
 import { Schedules } from './state.js';
 
-/** Each new message has this many older ones examined, so settled messages of deleted schedules do not pile up. */
+/** Old entries to check and drop for each new message, so that the entries of deleted schedules do not pile up. */
 const EXAMINED_PER_MESSAGE = 2;
 
 /** Remembers the id of a schedule's newest message. It is deterministic. */

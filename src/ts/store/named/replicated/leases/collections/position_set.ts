@@ -5,7 +5,7 @@ const PAGE_BITS = 32 * WORDS;
 /** The encoded size of a page. */
 const PAGE_BYTES = 8 + 4 * WORDS;
 const NONE = Number.POSITIVE_INFINITY;
-/** The sets of a quiet queue lose their last page with each message, so empty pages are used again. */
+/** A pool of empty pages. Without it, a nearly empty queue would allocate a page for every message. */
 const spare_pages: Page[] = [];
 const SPARE_PAGES_MAX = 256;
 

@@ -3,9 +3,10 @@ import type { MessageTable } from '../message_table.js';
 import { Link } from '../ref_chunk.js';
 
 /**
- * Links the messages of each key in a partition's table, in the order of their positions. The last one of a key points
- * on to the first, and a key with a single message has no links. The chains are not part of a snapshot. They have at
- * least the messages that a group has scheduled and not settled, and no result depends on which others they have.
+ * Links the messages of each key in a partition's table, in the order of their positions. A key's last message points
+ * to its first, and a key with a single message has no links. The chains are rebuilt from a snapshot. They contain
+ * every message that a group has scheduled and not settled. They may contain others, which differ between replicas, so
+ * no result may depend on those.
  */
 export class KeyChains {
   readonly #messages: MessageTable;
@@ -76,7 +77,7 @@ export class KeyChains {
     this.#hints = null;
   }
 
-  /** The message of a chain that comes directly before a position, which lies between two of them. */
+  /** Walks a chain from `start` to the last message before `position`. The chain must also have a later message. */
   #lastBefore(position: number, start: number): number {
     let found = start;
     while (found > position) found = this.previous(found);

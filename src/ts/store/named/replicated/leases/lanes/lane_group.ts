@@ -23,25 +23,29 @@ const SCHEDULE_COST = 0.25;
 const SEARCH_COST = 4;
 
 /**
- * A group whose backlog is a set of the partition's messages. Of each key, only the first message of the backlog is
- * known to the scheduler, or to the unsettled messages that block it. The others wait in the key's shared chain.
+ * A lease group from feature level 3 on. Its backlog is a set of positions in the partition's message table.
+ *
+ * A key's first message in the backlog is offered to the scheduler. If an unsettled message has the same key, it is
+ * stored as that key's successor instead, and offered once the key is free. The key's later messages are found through
+ * `KeyChains` when their turn comes.
  */
 export class LaneGroup extends LeaseGroup implements UnsettledListener {
-  /** The positions of the backlog, and those of the unsettled messages. */
+  /** The positions of the backlog: the messages that wait for their first lease. */
   readonly waiting = new PositionSet();
+  /** The positions of the unsettled messages: those that were leased, and are in flight or wait for a retry. */
   readonly taken = new PositionSet();
   readonly scheduler: Scheduler;
   readonly outcomes = new Outcomes();
   /**
-   * Is told the id of each message that leaves the group, or 0 if many have left. It is not replicated, and must neither
-   * throw nor change the state.
+   * Called with the id of each message that leaves the group, or with 0 after a purge. The callback is local to this
+   * replica, so it must neither throw nor change the state.
    */
   onSettled: ((id: number) => void) | null = null;
   readonly #shared: SharedBacklog;
   #waiting_sum = new MessageSum();
   /** The messages of the backlog from this position on have not been scheduled yet. See `catchUp`. */
   #unscheduled_from = NONE;
-  /** The unsettled messages that the scheduler does not know yet. A replay may have put them in the backlog too. */
+  /** The unsettled messages that have not been scheduled yet. After a replay, they may also be in `waiting`. */
   readonly #unscheduled_taken = new PositionSet();
 
   constructor(source: MessageSource, shared: SharedBacklog, entry: GroupEntry, settings: QueueSettings) {
@@ -81,12 +85,12 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
     return this.waiting.has(position) || this.taken.has(position);
   }
 
-  /** Whether a redrive has added the partition's reference at a position. */
+  /** Whether the message at a position is a redriven copy rather than the original. */
   isRedriven(position: number): boolean {
     return this.#shared.redriven.has(position);
   }
 
-  /** Whether a message of the backlog waits behind another one there. The group must not be behind. */
+  /** Whether the backlog has this message and an earlier one with the same key. Requires `is_behind` to be false. */
   isQueuedBehind({ position, key_hash, lane }: MessageRef): boolean {
     if (!this.waiting.has(position) || this.scheduler.isEligible(lane, position)) return false;
     return this.unsettled.successorOf(key_hash) !== position;
@@ -100,7 +104,7 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
     return [this.refsIn(this.waiting, position)];
   }
 
-  /** Iterates over the references of some held messages, from a position on. */
+  /** Iterates over the references at a set of positions, starting at `from`. All of them must be in the table. */
   *refsIn(positions: PositionSet, from: number): Generator<MessageRef> {
     for (const position of positions.from(from)) yield this.#shared.at(position);
   }
@@ -133,12 +137,12 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
     if (!this.is_behind) this.#schedule(ref);
     else {
       this.#unscheduled_from = Math.min(this.#unscheduled_from, ref.position);
-      // Sends take no steps, so they could otherwise add messages faster than ticks schedule them.
+      // Each new message schedules two. Otherwise sends could add messages faster than ticks schedule them.
       this.catchUp(new Steps(2 * SCHEDULE_COST));
     }
   }
 
-  /** Adds messages of the table to the backlog, and returns their sum. `catchUp` then schedules all messages again. */
+  /** Adds stored messages to the backlog, and returns their sum. It resets the scheduler, which `catchUp` refills. */
   enterAll(positions: PositionSet): MessageSum {
     const sum = this.#shared.sumOf(positions);
     this.waiting.addAll(positions);
@@ -150,7 +154,10 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
     return sum;
   }
 
-  /** Schedules more messages, the unsettled ones first. One command could not do that for millions of them. */
+  /**
+   * Schedules as many messages as `steps` allows, the unsettled ones first. The work is spread over many commands,
+   * because scheduling millions of messages in one would block the replica.
+   */
   catchUp(steps: Steps): void {
     while (this.#unscheduled_taken.count > 0 && steps.take()) this.#scheduleTaken(this.#unscheduled_taken.first, steps);
     while (this.is_behind && steps.take(SCHEDULE_COST)) {
@@ -159,7 +166,7 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
       if (!this.waiting.has(position)) continue;
       const ref = this.#shared.at(position);
       if (ref.key_hash !== 0) this.#shared.chains.link(position, ref.key_hash);
-      // A replay clears the outcome. A redriven message keeps its summary, which shows that it is this group's.
+      // A replayed message loses its old outcome. A redriven one keeps its open summary, which ties it to this group.
       if (this.outcomes.summary(ref.id)?.ending !== 'open') this.outcomes.clear(ref.id);
       this.#schedule(ref);
     }
@@ -227,7 +234,7 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
     }
   }
 
-  /** Removes a message that the group holds. The earlier messages of its key must be gone or unsettled. */
+  /** Removes a waiting or unsettled message. The backlog must have no earlier message with the same key. */
   discard(ref: MessageRef, outcome: Outcome): void {
     const delivery = this.taken.has(ref.position) ? this.unsettled.get(ref.id) : undefined;
     if (delivery !== undefined) {
@@ -244,12 +251,12 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
   override revive(delivery: Delivery, now: CommandContext): void {
     const { state, previous, lane } = delivery;
     if (this.#unscheduled_taken.count > 0) return;
-    // A worker that asks for this uses the end of its lease as a backoff, which is no sign of a poison message.
+    // This worker lets leases expire on purpose, as a backoff. Its expiries must not mark the message as poison.
     if (state === DeliveryState.IN_FLIGHT) delivery.expiries = 0;
     if (state !== DeliveryState.WAITING || (previous !== null && previous.state !== DeliveryState.IN_FLIGHT)) return;
     const tenant = this.scheduler.tenantOf(lane);
     if (tenant === undefined || this.scheduler.isSaturated(tenant)) return;
-    // A successor was withdrawn without using an attempt when the lease before it expired.
+    // When an earlier lease of the same key expired, this message was taken back and its attempt was refunded.
     if (previous !== null || delivery.expiries === 0) delivery.attempts += 1;
     delivery.expiries = 0;
     delivery.first_received_ms ||= now.wall_ms;
@@ -271,7 +278,7 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
     const { outcomes } = this;
     outcomes.clearBulk(position);
     if (!outcomes.has_rows || this.unsettled.get(id) !== undefined) return 0;
-    // Another group may still hold the original, which then needs this group's outcome.
+    // While the table still has the original message, its status must show how the redriven copy ended.
     if (is_redriven && this.source.messages.firstWithId(id, position) !== undefined) return 0;
     const other = outcomes.summary(id)?.position ?? position;
     return other !== position && this.source.messages.has(other) ? 0 : outcomes.forget(id);
@@ -291,12 +298,12 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
   }
 
   unblocked(position: number): void {
-    // A successor from before a replay is scheduled again with the rest of the backlog.
+    // After a replay, `catchUp` offers the positions from `#unscheduled_from` on, so they must not be offered here.
     if (position < this.#unscheduled_from && this.waiting.has(position))
       this.scheduler.offer(this.#shared.at(position).lane, position, false);
   }
 
-  /** The partition's table has the unsettled messages too, so they need no table of their own here. */
+  /** Leaves out the unsettled messages, because the partition's table already refers to their records. */
   override *tables(): Generator<[table: number, refs: Relocatable]> {
     yield* super.tables();
     yield* this.outcomes.tables();
@@ -312,7 +319,7 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
 
   decode(reader: SectionReader): void {
     this.#unscheduled_from = reader.f64();
-    // The scheduler finds the eligible messages in the shared lists, which have the unsettled ones too.
+    // A snapshot has no lane cursors. The scheduler searches the shared lane lists again, up to the last position.
     this.scheduler.decode(reader, this.source.messages.last_position);
     for (const part of this.#parts()) part.decode(reader);
   }
@@ -352,7 +359,7 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
 
   #canLease(has_space: boolean): boolean {
     const { in_flight, backoff } = this.unsettled;
-    // An unscheduled message may have a higher priority, or belong to a tenant whose turn it is.
+    // Wait for `catchUp`: an unscheduled message may have a higher priority, or belong to the tenant that is next.
     if (this.#unscheduled_taken.count > 0 || (this.is_behind && this.source.messages.lane_count > 0)) return false;
     return has_space ? in_flight.size < UNSETTLED_MAX : in_flight.size + backoff.size < DRAINING_LEASES_MAX;
   }
@@ -367,7 +374,7 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
     return lane === undefined ? undefined : this.#shared.at(lane.head);
   }
 
-  /** The next message of the key that was leased last, if it may go out in the same reply. */
+  /** The next message with the same key as `last`, if the same reply may include it. */
   #follower(reply: LeaseReply, last: MessageRef | undefined): MessageRef | undefined {
     if (last === undefined || last.key_hash === 0 || !reply.wantsMoreOf(last.key_hash)) return undefined;
     const next = this.unsettled.get(last.id)?.next ?? null;
@@ -382,7 +389,7 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
     return this.source.messages.positionsFrom(first, new PositionSet()).deleteAll(this.#shared.redriven);
   }
 
-  /** Makes an unsettled message known to the scheduler, or revokes it if a replay delivers it again. */
+  /** Schedules an unsettled message. If a replay has put it back into the backlog, this ends its lease instead. */
   #scheduleTaken(position: number, steps: Steps): void {
     const ref = this.#shared.at(position);
     const delivery = this.unsettled.get(ref.id);
@@ -400,7 +407,7 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
     }
   }
 
-  /** Makes a message of the backlog known to the scheduler, after all earlier ones. */
+  /** Counts a backlog message, and offers it unless its key is blocked. Call this in ascending order of position. */
   #schedule({ position, key_hash, lane }: MessageRef): void {
     this.scheduler.count(lane, null, 'ready');
     const is_blocked =
@@ -408,11 +415,11 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
     if (!is_blocked) this.scheduler.offer(lane, position, true);
   }
 
-  /** Whether the backlog has an earlier message of the same key. A group takes the messages of a key in their order. */
+  /** Whether the backlog has an earlier message of the same key. A key leaves in order, so one neighbour decides. */
   #waitsBehind(position: number): boolean {
     const { chains, redriven } = this.#shared;
     let previous = chains.previous(position);
-    // The chain also has the messages that other groups have redriven.
+    // All groups share the chain, so skip the messages that were redriven for other groups.
     while (previous !== 0 && !this.waiting.has(previous) && redriven.has(previous))
       previous = chains.previous(previous);
     return previous !== 0 && this.waiting.has(previous);
@@ -434,7 +441,7 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
     if (!this.unsettled.setSuccessor(key_hash, next) && next !== 0) this.unblocked(next);
   }
 
-  /** Prepares a purge of all unsettled messages. */
+  /** Before a purge: ends all leases, and saves the attempt counts of the messages in flight. */
   #endAllLeases(): void {
     const { unsettled, leases } = this;
     // The summaries are ordered by id, and appending one is much cheaper than inserting it.
@@ -445,12 +452,16 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
       const delivery = unsettled.get(id);
       if (delivery !== undefined) this.#keepAttempts(delivery);
     }
-    // So many endings would displace all earlier ones anyway. A message in backoff has no lease.
+    // Recording this many ended leases would evict every older record, so forget them all at once.
+    // Messages in backoff have no lease, and do not count.
     if (unsettled.count - unsettled.backoff.size > ENDED_LEASES_MAX) leases.forgetAll();
     else for (const delivery of unsettled.leased()) this.endLease(delivery);
   }
 
-  /** A bulk outcome has no number of attempts, and no error tells of the attempt that is in flight. */
+  /**
+   * Saves the attempt count of an in-flight message that is about to be discarded. Its status would otherwise miss the
+   * current attempt, because a bulk outcome is a single bit and that attempt has recorded no error.
+   */
   #keepAttempts(delivery: Delivery): void {
     if (delivery.state === DeliveryState.IN_FLIGHT) this.outcomes.summarize(delivery.ref, 'open', NO_DETAILS);
   }

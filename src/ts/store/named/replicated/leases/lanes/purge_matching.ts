@@ -60,7 +60,7 @@ export function purgeMatching(
   }
 }
 
-/** A message that has fallen due may wait behind a newer one. It leaves the history too, or its key would have a gap. */
+/** Discards a message. A formerly delayed one may follow newer ones, so it also leaves the history to avoid a gap. */
 function discardHeld({ shared }: Partition, group: LaneGroup, ref: MessageRef): void {
   const leaves_gap = group.isQueuedBehind(ref);
   group.discard(ref, 'discarded');

@@ -11,7 +11,7 @@ const NONE = Number.POSITIVE_INFINITY;
 /** Maximum number of idle tenants that one command forgets. */
 const FORGOTTEN_MAX = 2_000;
 
-/** The counts of a tenant. */
+/** The name of one of a tenant's message counters. */
 export type TenantCount = 'ready' | 'in_flight' | 'backoff';
 
 /** The settings that limit each tenant. 0 means no limit. */
@@ -28,7 +28,7 @@ export class Scheduler {
   readonly #plain = new PositionSet();
   readonly #laned = new PositionSet();
   #tenants = new Map<number, Tenant>();
-  /** A tenant is in at most one of these. It is in none while it has no eligible message or is at its concurrency. */
+  /** A tenant is in at most one heap. It is in none while its messages are all ineligible, or it is saturated. */
   readonly #competing = tenantHeap(isServedBefore);
   readonly #throttled = tenantHeap((one, other) => one.paced_ms < other.paced_ms);
   readonly #idle = tenantHeap((one, other) => (one.served - other.served || one.hash - other.hash) < 0);
@@ -111,7 +111,7 @@ export class Scheduler {
     for (const tenant of this.#tenants.values()) if (tenant.heap !== this.#heapFor(tenant)) this.#change(tenant);
   }
 
-  /** Moves on to the time of a command. A selection is valid only after this. */
+  /** Advances the clock to the time of a command. Call this before reading `next`. */
   advance(clock_ms: number): void {
     this.#clock_ms = clock_ms;
     while (this.next_due_ms <= clock_ms && this.#throttled.first !== undefined) this.#change(this.#throttled.first);
@@ -121,12 +121,12 @@ export class Scheduler {
     }
   }
 
-  /** Whether `advance` would forget idle tenants, of which there are more than leases alone leave behind. */
+  /** Whether more than `TENANT_HEAD_START` tenants are idle, and `advance` would forget some of them. */
   hasTooManyIdle(clock_ms: number): boolean {
     return this.#hasForgettable(clock_ms) && this.#idle.size > TENANT_HEAD_START;
   }
 
-  /** Whether an idle tenant has nothing left that distinguishes it from a new one. */
+  /** Whether the first idle tenant can be forgotten, because a new tenant would get the same turn and rate. */
   #hasForgettable(clock_ms: number): boolean {
     this.#place();
     const tenant = this.#idle.first;
@@ -197,7 +197,7 @@ export class Scheduler {
     return true;
   }
 
-  /** Forgets all messages, and the tenants that then equal new ones. The others keep their turns and their rates. */
+  /** Forgets all messages. It keeps the tenants whose recent leases still affect their turn or their rate limit. */
   clear(): void {
     this.#plain.clear();
     this.#laned.clear();
@@ -231,7 +231,7 @@ export class Scheduler {
     }
   }
 
-  /** The cursor only moves forward, so it passes each blocked message once. */
+  /** Finds a lane's oldest eligible message. The cursor moves forward, so it passes each blocked message once. */
   #findHead(lane: number, queue: LaneQueue): number {
     const { unblocked } = queue;
     while (unblocked?.first !== undefined && !this.#laned.has(unblocked.first)) unblocked.removeAt(0);

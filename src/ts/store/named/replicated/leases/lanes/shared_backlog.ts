@@ -81,7 +81,7 @@ export class SharedBacklog {
     if (key_hash !== 0) this.chains.unlink(position, key_hash);
   }
 
-  /** Like `release`, for any number of messages. It takes effect in later steps. */
+  /** Queues any number of messages for `release`, which `catchUp` then calls a few at a time. */
   drop(positions: PositionSet): void {
     this.#dropped.addAll(positions);
   }
