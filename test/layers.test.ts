@@ -161,12 +161,12 @@ test('no file imports its own code through a cycle', (t) => {
   t.deepEqual(cycles, []);
 });
 
-test('the modules that the console shares with the server import nothing', (t) => {
-  const shared = new Set(['common/api_limits.ts', 'common/duration.ts']);
+test('the modules that the console shares with the server import nothing but each other', (t) => {
+  const shared = new Set(['common/api_limits.ts', 'common/duration.ts', 'common/queue_settings.ts']);
   const used = CODE_IMPORTS.filter(({ from, to }) => from.startsWith('console/') && shared.has(to));
   t.is(new Set(used.map(({ to }) => to)).size, shared.size);
   t.deepEqual(
-    IMPORTS.filter(({ from }) => shared.has(from)),
+    IMPORTS.filter(({ from, to }) => shared.has(from) && !shared.has(to ?? '')),
     [],
   );
 });

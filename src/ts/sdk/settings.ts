@@ -1,4 +1,7 @@
-/** The settings and counts of queues and groups. docs/reference/queues.md has their ranges. */
+/**
+ * The settings and counts of queues and groups. The settings are spelled out, because a mapped type would have no doc
+ * comments. The build fails if their names or types differ from those in `common/queue_settings.ts`.
+ */
 import type { StatusDetails } from './status.js';
 import type { StoredMessage } from './working/message.js';
 

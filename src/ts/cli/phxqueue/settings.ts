@@ -2,6 +2,12 @@
 
 import { type Command, InvalidArgumentError, Option } from 'commander';
 import { formatDuration } from '../../common/duration.js';
+import {
+  EDITABLE_SETTINGS,
+  type EditableSetting,
+  type Named,
+  OVERRIDABLE_SETTINGS,
+} from '../../common/queue_settings.js';
 import { formatBytes } from '../table.js';
 import type { Cell } from './output.js';
 import { integerParser, parseBytes, parseDurationOption } from './values.js';
@@ -20,116 +26,21 @@ export interface Setting {
   readonly format?: (value: number) => string;
 }
 
-const DURATION = { parse: parseDurationOption, format: formatDuration };
+/** How the value of each kind of setting is named in the help, read and printed. */
+const KINDS: Record<EditableSetting['kind'], Pick<Setting, 'parse' | 'format'> & { value: string; hint?: string }> = {
+  count: { value: 'count', parse: integerParser(0) },
+  duration: { value: 'duration', parse: parseDurationOption, format: formatDuration },
+  rate: { value: 'number', parse: parseRate },
+  size: { value: 'size', parse: parseBytes, format: formatBytes, hint: 'Write a size such as 500MiB.' },
+  boolean: { value: 'true|false', parse: parseBoolean },
+  queue: { value: 'queue', parse: String },
+};
 
 /** The settings that a group may override. */
-export const GROUP_SETTINGS: readonly Setting[] = [
-  {
-    field: 'lease_ms',
-    flags: '--lease <duration>',
-    default: '30s',
-    description: 'How long a worker may hold a message.',
-    ...DURATION,
-  },
-  {
-    field: 'max_attempts',
-    flags: '--max-attempts <count>',
-    default: '5',
-    description: 'The failed deliveries after which a message becomes a dead letter; 0 means unlimited.',
-    parse: integerParser(0),
-  },
-  {
-    field: 'backoff_min_ms',
-    flags: '--backoff-min <duration>',
-    default: '1s',
-    description: 'The first wait for a retry.',
-    ...DURATION,
-  },
-  {
-    field: 'backoff_max_ms',
-    flags: '--backoff-max <duration>',
-    default: '5m',
-    description: 'The longest wait for a retry.',
-    ...DURATION,
-  },
-  {
-    field: 'rate_per_s',
-    flags: '--rate <number>',
-    default: NONE,
-    description: 'The most deliveries per second to a group, or `none`.',
-    parse: orNone(parseRate),
-  },
-  {
-    field: 'tenant_concurrency',
-    flags: '--tenant-concurrency <count>',
-    default: NONE,
-    description: 'The most messages of one tenant that a group has in flight, or `none`.',
-    parse: orNone(integerParser(0)),
-  },
-  {
-    field: 'tenant_rate_per_s',
-    flags: '--tenant-rate <number>',
-    default: NONE,
-    description: "The most deliveries per second of one tenant's messages to a group, or `none`.",
-    parse: orNone(parseRate),
-  },
-];
+export const GROUP_SETTINGS: readonly Setting[] = OVERRIDABLE_SETTINGS.map(flagOf);
 
 /** The settings of a queue that can change after its creation, except its tags. */
-export const QUEUE_SETTINGS: readonly Setting[] = [
-  ...GROUP_SETTINGS,
-  {
-    field: 'delay_ms',
-    flags: '--delay <duration>',
-    default: '0s',
-    description: 'The delay of a message that sets none.',
-    ...DURATION,
-  },
-  {
-    field: 'dedup_window_ms',
-    flags: '--dedup-window <duration>',
-    default: '5m',
-    description: 'How long the queue remembers a deduplication id.',
-    ...DURATION,
-  },
-  {
-    field: 'history_ms',
-    flags: '--history <duration>',
-    default: '1d',
-    description: 'How long acknowledged messages stay for a replay.',
-    ...DURATION,
-  },
-  {
-    field: 'retention_ms',
-    flags: '--retention <duration>',
-    default: NONE,
-    description: 'The age at which unconsumed messages expire, or `none`.',
-    parse: orNone(parseDurationOption),
-    format: formatDuration,
-  },
-  {
-    field: 'max_bytes',
-    flags: '--max-bytes <size>',
-    default: NONE,
-    description: 'The size at which the queue refuses sends, such as 500MiB, or `none`.',
-    parse: orNone(parseBytes),
-    format: formatBytes,
-  },
-  {
-    field: 'dead_letter_queue',
-    flags: '--dead-letter-queue <queue>',
-    default: NONE,
-    description: 'Move dead letters to this queue, or `none` to keep them in their group.',
-    parse: String,
-  },
-  {
-    field: 'keep_results',
-    flags: '--keep-results <true|false>',
-    default: 'false',
-    description: "Store a handler's return value as the result of its message.",
-    parse: parseBoolean,
-  },
-];
+export const QUEUE_SETTINGS: readonly Setting[] = EDITABLE_SETTINGS.map(flagOf);
 
 /** Adds the flags of the settings to a command. */
 export function addSettings(command: Command, settings: readonly Setting[]): Command {
@@ -165,8 +76,16 @@ export function settingFields(
   });
 }
 
-function orNone(parse: (text: string) => number): (text: string) => number | string {
-  return (text) => (text === NONE ? NONE : parse(text));
+function flagOf({ name, kind, flag, description, is_nullable, default: initial }: Named<EditableSetting>): Setting {
+  const { value, parse, format = String, hint } = KINDS[kind];
+  return {
+    field: name,
+    flags: `${flag} <${value}>`,
+    default: is_nullable && !initial ? NONE : typeof initial === 'number' ? format(initial) : String(initial),
+    description: [description, hint, is_nullable && '`none` turns it off.'].filter(Boolean).join(' '),
+    parse: (text) => (is_nullable && text === NONE ? NONE : parse(text)),
+    format,
+  };
 }
 
 function parseBoolean(text: string): boolean {

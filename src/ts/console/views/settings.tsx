@@ -2,8 +2,9 @@
 
 import type { JSX } from 'preact';
 import { formatDuration } from '../../common/duration.js';
+import { EDITABLE_SETTINGS, type EditableSetting, OVERRIDABLE_SETTINGS } from '../../common/queue_settings.js';
 import { queuePath, request } from '../api.js';
-import type { Group, Queue, Settings } from '../api_types.js';
+import type { Group, Queue } from '../api_types.js';
 import { DialogButton, FormDialog } from '../components/dialog.js';
 import { Notice } from '../components/feedback.js';
 import { Choice, Field, type FieldReader } from '../components/fields.js';
@@ -13,53 +14,7 @@ import { formatBytes, parseDurationField } from '../format.js';
 import { go, linkTo } from '../router.js';
 import { may } from '../session.js';
 
-interface Setting {
-  readonly name: keyof Settings;
-  readonly label: string;
-  readonly meaning: string;
-  /** Whether an empty field turns the setting off. */
-  readonly is_optional?: boolean;
-}
-
-const GROUP_SETTINGS = [
-  { name: 'lease_ms', label: 'Lease', meaning: 'How long a worker may hold a message.' },
-  {
-    name: 'max_attempts',
-    label: 'Maximum attempts',
-    meaning: 'Failed deliveries before a dead letter; 0 is unlimited.',
-  },
-  { name: 'backoff_min_ms', label: 'First backoff', meaning: 'The wait before the first retry.' },
-  { name: 'backoff_max_ms', label: 'Longest backoff', meaning: 'The wait doubles up to this limit.' },
-  { name: 'rate_per_s', label: 'Rate limit', meaning: 'Deliveries per second to each group.', is_optional: true },
-  {
-    name: 'tenant_concurrency',
-    label: 'Tenant concurrency',
-    meaning: 'Messages of one tenant in flight in each group.',
-    is_optional: true,
-  },
-  {
-    name: 'tenant_rate_per_s',
-    label: 'Tenant rate limit',
-    meaning: 'Deliveries per second of one tenant to each group.',
-    is_optional: true,
-  },
-] as const satisfies readonly Setting[];
-
-const SETTINGS: readonly Setting[] = [
-  ...GROUP_SETTINGS,
-  { name: 'delay_ms', label: 'Default delay', meaning: 'The delay of a message that sets none.' },
-  { name: 'dedup_window_ms', label: 'Deduplication window', meaning: 'How long a deduplication ID counts.' },
-  { name: 'history_ms', label: 'History', meaning: 'How long a message and its status stay available.' },
-  { name: 'retention_ms', label: 'Retention', meaning: 'Older unconsumed messages expire.', is_optional: true },
-  { name: 'max_bytes', label: 'Maximum bytes', meaning: 'A queue of this size refuses sends.', is_optional: true },
-  {
-    name: 'dead_letter_queue',
-    label: 'Dead-letter queue',
-    meaning: 'Dead letters move to this queue.',
-    is_optional: true,
-  },
-  { name: 'keep_results', label: 'Keep results', meaning: "Whether the SDK stores a handler's return value." },
-];
+type Value = Queue[(typeof EDITABLE_SETTINGS)[number]['name']];
 
 /** The Settings tab. */
 export function SettingsView({ queue }: { queue: Queue }): JSX.Element {
@@ -78,11 +33,11 @@ export function SettingsView({ queue }: { queue: Queue }): JSX.Element {
   const facts: [string, JSX.Element | string][] = [
     ['Partitions', String(partitions)],
     ['Placement', <Placement queue={queue} />],
-    ...SETTINGS.map((setting): [string, JSX.Element] => [
+    ...EDITABLE_SETTINGS.map((setting): [string, JSX.Element] => [
       setting.label,
       <div class="setting">
         <span>{textOf(setting, queue[setting.name]) || 'None'}</span>
-        <span class="faint">{setting.meaning}</span>
+        <span class="faint">{meaningOf(setting)}</span>
       </div>,
     ]),
     ...Object.entries(tags).map(([tag, value]): [string, string] => [`Tag ${tag}`, value]),
@@ -135,7 +90,7 @@ function Placement({ queue: { placement = [] } }: { queue: Queue }): JSX.Element
 }
 
 function Overrides({ queue, group }: { queue: Queue; group: Group }): JSX.Element | null {
-  const own = GROUP_SETTINGS.filter(({ name }) => group[name] !== queue[name]);
+  const own = OVERRIDABLE_SETTINGS.filter(({ name }) => group[name] !== queue[name]);
   if (own.length === 0) return null;
   return (
     <Card title={`Overridden by the group ${group.name}`}>
@@ -147,7 +102,7 @@ function Overrides({ queue, group }: { queue: Queue; group: Group }): JSX.Elemen
 function EditSettings({ queue }: { queue: Queue }): JSX.Element {
   const submit = async (field: FieldReader): Promise<string> => {
     // Sending only the changed settings keeps what someone else has changed meanwhile.
-    const changed = SETTINGS.filter((setting) => field(setting.name) !== textOf(setting, queue[setting.name]));
+    const changed = EDITABLE_SETTINGS.filter((setting) => field(setting.name) !== textOf(setting, queue[setting.name]));
     const values = changed.map((setting) => [setting.name, parseSetting(setting, field(setting.name).trim())]);
     await request('PATCH', queuePath(queue.name), Object.fromEntries(values));
     return 'Saved the settings.';
@@ -156,24 +111,24 @@ function EditSettings({ queue }: { queue: Queue }): JSX.Element {
     <FormDialog title={`Settings of ${queue.name}`} verb="Save" submit={submit}>
       <p>Write durations as 500ms, 30s, 10m, 2h or 7d.</p>
       <div class="field-grid">
-        {SETTINGS.map((setting) =>
-          setting.name === 'keep_results' ? (
+        {EDITABLE_SETTINGS.map((setting) =>
+          setting.kind === 'boolean' ? (
             <Choice
               key={setting.name}
               label={setting.label}
               name={setting.name}
               choices={{ No: 'No', Yes: 'Yes' }}
-              initial={textOf(setting, queue.keep_results)}
+              initial={textOf(setting, queue[setting.name])}
             />
           ) : (
             <Field
               key={setting.name}
               label={setting.label}
               name={setting.name}
-              title={setting.meaning}
+              title={meaningOf(setting)}
               defaultValue={textOf(setting, queue[setting.name])}
-              required={!setting.is_optional}
-              placeholder={setting.is_optional ? 'None' : ''}
+              required={!setting.is_nullable}
+              placeholder={setting.is_nullable ? 'None' : ''}
             />
           ),
         )}
@@ -195,16 +150,21 @@ function DeleteQueue({ queue }: { queue: string }): JSX.Element {
   );
 }
 
-function textOf({ name }: Setting, value: Settings[keyof Settings]): string {
-  if (name === 'keep_results') return value ? 'Yes' : 'No';
-  return typeof value === 'number' && name.endsWith('_ms') ? formatDuration(value) : String(value ?? '');
+/** Descriptions are in Markdown. */
+function meaningOf({ description }: EditableSetting): string {
+  return description.replaceAll('`', '');
 }
 
-function parseSetting({ name, label, is_optional }: Setting, text: string): Settings[keyof Settings] {
-  if (text === '' && is_optional) return null;
-  if (name === 'dead_letter_queue') return text;
-  if (name === 'keep_results') return text === 'Yes';
-  if (name.endsWith('_ms')) return parseDurationField(text, label);
+function textOf({ kind }: EditableSetting, value: Value): string {
+  if (kind === 'boolean') return value ? 'Yes' : 'No';
+  return typeof value === 'number' && kind === 'duration' ? formatDuration(value) : String(value ?? '');
+}
+
+function parseSetting({ kind, label, is_nullable }: EditableSetting, text: string): Value {
+  if (text === '' && is_nullable) return null;
+  if (kind === 'queue') return text;
+  if (kind === 'boolean') return text === 'Yes';
+  if (kind === 'duration') return parseDurationField(text, label);
   if (!/^\d+(?:\.\d+)?$/.test(text)) throw new Error(`${label} must be a number.`);
   return Number(text);
 }

@@ -1,50 +1,32 @@
 /** The JSON forms of queues, groups and their settings. */
+import {
+  bySetting,
+  type GroupSettingName,
+  type Named,
+  OVERRIDABLE_SETTINGS,
+  SETTINGS,
+  type Setting,
+  type SettingsJson,
+} from '../../common/queue_settings.js';
 import type { GroupEntry, QueueEntry, QueueSettings } from '../../protocol/messages.js';
 import { QueueError } from '../../protocol/queues/errors.js';
-import { PARTITIONS_MAX } from '../../protocol/queues/limits.js';
 import { settingsOf } from '../../protocol/queues/settings.js';
 import type { QueueStats } from '../../store_client/queues/admin_client.js';
 import type { QueueClient } from '../../store_client/queues/queue_client.js';
-import { Count, duration, formatInstant, instant, leaseMs, Name } from './fields.js';
+import { Count, formatInstant, instant, Name } from './fields.js';
 import { Problem, problemOf } from './problem.js';
-import { type Static, type TObject, Type } from './schema.js';
+import { type Static, type TSchema, type TUnsafe, Type } from './schema.js';
 
 /** How long a reply waits for the counts of a queue. */
 export const COUNTS_WAIT_MS = 5_000;
 
-/** The settings that a group may override. */
-export const GROUP_SETTINGS = {
-  lease_ms: leaseMs('How long a worker may hold a message before it is delivered again.'),
-  max_attempts: Type.Integer({
-    minimum: 0,
-    description: 'The failed deliveries after which a message becomes a dead letter; 0 means unlimited.',
-  }),
-  backoff_min_ms: duration('The wait before the first retry. It doubles with each further retry.'),
-  backoff_max_ms: duration('The longest wait before a retry.'),
-  rate_per_s: Type.Nullable(Type.Number({ minimum: 0, description: 'The most deliveries per second to each group.' })),
-  tenant_concurrency: Type.Nullable(
-    Type.Integer({ minimum: 0, description: 'The most messages of one tenant that each group has in flight.' }),
-  ),
-  tenant_rate_per_s: Type.Nullable(
-    Type.Number({ minimum: 0, description: "The most deliveries per second of one tenant's messages to each group." }),
-  ),
-};
+type SettingSchemas = { [Name in keyof SettingsJson]: TUnsafe<SettingsJson[Name]> };
 
-/** The settings of a queue. */
-export const QUEUE_SETTINGS = {
-  partitions: Type.Integer({ minimum: 1, maximum: PARTITIONS_MAX, description: 'Fixed at creation.' }),
-  ...GROUP_SETTINGS,
-  dedup_window_ms: duration('How long the queue remembers a `dedup_id`.'),
-  history_ms: duration('How long a message and its status stay available, counted from when it became ready.'),
-  max_bytes: Type.Nullable(Type.Integer({ minimum: 0, description: 'A queue of this size refuses sends.' })),
-  delay_ms: duration('The delay of a message that sets none.'),
-  retention_ms: Type.Nullable(duration('Unconsumed messages of this age expire.')),
-  dead_letter_queue: Type.Nullable(Name),
-  keep_results: Type.Boolean({
-    description: "Whether the SDK stores a handler's return value as the result of its message.",
-  }),
-  tags: Type.Record(Type.String(), { description: 'Labels that the server does not interpret.' }),
-};
+/** The schemas of the settings that a group may override. */
+export const GROUP_SETTINGS = bySetting<Pick<SettingSchemas, GroupSettingName>>(OVERRIDABLE_SETTINGS, settingSchema);
+
+/** The schemas of the settings of a queue. */
+export const QUEUE_SETTINGS = bySetting<SettingSchemas>(SETTINGS, settingSchema);
 
 const CountsError = Type.Optional(Problem);
 
@@ -129,28 +111,12 @@ export const IGNORED_GROUP_FIELDS = ignoredFields(GROUP_FIELDS, ['pushes', 'fail
 export type Counts = QueueStats | QueueError | undefined;
 
 /** Converts the settings in a request. The store writes "none" as 0 or as an empty text. */
-export function settingsFromJson(json: Partial<Static<TObject<typeof QUEUE_SETTINGS>>>): Partial<QueueSettings> {
-  const {
-    rate_per_s,
-    tenant_concurrency,
-    tenant_rate_per_s,
-    max_bytes,
-    retention_ms,
-    dead_letter_queue,
-    tags,
-    ...rest
-  } = json;
-  const plain = Object.entries(rest).filter(([name]) => Object.hasOwn(QUEUE_SETTINGS, name));
-  return {
-    ...(Object.fromEntries(plain) as typeof rest),
-    ...(rate_per_s !== undefined && { rate_per_s: rate_per_s ?? 0 }),
-    ...(tenant_concurrency !== undefined && { tenant_concurrency: tenant_concurrency ?? 0 }),
-    ...(tenant_rate_per_s !== undefined && { tenant_rate_per_s: tenant_rate_per_s ?? 0 }),
-    ...(max_bytes !== undefined && { max_bytes: max_bytes ?? 0 }),
-    ...(retention_ms !== undefined && { retention_ms: retention_ms ?? 0 }),
-    ...(dead_letter_queue !== undefined && { dead_letter_queue: dead_letter_queue ?? '' }),
-    ...(tags !== undefined && { tags: Object.entries(tags).map(([name, value]) => ({ name, value })) }),
-  };
+export function settingsFromJson(json: Partial<SettingsJson>): Partial<QueueSettings> {
+  const given = SETTINGS.filter(({ name }) => json[name] !== undefined);
+  return bySetting(given, ({ name, kind }) => {
+    if (kind === 'tags') return Object.entries(json.tags ?? {}).map(([name, value]) => ({ name, value }));
+    return json[name] ?? (kind === 'queue' ? '' : 0);
+  });
 }
 
 /** Reads the counts of a queue. A failure is a result, because it must not hide the queue or a successful change. */
@@ -164,18 +130,12 @@ export function readCounts(client: QueueClient, queue: QueueEntry, timeout_ms = 
 /** Converts a queue. */
 export function queueJson(queue: QueueEntry, counts: Counts): Static<typeof Queue> {
   const { name, pub_id, created_at_ms, updated_at_ms } = queue;
-  const settings = settingsOf(queue);
   return {
     name,
     ...(pub_id !== 0 && { pub_id }),
-    ...settings,
+    ...settingsJson<SettingsJson>(SETTINGS, settingsOf(queue)),
     partitions: queue.partitions.length,
     placement: queue.partitions.map(({ store_id }) => store_id),
-    ...groupSettingsJson(settings),
-    max_bytes: settings.max_bytes || null,
-    retention_ms: settings.retention_ms || null,
-    dead_letter_queue: settings.dead_letter_queue || null,
-    tags: Object.fromEntries(settings.tags.map((tag) => [tag.name, tag.value])),
     ...(created_at_ms > 0 && { created_at: formatInstant(created_at_ms), updated_at: formatInstant(updated_at_ms) }),
     ...(counts instanceof QueueError
       ? { counts_error: problemOf(counts) }
@@ -199,22 +159,31 @@ export function groupJson(queue: QueueEntry, group: GroupEntry, counts: Counts):
     consumes_by: uses_cursors ? 'cursor' : 'lease',
     paused,
     ...(group.push !== undefined && { pushes: true }),
-    ...groupSettingsJson(settingsOf(queue, group)),
+    ...settingsJson<Pick<SettingsJson, GroupSettingName>>(OVERRIDABLE_SETTINGS, settingsOf(queue, group)),
     ...(counts instanceof QueueError
       ? { counts_error: problemOf(counts) }
       : counts?.groups.find((each) => each.name === name)),
   };
 }
 
-function groupSettingsJson(settings: QueueSettings): Static<TObject<typeof GROUP_SETTINGS>> {
-  const { lease_ms, max_attempts, backoff_min_ms, backoff_max_ms } = settings;
-  return {
-    lease_ms,
-    max_attempts,
-    backoff_min_ms,
-    backoff_max_ms,
-    rate_per_s: settings.rate_per_s || null,
-    tenant_concurrency: settings.tenant_concurrency || null,
-    tenant_rate_per_s: settings.tenant_rate_per_s || null,
-  };
+function settingsJson<Json>(listed: readonly Named<Setting>[], values: QueueSettings): Json {
+  return bySetting(listed, ({ name, kind, is_nullable }) => {
+    if (kind === 'tags') return Object.fromEntries(values.tags.map((tag) => [tag.name, tag.value]));
+    return is_nullable ? values[name] || null : values[name];
+  });
+}
+
+/** A maximum that the schema omits is left to `checkSettings`. */
+function settingSchema({ kind, range, scope, is_nullable, description }: Setting): TSchema {
+  const [minimum, maximum] = range ?? [];
+  const schema = {
+    count: Type.Integer({ minimum, ...(scope === 'creation' && { maximum }), description }),
+    duration: Type.Integer({ minimum, maximum, description }),
+    rate: Type.Number({ minimum: 0, description }),
+    size: Type.Integer({ minimum, description }),
+    boolean: Type.Boolean({ description }),
+    queue: Name,
+    tags: Type.Record(Type.String(), { description }),
+  }[kind];
+  return is_nullable ? Type.Nullable(schema) : schema;
 }

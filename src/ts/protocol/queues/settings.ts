@@ -1,31 +1,22 @@
-/** The defaults and the valid ranges of the settings of queues and groups. */
-import { DELAY_MS_MAX } from '../limits.js';
+/** The stored form of the settings of queues and groups, and its checks. */
+import {
+  bySetting,
+  type GroupSettingName,
+  OVERRIDABLE_SETTINGS,
+  SETTINGS,
+  type SettingName,
+} from '../../common/queue_settings.js';
 import type { GroupEntry, Init, QueueEntry, QueueSettings, SettingsPatch } from '../messages.js';
-import { checkArgument, checkInteger } from './errors.js';
-import { LEASE_MS_MAX, PARTITIONS_MAX } from './limits.js';
+import { checkArgument } from './errors.js';
 
 /** The group that a queue gets unless its creator lists others. */
 export const DEFAULT_GROUP = 'default';
 
 /** The settings of a queue whose creator gave none. */
-export const DEFAULT_SETTINGS: Readonly<QueueSettings> = {
-  partitions: 1,
-  lease_ms: 30_000,
-  max_attempts: 5,
-  backoff_min_ms: 1_000,
-  backoff_max_ms: 300_000,
-  rate_per_s: 0,
-  dedup_window_ms: 300_000,
-  history_ms: 24 * 3_600_000,
-  max_bytes: 0,
-  delay_ms: 0,
-  retention_ms: 0,
-  dead_letter_queue: '',
-  tags: [],
-  tenant_concurrency: 0,
-  tenant_rate_per_s: 0,
-  keep_results: false,
-};
+export const DEFAULT_SETTINGS: Readonly<QueueSettings> = bySetting<Pick<QueueSettings, SettingName>>(
+  SETTINGS,
+  (setting) => setting.default,
+);
 
 /**
  * The retries of a group that pushes, which replace the queue's. They last about three days, because the queue's would
@@ -36,43 +27,17 @@ const PUSH_RETRIES = { max_attempts: 100, backoff_min_ms: 1_000, backoff_max_ms:
 /** The tag that holds a queue's SQS attributes. AWS reserves the prefix `aws:`, so no SQS client has such a tag. */
 export const SQS_TAG = 'aws:sqs';
 
-const TENANT_FIELDS = ['tenant_concurrency', 'tenant_rate_per_s'] as const;
-const GROUP_FIELDS = [
-  'lease_ms',
-  'max_attempts',
-  'backoff_min_ms',
-  'backoff_max_ms',
-  'rate_per_s',
-  ...TENANT_FIELDS,
-] as const;
-
 /** The settings that need feature level 3, unless they have their default. */
-export const JOBS_SETTINGS = [...TENANT_FIELDS, 'keep_results'] as const;
+export const JOBS_SETTINGS = SETTINGS.filter(({ level }) => level === 3).map(({ name }) => name);
 
 /** The settings that a group may override. */
-export type GroupSettings = Pick<QueueSettings, (typeof GROUP_FIELDS)[number]>;
+export type GroupSettings = Pick<QueueSettings, GroupSettingName>;
 
 const NAME = /^[A-Za-z0-9_-][A-Za-z0-9._-]{0,79}$/;
-const ATTEMPTS_MAX = 1_000_000;
-const RATE_PER_S_MIN = 0.001;
-const RATE_PER_S_MAX = 1_000_000_000;
-const TENANT_CONCURRENCY_MAX = 1_000_000;
+const FIELDS = SETTINGS.map(({ name }) => name);
+const GROUP_FIELDS = OVERRIDABLE_SETTINGS.map(({ name }) => name);
 const TAGS_MAX = 50;
 const TAGS_BYTES_MAX = 8 * 1024;
-
-const RANGES = [
-  ['lease_ms', 1, LEASE_MS_MAX],
-  ['max_attempts', 0, ATTEMPTS_MAX],
-  ['backoff_min_ms', 0, DELAY_MS_MAX],
-  ['backoff_max_ms', 0, DELAY_MS_MAX],
-  ['dedup_window_ms', 0, DELAY_MS_MAX],
-  ['history_ms', 0, DELAY_MS_MAX],
-  ['max_bytes', 0, Number.MAX_SAFE_INTEGER],
-  ['delay_ms', 0, DELAY_MS_MAX],
-  ['retention_ms', 0, DELAY_MS_MAX],
-  ['tenant_concurrency', 0, TENANT_CONCURRENCY_MAX],
-  ['partitions', 1, PARTITIONS_MAX],
-] as const;
 
 /** Whether a text is a valid name for a queue or a group. */
 export function isValidName(name: string): boolean {
@@ -92,21 +57,19 @@ export function checkName(kind: 'queue' | 'group' | 'schedule', name: string, fi
 
 /** Throws `invalid_argument` if a name is not a setting, or if a value is outside the range of its setting. */
 export function checkSettings(settings: Partial<QueueSettings>): void {
-  checkFields(Object.keys(settings), Object.keys(DEFAULT_SETTINGS));
-  for (const [field, min, max] of RANGES) {
-    const value = settings[field];
-    if (value !== undefined) checkInteger(field, value, min, max);
+  checkFields(Object.keys(settings), FIELDS);
+  for (const { name, kind, range } of SETTINGS) {
+    const value = settings[name];
+    if (value === undefined) continue;
+    if (kind === 'queue' && value !== '') checkName('queue', String(value), name);
+    if (range === undefined) continue;
+    const [min, max] = range;
+    const rule = `${name} must be ${kind === 'rate' ? '0 (unlimited) or' : 'an integer'} from ${min} to ${max}`;
+    const is_in_range = typeof value === 'number' && value >= min && value <= max;
+    const is_valid = kind === 'rate' ? is_in_range || value === 0 : is_in_range && Number.isInteger(value);
+    checkArgument(is_valid, `${rule}, but is ${value}`, name);
   }
-  for (const field of ['rate_per_s', 'tenant_rate_per_s'] as const) {
-    const { [field]: rate = 0 } = settings;
-    checkArgument(
-      rate === 0 || (rate >= RATE_PER_S_MIN && rate <= RATE_PER_S_MAX),
-      `${field} must be 0 (unlimited) or from ${RATE_PER_S_MIN} to ${RATE_PER_S_MAX}, but is ${rate}`,
-      field,
-    );
-  }
-  const { dead_letter_queue = '', tags = [] } = settings;
-  if (dead_letter_queue !== '') checkName('queue', dead_letter_queue, 'dead_letter_queue');
+  const { tags = [] } = settings;
   const tag_bytes = tags.reduce((sum, { name, value }) => sum + Buffer.byteLength(name + value), 0);
   const names = new Set(tags.map(({ name }) => name));
   checkArgument(names.size === tags.length && !names.has(''), 'every tag needs a name of its own', 'tags');
@@ -142,7 +105,7 @@ export function toPatch(settings: Partial<QueueSettings>): Init<SettingsPatch> {
 /** Returns the settings that a patch lists. Throws `invalid_argument` if it lists an unknown one. */
 export function fromPatch(patch: SettingsPatch | undefined): Partial<QueueSettings> {
   const { values = {}, fields = [] } = patch ?? {};
-  checkFields(fields, Object.keys(DEFAULT_SETTINGS));
+  checkFields(fields, FIELDS);
   return Object.fromEntries(Object.entries(values).filter(([field]) => fields.includes(field)));
 }
 
