@@ -82,13 +82,13 @@ export class NamedQueues implements PartitionListener {
     this.context = context;
     this.watches = watches;
     this.connection = connection;
-    this.status = new StatusMethods(context, connection, reader, rates);
+    this.#forwarder = new Forwarder(context, connection, reader);
+    this.status = new StatusMethods(context, this.#forwarder, reader, rates);
     this.#rates = rates;
     this.#catalog = new CatalogMaster(context, connection);
     this.#keys = new KeyMethods(context, this.#catalog);
     this.#ticker = new Ticker(context);
     this.#compactor = new Compactor(context, reader);
-    this.#forwarder = new Forwarder(context, connection, reader);
     this.#copier = new PubCopier(context);
     this.#schedules = new ScheduleService(context, connection);
     this.handlers = {
@@ -253,8 +253,7 @@ export class NamedQueues implements PartitionListener {
     this.#ticker.sweep(due.filter((paxos_group) => this.#led.has(paxos_group)));
     const led = paxos_groups.filter((paxos_group) => this.#led.has(paxos_group));
     for (const partition of led.flatMap((paxos_group) => [...this.context.state(paxos_group).values()])) {
-      this.status.returner.check(partition);
-      this.#forwarder.check(partition);
+      this.#forwarder.sweep(partition);
       this.#copier.check(partition);
       this.#schedules.check(partition);
     }

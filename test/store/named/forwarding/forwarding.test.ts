@@ -7,7 +7,7 @@ import { partitionOfKey } from '../../../../src/ts/store_client/queues/partition
 import type { OutgoingMessage } from '../../../../src/ts/store_client/queues/sender.js';
 import { bodiesOf, message, receiptsOf, receiveAll, sendAll } from '../fixture.js';
 import { passThrough } from '../master/background/traffic.js';
-import { GARBAGE_BYTES_MIN, startVirtual } from '../master/background/virtual_store.js';
+import { countSends, GARBAGE_BYTES_MIN, holdSends, startVirtual } from '../master/background/virtual_store.js';
 
 const toEmails = (body: string, fields?: OutgoingMessage): AckSend => ({
   queue: 'emails',
@@ -136,6 +136,20 @@ test('sends wait for a deleted queue, never reach a new one of its name, and can
   t.deepEqual(bodiesOf(await run(other.receive('emails', { max: 10 }))), ['new']);
 });
 
+test('a new send does not show the failure of sends that were dropped', async (t) => {
+  const { clock, client, run, target, ack, list } = await withTwoStores(t);
+  target.reserve_bytes = 0;
+  await ack([[toEmails('dropped')]]);
+  await clock.advance(100);
+  t.not((await list())[0]?.reason, '');
+  t.is(await run(client.waiting_sends.drop('orders', { all: true })), 1);
+  await clock.advance(2_000);
+  target.reserve_bytes = null;
+  holdSends(target);
+  await ack([[toEmails('new')]]);
+  t.like(await list(), [{ reason: '' }]);
+});
+
 test('an ack for a missing queue fails alone, and keeps its lease', async (t) => {
   const { lease, ack, untilForwarded, stored } = await withTwoStores(t);
   const receipts = await lease(2);
@@ -239,17 +253,7 @@ async function withManyPairs(t: ExecutionContext, settings: NewQueueSettings) {
     queue.partitions.map((_, index) => keys.find((key) => partitionOfKey(queue, key) === index) ?? '');
   await run(sendAll(client, 'orders', ...keysOf(orders).map((key) => message('order', { key }))));
   const receipts = receiptsOf(await run(receiveAll(client, 'orders', 16)));
-  const calls = { count: 0, running: 0, running_max: 0 };
-  const { call } = cluster.rpc;
-  cluster.rpc.call = (...request) => {
-    if (request[2] !== 'Send') return call(...request);
-    calls.count += 1;
-    calls.running += 1;
-    calls.running_max = Math.max(calls.running_max, calls.running);
-    return call(...request).finally(() => {
-      calls.running -= 1;
-    });
-  };
+  const calls = countSends(cluster);
   const sends = receipts.map(() => keysOf(emails).map((key) => toEmails('x'.repeat(100), { key })));
   await run(client.leases.ack('orders', receipts, { sends }));
   const waiting = () => [...store.state.values()].reduce((sum, { waiting_sends }) => sum + waiting_sends.count, 0);

@@ -2,7 +2,7 @@ import test, { type ExecutionContext } from 'ava';
 import { SEND_STATE_BYTES_MAX } from '../../../../../src/ts/store/named/replicated/leases/limits.js';
 import type { NewQueueSettings } from '../../../../../src/ts/store_client/queues/catalog_client.js';
 import { bodiesOf, message, receiptsOf, receiveAll, sendAll } from '../../fixture.js';
-import { startVirtual } from './virtual_store.js';
+import { countSends, startVirtual } from './virtual_store.js';
 
 const BODIES = Array.from({ length: 20 }, (_, index) => String(index).padEnd(100, '.'));
 
@@ -144,4 +144,57 @@ test('a dead letter that exceeds the max_bytes of the target does not block the 
   await run(client.leases.ack('failed', receiptsOf(received)));
   await untilForwarded();
   t.deepEqual(bodiesOf([...received, ...(await run(receiveAll(client, 'failed', 1)))]), bodies);
+});
+
+/** Spreads 64 dead letters over the 32 partitions of "jobs", and then sets "failed" as its `dead_letter_queue`. */
+async function withManySenders(t: ExecutionContext, settings: NewQueueSettings) {
+  const { cluster, clock, client, run, store } = startVirtual(t);
+  await run(client.catalog.createQueue('failed', settings));
+  const { queue: jobs } = await run(client.catalog.createQueue('jobs', { partitions: 32 }));
+  await run(
+    sendAll(client, 'jobs', ...Array.from({ length: 64 }, (_, at) => message('x'.repeat(100), { key: `k${at}` }))),
+  );
+  await run(client.leases.nack('jobs', receiptsOf(await run(receiveAll(client, 'jobs', 64))), { dead: true }));
+  const senders = () => [...store.state.values()].filter((partition) => partition.group(1).dead.count > 0).length;
+  const calls = countSends(cluster);
+  await run(client.catalog.updateQueue('jobs', { dead_letter_queue: 'failed' }));
+  return { clock, client, run, store, jobs, calls, senders };
+}
+
+test('a full dead_letter_queue gets one attempt a second, however many partitions wait for it', async (t) => {
+  const { clock, client, run, calls, senders } = await withManySenders(t, { max_bytes: 500 });
+  await clock.advance(3_000);
+  const before = calls.count;
+  await clock.advance(2_000);
+  t.true(senders() > 16);
+  t.true(calls.count - before <= 3, `there were ${calls.count - before} attempts`);
+  await run(client.catalog.updateQueue('failed', { max_bytes: 0 }));
+  await clock.until('the dead letters are forwarded', () => senders() === 0);
+  t.like(await run(client.admin.stats('failed')), { sent: 64 });
+});
+
+test('a node forwards a bounded number of batches of dead letters at once', async (t) => {
+  const { clock, calls, senders } = await withManySenders(t, { partitions: 32 });
+  await clock.until('the dead letters are forwarded', () => senders() === 0);
+  t.true(calls.running_max <= 16, `${calls.running_max} calls ran at once`);
+});
+
+test('a redrive that has failed goes on in a bounded number of batches, and returns each message once', async (t) => {
+  const { clock, client, run, store, jobs, calls, senders } = await withManySenders(t, { partitions: 32 });
+  await clock.until('the dead letters are forwarded', () => senders() === 0);
+  const returning = () => [...store.state.values()].filter((partition) => partition.returning.count > 0).length;
+  const failed = await run(client.catalog.getQueue('failed'));
+  store.reserve_bytes = 1_000_000;
+  const request = { origin: jobs, groups: ['default'] };
+  const steps = failed.partitions.map((_, index) =>
+    store.queues.connection.callPartition('ReturnMessages', { queue: failed, index }, request, { timeout_ms: 100 }),
+  );
+  await run(Promise.allSettled(steps));
+  t.true(returning() > 16);
+  store.restart();
+  store.reserve_bytes = null;
+  await clock.until('the messages are back', () => returning() === 0);
+  t.true(calls.running_max <= 16, `${calls.running_max} calls ran at once`);
+  t.is(new Set((await run(receiveAll(client, 'jobs', 64))).map(({ id }) => id)).size, 64);
+  t.deepEqual(await run(client.receive('jobs')), []);
 });

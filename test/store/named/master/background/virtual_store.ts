@@ -272,3 +272,19 @@ export function holdSends({ log }: VirtualStore) {
     },
   };
 }
+
+/** Counts the Send calls from now on, and the most that have run at once. */
+export function countSends({ rpc }: VirtualCluster) {
+  const calls = { count: 0, running: 0, running_max: 0 };
+  const { call } = rpc;
+  rpc.call = (...request) => {
+    if (request[2] !== 'Send') return call(...request);
+    calls.count += 1;
+    calls.running += 1;
+    calls.running_max = Math.max(calls.running_max, calls.running);
+    return call(...request).finally(() => {
+      calls.running -= 1;
+    });
+  };
+  return calls;
+}

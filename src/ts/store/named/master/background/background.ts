@@ -6,7 +6,7 @@ import { isWrongReplica } from '../../../../rpc/client/master_client.js';
 import { type QueueContext, RefusalError } from '../../context.js';
 
 /** After a task has failed, it cannot start again for this long. */
-const RETRY_PAUSE_MS = 250;
+export const RETRY_PAUSE_MS = 250;
 
 /**
  * Runs one kind of a master's background work, with at most one task at a time for each key. A task that fails is not

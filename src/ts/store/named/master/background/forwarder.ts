@@ -1,201 +1,209 @@
 import { sleep } from '../../../../common/environment.js';
 import { FairBudget } from '../../../../common/fair_budget.js';
+import { ThrottledLogger } from '../../../../common/throttled_logger.js';
+import { PhxError } from '../../../../errors.js';
 import type { ForwardingTarget, QueueEntry } from '../../../../protocol/messages.js';
 import { hasReason, QueueError } from '../../../../protocol/queues/errors.js';
-import { BATCH_MESSAGES_MAX, BODY_BYTES_MAX } from '../../../../protocol/queues/limits.js';
+import { BODY_BYTES_MAX } from '../../../../protocol/queues/limits.js';
+import { RetCode } from '../../../../protocol/ret_code.js';
+import { refusal } from '../../../../replica/leadership/mastership.js';
 import type { QueueConnection } from '../../../../store_client/queues/connection.js';
-import { type CommandTarget, type QueueContext, targetOf } from '../../context.js';
+import { type QueueContext, RefusalError } from '../../context.js';
 import type { RecordReader } from '../../record_reader.js';
-import type { TargetSends } from '../../replicated/forwarding/waiting_sends.js';
-import type { MessageRef } from '../../replicated/leases/message_ref.js';
-import type { MessageTable } from '../../replicated/leases/message_table.js';
 import type { Partition } from '../../replicated/leases/partition.js';
-import type { Backlog } from '../forwarding/backlog.js';
-import { deadLetterBacklog, deadLetterSource } from '../forwarding/dead_letter_backlog.js';
+import { type Backlog, type BacklogTools, firstRefs, partitionKey } from '../forwarding/backlog.js';
+import { deadLetterBacklog } from '../forwarding/dead_letter_backlog.js';
+import { returnBacklog } from '../forwarding/return_backlog.js';
 import { waitingSendBacklog } from '../forwarding/waiting_send_backlog.js';
-import { BackgroundTasks } from './background.js';
+import { isRoutine, RETRY_PAUSE_MS } from './background.js';
 
 /** Keeps a failed call short, because the work starts again anyway, possibly on another master. */
 const CALL_OPTIONS = { timeout_ms: 3_000 };
-/** The waiting sends that a replica has in memory while it forwards them, in all and for one target queue. */
-const READ_LIMITS = { bytes_max: 64 * BODY_BYTES_MAX, owner_bytes_max: 16 * BODY_BYTES_MAX };
-/** The batches that a replica forwards at once, in all and to one target queue. Each counts as one byte. */
-const BATCH_LIMITS = { bytes_max: 64, owner_bytes_max: 16 };
-/** The first and the longest pause before another attempt to reach a target that has no room. */
-const [FULL_PAUSE_MS_MIN, FULL_PAUSE_MS_MAX] = [10, 1_000];
-const CACHED_TARGETS_MAX = 10_000;
+/** The memory that each batch reserves. A batch is larger only if its single message is. */
+const BATCH_BYTES = BODY_BYTES_MAX;
+/** The memory of the batches that a replica forwards at once, in all and for one queue. */
+const MEMORY_LIMITS = { bytes_max: 64 * BATCH_BYTES, owner_bytes_max: 16 * BATCH_BYTES };
+/** The first pause before another attempt to reach a target that has no room, and the longest pause. */
+const [FULL_PAUSE_MS_MIN, PAUSE_MS_MAX] = [10, 1_000];
+const CACHED_QUEUES_MAX = 10_000;
 
-/** The partitions that have waiting sends for one target partition. They take turns, in the order of the map. */
-interface Senders {
-  readonly to: ForwardingTarget;
-  readonly partitions: Map<number, CommandTarget>;
+/** How a task goes on after its last attempt. */
+interface Pace {
+  readonly batch_size: number;
+  readonly pause_ms: number;
   /** Why the last attempt failed, or ''. */
-  failure: string;
+  readonly failure: string;
+}
+
+/** The backlogs that wait for the same target. They take turns, in the order of the set. */
+interface Task {
+  readonly backlogs: Set<Backlog>;
+  pace: Pace;
 }
 
 /**
- * Moves dead letters to their queue's `dead_letter_queue`, and waiting sends to their targets. It appends them there
- * first, and removes them here afterwards. Each one travels with a sequence number, and a target partition remembers
- * the highest number of each sender for good, so a repetition after a failure stores nothing twice.
+ * Moves dead letters, waiting sends and redriven messages to other partitions. It appends them there first, and removes
+ * them here afterwards. Each one travels with a sequence number, and a target partition remembers the highest number of
+ * each sender for good, so a repetition after a failure stores nothing twice.
  */
 export class Forwarder {
   readonly #context: QueueContext;
   readonly #connection: QueueConnection;
-  readonly #reader: RecordReader;
-  readonly #dead_letter_tasks: BackgroundTasks;
-  readonly #send_tasks: BackgroundTasks;
-  readonly #reads = new FairBudget<string>(READ_LIMITS);
-  /** The targets of waiting sends, by queue id. The partitions of a queue never move. */
-  readonly #targets = new Map<number, QueueEntry>();
-  /** By `keyOf` the target partition. One task serves each, so a full target is probed once for all its senders. */
-  readonly #senders = new Map<string, Senders>();
-  readonly #batches = new FairBudget<string>(BATCH_LIMITS);
+  readonly #tools: BacklogTools;
+  readonly #warnings: ThrottledLogger;
+  readonly #memory = new FairBudget<string>(MEMORY_LIMITS);
+  /** By queue id. The partitions of a queue never move. */
+  readonly #queues = new Map<number, QueueEntry>();
+  /**
+   * The running tasks. One serves each target partition, so a full target is probed once for all its senders. A backlog
+   * with several targets has a task of its own, and joins the task of a target while that target refuses it.
+   */
+  readonly #tasks = new Map<string, Task>();
+  /** The ids of the backlogs that are in a task. */
+  readonly #active = new Set<string>();
 
   constructor(context: QueueContext, connection: QueueConnection, reader: RecordReader) {
     this.#context = context;
     this.#connection = connection;
-    this.#reader = reader;
-    this.#dead_letter_tasks = new BackgroundTasks(
-      context,
-      'cannot move dead letters to the dead_letter_queue; will retry',
-    );
-    this.#send_tasks = new BackgroundTasks(context, 'cannot move waiting sends to their queue; will retry');
+    this.#tools = { context, reader, findQueue: this.#findQueue.bind(this), knownQueue: this.#knownQueue.bind(this) };
+    this.#warnings = new ThrottledLogger(context.options.logger);
   }
 
   /** Starts moving the dead letters and waiting sends of a partition that this replica leads, if it has any. */
   check(partition: Partition): void {
     if (partition.waiting_sends.count > 0) {
-      const from = targetOf(partition);
-      for (const to of partition.waiting_sends.targets()) {
-        const key = keyOf(to);
-        const senders = this.#senders.get(key) ?? { to, partitions: new Map(), failure: '' };
-        this.#senders.set(key, senders);
-        senders.partitions.set(from.queue_id, from);
-        this.#send_tasks.start(key, () => this.#forwardSends(senders));
-      }
+      for (const to of partition.waiting_sends.targets()) this.#start(waitingSendBacklog(this.#tools, partition, to));
     }
     if (partition.settings.dead_letter_queue === '') return;
     for (const [group_id, { dead }] of partition.groups) {
-      if (dead.count === 0) continue;
-      const from = targetOf(partition, group_id);
-      this.#dead_letter_tasks.start(deadLetterSource(partition, group_id), () => this.#forwardDeadLetters(from));
+      if (dead.count > 0) this.#start(deadLetterBacklog(this.#tools, partition, group_id));
     }
   }
 
-  /** Why some waiting sends have not been forwarded, or '' if no attempt has failed on this replica. */
-  failureOf(to: TargetSends): string {
-    return this.#senders.get(keyOf(to))?.failure ?? '';
+  /** Like `check`, and also continues a redrive whose request has failed, or whose master has changed. */
+  sweep(partition: Partition): void {
+    if (partition.returning.count > 0) this.#start(returnBacklog(this.#tools, partition));
+    this.check(partition);
   }
 
-  /** Dead letters go to whichever queue has the name of the `dead_letter_queue`. */
-  async #forwardDeadLetters(from: Required<CommandTarget>): Promise<void> {
-    let target: QueueEntry | undefined;
-    // The target stores a batch whole or not at all. Batches start small, so that they fit in whatever space it has.
-    let batch_size = 1;
-    for (;;) {
-      const partition = this.#ledPartition(from);
-      const backlog = partition && deadLetterBacklog(this.#context, this.#reader, partition, from.group_id);
-      if (backlog === undefined) return;
-      if (target?.name === backlog.queue) {
-        await this.#forward(backlog, oldestOf(backlog.refs, batch_size), target);
-        batch_size = Math.min(2 * batch_size, BATCH_MESSAGES_MAX);
-      } else target = await this.#resolve(backlog.queue);
-    }
+  /**
+   * Sends back all redriven messages of a partition, and rejects at the first failure. It may run beside a task, because
+   * each batch begins with the oldest message that has not been removed.
+   */
+  async returnAll(partition: Partition): Promise<void> {
+    const backlog = returnBacklog(this.#tools, partition);
+    while (this.#hasMessages(backlog)) await this.#forward(backlog, backlog.kind.batch_size_max);
   }
 
-  /** Waiting sends go only to the queue with their id. An application waits for them, so batches start large. */
-  async #forwardSends(senders: Senders): Promise<void> {
-    const { to, partitions } = senders;
-    let batch_size = senders.failure === '' ? BATCH_MESSAGES_MAX : 1;
-    let pause_ms = 0;
-    for (const [queue_id, from] of partitions) {
-      partitions.delete(queue_id);
-      if (this.#backlogOf(from, to) === undefined) continue;
-      // This moves the partition to the end, where the loop reaches it again.
-      partitions.set(queue_id, from);
-      try {
-        await this.#inTurn(to.queue, async () => {
-          const backlog = this.#backlogOf(from, to);
-          if (backlog !== undefined) await this.#forwardWithinBudget(backlog, batch_size, to.queue_uid);
-        });
-        senders.failure = '';
-        [batch_size, pause_ms] = [Math.min(2 * batch_size, BATCH_MESSAGES_MAX), 0];
-      } catch (error) {
-        if (!(error instanceof QueueError)) throw error;
-        const { message } = error;
-        senders.failure = message;
-        // A task that ends with `queue_not_found` would not be logged.
-        if (!hasReason(error, 'queue_full', 'overloaded')) throw new QueueError('unavailable', message);
-        [batch_size, pause_ms] = [1, Math.min(Math.max(2 * pause_ms, FULL_PAUSE_MS_MIN), FULL_PAUSE_MS_MAX)];
-        await sleep(this.#context.options.environment, pause_ms);
+  /** Why the sends for a target have not been forwarded, or '' if no attempt has failed on this replica. */
+  failureOf({ queue_uid, partition }: ForwardingTarget): string {
+    return this.#tasks.get(partitionKey(queue_uid, partition))?.pace.failure ?? '';
+  }
+
+  #start(backlog: Backlog): void {
+    if (this.#active.has(backlog.id)) return;
+    this.#active.add(backlog.id);
+    const pace = { batch_size: backlog.kind.first_batch_size, pause_ms: 0, failure: '' };
+    this.#join(backlog.target ?? backlog.id, backlog, pace);
+  }
+
+  /** Puts a backlog at the end of a task. If the task is not running, it starts at this pace. */
+  #join(key: string, backlog: Backlog, pace: Pace): void {
+    const running = this.#tasks.get(key);
+    if (running !== undefined) running.backlogs.add(backlog);
+    else this.#run(key, { backlogs: new Set([backlog]), pace }).catch(this.#context.options.onFatal);
+  }
+
+  async #run(key: string, task: Task): Promise<void> {
+    this.#tasks.set(key, task);
+    for (const backlog of task.backlogs) {
+      const { pause_ms } = task.pace;
+      if (pause_ms > 0 && this.#isDue(backlog)) await sleep(this.#context.options.environment, pause_ms);
+      task.backlogs.delete(backlog);
+      if (!this.#isDue(backlog)) {
+        this.#active.delete(backlog.id);
+        continue;
       }
+      // The backlogs whose queue cannot be looked up share a task too.
+      let next_key = backlog.queue;
+      try {
+        const { batch_size_max } = backlog.kind;
+        const batch_size = Math.min(task.pace.batch_size, batch_size_max);
+        await this.#forward(backlog, batch_size, (step_key) => {
+          next_key = step_key;
+        });
+        task.pace = { batch_size: 2 * batch_size, pause_ms: 0, failure: '' };
+      } catch (error) {
+        if (!(error instanceof PhxError)) throw error;
+        this.#warn(backlog, error);
+        const pause_ms_min = hasReason(error, 'queue_full', 'overloaded') ? FULL_PAUSE_MS_MIN : RETRY_PAUSE_MS;
+        const longer_ms = Math.min(Math.max(2 * pause_ms, pause_ms_min), PAUSE_MS_MAX);
+        task.pace = { batch_size: 1, pause_ms: longer_ms, failure: error.message };
+      }
+      // If the backlog stays in this task, the loop reaches it again.
+      this.#join(backlog.target ?? next_key, backlog, task.pace);
     }
-    this.#senders.delete(keyOf(to));
+    this.#tasks.delete(key);
   }
 
-  #backlogOf(from: CommandTarget, to: ForwardingTarget): Backlog | undefined {
-    const partition = this.#ledPartition(from);
-    return partition && waitingSendBacklog(this.#context, this.#reader, partition, to);
-  }
-
-  /** Runs the forwarding of one batch once `BATCH_LIMITS` allow it. The target queues take turns. */
-  async #inTurn(queue: string, forward: () => Promise<void>): Promise<void> {
-    await this.#batches.take(queue, 1);
-    await forward().finally(() => this.#batches.release(queue, 1));
-  }
-
-  /** Forwards one batch of waiting sends, or only looks up their target if that is not known yet. */
-  async #forwardWithinBudget(backlog: Backlog, batch_size: number, queue_uid: number): Promise<void> {
-    const { queue } = backlog;
-    const target = this.#targets.get(queue_uid);
-    if (target === undefined) {
-      const found = await this.#resolve(queue);
-      if (found.queue_uid !== queue_uid) throw new QueueError('unavailable', `queue "${queue}" has been deleted`);
-      if (this.#targets.size === CACHED_TARGETS_MAX) this.#targets.clear();
-      this.#targets.set(queue_uid, found);
-      return;
+  /**
+   * Stores the oldest messages of a backlog in their targets, and then removes them. Before each of these steps,
+   * `onStep` gets the key of the task that is to repeat the batch if the step fails.
+   */
+  async #forward(backlog: Backlog, batch_size: number, onStep?: (task: string) => void): Promise<void> {
+    await this.#memory.take(backlog.queue, BATCH_BYTES);
+    try {
+      if (!this.#leads(backlog)) throw new RefusalError(refusal(RetCode.NO_MASTER));
+      const partition = this.#context.find(backlog.from);
+      const refs = firstRefs((partition && backlog.refsIn(partition))?.from(0) ?? [], batch_size, BATCH_BYTES);
+      if (partition === undefined || refs.length === 0) return;
+      const { sends, removeThrough } = await backlog.read(partition, refs);
+      for (const { queue, index, request } of sends) {
+        onStep?.(partitionKey(queue.queue_uid, index));
+        await this.#connection.callPartition('Send', { queue, index }, request, CALL_OPTIONS);
+      }
+      onStep?.(backlog.id);
+      await removeThrough(refs.at(-1)?.position ?? 0);
+    } finally {
+      this.#memory.release(backlog.queue, BATCH_BYTES);
     }
-    if (!this.#reads.hasRoom(queue)) throw new QueueError('overloaded', 'the node is busy with other waiting sends');
-    const batch = oldestOf(backlog.refs, batch_size);
-    const bytes = batch.reduce((sum, { length }) => sum + length, 0);
-    this.#reads.hold(queue, bytes);
-    await this.#forward(backlog, batch, target).finally(() => this.#reads.release(queue, bytes));
   }
 
-  /** Stores the oldest messages of a backlog in their target, and then removes them from the backlog. */
-  async #forward(backlog: Backlog, batch: readonly MessageRef[], queue: QueueEntry): Promise<void> {
-    for (const [index, request] of await backlog.read(batch, queue)) {
-      await this.#connection.callPartition('Send', { queue, index }, request, CALL_OPTIONS);
-    }
-    await backlog.removeThrough(batch.at(-1)?.position ?? 0);
+  #hasMessages(backlog: Backlog): boolean {
+    const partition = this.#context.find(backlog.from);
+    return partition !== undefined && (backlog.refsIn(partition)?.count ?? 0) > 0;
   }
 
-  #ledPartition(from: CommandTarget): Partition | undefined {
-    return this.#context.leads(this.#context.paxosGroupOf(from)) ? this.#context.find(from) : undefined;
+  #isDue(backlog: Backlog): boolean {
+    return this.#leads(backlog) && this.#hasMessages(backlog);
   }
 
-  /** Looks up the target. A missing one gives `unavailable`, because `queue_not_found` would not be logged. */
-  async #resolve(name: string): Promise<QueueEntry> {
-    const { queue } = await this.#connection.callCatalog('GetQueue', { name }, CALL_OPTIONS).catch((error: unknown) => {
-      if (hasReason(error, 'queue_not_found')) return { queue: undefined };
+  #leads({ from }: Backlog): boolean {
+    return this.#context.leads(this.#context.paxosGroupOf(from));
+  }
+
+  #warn({ id, kind }: Backlog, error: PhxError): void {
+    const is_routine = error instanceof QueueError ? kind.routine_reasons.includes(error.reason) : isRoutine(error);
+    if (is_routine || this.#context.is_stopped) return;
+    this.#warnings.warn(kind.warning, { task: id, error: error.message }, kind.warning);
+  }
+
+  async #findQueue(name: string): Promise<QueueEntry | undefined> {
+    try {
+      const { queue } = await this.#connection.callCatalog('GetQueue', { name }, CALL_OPTIONS);
+      return queue?.name === name ? queue : undefined;
+    } catch (error) {
+      if (hasReason(error, 'queue_not_found')) return undefined;
       throw error;
-    });
-    if (queue?.name !== name) throw new QueueError('unavailable', `there is no queue "${name}"`);
+    }
+  }
+
+  async #knownQueue(name: string, queue_uid: number): Promise<QueueEntry> {
+    const queue = this.#queues.get(queue_uid) ?? (await this.#findQueue(name));
+    if (queue === undefined) throw new QueueError('unavailable', `there is no queue "${name}"`);
+    if (queue.queue_uid !== queue_uid) throw new QueueError('unavailable', `queue "${name}" has been deleted`);
+    if (this.#queues.size === CACHED_QUEUES_MAX) this.#queues.clear();
+    this.#queues.set(queue_uid, queue);
     return queue;
   }
-}
-
-function keyOf({ queue_uid, partition }: ForwardingTarget): string {
-  return `to ${queue_uid}/${partition}`;
-}
-
-function oldestOf(refs: MessageTable, count: number): MessageRef[] {
-  const batch: MessageRef[] = [];
-  let bytes = 0;
-  for (const ref of refs.from(0)) {
-    bytes += ref.length;
-    if (batch.length === count || (batch.length > 0 && bytes > BODY_BYTES_MAX)) break;
-    batch.push(ref);
-  }
-  return batch;
 }

@@ -1,16 +1,74 @@
 import type { QueueEntry } from '../../../../protocol/messages.js';
+import type { QueueErrorReason } from '../../../../protocol/queues/errors.js';
 import type { ArgumentsOf } from '../../../../protocol/queues/methods.js';
+import type { CommandTarget, QueueContext } from '../../context.js';
+import type { RecordReader } from '../../record_reader.js';
 import type { MessageRef } from '../../replicated/leases/message_ref.js';
 import type { MessageTable } from '../../replicated/leases/message_table.js';
+import type { Partition } from '../../replicated/leases/partition.js';
 
-/** Messages of a partition that the forwarder moves in order to one queue. It is valid until the next `await`. */
+/** Messages of one partition that the forwarder moves in order: dead letters, waiting sends or returned messages. */
 export interface Backlog {
-  /** The name of the target queue. */
+  readonly kind: BacklogKind;
+  /** Differs from the id of every other backlog of the store. */
+  readonly id: string;
+  /** The partition that holds the messages. */
+  readonly from: CommandTarget;
+  /** The queue against whose share of the forwarder's memory the batches count. */
   readonly queue: string;
-  /** The messages, oldest first. */
-  readonly refs: MessageTable;
-  /** Reads some of the messages, and resolves to the Send request for each partition of the target, by its index. */
-  read(refs: readonly MessageRef[], target: QueueEntry): Promise<Iterable<readonly [number, ArgumentsOf<'Send'>]>>;
-  /** Removes the messages up to a position, once the target has stored them. */
+  /** The `partitionKey` of the target, if all messages have the same one. */
+  readonly target?: string;
+  /** The messages that wait now, oldest first. Their positions are their sequence numbers. */
+  refsIn(partition: Partition): MessageTable | undefined;
+  /** Reads the oldest messages, and addresses them. */
+  read(partition: Partition, refs: readonly MessageRef[]): Promise<Batch>;
+}
+
+/** What the backlogs of one kind have in common. */
+export interface BacklogKind {
+  /** The number of messages in the first batch. It doubles with each batch that succeeds. */
+  readonly first_batch_size: number;
+  readonly batch_size_max: number;
+  /** Logged when an attempt fails, unless its reason is one of `routine_reasons`. */
+  readonly warning: string;
+  readonly routine_reasons: readonly QueueErrorReason[];
+}
+
+/** The oldest messages of a backlog, ready to be sent. */
+export interface Batch {
+  /** One Send request for each target partition. */
+  readonly sends: Iterable<{
+    readonly queue: QueueEntry;
+    readonly index: number;
+    readonly request: ArgumentsOf<'Send'>;
+  }>;
+  /** Removes the messages up to a position from the backlog, once their targets have stored them. */
   removeThrough(position: number): Promise<unknown>;
+}
+
+/** What the forwarder lends to its backlogs. */
+export interface BacklogTools {
+  readonly context: QueueContext;
+  readonly reader: RecordReader;
+  /** Asks the catalog for the queue that has this name now. */
+  findQueue(name: string): Promise<QueueEntry | undefined>;
+  /** Resolves to the queue with this name and id, usually from a cache. Rejects if the queue has been deleted. */
+  knownQueue(name: string, queue_uid: number): Promise<QueueEntry>;
+}
+
+/** Identifies a target partition. */
+export function partitionKey(queue_uid: number, index: number): string {
+  return `to ${queue_uid}/${index}`;
+}
+
+/** The first messages of a list, as many as fit within both limits, but at least one. */
+export function firstRefs(list: Iterable<MessageRef>, count_max: number, bytes_max: number): MessageRef[] {
+  const refs: MessageRef[] = [];
+  let bytes = 0;
+  for (const ref of list) {
+    bytes += ref.length;
+    if (refs.length === count_max || (refs.length > 0 && bytes > bytes_max)) break;
+    refs.push(ref);
+  }
+  return refs;
 }

@@ -1,38 +1,49 @@
 /** Prepares the dead letters of a lease group for their queue's `dead_letter_queue`. */
 import { decode, type Init, type QueueMessage } from '../../../../protocol/messages.js';
+import { QueueError } from '../../../../protocol/queues/errors.js';
 import { formatMessageId } from '../../../../protocol/queues/ids.js';
+import { BATCH_MESSAGES_MAX } from '../../../../protocol/queues/limits.js';
 import { partitionOfKey } from '../../../../store_client/queues/partitioning.js';
-import { type QueueContext, targetOf } from '../../context.js';
-import type { RecordReader } from '../../record_reader.js';
+import { targetOf } from '../../context.js';
 import type { Partition } from '../../replicated/leases/partition.js';
 import { readLastErrors } from '../results/dead_letter_search.js';
 import { reasonOf } from '../results/settlement.js';
-import type { Backlog } from './backlog.js';
+import type { Backlog, BacklogKind, BacklogTools } from './backlog.js';
 
-/** The name under which a `dead_letter_queue` remembers how far a group has forwarded. */
-export function deadLetterSource({ queue, index }: Partition, group_id: number): string {
-  return `${queue.queue_uid}/${index}/${group_id}`;
-}
+const DEAD_LETTERS: BacklogKind = {
+  // The target stores a batch whole or not at all, and a small one fits in whatever space it has.
+  first_batch_size: 1,
+  batch_size_max: BATCH_MESSAGES_MAX,
+  warning: 'cannot move dead letters to the dead_letter_queue; will retry',
+  routine_reasons: ['queue_not_found', 'group_not_found'],
+};
 
-/** The dead letters that a group has to forward, if it has any. Their positions are their sequence numbers. */
-export function deadLetterBacklog(
-  context: QueueContext,
-  reader: RecordReader,
-  partition: Partition,
-  group_id: number,
-): Backlog | undefined {
-  const group = partition.groups.get(group_id);
-  const queue = partition.settings.dead_letter_queue;
-  if (group === undefined || queue === '' || group.dead.count === 0) return undefined;
-  const source = deadLetterSource(partition, group_id);
+/** The dead letters of a group. They go to whichever queue has the name of the `dead_letter_queue`. */
+export function deadLetterBacklog(tools: BacklogTools, holder: Partition, group_id: number): Backlog {
+  const { context, reader } = tools;
+  const [from, name] = [targetOf(holder, group_id), holder.settings.dead_letter_queue];
+  // Under this name, a `dead_letter_queue` remembers how far the group has forwarded.
+  const source = `${holder.queue.queue_uid}/${holder.index}/${group_id}`;
+  const removeThrough = async (position: number): Promise<void> => {
+    const before = position + 1;
+    // One command may run out of steps before it has removed them all.
+    do await context.apply(from, 'dead_letters', { before });
+    while ((context.find(from)?.groups.get(group_id)?.dead.first?.position ?? before) < before);
+  };
   return {
-    queue,
-    refs: group.dead,
-    async read(refs, target) {
-      const [records, errors] = await Promise.all([
+    kind: DEAD_LETTERS,
+    id: source,
+    from,
+    queue: name,
+    refsIn: ({ settings, groups }) => (settings.dead_letter_queue === name ? groups.get(group_id)?.dead : undefined),
+    async read(partition, refs) {
+      const group = partition.group(group_id);
+      const [records, errors, target] = await Promise.all([
         reader.read(partition.queue_id, refs),
         readLastErrors(reader, partition, group, refs),
+        tools.findQueue(name),
       ]);
+      if (target === undefined) throw new QueueError('unavailable', `there is no queue "${name}"`);
       const sends = new Map<number, { source: string; messages: Init<QueueMessage>[]; sequences: number[] }>();
       for (const [at, { id, attempts }] of refs.entries()) {
         const [message = new Uint8Array(0), reason] = [records[at], reasonOf(errors[at] ?? '')];
@@ -56,13 +67,7 @@ export function deadLetterBacklog(
         send.messages.push({ body, key, headers, buffer_type, origin, priority, tenant });
         send.sequences.push(refs[at]?.position ?? 0);
       }
-      return sends;
-    },
-    async removeThrough(position) {
-      const [target, before] = [targetOf(partition, group_id), position + 1];
-      // One command may run out of steps before it has removed them all.
-      do await context.apply(target, 'dead_letters', { before });
-      while ((context.find(target)?.groups.get(group_id)?.dead.first?.position ?? before) < before);
+      return { sends: Array.from(sends, ([index, request]) => ({ queue: target, index, request })), removeThrough };
     },
   };
 }

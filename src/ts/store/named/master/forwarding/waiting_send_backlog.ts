@@ -1,28 +1,41 @@
 /** Prepares the waiting sends of a partition for one of their targets. */
 import { decode, type ForwardingTarget } from '../../../../protocol/messages.js';
-import { type QueueContext, targetOf } from '../../context.js';
-import type { RecordReader } from '../../record_reader.js';
+import { BATCH_MESSAGES_MAX } from '../../../../protocol/queues/limits.js';
+import { targetOf } from '../../context.js';
 import type { Partition } from '../../replicated/leases/partition.js';
-import type { Backlog } from './backlog.js';
+import { type Backlog, type BacklogKind, type BacklogTools, partitionKey } from './backlog.js';
 
-/** The sends that wait for a target partition, if there are any. */
-export function waitingSendBacklog(
-  context: QueueContext,
-  reader: RecordReader,
-  partition: Partition,
-  target: ForwardingTarget,
-): Backlog | undefined {
-  const refs = partition.waiting_sends.to(target)?.refs;
-  if (refs === undefined) return undefined;
+const WAITING_SENDS: BacklogKind = {
+  // An application waits for these messages.
+  first_batch_size: BATCH_MESSAGES_MAX,
+  batch_size_max: BATCH_MESSAGES_MAX,
+  warning: 'cannot move waiting sends to their queue; will retry',
+  routine_reasons: ['queue_full', 'overloaded'],
+};
+
+/** The sends that wait for a target partition. They never go to a later queue of the same name. */
+export function waitingSendBacklog(tools: BacklogTools, holder: Partition, to: ForwardingTarget): Backlog {
   // No lease group has the id 0, so this differs from the name under which a group forwards its dead letters.
-  const waiting_source = `${partition.queue.queue_uid}/${partition.index}/0`;
+  const waiting_source = `${holder.queue.queue_uid}/${holder.index}/0`;
+  const [from, target] = [targetOf(holder), partitionKey(to.queue_uid, to.partition)];
   return {
-    queue: target.queue,
-    refs,
-    async read(batch) {
-      const messages = (await reader.read(partition.queue_id, batch)).map((record) => decode('QueueMessage', record));
-      return [[target.partition, { waiting_source, messages, sequences: batch.map(({ position }) => position) }]];
+    kind: WAITING_SENDS,
+    id: `${waiting_source} ${target}`,
+    from,
+    queue: to.queue,
+    target,
+    refsIn: ({ waiting_sends }) => waiting_sends.to(to)?.refs,
+    async read({ queue_id }, refs) {
+      const [records, queue] = await Promise.all([
+        tools.reader.read(queue_id, refs),
+        tools.knownQueue(to.queue, to.queue_uid),
+      ]);
+      const messages = records.map((record) => decode('QueueMessage', record));
+      const request = { waiting_source, messages, sequences: refs.map(({ position }) => position) };
+      return {
+        sends: [{ queue, index: to.partition, request }],
+        removeThrough: (through) => tools.context.apply(from, 'forwarded', { target: to, through }),
+      };
     },
-    removeThrough: (through) => context.apply(targetOf(partition), 'forwarded', { target, through }),
   };
 }

@@ -9,12 +9,12 @@ import type {
 import { checkArgument, checkInteger, QueueError } from '../../../../protocol/queues/errors.js';
 import { checkKey } from '../../../../protocol/queues/limits.js';
 import type { RpcCaller } from '../../../../rpc/server/connection.js';
-import type { QueueConnection } from '../../../../store_client/queues/connection.js';
 import type { QueueContext } from '../../context.js';
 import type { RecordReader } from '../../record_reader.js';
 import { countOf } from '../../replicated/changes/records.js';
 import { digestText } from '../../replicated/leases/digests.js';
 import type { Handlers } from '../../service.js';
+import type { Forwarder } from '../background/forwarder.js';
 import { admitInPartition } from '../change_admission.js';
 import { checkJobsLevel } from '../jobs_level.js';
 import { listMessages } from '../methods/browse.js';
@@ -24,7 +24,7 @@ import { dedupDigest } from '../methods/send.js';
 import { removeMatchingDead } from './dead_letter_search.js';
 import { OutcomeWaits } from './outcome_waits.js';
 import { messageNotFound, type Report, Reporter, textsOf } from './reports.js';
-import { Returner } from './returner.js';
+import { returnMessages } from './returner.js';
 
 /** The RPC methods that show what has happened to messages, and that act on it. */
 export type StatusMethod =
@@ -40,16 +40,14 @@ export type StatusMethod =
 export class StatusMethods {
   readonly handlers: Pick<Handlers, StatusMethod>;
   readonly waits: OutcomeWaits;
-  readonly returner: Returner;
   readonly #context: QueueContext;
   readonly #reporter: Reporter;
 
-  constructor(context: QueueContext, connection: QueueConnection, reader: RecordReader, rates: RateLimits) {
+  constructor(context: QueueContext, forwarder: Forwarder, reader: RecordReader, rates: RateLimits) {
     const reporter = new Reporter(context, reader, rates);
     this.#context = context;
     this.#reporter = reporter;
     this.waits = new OutcomeWaits(context, reporter);
-    this.returner = new Returner(context, connection, reader);
     this.handlers = {
       FindMessage: (target, request, caller) => {
         const id = this.#idOf(target, request);
@@ -66,7 +64,7 @@ export class StatusMethods {
       },
       RescheduleMessage: async (target, request) => ({ count: await this.#reschedule(target, request) }),
       RemoveMatchingDead: (target, request) => removeMatchingDead(context, reader, target, request),
-      ReturnMessages: (target, request) => this.returner.returnMessages(target, request),
+      ReturnMessages: (target, request) => returnMessages(context, reader, forwarder, target, request),
     };
   }
 

@@ -1,0 +1,64 @@
+/** Prepares the messages that a redrive has taken from a dead-letter queue for the groups in which they failed. */
+import { decode, type QueueEntry, type QueueMessage } from '../../../../protocol/messages.js';
+import { parseMessageId } from '../../../../protocol/queues/ids.js';
+import { targetOf } from '../../context.js';
+import type { Partition } from '../../replicated/leases/partition.js';
+import { type Backlog, type BacklogKind, type BacklogTools, partitionKey } from './backlog.js';
+
+/** The most messages that one step of a redrive examines, and that one batch sends back. */
+export const RETURN_MESSAGES_MAX = 256;
+
+const RETURNS: BacklogKind = {
+  first_batch_size: RETURN_MESSAGES_MAX,
+  batch_size_max: RETURN_MESSAGES_MAX,
+  warning: 'cannot return messages from a dead_letter_queue; will retry',
+  routine_reasons: ['queue_not_found', 'group_not_found'],
+};
+
+interface ReturnSend {
+  readonly queue: QueueEntry;
+  readonly index: number;
+  readonly request: { source: string; is_return: true; messages: QueueMessage[]; sequences: number[] };
+}
+
+/** The messages of a partition that are on their way back. One whose queue or group no longer exists stays here. */
+export function returnBacklog({ context, reader, findQueue }: BacklogTools, holder: Partition): Backlog {
+  const [from, source] = [targetOf(holder), `return/${holder.queue.queue_uid}/${holder.index}`];
+  return {
+    kind: RETURNS,
+    id: source,
+    from,
+    // The targets are known only once a batch has been read.
+    queue: holder.queue.name,
+    refsIn: ({ returning }) => returning,
+    async read({ queue_id }, refs) {
+      const queues = new Map<string, QueueEntry | undefined>();
+      const sends = new Map<string, ReturnSend>();
+      const refused: number[] = [];
+      for (const [at, record] of (await reader.read(queue_id, refs)).entries()) {
+        const message = decode('QueueMessage', record);
+        const { queue: name = '', group, id = '' } = message.origin ?? {};
+        if (!queues.has(name)) queues.set(name, await findQueue(name));
+        const [queue, position] = [queues.get(name), refs[at]?.position ?? 0];
+        const index = queue && parseMessageId(queue, id)?.index;
+        if (index === undefined || !queue?.groups.some((each) => each.name === group && !each.uses_cursors)) {
+          refused.push(position);
+          continue;
+        }
+        const key = partitionKey(queue.queue_uid, index);
+        const send: ReturnSend = sends.get(key) ?? {
+          queue,
+          index,
+          request: { source, is_return: true, messages: [], sequences: [] },
+        };
+        sends.set(key, send);
+        send.request.messages.push(message);
+        send.request.sequences.push(position);
+      }
+      return {
+        sends: sends.values(),
+        removeThrough: (position) => context.apply(from, 'returns', { sent_before: position + 1, refused }),
+      };
+    },
+  };
+}
