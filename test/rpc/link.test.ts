@@ -3,10 +3,11 @@ import { once } from 'node:events';
 import { connect } from 'node:net';
 import test, { type ExecutionContext } from 'ava';
 import { SILENT_LOGGER } from '../../src/ts/common/logger.js';
+import { QUEUE_METHODS } from '../../src/ts/protocol/queues/methods.js';
 import { RetCode, TransportResult } from '../../src/ts/protocol/ret_code.js';
 import { RpcClient } from '../../src/ts/rpc/client/client.js';
 import { Links } from '../../src/ts/rpc/client/links.js';
-import { FrameReader, frameHeader, LINK_METHODS, LINK_REQUEST_BYTES_MAX } from '../../src/ts/rpc/link_frames.js';
+import { FrameReader, frameHeader, LINK_REQUEST_BYTES_MAX } from '../../src/ts/rpc/link_frames.js';
 import { type RpcMethod, RpcServer, type RpcServerOptions } from '../../src/ts/rpc/server/server.js';
 import { fc } from '../support/seeded.js';
 import { TEST_TIMEOUT_MS, until } from '../support/waiting.js';
@@ -122,14 +123,14 @@ test('the calls of a client without heartbeats count as gone, and those of one w
   call('Watch').catch(() => undefined);
   await until('the first watch waits', () => watches.waiting === 1);
   const silent = await openRawLink(t, server.port);
-  silent.write(frameHeader(0, 1, LINK_METHODS.indexOf('Watch') + 1));
+  silent.write(frameHeader(0, 1, QUEUE_METHODS.Watch.link_code));
   await once(silent, 'data');
   t.deepEqual(watches, { waiting: 2, gone: 1 });
 });
 
 test('a server closes a link whose frame is too large or repeats the id of a call in progress', async (t) => {
   const { server } = await start(t);
-  const watch = frameHeader(0, 1, LINK_METHODS.indexOf('Watch') + 1);
+  const watch = frameHeader(0, 1, QUEUE_METHODS.Watch.link_code);
   for (const bytes of [frameHeader(LINK_REQUEST_BYTES_MAX + 1, 1, 1), Buffer.concat([watch, watch])]) {
     const socket = await openRawLink(t, server.port);
     socket.write(bytes);

@@ -22,7 +22,7 @@ export function checkRepeatedChanges(
   counts_of_runs.set(world, counts);
   const checked = { ...methods };
   for (const method of METHODS) {
-    const [request_name, response_name] = QUEUE_METHODS[method];
+    const { request: request_name, response: response_name } = QUEUE_METHODS[method];
     const handle = methods[method] as RpcMethod;
     checked[method] = async (body, caller) => {
       const request = decode(request_name, body);

@@ -1,6 +1,6 @@
 /** The simulated RPC network. Requests and replies get lost or delayed, and requests may arrive twice. */
 import { PhxError } from '../../src/ts/errors.js';
-import { CHANGE_METHODS } from '../../src/ts/protocol/queues/methods.js';
+import { METHOD_ENTRIES } from '../../src/ts/protocol/queues/methods.js';
 import { RetCode } from '../../src/ts/protocol/ret_code.js';
 import type { RpcReply } from '../../src/ts/rpc/client/call.js';
 import type { RpcClient } from '../../src/ts/rpc/client/client.js';
@@ -143,7 +143,7 @@ export class SimRpc {
     const { from, to, method, body } = call;
     this.#transmit(call, from.replica_id, to, () => this.#arrive(call));
     const chance = this.#faults.duplicate * (from.replica_id === null ? 1 : REPLICA_DUPLICATE_FACTOR);
-    const is_change = (CHANGE_METHODS as ReadonlySet<string>).has(method);
+    const is_change = METHOD_ENTRIES.get(method)?.kind === 'change';
     if (method === 'Watch' || !world.strikes(is_change ? CHANGE_DUPLICATE_CHANCE : chance)) return;
     from.onDoubt?.();
     world.sometimes(is_change ? 'an administrative request arrives twice' : 'a request arrives twice');

@@ -28,17 +28,16 @@ export const FrameKind = {
   CONFIRM: 9,
 } as const;
 
-/** The last part of the path of the HTTP route that each kind of call runs, at the index of the kind. */
-export const STREAM_ROUTES: readonly string[] = [
-  '',
-  'messages',
-  'receive',
-  'ack',
-  'nack',
-  'extend',
-  'release',
-  'receive',
-];
+/** The last part of the path of the HTTP route that each kind of call runs. */
+export const STREAM_ROUTES: Readonly<Record<number, string>> = {
+  [FrameKind.SEND]: 'messages',
+  [FrameKind.RECEIVE]: 'receive',
+  [FrameKind.ACK]: 'ack',
+  [FrameKind.NACK]: 'nack',
+  [FrameKind.EXTEND]: 'extend',
+  [FrameKind.RELEASE]: 'release',
+  [FrameKind.SUBSCRIBE]: 'receive',
+};
 
 /** A decoded frame. proto/stream.proto explains the fields. */
 export interface Frame {

@@ -5,6 +5,7 @@
  *
  *   body_bytes u32 | call_id u32 | code i32 | body
  */
+import { METHOD_ENTRIES } from '../protocol/queues/methods.js';
 import { ByteCollector } from './byte_collector.js';
 
 /** The method whose call turns its connection into a link. */
@@ -12,18 +13,10 @@ export const LINK_METHOD = 'Link';
 /** The server's whole reply to that call. */
 export const LINK_ACCEPTED =
   'HTTP/1.1 101 Switching Protocols\r\nConnection: upgrade\r\nUpgrade: phxqueue-link\r\n\r\n';
-/** The methods of the store that a link carries. The code of a call is its method's index plus 1, so only append. */
-export const LINK_METHODS: readonly string[] = [
-  'Send',
-  'Settle',
-  'Lease',
-  'Watch',
-  'Subscribe',
-  'Unsubscribe',
-  'Confirm',
-  'ReportWorkers',
-  'AwaitMessage',
-];
+/** The methods of the store that a link carries, by the code of their calls. */
+export const LINK_METHODS: ReadonlyMap<number, string> = new Map(
+  [...METHOD_ENTRIES].flatMap(([name, { link_code }]) => (link_code === undefined ? [] : [[link_code, name]])),
+);
 /** The code of a heartbeat, whose call id is 0. The server answers it with the same frame. */
 export const HEARTBEAT = 0;
 /** The code with which a client says that it no longer waits for a call. */

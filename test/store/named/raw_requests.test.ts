@@ -34,7 +34,7 @@ async function call(method: string, body: Uint8Array): Promise<RpcReply> {
 
 /** Resolves to the reason of a QueueError, or else to the name of the return code. */
 async function outcomeOf(method: QueueMethod, request: object): Promise<string> {
-  const bytes = request instanceof Uint8Array ? request : encode(QUEUE_METHODS[method][0], request);
+  const bytes = request instanceof Uint8Array ? request : encode(QUEUE_METHODS[method].request, request);
   const { result, body } = await call(method, bytes);
   if (result === TransportResult.BAD_REQUEST) return 'BAD_REQUEST';
   if (result === RetCode.QUEUE) return decode('QueueFailure', body).reason;
@@ -267,7 +267,7 @@ test.serial('no method accepts a request without a target, or fails on corrupted
     fc.nat(255),
     fc.boolean(),
     async (method, at, byte, cuts) => {
-      const bytes = Buffer.from(encode(QUEUE_METHODS[method][0], requests[method]));
+      const bytes = Buffer.from(encode(QUEUE_METHODS[method].request, requests[method]));
       bytes[at % bytes.length] = byte;
       t.regex(
         await outcomeOf(method, cuts ? bytes.subarray(0, at % bytes.length) : bytes),
@@ -287,7 +287,7 @@ test.serial(
     const prepared = [];
     for (const method of METHODS) prepared.push({ method, valid: (await validRequests()).requests[method] });
     for (const { method, valid } of prepared) {
-      const changes = fc.constantFrom(...changesOf(QUEUE_METHODS[method][0], valid));
+      const changes = fc.constantFrom(...changesOf(QUEUE_METHODS[method].request, valid));
       const property = fc.asyncProperty(fc.array(changes, { minLength: 1, maxLength: 2 }), async (chosen) => {
         const request = chosen.reduce((changed, change) => change(changed), valid);
         // A valid watch of a minute, or a valid close of the bystander, would only hinder the test.

@@ -4,135 +4,113 @@
  */
 import type { Init, Messages } from '../messages.js';
 
-/** The request and response message of each method. */
+/** The properties of an RPC method of named queues. */
+export interface MethodEntry {
+  /**
+   * A `read` changes no replicated state, so the outcome of a failed call is never in doubt. A `change` is
+   * administrative: its request has a `ChangeStamp`, and the store logs an audit line. Any other method is a `write`,
+   * whose own arguments must make it safe to repeat.
+   */
+  readonly kind: 'read' | 'write' | 'change';
+  readonly request: keyof Messages;
+  readonly response: keyof Messages;
+  /** The method's number on a link, which must never change. A method without one uses HTTP. */
+  readonly link_code?: number;
+  /**
+   * The change acts on whatever messages a group has at the time. After an unknown outcome, a client repeats it only if
+   * the store records changes. Otherwise the earlier request could arrive last, and affect later messages.
+   */
+  readonly is_unrepeatable?: boolean;
+  /** The store holds the call until something happens, so its duration does not count as latency. */
+  readonly waits?: boolean;
+  /**
+   * How often a call over HTTP checks that its replica is not frozen or cut off.
+   * @default `CHECK_MS` for a read, and for a change from feature level 3. Other calls wait for their time limit.
+   */
+  readonly check_ms?: number;
+  /** The request may be large, and then counts towards the store's limit on sends in flight. */
+  readonly carries_messages?: boolean;
+  /** The reply may hold a batch of messages that are not leased, for which the store first reserves memory. */
+  readonly lists_messages?: boolean;
+}
+
+/** The usual value of `MethodEntry.check_ms`. Calls that idle gateways hold in large numbers check less often. */
+export const CHECK_MS = 500;
+
+/** The RPC methods of named queues. */
+// biome-ignore format: one row for each method
 export const QUEUE_METHODS = {
-  CreateQueue: ['QueueRequest', 'QueueResponse'],
-  GetQueue: ['QueueRequest', 'QueueResponse'],
-  UpdateQueue: ['QueueRequest', 'QueueResponse'],
-  DeleteQueue: ['QueueRequest', 'QueueResponse'],
-  ListQueues: ['ListQueuesRequest', 'ListQueuesResponse'],
-  PutGroup: ['GroupRequest', 'QueueResponse'],
-  PauseGroup: ['GroupRequest', 'QueueResponse'],
-  DeleteGroup: ['GroupRequest', 'QueueResponse'],
-  SetPush: ['SetPushRequest', 'PushResponse'],
-  GetPush: ['GroupRequest', 'PushResponse'],
-  ClaimPushes: ['ClaimPushesRequest', 'ClaimPushesResponse'],
-  CreateKey: ['CreateKeyRequest', 'CreateKeyResponse'],
-  RevokeKey: ['RevokeKeyRequest', 'CountResponse'],
-  WatchKeys: ['WatchKeysRequest', 'WatchKeysResponse'],
-  Send: ['SendRequest', 'SendResponse'],
-  Lease: ['LeaseRequest', 'LeaseResponse'],
-  Subscribe: ['LeaseRequest', 'LeaseResponse'],
-  Unsubscribe: ['UnsubscribeRequest', 'CountResponse'],
-  Confirm: ['ConfirmRequest', 'CountResponse'],
-  Watch: ['WatchRequest', 'WatchResponse'],
-  Settle: ['SettleRequest', 'SettleResponse'],
-  ReplayGroup: ['ReplayGroupRequest', 'CountResponse'],
-  PurgeGroup: ['PurgeRequest', 'CountResponse'],
-  PurgeMatching: ['PurgeMatchingRequest', 'PurgeMatchingResponse'],
-  ListTenants: ['ListTenantsRequest', 'ListTenantsResponse'],
-  RedriveMessages: ['DeadMessagesRequest', 'DeadMessagesResponse'],
-  DropMessages: ['DeadMessagesRequest', 'DeadMessagesResponse'],
-  CancelMessage: ['MessageRequest', 'CountResponse'],
-  FindMessage: ['MessageRequest', 'MessagesResponse'],
-  AwaitMessage: ['MessageRequest', 'MessagesResponse'],
-  RescheduleMessage: ['RescheduleRequest', 'CountResponse'],
-  RemoveMatchingDead: ['MatchingDeadRequest', 'ScanResponse'],
-  ReturnMessages: ['ReturnRequest', 'ScanResponse'],
-  ListWorkers: ['TargetRequest', 'WorkersResponse'],
-  ListMessages: ['ListMessagesRequest', 'MessagesResponse'],
-  ListSources: ['SourceRequest', 'SourcesResponse'],
-  DeleteSource: ['SourceRequest', 'CountResponse'],
-  ListWaitingSends: ['ListSendsRequest', 'ListSendsResponse'],
-  DropWaitingSends: ['DropSendsRequest', 'CountResponse'],
-  ReportWorkers: ['ReportWorkersRequest', 'CountResponse'],
-  GetStats: ['TargetRequest', 'PartitionStats'],
-  GetTotals: ['TargetRequest', 'TotalsResponse'],
-  InstallPartition: ['InstallRequest', 'CountResponse'],
-  ClosePartition: ['TargetRequest', 'CountResponse'],
-  TakeRate: ['TakeRateRequest', 'TakeRateResponse'],
-  PutSchedule: ['ScheduleRequest', 'ScheduleResponse'],
-  GetSchedule: ['ScheduleRequest', 'ScheduleResponse'],
-  PauseSchedule: ['ScheduleRequest', 'ScheduleResponse'],
-  RunSchedule: ['ScheduleRequest', 'ScheduleResponse'],
-  DeleteSchedule: ['ScheduleRequest', 'ScheduleResponse'],
-  ListSchedules: ['ListSchedulesRequest', 'ListSchedulesResponse'],
-  CheckRun: ['CheckRunRequest', 'CheckRunResponse'],
-} as const;
+  CreateQueue: { kind: 'change', request: 'QueueRequest', response: 'QueueResponse' },
+  GetQueue: { kind: 'read', request: 'QueueRequest', response: 'QueueResponse' },
+  UpdateQueue: { kind: 'change', request: 'QueueRequest', response: 'QueueResponse' },
+  DeleteQueue: { kind: 'change', request: 'QueueRequest', response: 'QueueResponse' },
+  ListQueues: { kind: 'read', request: 'ListQueuesRequest', response: 'ListQueuesResponse' },
+  PutGroup: { kind: 'change', request: 'GroupRequest', response: 'QueueResponse' },
+  PauseGroup: { kind: 'change', request: 'GroupRequest', response: 'QueueResponse' },
+  DeleteGroup: { kind: 'change', request: 'GroupRequest', response: 'QueueResponse' },
+  SetPush: { kind: 'change', request: 'SetPushRequest', response: 'PushResponse' },
+  GetPush: { kind: 'read', request: 'GroupRequest', response: 'PushResponse' },
+  ClaimPushes: { kind: 'read', request: 'ClaimPushesRequest', response: 'ClaimPushesResponse' },
+  CreateKey: { kind: 'change', request: 'CreateKeyRequest', response: 'CreateKeyResponse' },
+  RevokeKey: { kind: 'change', request: 'RevokeKeyRequest', response: 'CountResponse' },
+  WatchKeys: { kind: 'read', request: 'WatchKeysRequest', response: 'WatchKeysResponse', waits: true },
+  Send: { kind: 'write', request: 'SendRequest', response: 'SendResponse',
+    link_code: 1, check_ms: CHECK_MS, carries_messages: true },
+  Lease: { kind: 'write', request: 'LeaseRequest', response: 'LeaseResponse', link_code: 3, check_ms: CHECK_MS },
+  Subscribe: { kind: 'write', request: 'LeaseRequest', response: 'LeaseResponse', link_code: 5, waits: true },
+  Unsubscribe: { kind: 'read', request: 'UnsubscribeRequest', response: 'CountResponse', link_code: 6 },
+  Confirm: { kind: 'read', request: 'ConfirmRequest', response: 'CountResponse', link_code: 7 },
+  Watch: { kind: 'read', request: 'WatchRequest', response: 'WatchResponse',
+    link_code: 4, waits: true, check_ms: 3_000 },
+  Settle: { kind: 'write', request: 'SettleRequest', response: 'SettleResponse',
+    link_code: 2, check_ms: CHECK_MS, carries_messages: true },
+  ReplayGroup: { kind: 'change', request: 'ReplayGroupRequest', response: 'CountResponse', is_unrepeatable: true },
+  PurgeGroup: { kind: 'change', request: 'PurgeRequest', response: 'CountResponse', is_unrepeatable: true },
+  PurgeMatching: { kind: 'change', request: 'PurgeMatchingRequest', response: 'PurgeMatchingResponse' },
+  ListTenants: { kind: 'read', request: 'ListTenantsRequest', response: 'ListTenantsResponse' },
+  RedriveMessages: { kind: 'change', request: 'DeadMessagesRequest', response: 'DeadMessagesResponse',
+    is_unrepeatable: true },
+  DropMessages: { kind: 'change', request: 'DeadMessagesRequest', response: 'DeadMessagesResponse',
+    is_unrepeatable: true },
+  CancelMessage: { kind: 'change', request: 'MessageRequest', response: 'CountResponse' },
+  FindMessage: { kind: 'read', request: 'MessageRequest', response: 'MessagesResponse' },
+  AwaitMessage: { kind: 'read', request: 'MessageRequest', response: 'MessagesResponse',
+    link_code: 9, waits: true, check_ms: 3_000 },
+  RescheduleMessage: { kind: 'change', request: 'RescheduleRequest', response: 'CountResponse' },
+  RemoveMatchingDead: { kind: 'change', request: 'MatchingDeadRequest', response: 'ScanResponse' },
+  ReturnMessages: { kind: 'change', request: 'ReturnRequest', response: 'ScanResponse' },
+  ListWorkers: { kind: 'read', request: 'TargetRequest', response: 'WorkersResponse' },
+  ListMessages: { kind: 'read', request: 'ListMessagesRequest', response: 'MessagesResponse', lists_messages: true },
+  ListSources: { kind: 'read', request: 'SourceRequest', response: 'SourcesResponse' },
+  DeleteSource: { kind: 'write', request: 'SourceRequest', response: 'CountResponse' },
+  ListWaitingSends: { kind: 'read', request: 'ListSendsRequest', response: 'ListSendsResponse', lists_messages: true },
+  DropWaitingSends: { kind: 'change', request: 'DropSendsRequest', response: 'CountResponse' },
+  ReportWorkers: { kind: 'read', request: 'ReportWorkersRequest', response: 'CountResponse', link_code: 8 },
+  GetStats: { kind: 'read', request: 'TargetRequest', response: 'PartitionStats' },
+  GetTotals: { kind: 'read', request: 'TargetRequest', response: 'TotalsResponse' },
+  InstallPartition: { kind: 'write', request: 'InstallRequest', response: 'CountResponse' },
+  ClosePartition: { kind: 'write', request: 'TargetRequest', response: 'CountResponse' },
+  TakeRate: { kind: 'read', request: 'TakeRateRequest', response: 'TakeRateResponse' },
+  PutSchedule: { kind: 'change', request: 'ScheduleRequest', response: 'ScheduleResponse' },
+  GetSchedule: { kind: 'read', request: 'ScheduleRequest', response: 'ScheduleResponse' },
+  PauseSchedule: { kind: 'change', request: 'ScheduleRequest', response: 'ScheduleResponse' },
+  RunSchedule: { kind: 'change', request: 'ScheduleRequest', response: 'ScheduleResponse' },
+  DeleteSchedule: { kind: 'change', request: 'ScheduleRequest', response: 'ScheduleResponse' },
+  ListSchedules: { kind: 'read', request: 'ListSchedulesRequest', response: 'ListSchedulesResponse' },
+  CheckRun: { kind: 'read', request: 'CheckRunRequest', response: 'CheckRunResponse' },
+} as const satisfies Record<string, MethodEntry>;
 
 /** The name of an RPC method of named queues. */
 export type QueueMethod = keyof typeof QUEUE_METHODS;
 
-/** The methods that change no replicated state, so that the outcome of a failed call is never in doubt. */
-export const READ_METHODS: ReadonlySet<QueueMethod> = new Set([
-  'GetQueue',
-  'ListQueues',
-  'GetPush',
-  'ClaimPushes',
-  'WatchKeys',
-  'Watch',
-  'Unsubscribe',
-  'Confirm',
-  'FindMessage',
-  'AwaitMessage',
-  'ListWorkers',
-  'ListMessages',
-  'ListTenants',
-  'ListSources',
-  'ListWaitingSends',
-  'ReportWorkers',
-  'GetStats',
-  'GetTotals',
-  'TakeRate',
-  'GetSchedule',
-  'ListSchedules',
-  'CheckRun',
-]);
-
-/** The administrative changes, whose requests have a `ChangeStamp`. */
-export const CHANGE_METHODS: ReadonlySet<QueueMethod> = new Set([
-  'CreateQueue',
-  'UpdateQueue',
-  'DeleteQueue',
-  'PutGroup',
-  'PauseGroup',
-  'DeleteGroup',
-  'SetPush',
-  'CreateKey',
-  'RevokeKey',
-  'ReplayGroup',
-  'PurgeGroup',
-  'PurgeMatching',
-  'RedriveMessages',
-  'DropMessages',
-  'CancelMessage',
-  'RescheduleMessage',
-  'RemoveMatchingDead',
-  'ReturnMessages',
-  'PutSchedule',
-  'PauseSchedule',
-  'RunSchedule',
-  'DeleteSchedule',
-  'DropWaitingSends',
-]);
-
-/**
- * The methods that act on whatever messages a group has at the time. After a request that may have been executed, a
- * client repeats one only if the store records changes. Otherwise the earlier request could arrive last, and affect
- * messages sent after the call had succeeded.
- */
-export const UNREPEATABLE_METHODS: ReadonlySet<QueueMethod> = new Set([
-  'ReplayGroup',
-  'PurgeGroup',
-  'RedriveMessages',
-  'DropMessages',
-]);
+/** `QUEUE_METHODS`, for a name that may be that of any RPC method. */
+export const METHOD_ENTRIES: ReadonlyMap<string, MethodEntry> = new Map(Object.entries(QUEUE_METHODS));
 
 /** The decoded request of a method. */
-export type RequestOf<Method extends QueueMethod> = Messages[(typeof QUEUE_METHODS)[Method][0]];
+export type RequestOf<Method extends QueueMethod> = Messages[(typeof QUEUE_METHODS)[Method]['request']];
 
 /** The decoded response of a method. */
-export type ResponseOf<Method extends QueueMethod> = Messages[(typeof QUEUE_METHODS)[Method][1]];
+export type ResponseOf<Method extends QueueMethod> = Messages[(typeof QUEUE_METHODS)[Method]['response']];
 
 /** The fields of a request that a caller supplies besides its target. */
 export type ArgumentsOf<Method extends QueueMethod> = Init<Omit<RequestOf<Method>, 'target'>>;

@@ -4,15 +4,7 @@ import { readSocket } from '../../common/socket_reader.js';
 import { startTimer } from '../../common/timers.js';
 import { type ErrorCode, PhxError } from '../../errors.js';
 import { rpcPath } from '../envelope.js';
-import {
-  FrameReader,
-  frameHeader,
-  HANG_UP,
-  HEARTBEAT,
-  LINK_ACCEPTED,
-  LINK_METHOD,
-  LINK_METHODS,
-} from '../link_frames.js';
+import { FrameReader, frameHeader, HANG_UP, HEARTBEAT, LINK_ACCEPTED, LINK_METHOD } from '../link_frames.js';
 import type { RpcReply } from './call.js';
 import { CALLS_MAX, REPLY_BYTES_MAX, type RpcCallOptions, SOCKET_TIMEOUT_MS } from './client.js';
 import type { Connector } from './connector.js';
@@ -31,6 +23,7 @@ export type LinkEnding = 'refused' | 'silent' | 'broken';
 
 interface Call {
   readonly method: string;
+  readonly link_code: number;
   /** Set until the request has been written. */
   body: Uint8Array | null;
   readonly finish: (outcome: RpcReply | PhxError | null) => void;
@@ -69,6 +62,7 @@ export class ClientLink {
   /** Like `RpcClient.call`, but resolves to null, without sending the request, if the server refuses the link. */
   call(
     method: string,
+    link_code: number,
     body: Uint8Array,
     { signal, timeout_ms = SOCKET_TIMEOUT_MS }: RpcCallOptions,
   ): Promise<RpcReply | null> {
@@ -95,7 +89,7 @@ export class ClientLink {
         if (call.body === null) giveUp('RPC_TIMEOUT', `got no reply within ${timeout_ms} ms`);
         else giveUp('RPC_CONNECT', `could not be sent within ${timeout_ms} ms`);
       };
-      const call: Call = { method, body, finish };
+      const call: Call = { method, link_code, body, finish };
       // This timer also keeps the process alive.
       const timer = startTimer(onTimeout, timeout_ms);
       signal?.addEventListener('abort', onAbort);
@@ -137,7 +131,7 @@ export class ClientLink {
   }
 
   #send(id: number, call: Call): void {
-    this.#write(id, LINK_METHODS.indexOf(call.method) + 1, call.body ?? undefined);
+    this.#write(id, call.link_code, call.body ?? undefined);
     call.body = null;
   }
 

@@ -1,8 +1,9 @@
 import { formatAddress } from '../../common/net/address.js';
 import type { TlsSettings } from '../../common/net/tls_settings.js';
 import { PhxError } from '../../errors.js';
+import { METHOD_ENTRIES } from '../../protocol/queues/methods.js';
 import { TransportResult } from '../../protocol/ret_code.js';
-import { LINK_METHODS, LINK_REQUEST_BYTES_MAX } from '../link_frames.js';
+import { LINK_REQUEST_BYTES_MAX } from '../link_frames.js';
 import type { RpcReply } from './call.js';
 import type { RpcAddress, RpcClient } from './client.js';
 import { Connector } from './connector.js';
@@ -40,11 +41,16 @@ export class Links {
   over(http: Pick<RpcClient, 'call'>): Pick<RpcClient, 'call'> {
     return {
       call: async (address, service, method, body, options = {}) => {
-        const fits = service === 'store' && LINK_METHODS.includes(method) && body.length <= LINK_REQUEST_BYTES_MAX;
+        const link_code = service === 'store' ? METHOD_ENTRIES.get(method)?.link_code : undefined;
         // The HTTP client has the errors for a call that must not start.
-        if (!fits || this.#is_closed || options.signal?.aborted)
+        if (
+          link_code === undefined ||
+          body.length > LINK_REQUEST_BYTES_MAX ||
+          this.#is_closed ||
+          options.signal?.aborted
+        )
           return http.call(address, service, method, body, options);
-        const reply = await this.#linkTo(address)?.call(method, body, options);
+        const reply = await this.#linkTo(address)?.call(method, link_code, body, options);
         // Waiting subscriptions would occupy all connections of the pool, which their cancellations also need.
         return reply ?? (method === 'Subscribe' ? NO_SUCH_METHOD : http.call(address, service, method, body, options));
       },

@@ -2,7 +2,8 @@
 import type { LogFields, Logger } from '../../common/logger.js';
 import { PhxError } from '../../errors.js';
 import { decodeJson } from '../../protocol/member_list.js';
-import { decode, type QueueTarget } from '../../protocol/messages.js';
+import { decode, type Messages, type QueueTarget } from '../../protocol/messages.js';
+import { METHOD_ENTRIES } from '../../protocol/queues/methods.js';
 import type { RpcMethod } from './server.js';
 
 /** A larger request is logged without its arguments, because decoding it could exhaust the heap. */
@@ -16,20 +17,29 @@ type Arguments = Readonly<Record<string, unknown>>;
 /** Returns the arguments that the line shows, or null if the request only reads. */
 type Describe = (body: Uint8Array) => Arguments | null;
 
-const ofQueue: Describe = (body) => ({ queue: decode('QueueRequest', body).name });
-const ofGroup: Describe = (body) => {
-  const { queue, group } = decode('GroupRequest', body);
-  return { queue, group: group?.name };
-};
 const ofPartition: Describe = (body) => {
   const { queue_uid, queue_id, group_id }: Partial<QueueTarget> = decode('TargetRequest', body).target ?? {};
   return { queue_uid, queue_id, group_id };
 };
 
-const ofSchedule: Describe = (body) => ({ schedule: decode('ScheduleRequest', body).name, ...ofPartition(body) });
+/** What the line of a change of named queues shows, by the type of its request. The default is `ofPartition`. */
+const CHANGE_ARGUMENTS: Partial<Record<keyof Messages, Describe>> = {
+  CreateKeyRequest: (body) => ({ subject: decode('CreateKeyRequest', body).key?.name }),
+  RevokeKeyRequest: (body) => ({ subject: decode('RevokeKeyRequest', body).id }),
+  QueueRequest: (body) => ({ queue: decode('QueueRequest', body).name }),
+  GroupRequest: (body) => {
+    const { queue, group } = decode('GroupRequest', body);
+    return { queue, group: group?.name };
+  },
+  SetPushRequest: (body) => {
+    const { queue, group, push } = decode('SetPushRequest', body);
+    return { queue, group, pushes: push !== undefined };
+  },
+  ScheduleRequest: (body) => ({ schedule: decode('ScheduleRequest', body).name, ...ofPartition(body) }),
+};
 
-/** The administrative methods. Those that move messages, and those that nodes call on their own, are absent. */
-const AUDITED: Readonly<Record<string, Describe>> = {
+/** The administrative methods that do not belong to named queues. */
+const OPERATOR_METHODS: Readonly<Record<string, Describe>> = {
   Members: (body) => {
     const { wanted, place } = decode('MembersRequest', body);
     return wanted === 0 ? null : { replica: place, role: ['voter', 'learner', 'removed'][wanted - 1] };
@@ -61,37 +71,12 @@ const AUDITED: Readonly<Record<string, Describe>> = {
   },
   Backup: (body) => (decodeJson<Arguments>(body)['step'] === 'open' ? {} : null),
   DropDeadLetter: (body) => ({ id: String(decode('DropDeadLetterRequest', body).letter_id) }),
-  CreateKey: (body) => ({ subject: decode('CreateKeyRequest', body).key?.name }),
-  RevokeKey: (body) => ({ subject: decode('RevokeKeyRequest', body).id }),
-  CreateQueue: ofQueue,
-  UpdateQueue: ofQueue,
-  DeleteQueue: ofQueue,
-  PutGroup: ofGroup,
-  PauseGroup: ofGroup,
-  DeleteGroup: ofGroup,
-  SetPush: (body) => {
-    const { queue, group, push } = decode('SetPushRequest', body);
-    return { queue, group, pushes: push !== undefined };
-  },
-  ReplayGroup: ofPartition,
-  PurgeGroup: ofPartition,
-  PurgeMatching: ofPartition,
-  RedriveMessages: ofPartition,
-  DropMessages: ofPartition,
-  DropWaitingSends: ofPartition,
-  CancelMessage: ofPartition,
-  RescheduleMessage: ofPartition,
-  RemoveMatchingDead: ofPartition,
-  ReturnMessages: ofPartition,
-  PutSchedule: ofSchedule,
-  PauseSchedule: ofSchedule,
-  RunSchedule: ofSchedule,
-  DeleteSchedule: ofSchedule,
 };
 
 /** Makes an administrative method log a line with the message "audit". Returns any other method unchanged. */
 export function audited(name: string, method: RpcMethod, logger: Logger): RpcMethod {
-  const describe = AUDITED[name];
+  const entry = METHOD_ENTRIES.get(name);
+  const describe = entry?.kind === 'change' ? (CHANGE_ARGUMENTS[entry.request] ?? ofPartition) : OPERATOR_METHODS[name];
   if (describe === undefined) return method;
   return async (body, caller) => {
     const shown = shownArguments(describe, body);

@@ -78,7 +78,7 @@ export class ServerLink {
     else {
       const call = new LinkCall(this, id);
       this.#calls.set(id, call);
-      this.#onCall(LINK_METHODS[code - 1] ?? '', body, call);
+      this.#onCall(LINK_METHODS.get(code) ?? '', body, call);
     }
   }
 

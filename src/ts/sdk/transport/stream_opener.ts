@@ -24,6 +24,10 @@ export const TRANSPORTS = ['auto', 'stream', 'http'] as const;
 export type TransportName = (typeof TRANSPORTS)[number];
 
 const QUEUE_PATH = /^\/v1\/queues\/([^/]+)\/(\w+)$/;
+/** The kind of call for the last part of a path. A subscription shares its path with a receive. */
+const KINDS: ReadonlyMap<string, number> = new Map(
+  Object.entries(STREAM_ROUTES).flatMap(([kind, name]) => (+kind === FrameKind.SUBSCRIBE ? [] : [[name, +kind]])),
+);
 /** With `auto`: requests wait this long for a stream to open, and then use HTTP. */
 const PATIENCE_MS = 1_000;
 /** The time limit of an upgrade, and the most bytes of a refusal that are read. */
@@ -205,13 +209,13 @@ export class StreamOpener {
 /** The queue whose sends, receives or settlements have this path, or ''. */
 export function queueOfPath(path: string): string {
   const [, queue = '', name = ''] = QUEUE_PATH.exec(path) ?? [];
-  return STREAM_ROUTES.includes(name) ? queue : '';
+  return KINDS.has(name) ? queue : '';
 }
 
 /** Returns undefined for a request that only HTTP can carry. */
 function callOf({ method, path, receiving }: Attempt): StreamCall | undefined {
   if (method !== 'POST') return undefined;
   const [, queue = '', name = ''] = QUEUE_PATH.exec(path) ?? [];
-  const kind = receiving?.is_subscription === true ? FrameKind.SUBSCRIBE : STREAM_ROUTES.indexOf(name);
-  return kind > 0 ? { kind, queue } : undefined;
+  const kind = receiving?.is_subscription === true ? FrameKind.SUBSCRIBE : KINDS.get(name);
+  return kind === undefined ? undefined : { kind, queue };
 }

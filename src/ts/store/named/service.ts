@@ -3,7 +3,13 @@ import { FairBudget } from '../../common/fair_budget.js';
 import { decode, encode, type Init, type QueueTarget } from '../../protocol/messages.js';
 import { LateAttemptError } from '../../protocol/queues/change_stamp.js';
 import { QueueError } from '../../protocol/queues/errors.js';
-import { QUEUE_METHODS, type QueueMethod, type RequestOf, type ResponseOf } from '../../protocol/queues/methods.js';
+import {
+  type MethodEntry,
+  QUEUE_METHODS,
+  type QueueMethod,
+  type RequestOf,
+  type ResponseOf,
+} from '../../protocol/queues/methods.js';
 import { RetCode, TransportResult } from '../../protocol/ret_code.js';
 import type { RpcCaller } from '../../rpc/server/connection.js';
 import type { RpcAnswer, RpcMethod } from '../../rpc/server/server.js';
@@ -17,11 +23,6 @@ export const SEND_BODY_BYTES_MAX = 18 * 1024 * 1024;
 /** The large Send requests that a store works on at once, in all and for one queue. Every gateway may send to it. */
 const SEND_LIMITS = { bytes_max: 32 * 1024 * 1024, owner_bytes_max: 16 * 1024 * 1024 };
 const SMALL_SEND_BYTES_MAX = 64 * 1024;
-/** The most bytes of messages in the reply of each method that reads messages without leasing them. */
-const REPLY_BYTES_MAX: Partial<Record<QueueMethod, number>> = {
-  ListMessages: BATCH_BYTES_MAX,
-  ListWaitingSends: BATCH_BYTES_MAX,
-};
 
 /** The handler of each method. It gets the checked target of the request, and throws QueueError or RefusalError. */
 export type Handlers = {
@@ -65,23 +66,20 @@ export class QueueService {
       result = answer.result;
       return answer;
     } finally {
-      // The latency of a watch is its waiting time, which says nothing about the store.
-      const is_watch =
-        method === 'Subscribe' || method === 'Watch' || method === 'WatchKeys' || method === 'AwaitMessage';
-      this.#onAnswered(method, result, is_watch ? 0 : performance.now() - began_ms);
+      const { waits }: MethodEntry = QUEUE_METHODS[method];
+      this.#onAnswered(method, result, waits ? 0 : performance.now() - began_ms);
     }
   }
 
   async #handle<Method extends QueueMethod>(method: Method, body: Uint8Array, caller: RpcCaller): Promise<RpcAnswer> {
-    const [request_name, response_name] = QUEUE_METHODS[method];
+    const entry: MethodEntry = QUEUE_METHODS[method];
     const size = checkRequestSize(method, body);
-    const request = decode(request_name, body) as RequestOf<Method>;
+    const request = decode(entry.request, body) as RequestOf<Method>;
     if (this.#queues === null) return { result: RetCode.NO_MASTER, body: [] };
     const { context, handlers } = this.#queues;
     const target = context.checkTarget(request.target);
-    const reply_bytes = REPLY_BYTES_MAX[method];
-    if (reply_bytes !== undefined) await reserveReply(caller, target, reply_bytes);
-    const is_large_send = (method === 'Send' || method === 'Settle') && size > SMALL_SEND_BYTES_MAX;
+    if (entry.lists_messages) await reserveReply(caller, target, BATCH_BYTES_MAX);
+    const is_large_send = entry.carries_messages && size > SMALL_SEND_BYTES_MAX;
     if (is_large_send) {
       if (!this.#sends.hasRoom(target.queue_uid))
         throw new QueueError('overloaded', 'the store has too many large sends in flight: try again later');
@@ -89,7 +87,7 @@ export class QueueService {
     }
     try {
       const response = await handlers[method](target, request, caller);
-      return { result: RetCode.OK, body: [encode(response_name, response as object)] };
+      return { result: RetCode.OK, body: [encode(entry.response, response as object)] };
     } finally {
       if (is_large_send) this.#sends.release(target.queue_uid, size);
     }

@@ -6,12 +6,10 @@ import { LateAttemptError } from '../../protocol/queues/change_stamp.js';
 import { checkArgument, hasReason, isKnownReason, QueueError } from '../../protocol/queues/errors.js';
 import {
   type ArgumentsOf,
-  CHANGE_METHODS,
+  type MethodEntry,
   QUEUE_METHODS,
   type QueueMethod,
-  READ_METHODS,
   type ResponseOf,
-  UNREPEATABLE_METHODS,
 } from '../../protocol/queues/methods.js';
 import { RetCode, retCodeName, TransportResult } from '../../protocol/ret_code.js';
 import type { RpcReply } from '../../rpc/client/call.js';
@@ -156,7 +154,8 @@ export class QueueConnection {
     fields: ArgumentsOf<Method>,
     options: PartitionCallOptions = {},
   ): Promise<ResponseOf<Method>> {
-    const usual_ms = UNREPEATABLE_METHODS.has(method) ? LONG_ATTEMPT_MS : ATTEMPT_MS;
+    const { is_unrepeatable }: MethodEntry = QUEUE_METHODS[method];
+    const usual_ms = is_unrepeatable ? LONG_ATTEMPT_MS : ATTEMPT_MS;
     const attempt_ms = options.is_long_poll === true ? Number.POSITIVE_INFINITY : usual_ms;
     const outages = this.#spansStores(partition.queue) ? this.#outages : undefined;
     return this.#call(method, this.targetOf(partition), fields, options, attempt_ms, outages).catch(
@@ -178,7 +177,7 @@ export class QueueConnection {
     const call = async (): Promise<ResponseOf<Method>> => {
       const { store_id } = await this.findCatalog(options);
       const target = { ...this.#catalogTarget(store_id), ...expected };
-      const attempt_ms = READ_METHODS.has(method) ? ATTEMPT_MS : LONG_ATTEMPT_MS;
+      const attempt_ms = QUEUE_METHODS[method].kind === 'read' ? ATTEMPT_MS : LONG_ATTEMPT_MS;
       const response = await this.#call(method, target, fields, options, attempt_ms);
       const { queue } = response as { queue?: QueueEntry };
       if (queue?.partitions.some(({ store_id }) => this.#isNewStore(store_id))) await this.#awaitStores(queue);
@@ -293,8 +292,13 @@ export class QueueConnection {
   ): Promise<ResponseOf<Method>> {
     const { timeout_ms = TIMEOUT_MS, signal, needs_outcome = false, patience_ms = timeout_ms } = options;
     checkArgument(timeout_ms >= 0, 'timeout_ms must be a number of at least 0');
-    const [request_name, response_name] = QUEUE_METHODS[method];
-    const change = CHANGE_METHODS.has(method) ? (options.change ?? this.#newChange()) : undefined;
+    const {
+      kind,
+      request: request_name,
+      response: response_name,
+      is_unrepeatable,
+    }: MethodEntry = QUEUE_METHODS[method];
+    const change = kind === 'change' ? (options.change ?? this.#newChange()) : undefined;
     const request: { target: QueueTarget; age_ms?: number } = { target, ...(fields as object) };
     const first_ms = this.environment.monotonic_ms();
     const first_body = change === undefined ? encode(request_name, request) : undefined;
@@ -304,7 +308,7 @@ export class QueueConnection {
     let attempt_ms = first_attempt_ms;
     let outcome_unknown = false;
     let offset_ms = 0;
-    let is_repeatable = !UNREPEATABLE_METHODS.has(method);
+    let is_repeatable = !is_unrepeatable;
     // Only a client that knows the level may give up an attempt of a change when its replica freezes.
     if (change !== undefined && !this.is_at_jobs_level && this.topology().catalog_store !== undefined) {
       await this.hasJobsLevel({ timeout_ms: Math.max(0, until_ms - this.environment.monotonic_ms()), signal });
@@ -332,7 +336,7 @@ export class QueueConnection {
       const outcome = await this.#attempt(method, target, body, limit_ms, needs_outcome ? undefined : signal);
       outages?.note(target.store_id, !hasReason(outcome, 'unavailable'));
       if (!(outcome instanceof QueueError)) return decode(response_name, outcome) as ResponseOf<Method>;
-      outcome_unknown ||= outcome.outcome_unknown && !READ_METHODS.has(method);
+      outcome_unknown ||= outcome.outcome_unknown && kind !== 'read';
       if (outcome instanceof LateAttemptError) offset_ms = outcome.now_ms - this.environment.wall_ms();
       const now_ms = this.environment.monotonic_ms();
       // A timer may fire one millisecond early.

@@ -6,7 +6,7 @@
 import { type Environment, PROCESS_ENVIRONMENT } from '../../common/environment.js';
 import type { TlsSettings } from '../../common/net/tls_settings.js';
 import type { QueueEntry } from '../../protocol/messages.js';
-import { CHANGE_METHODS, READ_METHODS } from '../../protocol/queues/methods.js';
+import { CHECK_MS, METHOD_ENTRIES } from '../../protocol/queues/methods.js';
 import { type RpcAddress, RpcClient } from '../../rpc/client/client.js';
 import { Links } from '../../rpc/client/links.js';
 import { AdminClient } from './admin_client.js';
@@ -22,22 +22,6 @@ import { WaitingSendClient } from './waiting_send_client.js';
 
 /** Without a link, each watch occupies a connection, so watches get their own, larger pool. */
 const WATCH_CONNECTIONS_MAX = 16_384;
-
-/**
- * How often a call that waits over HTTP checks that its replica is not frozen or cut off, by method. Other calls
- * wait for their time limit instead, because giving up leaves their outcome unknown.
- */
-const CHECK_MS: ReadonlyMap<string, number> = new Map([
-  ...[...READ_METHODS, 'Send', 'Lease', 'Settle'].map((method): [string, number] => [method, 500]),
-  // An idle gateway has many watches, and the other replicas hold the same ones.
-  ['Watch', 3_000],
-  ['AwaitMessage', 3_000],
-]);
-/** The same from feature level 3, where a store recognizes a repeated change. */
-const JOBS_LEVEL_CHECK_MS: ReadonlyMap<string, number> = new Map([
-  ...CHECK_MS,
-  ...Array.from(CHANGE_METHODS, (method): [string, number] => [method, 500]),
-]);
 
 /** Options of {@link QueueClient}. */
 export interface QueueClientOptions {
@@ -86,8 +70,10 @@ export class QueueClient {
     this.#own_replica = own_replica;
     const hasAlternative = (): boolean => topology().stores.some(({ addrs }) => addrs.length > 1);
     const checkMs = (method: string): number => {
-      const checks = this.#connection.is_at_jobs_level ? JOBS_LEVEL_CHECK_MS : CHECK_MS;
-      return (hasAlternative() ? checks.get(method) : undefined) ?? Number.POSITIVE_INFINITY;
+      const { kind, check_ms } = METHOD_ENTRIES.get(method) ?? {};
+      // Giving up leaves a change's outcome unknown, and only a store at feature level 3 recognizes the repetition.
+      const may_give_up = kind === 'read' || (kind === 'change' && this.#connection.is_at_jobs_level);
+      return hasAlternative() ? (check_ms ?? (may_give_up ? CHECK_MS : Infinity)) : Infinity;
     };
     this.#links = new Links(tls, hasAlternative);
     const connect = (connections_max?: number): Pick<RpcClient, 'call'> => {

@@ -4,7 +4,7 @@
  */
 import { QueueError } from '../../../../protocol/queues/errors.js';
 import { ACK_SENDS_MAX, checkBatch, HEADER_OVERHEAD_BYTES } from '../../../../protocol/queues/limits.js';
-import type { QueueMethod } from '../../../../protocol/queues/methods.js';
+import { METHOD_ENTRIES, type QueueMethod } from '../../../../protocol/queues/methods.js';
 import { WireReader, WireType } from '../../../../protocol/wire_reader.js';
 
 /** Maximum size of a request, not counting the messages of a Send, or the messages and results of acks. */
@@ -25,7 +25,7 @@ const ACK_SEND_TAG = 72 * 8 + WireType.BYTES;
  */
 export function checkRequestSize(method: QueueMethod, body: Uint8Array): number {
   if (body.length <= REQUEST_BYTES_MAX) return body.length;
-  if (method !== 'Send' && method !== 'Settle') throw tooLarge();
+  if (!METHOD_ENTRIES.get(method)?.carries_messages) throw tooLarge();
   const reader = new WireReader(body);
   let [messages, headers, results, other_bytes] = [0, 0, 0, 0];
   while (reader.pos < reader.end) {
