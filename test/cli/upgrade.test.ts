@@ -98,13 +98,13 @@ fullTest('store_tool_main upgrade reports the level of real stores, and rejects 
     });
     return { status, text: lines.join('\n') };
   };
-  t.like(JSON.parse((await run('upgrade', '--json')).text), { level: 3, target_level: 3, reasons: [] });
-  t.deepEqual(await run('upgrade'), { status: 0, text: 'the feature level is already 3' });
+  t.like(JSON.parse((await run('upgrade', '--json')).text), { level: 4, target_level: 4, reasons: [] });
+  t.deepEqual(await run('upgrade'), { status: 0, text: 'the feature level is already 4' });
   const [{ page }] = JSON.parse((await run('status', '--json')).text);
-  t.like(page, { feature_level: 3, feature_level_max: 3 });
+  t.like(page, { feature_level: 4, feature_level_max: 4 });
 
   const refused = await run('upgrade', '--level', '99');
   t.is(refused.status, 1);
-  t.regex(refused.text, /replica 1 supports only feature level 3/);
+  t.regex(refused.text, /replica 1 supports only feature level 4/);
   t.is((await run('upgrade', 'status')).status, 2);
 });

@@ -84,7 +84,7 @@ test('--decode decodes the records of a store, and marks everything else as unkn
 
 test('--decode decodes the commands of named queues, and prints only the size of a message', async (t) => {
   const ballot = ballotFrom(5 * 65536 + 2);
-  const stamp = { clock_ms: 12, wall_ms: 1_700_000_000_123, has_lanes: false, stamped_by: 7 };
+  const stamp = { clock_ms: 12, wall_ms: 1_700_000_000_123, level: 2, stamped_by: 7 };
   const send = { messages: [{ record: Buffer.from('secret'), sequence: 3 }], producer_id: 2n ** 64n - 1n };
   const value = batchValue(ballot, [
     encodeCatalogCommand({ based_on: 4, queue: { name: 'emails', groups: [{ group_id: 1, name: 'default' }] } }),

@@ -2,7 +2,6 @@ import type { Environment } from '../../common/environment.js';
 import type { Logger } from '../../common/logger.js';
 import { PhxError } from '../../errors.js';
 import { sizeOf } from '../../paxos/checkpoint/store.js';
-import { JOBS_LEVEL } from '../../paxos/features/levels.js';
 import type { ReplicatedLog } from '../../paxos/replicated_log.js';
 import type { Init, PartitionCommand, QueueTarget } from '../../protocol/messages.js';
 import { checkArgument, QueueError } from '../../protocol/queues/errors.js';
@@ -189,8 +188,9 @@ export class QueueContext {
   ): Promise<PartitionResults[Operation]> {
     const { queue_uid, queue_id, group_id } = target;
     const paxos_group = this.paxosGroupOf(target);
-    const has_lanes = this.options.log.featureLevel(paxos_group) >= JOBS_LEVEL;
-    const stamp = { stamped_by: this.#process_id, has_lanes, ...this.now(paxos_group) };
+    // Below level 2, `propose` refuses the command.
+    const level = Math.max(this.options.log.featureLevel(paxos_group), NAMED_QUEUES_LEVEL);
+    const stamp = { stamped_by: this.#process_id, level, ...this.now(paxos_group) };
     if (operation === 'tick' || operation === 'lease') this.unconfirmed.releaseDue(paxos_group, stamp.clock_ms);
     const content = this.memory.limitLease({ queue_uid, queue_id, group_id, [operation]: fields });
     this.memory.checkCommand(content);

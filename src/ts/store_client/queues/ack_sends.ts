@@ -71,6 +71,12 @@ export function noRoomError({ name }: QueueEntry, is_store_full: boolean): Queue
   return new QueueError('queue_full', `queue "${name}" has no room for more waiting sends, ${outcome}: ${remedy}`);
 }
 
+/** The error of an ack whose messages would overtake those of a refused ack. Clients repeat an ack after this code. */
+export function outOfOrderError(): QueueError {
+  const problem = 'the ack of an earlier message of this key was refused, so this message keeps its lease too';
+  return new QueueError('queue_full', `${problem}: repeat the acks in the order of their messages`);
+}
+
 /** A cached entry may be that of a deleted queue with the same name, for which the messages would wait forever. */
 async function lookUp(
   catalog: CatalogClient,

@@ -12,7 +12,7 @@ import {
   RESULT_BYTES_MAX,
 } from '../../protocol/queues/limits.js';
 import { ResultNote, SettleAction } from '../../protocol/queues/methods.js';
-import { type AckSend, bindSends, noRoomError } from './ack_sends.js';
+import { type AckSend, bindSends, noRoomError, outOfOrderError } from './ack_sends.js';
 import type { CatalogClient } from './catalog_client.js';
 import type { CallOptions, QueueConnection } from './connection.js';
 
@@ -191,17 +191,20 @@ export class Settler {
         results[position] = new QueueError('invalid_receipt', `this is not a receipt of queue "${name}"`);
         continue;
       }
-      const bound = sends?.[position];
-      if (bound instanceof QueueError) {
-        results[position] = bound;
-        continue;
-      }
       const key = receipt.group_id * queue.partitions.length + receipt.index;
       const part = parts.get(key);
       if (part === undefined) parts.set(key, [[position, receipt]]);
       else part.push([position, receipt]);
     }
-    const calls = Array.from(parts.values(), async (part) => {
+    const calls = Array.from(parts.values(), async (all) => {
+      const refused_by_client: Receipt[] = [];
+      const part = all.filter(([position, receipt]) => {
+        const bound = sends?.[position];
+        if (!(bound instanceof QueueError)) return true;
+        results[position] = bound;
+        refused_by_client.push(receipt);
+        return false;
+      });
       const own = part.map(([, receipt]) => receipt);
       const own_sends =
         sends && part.map(([position]) => sends[position]).map((each) => (Array.isArray(each) ? each : []));
@@ -211,7 +214,7 @@ export class Settler {
             part.map(([position]) => options?.results?.[position]),
           )
         : action;
-      const outcomes = await this.#call(queue, own, own_action, options, own_sends);
+      const outcomes = await this.#call(queue, own, own_action, options, own_sends, refused_by_client);
       for (const [at, [position]] of part.entries()) results[position] = outcomes[at] ?? null;
     });
     await Promise.all(calls);
@@ -231,14 +234,16 @@ export class Settler {
     action: Action,
     options?: CallOptions,
     sends?: readonly ForwardedMessage[][],
+    refused_by_client: Receipt[] = [],
   ): Promise<SettleResults> {
-    const { index = 0, group_id = 0 } = receipts[0] ?? {};
+    const { index = 0, group_id = 0 } = receipts[0] ?? refused_by_client[0] ?? {};
     const settlement = { ids: receipts.map(({ id }) => id), leases: receipts.map(({ lease }) => lease), ...action };
     const call = (deadlines: number[]): Promise<SettleResponse> => {
       const fields = {
         settlement: { deadlines, ...settlement },
         send_counts: sends?.map(({ length }) => length),
         sends: sends?.flat(),
+        refused_by_client,
       };
       return this.#connection.callPartition('Settle', { queue, index, group_id }, fields, options);
     };
@@ -247,9 +252,12 @@ export class Settler {
       if (store !== undefined) await this.#connection.checkJobsLevel('an ack that sends messages', options, store);
       const first = await call([]);
       // The store shortens a lease only if the request names the lease's current deadline.
-      const { applied, refused, is_store_full } = first.deadlines.length === 0 ? first : await call(first.deadlines);
-      const failureOf = (at: number): QueueError =>
-        refused.includes(at) ? noRoomError(queue, is_store_full) : leaseLost();
+      const { applied, refused, out_of_order, is_store_full } =
+        first.deadlines.length === 0 ? first : await call(first.deadlines);
+      const failureOf = (at: number): QueueError => {
+        if (out_of_order.includes(at)) return outOfOrderError();
+        return refused.includes(at) ? noRoomError(queue, is_store_full) : leaseLost();
+      };
       return receipts.map((_, at) => (applied[at] === true ? null : failureOf(at)));
     } catch (error) {
       if (!(error instanceof QueueError)) throw error;

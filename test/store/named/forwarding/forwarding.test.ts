@@ -275,3 +275,30 @@ test('a node forwards a bounded number of batches at once, and stores each send 
   t.true(calls.running_max <= 16, `${calls.running_max} calls ran at once`);
   t.like(await run(client.admin.stats('emails')), { sent: 16 * 32 });
 });
+
+for (const [requests, cause] of [
+  ['one request', 'queue_not_found'],
+  ['two requests', 'queue_not_found'],
+  ['two requests', 'store_full'],
+] as const) {
+  test(`the sends of a key keep their order if the first of two acks in ${requests} gets ${cause}`, async (t) => {
+    const { client, run, source, ack, untilForwarded } = await withTwoStores(t);
+    await run(sendAll(client, 'orders', message('1', { key: 'k' }), message('2', { key: 'k' })));
+    const receipts = receiptsOf(await run(receiveAll(client, 'orders', 2, { per_key: 2 })));
+    const sends = [[toEmails('first'), { queue: 'audit', message: message('note') }], [toEmails('second')]];
+    const createAudit = () => run(client.catalog.createQueue('audit'));
+    if (cause === 'store_full') await createAudit();
+    if (cause === 'store_full') source.reserve_bytes = 1_000_000;
+    const answers = await (requests === 'one request'
+      ? ack(sends, receipts)
+      : ack(sends.slice(0, 1), receipts.slice(0, 1)));
+    source.reserve_bytes = null;
+    t.deepEqual(answers, requests === 'one request' ? [cause, 'queue_full'] : [cause]);
+    const [error] = await run(client.leases.ack('orders', receipts.slice(1), { sends: sends.slice(1) }));
+    t.regex(error?.message ?? '', /^the ack of an earlier message of this key was refused/);
+    await createAudit();
+    t.deepEqual(await ack(sends, receipts), ['ok', 'ok']);
+    await untilForwarded();
+    t.deepEqual(bodiesOf(await run(receiveAll(client, 'emails', 2))), ['first', 'second']);
+  });
+}

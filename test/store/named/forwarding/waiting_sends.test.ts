@@ -2,7 +2,7 @@
 import test from 'ava';
 import type { ForwardedMessage } from '../../../../src/ts/protocol/messages.js';
 import { ACK_SENDS_MAX, WAITING_SEND_LIMITS } from '../../../../src/ts/protocol/queues/limits.js';
-import { keyed, LEASE_MS, TestQueue } from '../replicated/leases/fixture.js';
+import { keyed, LEASE_MS, level3Replica, TestQueue } from '../replicated/leases/fixture.js';
 import { ackWith, forwarded, waitingBodies } from './fixture.js';
 
 const many = (count: number, queue_uid: number): ForwardedMessage[] =>
@@ -115,4 +115,30 @@ test('a late copy of a drop spares the sends that came after it', (t) => {
   ackNew(queue, [[forwarded('late')]]);
   t.is(queue.apply('drop_sends', drop), 1);
   t.deepEqual(waitingBodies(queue), ['late']);
+});
+
+test('an ack with sends waits for the refused ack of an earlier message of its key, also across an extension', (t) => {
+  const queue = new TestQueue();
+  queue.send(keyed('a1', 'a2', 'a3', 'b1'));
+  const leased = queue.receive({ per_key: 3 });
+  const ack = (at: number, refused: number[] = []) =>
+    ackWith(queue, leased.slice(at, at + 1), [[forwarded(leased[at]?.body ?? '')]], refused).applied[0];
+  t.false(ack(0, [0]));
+  queue.extend(leased, 2 * LEASE_MS);
+  t.deepEqual([ack(2), ack(1), ack(3)], [false, false, true]);
+  t.deepEqual([ack(0), ack(2), ack(1), ack(2)], [true, false, true, true]);
+  t.deepEqual(waitingBodies(queue), ['b1', 'a1', 'a2', 'a3']);
+});
+
+test('a refused ack holds up nothing after its lease has ended, or at feature level 3', (t) => {
+  for (const queue of [new TestQueue(), new TestQueue({}, undefined, level3Replica())]) {
+    queue.send(keyed('a1', 'a2'));
+    let leased = queue.receive({ per_key: 2 });
+    ackWith(queue, leased.slice(0, 1), [[forwarded('a1')]], [0]);
+    if (queue.replica.level > 3) {
+      queue.release(leased);
+      leased = queue.receive({ per_key: 2 });
+    }
+    t.deepEqual(ackWith(queue, leased.slice(1), [[forwarded('a2')]]).applied, [true]);
+  }
 });

@@ -1,5 +1,6 @@
 /** Drives the state machine of one Paxos group with encoded commands and explicit times. It starts no timers. */
 import { deepStrictEqual, ok } from 'node:assert';
+import { FEATURE_LEVEL_MAX, JOBS_LEVEL } from '../../../../../src/ts/paxos/features/levels.js';
 import type {
   GroupEntry,
   Init,
@@ -43,8 +44,8 @@ export function restoreFrom(snapshot: Uint8Array): StoreStateMachine {
 /** A state machine and its log. Each command gets an instance of its own. */
 export class Replica {
   readonly machine = new StoreStateMachine(1);
-  /** Whether the commands are those of feature level 3. */
-  has_lanes = true;
+  /** The feature level of the commands. */
+  level = FEATURE_LEVEL_MAX;
   /** The commands, starting with that of instance 1. */
   readonly log: Buffer[] = [];
   /**
@@ -52,6 +53,11 @@ export class Replica {
    * result and the same snapshot as the first. Tests with large states clear it.
    */
   twin: StoreStateMachine | null = new StoreStateMachine(1);
+
+  /** Whether the commands are at least of feature level 3. */
+  get has_lanes(): boolean {
+    return this.level >= JOBS_LEVEL;
+  }
 
   apply(parts: readonly Uint8Array[]): unknown {
     const bytes = Buffer.concat(parts);
@@ -74,7 +80,12 @@ export class Replica {
 
 /** A replica of a cluster that is still at feature level 2. */
 export function level2Replica(): Replica {
-  return Object.assign(new Replica(), { has_lanes: false });
+  return Object.assign(new Replica(), { level: 2 });
+}
+
+/** A replica of a cluster that is still at feature level 3. */
+export function level3Replica(): Replica {
+  return Object.assign(new Replica(), { level: 3 });
 }
 
 /** A message to send. Replicas never decode a record, so the body alone serves as one. */
@@ -167,7 +178,7 @@ export class TestQueue {
     value: Init<PartitionCommand[Operation]>,
     fields: Init<PartitionCommand> = {},
   ): PartitionResults[Operation] {
-    const stamp = { clock_ms: this.clock_ms, wall_ms: this.wall_ms, stamped_by: 7, has_lanes: this.replica.has_lanes };
+    const stamp = { clock_ms: this.clock_ms, wall_ms: this.wall_ms, stamped_by: 7, level: this.replica.level };
     const command = { ...this.target, group_id: 1, ...fields, [operation]: value };
     const result = this.replica.apply(encodePartitionCommand(stamp, command));
     if (result instanceof QueueError) throw result;

@@ -11,7 +11,7 @@ import type { LineGroup } from '../../../../../src/ts/store/named/replicated/lea
 import { GroupPartitions } from '../../../../../src/ts/store/named/replicated/leases/state.js';
 import { Replica, restoreFrom, START_MS, snapshotOf } from './fixture.js';
 
-const PATH = new URL('../../../../../test/fixtures/named_queues_v1/sample.json', import.meta.url);
+const PATH = new URL('../../../../../../test/fixtures/named_queues_v1/sample.json', import.meta.url);
 const SAMPLE: { commands: string[]; snapshot: string } = JSON.parse(readFileSync(PATH, 'utf8'));
 const SNAPSHOT = Buffer.from(SAMPLE.snapshot, 'hex');
 
@@ -68,7 +68,7 @@ test('decodes the stored partitions', (t) => {
 });
 
 test('encodes a partition command as the sample has it', (t) => {
-  const stamp = { clock_ms: 15, wall_ms: START_MS + 15, stamped_by: 7, has_lanes: false };
+  const stamp = { clock_ms: 15, wall_ms: START_MS + 15, stamped_by: 7, level: 2 };
   const command = { queue_uid: 1, queue_id: 2 ** 30 + 1, group_id: 1, tick: { history_bytes_max: 1_000_000 } };
   t.is(Buffer.concat(encodePartitionCommand(stamp, command)).toString('hex'), SAMPLE.commands.at(-1) ?? '');
 });

@@ -2,7 +2,18 @@
 import test from 'ava';
 import type { LineGroup } from '../../../../../src/ts/store/named/replicated/leases/level_2/line_group.js';
 import type { MessageRef } from '../../../../../src/ts/store/named/replicated/leases/message_ref.js';
-import { bodies, keyed, LEASE_MS, level2Replica, Replica, refusalOf, START_MS, TestQueue } from './fixture.js';
+import { statusesOf } from '../../../../../src/ts/store/named/replicated/leases/status.js';
+import {
+  bodies,
+  keyed,
+  LEASE_MS,
+  level2Replica,
+  level3Replica,
+  Replica,
+  refusalOf,
+  START_MS,
+  TestQueue,
+} from './fixture.js';
 
 const TWO_GROUPS = [{ group_id: 1 }, { group_id: 2 }];
 
@@ -302,3 +313,61 @@ test('reconciliation notices a message that has vanished from a table, or was sw
     t.notDeepEqual(queue.group().accountedFor(), queue.group().ledger.entered, String(plant));
   }
 });
+
+/** A queue whose message "a1" is redriven, and whose original leaves the history before or after that. */
+function withLostOriginal(when: 'before' | 'after', replica = new Replica()) {
+  const queue = new TestQueue({ history_ms: 100 }, [{ group_id: 1 }], replica);
+  queue.send(keyed('a1'));
+  queue.nack(queue.receive(), { dead: true });
+  queue.tick(when === 'before' ? 200 : 60);
+  queue.apply('dead_letters', { redrive: true, ids: [1] });
+  queue.send(keyed('a2'));
+  queue.tick(60);
+  return queue;
+}
+
+for (const when of ['before', 'after'] as const) {
+  test(`a new group and a replay get a message whose original left the history ${when} its redrive`, (t) => {
+    const queue = withLostOriginal(when);
+    queue.update({}, TWO_GROUPS);
+    t.deepEqual(queue.drain(2), ['a1', 'a2']);
+    t.deepEqual(queue.drain(), ['a1', 'a2']);
+    t.is(queue.apply('replay', { since_ms: 0 }), 2);
+    t.deepEqual(queue.drain(), ['a1', 'a2']);
+  });
+}
+
+test('at feature level 3, a new group does not get a redriven message whose original has left the history', (t) => {
+  const queue = withLostOriginal('before', level3Replica());
+  queue.update({}, TWO_GROUPS);
+  t.deepEqual(queue.drain(2), ['a2']);
+});
+
+test('a replay revokes the lease of a redriven message without an original, and delivers it once', (t) => {
+  const queue = withLostOriginal('before');
+  const leased = queue.receive();
+  queue.apply('replay', { since_ms: 0 });
+  t.deepEqual([queue.ack(leased), queue.drain()], [[false], ['a1', 'a2']]);
+});
+
+test('a replay delivers a message that was redriven twice once, also after its first copy has left the history', (t) => {
+  const queue = withLostOriginal('before');
+  queue.nack(queue.receive(), { dead: true });
+  queue.apply('dead_letters', { redrive: true, ids: [1] });
+  queue.drain();
+  queue.apply('replay', { since_ms: 0 });
+  t.deepEqual(queue.drain(), ['a1', 'a2']);
+  queue.tick(60);
+  queue.apply('replay', { since_ms: 0 });
+  t.deepEqual(queue.drain(), ['a1']);
+});
+
+for (const outcome of ['purged', 'expired']) {
+  test(`a redriven message without an original shows as ${outcome} in a new group`, (t) => {
+    const queue = withLostOriginal('before');
+    queue.update({ history_ms: 10_000, retention_ms: outcome === 'expired' ? 100 : 0 }, TWO_GROUPS);
+    if (outcome === 'purged') queue.apply('purge', {}, { group_id: 2 });
+    else queue.tick(100);
+    t.is(statusesOf(queue.partition, 1, queue)[1]?.status.outcome, outcome as 'purged');
+  });
+}

@@ -99,7 +99,8 @@ class History {
 }
 
 const WORKER_ACTIONS: Record<string, Action> = {
-  upgrade: ({ queue }, pick) => Object.assign(queue.replica, { has_lanes: queue.replica.has_lanes || pick(3) === 0 }),
+  upgrade: ({ queue }, pick) =>
+    Object.assign(queue.replica, { level: Math.max(queue.replica.level, [2, 2, 3, 4][pick(4)] ?? 2) }),
   ack: (history, pick) => history.ack(pick),
   nack: (history, pick) => history.queue.nack(history.someLeases(pick), { dead: pick(4) === 0, jitter_seed: pick(99) }),
   extend: (history, pick) => history.queue.extend(history.someLeases(pick), 1 + pick(200)),

@@ -148,7 +148,7 @@ test('shares the steps of an instance among its commands, and leaves a few for e
   const burst = largeQueue(3 * INSTANCE_STEPS_MAX, { body: 'm', delay_ms: 10 });
   const other = new TestQueue({}, undefined, burst.replica, 2);
   other.send([{ body: 'due', delay_ms: 10 }]);
-  const stamp = { clock_ms: 10, wall_ms: START_MS + 10, stamped_by: 7, has_lanes: true };
+  const stamp = { clock_ms: 10, wall_ms: START_MS + 10, stamped_by: 7, level: 3 };
   const commands = [burst, burst, burst, other].map(({ target }) => ({
     bytes: Buffer.concat(encodePartitionCommand(stamp, { ...target, tick: {} })),
     offset: 0,

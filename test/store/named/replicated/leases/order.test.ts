@@ -1,6 +1,6 @@
 /** Order per key across workers, retries and replies with several messages of one key. */
 import test from 'ava';
-import { bodies, keyed, LEASE_MS, TestQueue } from './fixture.js';
+import { bodies, keyed, LEASE_MS, level3Replica, Replica, TestQueue } from './fixture.js';
 
 /** A queue in which one worker holds the three messages of key `a`. */
 function leasedTogether(settings = {}) {
@@ -112,7 +112,7 @@ test('keeps the earlier lease of a key when a later one is released, rejected or
     queue.advance(LEASE_MS);
     t.deepEqual(queue.receive(), [], ending);
     t.deepEqual(queue.ack(first), [true], ending);
-    t.deepEqual(attempts(queue), [ending === 'release' ? 'a2:1' : 'a2:2', 'a3:1'], ending);
+    t.deepEqual(attempts(queue), [ending === 'nack' ? 'a2:2' : 'a2:1', 'a3:1'], ending);
   }
 });
 
@@ -141,4 +141,22 @@ test('blocks a key in each group separately', (t) => {
   queue.receive();
   t.deepEqual(queue.drain(2), ['a1', 'a2']);
   t.deepEqual(queue.drain(1), []);
+});
+
+/** The attempts of "a2" and "a3" after the lease of "a1" has outlasted theirs, and has then expired too. */
+function attemptsBehindExtension(replica: Replica): number[] {
+  const queue = new TestQueue({ lease_ms: 100 }, undefined, replica);
+  queue.send(keyed('a1', 'a2', 'a3'));
+  queue.extend(queue.receive({ per_key: 3 }).slice(0, 1), 200);
+  queue.tick(100);
+  queue.tick(100);
+  return queue.receive({ per_key: 3 }).map(({ attempt }) => attempt);
+}
+
+test('a message loses no attempt if its lease expires while an earlier message of its key is in flight', (t) => {
+  t.deepEqual(attemptsBehindExtension(new Replica()), [2, 1, 1]);
+});
+
+test('at feature level 3, such an expiry counts as an attempt, as it does in release 0.3.0', (t) => {
+  t.deepEqual(attemptsBehindExtension(level3Replica()), [2, 2, 1]);
 });

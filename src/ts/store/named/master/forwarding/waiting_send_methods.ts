@@ -1,4 +1,5 @@
 /** The master's side of waiting sends: it proposes the acks that bring them, and lists and drops them for operators. */
+import { CONTROL_LEVEL } from '../../../../paxos/features/levels.js';
 import {
   decode,
   type ForwardedMessage,
@@ -6,6 +7,7 @@ import {
   type ListSendsRequest,
   type ListSendsResponse,
   type QueueTarget,
+  type RefusedAck,
   type Settlement,
   type SettleRequest,
   type SettleResponse,
@@ -25,7 +27,7 @@ import { checkName } from '../../../../protocol/queues/settings.js';
 import type { QueueContext } from '../../context.js';
 import type { RecordReader } from '../../record_reader.js';
 import { countOf } from '../../replicated/changes/records.js';
-import { sendsOfEachAck } from '../../replicated/forwarding/ack_with_sends.js';
+import { followsRefusedAck, needsRefusalMark, sendsOfEachAck } from '../../replicated/forwarding/ack_with_sends.js';
 import type { TargetSends } from '../../replicated/forwarding/waiting_sends.js';
 import type { MessageRef } from '../../replicated/leases/message_ref.js';
 import type { Handlers } from '../../service.js';
@@ -47,15 +49,17 @@ export async function proposeAckWithSends(
   context: QueueContext,
   target: QueueTarget,
   settlement: Init<Settlement>,
-  request: Pick<SettleRequest, 'send_counts' | 'sends'>,
+  request: Pick<SettleRequest, 'send_counts' | 'sends' | 'refused_by_client'>,
 ): Promise<Init<SettleResponse>> {
   const { action, ids = [], leases = [] } = settlement;
   const paxos_group = context.paxosGroupOf(target);
   checkArgument(action === SettleAction.ACK, 'only an ack can send messages');
   checkSends(request, ids.length, context.now(paxos_group).wall_ms);
+  checkBatch(request.refused_by_client.length);
   checkJobsLevel(context, paxos_group, 'an ack that sends messages');
   const partition = context.partition(target);
-  const { unsettled } = partition.group(target.group_id);
+  const group = partition.group(target.group_id);
+  const { unsettled } = group;
   const has_space = context.options.hasSpace(paxos_group) && context.state(paxos_group).has_space;
   // A queue that has used up its memory must still be able to drain, although all of its acks may have messages.
   const has_memory = partition.waiting_sends.count < DRAINING_SENDS_MAX || context.memory.hasRoom(partition);
@@ -68,13 +72,23 @@ export async function proposeAckWithSends(
       messages.length > 0 && !(isOpen(index) && has_space && has_memory && partition.waiting_sends.hasRoom(messages))
     );
   });
-  if (left_out.length === ids.length && left_out.every(isOpen)) {
+  const has_marks = context.options.log.featureLevel(paxos_group) >= CONTROL_LEVEL;
+  const needsMark = (ack: RefusedAck): boolean => has_marks && needsRefusalMark(group, ack);
+  const refused_by_client = request.refused_by_client.filter(needsMark);
+  const changesNothing = (index: number): boolean =>
+    isOpen(index) && !needsMark({ id: ids[index] ?? 0, lease: leases[index] ?? 0 });
+  if (refused_by_client.length === 0 && left_out.length === ids.length && left_out.every(changesNothing)) {
     return { applied: ids.map(() => false), refused: left_out, is_store_full: !has_space };
   }
   for (const index of left_out) sends[index] = [];
   const send_counts = sends.map(({ length }) => length);
-  const command = { settlement, send_counts, sends: sends.flat(), refused: left_out };
-  return { is_store_full: !has_space, ...(await context.apply(target, 'ack_with_sends', command)) };
+  const command = { settlement, send_counts, sends: sends.flat(), refused: left_out, refused_by_client };
+  const outcomes = await context.apply(target, 'ack_with_sends', command);
+  const out_of_order = outcomes.refused.filter((index) => {
+    const delivery = group.unsettled.get(ids[index] ?? 0);
+    return delivery !== undefined && followsRefusedAck(delivery);
+  });
+  return { is_store_full: !has_space, out_of_order, ...outcomes };
 }
 
 /** Builds the handlers of the operators' methods. */

@@ -107,7 +107,8 @@ export class Leasing {
     const partition = this.#context.partition(target);
     const group = partition.group(target.group_id);
     const details = detailsOf(this.#context, target, settlement);
-    if (ids.length === 0) return { applied: [] };
+    const has_sends = request.sends.length > 0 || request.refused_by_client.length > 0;
+    if (ids.length === 0 && !has_sends) return { applied: [] };
     const leases = currentLeases(group, settlement);
     const lease_ms = duration_ms === -1 ? undefined : duration_ms;
     const command = is_nack
@@ -127,7 +128,7 @@ export class Leasing {
             ...details,
           },
         };
-    if (request.sends.length > 0) return proposeAckWithSends(this.#context, target, command.settlement, request);
+    if (has_sends) return proposeAckWithSends(this.#context, target, command.settlement, request);
     this.#context.unconfirmed.confirm(target, leases);
     const applying = this.#context.apply(target, 'settle', command);
     // An ack may free the keys, or the tenants' slots, for which other messages wait.

@@ -1,8 +1,9 @@
 /** Applies acks that carry messages. The messages of an ack become waiting sends exactly if the ack applies. */
 import { assert } from '../../../../errors.js';
-import type { AckWithSendsCommand, ForwardedMessage } from '../../../../protocol/messages.js';
+import { CONTROL_LEVEL } from '../../../../paxos/features/levels.js';
+import type { AckWithSendsCommand, ForwardedMessage, RefusedAck } from '../../../../protocol/messages.js';
 import type { CommandContext } from '../leases/command.js';
-import type { Delivery } from '../leases/delivery.js';
+import { type Delivery, DeliveryState } from '../leases/delivery.js';
 import type { LeaseGroup } from '../leases/lease_group.js';
 import { settleLeases } from '../leases/settle.js';
 import type { WaitingSends } from './waiting_sends.js';
@@ -27,15 +28,19 @@ export function ackWithSends(
   const refused_by_master = new Set(command.refused);
   const refused_keys = new Set<number>();
   const refused: number[] = [];
-  const takeSends = (index: number, { ref: { key_hash } }: Delivery): boolean => {
-    const messages = sends[index] ?? [];
+  for (const ack of command.refused_by_client) markRefused(group, ack);
+  const takeSends = (index: number, delivery: Delivery): boolean => {
+    const [messages, { key_hash }] = [sends[index] ?? [], delivery.ref];
     // The sends of a message must not overtake those of an earlier message of its key.
-    const fits = messages.length === 0 || (has_space && !refused_keys.has(key_hash) && waiting_sends.hasRoom(messages));
+    const fits =
+      messages.length === 0 ||
+      (has_space && !refused_keys.has(key_hash) && !followsRefusedAck(delivery) && waiting_sends.hasRoom(messages));
     if (fits && !refused_by_master.has(index)) {
       for (const message of messages) waiting_sends.add(message, now);
       return true;
     }
     if (key_hash !== 0) refused_keys.add(key_hash);
+    if (now.level >= CONTROL_LEVEL) markRefused(group, delivery);
     refused.push(index);
     return false;
   };
@@ -49,4 +54,21 @@ export function sendsOfEachAck(acks: Pick<AckWithSendsCommand, 'send_counts' | '
     end += count;
     return acks.sends.slice(end - count, end);
   });
+}
+
+/** Whether an earlier message of the same key is in flight after its ack was refused. */
+export function followsRefusedAck({ previous }: Delivery): boolean {
+  for (let earlier = previous; earlier !== null; earlier = earlier.previous) if (earlier.is_ack_refused) return true;
+  return false;
+}
+
+/** Whether a refusal of an ack must be replicated: a later message of its key is in flight, and could overtake it. */
+export function needsRefusalMark(group: LeaseGroup, { id, lease }: RefusedAck): boolean {
+  const delivery = group.unsettled.get(id);
+  return delivery?.lease === lease && !delivery.is_ack_refused && delivery.next?.state === DeliveryState.IN_FLIGHT;
+}
+
+function markRefused(group: LeaseGroup, ack: RefusedAck): void {
+  const delivery = group.unsettled.get(ack.id);
+  if (delivery !== undefined && needsRefusalMark(group, ack)) delivery.is_ack_refused = true;
 }

@@ -4,9 +4,11 @@
  *   kind 9 | version u8 | clock_ms u64 | wall_ms u64 | stamped_by u32 | a PartitionCommand of proto/queue_commands.proto
  *
  * `clock_ms` is a reading of the Paxos group's monotonic clock (replica/group_clock.ts), which times leases and
- * backoffs. `wall_ms` times delays, deduplication and retention. The version is 1 at feature level 2. It is 2 from
- * level 3 on, and the first such command converts the partitions of its Paxos group.
+ * backoffs. `wall_ms` times delays, deduplication and retention. The version is the feature level minus 1, so a
+ * command has the effect of the level at which it was proposed, also when the log is replayed. The first command of
+ * level 3 or higher converts the partitions of its Paxos group.
  */
+import { CONTROL_LEVEL, JOBS_LEVEL } from '../../../../paxos/features/levels.js';
 import { encode, type Init, type PartitionCommand } from '../../../../protocol/messages.js';
 import { SectionReader, SectionWriter } from '../../../shared/sections.js';
 import type { CommandFormat } from '../../../state/feature.js';
@@ -16,7 +18,6 @@ import type { InstanceBudget, Steps } from './steps.js';
 export const PARTITION_KIND = 9;
 /** The feature level that introduced named queues. */
 export const NAMED_QUEUES_LEVEL = 2;
-const [LINE_VERSION, LANES_VERSION] = [1, 2];
 const HEADER_BYTES = 22;
 
 /** A moment on both clocks of a Paxos group. */
@@ -28,12 +29,14 @@ export interface Times {
 /** The times at which a command was proposed, and the id of the process that proposed it. */
 export interface Stamp extends Times {
   readonly stamped_by: number;
-  /** Whether the Paxos group had reached feature level 3. */
-  readonly has_lanes: boolean;
+  /** The feature level that the Paxos group had reached. */
+  readonly level: number;
 }
 
 /** The surroundings of a command that is being applied. Its times are never lower than those of an earlier command. */
 export interface CommandContext extends Times {
+  /** The feature level at which the command was proposed. */
+  readonly level: number;
   /** Returns the place in the log of bytes that are a field of the command. */
   locate(field: Uint8Array): RecordLocation;
   /** What is left of the work that the command's Paxos instance may do. Null at level 2. */
@@ -53,21 +56,24 @@ export interface StampedCommand extends Stamp {
 /** How to read a partition command. */
 export const PARTITION_FORMAT: CommandFormat<StampedCommand> = {
   kind: PARTITION_KIND,
-  versions: [LINE_VERSION, LANES_VERSION],
+  versions: [NAMED_QUEUES_LEVEL, JOBS_LEVEL, CONTROL_LEVEL].map(versionOf),
   validate: (bytes) => (bytes.length > HEADER_BYTES ? null : 'the PARTITION command has no body'),
   decode(bytes) {
     const reader = new SectionReader(bytes.subarray(2), 'command');
     const [clock_ms, wall_ms, stamped_by] = [reader.u64(), reader.u64(), reader.u32()];
     const body = bytes.subarray(HEADER_BYTES);
-    const has_lanes = bytes[1] === LANES_VERSION;
-    return { kind: PARTITION_KIND, clock_ms, wall_ms, stamped_by, has_lanes, body, body_offset: HEADER_BYTES };
+    const level = (bytes[1] ?? 0) + 1;
+    return { kind: PARTITION_KIND, clock_ms, wall_ms, stamped_by, level, body, body_offset: HEADER_BYTES };
   },
 };
 
 /** Encodes a partition command. */
 export function encodePartitionCommand(stamp: Stamp, command: Init<PartitionCommand>): Uint8Array[] {
-  const version = stamp.has_lanes ? LANES_VERSION : LINE_VERSION;
-  const header = new SectionWriter(HEADER_BYTES).raw(Uint8Array.of(PARTITION_KIND, version));
+  const header = new SectionWriter(HEADER_BYTES).raw(Uint8Array.of(PARTITION_KIND, versionOf(stamp.level)));
   header.u64(stamp.clock_ms).u64(stamp.wall_ms).u32(stamp.stamped_by);
   return [...header.parts(), encode('PartitionCommand', command)];
+}
+
+function versionOf(level: number): number {
+  return level - 1;
 }

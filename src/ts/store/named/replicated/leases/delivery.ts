@@ -44,6 +44,8 @@ export const RowField = {
 export const ROW_BYTES = 120;
 /** The bit of the field `state` that marks a postponed message. */
 const POSTPONED = 0x100;
+/** The bit of the field `state` that marks a message in flight whose ack was refused, from feature level 4. */
+const ACK_REFUSED = 0x200;
 const PAGE_ROWS = 32;
 const PAGE_BYTES = PAGE_ROWS * ROW_BYTES;
 /** A pool of empty pages. Without it, a group whose workers keep up would allocate new pages for every batch. */
@@ -115,7 +117,12 @@ export class DeliveryRows {
   }
 
   state(row: number): DeliveryState {
-    return (this.uint(row, RowField.state) & ~POSTPONED) as DeliveryState;
+    return (this.uint(row, RowField.state) & ~(POSTPONED | ACK_REFUSED)) as DeliveryState;
+  }
+
+  /** Sets the state, and clears the marks of the old one. An extension of a lease is no change of state. */
+  setState(row: number, state: DeliveryState): void {
+    if (state !== DeliveryState.IN_FLIGHT || this.state(row) !== state) this.setUint(row, RowField.state, state);
   }
 
   heapIndex(row: number): number {
@@ -241,6 +248,15 @@ export class Delivery {
 
   set is_postponed(value: boolean) {
     this.#rows.setUint(this.row, RowField.state, this.state | (value ? POSTPONED : 0));
+  }
+
+  /** Whether an ack of the current lease was refused because of its sends. */
+  get is_ack_refused(): boolean {
+    return (this.#rows.uint(this.row, RowField.state) & ACK_REFUSED) !== 0;
+  }
+
+  set is_ack_refused(value: boolean) {
+    this.#rows.setUint(this.row, RowField.state, this.state | (value ? ACK_REFUSED : 0));
   }
 
   /** By the Paxos group's clock: when the lease or the backoff ends. 0 while the message is waiting. */

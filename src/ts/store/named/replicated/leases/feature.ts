@@ -4,6 +4,7 @@
  * ../../master/methods/ serves requests and proposes the commands. This file applies them.
  */
 import { assert } from '../../../../errors.js';
+import { JOBS_LEVEL } from '../../../../paxos/features/levels.js';
 import {
   type CarryCommand,
   type DeadLetterCommand,
@@ -95,11 +96,13 @@ export function beginCommand(
   state.clock_ms = Math.max(state.clock_ms, stamped.clock_ms);
   state.wall_ms = Math.max(state.wall_ms, stamped.wall_ms, 1);
   paxos_group.timeline.note(instance, stamped.wall_ms, body_offset + body.length);
-  if (stamped.has_lanes && !state.has_lanes) state.upgrade();
+  state.level = stamped.level;
+  if (stamped.level >= JOBS_LEVEL && !state.has_lanes) state.upgrade();
   const budget = state.has_lanes ? state.budget : null;
   budget?.begin(instance);
   const view = viewOf(body);
   return {
+    level: stamped.level,
     budget,
     steps: () => budget?.steps ?? new Steps(STEP_MESSAGES_MAX),
     clock_ms: state.clock_ms,

@@ -16,6 +16,8 @@ import { Unsettled } from './unsettled.js';
 export interface MessageSource {
   /** The messages that have become ready, in that order. */
   readonly messages: MessageTable;
+  /** The feature level of the command that is being applied. */
+  readonly level: number;
   /** Returns a position that is higher than all earlier ones. */
   newPosition(): number;
 }

@@ -46,6 +46,8 @@ export class Partition implements MessageSource {
   /** The queue as of the last install, with only the first of its partitions. */
   queue: QueueEntry;
   settings: QueueSettings;
+  /** The feature level of the command that is changing the partition. No snapshot has it. */
+  level = 0;
   readonly messages = new MessageTable();
   /** Null at feature level 2. */
   shared: SharedBacklog | null = null;

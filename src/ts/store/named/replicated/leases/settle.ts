@@ -3,6 +3,7 @@
  * its list and come from one receive. When one of them fails, the later ones are withdrawn, which keeps the key in
  * order. The later messages of a key are called the successors of an earlier one.
  */
+import { CONTROL_LEVEL } from '../../../../paxos/features/levels.js';
 import type { QueueSettings, Settlement } from '../../../../protocol/messages.js';
 import { ResultNote, SettleAction } from '../../../../protocol/queues/methods.js';
 import type { CommandContext } from './command.js';
@@ -87,6 +88,11 @@ export function endDueTimers(group: LeaseGroup, now: CommandContext): void {
       continue;
     }
     withdrawSuccessors(group, leased);
+    // The worker has extended the lease of an earlier message of the key, so this one still waits for its turn.
+    if (now.level >= CONTROL_LEVEL && leased.previous !== null) {
+      withdraw(group, leased);
+      continue;
+    }
     leased.expiries += 1;
     group.failed(leased, now.wall_ms, NO_DETAILS);
     if (isExhausted(group, leased)) group.deadLetter(leased, now.wall_ms, null);

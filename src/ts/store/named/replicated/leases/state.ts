@@ -27,6 +27,8 @@ export class GroupPartitions implements Times, SendState {
   state_bytes = 0;
   /** Whether a command of feature level 3 has been applied. */
   has_lanes = false;
+  /** The feature level of the command that is being applied. No snapshot has it. */
+  level = 0;
   readonly budget = new InstanceBudget();
   /** By `keyOf`. */
   readonly #partitions = new Map<string, Partition>();
@@ -120,6 +122,7 @@ export class GroupPartitions implements Times, SendState {
   /** Runs a change of a partition, and keeps `state_bytes` current. */
   change<Result>(partition: Partition, run: () => Result): Result {
     const before = partition.state_bytes;
+    partition.level = this.level;
     try {
       return run();
     } finally {

@@ -109,7 +109,7 @@ export class Unsettled implements Relocatable {
     if (delivery.state === state && delivery.due_ms === due_ms) return;
     const from = this.#placeOf(row);
     if (state !== DeliveryState.IN_FLIGHT) this.#leaveBatch(row);
-    this.#rows.setUint(row, RowField.state, state);
+    this.#rows.setState(row, state);
     this.#rows.setFloat(row, RowField.due_ms, due_ms);
     this.#move(row, from);
   }

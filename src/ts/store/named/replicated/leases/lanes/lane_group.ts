@@ -1,4 +1,5 @@
 import { assert } from '../../../../../errors.js';
+import { CONTROL_LEVEL } from '../../../../../paxos/features/levels.js';
 import type { GroupEntry, QueueSettings } from '../../../../../protocol/messages.js';
 import type { SectionReader, SectionWriter } from '../../../../shared/sections.js';
 import { PositionSet } from '../collections/position_set.js';
@@ -209,7 +210,7 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
     this.#endAllLeases();
     this.ledger.settleAll(this.#waiting_sum.merge(this.unsettled.sum), 'discarded');
     const purged = this.dropAll();
-    this.outcomes.bulk.purged.addAll(purged.deleteAll(this.#shared.redriven));
+    this.outcomes.bulk.purged.addAll(purged.deleteAll(this.#duplicates()));
     this.onSettled?.(0);
     return count;
   }
@@ -331,6 +332,7 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
     this.outcomes.summarize(ref, 'open', NO_DETAILS);
     this.#shared.redriven.add(ref.position);
     this.#shared.append(ref, [this]);
+    this.#shared.first_copies.added(ref);
   }
 
   protected withdraw(ref: MessageRef): void {
@@ -386,7 +388,20 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
 
   /** The positions from `first` on that a replay or a new group delivers. */
   #replayable(first: number): PositionSet {
-    return this.source.messages.positionsFrom(first, new PositionSet()).deleteAll(this.#shared.redriven);
+    return this.source.messages.positionsFrom(first, new PositionSet()).deleteAll(this.#duplicates());
+  }
+
+  /** The redriven references that no replay delivers. From feature level 4, the first one replaces a lost original. */
+  #duplicates(): PositionSet {
+    const { redriven, first_copies } = this.#shared;
+    if (this.source.level < CONTROL_LEVEL) return redriven;
+    return new PositionSet().addAll(redriven).deleteAll(first_copies.positions);
+  }
+
+  /** Whether `#duplicates` has a position. */
+  #isDuplicate(position: number): boolean {
+    if (!this.isRedriven(position)) return false;
+    return this.source.level < CONTROL_LEVEL || !this.#shared.first_copies.positions.has(position);
   }
 
   /** Schedules an unsettled message. If a replay has put it back into the backlog, this ends its lease instead. */
@@ -398,7 +413,7 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
     const is_redriven = this.isRedriven(position);
     if (is_redriven) steps.take(SEARCH_COST);
     const originals = is_redriven
-      ? this.source.messages.withId(ref.id).filter((each) => !this.isRedriven(each.position))
+      ? this.source.messages.withId(ref.id).filter((each) => !this.#isDuplicate(each.position))
       : [ref];
     if (originals.some((each) => this.waiting.has(each.position))) this.settle(delivery, 'superseded');
     else {
@@ -474,7 +489,8 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
     if (outcome === 'superseded') return;
     if (outcome === 'acknowledged') outcomes.acknowledge(ref, result, is_redriven);
     else if (outcome === 'dead_lettered') outcomes.summarize(ref, outcome, NO_DETAILS);
-    else if (!is_redriven) outcomes.bulk[outcome === 'expired' ? 'expired' : 'purged'].add(ref.position);
+    else if (!this.#isDuplicate(ref.position))
+      outcomes.bulk[outcome === 'expired' ? 'expired' : 'purged'].add(ref.position);
     else if (outcome === 'expired') outcomes.summarize(ref, outcome, NO_DETAILS);
     this.onSettled?.(ref.id);
   }

@@ -8,6 +8,7 @@ import { PositionSet } from '../collections/position_set.js';
 import { type MessageRef, MessageSum } from '../message_ref.js';
 import type { MessageTable } from '../message_table.js';
 import type { Steps } from '../steps.js';
+import { FirstCopies } from './first_copies.js';
 import { KeyChains } from './key_chains.js';
 import type { LaneGroup } from './lane_group.js';
 import { LaneLists } from './lane_lists.js';
@@ -25,14 +26,16 @@ export class SharedBacklog {
   /** The messages that a group has not settled, or that are in `#dropped`. The other messages are the history. */
   readonly held = new PositionSet();
   readonly held_sum = new MessageSum();
-  /** The references that a redrive has added for one group. No replay and no new group delivers them. */
+  /** The references that a redrive has added for one group. */
   readonly redriven = new PositionSet();
+  readonly first_copies: FirstCopies;
   /** The messages of purged and deleted groups, which ticks release a few at a time. */
   readonly #dropped = new PositionSet();
   readonly #messages: MessageTable;
 
   constructor(messages: MessageTable) {
     this.#messages = messages;
+    this.first_copies = new FirstCopies(messages, this.redriven);
     this.chains = new KeyChains(messages);
     this.lanes = new LaneLists(messages);
   }
@@ -44,7 +47,7 @@ export class SharedBacklog {
 
   /** The estimated memory of the indexes, which no snapshot has. */
   get index_bytes(): number {
-    return this.chains.key_count * KEY_BYTES + this.lanes.memory_bytes;
+    return this.chains.key_count * KEY_BYTES + this.lanes.memory_bytes + this.first_copies.memory_bytes;
   }
 
   /** Whether `catchUp` has work. */
@@ -103,6 +106,7 @@ export class SharedBacklog {
     this.release(ref);
     this.#messages.remove(position);
     const is_redriven = this.redriven.count > 0 && this.redriven.delete(position);
+    this.first_copies.removed(ref, is_redriven);
     if (lane !== 0) this.lanes.removed(lane, position);
     let bytes = 0;
     for (const group of this.groups) bytes += group.forget(ref, is_redriven);
@@ -128,6 +132,7 @@ export class SharedBacklog {
   /** Fills a new backlog, and builds the indexes of the decoded table. Throws LOG_CORRUPT. */
   decode(reader: SectionReader): void {
     for (const part of [this.held_sum, this.held, this.redriven, this.#dropped]) part.decode(reader);
+    this.first_copies.build();
     this.#messages.scan((position, key_hash, lane) => {
       if (lane !== 0) this.lanes.added(lane, position);
       if (key_hash !== 0 && this.held.has(position)) this.chains.link(position, key_hash);

@@ -21,6 +21,7 @@ export function upgradeGroups(pairs: readonly GroupPair[], messages: MessageTabl
     for (const ref of old.redriven.from(0)) restore(ref);
     for (const { ref } of old.unsettled.values()) restore(ref);
   }
+  shared.first_copies.build();
   for (const [old, next] of pairs) {
     const { dead, reasons, leases, ledger } = old;
     Object.assign(next, { dead, reasons, leases, ledger });
