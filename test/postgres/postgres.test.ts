@@ -1,5 +1,6 @@
 /** The quick tests of the outbox, the inbox and the shop. They are one file, so that they share their two servers. */
 import { sharedServer } from '../sdk/client/fixture.js';
+import { followUpCases } from './follow_up_cases.js';
 import { inboxCases } from './inbox_cases.js';
 import { outboxCases } from './outbox_cases.js';
 import { relayCases } from './relay_cases.js';
@@ -8,4 +9,5 @@ import { shopCases } from './shop_cases.js';
 import { timeLimitCases } from './time_limit_cases.js';
 
 const url = await sharedServer();
-for (const declare of [schemaCases, outboxCases, relayCases, inboxCases, timeLimitCases, shopCases]) declare(url);
+for (const declare of [schemaCases, outboxCases, relayCases, inboxCases, followUpCases, timeLimitCases, shopCases])
+  declare(url);

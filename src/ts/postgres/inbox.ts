@@ -9,8 +9,10 @@ import { onAbort } from '../sdk/waiting.js';
 import type { Lease } from '../sdk/working/lease.js';
 import { Message } from '../sdk/working/message.js';
 import { resultFields } from '../sdk/working/outcome.js';
+import { work_listeners } from '../sdk/working/worker.js';
 import { discard, queryInTime, takeConnection } from './connections.js';
 import { checkPool, ignoreError, KEEP_MS_MAX, type Queryable, rethrowWithRemedy, selectRows } from './database.js';
+import { FollowUps } from './follow_ups.js';
 import { nestTransactions } from './nested_transactions.js';
 import { CHUNK_ROWS_MAX } from './relay_functions.js';
 import { install, OUTBOX_ID_HEADER } from './schema.js';
@@ -52,7 +54,8 @@ export interface Inbox {
   install(database: Queryable): Promise<void>;
   /**
    * Wraps a handler for `Queue.work`, so that its writes commit once per message and group. If the message is delivered
-   * again after the commit, the handler is skipped, and the ack gets its stored result and `sendOnAck` messages.
+   * again after the commit, the handler is skipped, and the ack gets its stored result. The messages of `sendOnAck`
+   * commit with the writes, and are then sent once, even if the message is cancelled before its ack.
    */
   once<Body, Result>(
     pool: Pool,
@@ -75,7 +78,17 @@ export const inbox: Inbox = { install, once };
 interface StoredAck {
   readonly unfinished?: true;
   readonly result?: string;
+  /** Set instead of `follow_ups` if the handler ran in release 0.3.0, or with the schema of that release. */
   readonly sends?: Awaited<NonNullable<Lease['sends']>[number]>[];
+  /** The queues for which the table `follow_ups` has got messages. */
+  readonly follow_ups?: string[] | undefined;
+}
+
+/** The end of a transaction. */
+interface Handled<Result> extends Pick<StoredAck, 'follow_ups'> {
+  readonly result: Result;
+  /** Whether an earlier delivery has committed. */
+  readonly is_repeated?: true;
 }
 
 const INBOX_NAMES: NamesOf<InboxOptions> = { keepMs: true };
@@ -92,27 +105,36 @@ function once<Body, Result>(
   INBOX_CHECK.check(options);
   checkRange('keepMs', keepMs, 1, KEEP_MS_MAX);
   let cleanup_at_ms = 0;
-  return async (message) => {
+  const handle = async (message: Message<Body>): Promise<Result> => {
     if (!(message instanceof Message)) {
       throw argumentError('inbox.once needs a message from a client of the same package, phxqueue or phxqueue-client');
     }
+    const sender = FollowUps.of(pool, Message.sessionOf(message), message.queue);
     const tx = await takeConnection(pool, true);
     tx.on('error', ignoreError);
+    let handled: Handled<Result>;
     try {
       if (now() >= cleanup_at_ms) {
         cleanup_at_ms = now() + Math.min(keepMs, CLEANUP_MS);
         const { rowCount } = await queryInTime(pool, tx, DELETE_OLD).catch(rethrowWithRemedy);
         if (rowCount === CHUNK_ROWS_MAX) cleanup_at_ms = 0;
       }
-      const result = await unlessAborted(transact(pool, tx, message, handler, keepMs), message.signal);
+      handled = await unlessAborted(transact(pool, tx, message, handler, keepMs, sender), message.signal);
       tx.off('error', ignoreError).release();
-      return result;
     } catch (error) {
       // Closing the connection rolls back. After a plain rollback, a handler that still runs would write without the inbox.
       discard(pool, tx);
       throw error;
     }
+    if (handled.follow_ups !== undefined) {
+      if (handled.is_repeated) await sender.takeBackLost(rowOf(message));
+      await sender.send(handled.follow_ups);
+    }
+    return handled.result;
   };
+  // A worker that has died may have left follow-ups of a message that never returns.
+  work_listeners.set(handle, (session, queue) => FollowUps.of(pool, session, queue));
+  return handle;
 }
 
 /** A handler that hangs must not keep its locks, for which the next delivery would wait. */
@@ -152,9 +174,10 @@ async function transact<Body, Result>(
   message: Message<Body>,
   handler: InboxHandler<Body, Result>,
   keep_ms: number,
-): Promise<Result> {
+  sender: FollowUps,
+): Promise<Handled<Result>> {
   const lease = Message.leaseOf(message);
-  const row = [identityOf(message), message.queue, message.group];
+  const row = rowOf(message);
   const query = (text: string, values?: unknown[]) => queryInTime(pool, tx, text, values, STATEMENT_MS_MAX);
   await query('begin');
   // This waits for the transaction of another delivery of the same message.
@@ -167,24 +190,35 @@ async function transact<Body, Result>(
     );
     await query('rollback');
     if (found?.ack?.unfinished) throw partlyCommittedError(row[0]);
-    if (found?.ack?.sends !== undefined) lease.sends = found.ack.sends;
-    return found?.ack?.result && JSON.parse(found.ack.result);
+    const { sends, follow_ups, result } = found?.ack ?? {};
+    if (sends !== undefined || follow_ups !== undefined) lease.sends = sends;
+    return { result: result && JSON.parse(result), follow_ups, is_repeated: true };
   }
   const result = await callHandler(handler, message, tx);
   // A handler that has given its message back expects to be called again.
   if (!lease.may_ack) {
     await query('rollback');
-    return result;
+    return { result };
   }
   const sends = lease.sends && (await Promise.all(lease.sends));
-  const ack = JSON.stringify({ sends, ...(lease.json.keep_results && resultFields(result)) });
-  const finished = await query(FINISH, [...row, ack]).catch((error: unknown) => {
-    throw error instanceof Error && 'code' in error && error.code === IN_FAILED_TRANSACTION ? caughtError() : error;
-  });
+  const follow_ups = sends && (await sender.store({ query }, row, sends, keep_ms).catch(explainCaught));
+  if (follow_ups !== undefined) lease.sends = undefined;
+  const stored = follow_ups === undefined ? { sends } : { follow_ups };
+  const ack = JSON.stringify({ ...stored, ...(lease.json.keep_results && resultFields(result)) });
+  const finished = await query(FINISH, [...row, ack]).catch(explainCaught);
   if (finished.rowCount === 0) throw new PhxQueueError('rolled_back', 'the handler has rolled its transaction back');
   // PostgreSQL answers the commit of a failed transaction with a rollback, and no error.
-  if ((await query('commit')).command === 'COMMIT') return result;
+  if ((await query('commit')).command === 'COMMIT') return { result, follow_ups };
   throw caughtError();
+}
+
+function explainCaught(error: unknown): never {
+  throw error instanceof Error && 'code' in error && error.code === IN_FAILED_TRANSACTION ? caughtError() : error;
+}
+
+/** The primary key of a message's row in the inbox. */
+function rowOf<Body>(message: Message<Body>): string[] {
+  return [identityOf(message), message.queue, message.group];
 }
 
 function caughtError(): PhxQueueError {

@@ -1,8 +1,9 @@
 /** Sends the outbox rows of one queue, one batch at a time. */
 import { BATCH_MESSAGES_MAX } from '../common/api_limits.js';
-import { fromProblem, PhxQueueError } from '../sdk/errors.js';
+import { PhxQueueError } from '../sdk/errors.js';
 import type { Session } from '../sdk/session.js';
-import { pathOf, type ResultJson } from '../sdk/wire.js';
+import { pathOf } from '../sdk/wire.js';
+import { isAboutRows, type NumberedBatch, postBatch, withoutNul } from './batch.js';
 import { type Queryable, selectRows } from './database.js';
 import { CHUNK_ROWS_MAX } from './relay_functions.js';
 
@@ -37,14 +38,10 @@ interface Marks {
 }
 
 /** The result of `phxqueue.next_batch`. */
-interface Batch {
+interface Batch extends NumberedBatch {
   readonly source: number;
-  readonly id: string;
-  readonly previous: number;
-  readonly first: number;
   /** Null unless the call has numbered new rows. */
   readonly numbered_through: number | null;
-  readonly messages: readonly unknown[];
 }
 
 /** The relay of one queue. Its caller runs one `step` at a time. */
@@ -112,7 +109,7 @@ export class QueueRelay {
     if (batch === null) return false;
     const { id, source, previous, first, numbered_through, messages } = batch;
     if (numbered_through !== null) this.#current = { id, numbered_through };
-    const error = await this.#post(batch);
+    const error = await postBatch(this.#context.session, this.name, batch, this.#context.signal);
     if (error === undefined) {
       await this.#call('confirm', source, previous, first + messages.length - 1);
       const is_full = messages.length === this.#rows_max;
@@ -130,22 +127,6 @@ export class QueueRelay {
       throw error;
     }
     return true;
-  }
-
-  /** Resolves to an error unless every partition has stored its part. */
-  async #post({ id, previous, first, messages }: Batch): Promise<PhxQueueError | undefined> {
-    const { session, signal } = this.#context;
-    const body = { messages, source: { id, first_sequence: first, previous_sequence: previous } };
-    try {
-      const options = { body, repeatable: true, signal };
-      const reply = await session.request<{ results?: ResultJson[] }>('POST', pathOf(this.name, 'messages'), options);
-      if (reply?.results?.length !== messages.length) return new PhxQueueError('bad_reply', 'the reply lacks results');
-      const problem = reply.results.find(({ error }) => error !== undefined)?.error;
-      return problem && fromProblem(problem);
-    } catch (error) {
-      if (error instanceof PhxQueueError) return error;
-      throw error;
-    }
   }
 
   async #setQueueAside(error: PhxQueueError): Promise<boolean> {
@@ -183,16 +164,4 @@ export class QueueRelay {
     const [row] = await selectRows<{ result: Result }>(this.#context.database, select, values);
     return row?.result as Result;
   }
-}
-
-/** Whether the cluster will always refuse one of the messages, as opposed to the request around them. */
-function isAboutRows({ code, status, field }: PhxQueueError): boolean {
-  // `invalid_json` means a row that is nested too deeply.
-  if (code === 'message_too_large' || code === 'invalid_json' || status === 413) return true;
-  return status === 400 && field?.startsWith('messages') === true;
-}
-
-/** An error may quote a message, and PostgreSQL's text cannot hold this character. */
-function withoutNul(text: string): string {
-  return text.replaceAll('\0', '');
 }

@@ -3,15 +3,17 @@
  * freezes holds no lock. docs/internals/outbox.md explains why they send each row once.
  */
 
+/** The first key of our advisory locks: "phxq" in ASCII. */
+export const LOCK_CLASS = 0x70687871;
 /** A relay that has not renewed its lease for this long may be replaced. */
 export const RELAY_LEASE_MS = 5_000;
 /** The most rows that one statement deletes or moves. */
 export const CHUNK_ROWS_MAX = 5_000;
 /** A batch ends before the row that would take its JSON beyond this size, but has at least one row. */
-const BATCH_JSON_BYTES_MAX = 4 * 1024 * 1024;
+export const BATCH_JSON_BYTES_MAX = 4 * 1024 * 1024;
 
 /** The tables grow and shrink faster than their statistics follow, and a cached plan must suit every size. */
-const BY_INDEX = 'set enable_seqscan = off set enable_bitmapscan = off set jit = off';
+export const BY_INDEX = 'set enable_seqscan = off set enable_bitmapscan = off set jit = off';
 
 /** The SQL that creates the functions. */
 export const RELAY_FUNCTIONS: string = `

@@ -10,7 +10,8 @@ import {
 import { describeValue } from '../common/describe.js';
 import { argumentError } from '../sdk/errors.js';
 import { checkQueryable, type Queryable, runQuery, selectRows } from './database.js';
-import { RELAY_FUNCTIONS } from './relay_functions.js';
+import { FOLLOW_UP_FUNCTIONS } from './follow_up_functions.js';
+import { LOCK_CLASS, RELAY_FUNCTIONS } from './relay_functions.js';
 
 /** The header that identifies a row of the outbox. Unlike a message's id, it survives a repetition after a restore. */
 export const OUTBOX_ID_HEADER = 'outbox-id';
@@ -20,8 +21,6 @@ export const WAKE_CHANNEL = 'phxqueue_outbox';
 /** A queue's name, as a regular expression for both PostgreSQL and JavaScript. */
 const QUEUE_NAME = `^[A-Za-z0-9_-][A-Za-z0-9_.-]{0,${NAME_LENGTH_MAX - 1}}$`;
 const VALID_NAME = new RegExp(QUEUE_NAME);
-/** The first key of our advisory locks: "phxq" in ASCII. */
-const LOCK_CLASS = 0x70687871;
 
 /** In all three tables of rows, `message` is an element of `messages` in the HTTP API's send request. */
 const TABLES = `
@@ -201,7 +200,7 @@ end;
 if not exists (select from pg_index where indrelid = 'phxqueue.failed'::regclass and indisprimary) then
   alter table phxqueue.failed add column number bigint generated always as identity primary key;
 end if;
-${RETRY_FUNCTION}
+${RETRY_FUNCTION}${FOLLOW_UP_FUNCTIONS}
 update phxqueue.version set version = 2;
 `;
 

@@ -37,7 +37,7 @@ import {
 } from './status.js';
 import { formatInstant, type MessageJson, pathOf, type StatusJson, toCamelCase, toSnakeCase } from './wire.js';
 import { Message, StoredMessage } from './working/message.js';
-import { QueueWorker } from './working/worker.js';
+import { QueueWorker, work_listeners } from './working/worker.js';
 import type { LeaseOptions, MessageHandler, Worker, WorkOptions } from './working/worker_options.js';
 
 /** The highest `concurrency` of a worker. */
@@ -141,6 +141,7 @@ export class Queue<Input = unknown, Body = Input, Result = unknown> {
     checkLeaseOptions(options);
     checkRange('concurrency', options.concurrency, 1, CONCURRENCY_MAX);
     this.#session.checkNotClosing();
+    work_listeners.get(handler)?.(this.#session, this.name);
     const decode = (json: MessageJson) => this.#format.decode(json);
     return new QueueWorker({ session: this.#session, queue: this.name, decode }, handler, { ...options });
   }

@@ -62,6 +62,11 @@ export class Session {
     return this.#transport.url;
   }
 
+  /** Whether `close` has been called. */
+  get is_closing(): boolean {
+    return this.#closing !== undefined;
+  }
+
   /** Throws `closed` once `close` has been called. */
   checkNotClosing(): void {
     if (this.#closing !== undefined) throw closedError();

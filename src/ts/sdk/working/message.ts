@@ -144,6 +144,11 @@ export class Message<Body = unknown> extends StoredMessage<Body> {
     return message.#lease;
   }
 
+  /** @internal */
+  static sessionOf<Body>(message: Message<Body>): Session {
+    return message.#session;
+  }
+
   /**
    * Fires when the handler should stop: its lease is lost, its `timeoutMs` has passed, or a `close` has stopped waiting
    * for it. Outside a worker, it fires only once a call has found the lease lost.

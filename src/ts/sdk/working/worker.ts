@@ -6,6 +6,7 @@ import { now, startTimeLimit, startTimer, stopTimer } from '../clock.js';
 import { closedError } from '../errors.js';
 import { BATCH_MESSAGES_MAX, CLOSE_GRACE_MS } from '../limits.js';
 import { releaseAll } from '../link.js';
+import type { Session } from '../session.js';
 import { newWorkerName } from '../session.js';
 import { endOfTurn, onAbort, pause } from '../waiting.js';
 import { type Delivery, HandlerRunner, type WorkSource } from './handler_runner.js';
@@ -13,6 +14,9 @@ import type { Isolated } from './isolation.js';
 import type { Lease } from './lease.js';
 import { type Held, LeaseKeeper } from './lease_keeper.js';
 import type { CloseOptions, MessageHandler, Worker, WorkOptions } from './worker_options.js';
+
+/** By handler: a function that `Queue.work` calls when it starts a worker with that handler. */
+export const work_listeners: WeakMap<object, (session: Session, queue: string) => void> = new WeakMap();
 
 /** The duration of a long poll over HTTP. It is below the idle timeouts of common proxies. */
 const POLL_MS = 10_000;

@@ -1,0 +1,44 @@
+/** Sends numbered rows to a queue, for the relay and for the inbox's follow-ups. */
+import { fromProblem, PhxQueueError } from '../sdk/errors.js';
+import type { Session } from '../sdk/session.js';
+import { pathOf, type ResultJson } from '../sdk/wire.js';
+
+/** Messages with consecutive numbers of the source `id`. `previous` is the last number of the batch before. */
+export interface NumberedBatch {
+  readonly id: string;
+  readonly previous: number;
+  readonly first: number;
+  readonly messages: readonly unknown[];
+}
+
+/** Sends a batch. Resolves to an error unless every partition has stored its part. */
+export async function postBatch(
+  session: Session,
+  queue: string,
+  { id, previous, first, messages }: NumberedBatch,
+  signal?: AbortSignal,
+): Promise<PhxQueueError | undefined> {
+  const body = { messages, source: { id, first_sequence: first, previous_sequence: previous } };
+  try {
+    const options = { body, repeatable: true, signal };
+    const reply = await session.request<{ results?: ResultJson[] }>('POST', pathOf(queue, 'messages'), options);
+    if (reply?.results?.length !== messages.length) return new PhxQueueError('bad_reply', 'the reply lacks results');
+    const problem = reply.results.find(({ error }) => error !== undefined)?.error;
+    return problem && fromProblem(problem);
+  } catch (error) {
+    if (error instanceof PhxQueueError) return error;
+    throw error;
+  }
+}
+
+/** Whether the cluster will always refuse one of the messages, as opposed to the request around them. */
+export function isAboutRows({ code, status, field }: PhxQueueError): boolean {
+  // `invalid_json` means a row that is nested too deeply.
+  if (code === 'message_too_large' || code === 'invalid_json' || status === 413) return true;
+  return status === 400 && field?.startsWith('messages') === true;
+}
+
+/** An error may quote a message, and PostgreSQL's text cannot hold this character. */
+export function withoutNul(text: string): string {
+  return text.replaceAll('\0', '');
+}

@@ -1,0 +1,78 @@
+/** The table of the inbox's follow-ups, and the step that numbers them. docs/internals/outbox.md explains both. */
+import { BATCH_MESSAGES_MAX } from '../common/api_limits.js';
+import { BATCH_JSON_BYTES_MAX, BY_INDEX, LOCK_CLASS } from './relay_functions.js';
+
+/** The SQL that creates the table and its function. Every role gets the rights that it has on the inbox. */
+export const FOLLOW_UP_FUNCTIONS: string = `
+create table phxqueue.follow_ups (
+  id bigint generated always as identity primary key,
+  message_id text not null,
+  from_queue text not null,
+  group_name text not null,
+  queue text not null,
+  message json not null,
+  bytes integer generated always as (octet_length(message::text)) stored,
+  created_at timestamptz not null default clock_timestamp(),
+  expires_at timestamptz not null,
+  source text,
+  epoch text,
+  sequence bigint,
+  is_sent boolean not null default false
+);
+create index on phxqueue.follow_ups (queue, is_sent, sequence, id);
+create index on phxqueue.follow_ups (message_id);
+create index on phxqueue.follow_ups (from_queue) where not is_sent;
+create index on phxqueue.follow_ups (expires_at) where is_sent;
+
+-- Returns the next follow-ups to send to a queue, and numbers new ones only if every numbered one is sent.
+create function phxqueue.next_follow_ups(name text, rows_max integer) returns json language plpgsql ${BY_INDEX} as $$
+declare
+  batch json;
+  latest phxqueue.follow_ups;
+  start bigint;
+  is_last boolean := false;
+begin
+  perform pg_advisory_xact_lock(${LOCK_CLASS + 1}, hashtext(name));
+  loop
+    with head as (
+      select * from phxqueue.follow_ups where queue = name and not is_sent and sequence is not null
+      order by sequence limit rows_max
+    ), oldest as (select source, sequence from head order by sequence limit 1)
+    select json_build_object('id', source, 'first', sequence,
+      'messages', (select json_agg(message order by sequence) from head), 'is_last', is_last,
+      'previous', coalesce((
+        select case when f.source = oldest.source then f.sequence end from phxqueue.follow_ups f
+        where f.queue = name and f.is_sent and f.sequence < oldest.sequence order by f.sequence desc limit 1), 0))
+    into batch from oldest;
+    if batch is not null then return batch; end if;
+    select * into latest from phxqueue.follow_ups where queue = name and is_sent order by sequence desc limit 1;
+    -- The gap skips the numbers of rows that were set aside, and the clock skips those that a restore has taken back.
+    start := greatest(latest.sequence + ${BATCH_MESSAGES_MAX}, extract(epoch from clock_timestamp()) * 1000000);
+    -- A source is deleted with its last row, so one that is about to expire gets no more.
+    if latest.epoch is distinct from phxqueue.epoch() or latest.expires_at < now() + interval '10 min' then
+      latest.source := 'inbox-' || gen_random_uuid();
+    end if;
+    -- The cluster must never see a number that a crash of the database can take back.
+    if current_setting('synchronous_commit') = 'off' then set local synchronous_commit = local; end if;
+    update phxqueue.follow_ups f set source = latest.source, epoch = phxqueue.epoch(), sequence = start + place
+    from (
+      select id, bytes, row_number() over (order by id) as place, sum(bytes) over (order by id) as total
+      from (select id, bytes from phxqueue.follow_ups where queue = name and not is_sent and sequence is null
+        order by sequence, id limit rows_max) waiting
+    ) head where f.id = head.id and total <= greatest(head.bytes, ${BATCH_JSON_BYTES_MAX});
+    if not found then return null; end if;
+    is_last := not exists (select from phxqueue.follow_ups where queue = name and not is_sent and sequence is null);
+  end loop;
+end $$;
+
+-- The function has its caller's rights.
+grant execute on function phxqueue.next_follow_ups, phxqueue.epoch to public;
+declare statement text;
+begin
+  for statement in
+    select format('grant %s on phxqueue.follow_ups to %s', privilege_type,
+      case when grantee = 0 then 'public' else grantee::regrole::text end)
+    from pg_class, aclexplode(relacl) where oid = 'phxqueue.inbox'::regclass
+  loop execute statement; end loop;
+end;
+`;

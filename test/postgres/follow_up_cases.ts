@@ -1,0 +1,153 @@
+/** The `sendOnAck` messages of `inbox.once`. No test of this file runs a relay. */
+import { readFileSync } from 'node:fs';
+import type { ExecutionContext } from 'ava';
+import type pg from 'pg';
+import { assert } from '../../src/ts/errors.js';
+import type { Message, Queue } from '../../src/ts/index.js';
+import { inbox, outbox } from '../../src/ts/postgres.js';
+import { problem, proxy } from '../sdk/client/fake_server.js';
+import { newName, open, range, readyBodies, SETTINGS } from '../sdk/client/fixture.js';
+import { assertEventually, TEST_TIMEOUT_MS, until } from '../support/waiting.js';
+import { assertNumbers, countRows, installedPool, newDatabase, openPool, postgresTest } from './fixture.js';
+
+async function receiveOne(queue: Queue<number>): Promise<Message<number>> {
+  const [message] = await queue.receive({ waitMs: TEST_TIMEOUT_MS / 2 });
+  assert(message !== undefined, 'a message is ready');
+  return message;
+}
+
+function forwardTo(pool: pg.Pool, target: Queue<number>): (message: Message<number>) => Promise<void> {
+  return inbox.once(pool, (message: Message<number>) => {
+    message.sendOnAck(target, message.body, { key: String(message.body % 7), headers: { note: '\0' } });
+  });
+}
+
+/** Declares the tests. `url` is that of the PhxQueue server. */
+export function followUpCases(url: string): void {
+  async function setUp(t: ExecutionContext) {
+    const client = await open(t, url);
+    const orders = await client.createQueue<number>(newName(), SETTINGS);
+    return { client, orders, shipments: await client.createQueue<number>(newName(), { ...SETTINGS, partitions: 2 }) };
+  }
+
+  postgresTest('a message that is cancelled or purged during its handler still gets its follow-up', async (t) => {
+    const [pool, { orders, shipments }] = [await installedPool(t), await setUp(t)];
+    for (const number of [1, 2]) {
+      await orders.send(number);
+      const message = await receiveOne(orders);
+      await (number === 1 ? orders.cancel(message.id) : orders.group().purge());
+      await forwardTo(pool, shipments)(message);
+    }
+    await assertNumbers(t, shipments, 2);
+  });
+
+  postgresTest('an idle worker sends the follow-ups that a dead one has left, once and in order', async (t) => {
+    const [pool, { orders, shipments }] = [await installedPool(t), await setUp(t)];
+    // The queue stores the first follow-up, but the worker never learns that.
+    const losing = await proxy(t, url, async ({ path }, forward) => {
+      const reply = await forward();
+      return path.endsWith(`${shipments.name}/messages`) ? problem(409, 'conflict') : reply;
+    });
+    const dying = await open(t, losing.url);
+    for (const number of [1, 8, 15]) {
+      await orders.send(number);
+      const message = await receiveOne(dying.queue(orders.name));
+      await forwardTo(pool, dying.queue(shipments.name))(message);
+      await orders.cancel(message.id);
+    }
+    await dying.close();
+    orders.work(forwardTo(pool, shipments));
+    await assertEventually(t, () => readyBodies(shipments), [1, 8, 15]);
+  });
+
+  postgresTest('several workers send each follow-up once, in the order of its key, under one source', async (t) => {
+    const [pool, { orders, shipments }] = [await installedPool(t), await setUp(t)];
+    for (const client of [await open(t, url), await open(t, url)]) {
+      client.queue<number>(orders.name).work(forwardTo(pool, client.queue(shipments.name)), { concurrency: 3 });
+    }
+    await orders.sendBatch(range(70).map((at) => ({ body: at + 1, key: String((at + 1) % 7) })));
+    await until('all are sent', async () => (await countRows(pool, 'phxqueue.follow_ups where is_sent')) === 70);
+    await assertNumbers(t, shipments, 70);
+    t.is((await shipments.sources()).length, 1);
+  });
+
+  postgresTest('a repeated delivery sends its follow-ups again only if their queue has lost them', async (t) => {
+    const [pool, { client, orders, shipments }] = [await installedPool(t), await setUp(t)];
+    const handler = forwardTo(pool, shipments);
+    const deliver = async (message: Message<number>, bodies: number[]): Promise<void> => {
+      await handler(message);
+      await until('all are sent', async () => (await countRows(pool, 'phxqueue.follow_ups where not is_sent')) === 0);
+      t.deepEqual(await readyBodies(shipments), bodies);
+    };
+    await orders.sendBatch([{ body: 1 }, { body: 8 }]);
+    const [first, second] = [await receiveOne(orders), await receiveOne(orders)];
+    await deliver(first, [1]);
+    await deliver(first, [1]);
+    await shipments.delete();
+    await client.createQueue(shipments.name);
+    await deliver(second, [8]);
+    await deliver(first, [8, 1]);
+    await deliver(first, [8, 1]);
+  });
+
+  postgresTest('follow-ups get new numbers after the database has gone back', async (t) => {
+    const [pool, { orders, shipments }] = [await installedPool(t), await setUp(t)];
+    for (const number of [1, 2, 3]) {
+      await orders.send(number);
+      await forwardTo(pool, shipments)(await receiveOne(orders));
+      await until('all are sent', async () => (await countRows(pool, 'phxqueue.follow_ups where not is_sent')) === 0);
+      await pool.query('delete from phxqueue.follow_ups where id > 1');
+    }
+    await assertNumbers(t, shipments, 3);
+  });
+
+  postgresTest('a follow-up that its queue always refuses is set aside, and later ones are sent', async (t) => {
+    const [pool, { client, orders }] = [await installedPool(t), await setUp(t)];
+    const small = await client.createQueue<string>(newName(), { maxBytes: 100_000 });
+    await orders.send(1);
+    await inbox.once(pool, (message) => {
+      for (const body of ['a', 'b'.repeat(200_000), 'c']) message.sendOnAck(small, body);
+    })(await receiveOne(orders));
+    await assertEventually(t, () => readyBodies(small), ['a', 'c']);
+    t.like(await outbox.failed(pool), [{ queue: small.name, code: 'message_too_large' }]);
+  });
+
+  postgresTest('expired follow-ups are deleted, and their source with the last of them', async (t) => {
+    const [pool, { orders, shipments }] = [await installedPool(t), await setUp(t)];
+    await orders.sendBatch([{ body: 1 }, { body: 2 }, { body: 3 }]);
+    for (const _ of range(3)) await forwardTo(pool, shipments)(await receiveOne(orders));
+    await until('all are sent', async () => (await countRows(pool, 'phxqueue.follow_ups where is_sent')) === 3);
+    for (const [left, id] of [
+      [2, 1],
+      [1, 3],
+      [0, 2],
+    ]) {
+      t.is((await shipments.sources()).length, 1);
+      await pool.query("update phxqueue.follow_ups set expires_at = 'epoch' where id = $1", [id]);
+      (await open(t, url)).queue<number>(orders.name).work(forwardTo(pool, shipments));
+      await assertEventually(t, () => countRows(pool, 'phxqueue.follow_ups'), left);
+    }
+    await assertEventually(t, () => shipments.sources(), []);
+  });
+
+  postgresTest(
+    "the ack carries the follow-ups until the schema of 0.3.0 is migrated, which keeps a role's rights",
+    async (t) => {
+      const [database, { orders, shipments }] = [await newDatabase(), await setUp(t)];
+      const [owner, pool] = [openPool(t, database), openPool(t, database, { options: '-c role=worker' })];
+      await owner.query(readFileSync('test/fixtures/release_0_3_0/postgres_schema.sql', 'utf8'));
+      await owner.query(`create role worker; grant usage on schema phxqueue to worker;
+      grant select, insert, update, delete on all tables in schema phxqueue to worker`);
+      await orders.sendBatch([{ body: 1 }, { body: 8 }]);
+      const [first, second] = [await receiveOne(orders), await receiveOne(orders)];
+      await forwardTo(pool, shipments)(first);
+      await outbox.install(owner);
+      await forwardTo(pool, shipments)(first);
+      await first.ack();
+      await assertEventually(t, () => readyBodies(shipments), [1]);
+      await orders.cancel(second.id);
+      await forwardTo(pool, shipments)(second);
+      await assertEventually(t, () => readyBodies(shipments), [1, 8]);
+    },
+  );
+}
