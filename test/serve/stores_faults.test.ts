@@ -173,6 +173,77 @@ fullTest('the first store is restored alone, and the other store follows its old
   t.deepEqual(await orders.drain(), orders.sent);
 });
 
+/** Restores one store alone, and resolves to its node once it has joined. */
+async function restoreAlone(
+  cluster: ServeCluster,
+  [lost, running]: readonly [ServeProcess, ServeProcess],
+  ...args: string[]
+): Promise<ServeProcess> {
+  await lost.kill();
+  const restored = await cluster.newNode();
+  await writeFolder(restored, 'backup', 'restore', ...args, '--rejoin');
+  await startJoining(restored, running).ready();
+  await untilStores([running], [1, 2]);
+  return restored;
+}
+
+fullTest('a restored catalog is reconciled with the queues that were deleted and created since', async (t) => {
+  const [cluster, first, second] = await startTwoStores(t);
+  for (const name of ['deleted', 'replaced']) await place(first, name, { stores: [2] });
+  await place(first, 'split', { partitions: 2, ...BOTH });
+  const send = (name: string, body: string, index: 0 | 1): Promise<unknown> =>
+    request([second], 'POST', `/v1/queues/${name}/messages`, { messages: [{ body, key: keyOfIndex(index) }] });
+  await send('split', 'old', 0);
+  const backup = join(cluster.folder, 'backup');
+  await cli(first, 'backup', 'create', backup).succeeded();
+  for (const name of ['deleted', 'replaced', 'split']) await request([first], 'DELETE', `/v1/queues/${name}`);
+  await place(first, 'replaced', { stores: [2] });
+  await place(first, 'newer', { partitions: 2, ...BOTH });
+  for (const name of ['replaced', 'newer']) await send(name, 'old', 1);
+  const restored = await restoreAlone(cluster, [first, second], backup, '--store', '1');
+  await untilHealthy(restored);
+  for (const name of ['deleted', 'replaced', 'split', 'newer']) {
+    for (const index of [0, 1] as const) await send(name, 'new', index);
+    t.deepEqual(await bodiesIn(restored, name), name === 'deleted' ? ['new', 'new'] : ['new', 'new', 'old'], name);
+  }
+});
+
+fullTest('the messages of a deleted queue that a restored store has are listed under another name', async (t) => {
+  const [cluster, first, second] = await startTwoStores(t);
+  await place(first, 'orders', { partitions: 2, ...BOTH });
+  await request([first], 'POST', '/v1/queues/orders/messages', { messages: [{ body: 'old', key: keyOfIndex(1) }] });
+  const backup = join(cluster.folder, 'backup');
+  await cli(first, 'backup', 'create', backup).succeeded();
+  await request([first], 'DELETE', '/v1/queues/orders');
+  await restoreAlone(cluster, [second, first], backup, '--store', '2');
+  await first.logged(/listing a queue that the catalog lacked/);
+  await untilHealthy(first);
+  t.deepEqual(await bodiesIn(first, 'orders.recovered-1'), ['old']);
+});
+
+fullTest('the cluster is degraded while a store has a queue that the restored catalog cannot take', async (t) => {
+  const [cluster, first, second] = await startTwoStores(t);
+  const backup = join(cluster.folder, 'backup');
+  await cli(first, 'backup', 'create', backup).succeeded();
+  await place(first, 'orders', { stores: [2] });
+  const restored = await restoreAlone(cluster, [first, second], backup, '--store', '1');
+  const isReported = async (): Promise<boolean> => {
+    const { status, reason } = (await request<ClusterJson>([restored], 'GET', '/v1/cluster')).health;
+    return status === 'degraded' && reason.includes('"orders" belongs to another catalog');
+  };
+  await t.notThrowsAsync(until('the queue is reported', isReported, 200));
+});
+
+function untilHealthy(node: ServeProcess): Promise<void> {
+  const read = (): Promise<ClusterJson> => request([node], 'GET', '/v1/cluster');
+  return until('the cluster is healthy', async () => (await read()).health.status === 'healthy', 200);
+}
+
+async function bodiesIn(node: ServeProcess, queue: string): Promise<string[]> {
+  const { messages } = await request<{ messages: { body: string }[] }>([node], 'GET', `/v1/queues/${queue}/messages`);
+  return messages.map(({ body }) => body).sort();
+}
+
 fullTest('a later store serves its known queues for a while when the first store fails', async (t) => {
   const [, first, second] = await startTwoStores(t);
   const orders = await Orders.create({ nodes: [second] }, 'orders', { stores: [2] });

@@ -187,7 +187,8 @@ export class StoreServing implements Serving {
     const { cursor_sync, stranded } = this.#numbered_queues;
     const { memory_bytes: budget_bytes } = this.#options;
     const memory = { budget_bytes, ...memoryLimits(budget_bytes), ...this.named_queues.context.memory.status() };
-    return { memory, ...storeStatus({ machine, cursor_sync, view, stranded }) };
+    const catalog_problem = this.named_queues.reconciler.problem() || undefined;
+    return { memory, catalog_problem, ...storeStatus({ machine, cursor_sync, view, stranded }) };
   }
 
   /** Replicates pending acknowledgements while this replica is still the master. */

@@ -114,6 +114,7 @@ async function validRequests() {
     TakeRate: { target, wanted: 1 },
     InstallPartition: { target, config: { queue: { ...queue, version: queue.version + 1 }, index: 0 } },
     ClosePartition: { target },
+    ListPartitions: { target },
     CreateQueue: { target, name: `${name}-new`, settings, groups: ['g'], has_groups: true },
     GetQueue: { target, name },
     UpdateQueue: { target, name, settings },

@@ -36,11 +36,16 @@ export function healthOf(nodes: readonly NodeJson[], stores: readonly StoreJson[
 
 /** Adds the groups whose push receivers are down to a verdict. */
 export function withDownReceivers(health: ClusterJson['health'], down: readonly GroupLabels[]): ClusterJson['health'] {
-  if (down.length === 0 || health.status === 'unavailable') return health;
   const problems = down
     .slice(0, NAMED_RECEIVERS_MAX)
     .map(({ queue, group }) => `The push receiver of group "${group}" of queue "${queue}" is down.`);
   if (down.length > NAMED_RECEIVERS_MAX) problems.push(`In all, ${down.length} push receivers are down.`);
+  return withProblems(health, problems);
+}
+
+/** Adds sentences about things that need attention to a verdict. */
+export function withProblems(health: ClusterJson['health'], problems: readonly string[]): ClusterJson['health'] {
+  if (problems.length === 0 || health.status === 'unavailable') return health;
   return {
     status: 'degraded',
     reason: [...(health.status === 'degraded' ? [health.reason] : []), ...problems].join(' '),

@@ -1,7 +1,7 @@
 /** Combines the status pages of all replicas into the reply of `GET /v1/cluster`. */
 import type { Addr } from '../../protocol/messages.js';
 import { fetchStatus, type ReplicaStatus, type StoreTarget } from '../../store_client/operator/status.js';
-import { healthOf } from './health.js';
+import { healthOf, withProblems } from './health.js';
 import type { ClusterJson, NodeJson, StoreJson } from './schemas.js';
 import { siteWarnings } from './sites.js';
 import { REPORT_TIMEOUT_MS, type Stores, storeTargets } from './stores.js';
@@ -11,10 +11,14 @@ export async function readCluster(source: Stores): Promise<ClusterJson> {
   const reports = await Promise.all(storeTargets(source).map(readStore));
   const nodes = reports.flatMap((report) => report.nodes);
   const stores = reports.map(({ store }) => store);
-  return { health: healthOf(nodes, stores), warnings: siteWarnings(nodes), nodes, stores };
+  const health = withProblems(
+    healthOf(nodes, stores),
+    reports.flatMap(({ problems }) => problems),
+  );
+  return { health, warnings: siteWarnings(nodes), nodes, stores };
 }
 
-async function readStore(target: StoreTarget): Promise<{ store: StoreJson; nodes: NodeJson[] }> {
+async function readStore(target: StoreTarget): Promise<{ store: StoreJson; nodes: NodeJson[]; problems: string[] }> {
   const { store_id } = target.ids;
   const { replicas } = await fetchStatus(target, REPORT_TIMEOUT_MS);
   const running = replicas.filter(({ groups }) => groups.length > 0);
@@ -46,7 +50,8 @@ async function readStore(target: StoreTarget): Promise<{ store: StoreJson; nodes
   const lowest = (field: 'feature_level' | 'feature_level_max'): number | null =>
     running.length === 0 ? null : Math.min(...running.map((each) => each[field]));
   const feature_level_max = running.length === replicas.length ? lowest('feature_level_max') : null;
-  return { nodes, store: { store_id, masters, feature_level: lowest('feature_level'), feature_level_max } };
+  const problems = running.flatMap(({ catalog_problem }) => catalog_problem || []);
+  return { nodes, problems, store: { store_id, masters, feature_level: lowest('feature_level'), feature_level_max } };
 }
 
 /** Finds the number of a replica that did not answer. Its position is no guide: removed members leave gaps. */

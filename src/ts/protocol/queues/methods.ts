@@ -89,6 +89,7 @@ export const QUEUE_METHODS = {
   GetStats: { kind: 'read', request: 'TargetRequest', response: 'PartitionStats' },
   GetTotals: { kind: 'read', request: 'TargetRequest', response: 'TotalsResponse' },
   InstallPartition: { kind: 'write', request: 'InstallRequest', response: 'CountResponse' },
+  ListPartitions: { kind: 'read', request: 'TargetRequest', response: 'PartitionsResponse' },
   ClosePartition: { kind: 'write', request: 'TargetRequest', response: 'CountResponse' },
   TakeRate: { kind: 'read', request: 'TakeRateRequest', response: 'TakeRateResponse' },
   PutSchedule: { kind: 'change', request: 'ScheduleRequest', response: 'ScheduleResponse' },

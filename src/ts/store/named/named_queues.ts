@@ -12,6 +12,7 @@ import { type NamedQueuesOptions, QueueContext } from './context.js';
 import { CatalogMaster } from './master/background/catalog_master.js';
 import { Compactor } from './master/background/compactor.js';
 import { Forwarder } from './master/background/forwarder.js';
+import { Reconciler } from './master/background/reconciler.js';
 import { Ticker } from './master/background/ticker.js';
 import { waitingSendMethods } from './master/forwarding/waiting_send_methods.js';
 import { adminMethods } from './master/methods/admin_methods.js';
@@ -49,6 +50,7 @@ export class NamedQueues implements PartitionListener {
   readonly watches: Watches;
   readonly connection: QueueConnection;
   readonly status: StatusMethods;
+  readonly reconciler: Reconciler;
   readonly #keys: KeyMethods;
   readonly #rates: RateLimits;
   readonly #catalog: CatalogMaster;
@@ -86,6 +88,7 @@ export class NamedQueues implements PartitionListener {
     this.status = new StatusMethods(context, this.#forwarder, reader, rates);
     this.#rates = rates;
     this.#catalog = new CatalogMaster(context, connection);
+    this.reconciler = new Reconciler(context, connection, this.#catalog);
     this.#keys = new KeyMethods(context, this.#catalog);
     this.#ticker = new Ticker(context);
     this.#compactor = new Compactor(context, reader);
@@ -222,6 +225,7 @@ export class NamedQueues implements PartitionListener {
       if (!is_sweep) return;
       this.context.holders.sweep();
       this.#catalog.sweep();
+      this.reconciler.sweep();
       this.context.memory.sweep();
       this.#reconcile(this.#unreconciled);
       this.#unreconciled.clear();

@@ -97,6 +97,8 @@ function parsePage(page: unknown) {
     free_bytes: asNumber(disk['free_bytes']),
     total_bytes: asNumber(disk['total_bytes']),
     low_on_space: log['low_on_space'] === true,
+    /** Set by the catalog's master while the catalog may disagree with a store. */
+    catalog_problem: typeof fields['catalog_problem'] === 'string' ? fields['catalog_problem'] : '',
     /** Null for releases before 0.3.0, and while the replica reads its log. */
     memory: fields['memory'] === undefined ? null : parseMemory(fields['memory']),
   };

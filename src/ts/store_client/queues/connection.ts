@@ -388,6 +388,9 @@ export class QueueConnection {
       if (method === 'Subscribe' && reply.result === RetCode.SYS) {
         return new QueueError('upgrade_required', `store ${store_id} has no subscriptions`);
       }
+      if (method === 'ListPartitions' && reply.result === RetCode.SYS) {
+        return new QueueError('upgrade_required', `store ${store_id} cannot list its partitions`);
+      }
       return reply.result === RetCode.OK ? reply.body : failureOf(reply, store_id);
     } catch (error) {
       if (!(error instanceof PhxError) || error.code === 'ABORTED' || error.code === 'CLOSED') throw error;

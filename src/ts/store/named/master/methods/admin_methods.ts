@@ -68,6 +68,15 @@ export function adminMethods(context: QueueContext, reader: RecordReader): Pick<
       await context.apply(target, 'install', config);
       return {};
     },
+    ListPartitions(target) {
+      context.checkMaster(context.paxosGroupOf(target));
+      const state = context.state(context.paxosGroupOf(target));
+      const partitions = Array.from(state.values(), ({ queue_id, queue, index }) => ({
+        queue_id,
+        config: { queue, index },
+      }));
+      return { paxos_groups: context.options.log.groups, partitions, closed_uids: [...state.closed_uids] };
+    },
     async ClosePartition(target) {
       context.checkMaster(context.paxosGroupOf(target));
       context.state(context.paxosGroupOf(target)).checkCluster(target.cluster_id);

@@ -1,0 +1,106 @@
+/** Finds the entries with which the catalog agrees with its stores again after a restore. None of them drops a message. */
+import { NAME_LENGTH_MAX } from '../../../../common/api_limits.js';
+import type { PartitionAddress, PartitionsResponse, QueueEntry } from '../../../../protocol/messages.js';
+import { QueueError } from '../../../../protocol/queues/errors.js';
+import { FIRST_PARTITION_NUMBER } from '../../../../protocol/queues/limits.js';
+import { EntryState } from '../../../../protocol/queues/methods.js';
+import { settingsOf } from '../../../../protocol/queues/settings.js';
+import { groupOfQueue } from '../../../shared/paxos_group.js';
+import type { Directory } from './directory.js';
+
+/** A partition that a store holds. */
+export interface HeldPartition {
+  readonly queue: QueueEntry;
+  readonly index: number;
+  readonly address: PartitionAddress;
+}
+
+/** What the stores hold, and which queues they have deleted. */
+export class Holdings {
+  /** The partitions of named queues, by queue uid. */
+  readonly held = new Map<number, HeldPartition[]>();
+  /** By store id and Paxos group: the uids of deleted queues. */
+  readonly #closed = new Map<number, ReadonlySet<number>[]>();
+
+  /** Adds the replies of all Paxos groups of a store. The store that was restored last must be added first. */
+  add(store_id: number, replies: readonly PartitionsResponse[]): void {
+    this.#closed.set(
+      store_id,
+      replies.map(({ closed_uids }) => new Set(closed_uids)),
+    );
+    for (const { queue_id, config } of replies.flatMap(({ partitions }) => partitions)) {
+      if (config?.queue?.pub_id !== 0) continue;
+      const { queue, index } = config;
+      const others = this.held.get(queue.queue_uid) ?? [];
+      this.held.set(queue.queue_uid, [...others, { queue, index, address: { store_id, queue_id } }]);
+    }
+  }
+
+  /** Returns the entry that replaces the deleted partitions of a queue by empty ones, or `entry` if it has none. */
+  revive(entry: QueueEntry): QueueEntry {
+    const open = entry.partitions.map((address) => (this.#isClosed(entry, address) ? undefined : address));
+    if (entry.pub_id !== 0 || entry.state === EntryState.DELETING || !open.includes(undefined)) return entry;
+    // A Paxos group never accepts a deleted uid again. With 0, the master assigns a new one.
+    const change = this.#isGone(entry) ? { queue_uid: 0 } : { partitions: this.#fill(entry, open) };
+    return { ...entry, ...change, state: EntryState.UPDATING };
+  }
+
+  /** The name for a queue that the catalog lacks. It keeps its own if that is free, and the catalog is the older part. */
+  nameFor(directory: Directory, { name, queue_uid }: QueueEntry, is_catalog_older: boolean): string {
+    const listed = directory.stored(name) ?? directory.find(name);
+    if (is_catalog_older && (listed === undefined || this.#isGone(listed))) return name;
+    const suffix = `.recovered-${queue_uid}`;
+    return name.slice(0, NAME_LENGTH_MAX - suffix.length) + suffix;
+  }
+
+  /** Returns the entry for the partitions of a queue that the catalog lacks. `queue` is the newest that they have. */
+  adopt(directory: Directory, name: string, queue: QueueEntry): QueueEntry {
+    const settings = settingsOf(queue);
+    const held = this.held.get(queue.queue_uid) ?? [];
+    const found = Array.from(
+      { length: settings.partitions },
+      (_, at) => held.find(({ index }) => index === at)?.address,
+    );
+    const has_target = directory.find(settings.dead_letter_queue) !== undefined;
+    return {
+      ...queue,
+      name,
+      state: EntryState.UPDATING,
+      settings: has_target ? settings : { ...settings, dead_letter_queue: '' },
+      // Partitions do not have the credentials of push.
+      groups: queue.groups.map((group) => ({ ...group, push: undefined })),
+      partitions: this.#fill(queue, found),
+    };
+  }
+
+  #isClosed({ queue_uid }: QueueEntry, { store_id, queue_id }: PartitionAddress): boolean {
+    const closed = this.#closed.get(store_id);
+    return closed?.[groupOfQueue(queue_id, closed.length)]?.has(queue_uid) === true;
+  }
+
+  #isGone(entry: QueueEntry): boolean {
+    return entry.pub_id === 0 && entry.partitions.every((address) => this.#isClosed(entry, address));
+  }
+
+  /**
+   * Places the missing partitions. It prefers the restored store, whose message ids are above all earlier ones, and the
+   * old numbers, which gateways may have cached.
+   */
+  #fill(queue: QueueEntry, found: readonly (PartitionAddress | undefined)[]): PartitionAddress[] {
+    const keyOf = (address: PartitionAddress | undefined): string => `${address?.store_id}:${address?.queue_id}`;
+    const used = new Set(found.map(keyOf));
+    const first = queue.partitions[0]?.queue_id ?? FIRST_PARTITION_NUMBER;
+    const place = (index: number): PartitionAddress => {
+      for (const [store_id, { length }] of this.#closed) {
+        for (let step = 0; step < length * found.length; step += 1) {
+          const address = { store_id, queue_id: first + index + step };
+          if (used.has(keyOf(address)) || this.#isClosed(queue, address)) continue;
+          used.add(keyOf(address));
+          return address;
+        }
+      }
+      throw new QueueError('unavailable', `no store can take a partition of queue "${queue.name}"`);
+    };
+    return found.map((address, index) => address ?? place(index));
+  }
+}
