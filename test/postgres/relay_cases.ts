@@ -34,9 +34,7 @@ export function relayCases(url: string): void {
 
   /** Makes a queue look as if the cluster was restored from an earlier backup. */
   async function forgetSources(queue: Queue<unknown>): Promise<void> {
-    for (const { id } of await queue.sources()) {
-      await fetch(`${url}/v1/queues/${queue.name}/sources/${id}?force=true`, { method: 'DELETE' });
-    }
+    for (const { id } of await queue.sources()) await queue.source(id).delete({ force: true });
   }
 
   postgresTest('the cluster does not forget the source of a relay without force', async (t) => {
@@ -64,6 +62,30 @@ export function relayCases(url: string): void {
     await pool.query("insert into phxqueue.sources (queue, epoch) values ($1, ''), ($1, '')", [queue.name]);
     startRelay(t, pool, await open(t, older.url));
     await t.notThrowsAsync(deleted.opened);
+    await t.notThrowsAsync((await open(t, older.url)).queue(queue.name).source('a').delete({ force: true }));
+  });
+
+  postgresTest('a message is found by the id of its outbox row, for as long as the row is kept', async (t) => {
+    const { pool, client, queue } = await setUp(t);
+    const rows = [await outbox.send(pool, queue, 0, { key: 'a' }), await outbox.send(pool, queue, 1, { tenant: 'b' })];
+    const idOf = (at: number) => outbox.messageId(pool, rows[at]?.outboxId ?? '');
+    t.is(await idOf(0), undefined);
+    const { relay } = startRelay(t, pool, client);
+    await untilRelayed(pool);
+    for (const at of [0, 1]) t.is((await queue.get((await idOf(at)) ?? '')).body, at);
+    await t.throwsAsync(idOf(2), { code: 'invalid_argument' });
+    await relay.close();
+    startRelay(t, pool, client, { keepMs: 0 });
+    await assertEventually(t, () => idOf(0), undefined);
+  });
+
+  postgresTest('the relay works with a schema that has not been migrated', async (t) => {
+    const { pool, client, queue } = await setUp(t);
+    await pool.query('drop table phxqueue.message_ids');
+    const { codes } = startRelay(t, pool, client);
+    await outbox.send(pool, queue, 1);
+    await untilRelayed(pool);
+    t.deepEqual([await readyBodies(queue), codes], [[1], []]);
   });
 
   postgresTest('the relay sends committed rows with their options, also when they commit out of order', async (t) => {

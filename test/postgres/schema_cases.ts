@@ -87,12 +87,20 @@ export function schemaCases(url: string): void {
     });
   }
 
-  postgresTest('a role that does not own the schema of 0.3.0 may still call install', async (t) => {
+  postgresTest('a role that does not own the schema of 0.3.0 may still call install, and is warned', async (t) => {
     const database = await newDatabase();
     const pool = openPool(t, database);
     await pool.query(`${SCHEMA_0_3_0}; create role guest`);
-    await outbox.install(openPool(t, database, { options: '-c role=guest' }));
+    const [guest, warnings] = [openPool(t, database, { options: '-c role=guest' }), [] as unknown[]];
+    const onWarning = (warning: Error & { code?: string }): number => warnings.push(warning.code);
+    process.on('warning', onWarning);
+    t.teardown(() => void process.off('warning', onWarning));
+    await outbox.install(guest);
     t.is(await countRows(pool, 'phxqueue.version where version = 1'), 1);
+    await outbox.install(pool);
+    await outbox.install(guest);
+    t.is(await countRows(pool, 'phxqueue.version where version = 2'), 1);
+    t.is(warnings.filter((code) => code === 'PHXQUEUE_SCHEMA_OUTDATED').length, 1);
   });
 
   postgresTest('installSql has nothing that a migration tool takes for a parameter', async (t) => {

@@ -11,20 +11,23 @@ export interface NumberedBatch {
   readonly messages: readonly unknown[];
 }
 
-/** Sends a batch. Resolves to an error unless every partition has stored its part. */
+/**
+ * Sends a batch. Resolves to an error unless every partition has stored its part, and otherwise to the messages' ids.
+ * The id is '' if the queue already had the message's number.
+ */
 export async function postBatch(
   session: Session,
   queue: string,
   { id, previous, first, messages }: NumberedBatch,
   signal?: AbortSignal,
-): Promise<PhxQueueError | undefined> {
+): Promise<PhxQueueError | string[]> {
   const body = { messages, source: { id, first_sequence: first, previous_sequence: previous } };
   try {
     const options = { body, repeatable: true, signal };
     const reply = await session.request<{ results?: ResultJson[] }>('POST', pathOf(queue, 'messages'), options);
     if (reply?.results?.length !== messages.length) return new PhxQueueError('bad_reply', 'the reply lacks results');
     const problem = reply.results.find(({ error }) => error !== undefined)?.error;
-    return problem && fromProblem(problem);
+    return problem === undefined ? reply.results.map((result) => result.id ?? '') : fromProblem(problem);
   } catch (error) {
     if (error instanceof PhxQueueError) return error;
     throw error;

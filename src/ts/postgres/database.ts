@@ -55,6 +55,12 @@ export async function selectRows<Row>(database: Queryable, select: string, value
   return JSON.parse((rows[0] as { json: string }).json);
 }
 
+/** Whether a table of the schema exists, and the role may insert into it. */
+export async function mayInsert(database: Queryable, table: string): Promise<boolean> {
+  const select = "select has_table_privilege(to_regclass('phxqueue.' || $1), 'insert') as may";
+  return (await selectRows<{ may: boolean | null }>(database, select, [table]))[0]?.may === true;
+}
+
 /** Throws the error of one of our own statements, and says what to do if the schema is missing. */
 export function rethrowWithRemedy(error: unknown): never {
   if (error instanceof Error && 'code' in error && MISSING_CODES.includes(error.code)) {

@@ -2,7 +2,7 @@
 import { BATCH_MESSAGES_MAX } from '../common/api_limits.js';
 import { BATCH_JSON_BYTES_MAX, BY_INDEX, LOCK_CLASS } from './relay_functions.js';
 
-/** The SQL that creates the table and its function. Every role gets the rights that it has on the inbox. */
+/** The SQL that creates the table and its function. */
 export const FOLLOW_UP_FUNCTIONS: string = `
 create table phxqueue.follow_ups (
   id bigint generated always as identity primary key,
@@ -67,12 +67,4 @@ end $$;
 
 -- The function has its caller's rights.
 grant execute on function phxqueue.next_follow_ups, phxqueue.epoch to public;
-declare statement text;
-begin
-  for statement in
-    select format('grant %s on phxqueue.follow_ups to %s', privilege_type,
-      case when grantee = 0 then 'public' else grantee::regrole::text end)
-    from pg_class, aclexplode(relacl) where oid = 'phxqueue.inbox'::regclass
-  loop execute statement; end loop;
-end;
 `;

@@ -8,7 +8,7 @@ import { Source } from '../sdk/sending/source.js';
 import type { Session } from '../sdk/session.js';
 import { pause } from '../sdk/waiting.js';
 import { isAboutRows, type NumberedBatch, postBatch, withoutNul } from './batch.js';
-import { ignoreError, type Queryable, runQuery, selectRows } from './database.js';
+import { ignoreError, mayInsert, type Queryable, runQuery, selectRows } from './database.js';
 import { QUEUE_REFUSALS } from './queue_relay.js';
 import { CHUNK_ROWS_MAX } from './relay_functions.js';
 
@@ -19,7 +19,6 @@ const WAIT_MS_MAX = 2_000;
 /** How often a lasting problem is logged. */
 const REPORT_MS = 30_000;
 
-const HAS_TABLE = `select has_table_privilege(to_regclass('phxqueue.follow_ups'), 'insert') as has_table`;
 /** The messages are passed as texts, because PostgreSQL cannot take JSON apart that has the character NUL. */
 const INSERT = `insert into phxqueue.follow_ups (message_id, from_queue, group_name, expires_at, queue, message)
   select $1, $2, $3, now() + $4 * interval '1 ms', queue, message::json
@@ -146,7 +145,7 @@ export class FollowUps {
       if (!batch) return;
       const { id, first, previous, messages } = batch;
       const error = await postBatch(this.#session, queue, batch);
-      if (error === undefined) {
+      if (!(error instanceof PhxQueueError)) {
         await runQuery(this.#pool, CONFIRM, [queue, id, first + messages.length]);
         if (batch.is_last) return;
         rows_max = Math.min(2 * rows_max, BATCH_MESSAGES_MAX);
@@ -189,7 +188,7 @@ export class FollowUps {
   }
 
   async #hasTable(database: Queryable): Promise<boolean> {
-    this.#has_table ||= (await selectRows<{ has_table: boolean | null }>(database, HAS_TABLE))[0]?.has_table === true;
+    this.#has_table ||= await mayInsert(database, 'follow_ups');
     return this.#has_table;
   }
 

@@ -5,6 +5,7 @@ import { Queue } from '../sdk/queue.js';
 import type { MessageOptions, Outgoing } from '../sdk/sending/outgoing.js';
 import { sendOne } from '../sdk/sending/send_calls.js';
 import { checkQueryable, type Queryable, rethrowWithRemedy } from './database.js';
+import { messageId } from './message_ids.js';
 import { OutboxRelay, type Relay, type RelayOptions } from './relay.js';
 import { checkQueueName, INSTALL_SQL, install, OUTBOX_ID_HEADER } from './schema.js';
 import { type FailedOptions, type FailedRow, failed, type OutboxStatus, retry, status } from './status.js';
@@ -18,6 +19,7 @@ export interface Outbox {
   /**
    * Creates the schema `phxqueue`, with the tables of the outbox and the inbox, and the SQL function `phxqueue.send`.
    * It migrates an older schema that the role owns, and leaves a current one alone, so every process may call it.
+   * If another role owns an older schema, it emits the process warning `PHXQUEUE_SCHEMA_OUTDATED`.
    */
   install(database: Queryable): Promise<void>;
   /** The statement that `install` runs, for a migration tool. */
@@ -32,6 +34,11 @@ export interface Outbox {
     body: NoInfer<Input>,
     options?: MessageOptions,
   ): Promise<{ readonly outboxId: string }>;
+  /**
+   * Resolves to the id by which `Queue.get`, `result` and `cancel` know the message of an `outboxId`. It is undefined
+   * before the relay has sent the row, after the relay's `keepMs`, and if the relay has missed the cluster's reply.
+   */
+  messageId(database: Queryable, outboxId: string): Promise<string | undefined>;
   /** Starts a relay, which sends each committed row once. Several may run on one database, and one of them is active. */
   relay(options: RelayOptions): Relay;
   /** Reads the lag and the counts of each queue that the outbox knows. */
@@ -52,6 +59,7 @@ export const outbox: Outbox = {
   install,
   installSql: INSTALL_SQL,
   send,
+  messageId,
   relay: (options) => new OutboxRelay(options),
   status,
   failed,

@@ -4,7 +4,8 @@ import { PhxQueueError } from '../sdk/errors.js';
 import type { Session } from '../sdk/session.js';
 import { pathOf } from '../sdk/wire.js';
 import { isAboutRows, type NumberedBatch, postBatch, withoutNul } from './batch.js';
-import { type Queryable, selectRows } from './database.js';
+import { mayInsert, type Queryable, selectRows } from './database.js';
+import { deleteOldIds, recordIds } from './message_ids.js';
 import { CHUNK_ROWS_MAX } from './relay_functions.js';
 
 /** With these codes the cluster refuses all rows of a queue, until an operator creates the queue or grants a right. */
@@ -53,6 +54,8 @@ export class QueueRelay {
   /** The source that may get further numbers. Without one, the next batch starts a new source. */
   #current: Pick<Source, 'id' | 'numbered_through'> | undefined;
   #has_old_rows = false;
+  /** False until the schema has been migrated. */
+  #records_ids = false;
   #rows_max = BATCH_MESSAGES_MAX;
 
   constructor(context: RelayContext, name: string) {
@@ -77,6 +80,7 @@ export class QueueRelay {
   async #check(): Promise<void> {
     const { database, session, signal } = this.#context;
     this.needs_check = false;
+    this.#records_ids ||= await mayInsert(database, 'message_ids');
     // The database is read first, so that a mark of the cluster can be lower only if the cluster has gone back.
     const select = 'select * from phxqueue.sources where queue = $1 order by number';
     const sources = await selectRows<Source>(database, select, [this.name]);
@@ -109,14 +113,16 @@ export class QueueRelay {
     if (batch === null) return false;
     const { id, source, previous, first, numbered_through, messages } = batch;
     if (numbered_through !== null) this.#current = { id, numbered_through };
-    const error = await postBatch(this.#context.session, this.name, batch, this.#context.signal);
-    if (error === undefined) {
+    const outcome = await postBatch(this.#context.session, this.name, batch, this.#context.signal);
+    if (!(outcome instanceof PhxQueueError)) {
+      if (this.#records_ids) await recordIds(this.#context.database, this.name, messages, outcome);
       await this.#call('confirm', source, previous, first + messages.length - 1);
       const is_full = messages.length === this.#rows_max;
       this.#rows_max = Math.min(2 * this.#rows_max, BATCH_MESSAGES_MAX);
       // A notification or a poll finds new rows, but not those that were numbered earlier.
       return is_full || numbered_through === null;
     }
+    const error = outcome;
     if (messages.length > 1 && (isAboutRows(error) || error.code.endsWith('_full'))) {
       // Halving finds the row at fault, or the part for which the queue has room.
       this.#rows_max = Math.ceil(messages.length / 2);
@@ -140,6 +146,7 @@ export class QueueRelay {
   async #deleteOldRows(has_queue: boolean): Promise<void> {
     const { database, keep_ms } = this.#context;
     this.#has_old_rows = await this.#call<boolean>('delete_sent', this.name, keep_ms);
+    if (this.#records_ids && (await deleteOldIds(database, this.name, keep_ms))) this.#has_old_rows = true;
     const select = 'select phxqueue.delete_sources($1, $2) as id';
     const deleted = await selectRows<{ id: string }>(database, select, [this.name, has_queue]);
     if (!has_queue) return;

@@ -185,6 +185,33 @@ returns bigint language sql as $$
 $$;
 `;
 
+/** One row for each batch that the relay has sent. The two arrays have the same order. */
+const MESSAGE_IDS = `
+create table phxqueue.message_ids (
+  queue text not null,
+  number bigint generated always as identity,
+  outbox_ids text[] not null,
+  message_ids text[] not null,
+  sent_at timestamptz not null default clock_timestamp(),
+  primary key (queue, sent_at, number)
+);
+create index on phxqueue.message_ids using gin (outbox_ids);
+`;
+
+/** Gives every role the rights on a new table that it has on an older one. */
+function copyGrants(from: string, to: string): string {
+  return `
+declare statement text;
+begin
+  for statement in
+    select format('grant %s on phxqueue.${to} to %s', privilege_type,
+      case when grantee = 0 then 'public' else grantee::regrole::text end)
+    from pg_class, aclexplode(relacl) where oid = 'phxqueue.${from}'::regclass
+  loop execute statement; end loop;
+end;
+`;
+}
+
 /** The number in the table `version` once every migration has run. */
 const SCHEMA_VERSION = 2;
 
@@ -200,7 +227,8 @@ end;
 if not exists (select from pg_index where indrelid = 'phxqueue.failed'::regclass and indisprimary) then
   alter table phxqueue.failed add column number bigint generated always as identity primary key;
 end if;
-${RETRY_FUNCTION}${FOLLOW_UP_FUNCTIONS}
+${RETRY_FUNCTION}${FOLLOW_UP_FUNCTIONS}${MESSAGE_IDS}
+${copyGrants('inbox', 'follow_ups')}${copyGrants('sent', 'message_ids')}
 update phxqueue.version set version = 2;
 `;
 
@@ -238,12 +266,22 @@ export function checkQueueName(name: string): void {
 /** Creates the schema, or migrates it if the role owns it. Otherwise it waits for nothing, and needs no rights. */
 export async function install(database: Queryable): Promise<void> {
   checkQueryable('install', database);
-  const marker = `select pg_has_role(tableowner, 'usage') as is_owner from pg_tables
+  const marker = `select tableowner as owner, pg_has_role(tableowner, 'usage') as is_owner from pg_tables
     where schemaname = 'phxqueue' and tablename = 'version'`;
-  const [found] = await selectRows<{ is_owner: boolean }>(database, marker);
+  const [found] = await selectRows<{ owner: string; is_owner: boolean }>(database, marker);
   if (found !== undefined) {
     const older = `select 1 from phxqueue.version where version < ${SCHEMA_VERSION}`;
-    if (!found.is_owner || (await selectRows(database, older)).length === 0) return;
+    if (!found.is_owner) return warnIfOlder(database, found.owner);
+    if ((await selectRows(database, older)).length === 0) return;
   }
   await runQuery(database, INSTALL_SQL);
+}
+
+/** The role may lack the right to read the version, so this looks for a table that the last migration has added. */
+async function warnIfOlder(database: Queryable, owner: string): Promise<void> {
+  const newest = "select 1 from pg_tables where schemaname = 'phxqueue' and tablename = 'follow_ups'";
+  if ((await selectRows(database, newest)).length > 0) return;
+  const problem = 'the schema phxqueue is from an earlier release, and this role cannot migrate it';
+  const remedy = `run outbox.install or outbox.installSql as its owner "${owner}"`;
+  process.emitWarning(`${problem}: ${remedy}`, { code: 'PHXQUEUE_SCHEMA_OUTDATED' });
 }

@@ -104,9 +104,18 @@ export class Source<Input = unknown> {
     }
   }
 
-  /** Makes the queue forget the source. Do not use its id again. */
-  async delete(): Promise<void> {
-    await this.#session.request('DELETE', this.#path);
+  /**
+   * Makes the queue forget the source. Do not use its id again. A source of an outbox relay needs `force`, because the
+   * relay then sends its kept rows again.
+   */
+  async delete(options?: { readonly force?: boolean | undefined }): Promise<void> {
+    try {
+      await this.#session.request('DELETE', this.#path, options?.force === true ? { query: { force: true } } : {});
+    } catch (error) {
+      if (options?.force !== true || asPhxQueueError(error).code !== 'invalid_argument') throw error;
+      // A node of 0.3.0 does not know the parameter.
+      await this.delete();
+    }
   }
 
   /** An error names its message as the server's would. */
