@@ -53,6 +53,8 @@ export class PaxosNode implements ReplicatedLog {
   readonly router: PeerRouter;
   readonly upgrade: FeatureUpgrade;
   readonly background_repair: BackgroundRepair | null;
+  /** Whether the disks can spare the space for a command. The service may replace it. */
+  admits = (_group: number, _command: readonly Uint8Array[]): boolean => true;
   readonly #options: PaxosNodeOptions;
   readonly #machine: LeveledStateMachine;
   readonly #peer_levels: PeerLevels;
@@ -256,6 +258,9 @@ export class PaxosNode implements ReplicatedLog {
     if (level > this.featureLevel(group)) {
       const remedy = 'upgrade every replica, then raise the level (docs/operations/upgrades.md)';
       return Promise.reject(new PhxError('UNSUPPORTED', `this needs feature level ${level}: ${remedy}`));
+    }
+    if (!this.admits(group, command)) {
+      return Promise.reject(new PhxError('PROPOSE_FAST_REJECT', 'the disks are full', { retryable: true }));
     }
     const bytes = command.reduce((sum, part) => sum + part.length, 0);
     const { id, applied } = this.#proposals.add(group);

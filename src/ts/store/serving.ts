@@ -26,6 +26,7 @@ import type { Replication } from './service.js';
 import { DiskBudget } from './shared/disk_budget.js';
 import { ProposeGate } from './shared/propose_gate.js';
 import { ReplicaResources } from './shared/replica_resources.js';
+import { fitsInReserve } from './state/reserve_use.js';
 import type { StoreStateMachine } from './state/state_machine.js';
 import { storeStatus } from './status.js';
 
@@ -81,6 +82,7 @@ export class StoreServing implements Serving {
     this.#rpc = new RpcClient({ tls: options.server.tls });
     this.#resources = new ReplicaResources(memoryLimits(options.memory_bytes));
     const budget = this.#createDiskBudget();
+    node.admits = (group, command) => this.#hasSpace(group) || fitsInReserve(budget, group, command);
     const numbered = new NumberedQueues(running, {
       ...options,
       hasSpace: this.#hasSpace,

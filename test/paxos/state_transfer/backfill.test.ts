@@ -39,10 +39,14 @@ class Replica {
   readonly skipped = new Set<number>();
   done = 0;
   refusal: PhxError | null = null;
+  /** The room of a full disk, or null if the disk has space. */
+  room_bytes: number | null = null;
   readonly log: LogEngine;
 
   private constructor(log: LogEngine) {
     this.log = Object.create(log, {
+      low_on_space: { get: () => this.room_bytes !== null },
+      reserve: { get: () => ({ room_bytes: this.room_bytes }) },
       append: {
         value: (...[records, done]: Parameters<LogEngine['append']>) => {
           if (this.refusal !== null) throw this.refusal;
@@ -165,6 +169,17 @@ test('retries on a full disk, and reports a failed disk as fatal', async (t) => 
   backfill.onLearn(chosenFrom(4, 7), BACKFILL_RETRY_MS);
   t.like(await untilFound('the failure is reported', () => replica.failures[0]), { code: 'LOG_POISONED' });
   t.is(replica.done, 0);
+});
+
+test('uses the reserve of a full disk only if the rest of the gap leaves half of it', async (t) => {
+  const replica = await Replica.start(t);
+  const backfill = await replica.backfill();
+  replica.room_bytes = 600;
+  backfill.onLearn(chosenFrom(4, 1), 0);
+  t.is(backfill.remaining, 7);
+  replica.room_bytes = 1_200;
+  backfill.onLearn(chosenFrom(4, 7), 0);
+  await until('the gap is closed', () => replica.done === 1);
 });
 
 test('neither fetches nor reports after close', async (t) => {

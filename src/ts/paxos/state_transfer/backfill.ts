@@ -8,6 +8,8 @@ import { type Gap, MARK_LEARNED, recordOf } from '../storage/records.js';
 export const BACKFILL_RETRY_MS = 500;
 /** Fetching pauses while this many bytes of values are waiting for the disk. */
 const IN_FLIGHT_BYTES_MAX = 8 * 1024 * 1024;
+/** The approximate size of an entry in the log, besides its value. */
+const ENTRY_OVERHEAD_BYTES = 64;
 
 /** Options of a `Backfill`. */
 export interface BackfillOptions {
@@ -64,7 +66,7 @@ export class Backfill {
     for (const entry of entries) {
       if (entry.instance === from + consecutive.length && entry.instance <= gap.through) consecutive.push(entry);
     }
-    if (consecutive.length === 0) return;
+    if (consecutive.length === 0 || !this.#fits(consecutive)) return;
     const written = consecutive.filter((entry) => this.#options.shouldWrite(entry));
     const records = written.map(({ instance, ballot, value }) =>
       recordOf(group, { type: 'entry', instance, ballot, chosen_through: instance + MARK_LEARNED, value }),
@@ -94,6 +96,17 @@ export class Backfill {
 
   get #is_full(): boolean {
     return this.#in_flight_bytes >= IN_FLIGHT_BYTES_MAX;
+  }
+
+  /**
+   * Whether the disk can take these entries. They free nothing until the whole gap has arrived, so they use the reserve
+   * of a full disk only if the rest of the gap, at their size, leaves half of it to the other Paxos groups.
+   */
+  #fits(entries: readonly AcceptedEntry[]): boolean {
+    const { low_on_space, reserve } = this.#options.log;
+    if (!low_on_space || reserve === undefined) return true;
+    const bytes = entries.reduce((sum, { value }) => sum + value.length + ENTRY_OVERHEAD_BYTES, 0);
+    return (bytes / entries.length) * this.remaining <= reserve.room_bytes / 2;
   }
 
   #request(now_ms: number, is_retry: boolean): void {

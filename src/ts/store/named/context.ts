@@ -5,7 +5,6 @@ import { sizeOf } from '../../paxos/checkpoint/store.js';
 import type { ReplicatedLog } from '../../paxos/replicated_log.js';
 import type { Init, PartitionCommand, QueueTarget } from '../../protocol/messages.js';
 import { checkArgument, QueueError } from '../../protocol/queues/errors.js';
-import { SettleAction } from '../../protocol/queues/methods.js';
 import { RetCode } from '../../protocol/ret_code.js';
 import { GroupClock } from '../../replica/group_clock.js';
 import { checkMaster, proposalRefusal, type Refusal, refusal } from '../../replica/leadership/mastership.js';
@@ -16,6 +15,7 @@ import { groupOfQueue } from '../shared/paxos_group.js';
 import type { ProposeGate } from '../shared/propose_gate.js';
 import type { MemoryLimits } from '../shared/replica_resources.js';
 import type { StoreStateMachine } from '../state/state_machine.js';
+import { FullDiskGate } from './master/full_disk.js';
 import { SendThrottle } from './master/methods/send_throttle.js';
 import { Workers } from './master/methods/workers.js';
 import { Holders } from './master/results/holders.js';
@@ -100,6 +100,7 @@ export class QueueContext {
   readonly holders = new Holders();
   readonly unconfirmed = new UnconfirmedLeases(this);
   readonly memory = new MemoryBudget(this);
+  readonly full_disk = new FullDiskGate(this);
   readonly throttle = new SendThrottle();
   /** Set when the store stops, to end the background work. */
   is_stopped = false;
@@ -195,22 +196,11 @@ export class QueueContext {
     const content = this.memory.limitLease({ queue_uid, queue_id, group_id, [operation]: fields });
     this.memory.checkCommand(content);
     const command = encodePartitionCommand(stamp, content);
-    if (!this.options.hasSpace(paxos_group)) this.#checkRoom(paxos_group, content, sizeOf(command));
-    const result = await this.propose(paxos_group, command);
+    const result = await (this.options.hasSpace(paxos_group)
+      ? this.propose(paxos_group, command)
+      : this.full_disk.pass(operation, content, sizeOf(command), () => this.propose(paxos_group, command)));
     if (result instanceof QueueError) throw result;
     return result as PartitionResults[Operation];
-  }
-
-  /** Throws QueueError if a full disk cannot spare the space for a command. */
-  #checkRoom(paxos_group: number, command: Init<PartitionCommand>, bytes: number): void {
-    const { admitWork, admitReserve } = this.options;
-    if (freesSpace(command) || admitWork === undefined || admitWork(paxos_group, bytes)) return;
-    // Handlers that are running may keep their leases a while longer than new ones are granted.
-    const action = command.settle?.settlement?.action;
-    const is_finishing = action === SettleAction.EXTEND || action === SettleAction.RELEASE;
-    if ((is_finishing || command.carry !== undefined) && admitReserve(paxos_group, bytes)) return;
-    const problem = 'the disks of the store are full, and the remaining space is kept for purging and deleting';
-    throw new QueueError('store_full', `${problem}: free some space, or purge a queue`);
   }
 
   /** Replicates an encoded command of named queues, and resolves to its result. */
@@ -231,17 +221,6 @@ export class QueueContext {
       );
     }
   }
-}
-
-/** Whether a command can remove messages. An install can delete a group, and a tick with a size limit trims history. */
-function freesSpace(command: Init<PartitionCommand>): boolean {
-  const { install, close, purge, purge_matching, cancel, settle, dead_letters, tick } = command;
-  if (command.ack_with_sends !== undefined) return command.ack_with_sends.sends?.length === 0;
-  if ((command.forwarded ?? command.drop_sends) !== undefined) return true;
-  if (command.schedule?.remove === true) return true;
-  if (settle !== undefined) return settle.settlement?.action === SettleAction.ACK;
-  if (dead_letters !== undefined) return dead_letters.redrive !== true;
-  return (install ?? close ?? purge ?? purge_matching ?? cancel ?? tick?.history_bytes_max) !== undefined;
 }
 
 /** The target of a command for a partition. */

@@ -3,8 +3,8 @@
  * floor, which leaves space for the writes that free the disk. From the highest floor to the lowest:
  *
  * 1. New messages stop when the log has only its reserve left.
- * 2. Writes that may never free anything, such as leases, nacks and retries, stop at the work floor.
- * 3. Carrying records forward stops where the next checkpoint would no longer fit.
+ * 2. Writes that may never free anything, such as nacks and retries, stop at the work floor.
+ * 3. Carrying records forward, and the leases of a drain, stop where the next checkpoint would no longer fit.
  * 4. Checkpoints leave a margin (replica/wal/disk_reserve.ts), which acks, purges and deletions may use up.
  */
 import { decodeRecord, payloadBytes, SLOT_CHECKPOINT } from '../../paxos/checkpoint/format.js';

@@ -42,6 +42,8 @@ class TimedLog extends MemoryLog {
   level = FEATURE_LEVEL_MAX;
   /** The operation of each command that was chosen, such as "send" or "catalog". */
   readonly chosen: string[] = [];
+  /** The size of all commands that were chosen. */
+  chosen_bytes = 0;
   /** Runs before each proposal, which fails if this throws. */
   intercept: (operation: string) => unknown = () => undefined;
   readonly #clock: VirtualClock;
@@ -72,6 +74,7 @@ class TimedLog extends MemoryLog {
     await this.intercept(operation);
     await sleep(this.#clock, 1);
     this.chosen.push(operation);
+    this.chosen_bytes += Buffer.concat(command).length;
     return this.#clock.hold(super.propose(group, command));
   }
 }
@@ -97,6 +100,8 @@ export class VirtualStore {
   is_reachable = true;
   /** Null while the disk has space, and otherwise what is left of its reserve. */
   reserve_bytes: number | null = null;
+  /** If set, a full disk admits work and carrying forward until `log.chosen_bytes` reaches these values. */
+  floors: { work: number; carry: number } | null = null;
   has_full_follower = false;
   is_nearly_full = false;
   memory_limits = { state_bytes_max: Number.POSITIVE_INFINITY, heap_bytes_max: Number.POSITIVE_INFINITY };
@@ -189,7 +194,9 @@ export class VirtualStore {
       hasFullFollower: () => this.has_full_follower,
       isNearlyFull: () => this.is_nearly_full,
       memoryLimits: () => this.memory_limits,
+      admitWork: (_group, bytes) => this.floors === null || this.log.chosen_bytes + bytes <= this.floors.work,
       admitReserve: (_group, bytes) => {
+        if (this.floors !== null) return this.log.chosen_bytes + bytes <= this.floors.carry;
         if (this.reserve_bytes === null) return true;
         if (this.reserve_bytes < bytes) return false;
         this.reserve_bytes -= bytes;

@@ -50,6 +50,7 @@ export class Ticker {
 
   /** Starts the periodic check of some Paxos groups that this replica leads. */
   sweep(paxos_groups: readonly number[]): void {
+    this.#context.full_disk.refresh();
     if (paxos_groups.length === 0) return;
     const { hasSpace, hasFullFollower } = this.#context.options;
     const shares = historyShares(this.#context);

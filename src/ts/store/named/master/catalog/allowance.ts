@@ -2,7 +2,7 @@ import { encode, type QueueEntry } from '../../../../protocol/messages.js';
 import { QueueError } from '../../../../protocol/queues/errors.js';
 import { EntryState } from '../../../../protocol/queues/methods.js';
 
-/** The part of a full disk's reserve that changes of the catalog may use, unless they help to free space. */
+/** The part of a full disk's reserve that one kind of change may use, unless they help to free space. */
 const ALLOWANCE_BYTES = 1024 * 1024;
 /** The estimated size of a write in the log, besides the queue's entry. */
 const WRITE_BYTES = 512;
@@ -21,7 +21,7 @@ export class FullDiskAllowance {
 
   /** Starts counting again if the disks have space. */
   refresh(): void {
-    if (this.#hasSpace()) this.#used_bytes = 0;
+    if (this.#used_bytes > 0 && this.#hasSpace()) this.#used_bytes = 0;
   }
 
   /** Counts a write. Returns false, and counts nothing, if the disks are full and the allowance is used up. */
@@ -29,15 +29,13 @@ export class FullDiskAllowance {
     this.refresh();
     if (this.#hasSpace()) return true;
     if (this.#used_bytes + bytes > ALLOWANCE_BYTES) return false;
-    this.#used_bytes += bytes;
+    this.#used_bytes += Math.max(bytes, WRITE_BYTES);
     return true;
   }
 
   /** Like `take`, but throws QueueError. */
   require(bytes?: number): void {
-    if (this.take(bytes)) return;
-    const problem = 'the disks of the store are full, and the remaining space is kept for draining and deleting';
-    throw new QueueError('store_full', `${problem}: free some space, or purge a queue`);
+    if (!this.take(bytes)) throw fullDiskError();
   }
 
   /** Counts the change of a queue, unless it deletes or resumes something. Throws QueueError. */
@@ -50,9 +48,18 @@ export class FullDiskAllowance {
   }
 }
 
-/** None of these changes can be repeated without a change that the allowance counts. */
-function helpsToDrain(before: QueueEntry, after: QueueEntry): boolean {
-  const pausedCount = ({ groups }: QueueEntry): number => groups.filter(({ paused }) => paused).length;
-  if (after.state === EntryState.DELETING || after.groups.length < before.groups.length) return true;
-  return pausedCount(after) < pausedCount(before);
+/** The refusal of a write for which the reserve of a full disk has no space. */
+export function fullDiskError(): QueueError {
+  const problem = 'the disks of the store are full, and the remaining space is kept for draining and deleting';
+  return new QueueError('store_full', `${problem}: free some space, or purge a queue`);
+}
+
+/** Whether a change deletes or resumes something. It cannot be repeated without a change that the allowance counts. */
+export function helpsToDrain(before: QueueEntry, after: QueueEntry): boolean {
+  if (after.state === EntryState.DELETING) return true;
+  // A partition may have missed several changes, so the numbers of groups would not tell.
+  const groups = new Map(after.groups.map((group) => [group.group_id, group]));
+  return before.groups.some(
+    ({ group_id, paused }) => !groups.has(group_id) || (paused && !groups.get(group_id)?.paused),
+  );
 }

@@ -123,7 +123,7 @@ function resultOf({ notes, results }: Settlement, index: number, now: CommandCon
 }
 
 /** After its lease has expired, a message must not overtake an earlier one of its key that waits for a retry. */
-function isAcknowledgeable({ previous }: Delivery): boolean {
+export function isAcknowledgeable({ previous }: Delivery): boolean {
   return previous === null || previous.state === DeliveryState.IN_FLIGHT;
 }
 

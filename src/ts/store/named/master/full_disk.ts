@@ -1,0 +1,216 @@
+/**
+ * Decides which commands of partitions may use the reserve of a full disk (docs/internals/checkpoints.md). A command
+ * that can be repeated without freeing anything must stop before it takes the space that a drain or a purge needs.
+ */
+import { decode, encode, type Init, type PartitionCommand, type Settlement } from '../../../protocol/messages.js';
+import { SettleAction } from '../../../protocol/queues/methods.js';
+import type { QueueContext } from '../context.js';
+import { ChangeRecords } from '../replicated/changes/records.js';
+import type { PartitionResults } from '../replicated/leases/feature.js';
+import { historyBytes } from '../replicated/leases/history.js';
+import type { LeaseGroup } from '../replicated/leases/lease_group.js';
+import type { Partition } from '../replicated/leases/partition.js';
+import { isAcknowledgeable } from '../replicated/leases/settle.js';
+import type { GroupPartitions } from '../replicated/leases/state.js';
+import { hasExpiredData } from '../replicated/leases/tick.js';
+import { FullDiskAllowance, fullDiskError, helpsToDrain } from './catalog/allowance.js';
+
+/** Commands that are paced may write this much in a group before they have to show a result. */
+const UNPACED_BYTES_MAX = 64 * 1024;
+/** After that, one command of each operation is admitted in this time. */
+const PACE_MS = 1_000;
+
+/** The name of an operation of a partition command. */
+export type Operation = Exclude<keyof PartitionCommand, 'queue_uid' | 'queue_id' | 'group_id'>;
+
+/**
+ * How much of the reserve a command may use:
+ *
+ * - `no`: none.
+ * - `change`, `install`: a small allowance, one for each.
+ * - `work`: the share of work.
+ * - `paced`: as `carry`, but it is slowed down while its group removes no message.
+ * - `carry`: all but the space for a checkpoint and for the commands of `always`.
+ * - `always`: all. The command removes something, so it cannot be repeated for ever.
+ * - `{ result }`: the command would change nothing, and the master answers without it.
+ */
+type Use<Result> = 'no' | 'change' | 'install' | 'work' | 'paced' | 'carry' | 'always' | { readonly result: Result };
+
+/** What a command applies to. `partition` and `group` throw QueueError if there is none. */
+interface Subject {
+  readonly context: QueueContext;
+  readonly state: GroupPartitions;
+  readonly command: PartitionCommand;
+  partition(): Partition;
+  group(): LeaseGroup;
+}
+
+type Rules = {
+  readonly [Name in Operation]: (
+    fields: NonNullable<PartitionCommand[Name]>,
+    subject: Subject,
+  ) => Use<PartitionResults[Name]>;
+};
+
+/** The rule of each operation. Give a new one `no`, unless a drain, a purge or a deletion needs it. */
+const RULES: Rules = {
+  send: () => 'no',
+  replay: () => 'change',
+  reschedule: () => 'change',
+  lease: () => 'paced',
+  purge_matching: () => 'paced',
+  cancel: () => 'paced',
+  carry: () => 'carry',
+  forwarded: () => 'always',
+  delete_source: () => 'always',
+  install({ queue }, { state, command }) {
+    if (state.isClosed(command.queue_uid)) return { result: null };
+    const installed = state.find(command.queue_uid, command.queue_id)?.queue;
+    if (queue === undefined || installed?.cluster_id !== queue.cluster_id) return 'install';
+    if (queue.version <= installed.version) return { result: null };
+    return helpsToDrain(installed, queue) ? 'always' : 'install';
+  },
+  close(_, { state, command: { queue_uid } }) {
+    if (state.isClosed(queue_uid)) return { result: null };
+    return [...state.values()].some(({ queue }) => queue.queue_uid === queue_uid) ? 'always' : 'carry';
+  },
+  settle({ settlement }, { group }) {
+    if (settlement?.action === SettleAction.NACK) return 'work';
+    if (settlement?.action !== SettleAction.ACK) return 'paced';
+    const result = repeatedAcks(group(), settlement);
+    return result === null ? 'always' : { result };
+  },
+  ack_with_sends({ settlement, sends, refused }, { group }) {
+    if (settlement === undefined || sends.length > 0) return 'no';
+    // The replicas may refuse further acks of the same keys, so these acks may all be without effect.
+    if (refused.length > 0) return 'paced';
+    const applied = repeatedAcks(group(), settlement);
+    return applied === null ? 'always' : { result: { applied, refused } };
+  },
+  tick({ history_bytes_max }, { context, partition }) {
+    const now = context.now(context.paxosGroupOf(partition()));
+    const trims = history_bytes_max >= 0 && historyBytes(partition()) > history_bytes_max;
+    return trims || hasExpiredData(partition(), now) ? 'always' : 'carry';
+  },
+  purge({ forget_dedup_ids }, { partition, group }) {
+    const { groups, delayed, dedup } = partition();
+    const has_messages = group().ledger.open_count > 0 || (groups.size === 1 && delayed.table.count > 0);
+    return has_messages || (forget_dedup_ids && dedup.count > 0) ? 'always' : { result: 0 };
+  },
+  dead_letters({ redrive, ids, positions, before }, { group }) {
+    const oldest = group().dead.first;
+    const has_older = oldest !== undefined && oldest.position < before;
+    if (oldest === undefined || !(has_older || ids.length + positions.length > 0)) return { result: 0 };
+    if (redrive) return 'change';
+    return has_older ? 'always' : 'paced';
+  },
+  drop_sends: (_, { partition }) => (partition().waiting_sends.count === 0 ? { result: 0 } : 'paced'),
+  returns: ({ sent_before }) => (sent_before > 0 ? 'always' : 'change'),
+  schedule: ({ name, remove }, { partition }) => (remove && partition().schedules?.get(name) ? 'always' : 'change'),
+};
+
+/** What an operation has written in a group since the group last removed a message. */
+interface Pace {
+  bytes: number;
+  next_ms: number;
+}
+
+/** Applies the rules on a master. Only its memory has the counts, so a new master starts again. */
+export class FullDiskGate {
+  /** The records of the changes that were answered without a command, which stop late copies of those changes. */
+  readonly unwritten = new ChangeRecords();
+  readonly #context: QueueContext;
+  readonly #allowances: Readonly<Record<'change' | 'install' | 'record', FullDiskAllowance>>;
+  readonly #paces = new WeakMap<LeaseGroup | Partition, Map<string, Pace>>();
+
+  constructor(context: QueueContext) {
+    this.#context = context;
+    const hasSpace = (): boolean => {
+      const { log, hasSpace } = context.options;
+      return Array.from({ length: log.groups }).every((_, paxos_group) => hasSpace(paxos_group));
+    };
+    const create = (): FullDiskAllowance => new FullDiskAllowance(hasSpace);
+    this.#allowances = { change: create(), install: create(), record: create() };
+  }
+
+  /** Renews the allowances if the disks have space. */
+  refresh(): void {
+    for (const allowance of Object.values(this.#allowances)) allowance.refresh();
+  }
+
+  /** Calls `propose` if a full disk can spare `bytes` for the command. Rejects with QueueError. */
+  async pass(
+    operation: Operation,
+    content: Init<PartitionCommand>,
+    bytes: number,
+    propose: () => Promise<unknown>,
+  ): Promise<unknown> {
+    const context = this.#context;
+    const command = decode('PartitionCommand', encode('PartitionCommand', content));
+    const paxos_group = context.paxosGroupOf(command);
+    const state = context.state(paxos_group);
+    const partition = (): Partition => state.get(command.queue_uid, command.queue_id);
+    const group = (): LeaseGroup => partition().group(command.group_id);
+    const fields = command[operation];
+    const use = useOf(operation, { context, state, command, partition, group });
+    if (typeof use === 'object') {
+      const record = typeof fields === 'object' && 'change' in fields ? fields.change : undefined;
+      if (record !== undefined && this.#allowances.record.take()) return propose();
+      context.checkMaster(paxos_group);
+      return record === undefined ? use.result : this.unwritten.applyOnce(record, () => 0);
+    }
+    const owner = state.find(command.queue_uid, command.queue_id);
+    const paced = owner?.groups.get(command.group_id) ?? owner;
+    const fits = (): boolean => {
+      const { admitWork, admitReserve } = context.options;
+      const isWork = (): boolean => admitWork?.(paxos_group, bytes) ?? true;
+      const isCarry = (): boolean => isWork() || admitReserve(paxos_group, bytes);
+      if (use === 'change') return isWork() && this.#allowances.change.take(bytes);
+      if (use === 'install') return this.#allowances.install.take(bytes);
+      if (use === 'work') return isWork();
+      if (use === 'carry') return isCarry();
+      if (use !== 'paced') return use === 'always';
+      const kind = `${operation} ${command.settle?.settlement?.action}`;
+      return isWork() || (admitReserve(paxos_group, bytes) && this.#keepsPace(paced ?? partition(), kind, bytes));
+    };
+    if (!fits()) throw fullDiskError();
+    const result = await propose();
+    const has_removed = use === 'always' ? operation !== 'tick' : use === 'paced' && removesAny(result);
+    if (paced !== undefined && has_removed) this.#paces.delete(paced);
+    return result;
+  }
+
+  /** A group that has been slowed down still gets some commands, because it could otherwise never recover. */
+  #keepsPace(owner: LeaseGroup | Partition, kind: string, bytes: number): boolean {
+    const now_ms = this.#context.options.environment.monotonic_ms();
+    const paces = this.#paces.get(owner) ?? new Map<string, Pace>();
+    const pace = paces.get(kind) ?? { bytes: 0, next_ms: 0 };
+    if (pace.bytes >= UNPACED_BYTES_MAX && now_ms < pace.next_ms) return false;
+    this.#paces.set(owner, paces.set(kind, { bytes: pace.bytes + bytes, next_ms: now_ms + PACE_MS }));
+    return true;
+  }
+}
+
+function useOf<Name extends Operation>(operation: Name, subject: Subject): Use<PartitionResults[Name]> {
+  const fields = subject.command[operation];
+  return fields === undefined ? 'no' : RULES[operation](fields, subject);
+}
+
+/** Whether the result of a paced command counts a removed message. */
+function removesAny(result: unknown): boolean {
+  const count = typeof result === 'object' && result !== null && 'count' in result ? result.count : result;
+  return typeof count === 'number' && count > 0;
+}
+
+/** The outcome of each ack, or null if one of them would settle a message. */
+function repeatedAcks(group: LeaseGroup, { ids, leases }: Settlement): boolean[] | null {
+  const isOpen = (id: number, index: number): boolean => {
+    const delivery = group.unsettled.get(id);
+    return (
+      delivery !== undefined && delivery.lease !== 0 && delivery.lease === leases[index] && isAcknowledgeable(delivery)
+    );
+  };
+  return ids.some(isOpen)
+    ? null
+    : ids.map((_, index) => group.leases.endingOf(leases[index] ?? 0) === SettleAction.ACK);
+}
