@@ -2,6 +2,7 @@
 import { once } from 'node:events';
 import { createServer, type IncomingHttpHeaders } from 'node:http';
 import type { AddressInfo } from 'node:net';
+import { refusingUrl } from '../sdk/client/fake_server.js';
 import { assertEventually, until } from '../support/waiting.js';
 import { browserTest, HOUR_MS, PHONE, sharedNode, Tab } from './fixture.js';
 
@@ -86,6 +87,25 @@ browserTest('a schedule is previewed, created, run, paused, changed and deleted'
   await tab.submit('Save', { When: '2h' });
   await tab.row('Schedules', 'every 2h').waitFor();
   t.like((await api('GET', 'queues/reports/schedules')).schedules, [{ name: 'exact', overlap: 'skip', message }]);
+});
+
+browserTest('an interval may have several units, and the warnings of a schedule and a push are shown', async (t) => {
+  await api('PUT', 'queues/unclear');
+  await api('PUT', 'queues/unclear/schedules/noon', { cron: '0 12 * * *', timezone: 'EST', message: { body: '1' } });
+  const tab = await Tab.open(t, url(), 'queues/unclear/schedules');
+  await tab.press('New schedule');
+  await tab.submit('Save', { Name: 'often', When: '1h30m', Body: '1' });
+  await tab.row('Schedules', 'every 90m').waitFor();
+  t.is(await tab.row('Schedules', 'noon').getByText('America/New_York').count(), 1);
+  t.deepEqual(await tab.audit(), []);
+
+  // The secret that gives this warning can no longer be set, so the reply is changed on its way.
+  await api('PUT', 'queues/unclear/groups/default/push', { url: await refusingUrl(t) });
+  const json = { ...(await api('GET', 'queues/unclear/groups/default/push')), last_error: 'warning: bad padding' };
+  await tab.page.route('**/groups/default/push', (route) => route.fulfill({ json }));
+  await tab.visit('queues/unclear/groups/default');
+  await tab.card('Push').getByText('Concurrency').waitFor();
+  t.is(await tab.card('Push').getByText('bad padding').count(), 1);
 });
 
 browserTest('a push is set, shows its secret once and its failure, is rotated and is removed', async (t) => {

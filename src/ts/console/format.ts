@@ -29,7 +29,7 @@ export function plural(count: number, noun: string): string {
 
 /** Converts a text such as "30s" to milliseconds. Throws an error that names the field by its `label`. */
 export function parseDurationField(text: string, label: string): number {
-  const duration_ms = parseDuration(text.trim().replace(/(?<=\d) (?=[a-z])/, ''));
+  const duration_ms = parseDuration(text.trim().replace(/(?<=\d) (?=[a-z])/g, ''));
   if (duration_ms === null) throw new Error(`${label} must be a duration, such as 500ms, 30s, 10m, 2h or 7d.`);
   return duration_ms;
 }

@@ -57,7 +57,7 @@ function StateBadge({ push: { state, consecutive_failures } }: { push: Push }): 
 }
 
 function factsOf(push: Push): (Fact | false)[] {
-  const { last_success_at, last_failure_at, consecutive_failures, rotation_ends_at } = push;
+  const { last_success_at, last_failure_at, last_error, consecutive_failures, rotation_ends_at } = push;
   return [
     ['URL', <code>{push.url}</code>],
     ['Last success', last_success_at === undefined ? 'None reported' : <TimeFromNow instant={last_success_at} />],
@@ -65,9 +65,12 @@ function factsOf(push: Push): (Fact | false)[] {
       'Last failure',
       <>
         <TimeFromNow instant={last_failure_at} />
-        <div class="reason">{push.last_error}</div>
+        <div class="reason">{last_error}</div>
       </>,
     ],
+    // Without a failure, the error is a warning about the settings.
+    last_failure_at === undefined &&
+      last_error !== undefined && ['Warning', <div class="reason">{last_error.replace(/^warning: /, '')}</div>],
     consecutive_failures > 0 && ['Failures in a row', formatNumber(consecutive_failures)],
     ['Concurrency', formatNumber(push.concurrency)],
     ['Timeout', formatDuration(push.timeout_ms)],

@@ -96,7 +96,7 @@ function Preview(props: { queue: string; when: string; zone: string; schedule: S
 }
 
 function isInterval(when: string): boolean {
-  return /^[\d.]+ ?[a-z]+$/.test(when.trim());
+  return /^(?:[\d.]+ ?[a-z]+ ?)+$/.test(when.trim());
 }
 
 function parseTimes(when: string, zone: string): Times {

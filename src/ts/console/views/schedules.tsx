@@ -20,7 +20,7 @@ const COLUMNS: readonly Column<Schedule>[] = [
   {
     label: 'Schedule',
     kind: 'title',
-    cell: ({ name, paused, cron, timezone, every_ms = 0 }) => (
+    cell: ({ name, paused, cron, timezone, every_ms = 0, warning }) => (
       <>
         <strong>{name}</strong>
         {paused && <Badge tone="neutral">Paused</Badge>}
@@ -33,6 +33,7 @@ const COLUMNS: readonly Column<Schedule>[] = [
             </>
           )}
         </small>
+        {warning !== undefined && <small class="reason">Warning: {warning}.</small>}
       </>
     ),
   },
