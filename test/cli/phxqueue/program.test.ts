@@ -3,11 +3,12 @@ import { once } from 'node:events';
 import { symlinkSync, writeFileSync } from 'node:fs';
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
+import { homedir } from 'node:os';
 import { join } from 'node:path';
 import { Readable } from 'node:stream';
 import { json } from 'node:stream/consumers';
 import test, { type ExecutionContext } from 'ava';
-import type { Command } from 'commander';
+import type { Command, Option } from 'commander';
 import { NODE_ARGS } from '../../../harness/local_cluster.js';
 import { examplesOf } from '../../../src/ts/cli/phxqueue/command.js';
 import { readLines } from '../../../src/ts/cli/phxqueue/input.js';
@@ -88,6 +89,12 @@ for (const [args, message] of [
   ['send q x --lines', /give no body/],
   ['send q x --url localhost:1', /URL/],
   ['send q x --api-key-file missing.txt', /--api-key-file.*missing\.txt/],
+  ['queue list --ca-file -', /the file of --ca-file is empty/],
+  ['queue list --api-key-file - --ca-file -', /--api-key-file and --ca-file cannot both read standard input/],
+  ['group push set q g URL --secret-file - --ca-file -', /--secret-file and --ca-file cannot both read/],
+  ['send q --api-key-file -', /the body and --api-key-file cannot both read/],
+  ['backup create b --config -', /--config.*Standard input cannot be used/],
+  ['backup verify -', /Standard input cannot be used/],
   ['group delete q ..', /not a valid name/],
   ['queue update q', /give a setting/],
   ['dead-letters drop q', /either the ids/],
@@ -100,7 +107,8 @@ for (const [args, message] of [
   test(`"${args}" is wrong usage, and the error says why`, async (t) => {
     // Port 0 cannot be connected to, in case a mistake gets as far as a request.
     const env = { PHXQUEUE_URL: 'http://127.0.0.1:0' };
-    const { status, stdout, stderr } = await new Run(PHXQUEUE, args.split(' '), { env }).ended();
+    const input = args.includes('--api-key-file -') ? 'key' : '';
+    const { status, stdout, stderr } = await new Run(PHXQUEUE, args.split(' '), { env, input }).ended();
     t.deepEqual([status, stdout], [2, '']);
     t.regex(stderr, message);
   });
@@ -202,6 +210,24 @@ test('a key flag beats both key variables, and values and key files are read as 
     t.regex((await new Run(PHXQUEUE, ['send', 'q', 'x', ...args], options).succeeded()).stderr, stderr);
     t.is(requests[0]?.authorization, key && `Bearer ${key}`);
   }
+});
+
+test('a key is read from standard input, or from a path with a tilde, without its comments', async (t) => {
+  const [HOME, input] = [scratchFolder(t), '# The shop\n"secret"\n'];
+  writeFileSync(join(HOME, 'key'), input);
+  for (const path of ['-', '~/key']) {
+    const { url, requests } = await scriptedServer(t, [{ results: [{ id: 'a' }] }]);
+    const args = ['send', 'q', 'x', '--url', url, `--api-key-file=${path}`];
+    await new Run(PHXQUEUE, args, { input, env: { HOME } }).succeeded();
+    t.is(requests[0]?.authorization, 'Bearer secret');
+  }
+});
+
+test('every option that names a file or a folder cleans its path', (t) => {
+  const optionsOf = (command: Command): Option[] => [...command.options, ...command.commands.flatMap(optionsOf)];
+  const paths = optionsOf(createProgram()).filter(({ flags }) => /<(?:file|dir)>$/.test(flags));
+  t.true(paths.length > 20);
+  for (const { flags, parseArg } of paths) t.is(parseArg?.('~/missing', ''), join(homedir(), 'missing'), flags);
 });
 
 test('text from a server cannot command the terminal or reorder a line', async (t) => {

@@ -1,15 +1,12 @@
 /** Calls the public HTTP API for the client commands. */
-import { readFileSync } from 'node:fs';
 import { UsageError } from '../../common/command_line.js';
-import { fileProblem } from '../../common/disk.js';
 import { pemOf } from '../../common/net/pem.js';
-import { decodeText } from '../../common/text_encoding.js';
-import { cleanValue } from '../../common/typed_values.js';
 import { errorMessage } from '../../errors.js';
 import type { Client, ConnectOptions } from '../../sdk/client.js';
 import { PhxQueueError } from '../../sdk/errors.js';
 import type { RequestOptions, Transport } from '../../sdk/transport/transport.js';
 import type { ClientOptions } from './command.js';
+import { readOptionFile, valueIn } from './input.js';
 
 const REQUEST_MS_MAX = 30_000;
 
@@ -56,7 +53,7 @@ export async function withClient<T>(
 ): Promise<T> {
   const { connect } = await import('../../sdk/client.js');
   try {
-    const client = await connect(options.url, { logger: options.logger, ...connectOptions(options) }).catch(
+    const client = await connect(options.url, { logger: options.logger, ...(await connectOptions(options)) }).catch(
       (error: unknown) => {
         throw error instanceof PhxQueueError && error.code === 'invalid_argument'
           ? new UsageError(error.message)
@@ -81,7 +78,7 @@ export function queuePath(queue: string, ...parts: readonly string[]): string {
 }
 
 async function openTransport(options: ClientOptions): Promise<Transport> {
-  const settings = connectOptions(options);
+  const settings = await connectOptions(options);
   const { Transport } = await import('../../sdk/transport/transport.js');
   try {
     return new Transport(options.url, settings);
@@ -91,27 +88,18 @@ async function openTransport(options: ClientOptions): Promise<Transport> {
 }
 
 /** Reads the API key and the TLS settings that the options name. Throws UsageError. */
-export function connectOptions({ url, apiKey, apiKeyFile, caFile }: ClientOptions): ConnectOptions {
+export async function connectOptions({ url, apiKey, apiKeyFile, caFile }: ClientOptions): Promise<ConnectOptions> {
   // The title replaces the arguments that `ps` shows.
   if (apiKey && process.argv.some((argument) => argument.includes(apiKey))) process.title = 'phxqueue';
-  const key = apiKeyFile === undefined ? apiKey : readOptionFile('--api-key-file', apiKeyFile, keyOf);
-  const tls = caFile === undefined ? undefined : { ca: readOptionFile('--ca-file', caFile, pemOf) };
+  const key = apiKeyFile === undefined ? apiKey : await readText('--api-key-file', apiKeyFile, valueIn);
+  const tls = caFile === undefined ? undefined : { ca: await readText('--ca-file', caFile, pemOf) };
   // Giving up early on a slow server helps only if there is another one.
   const failoverMs = url.includes(',') ? undefined : REQUEST_MS_MAX;
   return { apiKey: key, tls, timeoutMs: REQUEST_MS_MAX, failoverMs };
 }
 
-function keyOf(bytes: Buffer): string {
-  return cleanValue(decodeText(bytes));
-}
-
-function readOptionFile(flag: string, path: string, decode: (bytes: Buffer) => string): string {
-  let text: string;
-  try {
-    text = decode(readFileSync(path)).trim();
-  } catch (error) {
-    throw new UsageError(`cannot read ${flag} ${path}: ${fileProblem(error)}`);
-  }
+async function readText(flag: string, path: string, decode: (bytes: Buffer) => string): Promise<string> {
+  const text = (await readOptionFile(flag, path, decode)).trim();
   if (text === '') throw new UsageError(`the file of ${flag} is empty: ${path}`);
   return text;
 }

@@ -2,6 +2,7 @@
 import { type Command, Option } from 'commander';
 import { UsageError } from '../../common/command_line.js';
 import { assert } from '../../errors.js';
+import { inputOption } from './input.js';
 import { printWarning } from './output.js';
 import { addAlternatives } from './variables.js';
 
@@ -48,8 +49,8 @@ export function addClientCommand(parent: Command, name: string, help: CommandHel
     new Option('--api-key <key>', 'The API key. While the command starts, `ps` shows this flag.').env(
       'PHXQUEUE_API_KEY',
     ),
-    new Option('--api-key-file <file>', 'Read the API key from a file.').env('PHXQUEUE_API_KEY_FILE'),
-    new Option('--ca-file <file>', 'Trust this PEM certificate authority for https URLs.').env('PHXQUEUE_CA_FILE'),
+    inputOption('--api-key-file', 'Read the API key from a file.').env('PHXQUEUE_API_KEY_FILE'),
+    inputOption('--ca-file', 'Trust this PEM certificate authority for https URLs.').env('PHXQUEUE_CA_FILE'),
     new Option('--json', 'Print JSON for scripts.'),
   ];
   for (const option of options) command.addOption(option.helpGroup(CLIENT_HEADING));

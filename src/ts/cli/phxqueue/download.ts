@@ -41,7 +41,7 @@ async function* downloadFrom(
   { path, body, signal }: Download,
 ): AsyncGenerator<Buffer, string | null> {
   if (!/^https?:\/\//.test(url) || !URL.canParse(url)) throw new UsageError(`"${url}" is not an http or https URL`);
-  const { apiKey: key, tls } = connectOptions(options);
+  const { apiKey: key, tls } = await connectOptions(options);
   const headers = { 'content-type': 'application/json', ...(key && { authorization: `Bearer ${key}` }) };
   const send = url.startsWith('https:') ? httpsRequest : httpRequest;
   const request = send(url.replace(/\/*$/, path), { method: 'POST', headers, agent: false, signal, ...tls });

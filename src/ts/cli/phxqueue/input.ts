@@ -1,15 +1,20 @@
 /** Reads message bodies from a stream, as bytes and in bounded memory, and the files that options name. */
+import { existsSync } from 'node:fs';
 import { readFile } from 'node:fs/promises';
 import { buffer } from 'node:stream/consumers';
+import { type Command, InvalidArgumentError, Option } from 'commander';
 import { UsageError } from '../../common/command_line.js';
 import { fileProblem } from '../../common/disk.js';
 import { decodeText, ENCODING_HEAD_BYTES, encodingOf } from '../../common/text_encoding.js';
-import { cleanPath } from '../../common/typed_values.js';
+import { cleanPath, cleanValue } from '../../common/typed_values.js';
 import { formatBytes } from '../table.js';
 
 const NEWLINE = 0x0a;
 const CARRIAGE_RETURN = 0x0d;
 const BYTE_ORDER_MARK = Buffer.from('\ufeff');
+
+/** Who reads standard input, and its bytes if that is an option. A command that starts again needs them twice. */
+let stdin_claim: { readonly reader: string; bytes?: Promise<Buffer> } | undefined;
 
 /** A line without its line end and byte order mark. The first line has the number 1. */
 export interface Line {
@@ -29,18 +34,54 @@ export async function readAll(input: AsyncIterable<Buffer>, bytes_max: number): 
   return Buffer.concat(chunks);
 }
 
-/**
- * Reads the file that an option names, or standard input for `-`. Returns its trimmed lines, without those that are
- * empty or begin with `#`. Throws UsageError.
- */
-export async function readOptionLines(flag: string, path: string): Promise<string[]> {
+/** Returns an option whose file is read once with `readOptionFile`, and may therefore be standard input. */
+export function inputOption(flag: string, description: string): Option {
+  return new Option(`${flag} <file>`, `${description} \`-\` is standard input.`).argParser(cleanPath);
+}
+
+/** Parses the path of a file that is read several times or has neighbours, so that standard input would not do. */
+export function parseFilePath(typed: string): string {
+  const path = cleanPath(typed);
+  if (path === '-' && !existsSync(path)) throw new InvalidArgumentError('Standard input cannot be used; name a file.');
+  return path;
+}
+
+/** Gives a parser to each option of a command and its subcommands that names a file or a folder, and has none. */
+export function addPathParsers(command: Command): void {
+  for (const option of command.options.filter(({ parseArg }) => parseArg === undefined)) {
+    if (option.flags.endsWith('<file>')) option.argParser(parseFilePath);
+    if (option.flags.endsWith('<dir>')) option.argParser(cleanPath);
+  }
+  command.commands.forEach(addPathParsers);
+}
+
+/** Reserves standard input for a flag or another reader. Throws UsageError if a different one has it. */
+export function claimInput(reader: string): { bytes?: Promise<Buffer> } {
+  stdin_claim ??= { reader };
+  if (stdin_claim.reader === reader) return stdin_claim;
+  throw new UsageError(`${stdin_claim.reader} and ${reader} cannot both read standard input`);
+}
+
+/** Reads and decodes the file that an option names, or standard input for `-`. Throws UsageError. */
+export async function readOptionFile<T>(flag: string, path: string, decode: (bytes: Buffer) => T): Promise<T> {
+  const claim = path === '-' ? claimInput(flag) : undefined;
+  if (claim !== undefined) claim.bytes ??= buffer(process.stdin);
   try {
-    const text = decodeText(await (path === '-' ? buffer(process.stdin) : readFile(cleanPath(path))));
-    const lines = text.split(/[\r\n]+/).map((line) => line.trim());
-    return lines.filter((line) => line !== '' && !line.startsWith('#'));
+    return decode(await (claim?.bytes ?? readFile(path)));
   } catch (error) {
     throw new UsageError(`cannot read ${flag} ${path}: ${fileProblem(error)}`);
   }
+}
+
+/** Returns the trimmed lines of a file, without those that are empty or begin with `#`. */
+export function linesOf(bytes: Buffer): string[] {
+  const lines = decodeText(bytes).split(/[\r\n]+/);
+  return lines.map((line) => line.trim()).filter((line) => line !== '' && !line.startsWith('#'));
+}
+
+/** Returns the value in a file that holds one, such as a key, without its quotes and comments. */
+export function valueIn(bytes: Buffer): string {
+  return linesOf(bytes).map(cleanValue).join('\n');
 }
 
 /** Whether the bytes begin with the byte order mark of UTF-8, UTF-16 or UTF-32. */

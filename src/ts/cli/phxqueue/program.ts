@@ -2,6 +2,7 @@
 import { Command, Help, type Option } from 'commander';
 import { packageVersion } from '../../common/version.js';
 import { addExamples, CLIENT_HEADING } from './command.js';
+import { addPathParsers } from './input.js';
 
 /** The files in commands/ under their headings in the help. A file that adds subcommands follows their parent. */
 const SECTIONS: Readonly<Record<string, readonly { register(program: Command): void }[]>> = {
@@ -59,6 +60,7 @@ export function createProgram(): Command {
     program.commandsGroup(heading);
     for (const { register } of files) register(program);
   }
+  addPathParsers(program);
   addHelpCommands(program.commandsGroup('Help:'));
   addExamples(program, [
     'phxqueue serve',

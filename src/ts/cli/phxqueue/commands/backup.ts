@@ -4,12 +4,13 @@ import type { Progress, VerifiedBackup } from '../../../backup/reader.js';
 import type { ReplicaSet } from '../../../backup/source.js';
 import { pause } from '../../../common/backoff.js';
 import { UsageError } from '../../../common/command_line.js';
-import { splitList } from '../../../common/typed_values.js';
+import { cleanPath, splitList } from '../../../common/typed_values.js';
 import { errorMessage, PhxError } from '../../../errors.js';
 import type { Target } from '../../../restore/target.js';
 import { tlsFilesOf } from '../../options.js';
 import { formatBytes } from '../../table.js';
 import { addClientCommand, addCommand, type ClientOptions } from '../command.js';
+import { parseFilePath } from '../input.js';
 import { print, printable, printError, printFields, printResult, withProgress } from '../output.js';
 import type { TlsFlags } from '../tls_flags.js';
 import { integerParser, parseBytes } from '../values.js';
@@ -54,7 +55,7 @@ export function register(program: Command): void {
       'phxqueue backup create monday.backup --config etc/globalconfig.conf',
     ],
   })
-    .argument('<file>', 'The file to create.')
+    .argument('<file>', 'The file to create.', cleanPath)
     .option('--rate <bytes>', 'The most bytes to copy per second. (default: 32MiB)', parseBytes)
     .optionsGroup(FILES_HEADING)
     .option('-f, --config <file>', 'The global configuration.')
@@ -68,7 +69,7 @@ export function register(program: Command): void {
     summary: 'Check that a backup file is complete and undamaged.',
     examples: ['phxqueue backup verify monday.backup'],
   })
-    .argument('<file>', 'The backup.')
+    .argument('<file>', 'The backup.', parseFilePath)
     .option('--json', 'Print JSON for scripts.')
     .action(verify);
   addCommand(parent, 'restore', {
@@ -83,7 +84,7 @@ export function register(program: Command): void {
       'phxqueue backup restore monday.backup --conf etc/store_server.0.conf',
     ],
   })
-    .argument('<file>', 'The backup.')
+    .argument('<file>', 'The backup.', parseFilePath)
     .option('--data <dir>', 'The data folder for "phxqueue serve".', parseDataFolder)
     .option('--peers <list>', 'The --self addresses of all nodes of the new store, separated by commas.')
     .option('--self <host:port>', 'The address of the node that gets this folder.')

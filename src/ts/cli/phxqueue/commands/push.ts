@@ -6,7 +6,7 @@ import { cleanValue } from '../../../common/typed_values.js';
 import type { PushJson } from '../../../gateway/push/push_routes.js';
 import { queuePath, withApi } from '../api.js';
 import { addClientCommand, addCommand, type ClientOptions, type CommandHelp } from '../command.js';
-import { readOptionLines } from '../input.js';
+import { inputOption, linesOf, readOptionFile, valueIn } from '../input.js';
 import { print, printFields, printResult } from '../output.js';
 import { collect, integerParser, parseDurationOption } from '../values.js';
 
@@ -42,11 +42,11 @@ export function addPushCommands(group_command: Command): void {
     ],
   })
     .argument('<receiver>', 'The http or https URL that gets the messages.')
-    .option('--secret-file <file>', 'Read the signing secret (whsec_…) from a file.')
+    .addOption(inputOption('--secret-file', 'Read the signing secret (whsec_…) from a file.'))
     .addOption(new Option('--rotate-secret', 'Replace the secret with a random one.').conflicts('secretFile'))
     .option('--rotation <duration>', 'How long a replaced secret still signs. (default: 1d)', parseDurationOption)
     .option('--header <name=value>', 'Add a header to each request. Repeatable. `ps` shows this flag.', collect)
-    .option('--headers-file <file>', 'Read headers from a file, one name=value per line.')
+    .addOption(inputOption('--headers-file', 'Read headers from a file, one name=value per line.'))
     .option('--concurrency <n>', 'The most requests in flight. (default: 10)', integerParser(1))
     .option('--timeout <duration>', 'How long the receiver may take. (default: 30s)', parseDurationOption)
     .action(async (queue: string, group: string, url: string, flags: SetFlags) => {
@@ -94,14 +94,10 @@ function pushPath(queue: string, group: string): string {
 
 async function settingsOf(flags: SetFlags): Promise<object> {
   const { secretFile, headersFile, header = [] } = flags;
-  if (secretFile === '-' && headersFile === '-') {
-    throw new UsageError('--secret-file and --headers-file cannot both read standard input');
-  }
-  const lines = headersFile === undefined ? [] : await readOptionLines('--headers-file', headersFile);
+  const lines = headersFile === undefined ? [] : await readOptionFile('--headers-file', headersFile, linesOf);
   const from_file = lines.map(splitHeader).map(([name, value]) => [name, cleanHeaderValue(value)]);
-  const secret_lines = secretFile === undefined ? undefined : await readOptionLines('--secret-file', secretFile);
   return {
-    secret: secret_lines?.map(cleanValue).join('\n'),
+    secret: secretFile === undefined ? undefined : await readOptionFile('--secret-file', secretFile, valueIn),
     rotate_secret: flags.rotateSecret,
     rotation_ms: flags.rotation,
     headers: Object.fromEntries([...from_file, ...header.map(splitHeader)]),

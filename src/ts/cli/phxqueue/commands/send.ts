@@ -9,7 +9,7 @@ import { fromProblem, isTransient, type Problem } from '../../../sdk/errors.js';
 import { formatCount } from '../../table.js';
 import { type Api, queuePath, withApi } from '../api.js';
 import { addClientCommand, type ClientOptions } from '../command.js';
-import { hasByteOrderMark, type Line, readAll, readLines } from '../input.js';
+import { claimInput, hasByteOrderMark, type Line, readAll, readLines } from '../input.js';
 import { bodyField } from '../messages.js';
 import { jsonLine, print, printError, printResult, printWarning, withProgress } from '../output.js';
 import { collectPairs, integerParser, parseDurationOption, parseTime } from '../values.js';
@@ -70,6 +70,7 @@ export function register(program: Command): void {
     .action(async (queue: string, given: string | undefined, options: SendOptions) => {
       const body = given === '-' ? undefined : given;
       if (options.lines && body !== undefined) throw new UsageError('--lines reads standard input, so give no body');
+      if (body === undefined) claimInput('the body');
       if (body === undefined && process.stdin.isTTY) printError('Reading standard input; end it with Ctrl-D.');
       await withApi(options, (api) => {
         const send = sender(api, queue, options);
