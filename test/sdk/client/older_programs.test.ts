@@ -49,6 +49,21 @@ test('a send accepts a priority of its own kind, and a tenant that is null or a 
   ]);
 });
 
+test('a send ignores a tenant of its own kind, unless that could make it a duplicate of another tenant', async (t) => {
+  const queue = await (await open(t, url)).createQueue(newName(), SETTINGS);
+  const warnings: string[] = [];
+  process.on('warning', ({ message }) => warnings.push(message));
+  const own: object = { tenant: { id: 42 } };
+  await queue.send(1, own);
+  await queue.sendBatch([{ body: 2, ...own }]);
+  await t.throwsAsync(async () => queue.send(3, { dedupId: 'order-1', ...own }), {
+    message: /^tenant must be a string/,
+  });
+  const received = await queue.receive({ max: 3 });
+  t.deepEqual(received.map(({ body, tenant }) => `${body} ${tenant}`).sort(), ['1 undefined', '2 undefined']);
+  t.is(warnings.filter((line) => line.startsWith('tenant is ignored')).length, 1);
+});
+
 test('connect ignores a transport that is not a string', async (t) => {
   await t.notThrowsAsync(open(t, url, { transport: { target: 'file' } } as object));
 });

@@ -126,22 +126,30 @@ function prepare<Input>(
 }
 
 /**
- * Release 0.2.0 ignored `priority` and `tenant`, so a program may pass its own values under these names. An unusable
- * tenant is still refused, because without it the `dedupId`s of different customers would collide.
+ * Release 0.2.0 ignored `priority` and `tenant`, so a program may pass its own values under these names. A value of
+ * another type is ignored, except for a tenant beside a `dedupId`: the ids of different customers would collide. A value
+ * of the right type that is out of range is more likely a mistake, and is refused.
  */
 function tolerate(options: MessageOptions = {}): MessageOptions {
   const { priority, tenant }: { readonly priority?: unknown; readonly tenant?: unknown } = options;
   const is_own_priority = priority !== undefined && typeof priority !== 'number';
-  const is_own_tenant = tenant === null || Number.isSafeInteger(tenant);
+  const is_numbered = Number.isSafeInteger(tenant);
+  const is_own_tenant =
+    tenant === null ||
+    is_numbered ||
+    (tenant !== undefined && typeof tenant !== 'string' && options.dedupId === undefined);
   if (!is_own_priority && !is_own_tenant) return options;
   if (is_own_priority && priority !== null) {
     warnOnce('priority', `priority is ignored, because it must be a number, not ${describeValue(priority)}`);
+  }
+  if (is_own_tenant && !is_numbered && tenant !== null) {
+    warnOnce('tenant', `tenant is ignored, because it must be a string, not ${describeValue(tenant)}`);
   }
   // A spread would lose the options that are inherited, such as the getters of a class.
   const { key, headers, delayMs, deliverAt, dedupId } = options;
   return {
     ...{ key, headers, delayMs, deliverAt, dedupId },
     priority: is_own_priority ? undefined : options.priority,
-    tenant: is_own_tenant ? options.tenant?.toString() : options.tenant,
+    tenant: is_numbered ? String(tenant) : is_own_tenant ? undefined : options.tenant,
   };
 }
