@@ -1,7 +1,6 @@
 /**
  * harness/ runs real servers on loopback and checks what they deliver. The demo, the benchmarks and the cluster tests
- * share it. bench/starvation.ts runs the same code against this `LocalCluster` and against that of release 0.1.0, so
- * the members that it calls must keep their names.
+ * share it.
  */
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';

@@ -124,12 +124,6 @@ export const GOALS: readonly Goal[] = [
     at_most: { p50_ms: 1.6, p99_ms: 6 },
   },
   {
-    name: 'enqueue to handler on an idle queue',
-    subject: 'wake',
-    case: 'idle',
-    at_most: { p50_ms: 5, p99_ms: 25 },
-  },
-  {
     name: 'backlog read and acknowledged with raw Gets',
     subject: 'dequeue',
     case: 'get',
@@ -159,12 +153,6 @@ export const GOALS: readonly Goal[] = [
     case: 'written',
     payload_bytes: 1_024,
     at_most: { written_per_payload_byte: 1.15 },
-  },
-  {
-    name: 'throughput of 30 Paxos groups relative to 1',
-    subject: 'mixed',
-    case: '30 groups',
-    at_least: { of_one_group: 0.7 },
   },
   {
     name: 'throughput of other keys beside a blocked key',

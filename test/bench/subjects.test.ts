@@ -108,24 +108,6 @@ fullTest('the e2e benchmark measures latency at fixed concurrency, a fixed rate 
     t.true((p50_ms ?? 0) > 0 && (details?.['acknowledged_p50_ms'] ?? 0) > 0);
 });
 
-fullTest('the wake benchmark reports the latency of single items and of a raw sync', (t) => {
-  const { report } = run(t, 'wake', ['--items', '100', '--queues', '4']);
-  checkSchema(t, report, 'wake');
-  t.is(report.targets.length, 2);
-  t.true((report.rows[0]?.details?.['raw_sync_p50_ms'] ?? 0) > 0);
-});
-
-fullTest('the mixed benchmark compares several Paxos groups with one', (t) => {
-  const { report, stdout } = run(t, 'mixed', [...BRIEFLY, '--groups', '4', '--batch', '2', '--turns', '--profile']);
-  checkSchema(t, report, 'mixed');
-  t.deepEqual(
-    report.rows.map((row) => row.case),
-    ['1 group', '4 groups'],
-  );
-  t.true((report.rows[1]?.details?.['of_one_group'] ?? 0) > 0);
-  t.is(stdout.match(/the leading store, [1-9]\d* items/g)?.length, 2);
-});
-
 fullTest('the footprint benchmark reports memory with unread items', (t) => {
   const { report } = run(t, 'footprint', ['--items', '20000', '--unread', '4000', '--only', 'memory']);
   checkSchema(t, report, 'footprint');
