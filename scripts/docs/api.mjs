@@ -15,7 +15,8 @@ const NAME_LIST = /^(?:import|export) (?:type )?\{([^}]*)\} from '(.*)\.js';/gm;
 const DOC_COMMENT = /\/\*\*(?:(?!\*\/)[\s\S])*\*\/\n/.source;
 const CODE = /(?:abstract )?(?:class|interface|type|function|const) (\w+).*(?:\n[ }].*)*/.source;
 const DECLARATION = new RegExp(`^(${DOC_COMMENT})?(?:export )?(?:declare )?(${CODE})`, 'gm');
-const HIDDEN_MEMBER = /^ *(?:#private;|\/\*\* @internal \*\/\n.*)\n/gm;
+/** A member ends at the first semicolon that ends a line of its own indentation. Its inner lines are indented further. */
+const HIDDEN_MEMBER = /^( +)(?:#private|\/\*\* @internal \*\/\n(?:.*\n)*?\1\S.*);\n/gm;
 
 /** Returns the declarations of `name` in a file, following re-exports. */
 function declarationsOf(file, name) {

@@ -62,3 +62,13 @@ test('a store serves every documented store metric at /metrics', async (t) => {
   const page = await (await fetch(`http://127.0.0.1:${store.admin_port}/metrics`)).text();
   for (const { name } of documentedMetrics('Store')) t.true(page.includes(`# TYPE ${name} `), name);
 });
+
+test('the API reference leaves out the whole of each internal member, and keeps the members around it', (t) => {
+  const program = `import { render } from './scripts/docs/api.mjs'; console.log(Object.values(render()).join(''));`;
+  const { stdout, stderr } = spawnSync(process.execPath, ['--input-type=module', '-e', program], { encoding: 'utf8' });
+  // The internal constructor of Message spans several lines.
+  const [message = ''] = /^class Message<.*?^\}$/ms.exec(stdout) ?? [];
+  t.regex(message, /readonly isolate: boolean;.*get signal\(\)/s, stderr);
+  t.notRegex(message, /Session|DecodedBody/);
+  t.notRegex(stdout, /@internal|#private/);
+});
