@@ -26,11 +26,11 @@ async function setUp(t: ExecutionContext) {
   };
 }
 
-/** Returns the code blocks of a page, other than those that run npm. */
+/** Returns the code blocks of a page, other than those that clone the repository or run npm. */
 function blocksOf(page: string): string[] {
   return snippetsOf(page)
     .map(({ code }) => code)
-    .filter((code) => !/^np[mx] /.test(code));
+    .filter((code) => !/^(?:git clone|np[mx]) /.test(code));
 }
 
 test('the program and the curl commands of the README each deliver a message', async (t) => {
