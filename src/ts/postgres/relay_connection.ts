@@ -61,7 +61,7 @@ export class RelayConnection implements Queryable {
     }
   }
 
-  /** The pool must not lend a connection that listens, or whose state is unknown. */
+  /** Discards the connection, because the pool must not reuse one that listens or whose state is unknown. */
   #drop(client: PoolClient | undefined): void {
     if (client === undefined || client !== this.#client) return;
     this.#client = undefined;

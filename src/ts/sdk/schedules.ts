@@ -104,7 +104,7 @@ export function toScheduleInfo(json: ScheduleJson): ScheduleInfo {
   };
 }
 
-/** A warning would not do: with a misspelt `timezone`, the schedule would run in UTC long after the process has gone. */
+/** Refuses unknown options. With a mere warning, a misspelt `timezone` would leave the schedule running in UTC. */
 function refuse(warning: string): never {
   throw argumentError(warning.replace(' is ignored', ''));
 }

@@ -104,7 +104,7 @@ function parseTimes(when: string, zone: string): Times {
   return { cron: when.trim(), timezone: zone.trim() || 'UTC' };
 }
 
-/** A PUT would replace an existing schedule without a word. */
+/** Guards the creation of a schedule, because a PUT would silently replace one with the same name. */
 async function refuseExisting(queue: string, name: string): Promise<void> {
   try {
     await request('GET', queuePath(queue, 'schedules', name));

@@ -1,6 +1,6 @@
 /** The weight of a new sample in a moving average. */
 const WEIGHT = 0.2;
-/** The messages that are leased ahead keep the receiver busy for this many commits, within these limits. */
+/** Lease enough ahead to keep the receiver busy for the duration of this many commits, within the limits below. */
 const COMMITS = 4;
 const WORK_MS = { min: 10, max: 250 };
 

@@ -166,7 +166,7 @@ export class PushService {
     this.#stopPushers(new Set(reply.assignments.map(({ queue_uid, group_id }) => groupKey(queue_uid, group_id))));
     clearTimeout(this.#expiry);
     if (filter === null) return reply.is_used;
-    // The claims count from before the request, so they end here before they end on the master.
+    // Time the claims from before the request, so that they expire on this gateway before they do on the master.
     this.#expiry = setTimeout(() => this.#stopPushers(new Set()), until_ms - performance.now());
     this.#assign(reply, filter, context);
     return true;

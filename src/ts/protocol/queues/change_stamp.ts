@@ -8,7 +8,7 @@ import { QueueError } from './errors.js';
 /** A sender's clock may be this far ahead of the receiver's before the sender has to correct its stamps. */
 const CLOCK_TOLERANCE_MS = 1_000;
 
-/** The age that a repetition is taken to have if its sender does not state one. */
+/** The assumed age of a repeated change whose sender does not say when the first attempt began. */
 export const ASSUMED_AGE_MS = 600_000;
 
 /** The message for an attempt of which `isAwaited` is false. */

@@ -157,7 +157,7 @@ export class DiskReserve implements LogReserve {
     const claimed_bytes = claim === null ? 0 : roundUpToSegments(claim.bytes - claim.used_bytes);
     const needed_bytes = Math.max(low_on_space ? SEGMENT_BYTES : 0, claimed_bytes - retired_bytes);
     const may_grow = idle_bytes > 0 && claim === null && !low_on_space;
-    // Retired files hold space just as well, but they come and go, so they never make the reserve file shrink.
+    // Retired segment files also hold space. Their number changes often, so the reserve file never shrinks for them.
     const bytes = may_grow
       ? Math.min(Math.max(held_bytes, bytes_max - retired_bytes), segmentsIn(free_bytes))
       : Math.min(held_bytes, usable_bytes - needed_bytes);

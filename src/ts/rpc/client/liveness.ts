@@ -39,7 +39,7 @@ export class Liveness {
     const { replies } = this;
     const time_up = delay(ECHO_MS, undefined, { ref: false });
     try {
-      // The longer limit lets a reply count that arrived while this process itself was stalled.
+      // With the longer limit, a reply still counts if it arrived while this process was stalled.
       const answered = this.#echo(5 * ECHO_MS).then(() => {
         this.replies += 1;
       });

@@ -3,7 +3,7 @@ import { ConditionVariable } from '../waiting.js';
 
 /** The longest time for which the workers stop receiving at a stretch. */
 const PAUSE_MS_MAX = 10_000;
-/** An isolated message waits this many times as long for other handlers. The workers pause for every other period. */
+/** An isolated message waits at most this many periods for the other handlers. Workers pause in every second one. */
 const WAIT_PERIODS = 5;
 
 /** What `Isolation` needs to know of a worker. */
@@ -34,7 +34,7 @@ export class Isolation {
    * `handle` must resolve when they are settled, and must not reject.
    */
   async runAlone(count: number, closing: AbortSignal, handle: () => Promise<unknown>): Promise<void> {
-    // A handler that depends on another one must be able to sit out these limits within its own timeout.
+    // A handler may wait for a paused worker, so these limits must stay below that handler's timeout.
     const timeout_ms = Math.min(...[...this.workers].map((worker) => worker.timeout_ms));
     const pause_ms = Math.min(PAUSE_MS_MAX, timeout_ms / (3 * WAIT_PERIODS));
     const mayStart = (): boolean => closing.aborted || this.#load === count;

@@ -5,7 +5,7 @@ import { LEASE_MS_MAX } from '../limits.js';
 import type { ReceivedJson } from '../wire.js';
 import type { Settler } from './settler.js';
 
-/** A handler starts only with this share of its lease left. */
+/** A handler starts only if at least this share of its lease is left. */
 const FRESH_SHARE = 1 / 2;
 /** The share that must be left for certain. It is smaller, so that the default lease outlasts a long poll. */
 const CERTAIN_SHARE = 1 / 4;

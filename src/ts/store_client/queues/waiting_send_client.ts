@@ -7,7 +7,7 @@ import type { CallOptions, QueueConnection } from './connection.js';
 import { eachPartition } from './each_partition.js';
 
 const PAGE_SIZE = 100;
-/** Keeps the id of a waiting send from being taken for that of a message. */
+/** Marks the id of a waiting send, so that it cannot be mistaken for a message id. */
 const ID_PREFIX = 'send-';
 
 /** A message that a queue has accepted for another one, and has not moved there yet. */

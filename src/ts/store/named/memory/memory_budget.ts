@@ -30,7 +30,7 @@ interface Multiples {
 /** Leases stop later than sends, so that the workers of a full queue can still have many messages in flight. */
 const SEND: Multiples = { node: 4, paxos_group: 16 };
 const LEASE: Multiples = { node: 16, paxos_group: 32 };
-/** A full queue counts as full until it is below these. */
+/** Once full, a queue stays full until it falls below these lower limits, so that its state does not flap. */
 const RECOVERED: Multiples = { node: 3, paxos_group: 12 };
 /** Beyond each limit, this share of it is divided equally among the queues, so that a small queue always works. */
 const GUARANTEED_SHARE = 1 / 8;

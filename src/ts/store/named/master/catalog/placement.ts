@@ -7,7 +7,7 @@ import type { StoreEntry } from '../../../../store_client/queues/connection.js';
 import type { Catalog } from '../../replicated/catalog/state.js';
 
 const LAST_PARTITION_NUMBER = 2 ** 31 - 1;
-/** The fractional parts of its multiples cover the range from 0 to 1 evenly. */
+/** The fractional parts of this number's multiples cover the range from 0 to 1 evenly. */
 const GOLDEN_RATIO = (1 + Math.sqrt(5)) / 2;
 
 /** A store, and its share of a queue's partitions. */

@@ -3,7 +3,7 @@ import type { LeaseGroup } from '../../replicated/leases/lease_group.js';
 
 /** Maximum number of progress texts that a replica keeps. It forgets those that were reported longest ago. */
 const PROGRESS_TEXTS_MAX = 20_000;
-/** A group keeps this many ranges more than twice its messages in flight, so that it rarely has to search them. */
+/** Old ranges are pruned once their number exceeds twice the messages in flight plus this, so pruning is rare. */
 const SPARE_RANGES = 64;
 
 /** The leases that one request has obtained. Their numbers are consecutive. */

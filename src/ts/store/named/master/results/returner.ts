@@ -1,4 +1,4 @@
-/** The master's part of the way back from a dead-letter queue. leases/returns.ts has the replicated part. */
+/** The master's part of the way back from a dead-letter queue. replicated/leases/returns.ts has the rest. */
 import {
   decode,
   type Init,

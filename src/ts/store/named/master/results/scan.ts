@@ -15,7 +15,7 @@ import { admitInPartition } from '../change_admission.js';
 
 /** A change that searches a partition. */
 export interface Scan {
-  /** Tells the change's steps from those of its other searches in the same partition. */
+  /** Distinguishes this search from the change's other searches in the same partition. */
   readonly name: string;
   readonly progress: ScanProgress | undefined;
   readonly change: ChangeStamp | undefined;
