@@ -1,6 +1,6 @@
 import { PhxError } from '../../errors.js';
-import { decode, type LeaseResponse, type QueueEntry, type QueueMessage } from '../../protocol/messages.js';
-import { checkInteger, hasReason } from '../../protocol/queues/errors.js';
+import { decode, type QueueEntry, type QueueMessage } from '../../protocol/messages.js';
+import { checkInteger } from '../../protocol/queues/errors.js';
 import {
   formatMessageId,
   type MessageAddress,
@@ -8,14 +8,14 @@ import {
   receiptFormatter,
 } from '../../protocol/queues/ids.js';
 import { BATCH_MESSAGES_MAX, checkKey, LEASE_MS_MAX, RECEIVE_WAIT_MS_MAX } from '../../protocol/queues/limits.js';
-import { type ArgumentsOf, SettleAction } from '../../protocol/queues/methods.js';
+import { SettleAction } from '../../protocol/queues/methods.js';
 import { checkReceiver } from '../../protocol/queues/push.js';
 import { DEFAULT_GROUP } from '../../protocol/queues/settings.js';
 import type { RpcClient } from '../../rpc/client/client.js';
 import type { CatalogClient, GroupOfQueue } from './catalog_client.js';
-import type { CallOptions, PartitionCallOptions, QueueConnection } from './connection.js';
+import type { CallOptions, QueueConnection } from './connection.js';
+import { type Leased, Leaser, type Request } from './leaser.js';
 import { Readiness, type Wait } from './readiness.js';
-import { readyPartitions } from './ready_partitions.js';
 import { ignoreFailure, type Subscribed, Subscriber } from './subscriber.js';
 import { type WorkerName, WorkerReporter } from './worker_reporter.js';
 
@@ -51,7 +51,7 @@ export interface ReceiveOptions extends CallOptions {
    */
   readonly request_id?: string;
   /**
-   * False promises that `request_id` is new, which saves a look-up in every partition.
+   * Whether an earlier request may have had this `request_id`. If so, every partition is first asked for its leases.
    * @default true
    */
   readonly repeated?: boolean;
@@ -103,25 +103,7 @@ export interface ReceivedMessage extends Message {
   readonly first_received_at_ms: number;
 }
 
-type Request = ArgumentsOf<'Lease'>;
-
-/** The reply of a partition, and when its request was sent. */
-interface Leased {
-  readonly index: number;
-  readonly reply: LeaseResponse;
-  readonly sent_ms: number;
-}
-
-/**
- * A lease comes back empty if it has only passed messages whose keys are blocked. This many are enough to pass all that
- * a partition can hold.
- */
-const EMPTY_LEASES_MAX = 21;
-/** How long a waiting receive retries a partition before it turns to the others. */
-const PATIENCE_MS = 200;
-/** How long a repeated receive waits for a partition that may hold its leases. This outlasts a failover. */
-const LOOK_UP_MS = 10_000;
-/** The same for an aborted receive, whose caller should not have to wait. */
+/** How long an aborted receive looks for leases that it may have taken. It is short, because its caller waits. */
 const ABORTED_LOOK_UP_MS = 1_000;
 /** The number of `Readiness` objects from which idle ones are discarded. */
 const READINESS_CLEANUP_MIN = 64;
@@ -136,6 +118,7 @@ export class Receiver {
   readonly #watch_rpc: Pick<RpcClient, 'call'>;
   readonly #readiness = new Map<string, Readiness>();
   readonly #subscriber: Subscriber;
+  readonly #leaser: Leaser;
   readonly #worker_reporter: WorkerReporter;
   #cleanup_at = READINESS_CLEANUP_MIN;
   readonly #id: string;
@@ -148,6 +131,7 @@ export class Receiver {
     this.#catalog = catalog;
     this.#watch_rpc = watch_rpc;
     this.#subscriber = new Subscriber(connection);
+    this.#leaser = new Leaser(connection, (target) => this.#readinessOf(target));
     this.#worker_reporter = new WorkerReporter(connection);
     this.#id = `${environment.random().toString(36)}.${environment.random().toString(36)}`;
   }
@@ -206,9 +190,10 @@ export class Receiver {
     const [has_one_partition, waits] = [target.queue.partitions.length === 1, wait.until_ms > wait.since_ms];
     const is_repeated = Boolean(options.request_id) && options.repeated !== false;
     // A lease from the only partition finds the earlier leases by itself.
-    const earlier = is_repeated && !has_one_partition ? await this.#findEarlier(target, request, options) : undefined;
+    const earlier =
+      is_repeated && !has_one_partition ? await this.#leaser.findEarlier(target, request, options) : undefined;
     if (earlier !== undefined) return earlier;
-    if (!waits) return this.#leaseFromAny(target, request, options);
+    if (!waits) return this.#leaser.leaseFromAny(target, request, options);
     const index = has_one_partition ? 0 : this.#readinessOf(target).busy_partition;
     let moved_to: number | null = null;
     if (index !== undefined) {
@@ -218,18 +203,18 @@ export class Receiver {
       if (reply !== null && has_one_partition) return undefined;
       if (wait.signal?.aborted === true) {
         const limits = { timeout_ms: ABORTED_LOOK_UP_MS };
-        return is_in_doubt ? this.#findEarlier(target, request, limits).catch(ignoreFailure) : undefined;
+        return is_in_doubt ? this.#leaser.findEarlier(target, request, limits).catch(ignoreFailure) : undefined;
       }
       // An empty reply shows that the earlier attempts have leased nothing.
       const must_look_up = reply === null && (is_in_doubt || (is_repeated && has_one_partition));
-      const found = must_look_up ? await this.#findEarlier(target, request, options) : undefined;
+      const found = must_look_up ? await this.#leaser.findEarlier(target, request, options) : undefined;
       if (found !== undefined) return found;
       moved_to = subscribed.moved_to;
     }
     return (
-      (await this.#leaseWhenReady(target, request, wait, options, moved_to)) ??
+      (await this.#leaser.leaseWhenReady(target, request, wait, options, moved_to)) ??
       // This also finds the messages that a short wait has missed, and reports a failure that the watches have hidden.
-      (await this.#leaseFromAny(target, request, options))
+      (await this.#leaser.leaseFromAny(target, request, options))
     );
   }
 
@@ -265,73 +250,6 @@ export class Receiver {
     const { reply } = subscribed;
     if (reply !== null && reply.messages.length > 0) readiness.report(index, reply, true);
     return { moved_to, ...subscribed };
-  }
-
-  /** Finds the leases of an earlier request with the same id, which may have leased from any partition. */
-  async #findEarlier(target: GroupOfQueue, request: Request, options: CallOptions): Promise<Leased | undefined> {
-    const { partitions } = target.queue;
-    const { signal, timeout_ms = LOOK_UP_MS } = options;
-    const limits = partitions.length === 1 ? options : { signal, timeout_ms: Math.min(timeout_ms, LOOK_UP_MS) };
-    const lookUps = Array.from(partitions.keys(), (index) =>
-      this.#lease(target, index, { ...request, max: 0 }, limits).catch((error: unknown) =>
-        partitions.length > 1 && hasReason(error, 'unavailable') ? undefined : Promise.reject(error),
-      ),
-    );
-    return (await Promise.all(lookUps)).find((leased) => leased !== undefined && leased.reply.messages.length > 0);
-  }
-
-  /** Leases from `first`, and then from the partitions that the watches report, until one has messages or the wait ends. */
-  async #leaseWhenReady(
-    target: GroupOfQueue,
-    request: Request,
-    wait: Wait,
-    options: CallOptions,
-    first: number | null,
-  ): Promise<Leased | undefined> {
-    const { signal, timeout_ms } = options;
-    const has_others = target.queue.partitions.length > 1;
-    const limits = { signal, timeout_ms, patience_ms: has_others ? PATIENCE_MS : undefined };
-    for (let known = first; ; known = null) {
-      const index = known ?? (await this.#readinessOf(target).next(wait));
-      if (index === null) return undefined;
-      const waited_ms = Math.floor(this.#connection.environment.monotonic_ms() - wait.since_ms);
-      const leased = await this.#lease(target, index, { waited_ms, ...request }, limits).catch((error: unknown) => {
-        this.#readinessOf(target).report(index, { available: 0, next_priority: 0 });
-        // A watch reports the partition again once it has a master.
-        if (has_others && hasReason(error, 'unavailable', 'overloaded') && !error.outcome_unknown) return undefined;
-        throw error;
-      });
-      if (leased === undefined) continue;
-      this.#readinessOf(target).report(index, leased.reply, leased.reply.messages.length > 0);
-      if (leased.reply.messages.length > 0) return leased;
-    }
-  }
-
-  /** Leases from any partition that has messages now. */
-  async #leaseFromAny(target: GroupOfQueue, request: Request, options: CallOptions): Promise<Leased | undefined> {
-    const indexes = target.queue.partitions.length === 1 ? [0] : readyPartitions(this.#connection, target, options);
-    for await (const index of indexes) {
-      for (let left = EMPTY_LEASES_MAX; left > 0; left -= 1) {
-        const leased = await this.#lease(target, index, request, options);
-        if (leased.reply.messages.length > 0) return leased;
-        if (leased.reply.available === 0) break;
-      }
-    }
-    return undefined;
-  }
-
-  /** An abort waits for a call that may have leased messages, because they would stay leased until they expire. */
-  async #lease(
-    { queue, group_id }: GroupOfQueue,
-    index: number,
-    request: Request,
-    options: PartitionCallOptions,
-  ): Promise<Leased> {
-    const { signal, timeout_ms, patience_ms } = options;
-    const limits = { timeout_ms, patience_ms, signal, needs_outcome: true };
-    const sent_ms = this.#connection.environment.monotonic_ms();
-    const reply = await this.#connection.callPartition('Lease', { queue, index, group_id }, request, limits);
-    return { index, reply, sent_ms };
   }
 
   /** Decodes and confirms the leased messages, or releases them if the receive has been aborted. */

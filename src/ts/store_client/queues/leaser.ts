@@ -1,0 +1,109 @@
+/**
+ * Receives without a subscription, by `Lease` calls. This serves a receive that does not wait, one whose master is of an
+ * older release or has no room for a subscription, and one that a watch has directed to a partition.
+ */
+import type { LeaseResponse } from '../../protocol/messages.js';
+import { hasReason } from '../../protocol/queues/errors.js';
+import type { ArgumentsOf } from '../../protocol/queues/methods.js';
+import type { GroupOfQueue } from './catalog_client.js';
+import type { CallOptions, PartitionCallOptions, QueueConnection } from './connection.js';
+import type { Readiness, Wait } from './readiness.js';
+import { readyPartitions } from './ready_partitions.js';
+
+/** The arguments that all calls of one receive share. */
+export type Request = ArgumentsOf<'Lease'>;
+
+/** The reply of a partition, and when its request was sent. */
+export interface Leased {
+  readonly index: number;
+  readonly reply: LeaseResponse;
+  readonly sent_ms: number;
+}
+
+/**
+ * One Lease call examines a limited number of messages, and returns none if all their keys are blocked. This many calls
+ * are enough to get past the most blocked messages that a partition can hold.
+ */
+const EMPTY_LEASES_MAX = 21;
+/** How long a waiting receive retries a partition before it turns to the others. */
+const PATIENCE_MS = 200;
+/** How long a repeated receive waits for a partition that may hold its leases. This outlasts a failover. */
+const LOOK_UP_MS = 10_000;
+
+/** Makes the `Lease` calls of one client. Each method resolves to a reply that has messages, or to undefined. */
+export class Leaser {
+  readonly #connection: QueueConnection;
+  readonly #readinessOf: (target: GroupOfQueue) => Readiness;
+
+  constructor(connection: QueueConnection, readinessOf: (target: GroupOfQueue) => Readiness) {
+    this.#connection = connection;
+    this.#readinessOf = readinessOf;
+  }
+
+  /** Finds the leases of an earlier request with the same id, which may have leased from any partition. */
+  async findEarlier(target: GroupOfQueue, request: Request, options: CallOptions): Promise<Leased | undefined> {
+    const { partitions } = target.queue;
+    const { signal, timeout_ms = LOOK_UP_MS } = options;
+    const limits = partitions.length === 1 ? options : { signal, timeout_ms: Math.min(timeout_ms, LOOK_UP_MS) };
+    const lookUps = Array.from(partitions.keys(), (index) =>
+      this.#lease(target, index, { ...request, max: 0 }, limits).catch((error: unknown) =>
+        partitions.length > 1 && hasReason(error, 'unavailable') ? undefined : Promise.reject(error),
+      ),
+    );
+    return (await Promise.all(lookUps)).find((leased) => leased !== undefined && leased.reply.messages.length > 0);
+  }
+
+  /** Leases from `first`, and then from the partitions that the watches report, until one has messages or the wait ends. */
+  async leaseWhenReady(
+    target: GroupOfQueue,
+    request: Request,
+    wait: Wait,
+    options: CallOptions,
+    first: number | null,
+  ): Promise<Leased | undefined> {
+    const { signal, timeout_ms } = options;
+    const has_others = target.queue.partitions.length > 1;
+    const limits = { signal, timeout_ms, patience_ms: has_others ? PATIENCE_MS : undefined };
+    for (let known = first; ; known = null) {
+      const index = known ?? (await this.#readinessOf(target).next(wait));
+      if (index === null) return undefined;
+      const waited_ms = Math.floor(this.#connection.environment.monotonic_ms() - wait.since_ms);
+      const leased = await this.#lease(target, index, { waited_ms, ...request }, limits).catch((error: unknown) => {
+        this.#readinessOf(target).report(index, { available: 0, next_priority: 0 });
+        // A watch reports the partition again once it has a master.
+        if (has_others && hasReason(error, 'unavailable', 'overloaded') && !error.outcome_unknown) return undefined;
+        throw error;
+      });
+      if (leased === undefined) continue;
+      this.#readinessOf(target).report(index, leased.reply, leased.reply.messages.length > 0);
+      if (leased.reply.messages.length > 0) return leased;
+    }
+  }
+
+  /** Leases from any partition that has messages now. */
+  async leaseFromAny(target: GroupOfQueue, request: Request, options: CallOptions): Promise<Leased | undefined> {
+    const indexes = target.queue.partitions.length === 1 ? [0] : readyPartitions(this.#connection, target, options);
+    for await (const index of indexes) {
+      for (let left = EMPTY_LEASES_MAX; left > 0; left -= 1) {
+        const leased = await this.#lease(target, index, request, options);
+        if (leased.reply.messages.length > 0) return leased;
+        if (leased.reply.available === 0) break;
+      }
+    }
+    return undefined;
+  }
+
+  /** An abort waits for a call that may have leased messages, because they would stay leased until they expire. */
+  async #lease(
+    { queue, group_id }: GroupOfQueue,
+    index: number,
+    request: Request,
+    options: PartitionCallOptions,
+  ): Promise<Leased> {
+    const { signal, timeout_ms, patience_ms } = options;
+    const limits = { timeout_ms, patience_ms, signal, needs_outcome: true };
+    const sent_ms = this.#connection.environment.monotonic_ms();
+    const reply = await this.#connection.callPartition('Lease', { queue, index, group_id }, request, limits);
+    return { index, reply, sent_ms };
+  }
+}
