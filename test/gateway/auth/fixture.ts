@@ -8,6 +8,7 @@ import { PROCESS_ENVIRONMENT } from '../../../src/ts/common/environment.js';
 import { lineLogger } from '../../../src/ts/common/logger.js';
 import type { KeyOptions } from '../../../src/ts/gateway/auth/first_key.js';
 import { startHostedGateway } from '../../../src/ts/gateway/process/hosted_gateway.js';
+import type { PushOptions } from '../../../src/ts/gateway/push/push_service.js';
 import { newSecret, type Right } from '../../../src/ts/protocol/queues/keys.js';
 import { STORE_ID, TOPIC_ID } from '../../store/requests.js';
 import { StoreCluster, type StoreClusterOptions } from '../../store/store_fixture.js';
@@ -49,7 +50,12 @@ async function readStoreMetrics(store: StoreCluster): Promise<string> {
 }
 
 /** Starts a gateway with all routes, and resolves once it has turned keys on, if it requires them. */
-export async function addKeyedGateway(t: ExecutionContext, store: StoreCluster, keys: KeyOptions = KEYS_ON) {
+export async function addKeyedGateway(
+  t: ExecutionContext,
+  store: StoreCluster,
+  keys: KeyOptions = KEYS_ON,
+  push?: PushOptions,
+) {
   const lines: string[] = [];
   const clock = { ahead_ms: 0, wall_ahead_ms: 0 };
   const environment = {
@@ -59,7 +65,7 @@ export async function addKeyedGateway(t: ExecutionContext, store: StoreCluster, 
   };
   const topology = { topic_id: TOPIC_ID, stores: [{ store_id: STORE_ID, addrs: store.addresses, scale: 100 }] };
   const gateway = await startHostedGateway(
-    { host: '127.0.0.1', port: 0, keys: { environment, ...keys } },
+    { host: '127.0.0.1', port: 0, keys: { environment, ...keys }, push },
     {
       topology: () => topology,
       logger: lineLogger((level, line) => lines.push(`${level} ${line}`)),

@@ -82,7 +82,7 @@ export const QUEUE_METHODS = {
   ListWorkers: { kind: 'read', request: 'TargetRequest', response: 'WorkersResponse' },
   ListMessages: { kind: 'read', request: 'ListMessagesRequest', response: 'MessagesResponse', lists_messages: true },
   ListSources: { kind: 'read', request: 'SourceRequest', response: 'SourcesResponse' },
-  DeleteSource: { kind: 'write', request: 'SourceRequest', response: 'CountResponse' },
+  DeleteSource: { kind: 'change', request: 'SourceRequest', response: 'CountResponse' },
   ListWaitingSends: { kind: 'read', request: 'ListSendsRequest', response: 'ListSendsResponse', lists_messages: true },
   DropWaitingSends: { kind: 'change', request: 'DropSendsRequest', response: 'CountResponse' },
   ReportWorkers: { kind: 'read', request: 'ReportWorkersRequest', response: 'CountResponse', link_code: 8 },

@@ -5,6 +5,7 @@ import { checkKey } from '../../../../protocol/queues/limits.js';
 import type { QueueContext } from '../../context.js';
 import type { DurableSources } from '../../replicated/durable_sources.js';
 import type { Handlers } from '../../service.js';
+import { admitInPartition, notesOf, withNotes } from '../change_admission.js';
 import { checkJobsLevel } from '../jobs_level.js';
 
 /** The names of the methods of this file. */
@@ -23,8 +24,16 @@ export function sourceMethods(context: QueueContext): Pick<Handlers, SourceMetho
       const ids = wanted === '' ? [...sequences.keys()] : [wanted].filter((id) => sequences.has(id));
       return { sources: ids.map((id) => ({ id, last_sequence: sequences.get(id) })) };
     },
-    async DeleteSource(target, { id }) {
-      return { count: sourcesOf(target).sequences.has(id) ? await context.apply(target, 'delete_source', id) : 0 };
+    async DeleteSource(target, { id, change }) {
+      const { sequences } = sourcesOf(target);
+      const partition = context.partition(target);
+      const name = `delete source ${partition.queue.name} ${partition.index} ${id}`;
+      const { earlier, record } = admitInPartition(context, partition, { stamp: change, name });
+      if (earlier !== undefined) return { count: notesOf(earlier).count ?? 0 };
+      const count = sequences.has(id) ? await context.apply(target, 'delete_source', id) : 0;
+      // That command has no field for a record. A drop that selects no send changes nothing but the records.
+      if (record !== undefined) await context.apply(target, 'drop_sends', { change: withNotes(record, { count }) });
+      return { count };
     },
   };
 }

@@ -1,0 +1,220 @@
+/** One example of each request that changes something, for repetitions.test.ts. */
+import { randomUUID } from 'node:crypto';
+import { newSecret } from '../../../src/ts/protocol/queues/keys.js';
+import type { Reply } from '../auth/fixture.js';
+import { HOUR_MS } from '../fixture.js';
+
+/** The queue of one case. It has the groups "default" and "paused". */
+export interface Subject {
+  readonly name: string;
+  /** The URL of a server of the test. */
+  readonly push_url: string;
+  /** Makes a request that must succeed. A path without `/v1/` is relative to the queue. */
+  ok(line: string, json?: object): Promise<Reply['body']>;
+}
+
+/** A method with a path, as for `Subject.ok`, and a body. */
+export type Request = readonly [line: string, json?: object];
+
+/** How a route is tested. */
+export interface Case {
+  /**
+   * Creates the state that the request changes, and returns the request. It runs again before the late repetitions, so
+   * that a second effect would be visible.
+   */
+  arrange(subject: Subject): Promise<Request>;
+  /** The part of a reply that all repetitions share. The rest describes the current state. */
+  readonly answer?: (body: Reply['body']) => unknown;
+  /** The codes that may refuse a repetition while the queue is still the same. */
+  readonly refusals?: readonly string[];
+  /** Why the request acts on a queue that was created again, as a first attempt would. */
+  readonly reaches_new_queue?: string;
+}
+
+/** The routes that are not reads and have no case, with the reason. */
+export const WITHOUT_CASE: Readonly<Record<string, string>> = {
+  createBackup: 'It only reads.',
+  upgradeCluster: 'It raises the feature level, which never falls.',
+  addMember: 'It needs the nodes of `phxqueue serve`.',
+  replaceMember: 'It needs the nodes of `phxqueue serve`.',
+  removeMember: 'It needs the nodes of `phxqueue serve`.',
+  addStore: 'It needs the nodes of `phxqueue serve`.',
+  updateStore: 'It needs the nodes of `phxqueue serve`.',
+  removeStore: 'It needs the nodes of `phxqueue serve`.',
+};
+
+const SCHEDULE = { every_ms: 24 * HOUR_MS, message: { body: 'run' } };
+const GRANTS = [{ right: 'send', queues: '*' }];
+const SENDS_TO_NEW_QUEUE = 'A queue forgets its senders and deduplication ids when it is deleted.';
+const count = (body: Reply['body']): unknown => body.count;
+const ids = ({ results }: Reply['body']): unknown => results.map(({ id }: { id: string }) => id);
+const nothing = (): unknown => null;
+
+/** Returns the id of a new message. */
+async function send({ ok }: Subject, fields: object = {}): Promise<string> {
+  return (await ok('POST /messages', { messages: [{ body: randomUUID(), ...fields }] })).results[0].id;
+}
+
+/** Returns the receipt of a message, after making sure that one is ready. */
+async function lease(subject: Subject): Promise<string> {
+  await send(subject);
+  return (await subject.ok('POST /receive', { wait_ms: 30_000 })).messages[0].receipt;
+}
+
+async function addDeadLetter(subject: Subject): Promise<void> {
+  await subject.ok('POST /nack', { receipts: [await lease(subject)], dead: true, reason: 'broken' });
+}
+
+/** A case whose request is the same whatever `prepare` has done. */
+function after(prepare: (subject: Subject) => Promise<unknown>, request: Request, rest: Partial<Case> = {}): Case {
+  return { arrange: (subject) => prepare(subject).then(() => request), ...rest };
+}
+
+/** A case whose request reverses another one. */
+function reverses(earlier: Request, request: Request, rest: Partial<Case> = {}): Case {
+  return after(({ ok }) => ok(...earlier), request, { answer: nothing, ...rest });
+}
+
+function settles(action: string, json: (receipt: string, subject: Subject) => object): Case {
+  return { arrange: async (subject) => [`POST /${action}`, json(await lease(subject), subject)] };
+}
+
+function removesDeadLetters(action: string): Record<string, Case> {
+  const line = `POST /dead-letters/${action}`;
+  return {
+    [`${action}DeadLetters`]: after(addDeadLetter, [line, { all: true }]),
+    [`${action}DeadLetters by reason`]: after(addDeadLetter, [line, { reason: 'broken' }]),
+  };
+}
+
+function onSchedule(earlier: string, line: string, rest: Partial<Case> = {}): Case {
+  const prepare = async ({ ok }: Subject): Promise<void> => {
+    await ok('PUT /schedules/daily', SCHEDULE);
+    await ok(`POST /schedules/daily/${earlier}`);
+  };
+  return after(prepare, [line], { answer: nothing, ...rest });
+}
+
+/** The cases. The first word of a title is the name of the route. */
+export const CASES: Readonly<Record<string, Case>> = {
+  createQueue: reverses(['DELETE '], ['PUT ', { max_attempts: 7 }], { refusals: ['queue_not_found'] }),
+  updateQueue: reverses(['PATCH ', { max_attempts: 8 }], ['PATCH ', { max_attempts: 7 }]),
+  deleteQueue: reverses(['PUT ', {}], ['DELETE '], { refusals: ['queue_not_found'] }),
+
+  putGroup: reverses(['PUT /groups/other', { max_attempts: 8 }], ['PUT /groups/other', { max_attempts: 7 }]),
+  deleteGroup: reverses(['PUT /groups/other', {}], ['DELETE /groups/other'], { refusals: ['group_not_found'] }),
+  pauseGroup: reverses(['POST /groups/default/resume'], ['POST /groups/default/pause']),
+  resumeGroup: reverses(['POST /groups/default/pause'], ['POST /groups/default/resume']),
+  purgeGroup: after(send, ['POST /groups/default/purge'], { answer: count }),
+  'purgeGroup for a tenant': after(
+    (subject) => send(subject, { tenant: 'a' }),
+    ['POST /groups/default/purge', { tenant: 'a' }],
+    { answer: count },
+  ),
+  replayGroup: after(
+    async (subject) => subject.ok('POST /ack', { receipts: [await lease(subject)] }),
+    ['POST /groups/default/replay', { since: new Date(0).toISOString() }],
+    { answer: count },
+  ),
+  putPush: {
+    async arrange({ ok, push_url: url }) {
+      await ok('PUT /groups/paused/push', { url, concurrency: 8 });
+      return ['PUT /groups/paused/push', { url, concurrency: 7 }];
+    },
+    answer: nothing,
+  },
+  deletePush: after(({ ok, push_url: url }) => ok('PUT /groups/paused/push', { url }), ['DELETE /groups/paused/push']),
+
+  sendMessages: after(
+    send,
+    ['POST /messages', { messages: [{ body: 'a' }], producer: { id: 'sender', first_sequence: 1 } }],
+    { answer: ids, reaches_new_queue: SENDS_TO_NEW_QUEUE },
+  ),
+  'sendMessages from a source': after(
+    send,
+    ['POST /messages', { messages: [{ body: 'a' }], source: { id: 'table', first_sequence: 1 } }],
+    { answer: ({ results }) => results[0].error, reaches_new_queue: SENDS_TO_NEW_QUEUE },
+  ),
+  sendRaw: after(send, ['POST /send?dedup_id=a', {}], {
+    answer: ({ id }) => id,
+    reaches_new_queue: SENDS_TO_NEW_QUEUE,
+  }),
+  deleteSource: reverses(
+    ['POST /messages', { messages: [{ body: 'a' }], source: { id: 'table', first_sequence: 1 } }],
+    ['DELETE /sources/table'],
+  ),
+
+  receive: after(send, ['POST /receive', { request_id: 'first', wait_ms: 30_000 }], {
+    reaches_new_queue: 'A queue forgets its leases, and with them their request ids, when it is deleted.',
+  }),
+  ack: settles('ack', (receipt) => ({ receipts: [receipt] })),
+  'ack with a result and a send': settles('ack', (receipt, { name }) => ({
+    acks: [{ receipt, result: 'done', send: [{ queue: name, body: 'next' }] }],
+  })),
+  nack: settles('nack', (receipt) => ({ receipts: [receipt], delay_ms: HOUR_MS })),
+  release: settles('release', (receipt) => ({ receipts: [receipt] })),
+  extend: settles('extend', (receipt) => ({ receipts: [receipt], lease_ms: 3 * HOUR_MS })),
+
+  rescheduleMessage: {
+    async arrange(subject) {
+      await send(subject, { delay_ms: HOUR_MS });
+      const { messages } = await subject.ok('GET /messages?state=delayed');
+      for (const { id } of messages) await subject.ok(`POST /messages/${id}/reschedule`, { delay_ms: HOUR_MS });
+      return [`POST /messages/${messages[0].id}/reschedule`, { delay_ms: 3 * HOUR_MS }];
+    },
+  },
+  cancelMessage: {
+    arrange: async (subject) => [`DELETE /messages/${await send(subject)}`],
+    refusals: ['message_not_found'],
+  },
+  ...removesDeadLetters('redrive'),
+  ...removesDeadLetters('drop'),
+  'redriveDeadLetters from a dead-letter queue': after(
+    async (subject) => {
+      const dead_letter_queue = `${subject.name}-dead`;
+      await subject.ok(`PUT /v1/queues/${dead_letter_queue}`, {});
+      await subject.ok('PATCH ', { dead_letter_queue });
+      await addDeadLetter(subject);
+      // The wait ends when the dead letter has arrived.
+      const [{ receipt }] = (await subject.ok(`POST /v1/queues/${dead_letter_queue}/receive`, { wait_ms: 30_000 }))
+        .messages;
+      await subject.ok(`POST /v1/queues/${dead_letter_queue}/release`, { receipts: [receipt] });
+    },
+    ['POST /dead-letters/redrive', { all: true }],
+  ),
+  dropWaitingSends: after(
+    async (subject) => {
+      // The target is full, so the send keeps waiting.
+      const queue = `${subject.name}-full`;
+      await subject.ok(`PUT /v1/queues/${queue}`, { max_bytes: 1_024 });
+      await subject.ok(`POST /v1/queues/${queue}/send?dedup_id=a`, { fill: 'x'.repeat(900) });
+      await subject.ok('POST /ack', {
+        acks: [{ receipt: await lease(subject), send: [{ queue, body: 'x'.repeat(900) }] }],
+      });
+    },
+    ['POST /waiting-sends/drop', { all: true }],
+  ),
+
+  putSchedule: reverses(['PUT /schedules/daily', { ...SCHEDULE, missed: 'all' }], ['PUT /schedules/daily', SCHEDULE]),
+  deleteSchedule: onSchedule('resume', 'DELETE /schedules/daily'),
+  pauseSchedule: onSchedule('resume', 'POST /schedules/daily/pause'),
+  resumeSchedule: onSchedule('pause', 'POST /schedules/daily/resume'),
+  runSchedule: onSchedule('resume', 'POST /schedules/daily/run', { answer: ({ id }) => id }),
+
+  createKey: {
+    async arrange({ ok, name }) {
+      const { keys } = await ok('GET /v1/keys');
+      if (keys.some((key: { name: string }) => key.name === name)) await ok(`DELETE /v1/keys/${name}`);
+      return ['POST /v1/keys', { name, grants: GRANTS, secret: newSecret() }];
+    },
+    answer: ({ id, secret }) => [id, secret],
+  },
+  revokeKey: {
+    async arrange({ ok, name }) {
+      const { keys } = await ok('GET /v1/keys');
+      const isActive = (key: { name: string; state: string }): boolean => key.name === name && key.state === 'active';
+      if (!keys.some(isActive)) await ok('POST /v1/keys', { name, grants: GRANTS });
+      return [`DELETE /v1/keys/${name}`];
+    },
+  },
+};
