@@ -101,7 +101,7 @@ export class Reconciler {
         const is_free = holdings.nameFor(directory, queue, is_catalog_older) === name;
         if (!is_free || uids().includes(queue.queue_uid))
           throw new QueueError('unavailable', 'the catalog has changed');
-        return holdings.adopt(directory, name, queue);
+        return holdings.adopt(directory, name, queue, is_catalog_older);
       });
       logger.warn({ queue: queue.name, name }, 'listing a queue that the catalog lacked after a restore');
     }

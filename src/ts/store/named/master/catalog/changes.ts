@@ -203,15 +203,18 @@ function checkDeadLetterQueue(directory: Directory, source: string, name: string
     'dead_letter_queue',
   );
   // In a cycle, a message that always fails would never come to rest.
+  checkArgument(
+    !leadsTo(directory, name, source),
+    `the dead letters of "${name}" already move to "${source}", which would be a cycle`,
+    'dead_letter_queue',
+  );
+}
+
+/** Whether the chain of dead-letter queues that starts at the queue `first` includes the queue `name`. */
+export function leadsTo(directory: Directory, first: string, name: string): boolean {
   const passed = new Set<string>();
-  for (let next = name; next !== '' && !passed.has(next); next = deadLetterQueueOf(directory, next)) {
-    checkArgument(
-      next !== source,
-      `the dead letters of "${name}" already move to "${source}", which would be a cycle`,
-      'dead_letter_queue',
-    );
-    passed.add(next);
-  }
+  for (let next = first; next !== '' && !passed.has(next); next = deadLetterQueueOf(directory, next)) passed.add(next);
+  return passed.has(name);
 }
 
 function deadLetterQueueOf(directory: Directory, name: string): string {

@@ -6,6 +6,7 @@ import { FIRST_PARTITION_NUMBER } from '../../../../protocol/queues/limits.js';
 import { EntryState } from '../../../../protocol/queues/methods.js';
 import { settingsOf } from '../../../../protocol/queues/settings.js';
 import { groupOfQueue } from '../../../shared/paxos_group.js';
+import { leadsTo } from './changes.js';
 import type { Directory } from './directory.js';
 
 /** A partition that a store holds. */
@@ -49,19 +50,25 @@ export class Holdings {
   nameFor(directory: Directory, { name, queue_uid }: QueueEntry, is_catalog_older: boolean): string {
     const listed = directory.stored(name) ?? directory.find(name);
     if (is_catalog_older && (listed === undefined || this.#isGone(listed))) return name;
-    const suffix = `.recovered-${queue_uid}`;
-    return name.slice(0, NAME_LENGTH_MAX - suffix.length) + suffix;
+    for (let number = 1; ; number += 1) {
+      const suffix = `.recovered-${queue_uid}${number === 1 ? '' : `-${number}`}`;
+      const candidate = name.slice(0, NAME_LENGTH_MAX - suffix.length) + suffix;
+      if ((directory.stored(candidate) ?? directory.find(candidate)) === undefined) return candidate;
+    }
   }
 
   /** Returns the entry for the partitions of a queue that the catalog lacks. `queue` is the newest that they have. */
-  adopt(directory: Directory, name: string, queue: QueueEntry): QueueEntry {
+  adopt(directory: Directory, name: string, queue: QueueEntry, is_catalog_older: boolean): QueueEntry {
     const settings = settingsOf(queue);
     const held = this.held.get(queue.queue_uid) ?? [];
     const found = Array.from(
       { length: settings.partitions },
       (_, at) => held.find(({ index }) => index === at)?.address,
     );
-    const has_target = directory.find(settings.dead_letter_queue) !== undefined;
+    const target = settings.dead_letter_queue;
+    // The catalog may lack the target too, and list it after this queue.
+    const is_coming = is_catalog_older && [...this.held.values()].some(([first]) => first?.queue.name === target);
+    const has_target = (is_coming || directory.find(target) !== undefined) && !leadsTo(directory, target, name);
     return {
       ...queue,
       name,
