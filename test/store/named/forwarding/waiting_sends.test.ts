@@ -130,6 +130,19 @@ test('an ack with sends waits for the refused ack of an earlier message of its k
   t.deepEqual(waitingBodies(queue), ['b1', 'a1', 'a2', 'a3']);
 });
 
+test('a late ack with sends waits for a refused ack too, although its own lease has expired', (t) => {
+  const queue = new TestQueue();
+  queue.send(keyed('a1', 'a2'));
+  const leased = queue.receive({ per_key: 2 });
+  const ack = (at: number, refused: number[] = []) =>
+    ackWith(queue, leased.slice(at, at + 1), [[forwarded(leased[at]?.body ?? '')]], refused).applied[0];
+  queue.extend(leased.slice(0, 1), 3 * LEASE_MS);
+  queue.advance(2 * LEASE_MS);
+  queue.tick();
+  t.deepEqual([ack(0, [0]), ack(1), ack(0), ack(1)], [false, false, true, true]);
+  t.deepEqual(waitingBodies(queue), ['a1', 'a2']);
+});
+
 test('a refused ack holds up nothing after its lease has ended, or at feature level 3', (t) => {
   for (const queue of [new TestQueue(), new TestQueue({}, undefined, level3Replica())]) {
     queue.send(keyed('a1', 'a2'));

@@ -62,10 +62,12 @@ export function followsRefusedAck({ previous }: Delivery): boolean {
   return false;
 }
 
-/** Whether a refusal of an ack must be replicated: a later message of its key is in flight, and could overtake it. */
+/** Whether a refusal of an ack must be replicated: a later message of its key has a lease, and could overtake it. */
 export function needsRefusalMark(group: LeaseGroup, { id, lease }: RefusedAck): boolean {
   const delivery = group.unsettled.get(id);
-  return delivery?.lease === lease && !delivery.is_ack_refused && delivery.next?.state === DeliveryState.IN_FLIGHT;
+  if (delivery?.lease !== lease || delivery.state !== DeliveryState.IN_FLIGHT) return false;
+  // A message whose lease has expired keeps its number, and can still be acknowledged.
+  return !delivery.is_ack_refused && (delivery.next?.lease ?? 0) !== 0;
 }
 
 function markRefused(group: LeaseGroup, ack: RefusedAck): void {
