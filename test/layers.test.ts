@@ -54,12 +54,13 @@ const SUBFOLDERS: Readonly<Record<string, string>> = {
   'consumer/fetch': 'dispatch',
   'consumer/server': 'fetch',
   'gateway/api': 'auth cluster',
+  'gateway/http': 'api',
   'gateway/auth': 'api',
   'gateway/cluster': 'api',
   'gateway/push': 'api',
   'gateway/process': 'push api cluster auth',
-  'gateway/sqs': 'api auth',
-  'gateway/stream': 'api',
+  'gateway/sqs': 'api auth http',
+  'gateway/stream': 'api http',
   'paxos/features': 'core',
   'paxos/checkpoint': 'core',
   'paxos/storage': 'core checkpoint',
@@ -90,6 +91,11 @@ const PURE_WITH_PACKAGE = 'store/named/replicated/leases/digests.ts';
 const IMPURE =
   /\b(?:Date|Math\.random|performance|process|set(?:Timeout|Interval|Immediate)|queueMicrotask|Promise|async|await)\b/;
 
+/** The files that connect the gateway's operations to HTTP, the stream and SQS. No other file knows Fastify. */
+const TRANSPORTS = /^gateway\/(?:http\/|(?:gateway|stream\/route|sqs\/endpoint|process\/request_metrics)\.ts)/;
+/** The operations that take and return decoded values, so that a transport without JSON can call them. */
+const DECODED_OPERATIONS = /^gateway\/api\/(?:operation|send|receive|settle|group_rights)\.ts/;
+
 const FILES = readdirSync(SOURCE, { recursive: true, encoding: 'utf8' })
   .filter((path) => /\.tsx?$/.test(path) && !path.includes('generated'))
   .map((path) => ({ path, code: withoutComments(readFileSync(join(SOURCE, path), 'utf8')) }));
@@ -99,6 +105,7 @@ const IMPORTS = FILES.flatMap(({ path, code }) =>
     from: path,
     /** Null for a package. */
     to: name.startsWith('.') ? join(dirname(path), name).replace(/\.js$/, '.ts') : null,
+    name,
     is_type: type !== undefined,
   })),
 );
@@ -146,6 +153,26 @@ test('named and numbered queues import nothing of each other, and their shared c
       [],
     );
   }
+});
+
+test("the gateway's operations import neither Fastify nor a transport, not even types", (t) => {
+  const fastify = IMPORTS.filter(({ name }) => /^@?fastify\b/.test(name));
+  t.true(fastify.length > 5, 'the imports were found');
+  t.deepEqual(
+    fastify.filter(({ from }) => !TRANSPORTS.test(from)),
+    [],
+  );
+  const operations = LOCAL_IMPORTS.filter(({ from }) => /^gateway\/(?:api|auth|cluster|push)\//.test(from));
+  t.deepEqual(
+    operations.filter(({ to }) => /^gateway\/(?:http|stream|sqs)\//.test(to)),
+    [],
+  );
+});
+
+test('the operations that send, receive and settle know no JSON', (t) => {
+  const files = FILES.filter(({ path }) => DECODED_OPERATIONS.test(path));
+  t.is(files.length, 5);
+  for (const { path, code } of files) t.notRegex(code, /json|base64|(?:routes?|schema|validation)\.js/i, path);
 });
 
 test('no file imports its own code through a cycle', (t) => {

@@ -15,10 +15,8 @@ import { errorMessage, PhxError } from '../errors.js';
 import { type RpcAddress, RpcClient } from '../rpc/client/client.js';
 import type { Topology } from '../store_client/queues/connection.js';
 import { QueueClient } from '../store_client/queues/queue_client.js';
-import { addRoutes } from './api/dispatch.js';
-import { refuseConnection, sendError, unknownRoute } from './api/error_replies.js';
 import { type PubFiles, PubSender } from './api/pub_sender.js';
-import type { Authenticate, GatewayContext, Route } from './api/route.js';
+import type { GatewayContext, Route } from './api/route.js';
 import { ROUTES } from './api/routes.js';
 import { Traffic } from './api/traffic.js';
 import { VALIDATOR_OPTIONS } from './api/validation.js';
@@ -27,7 +25,10 @@ import { Auth } from './auth/auth.js';
 import { ClusterKeys } from './auth/cluster_keys.js';
 import type { KeyOptions } from './auth/first_key.js';
 import { keyRoutes } from './auth/key_routes.js';
-import { checkRouteRule } from './auth/route_rules.js';
+import { refuseConnection, sendError, unknownRoute } from './http/error_replies.js';
+import { OPENAPI_ROUTE } from './http/openapi.js';
+import { checkRouteRule } from './http/route_rules.js';
+import { addRoutes } from './http/serve_routes.js';
 import { sqsEndpoint } from './sqs/endpoint.js';
 import { ApiRequest, acceptStreams, streamRoute } from './stream/route.js';
 
@@ -112,7 +113,6 @@ export async function startGateway(options: GatewayOptions): Promise<Gateway> {
   const required = options.keys?.required === true || !isLoopback(host);
   const keys = new ClusterKeys({ ...options.keys, required, rpc: key_rpc, topology, logger });
   const auth = new Auth(keys, logger);
-  const authenticate: Authenticate = (reply) => auth.authenticate(reply, context);
   const context: GatewayContext = {
     client: new QueueClient({ topology, tls: peer_tls, own_replica: options.own_replica }),
     peer_tls,
@@ -120,9 +120,8 @@ export async function startGateway(options: GatewayOptions): Promise<Gateway> {
     logger,
     pubs: new PubSender(options.pubs, logger, peer_tls),
     traffic: new Traffic(limits.in_flight_bytes_max),
-    routes: [...ROUTES, streamRoute(authenticate), ...keyRoutes(keys), ...(options.routes ?? [])].map((route) =>
-      auth.guard(route),
-    ),
+    routes: [...ROUTES, OPENAPI_ROUTE, streamRoute(), ...keyRoutes(keys), ...(options.routes ?? [])],
+    guard: auth,
   };
   const app = createApp((listener) => createHttpServer(listener, limits), logger);
   const { server } = app;
@@ -150,7 +149,7 @@ export async function startGateway(options: GatewayOptions): Promise<Gateway> {
 
   try {
     for (const plugin of [...(options.plugins ?? []), sqsEndpoint]) await plugin(app, context, auth);
-    await app.register(async (scope) => addRoutes(scope, context, authenticate));
+    await app.register(async (scope) => addRoutes(scope, context));
     await app.ready();
     const port = await listen(server, options);
     server.on('error', (error) => logger.warn({ error }, 'cannot accept an API connection'));

@@ -1,5 +1,6 @@
 import test from 'ava';
 import { ROUTES } from '../../../src/ts/gateway/api/routes.js';
+import { OPENAPI_ROUTE } from '../../../src/ts/gateway/http/openapi.js';
 import { shareGateway } from '../fixture.js';
 import { openQueue } from './requests.js';
 
@@ -106,7 +107,7 @@ test('a value of the wrong type gets a problem that names both types', async (t)
 });
 
 test('every route refuses an unknown field or query parameter, and suggests the nearest known name', async (t) => {
-  for (const { method, url, name, body, query, has_raw_body } of ROUTES) {
+  for (const { method, url, name, body, query, has_raw_body } of [...ROUTES, OPENAPI_ROUTE]) {
     const path = url.replace('/stores/:id', '/stores/9').replace(/:\w+/g, 'absent');
     for (const known of [...Object.keys(query?.properties ?? {}), undefined]) {
       const field = `${known ?? 'unheard_of'}x`;

@@ -2,8 +2,8 @@
 import { subscribe, unsubscribe } from 'node:diagnostics_channel';
 import test, { type ExecutionContext } from 'ava';
 import type { FastifyInstance, RouteOptions } from 'fastify';
-import { checkRouteRule } from '../../../src/ts/gateway/auth/route_rules.js';
 import { startGateway } from '../../../src/ts/gateway/gateway.js';
+import { checkRouteRule } from '../../../src/ts/gateway/http/route_rules.js';
 import { newSecret, RIGHTS, type Right } from '../../../src/ts/protocol/queues/keys.js';
 import { assertEventually } from '../../support/waiting.js';
 import { HOUR_MS } from '../fixture.js';

@@ -1,6 +1,4 @@
 /** The route that streams a backup. */
-import { once } from 'node:events';
-import type { OutgoingHttpHeaders } from 'node:http';
 import { createBackup } from '../../backup/create.js';
 import { errorMessage, PhxError } from '../../errors.js';
 import { RATE_DEFAULT_BYTES_PER_S, RATE_MIN_BYTES_PER_S } from '../../protocol/backup.js';
@@ -32,7 +30,7 @@ export const BACKUP_ROUTE = route({
   }),
   replies: { 200: Type.String({ format: 'binary' }) },
   reply_type: CONTENT_TYPE,
-  async handle({ topology, peer_tls, body, exchange: { signal }, reply }) {
+  async handle({ topology, peer_tls, body, exchange }) {
     const began_with = topology();
     const { topic_id, stores } = began_with;
     if (stores.length === 0) throw new ApiError('unavailable', 'the gateway knows no store yet');
@@ -40,21 +38,10 @@ export const BACKUP_ROUTE = route({
     const { bytes_per_s = RATE_DEFAULT_BYTES_PER_S } = body;
     const rpc = new RpcClient({ tls: peer_tls });
     const checkSets = (): Promise<void> => checkStores(rpc, began_with, topology);
-    const response = reply.raw;
+    const { signal } = exchange;
     try {
-      for await (const chunk of createBackup({ sets, rpc, bytes_per_s, checkSets, signal })) {
-        if (!response.headersSent) {
-          reply.header('content-type', CONTENT_TYPE).header('cache-control', 'no-store').hijack();
-          response.writeHead(200, reply.getHeaders() as OutgoingHttpHeaders);
-        }
-        if (!response.write(chunk)) await once(response, 'drain', { signal });
-      }
-      response.end();
-      return reply;
+      await exchange.replyInParts(CONTENT_TYPE, createBackup({ sets, rpc, bytes_per_s, checkSets, signal }));
     } catch (error) {
-      // The connection closes without the last chunk, so that any HTTP client notices that the file is incomplete.
-      if (response.headersSent && signal.aborted) response.destroy();
-      else if (response.headersSent) response.socket?.destroySoon();
       if (signal.aborted) throw new ApiError('unavailable', 'the backup was interrupted');
       throw error instanceof PhxError ? new ApiError('unavailable', errorMessage(error)) : error;
     } finally {

@@ -1,4 +1,5 @@
 import type { FairBudget } from '../../common/fair_budget.js';
+import type { Change } from '../../store_client/queues/change.js';
 import type { NewLeases } from '../../store_client/queues/receiver.js';
 import { ApiError, overloaded } from './problem.js';
 import type { Traffic } from './traffic.js';
@@ -9,6 +10,13 @@ const REQUEST_OVERHEAD_BYTES = 8 * 1024;
 const SMALL_BYTES_MAX = 16 * 1024;
 /** How long a send waits for earlier sends to finish before it is refused. */
 const SEND_WAIT_MS_MAX = 10_000;
+
+/** The options of all calls to stores that one administrative change makes. */
+export interface ChangeOptions {
+  readonly change: Change;
+  /** Fires when the caller closes its connection. */
+  readonly signal: AbortSignal;
+}
 
 /**
  * One request and its reply, over HTTP or on a stream. It is in flight until the handler has ended and the reply is
@@ -21,8 +29,6 @@ export abstract class Exchange {
   may_send = false;
   /** Set if the client confirms its leases itself. See `ReceiveOptions.onLeases`. */
   readonly onLeases: ((leases: NewLeases) => void) | undefined;
-  /** Set if the client sets no time limit of its own. See `ReceiveOptions.master_wait_ms`. */
-  master_wait_ms: number | undefined;
   readonly #traffic: Traffic;
   readonly #only_reads: boolean;
   #bytes = 0;
@@ -114,6 +120,16 @@ export abstract class Exchange {
   /** Reads the request's body. Rejects with ApiError. */
   abstract readBody(bytes_max: number): Promise<Buffer>;
 
+  /** Starts a change that takes effect at most once. Rejects if its caller no longer waits. */
+  beginChange(): Promise<ChangeOptions> {
+    return Promise.reject(needsHttp());
+  }
+
+  /** Answers with bytes as they are produced, which no cache may keep. The operation then returns nothing. */
+  replyInParts(_media_type: string, _parts: AsyncIterable<Uint8Array>): Promise<void> {
+    return Promise.reject(needsHttp());
+  }
+
   /** Calls `undo` if the connection breaks before the whole reply has been passed to the operating system. */
   ifUndelivered(undo: () => Promise<unknown>): void {
     this.#undo = undo;
@@ -190,4 +206,8 @@ export abstract class Exchange {
     if (this.#reply_bytes > 0) this.#traffic.replies.release(this.queue, this.#reply_bytes);
     this.#traffic.remove(this, this.#bytes);
   }
+}
+
+function needsHttp(): ApiError {
+  return new ApiError('invalid_request', 'this operation needs an HTTP request of its own');
 }

@@ -1,8 +1,8 @@
 /** The checks that a route with `by_group` makes, because its caller's grant may cover only some groups of the queue. */
 import type { QueueEntry } from '../../protocol/messages.js';
 import { parseReceipt } from '../../protocol/queues/ids.js';
+import type { Caller, OperationCall } from './operation.js';
 import { ApiError } from './problem.js';
-import type { Call, Caller } from './route.js';
 
 /** Throws ApiError `forbidden` unless the caller has a right on one group of a queue. */
 export function requireGroup(caller: Caller, right: 'read' | 'receive', queue: string, group: string): void {
@@ -12,11 +12,10 @@ export function requireGroup(caller: Caller, right: 'read' | 'receive', queue: s
 
 /** Rejects with ApiError `forbidden` if a receipt belongs to a group from which the caller may not receive. */
 export async function requireReceipts(
-  { client, caller }: Pick<Call, 'client' | 'caller'>,
+  { client, caller }: OperationCall,
   name: string,
   receipts: readonly string[],
 ): Promise<void> {
-  if (caller.may('receive', name)) return;
   const groupIdsIn = (queue: QueueEntry): number[] =>
     receipts.map((text) => parseReceipt(queue, text)?.group_id ?? Number.POSITIVE_INFINITY);
   let queue = await client.catalog.withQueue(name, undefined, async (entry) => entry);

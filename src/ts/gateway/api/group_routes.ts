@@ -2,7 +2,6 @@
 import type { QueueEntry } from '../../protocol/messages.js';
 import { DEFAULT_GROUP } from '../../protocol/queues/settings.js';
 import type { QueueClient } from '../../store_client/queues/queue_client.js';
-import { beginChange } from './change.js';
 import { Count, instant, Name, Next, PAGE_QUERY, parseInstant, QueueParams, shortText } from './fields.js';
 import { ApiError, invalidField } from './problem.js';
 import {
@@ -14,7 +13,7 @@ import {
   readCounts,
   settingsFromJson,
 } from './queue_json.js';
-import { type Route, route } from './route.js';
+import { Reply, type Route, route } from './route.js';
 import { type Static, Type } from './schema.js';
 
 const URL = '/v1/queues/:queue/groups/:group';
@@ -41,17 +40,16 @@ const putGroup = route({
   ),
   replies: { 200: Group, 201: Group },
   async handle(call) {
-    const { client, params, body, reply } = call;
+    const { client, params, body } = call;
     const { start = 'earliest', ...overrides } = body;
     const settings = { start, ...settingsFromJson(overrides) };
     const { queue, created } = await client.catalog.putGroup(
       params.queue,
       params.group,
       settings,
-      await beginChange(call),
+      await call.exchange.beginChange(),
     );
-    reply.code(created ? 201 : 200);
-    return describe(client, queue, params.group);
+    return new Reply(await describe(client, queue, params.group), { status: created ? 201 : 200 });
   },
 });
 
@@ -75,7 +73,7 @@ const deleteGroup = route({
   params: GroupParams,
   replies: { 204: null },
   handle: async (call) =>
-    call.client.catalog.deleteGroup(call.params.queue, call.params.group, await beginChange(call)),
+    call.client.catalog.deleteGroup(call.params.queue, call.params.group, await call.exchange.beginChange()),
 });
 
 function pauseRoute(action: 'pause' | 'resume', summary: string): Route {
@@ -89,7 +87,12 @@ function pauseRoute(action: 'pause' | 'resume', summary: string): Route {
     replies: { 200: Group },
     async handle(call) {
       const { queue, group } = call.params;
-      const entry = await call.client.catalog.setPaused(queue, group, action === 'pause', await beginChange(call));
+      const entry = await call.client.catalog.setPaused(
+        queue,
+        group,
+        action === 'pause',
+        await call.exchange.beginChange(),
+      );
       return describe(call.client, entry, group);
     },
   });
@@ -114,7 +117,7 @@ const purgeGroup = route({
   async handle(call) {
     const { client, body } = call;
     const { queue, group } = call.params;
-    const options = await beginChange(call);
+    const options = await call.exchange.beginChange();
     // The entry is read first, because a failure after the purge would hide that the purge took place.
     const entry = await client.catalog.getQueue(queue);
     const is_filtered = (body.tenant ?? body.key) !== undefined;
@@ -137,7 +140,7 @@ const replayGroup = route({
   async handle(call) {
     const { client, body } = call;
     const { queue, group } = call.params;
-    const options = await beginChange(call);
+    const options = await call.exchange.beginChange();
     const since_ms = parseInstant(body.since, 'since');
     const entry = await client.catalog.getQueue(queue);
     const count = await client.admin.replay(queue, group, since_ms, options);

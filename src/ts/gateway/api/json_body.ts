@@ -2,7 +2,7 @@
 import { isUtf8 } from 'node:buffer';
 import type { IncomingHttpHeaders } from 'node:http';
 import { errorMessage } from '../../errors.js';
-import { ApiError, invalidField } from './problem.js';
+import { ApiError, invalidField, memberPath } from './problem.js';
 
 /** Maximum nesting of arrays and objects. */
 const JSON_DEPTH_MAX = 16;
@@ -90,11 +90,4 @@ function checkUnicode(value: unknown, path: string): void {
     checkUnicode(name, path);
     checkUnicode(member, memberPath(path, name, Array.isArray(value)));
   }
-}
-
-/** Extends the path of a field, as in `messages[2].key`. A long name is cut. */
-export function memberPath(path: string, name: string, is_index = false): string {
-  if (is_index) return `${path}[${name}]`;
-  const shown = name.length > 80 ? `${name.slice(0, 80)}...` : name;
-  return path === '' ? shown : `${path}.${shown}`;
 }

@@ -1,24 +1,20 @@
 /** The routes with which workers receive and settle messages. */
-
 import {
+  ACK_SENDS_MAX,
   BATCH_MESSAGES_MAX,
-  checkBatch,
   PROGRESS_BYTES_MAX,
   RECEIVE_WAIT_MS_MAX,
-  RESULT_BYTES_MAX,
 } from '../../protocol/queues/limits.js';
-import { DEFAULT_GROUP } from '../../protocol/queues/settings.js';
 import type { ReceivedMessage } from '../../store_client/queues/receiver.js';
-import type { AckResult, Settler } from '../../store_client/queues/settler.js';
-import { AckSends, readAckSends } from './ack_sends.js';
+import type { AckResult, SettleResults } from '../../store_client/queues/settler.js';
 import { duration, leaseMs, Name, QueueParams, shortText } from './fields.js';
-import { requireGroup, requireReceipts } from './group_rights.js';
 import { MESSAGE_FIELDS, messageJson } from './message_json.js';
 import { invalidField, Problem, problemOf } from './problem.js';
-import { receiveMessages } from './receive.js';
-import { type Call, type Route, route } from './route.js';
+import { receiveMessages, subscribe } from './receive.js';
+import { type Route, route } from './route.js';
 import { type Static, Type } from './schema.js';
-import { fromBase64, SEND_JSON_BYTES_MAX } from './send_routes.js';
+import { fromBase64, NewMessage, SEND_JSON_BYTES_MAX, toMessage } from './send_routes.js';
+import { acknowledge, settle } from './settle.js';
 import { OMISSION_NOTES } from './status_json.js';
 
 const RECEIVE = { right: 'receive', on_queue: true, by_group: true } as const;
@@ -41,7 +37,7 @@ export const Received = Type.Object(
   { title: 'ReceivedMessage' },
 );
 
-const receive = route({
+const RECEIVE_FIELDS = {
   method: 'POST',
   url: '/v1/queues/:queue/receive',
   name: 'receive',
@@ -71,14 +67,17 @@ const receive = route({
       lease_ms: Type.Optional(leaseMs('The duration of the leases, if there are any.')),
     }),
   },
-  async handle({ client, params: { queue }, body, caller, exchange, request }) {
-    requireGroup(caller, 'receive', queue, body.group ?? DEFAULT_GROUP);
-    const { worker: name, ...fields } = body;
-    const worker = { name: name ?? request.socket.remoteAddress ?? 'local', is_shared: name === undefined };
-    const options = { signal: exchange.signal, worker, ...fields };
-    const messages = await receiveMessages(client, exchange, queue, options);
-    return { messages: messages.map(receivedJson), lease_ms: messages[0]?.lease_ms };
-  },
+} as const;
+
+const receive = route({
+  ...RECEIVE_FIELDS,
+  handle: async (call) => receivedReply(await receiveMessages(call, call.params.queue, call.body)),
+});
+
+/** A receive without a time limit. Only the stream offers it, because a stream notices a client that is gone. */
+export const SUBSCRIBE_ROUTE = route({
+  ...RECEIVE_FIELDS,
+  handle: async (call) => receivedReply(await subscribe(call, call.params.queue, call.body)),
 });
 
 const receipts = Type.Array(Type.String(), { maxItems: BATCH_MESSAGES_MAX });
@@ -88,6 +87,19 @@ const Settled = Type.Object({
   ),
 });
 const SETTLE = { method: 'POST', access: RECEIVE, params: QueueParams, replies: { 200: Settled } } as const;
+
+const { handle_id: _only_for_pubs, ...SENT_FIELDS } = NewMessage.properties;
+
+const AckSends = Type.Array(
+  Type.Object(
+    { queue: Name, ...SENT_FIELDS },
+    { title: 'AckSend', description: 'A message and its queue. It needs either `body` or `body_base64`.' },
+  ),
+  {
+    maxItems: ACK_SENDS_MAX,
+    description: 'Messages that are stored exactly once if the ack applies, and otherwise never.',
+  },
+);
 
 const Ack = Type.Object(
   {
@@ -116,20 +128,10 @@ const ack = route({
     const { receipts, acks } = call.body;
     if (receipts !== undefined && acks !== undefined)
       throw invalidField('acks', 'must not be set together with receipts');
-    if (receipts !== undefined) return settle(call, 'ack', receipts, {});
+    if (receipts !== undefined) return settledReply(await settle(call, call.params.queue, 'ack', receipts, undefined));
     if (acks === undefined) throw invalidField('receipts', 'is required, unless acks is set');
-    const results = acks.map(resultOf);
-    const sizes = results.map((result) => (typeof result === 'object' ? result.length : 0));
-    checkBatch(
-      acks.length,
-      sizes.reduce((sum, size) => sum + size, 0),
-    );
-    return settle(
-      call,
-      'ack',
-      acks.map(({ receipt }) => receipt),
-      { results, sends: await readAckSends(call, acks) },
-    );
+    const input = { acks, results: acks.map(resultOf), bytes: call.bytes.length };
+    return settledReply(await acknowledge(call, call.params.queue, input, toMessage));
   },
 });
 
@@ -146,7 +148,7 @@ const nack = route({
     }),
   }),
   ...SETTLE,
-  handle: (call) => settle(call, 'nack', call.body.receipts, call.body),
+  handle: async (call) => settledReply(await settle(call, call.params.queue, 'nack', call.body.receipts, call.body)),
 });
 
 const extend = route({
@@ -161,7 +163,7 @@ const extend = route({
     ),
   }),
   ...SETTLE,
-  handle: (call) => settle(call, 'extend', call.body.receipts, call.body),
+  handle: async (call) => settledReply(await settle(call, call.params.queue, 'extend', call.body.receipts, call.body)),
 });
 
 const release = route({
@@ -173,11 +175,15 @@ const release = route({
     delay_ms: Type.Optional(duration('Postpones the messages, and with them the later messages of their keys.')),
   }),
   ...SETTLE,
-  handle: (call) => settle(call, 'release', call.body.receipts, call.body),
+  handle: async (call) => settledReply(await settle(call, call.params.queue, 'release', call.body.receipts, call.body)),
 });
 
 /** The routes of this file. */
 export const LEASE_ROUTES: readonly Route[] = [receive, ack, nack, extend, release];
+
+function receivedReply(messages: readonly ReceivedMessage[]): object {
+  return { messages: messages.map(receivedJson), lease_ms: messages[0]?.lease_ms };
+}
 
 function receivedJson(message: ReceivedMessage): Static<typeof Received> {
   // `Object.assign` is much slower than these assignments.
@@ -194,22 +200,10 @@ function resultOf({ result, result_base64, result_omitted }: Static<typeof Ack>,
     throw invalidField(`acks[${at}]`, 'may have only one of result, result_base64 and result_omitted');
   }
   if (result_omitted !== undefined) return OMISSION_NOTES[result_omitted];
-  const bytes =
-    result_base64 === undefined
-      ? result === undefined
-        ? undefined
-        : Buffer.from(result)
-      : fromBase64(result_base64, `acks[${at}].result_base64`);
-  return bytes !== undefined && bytes.length > RESULT_BYTES_MAX ? OMISSION_NOTES.too_large : bytes;
+  if (result_base64 !== undefined) return fromBase64(result_base64, `acks[${at}].result_base64`);
+  return result === undefined ? undefined : Buffer.from(result);
 }
 
-async function settle<Action extends 'ack' | 'nack' | 'extend' | 'release'>(
-  call: Call<{ queue: string }>,
-  action: Action,
-  receipts: readonly string[],
-  options: Parameters<Settler[Action]>[2],
-): Promise<Static<typeof Settled>> {
-  await requireReceipts(call, call.params.queue, receipts);
-  const results = await call.client.leases[action](call.params.queue, receipts, options);
+function settledReply(results: SettleResults): Static<typeof Settled> {
   return { results: results.map((error) => (error === null ? OK : { error: problemOf(error) })) };
 }

@@ -2,7 +2,6 @@
 import { type ClusterMap, listWithAddress, memberListOf, replicaSetOf } from '../../protocol/cluster_map.js';
 import { canonicalNodeAddress, type MemberChange, type MemberList } from '../../protocol/member_list.js';
 import { CATALOG_STORE } from '../../protocol/store_list.js';
-import { beginChange } from './change.js';
 import { Address, ClusterLists, MemberStates, StoreId } from './cluster_lists.js';
 import { ApiError } from './problem.js';
 import { type Call, type Route, route } from './route.js';
@@ -74,7 +73,7 @@ export const MEMBER_ROUTES: readonly Route[] = [
 
 /** Without `store_id`, the change goes to the store that has the node. */
 async function change(call: Omit<Call, 'params' | 'body'>, wanted: MemberChange, store_id?: number): Promise<Members> {
-  const options = await beginChange(call);
+  const options = await call.exchange.beginChange();
   return ClusterLists.use(call, async (lists) => {
     const id = store_id ?? findStore(lists.map, wanted, options.change.id);
     requireList(lists.map, id);

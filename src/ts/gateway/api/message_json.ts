@@ -1,13 +1,9 @@
 /** The JSON form of a stored message. */
 import { isUtf8 } from 'node:buffer';
-import { Decompression } from '../../protocol/compression.js';
 import type { MessageHeader } from '../../protocol/messages.js';
-import { BATCH_BYTES_MAX } from '../../protocol/queues/limits.js';
 import type { Message } from '../../store_client/queues/receiver.js';
 import { Count, formatInstant, instant, Priority } from './fields.js';
 import { type Static, type TObject, Type } from './schema.js';
-
-const DECOMPRESSION = new Decompression();
 
 /** The fields that every reply with a message has. */
 export const MESSAGE_FIELDS = {
@@ -63,32 +59,6 @@ export function messageJson(message: Message): MessageJson {
     if (origin.dedup_id !== '') json.origin.dedup_id = origin.dedup_id;
   }
   return json;
-}
-
-/**
- * Decompresses the items of a pub, and returns as many of the first messages as fit into a reply, but at least one. A
- * body that cannot be decompressed keeps its `buffer_type`.
- */
-export function decompressFitting<Each extends Message>(messages: readonly Each[]): readonly Each[] {
-  if (messages.every(({ buffer_type }) => buffer_type === 0)) return messages;
-  const fitting: Each[] = [];
-  let bytes = 0;
-  for (const message of messages) {
-    const plain = decompress(message);
-    bytes += plain.body.length;
-    if (bytes > BATCH_BYTES_MAX && fitting.length > 0) break;
-    fitting.push(plain);
-  }
-  return fitting;
-}
-
-function decompress<Each extends Message>(message: Each): Each {
-  try {
-    const body = DECOMPRESSION.of(message.buffer_type)?.decompress(message.body);
-    return body === undefined ? message : { ...message, body, buffer_type: 0 };
-  } catch {
-    return message;
-  }
 }
 
 function headersJson(headers: readonly MessageHeader[], encoding: BufferEncoding): Record<string, string> {

@@ -12,13 +12,14 @@ import { DEFAULT_GROUP, settingsOf } from '../../protocol/queues/settings.js';
 import { type ListOptions, type MessagePage, sizeOfPage } from '../../store_client/queues/message_pages.js';
 import type { QueueClient } from '../../store_client/queues/queue_client.js';
 import type { MessageSelector } from '../../store_client/queues/status_client.js';
-import { beginChange } from './change.js';
-import { requireRight } from './dispatch.js';
 import { Count, duration, instant, Name, Next, PAGE_QUERY, parseInstant, QueueParams, shortText } from './fields.js';
 import { requireGroup } from './group_rights.js';
-import { decompressFitting, MESSAGE_FIELDS, messageJson } from './message_json.js';
+import { MESSAGE_FIELDS, messageJson } from './message_json.js';
+import type { Caller } from './operation.js';
+import { requireRight } from './operation.js';
 import { ApiError, invalidField } from './problem.js';
-import { type Call, type Caller, type Route, route } from './route.js';
+import { decompressFitting } from './receive.js';
+import { type Call, type Route, route } from './route.js';
 import { type Static, Type } from './schema.js';
 import { Status, statusJson } from './status_json.js';
 
@@ -132,7 +133,7 @@ const rescheduleMessage = route({
     }
     const time = deliver_at === undefined ? { delay_ms } : { deliver_at_ms: parseInstant(deliver_at, 'deliver_at') };
     const { queue, id } = call.params;
-    const count = await call.client.status.reschedule(queue, id, { group, ...time }, await beginChange(call));
+    const count = await call.client.status.reschedule(queue, id, { group, ...time }, await call.exchange.beginChange());
     if (count > 0) return { count };
     throw new ApiError('conflict', 'the message waits neither for a delay nor for a retry: see its status');
   },
@@ -146,7 +147,8 @@ const cancelMessage = route({
   access: ADMIN,
   params: MessageParams,
   replies: { 204: null },
-  handle: async (call) => call.client.admin.cancelMessage(call.params.queue, call.params.id, await beginChange(call)),
+  handle: async (call) =>
+    call.client.admin.cancelMessage(call.params.queue, call.params.id, await call.exchange.beginChange()),
 });
 
 const listDeadLetters = route({
@@ -201,7 +203,7 @@ function removalRoute(action: 'redrive' | 'drop', summary: string): Route {
       const { ids, all = false, reason, group } = call.body;
       if (all && ids !== undefined) throw invalidField('ids', 'must not be set with all');
       if (!all && ids === undefined && reason === undefined) throw invalidField('ids', 'or all or reason is required');
-      const options = await beginChange(call);
+      const options = await call.exchange.beginChange();
       const queue = await client.catalog.getQueue(call.params.queue);
       const groups = group === undefined ? leaseGroups(queue) : [group];
       const { dead_letter_queue } = settingsOf(queue);

@@ -103,9 +103,32 @@ export class ApiError extends Error {
   }
 }
 
+/** The refusal of a caller whose key has used up its rate. */
+export class RateLimitError extends ApiError {
+  /** The time until the key may make another request. */
+  readonly retry_after_s: number;
+
+  constructor(rate_per_s: number, wait_ms: number) {
+    super('rate_limited', `the API key allows ${rate_per_s} requests per second: slow down`);
+    this.retry_after_s = Math.ceil(wait_ms / 1_000);
+  }
+}
+
+/** Returns how long a client should wait before it repeats a request that has failed with a retryable error. */
+export function retryAfterS(error: unknown): number {
+  return error instanceof RateLimitError ? error.retry_after_s : 1;
+}
+
 /** Makes the error for a field with an invalid value. `rule` continues a sentence that begins with the field. */
 export function invalidField(field: string, rule: string): ApiError {
   return new ApiError('invalid_argument', `${field} ${rule}`, field);
+}
+
+/** Extends the path of a field, as in `messages[2].key`. A long name is cut. */
+export function memberPath(path: string, name: string, is_index = false): string {
+  if (is_index) return `${path}[${name}]`;
+  const shown = name.length > 80 ? `${name.slice(0, 80)}...` : name;
+  return path === '' ? shown : `${path}.${shown}`;
 }
 
 /** Makes the error for a request for which the gateway has no memory now. */

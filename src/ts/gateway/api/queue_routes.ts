@@ -6,10 +6,9 @@ import { BATCH_MESSAGES_MAX, GROUPS_MAX, PARTITIONS_MAX } from '../../protocol/q
 import { settingsOf } from '../../protocol/queues/settings.js';
 import type { NewQueueSettings } from '../../store_client/queues/catalog_client.js';
 import type { QueueClient } from '../../store_client/queues/queue_client.js';
-import { beginChange } from './change.js';
 import { StoreId } from './cluster_lists.js';
-import { requireRight } from './dispatch.js';
 import { Name, Next, PAGE_QUERY, QueueParams } from './fields.js';
+import { requireRight } from './operation.js';
 import { ApiError } from './problem.js';
 import {
   COUNTS_WAIT_MS,
@@ -21,7 +20,7 @@ import {
   readCounts,
   settingsFromJson,
 } from './queue_json.js';
-import { type Call, type Route, route } from './route.js';
+import { type Call, Reply, type Route, route } from './route.js';
 import { Type } from './schema.js';
 
 const PAGE_SIZE = 100;
@@ -70,15 +69,14 @@ const createQueue = route({
   ),
   replies: { 200: Queue, 201: Queue },
   async handle(call) {
-    const { client, caller, params, reply } = call;
+    const { client, caller, params } = call;
     const { groups, stores, ...json } = call.body;
     const settings = { ...settingsFromJson(json), ...(groups !== undefined && { groups }), ...(stores && { stores }) };
     if (!caller.may('admin', params.queue)) return describe(client, await confirmQueue(call, params.queue, settings));
     if (json.dead_letter_queue) requireRight(caller, 'send', json.dead_letter_queue);
-    const options = await beginChange(call);
+    const options = await call.exchange.beginChange();
     const { queue, created } = await client.catalog.createQueue(params.queue, settings, options);
-    reply.code(created ? 201 : 200);
-    return describe(client, queue);
+    return new Reply(await describe(client, queue), { status: created ? 201 : 200 });
   },
 });
 
@@ -106,7 +104,10 @@ const updateQueue = route({
     const { client, caller, params, body } = call;
     if (body.dead_letter_queue) requireRight(caller, 'send', body.dead_letter_queue);
     const settings = settingsFromJson(body);
-    return describe(client, await client.catalog.updateQueue(params.queue, settings, await beginChange(call)));
+    return describe(
+      client,
+      await client.catalog.updateQueue(params.queue, settings, await call.exchange.beginChange()),
+    );
   },
 });
 
@@ -118,7 +119,7 @@ const deleteQueue = route({
   access: { right: 'admin', on_queue: true },
   params: QueueParams,
   replies: { 204: null },
-  handle: async (call) => call.client.catalog.deleteQueue(call.params.queue, await beginChange(call)),
+  handle: async (call) => call.client.catalog.deleteQueue(call.params.queue, await call.exchange.beginChange()),
 });
 
 /** The routes of this file. */

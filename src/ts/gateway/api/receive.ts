@@ -1,28 +1,70 @@
-/** The way from the stores to a worker, for the receives of both the HTTP API and SQS. */
+/** The operations that lease messages. They take and return decoded values. */
 import { PhxError } from '../../errors.js';
-import type { QueueClient } from '../../store_client/queues/queue_client.js';
-import type { ReceivedMessage, ReceiveOptions } from '../../store_client/queues/receiver.js';
-import type { Exchange } from './exchange.js';
-import { decompressFitting } from './message_json.js';
+import { Decompression } from '../../protocol/compression.js';
+import { BATCH_BYTES_MAX } from '../../protocol/queues/limits.js';
+import { DEFAULT_GROUP } from '../../protocol/queues/settings.js';
+import type { Message, ReceivedMessage, ReceiveOptions } from '../../store_client/queues/receiver.js';
+import { requireGroup } from './group_rights.js';
+import type { OperationCall } from './operation.js';
+
+/** A subscription repeats receives with this wait. */
+const SUBSCRIPTION_WAIT_MS = 30_000;
+/** A subscription fails after this long without a master. The node may be cut off, although it answers pings. */
+const SUBSCRIPTION_MASTER_WAIT_MS = 5_000;
+const DECOMPRESSION = new Decompression();
+
+/** What a worker asks for. */
+export interface ReceiveInput
+  extends Pick<ReceiveOptions, 'group' | 'max' | 'wait_ms' | 'lease_ms' | 'per_key' | 'request_id' | 'repeated'> {
+  /** @default the caller's address */
+  readonly worker?: string;
+}
 
 /** Leases the messages for one reply. Messages that do not reach the client are released, and so lose no attempt. */
-export async function receiveMessages(
-  client: QueueClient,
-  exchange: Exchange,
+export function receiveMessages(
+  call: OperationCall,
   queue: string,
-  options: ReceiveOptions,
+  input: ReceiveInput,
 ): Promise<readonly ReceivedMessage[]> {
+  return lease(call, queue, input, input.wait_ms ?? 0, undefined);
+}
+
+/** Like `receiveMessages`, but ignores `wait_ms`, and waits until it has messages or its signal fires. */
+export async function subscribe(
+  call: OperationCall,
+  queue: string,
+  input: ReceiveInput,
+): Promise<readonly ReceivedMessage[]> {
+  for (;;) {
+    const messages = await lease(call, queue, input, SUBSCRIPTION_WAIT_MS, SUBSCRIPTION_MASTER_WAIT_MS);
+    if (messages.length > 0 || call.exchange.signal.aborted) return messages;
+  }
+}
+
+async function lease(
+  { client, caller, exchange }: OperationCall,
+  queue: string,
+  { worker: name, wait_ms: _requested, ...fields }: ReceiveInput,
+  wait_ms: number,
+  master_wait_ms: number | undefined,
+): Promise<readonly ReceivedMessage[]> {
+  requireGroup(caller, 'receive', queue, fields.group ?? DEFAULT_GROUP);
   exchange.checkReplyShare();
-  const { onLeases, master_wait_ms } = exchange;
+  const { onLeases, signal } = exchange;
+  const worker = { name: name ?? caller.address ?? 'local', is_shared: name === undefined };
   const receive = (): Promise<ReceivedMessage[]> =>
-    client.receive(queue, { onLeases, master_wait_ms, ...options }).catch(noneIfAborted);
-  const leased = await (options.wait_ms ? exchange.whileWaiting(queue, receive) : receive());
-  if (leased.length === 0) return leased;
+    client.receive(queue, { onLeases, signal, worker, wait_ms, master_wait_ms, ...fields }).catch(noneIfAborted);
+  const leased = await (wait_ms > 0 ? exchange.whileWaiting(queue, receive) : receive());
+  if (leased.length === 0) {
+    // Messages that were leased before a revocation still go out, because an error would leave them leased.
+    caller.checkKey();
+    return leased;
+  }
   const messages = decompressFitting(leased);
   // The exchange keeps only the receipts, because a slow client may take minutes to read its reply.
   const receipts = leased.map(({ receipt }) => receipt);
   const surplus = receipts.splice(messages.length);
-  const unless_repeated = Boolean(options.request_id);
+  const unless_repeated = Boolean(fields.request_id);
   exchange.ifUndelivered(() => client.leases.release(queue, receipts, { unless_repeated }));
   if (surplus.length > 0) await client.leases.release(queue, surplus);
   // Other replies may have used up the share meanwhile. This check saves building a reply that would be refused.
@@ -34,4 +76,30 @@ export async function receiveMessages(
 function noneIfAborted(error: unknown): ReceivedMessage[] {
   if (error instanceof PhxError && error.code === 'ABORTED') return [];
   throw error;
+}
+
+/**
+ * Decompresses the items of a pub, and returns as many of the first messages as fit into a reply, but at least one. A
+ * body that cannot be decompressed keeps its `buffer_type`.
+ */
+export function decompressFitting<Each extends Message>(messages: readonly Each[]): readonly Each[] {
+  if (messages.every(({ buffer_type }) => buffer_type === 0)) return messages;
+  const fitting: Each[] = [];
+  let bytes = 0;
+  for (const message of messages) {
+    const plain = decompress(message);
+    bytes += plain.body.length;
+    if (bytes > BATCH_BYTES_MAX && fitting.length > 0) break;
+    fitting.push(plain);
+  }
+  return fitting;
+}
+
+function decompress<Each extends Message>(message: Each): Each {
+  try {
+    const body = DECOMPRESSION.of(message.buffer_type)?.decompress(message.body);
+    return body === undefined ? message : { ...message, body, buffer_type: 0 };
+  } catch {
+    return message;
+  }
 }

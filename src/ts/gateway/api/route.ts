@@ -1,19 +1,17 @@
 /**
- * This folder holds the HTTP API. Each route is one entry of a table (routes.ts), whose schemas give its validation,
- * its types and its part of the OpenAPI document. This file defines such an entry.
+ * Defines an entry of the route table (routes.ts): an operation whose input and result are JSON values. Its schemas give
+ * its validation, its types and its part of the OpenAPI document.
  */
-import type { FastifyReply, FastifyRequest } from 'fastify';
+import type { IncomingHttpHeaders } from 'node:http';
+import type { Socket } from 'node:net';
 import type { Logger } from '../../common/logger.js';
 import type { TlsSettings } from '../../common/net/tls_settings.js';
 import type { Topology } from '../../store_client/queues/connection.js';
 import type { QueueClient } from '../../store_client/queues/queue_client.js';
-import type { Exchange } from './exchange.js';
+import type { Caller, OperationCall, Right } from './operation.js';
 import type { PubSender } from './pub_sender.js';
 import type { Static, TObject, TSchema } from './schema.js';
 import type { Traffic } from './traffic.js';
-
-/** What a caller may do. `any` stands for at least one of the others. */
-export type Right = 'send' | 'receive' | 'read' | 'monitor' | 'admin' | 'any';
 
 /**
  * The right that a route needs. With `on_queue`, the right must cover the queue in the `:queue` parameter. Otherwise
@@ -25,17 +23,23 @@ export type Access =
   | 'public'
   | { readonly right: Right; readonly on_queue: boolean; readonly lists?: Right; readonly by_group?: boolean };
 
-/** The sender of a request. */
-export interface Caller {
-  /**
-   * Whether the caller has a right. `queue` is undefined if the operation does not concern one queue, and `group` if it
-   * concerns all groups.
-   */
-  may(right: Right, queue?: string, group?: string): boolean;
+/** The request that carries a call. For a call on a stream, it is the request that has opened the stream. */
+export interface RequestHead {
+  readonly headers: IncomingHttpHeaders;
+  readonly socket: Pick<Socket, 'remoteAddress' | 'destroyed'>;
 }
 
-/** Identifies the sender of a request before its body is read. Rejects unless the sender meets the route's rule. */
-export type Authenticate = (reply: FastifyReply) => Promise<Caller>;
+/** Checks the callers of the route table, and writes the audit lines. */
+export interface Guard {
+  /** Identifies a caller before the body is read. Rejects unless the caller meets the route's `access`. */
+  authenticate(context: GatewayContext, route: Route, request: RequestHead, params: object): Promise<Caller>;
+  /** Runs `operation` if the caller's key is still valid, and interrupts it if the key stops being valid. */
+  run<Each extends OperationCall, Result>(
+    route: Route,
+    call: Each,
+    operation: (call: Each) => Result | Promise<Result>,
+  ): Promise<Result>;
+}
 
 /** The parts of a gateway that routes and plugins use. */
 export interface GatewayContext {
@@ -47,19 +51,17 @@ export interface GatewayContext {
   readonly pubs: PubSender;
   readonly traffic: Traffic;
   readonly routes: readonly Route[];
+  readonly guard: Guard;
 }
 
 /** A request that has passed the checks of its route. */
-export interface Call<Params = unknown, Query = unknown, Body = unknown> extends GatewayContext {
+export interface Call<Params = unknown, Query = unknown, Body = unknown> extends GatewayContext, OperationCall {
   readonly params: Params;
   readonly query: Query;
   readonly body: Body;
   /** The body as it was sent. */
   readonly bytes: Buffer;
-  readonly caller: Caller;
-  readonly exchange: Exchange;
-  readonly request: FastifyRequest;
-  readonly reply: FastifyReply;
+  readonly headers: IncomingHttpHeaders;
 }
 
 interface RouteFields {
@@ -93,7 +95,7 @@ export interface Route extends RouteFields {
   readonly params?: TObject;
   readonly query?: TObject;
   readonly body?: TObject;
-  /** Resolves to the reply's JSON value, or to undefined for status 204. Throws ApiError or QueueError. */
+  /** Resolves to a JSON value, a `Reply`, or undefined for status 204. Throws ApiError or QueueError. */
   handle(call: Call): unknown;
 }
 
@@ -109,9 +111,26 @@ export function route<Params extends TObject, Query extends TObject, Body extend
   return definition;
 }
 
-declare module 'fastify' {
-  interface FastifyContextConfig {
-    /** The entry of the route table, for the hooks of plugins. */
-    route?: Route;
+/** What the result of a route can say besides its value. */
+export interface ReplyDetails {
+  /** @default 200 */
+  readonly status?: number;
+  /** The media type of a value that is a text. */
+  readonly media_type?: string;
+  /**
+   * Forbids caches to keep the value.
+   * @default false
+   */
+  readonly is_secret?: boolean;
+}
+
+/** The result of a route that has more to say than a value. */
+export class Reply {
+  readonly value: unknown;
+  readonly details: ReplyDetails;
+
+  constructor(value: unknown, details: ReplyDetails) {
+    this.value = value;
+    this.details = details;
   }
 }

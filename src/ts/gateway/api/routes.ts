@@ -4,7 +4,6 @@ import { GROUP_ROUTES } from './group_routes.js';
 import { LEASE_ROUTES } from './lease_routes.js';
 import { MEMBER_ROUTES } from './member_routes.js';
 import { MESSAGE_ROUTES } from './message_routes.js';
-import { OPENAPI_ROUTE } from './openapi.js';
 import { QUEUE_ROUTES } from './queue_routes.js';
 import type { Route } from './route.js';
 import { SCHEDULE_PREVIEW_ROUTE } from './schedule_preview_route.js';
@@ -28,5 +27,4 @@ export const ROUTES: readonly Route[] = [
   ...MEMBER_ROUTES,
   ...STORE_ROUTES,
   BACKUP_ROUTE,
-  OPENAPI_ROUTE,
 ];

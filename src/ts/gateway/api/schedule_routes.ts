@@ -1,7 +1,6 @@
 /** The routes that manage the schedules of a queue. */
-import { beginChange } from './change.js';
 import { Name, Next, PAGE_QUERY, QueueParams } from './fields.js';
-import { type Call, type Route, route } from './route.js';
+import { type Call, Reply, type Route, route } from './route.js';
 import { definitionFromJson, NewSchedule, SCHEDULE_FIELDS, Schedule, scheduleJson } from './schedule_json.js';
 import { Type } from './schema.js';
 
@@ -26,9 +25,13 @@ const putSchedule = route({
   async handle(call) {
     const { queue, schedule: name } = call.params;
     const definition = definitionFromJson(name, call.body);
-    const { schedule, created } = await call.client.schedules.put(queue, name, definition, await beginChange(call));
-    call.reply.code(created ? 201 : 200);
-    return scheduleJson(schedule, true);
+    const { schedule, created } = await call.client.schedules.put(
+      queue,
+      name,
+      definition,
+      await call.exchange.beginChange(),
+    );
+    return new Reply(scheduleJson(schedule, true), { status: created ? 201 : 200 });
   },
 });
 
@@ -71,7 +74,7 @@ const deleteSchedule = route({
   params: ScheduleParams,
   replies: { 204: null },
   handle: async (call) =>
-    call.client.schedules.delete(call.params.queue, call.params.schedule, await beginChange(call)),
+    call.client.schedules.delete(call.params.queue, call.params.schedule, await call.exchange.beginChange()),
 });
 
 function pauseRoute(action: 'pause' | 'resume', summary: string): Route {
@@ -85,7 +88,7 @@ function pauseRoute(action: 'pause' | 'resume', summary: string): Route {
     replies: { 200: Schedule },
     async handle(call) {
       const { queue, schedule } = call.params;
-      const options = await beginChange(call);
+      const options = await call.exchange.beginChange();
       return scheduleJson(await call.client.schedules.setPaused(queue, schedule, action === 'pause', options), true);
     },
   });
@@ -106,7 +109,11 @@ const runSchedule = route({
   },
   async handle(call) {
     const { params, client } = call;
-    const { schedule, id } = await client.schedules.run(params.queue, params.schedule, await beginChange(call));
+    const { schedule, id } = await client.schedules.run(
+      params.queue,
+      params.schedule,
+      await call.exchange.beginChange(),
+    );
     return { id, ...scheduleJson(schedule, true) };
   },
 });

@@ -1,9 +1,15 @@
-/** The way from the gateway to the stores, for the messages of both the HTTP API and SQS. */
+/** The operations that send messages. They take and return decoded values. */
+import { createHash } from 'node:crypto';
 import type { QueueEntry } from '../../protocol/messages.js';
+import { hasReason, QueueError } from '../../protocol/queues/errors.js';
 import { checkBatch, checkMessage } from '../../protocol/queues/limits.js';
 import type { OutgoingMessage, ProducerSequence, SendResult } from '../../store_client/queues/sender.js';
 import type { SourceSequence } from '../../store_client/queues/source_client.js';
-import type { GatewayContext } from './route.js';
+import type { OperationCall } from './operation.js';
+import { ApiError, invalidField, memberPath } from './problem.js';
+
+const NAMED_QUEUE_FIELDS = ['dedup_id', 'priority', 'tenant'] as const;
+const PUB_FIELDS = ['handle_id'] as const;
 
 /** A message that a request has described. */
 export interface UncheckedMessage extends OutgoingMessage {
@@ -16,6 +22,27 @@ export interface UncheckedMessage extends OutgoingMessage {
 export interface ApiMessage extends UncheckedMessage {
   /** The size that counts towards the limit of a batch. */
   readonly bytes: number;
+}
+
+/**
+ * Converts the message at `path` of a request, and checks it with `checkMessageAt`. An operation calls it after its
+ * cheaper checks, so that a refused request copies no bodies.
+ */
+export type ReadMessage<Each> = (message: Each, path: string) => ApiMessage;
+
+/** The sender of numbered messages, as it names itself. */
+export interface Producer {
+  readonly id: string;
+  readonly first_sequence: number;
+  readonly settled_below?: number;
+  readonly repeated?: boolean;
+}
+
+/** A batch of messages. `Each` is a message as the transport has decoded it. */
+export interface SendInput<Each> {
+  readonly messages: readonly Each[];
+  readonly producer?: Producer;
+  readonly source?: SourceSequence;
 }
 
 /** Options of {@link sendMessages}. */
@@ -31,9 +58,49 @@ export function toApiMessage(message: UncheckedMessage): ApiMessage {
   return Object.assign(message, { bytes: checkMessage(message) });
 }
 
+/** Like `toApiMessage`, but throws ApiError with the field's path in the request. */
+export function checkMessageAt(message: UncheckedMessage, path: string): ApiMessage {
+  try {
+    return toApiMessage(message);
+  } catch (error) {
+    if (!(error instanceof QueueError)) throw error;
+    const field = memberPath(path, error.field ?? 'body');
+    throw new ApiError(error.reason, path === '' ? error.message : `${path}: ${error.message}`, field);
+  }
+}
+
+/** Sends a batch, and resolves to the outcome of each message. */
+export async function send<Each>(
+  call: OperationCall,
+  name: string,
+  { messages, producer, source }: SendInput<Each>,
+  read: ReadMessage<Each>,
+): Promise<SendResult[]> {
+  if (producer && source) throw invalidField('source', 'must not be set together with producer');
+  // A URL cannot have these segments, so such a source could not be shown or deleted.
+  if (source?.id === '.' || source?.id === '..') throw invalidField('source.id', 'must not be "." or ".."');
+  const checked = messages.map((message, at) => read(message, pathInBatch(at)));
+  const checkQueue = (queue: QueueEntry): void => checkKindOfQueue(queue, checked, pathInBatch, producer);
+  const options = { producer: producer && toSequence(producer), source, checkQueue };
+  try {
+    return (await sendMessages(call, name, checked, options)).results;
+  } catch (error) {
+    throw hasReason(error, 'request_too_large') ? new ApiError(error.reason, error.message, 'messages') : error;
+  }
+}
+
+/** Sends a message that is a whole request. Rejects unless the queue has it. */
+export async function sendOne(call: OperationCall, name: string, message: ApiMessage): Promise<SendResult | undefined> {
+  const messages = [message];
+  const checkQueue = (queue: QueueEntry): void => checkKindOfQueue(queue, messages, () => '');
+  const [result] = (await sendMessages(call, name, messages, { checkQueue })).results;
+  if (result?.error !== undefined) throw result.error;
+  return result;
+}
+
 /** Sends messages to a named queue or a pub. Resolves to the queue that got them, and the outcome of each message. */
 export function sendMessages(
-  { client, pubs }: GatewayContext,
+  { client, pubs }: Pick<OperationCall, 'client' | 'pubs'>,
   name: string,
   messages: readonly ApiMessage[],
   { producer, source, checkQueue }: ApiSendOptions = {},
@@ -48,4 +115,47 @@ export function sendMessages(
     if (source !== undefined) return { queue, results: await client.sources.sendChecked(queue, messages, source) };
     return { queue, results: await client.sendChecked(queue, messages, { producer }) };
   });
+}
+
+function pathInBatch(at: number): string {
+  return `messages[${at}]`;
+}
+
+/** Throws ApiError if a request uses what only a pub, or only a named queue, offers. */
+function checkKindOfQueue(
+  { name, pub_id }: QueueEntry,
+  messages: readonly ApiMessage[],
+  pathOf: (at: number) => string,
+  producer?: Producer,
+): void {
+  const is_pub = pub_id !== 0;
+  for (const unsupported of is_pub ? NAMED_QUEUE_FIELDS : PUB_FIELDS) {
+    const at = messages.findIndex((message) => message[unsupported] !== undefined);
+    if (at === -1) continue;
+    const rule = `${is_pub ? 'does not apply' : 'applies only'} to a pub from the configuration files`;
+    throw invalidField(memberPath(pathOf(at), unsupported), rule);
+  }
+  if (!is_pub || producer?.repeated !== true) return;
+  const problem = `an earlier attempt may have stored messages, and the pub "${name}" cannot recognize a repetition`;
+  throw new ApiError('not_repeatable', `${problem}: send them again only if a duplicate does no harm`);
+}
+
+function toSequence({ id, first_sequence, settled_below = 0, repeated }: Producer): ProducerSequence {
+  if (settled_below > first_sequence) throw invalidField('producer.settled_below', 'must not exceed first_sequence');
+  return { id: producerNumber(id), first_sequence, settled_below, repeated };
+}
+
+/** The latest results of `producerNumber`. The hash would take a twentieth of a gateway's time for a single send. */
+const PRODUCER_NUMBERS = new Map<string, bigint>();
+const PRODUCER_NUMBERS_MAX = 1_024;
+
+/** Every gateway must derive the same 64 bits from an id, so this hash never changes. */
+function producerNumber(id: string): bigint {
+  let number = PRODUCER_NUMBERS.get(id);
+  if (number === undefined) {
+    number = createHash('sha256').update(id).digest().readBigUInt64BE() || 1n;
+    if (PRODUCER_NUMBERS.size === PRODUCER_NUMBERS_MAX) PRODUCER_NUMBERS.clear();
+    PRODUCER_NUMBERS.set(id, number);
+  }
+  return number;
 }

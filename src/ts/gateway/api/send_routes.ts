@@ -1,23 +1,16 @@
 /** The routes that send messages. */
-import { createHash } from 'node:crypto';
 import { DELAY_MS_MAX } from '../../protocol/limits.js';
-import type { QueueEntry } from '../../protocol/messages.js';
-import { hasReason, QueueError } from '../../protocol/queues/errors.js';
 import { BATCH_MESSAGES_MAX, BODY_BYTES_MAX } from '../../protocol/queues/limits.js';
-import type { ProducerSequence, SendResult } from '../../store_client/queues/sender.js';
 import { duration, instant, Priority, parseInstant, QueueParams, shortText, TenantName } from './fields.js';
-import { memberPath } from './json_body.js';
-import { ApiError, invalidField, Problem, problemOf } from './problem.js';
-import { type Call, type Route, route } from './route.js';
+import { invalidField, memberPath, Problem, problemOf } from './problem.js';
+import { type Route, route } from './route.js';
 import { type Static, Type } from './schema.js';
-import { type ApiMessage, sendMessages, toApiMessage } from './send.js';
+import { type ApiMessage, checkMessageAt, send, sendOne } from './send.js';
 
 /** Maximum size of the JSON text of a send. Escapes and base64 make it larger than the messages. */
 export const SEND_JSON_BYTES_MAX = 32 * 1024 * 1024;
 /** The HTTP headers of W3C Trace Context, which a raw send copies into its message. */
 const TRACE_HEADERS = ['traceparent', 'tracestate'];
-const NAMED_QUEUE_FIELDS = ['dedup_id', 'priority', 'tenant'] as const;
-const PUB_FIELDS = ['handle_id'] as const;
 const SEND = { right: 'send', on_queue: true } as const;
 
 /** The fields of a request that give a message its body and headers. */
@@ -102,15 +95,7 @@ const sendJson = route({
   body_bytes_max: SEND_JSON_BYTES_MAX,
   replies: { 200: Type.Object({ results: Type.Array(Type.Union([Sent, Type.Object({ error: Problem })])) }) },
   async handle(call) {
-    const { messages, producer, source } = call.body;
-    if (producer && source) throw invalidField('source', 'must not be set together with producer');
-    // A URL cannot have these segments, so such a source could not be shown or deleted.
-    if (source?.id === '.' || source?.id === '..') throw invalidField('source.id', 'must not be "." or ".."');
-    const pathOf = (at: number): string => `messages[${at}]`;
-    const outgoing = messages.map((json, at) => toMessage(json, pathOf(at)));
-    const results = await send(call, outgoing, pathOf, producer, source).catch((error: unknown) => {
-      throw hasReason(error, 'request_too_large') ? new ApiError(error.reason, error.message, 'messages') : error;
-    });
+    const results = await send(call, call.params.queue, call.body, toMessage);
     return {
       results: results.map((result) => (result.error === undefined ? result : { error: problemOf(result.error) })),
     };
@@ -128,44 +113,18 @@ const sendRaw = route({
   has_raw_body: true,
   body_bytes_max: BODY_BYTES_MAX,
   replies: { 200: Sent },
-  async handle(call) {
+  handle(call) {
     const headers: Record<string, string> = {};
     for (const name of TRACE_HEADERS) {
-      const value = call.request.headers[name];
+      const value = call.headers[name];
       if (typeof value === 'string') headers[name] = value;
     }
-    const [result] = await send(call, [toMessage({ headers, ...call.query }, '', call.bytes)], () => '');
-    if (result?.error !== undefined) throw result.error;
-    return result;
+    return sendOne(call, call.params.queue, toMessage({ headers, ...call.query }, '', call.bytes));
   },
 });
 
 /** The routes of this file. */
 export const SEND_ROUTES: readonly Route[] = [sendJson, sendRaw];
-
-/** `pathOf` returns the place of a message in the request. */
-async function send(
-  call: Call<Static<typeof QueueParams>>,
-  messages: readonly ApiMessage[],
-  pathOf: (at: number) => string,
-  producer?: Static<typeof Producer>,
-  source?: Static<typeof Source>,
-): Promise<SendResult[]> {
-  const checkQueue = ({ name, pub_id }: QueueEntry): void => {
-    const is_pub = pub_id !== 0;
-    for (const unsupported of is_pub ? NAMED_QUEUE_FIELDS : PUB_FIELDS) {
-      const at = messages.findIndex((message) => message[unsupported] !== undefined);
-      if (at === -1) continue;
-      const rule = `${is_pub ? 'does not apply' : 'applies only'} to a pub from the configuration files`;
-      throw invalidField(memberPath(pathOf(at), unsupported), rule);
-    }
-    if (!is_pub || producer?.repeated !== true) return;
-    const problem = `an earlier attempt may have stored messages, and the pub "${name}" cannot recognize a repetition`;
-    throw new ApiError('not_repeatable', `${problem}: send them again only if a duplicate does no harm`);
-  };
-  const options = { producer: producer && toSequence(producer), source, checkQueue };
-  return (await sendMessages(call, call.params.queue, messages, options)).results;
-}
 
 /** Converts and checks the message at `path` of the request. */
 export function toMessage(json: Static<typeof NewMessage>, path: string, body = bodyOf(json, path)): ApiMessage {
@@ -182,13 +141,7 @@ export function toMessage(json: Static<typeof NewMessage>, path: string, body = 
     tenant,
     handle_id,
   };
-  try {
-    return toApiMessage(message);
-  } catch (error) {
-    if (!(error instanceof QueueError)) throw error;
-    const field = memberPath(path, error.field ?? 'body');
-    throw new ApiError(error.reason, path === '' ? error.message : `${path}: ${error.message}`, field);
-  }
+  return checkMessageAt(message, path);
 }
 
 function bodyOf({ body, body_base64 }: Static<typeof NewMessage>, path: string): Buffer {
@@ -222,30 +175,10 @@ function deliverAtMs({ deliver_at, delay_ms }: Static<typeof NewMessage>, path: 
   return Math.max(1, at_ms);
 }
 
-/** Node.js skips invalid characters when it decodes, which would silently change the bytes. */
 /** Decodes a field. Throws ApiError unless it is padded base64. */
 export function fromBase64(text: string, field: string): Buffer {
   const bytes = Buffer.from(text, 'base64');
+  // Node.js skips invalid characters when it decodes, which would silently change the bytes.
   if (bytes.toString('base64') !== text) throw invalidField(field, 'must be padded base64 without white space');
   return bytes;
-}
-
-function toSequence({ id, first_sequence, settled_below = 0, repeated }: Static<typeof Producer>): ProducerSequence {
-  if (settled_below > first_sequence) throw invalidField('producer.settled_below', 'must not exceed first_sequence');
-  return { id: producerNumber(id), first_sequence, settled_below, repeated };
-}
-
-/** The latest results of `producerNumber`. The hash would take a twentieth of a gateway's time for a single send. */
-const PRODUCER_NUMBERS = new Map<string, bigint>();
-const PRODUCER_NUMBERS_MAX = 1_024;
-
-/** Every gateway must derive the same 64 bits from an id, so this hash never changes. */
-function producerNumber(id: string): bigint {
-  let number = PRODUCER_NUMBERS.get(id);
-  if (number === undefined) {
-    number = createHash('sha256').update(id).digest().readBigUInt64BE() || 1n;
-    if (PRODUCER_NUMBERS.size === PRODUCER_NUMBERS_MAX) PRODUCER_NUMBERS.clear();
-    PRODUCER_NUMBERS.set(id, number);
-  }
-  return number;
 }

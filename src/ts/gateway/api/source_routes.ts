@@ -1,7 +1,6 @@
 /** The routes that show and forget durable sources. */
 import { QueueError } from '../../protocol/queues/errors.js';
 import type { SourceState } from '../../store_client/queues/source_client.js';
-import { beginChange } from './change.js';
 import { Count, Name, QueueParams, shortText } from './fields.js';
 import { invalidField } from './problem.js';
 import { type Route, route } from './route.js';
@@ -68,7 +67,7 @@ const deleteSource = route({
     if (RELAY_SOURCE.test(id) && call.query.force !== true) {
       throw invalidField('force', 'must be true for a source of an outbox relay, which then sends its kept rows again');
     }
-    return call.client.sources.delete(queue, id, await beginChange(call));
+    return call.client.sources.delete(queue, id, await call.exchange.beginChange());
   },
 });
 

@@ -13,7 +13,6 @@ import {
   WEIGHT_MAX,
 } from '../../protocol/store_list.js';
 import { readStores } from '../../store_client/operator/cluster_map.js';
-import { beginChange } from './change.js';
 import { Address, ClusterLists, LIST_TIMEOUT_MS, MemberStates } from './cluster_lists.js';
 import { ApiError } from './problem.js';
 import { type Call, type Route, route } from './route.js';
@@ -117,7 +116,7 @@ async function change<Reply>(
   wanted: StoreChange,
   reply: (lists: ClusterLists, current: CurrentStores) => Promise<Reply>,
 ): Promise<Reply> {
-  const options = await beginChange(call);
+  const options = await call.exchange.beginChange();
   return ClusterLists.use(call, async (lists) => {
     // A node of an older release would only say that it lacks the method.
     await call.client.catalog.checkJobsLevel('a change of the stores', options);

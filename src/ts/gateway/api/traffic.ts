@@ -1,9 +1,6 @@
 /** Tracks the requests in flight, to bound their memory, to notice clients that hang up, and to close gracefully. */
-import type { IncomingMessage, ServerResponse } from 'node:http';
-import type { Socket } from 'node:net';
 import { FairBudget } from '../../common/fair_budget.js';
 import type { Exchange } from './exchange.js';
-import { HttpExchange } from './http_exchange.js';
 import { overloaded } from './problem.js';
 
 /**
@@ -33,8 +30,6 @@ export class Traffic {
   onStreamReply: (route: string, status: number, elapsed_ms: number) => void = () => undefined;
   readonly #bytes_max: number;
   readonly #exchanges = new Set<Exchange>();
-  /** The pipelined requests of each connection. Node.js does not close their responses when the connection breaks. */
-  readonly #pipelined = new WeakMap<Socket, Set<() => void>>();
   #bytes = 0;
   #is_closing = false;
   #onDrained: (() => void) | undefined;
@@ -61,11 +56,6 @@ export class Traffic {
   }
 
   /** Starts to track a request. The caller must call `end` on the result once it has handled the request. */
-  begin(request: IncomingMessage, response: ServerResponse): Exchange {
-    return this.track(new HttpExchange(this, request, response));
-  }
-
-  /** Like `begin`, for a call on a stream. */
   track<Each extends Exchange>(exchange: Each): Each {
     this.#exchanges.add(exchange);
     return exchange;
@@ -96,20 +86,5 @@ export class Traffic {
     this.#bytes -= bytes;
     this.#exchanges.delete(exchange);
     if (this.#exchanges.size === 0) this.#onDrained?.();
-  }
-
-  /** For `HttpExchange`: calls `onClose` when a response has been written or its connection has broken. */
-  watch(socket: Socket, response: ServerResponse, onClose: () => void): void {
-    response.on('close', onClose);
-    if (response.socket !== null) return;
-    const waiting = this.#pipelined.get(socket) ?? new Set();
-    if (!this.#pipelined.has(socket)) {
-      this.#pipelined.set(socket, waiting);
-      socket.on('close', () => {
-        for (const notify of waiting) notify();
-      });
-    }
-    waiting.add(onClose);
-    response.on('close', () => waiting.delete(onClose));
   }
 }

@@ -1,8 +1,6 @@
 /** Checks the parts of a request against their schemas, and explains the first violation. */
-import type { FastifyRequest } from 'fastify';
 import { nearestName } from '../../common/nearest.js';
-import { memberPath } from './json_body.js';
-import { ApiError, invalidField } from './problem.js';
+import { ApiError, invalidField, memberPath } from './problem.js';
 import { type TObject, Type } from './schema.js';
 
 /** Makes the validator change nothing, and report the schema and the value of a violation. */
@@ -24,9 +22,14 @@ interface Violation {
   readonly parentSchema?: { readonly properties?: object; readonly description?: string };
 }
 
+/** Compiles a JSON schema with `VALIDATOR_OPTIONS`, and keeps the result. A request of Fastify is such a compiler. */
+export interface SchemaCompiler {
+  compileValidationSchema(schema: never): { (value: unknown): boolean; readonly errors?: unknown };
+}
+
 /** Throws ApiError unless `value` fits `schema`. The schema is compiled on first use, which keeps start-up short. */
-export function validate(request: FastifyRequest, schema: TObject, value: unknown, noun: string): void {
-  const check = request.compileValidationSchema(schema as never);
+export function validate(compiler: SchemaCompiler, schema: TObject, value: unknown, noun: string): void {
+  const check = compiler.compileValidationSchema(schema as never);
   if (check(value)) return;
   const [violation] = (check.errors ?? []) as readonly Violation[];
   throw violation === undefined ? new ApiError('invalid_argument', `a ${noun} is invalid`) : explain(violation, noun);

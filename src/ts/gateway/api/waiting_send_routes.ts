@@ -1,7 +1,6 @@
 /** The routes that show and drop the messages that wait in one queue for another. */
 import { BATCH_MESSAGES_MAX } from '../../protocol/queues/limits.js';
 import type { WaitingSend } from '../../store_client/queues/waiting_send_client.js';
-import { beginChange } from './change.js';
 import { Count, instant, Name, Next, PAGE_QUERY, QueueParams } from './fields.js';
 import { MESSAGE_FIELDS, messageJson } from './message_json.js';
 import { invalidField } from './problem.js';
@@ -57,7 +56,9 @@ const dropWaitingSends = route({
     const { ids, all = false, target } = call.body;
     if (all === (ids !== undefined)) throw invalidField('ids', all ? 'must not be set with all' : 'or all is required');
     const selection = ids === undefined ? { all: true as const, target } : { ids, target };
-    return { count: await call.client.waiting_sends.drop(call.params.queue, selection, await beginChange(call)) };
+    return {
+      count: await call.client.waiting_sends.drop(call.params.queue, selection, await call.exchange.beginChange()),
+    };
   },
 });
 

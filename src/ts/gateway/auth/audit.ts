@@ -38,10 +38,11 @@ export class AuditLog {
     return true;
   }
 
-  #fields({ request, action, key, address, queue, subject }: KeyCaller, outcome: string): LogFields {
+  #fields(caller: KeyCaller, outcome: string): LogFields {
+    const { headers, action, key, address, queue, subject } = caller;
     // The parameter `address` names a node, whereas the field of that name is the caller's address.
-    const { address: member, ...params } = Object(request.params);
-    const texts = { ...params, queue, member, subject, forwarded_for: request.headers['x-forwarded-for'] };
+    const { address: member, ...params } = Object(caller.params);
+    const texts = { ...params, queue, member, subject, forwarded_for: headers['x-forwarded-for'] };
     const shown = Object.entries(texts).flatMap(([name, value]) =>
       value === undefined ? [] : [[name, this.#shown(String(value))]],
     );

@@ -4,17 +4,16 @@
  */
 import { timingSafeEqual } from 'node:crypto';
 import { setTimeout as delay } from 'node:timers/promises';
-import type { FastifyReply, FastifyRequest } from 'fastify';
 import type { Logger } from '../../common/logger.js';
 import { TokenBucket } from '../../common/token_bucket.js';
 import { assert, PhxError } from '../../errors.js';
 import type { KeyEntry } from '../../protocol/messages.js';
 import { digestOf, isSecret, keyIdOf, SOME_GROUP } from '../../protocol/queues/keys.js';
 import { pubIdOfName } from '../../protocol/queues/settings.js';
-import { requireRight } from '../api/dispatch.js';
 import type { Exchange } from '../api/exchange.js';
-import { ApiError, problemOf } from '../api/problem.js';
-import type { Call, GatewayContext, Right, Route } from '../api/route.js';
+import { type OperationCall, type Right, requireRight } from '../api/operation.js';
+import { ApiError, problemOf, RateLimitError } from '../api/problem.js';
+import type { GatewayContext, Guard, RequestHead, Route } from '../api/route.js';
 import { AuditLog } from './audit.js';
 import { callerOf, KeyCaller } from './caller.js';
 import type { ClusterKeys } from './cluster_keys.js';
@@ -46,7 +45,7 @@ export interface Action {
 }
 
 /** Checks the requests of one gateway. */
-export class Auth {
+export class Auth implements Guard {
   readonly keys: ClusterKeys;
   readonly last_keys: LastKeys;
   readonly #audit: AuditLog;
@@ -65,17 +64,14 @@ export class Auth {
     };
   }
 
-  /** Returns the caller of a route of the table, before the body is read. Throws unless the caller may use the route. */
-  async authenticate(reply: FastifyReply, context: GatewayContext): Promise<KeyCaller> {
-    const { request } = reply;
-    const { route } = request.routeOptions.config;
-    assert(route !== undefined && route.access !== 'public', 'the route has an access rule');
+  async authenticate(context: GatewayContext, route: Route, request: RequestHead, params: object): Promise<KeyCaller> {
+    assert(route.access !== 'public', 'the route has an access rule');
     const { right, on_queue, lists, by_group } = route.access;
-    const caller = new KeyCaller(request, route.name);
-    if (on_queue) caller.queue = String(Reflect.get(Object(request.params), 'queue'));
+    const caller = new KeyCaller(this.keys, request, route.name, params);
+    if (on_queue) caller.queue = String(Reflect.get(params, 'queue'));
     caller.is_monitoring = route.method === 'GET' && ((lists ?? right) === 'monitor' || route.name === 'whoami');
     try {
-      await this.#identify(caller, reply, bearerCredential);
+      await this.#identify(caller, bearerCredential);
       await authorize(caller, right, context, by_group === true ? SOME_GROUP : undefined);
       if (lists !== undefined && !caller.hasSomewhere(lists)) requireRight(caller, lists);
       return caller;
@@ -84,36 +80,33 @@ export class Auth {
     }
   }
 
-  /** Returns a route that checks its caller's key again once the body has arrived, and that writes audit lines. */
-  guard(route: Route): Route {
-    const { access, method, name } = route;
-    if (access === 'public') return route;
+  run<Each extends OperationCall, Result>(
+    { access, method }: Route,
+    call: Each,
+    operation: (call: Each) => Result | Promise<Result>,
+  ): Promise<Result> {
+    assert(access !== 'public', 'the route has an access rule');
+    const caller = callerOf(call);
     const is_administrative = access.right === 'admin' || (access.right === 'any' && method !== 'GET');
-    const receive = async (call: Call): Promise<unknown> => {
-      const result = await route.handle(call);
-      // Messages that were leased before an interruption go out, because an error would leave them leased.
-      if (Reflect.get(Object(result), 'messages')?.length === 0) this.keys.check(callerOf(call).key);
-      return result;
-    };
-    const handle = (call: Call): Promise<unknown> => {
-      const caller = callerOf(call);
-      // A caller who may not create a queue can still confirm with PUT that it exists, which changes nothing.
-      const is_audited = is_administrative && caller.may('admin', caller.queue);
-      // The routes of members have the new node's address in their body.
-      if (is_audited) caller.subject = Reflect.get(Object(call.body), 'address');
-      const work = () => (name === 'receive' ? receive(call) : route.handle(call));
-      return this.#run(caller, call.exchange, is_audited, work);
-    };
-    return { ...route, handle };
+    // A caller who may not create a queue can still confirm with PUT that it exists, which changes nothing.
+    const is_audited = is_administrative && caller.may('admin', caller.queue);
+    // The routes of members have the new node's address in their body.
+    if (is_audited && 'body' in call) caller.subject = Reflect.get(Object(call.body), 'address');
+    return this.#run(caller, call.exchange, is_audited, () => operation(call));
   }
 
   /**
    * Returns the caller of a route that checks its callers by itself, or throws. `action` is the name for audit lines.
    * `readCredential` is called only while keys are on, and throws ApiError `unauthorized` if the request has none.
    */
-  async identify(reply: FastifyReply, action: string, readCredential: () => Credential): Promise<KeyCaller> {
-    const caller = new KeyCaller(reply.request, action);
-    await this.#identify(caller, reply, readCredential).catch((error: unknown) => {
+  async identify(
+    request: RequestHead,
+    action: string,
+    params: object,
+    readCredential: () => Credential,
+  ): Promise<KeyCaller> {
+    const caller = new KeyCaller(this.keys, request, action, params);
+    await this.#identify(caller, readCredential).catch((error: unknown) => {
       throw this.#recordRefusal(caller, error);
     });
     return caller;
@@ -148,11 +141,7 @@ export class Auth {
     }
   }
 
-  async #identify(
-    caller: KeyCaller,
-    reply: FastifyReply,
-    readCredential: (request: FastifyRequest) => Credential,
-  ): Promise<void> {
+  async #identify(caller: KeyCaller, readCredential: (caller: KeyCaller) => Credential): Promise<void> {
     const { keys } = this;
     if (!keys.cache.is_fresh) {
       if (!this.#toleratesStaleKeys(caller) && !this.#wasMonitor(caller)) await keys.cache.refresh();
@@ -163,13 +152,13 @@ export class Auth {
       if (caller.was_monitor) return;
     }
     if (!keys.are_required) {
-      const problem = foreignPageProblem(caller.request.headers);
+      const problem = foreignPageProblem(caller.headers);
       if (problem !== null) throw new ApiError('forbidden', problem);
       caller.is_unrestricted = true;
       return;
     }
     keys.checkUsable();
-    const credential = readCredential(caller.request);
+    const credential = readCredential(caller);
     const key = await keys.find(credential.id);
     // A revoked key has no digest. `check` refuses it, and the audit line names it.
     if (key === undefined || (key.revoked_at_ms === 0 && !(await credential.verify(key.digest)))) {
@@ -177,7 +166,7 @@ export class Auth {
     }
     caller.key = key;
     keys.check(key);
-    this.#takeToken(key, reply);
+    this.#takeToken(key);
   }
 
   /** Operators need the status and the metrics most when the catalog has no master. */
@@ -185,8 +174,8 @@ export class Auth {
     return is_monitoring && (this.keys.were_off || (this.last_keys.were_off && !this.keys.are_required));
   }
 
-  #wasMonitor({ action, request }: KeyCaller): boolean {
-    const secret = BEARER.exec(request.headers.authorization ?? '')?.[1];
+  #wasMonitor({ action, headers }: KeyCaller): boolean {
+    const secret = BEARER.exec(headers.authorization ?? '')?.[1];
     if (!STATUS_ROUTES.has(action) || secret === undefined) return false;
     return this.last_keys.mayMonitor(keyIdOf(digestOf(secret)), this.keys.connection.environment.wall_ms());
   }
@@ -201,19 +190,17 @@ export class Auth {
     return error;
   }
 
-  #takeToken({ id, rate_per_s }: KeyEntry, reply: FastifyReply): void {
+  #takeToken({ id, rate_per_s }: KeyEntry): void {
     if (rate_per_s === 0) return;
     // A bucket that has been filling for ever starts full.
     const bucket = this.#buckets.get(id) ?? new TokenBucket(60 * rate_per_s, Number.NEGATIVE_INFINITY);
     this.#buckets.set(id, bucket);
     const { granted, wait_ms } = bucket.take(1, 60 * rate_per_s, performance.now());
-    if (granted > 0) return;
-    reply.header('retry-after', Math.ceil(wait_ms / 1_000));
-    throw new ApiError('rate_limited', `the API key allows ${rate_per_s} requests per second: slow down`);
+    if (granted <= 0) throw new RateLimitError(rate_per_s, wait_ms);
   }
 }
 
-function bearerCredential({ headers }: FastifyRequest): Credential {
+function bearerCredential({ headers }: KeyCaller): Credential {
   const secret = BEARER.exec(headers.authorization ?? '')?.[1];
   if (secret === undefined) {
     throw new ApiError('unauthorized', 'this cluster needs an API key: send the header "Authorization: Bearer KEY"');

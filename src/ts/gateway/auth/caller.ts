@@ -1,12 +1,16 @@
-import type { FastifyRequest } from 'fastify';
+import type { IncomingHttpHeaders } from 'node:http';
 import { assert } from '../../errors.js';
 import type { Grant, KeyEntry } from '../../protocol/messages.js';
 import { ADMIN_GRANTS, allows } from '../../protocol/queues/keys.js';
-import type { Call, Caller, Right } from '../api/route.js';
+import type { Caller, OperationCall, Right } from '../api/operation.js';
+import type { RequestHead } from '../api/route.js';
+import type { ClusterKeys } from './cluster_keys.js';
 
 /** The sender of one request. It has no right until it has been identified. */
 export class KeyCaller implements Caller {
-  readonly request: FastifyRequest;
+  readonly headers: IncomingHttpHeaders;
+  /** The parameters in the request's path, for audit lines. */
+  readonly params: object;
   /** The name of the route or action, for audit lines. */
   readonly action: string;
   /** Read at once, because a closed socket forgets it. */
@@ -24,9 +28,12 @@ export class KeyCaller implements Caller {
   was_monitor = false;
   /** The key that the request creates or revokes, or the node that it adds, for its audit line. */
   subject: string | undefined;
+  readonly #keys: ClusterKeys;
 
-  constructor(request: FastifyRequest, action: string) {
-    this.request = request;
+  constructor(keys: ClusterKeys, request: RequestHead, action: string, params: object) {
+    this.#keys = keys;
+    this.headers = request.headers;
+    this.params = params;
     this.action = action;
     this.address = request.socket.remoteAddress;
   }
@@ -44,6 +51,10 @@ export class KeyCaller implements Caller {
     return allows(grants, right, queue, group);
   }
 
+  checkKey(): void {
+    this.#keys.check(this.key);
+  }
+
   /** Whether the caller has a right on at least one pattern. */
   hasSomewhere(right: Right): boolean {
     return this.grants.some(({ queues }) => this.may(right, queues));
@@ -51,7 +62,7 @@ export class KeyCaller implements Caller {
 }
 
 /** Returns the caller that `Auth.authenticate` has made for a call. */
-export function callerOf({ caller }: Pick<Call, 'caller'>): KeyCaller {
+export function callerOf({ caller }: OperationCall): KeyCaller {
   assert(caller instanceof KeyCaller, 'the request has been authenticated');
   return caller;
 }

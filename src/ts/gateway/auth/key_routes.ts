@@ -15,10 +15,9 @@ import {
   stateOfKey,
   storedGrant,
 } from '../../protocol/queues/keys.js';
-import { beginChange } from '../api/change.js';
 import { formatInstant, instant, parseInstant } from '../api/fields.js';
 import { ApiError, invalidField } from '../api/problem.js';
-import { type Route, route } from '../api/route.js';
+import { Reply, type Route, route } from '../api/route.js';
 import { Type } from '../api/schema.js';
 import { callerOf } from './caller.js';
 import type { ClusterKeys } from './cluster_keys.js';
@@ -131,15 +130,18 @@ export function keyRoutes({ cache, connection }: ClusterKeys): Route[] {
           digest: digestOf(secret),
         };
         caller.subject = keyIdOf(wanted.digest);
-        const { key, created } = await connection.callCatalog('CreateKey', { key: wanted }, await beginChange(call));
+        const { key, created } = await connection.callCatalog(
+          'CreateKey',
+          { key: wanted },
+          await call.exchange.beginChange(),
+        );
         if (key === undefined) {
           const problem = 'an earlier attempt created the key with another secret, which cannot be shown again';
           throw new QueueError('key_exists', `${problem}: revoke that key, and create a new one`, true);
         }
         // An attempt of this very request may have created the key and lost its reply.
         const is_new = created || call.body.secret === undefined;
-        call.reply.code(is_new ? 201 : 200).header('cache-control', 'no-store');
-        return { ...keyJson(key), secret };
+        return new Reply({ ...keyJson(key), secret }, { status: is_new ? 201 : 200, is_secret: true });
       },
     }),
     route({
@@ -160,7 +162,7 @@ export function keyRoutes({ cache, connection }: ClusterKeys): Route[] {
         if (key === undefined) throw new ApiError('key_not_found', 'no key has this id or name');
         caller.subject = key.id;
         const revocation = { id: key.id, revoked_by, force: call.query.force };
-        await connection.callCatalog('RevokeKey', revocation, await beginChange(call));
+        await connection.callCatalog('RevokeKey', revocation, await call.exchange.beginChange());
         // The key is revoked in any case. If this refresh fails, the watch tells this gateway.
         await cache.refresh().catch(() => undefined);
       },

@@ -1,5 +1,5 @@
 import { pubIdOfName } from '../../protocol/queues/settings.js';
-import type { Caller } from '../api/route.js';
+import type { Caller } from '../api/operation.js';
 
 /** A line about a metric of named queues: its HELP or TYPE comment, or a sample with the name of its queue. */
 const QUEUE_LINE = /^(?:# \w+ phxqueue_(?:queue|group)_|phxqueue_(?:queue|group)_\w+\{queue="([^"]+)")/;

@@ -1,9 +1,8 @@
 /** `/healthz`, `/readyz` and `/metrics`, which answer in plain text, as on the admin port. */
-import type { FastifyReply } from 'fastify';
 import { Registry } from 'prom-client';
 import type { Condition } from '../../ops/admin.js';
 import { ApiError } from '../api/problem.js';
-import { type Route, route } from '../api/route.js';
+import { Reply, type Route, route } from '../api/route.js';
 import { Type } from '../api/schema.js';
 import { visibleMetrics } from '../auth/metrics_filter.js';
 
@@ -29,7 +28,7 @@ export function probeRoutes({ health, ready, metrics }: ProbeSources): Route[] {
       summary: 'Answer 200 unless the process should be restarted',
       access: 'public',
       ...TEXT_PAGE,
-      handle: async ({ reply }) => conditionPage(reply, await inTime(health())),
+      handle: async () => conditionPage(await inTime(health())),
     }),
     route({
       method: 'GET',
@@ -38,7 +37,7 @@ export function probeRoutes({ health, ready, metrics }: ProbeSources): Route[] {
       summary: 'Answer 200 if this node can serve requests, and otherwise 503 with the reason',
       access: 'public',
       ...TEXT_PAGE,
-      handle: async ({ reply }) => conditionPage(reply, await inTime(ready())),
+      handle: async () => conditionPage(await inTime(ready())),
     }),
     route({
       method: 'GET',
@@ -48,19 +47,17 @@ export function probeRoutes({ health, ready, metrics }: ProbeSources): Route[] {
       access: { right: 'any', on_queue: false, lists: 'monitor' },
       ...TEXT_PAGE,
       replies: { 200: Type.String() },
-      async handle({ reply, caller }) {
+      async handle({ caller }) {
         const page = await inTime(metrics());
         if (page === undefined) throw new ApiError('unavailable', BLOCKED);
-        reply.type(Registry.PROMETHEUS_CONTENT_TYPE);
-        return visibleMetrics(page, caller);
+        return new Reply(visibleMetrics(page, caller), { media_type: Registry.PROMETHEUS_CONTENT_TYPE });
       },
     }),
   ];
 }
 
-function conditionPage(reply: FastifyReply, { ok, reason }: Condition = { ok: false, reason: BLOCKED }): string {
-  reply.code(ok ? 200 : 503).type('text/plain; charset=utf-8');
-  return `${ok ? 'ok' : reason}\n`;
+function conditionPage({ ok, reason }: Condition = { ok: false, reason: BLOCKED }): Reply {
+  return new Reply(`${ok ? 'ok' : reason}\n`, { status: ok ? 200 : 503, media_type: 'text/plain; charset=utf-8' });
 }
 
 /** Resolves to undefined after `PROBE_MS_MAX`. */

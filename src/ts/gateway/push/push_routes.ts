@@ -8,10 +8,9 @@ import {
   ROTATION_MS_MAX,
   SECRET_PREFIX,
 } from '../../protocol/queues/push.js';
-import { beginChange } from '../api/change.js';
 import { Count, formatInstant, instant, Name } from '../api/fields.js';
 import { ApiError, invalidField } from '../api/problem.js';
-import { type Route, route } from '../api/route.js';
+import { Reply, type Route, route } from '../api/route.js';
 import { type Static, Type } from '../api/schema.js';
 import type { PushService } from './push_service.js';
 
@@ -98,10 +97,9 @@ export function pushRoutes(service: PushService): Route[] {
       if (refusal !== null) throw invalidField('url', `is refused: ${refusal}`);
       const random_secret = SECRET_PREFIX + randomBytes(RANDOM_SECRET_BYTES).toString('base64');
       const request = { ...call.params, push, random_secret, rotate_secret, rotation_ms };
-      const reply = await call.client.catalog.setPush(request, await beginChange(call));
+      const reply = await call.client.catalog.setPush(request, await call.exchange.beginChange());
       service.refresh();
-      call.reply.header('cache-control', 'no-store');
-      return pushJson(call.params, reply);
+      return new Reply(pushJson(call.params, reply), { is_secret: true });
     },
   });
   const getPush = route({
@@ -123,7 +121,7 @@ export function pushRoutes(service: PushService): Route[] {
     params: GroupParams,
     replies: { 204: null },
     async handle(call) {
-      await call.client.catalog.setPush(call.params, await beginChange(call));
+      await call.client.catalog.setPush(call.params, await call.exchange.beginChange());
       service.refresh();
     },
   });

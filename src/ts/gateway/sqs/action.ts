@@ -1,8 +1,7 @@
 /** Defines an entry of the table of SQS actions. */
-
-import type { FastifyReply, FastifyRequest } from 'fastify';
-import type { Exchange } from '../api/exchange.js';
-import type { GatewayContext, Right } from '../api/route.js';
+import type { IncomingHttpHeaders } from 'node:http';
+import type { OperationCall, Right } from '../api/operation.js';
+import type { GatewayContext } from '../api/route.js';
 import { type Static, type TObject, type TSchema, Type } from '../api/schema.js';
 import type { KeyCaller } from '../auth/caller.js';
 import { required } from './errors.js';
@@ -11,7 +10,7 @@ import { nameOfUrl, type Site } from './names.js';
 import type { Queues } from './queues.js';
 
 /** A request whose caller has the right that its action needs. */
-export interface SqsCall {
+export interface SqsCall extends OperationCall {
   readonly context: GatewayContext;
   readonly queues: Queues;
   readonly moves: MoveRunner;
@@ -19,11 +18,7 @@ export interface SqsCall {
   readonly name: string;
   readonly site: Site;
   readonly caller: KeyCaller;
-  /** Throws unless the caller's key is still valid. */
-  readonly checkKey: () => void;
-  readonly exchange: Exchange;
-  readonly request: FastifyRequest;
-  readonly reply: FastifyReply;
+  readonly headers: IncomingHttpHeaders;
 }
 
 /** An operation of SQS. */

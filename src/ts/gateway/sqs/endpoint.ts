@@ -7,10 +7,11 @@ import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
 import { errorStack } from '../../errors.js';
 import type { Exchange } from '../api/exchange.js';
 import { measureJsonBody, parseJsonBody } from '../api/json_body.js';
-import { ApiError } from '../api/problem.js';
+import { ApiError, RateLimitError } from '../api/problem.js';
 import type { GatewayContext } from '../api/route.js';
 import { validate } from '../api/validation.js';
 import type { Auth, Credential } from '../auth/auth.js';
+import { HttpExchange } from '../http/http_exchange.js';
 import type { Action } from './action.js';
 import { type Failure, failureOf, SqsError } from './errors.js';
 import { MOVE_ACTIONS } from './move_actions.js';
@@ -39,18 +40,19 @@ const QUERY_REFUSAL =
 
 /** Adds the SQS endpoint to a gateway. */
 export async function sqsEndpoint(app: FastifyInstance, context: GatewayContext, auth: Auth): Promise<void> {
-  const { traffic, logger } = context;
-  const queues = new Queues(context.client.catalog);
+  const { client, pubs, traffic, logger } = context;
+  const queues = new Queues(client.catalog);
   const moves = new MoveRunner(context, queues);
 
-  async function run(exchange: Exchange, request: FastifyRequest, reply: FastifyReply): Promise<object> {
+  async function run(exchange: Exchange, request: FastifyRequest): Promise<object> {
     if (traffic.is_closing) throw new ApiError('unavailable', 'the server is shutting down: use another node');
     traffic.checkCapacity();
     const [operation, action] = actionOf(request);
     exchange.may_send = true;
     let body: Promise<Buffer> | undefined;
     const readBody = (): Promise<Buffer> => (body ??= exchange.readBody(REQUEST_BYTES_MAX));
-    const caller = await auth.identify(reply, `sqs:${operation}`, () => credentialOf(request, readBody));
+    const readCredential = (): Credential => credentialOf(request, readBody);
+    const caller = await auth.identify(request, `sqs:${operation}`, Object(request.params), readCredential);
     const bytes = await readBody();
     const size = measureJsonBody(bytes, {});
     const input = parseInput(request, action, bytes);
@@ -58,19 +60,9 @@ export async function sqsEndpoint(app: FastifyInstance, context: GatewayContext,
     exchange.moveTo(queue ?? '', size);
     // A caller who may create a queue gets an audit line. Any other can only confirm that the queue exists.
     const right = operation === 'CreateQueue' && caller.may('admin', queue) ? 'admin' : action.right;
-    const checkKey = (): void => auth.keys.check(caller.key);
-    const call = {
-      context,
-      queues,
-      moves,
-      name: queue ?? '',
-      site: siteOf(request),
-      caller,
-      checkKey,
-      exchange,
-      request,
-      reply,
-    };
+    const { headers } = request;
+    const site = siteOf(request);
+    const call = { context, client, pubs, queues, moves, name: queue ?? '', site, headers, caller, exchange };
     return auth.perform(caller, { right, queue, exchange, context }, async () => {
       if (right === 'send') await exchange.waitToSend(size);
       return action.run(call, input);
@@ -78,9 +70,9 @@ export async function sqsEndpoint(app: FastifyInstance, context: GatewayContext,
   }
 
   async function serve(request: FastifyRequest, reply: FastifyReply): Promise<void> {
-    const exchange = traffic.begin(request.raw, reply.raw);
+    const exchange = traffic.track(new HttpExchange(traffic, reply));
     try {
-      const bytes = await run(exchange, request, reply)
+      const bytes = await run(exchange, request)
         .then((result) => {
           const json = Buffer.from(JSON.stringify(result));
           exchange.countReply(json.length);
@@ -90,6 +82,7 @@ export async function sqsEndpoint(app: FastifyInstance, context: GatewayContext,
           const failure = failureOf(error);
           if (failure.name === 'InternalFailure')
             logger.error({ error: errorStack(error) }, 'cannot handle an SQS request');
+          if (error instanceof RateLimitError) reply.header('retry-after', error.retry_after_s);
           return Buffer.from(errorText(reply, failure));
         });
       if (traffic.is_closing) reply.header('connection', 'close');

@@ -1,8 +1,7 @@
 /** The actions that start, list and cancel the tasks which move messages out of a dead-letter queue. */
 import { hash } from 'node:crypto';
 import { DEFAULT_GROUP, isValidName } from '../../protocol/queues/settings.js';
-import { beginChange } from '../api/change.js';
-import { requireRight } from '../api/dispatch.js';
+import { requireRight } from '../api/operation.js';
 import { Type } from '../api/schema.js';
 import { type Action, action, type SqsCall } from './action.js';
 import { checkParameter, required, SqsError } from './errors.js';
@@ -40,7 +39,7 @@ const StartMessageMoveTask = action(
     const { groups } = await context.client.admin.statsOf(entry);
     const to_move = groups.find((group) => group.name === DEFAULT_GROUP)?.ready ?? 0;
     const times = { started_at_ms: Date.now(), reported_at_ms: Date.now() };
-    const options = await beginChange(call);
+    const options = await call.exchange.beginChange();
     const task: MoveTask = {
       // A repeated request gets the handle of the task that its first attempt started.
       id: hash('sha256', options.change.id).slice(0, 32),
@@ -58,7 +57,7 @@ const StartMessageMoveTask = action(
     };
     const { moves } = await queues.update(name, decide, options);
     const is_own = moves.some(({ id, started_at_ms }) => id === task.id && started_at_ms === task.started_at_ms);
-    if (is_own) call.moves.start({ source: name, task, caller: call.caller, checkKey: call.checkKey });
+    if (is_own) call.moves.start({ source: name, task, caller: call.caller, checkKey: () => call.caller.checkKey() });
     return { TaskHandle: handleOf(name, task) };
   },
 );
@@ -99,7 +98,7 @@ const CancelMessageMoveTask = action(
     if (task === undefined || !isActive(task)) throw noTask();
     const cancel = (each: MoveTask): MoveTask =>
       each.id === task.id && isActive(each) ? { ...each, status: 'CANCELLING' } : each;
-    await queues.update(name, (queue) => ({ moves: tasksOf(queue).map(cancel) }), await beginChange(call));
+    await queues.update(name, (queue) => ({ moves: tasksOf(queue).map(cancel) }), await call.exchange.beginChange());
     return { ApproximateNumberOfMessagesMoved: task.moved };
   },
 );

@@ -5,9 +5,10 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import { errorMessage } from '../../errors.js';
 import type { ReceivedMessage } from '../../store_client/queues/receiver.js';
-import { requireRight } from '../api/dispatch.js';
+import type { Caller } from '../api/operation.js';
+import { requireRight } from '../api/operation.js';
 import { problemOf } from '../api/problem.js';
-import type { Caller, GatewayContext } from '../api/route.js';
+import type { GatewayContext } from '../api/route.js';
 import { checkParameter } from './errors.js';
 import type { MoveTask, Queues, SqsQueue } from './queues.js';
 

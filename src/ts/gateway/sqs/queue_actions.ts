@@ -2,8 +2,7 @@
 import type { QueueEntry, Tag } from '../../protocol/messages.js';
 import { hasReason } from '../../protocol/queues/errors.js';
 import { DEFAULT_GROUP } from '../../protocol/queues/settings.js';
-import { beginChange } from '../api/change.js';
-import { requireRight } from '../api/dispatch.js';
+import { requireRight } from '../api/operation.js';
 import { Type } from '../api/schema.js';
 import { type Action, action, queueAction, type SqsCall, type Structure } from './action.js';
 import { checkParameter, quoted, required, SqsError } from './errors.js';
@@ -54,7 +53,7 @@ const CreateQueue = action(
     const tag_list = withTags([], tags);
     const existing = await findQueue(call, name);
     if (existing !== undefined) checkSame(call, existing, wanted);
-    const options = await beginChange(call);
+    const options = await call.exchange.beginChange();
     // The catalog must see a repetition, so that a late copy of the first attempt has no effect.
     if (existing === undefined || (options.change.is_repeated && call.caller.may('admin', name))) {
       requireRight(call.caller, 'admin', name);
@@ -130,19 +129,19 @@ const SetQueueAttributes = queueAction('admin', { Attributes: Texts }, async (ca
     checkCombination(attributes);
     return { settings: wanted.settings, attributes };
   };
-  await call.queues.update(call.name, decide, await beginChange(call));
+  await call.queues.update(call.name, decide, await call.exchange.beginChange());
   return {};
 });
 
 const DeleteQueue = queueAction('admin', {}, async (call) => {
-  await call.context.client.catalog.deleteQueue(call.name, await beginChange(call));
+  await call.context.client.catalog.deleteQueue(call.name, await call.exchange.beginChange());
   return {};
 });
 
 const PurgeQueue = queueAction('admin', {}, async (call) => {
   await call.context.client.admin.purge(call.name, DEFAULT_GROUP, {
     forget_dedup_ids: true,
-    ...(await beginChange(call)),
+    ...(await call.exchange.beginChange()),
   });
   return {};
 });
@@ -150,7 +149,7 @@ const PurgeQueue = queueAction('admin', {}, async (call) => {
 const TagQueue = queueAction('admin', { Tags: Texts }, async (call, { Tags }) => {
   const added = required('Tags', Tags);
   const decide = ({ settings }: SqsQueue): QueueChange => ({ settings: { tags: withTags(settings.tags, added) } });
-  await call.queues.update(call.name, decide, await beginChange(call));
+  await call.queues.update(call.name, decide, await call.exchange.beginChange());
   return {};
 });
 
@@ -159,7 +158,7 @@ const UntagQueue = queueAction('admin', { TagKeys: Type.Array(Type.String()) }, 
   const decide = ({ settings }: SqsQueue): QueueChange => ({
     settings: { tags: settings.tags.filter((t) => !keys.has(t.name)) },
   });
-  await call.queues.update(call.name, decide, await beginChange(call));
+  await call.queues.update(call.name, decide, await call.exchange.beginChange());
   return {};
 });
 

@@ -1,8 +1,8 @@
 /** The action that receives messages. */
 import { isUtf8 } from 'node:buffer';
 import type { MessageHeader } from '../../protocol/messages.js';
-import type { ReceivedMessage, ReceiveOptions } from '../../store_client/queues/receiver.js';
-import { receiveMessages } from '../api/receive.js';
+import type { ReceivedMessage } from '../../store_client/queues/receiver.js';
+import { type ReceiveInput, receiveMessages } from '../api/receive.js';
 import { Type } from '../api/schema.js';
 import { type Action, queueAction, type SqsCall, type Structure } from './action.js';
 import { ENTRIES_MAX } from './batch.js';
@@ -32,21 +32,16 @@ type Receive = Structure<typeof RECEIVE>;
 
 /** ReceiveMessage. Messages that do not reach the client are released, and so lose no attempt. */
 export const ReceiveMessage: Action = queueAction('receive', RECEIVE, async (call, input) => {
-  const { context, exchange, name } = call;
   const options = await optionsOf(call, input);
-  const messages = await receiveMessages(context.client, exchange, name, options);
-  if (messages.length === 0) {
-    call.checkKey();
-    return {};
-  }
+  const messages = await receiveMessages(call, call.name, options);
+  if (messages.length === 0) return {};
   // A repeated attempt must get the same handles, so they cannot hold the present time.
   const now_ms = options.request_id === undefined ? Date.now() : 0;
   return { Messages: messages.map((message) => messageJson(call, input, message, now_ms)) };
 });
 
-async function optionsOf({ queues, name, exchange, request }: SqsCall, input: Receive): Promise<ReceiveOptions> {
+async function optionsOf({ queues, name }: SqsCall, input: Receive): Promise<ReceiveInput> {
   const { MaxNumberOfMessages: max = 1, VisibilityTimeout, WaitTimeSeconds } = input;
-  const { signal } = exchange;
   const attempt_id = isFifo(name) ? input.ReceiveRequestAttemptId : undefined;
   checkToken('ReceiveRequestAttemptId', attempt_id);
   const wait_s = WaitTimeSeconds ?? (await queues.recent(name)).attributes['ReceiveMessageWaitTimeSeconds'] ?? 0;
@@ -54,8 +49,6 @@ async function optionsOf({ queues, name, exchange, request }: SqsCall, input: Re
     max,
     per_key: isFifo(name) ? max : 1,
     wait_ms: Number(wait_s) * 1_000,
-    signal,
-    worker: { name: request.socket.remoteAddress ?? 'local', is_shared: true },
     ...(VisibilityTimeout !== undefined && { lease_ms: toLeaseMs(VisibilityTimeout) }),
     ...(attempt_id !== undefined && { request_id: `sqs ${attempt_id}` }),
   };

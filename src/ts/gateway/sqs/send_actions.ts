@@ -54,7 +54,7 @@ const SendMessageBatch = queueAction(
 /** The actions of this file, by name. */
 export const SEND_ACTIONS: Readonly<Record<string, Action>> = { SendMessage, SendMessageBatch };
 
-async function send({ context, queues, name, request }: SqsCall, entries: readonly NewMessage[]): Promise<Outcome[]> {
+async function send({ context, queues, name, headers }: SqsCall, entries: readonly NewMessage[]): Promise<Outcome[]> {
   const queue = await queues.recent(name);
   const has_groups = !isFifo(name) && entries.some(({ MessageGroupId }) => MessageGroupId !== undefined);
   // All messages of a tenant go to one partition, so a queue with several keeps spreading a group over all of them.
@@ -79,7 +79,7 @@ async function send({ context, queues, name, request }: SqsCall, entries: readon
     }
     return outcomes;
   };
-  return runValid(entries, (entry) => prepare(queue, entry, request.headers['x-amzn-trace-id'], has_tenants), store);
+  return runValid(entries, (entry) => prepare(queue, entry, headers['x-amzn-trace-id'], has_tenants), store);
 }
 
 function prepare(queue: SqsQueue, input: NewMessage, http_trace: unknown, has_tenants: boolean): Prepared {

@@ -4,6 +4,7 @@ import { formatMessageId, parseReceipt } from '../../protocol/queues/ids.js';
 import type { MessageState } from '../../protocol/queues/methods.js';
 import { DEFAULT_GROUP } from '../../protocol/queues/settings.js';
 import { Type } from '../api/schema.js';
+import { settle } from '../api/settle.js';
 import { type Action, queueAction, type SqsCall, type Structure, structure } from './action.js';
 import { type Outcome, onlyOutcome, runBatch, runValid } from './batch.js';
 import { checkParameter, required, SqsError } from './errors.js';
@@ -40,7 +41,7 @@ export const SETTLE_ACTIONS: Readonly<Record<string, Action>> = {
 
 /** An expired handle is an error on a FIFO queue. On a standard queue, it also deletes a later delivery. */
 function deleteAll(call: SqsCall, entries: readonly Structure<typeof DELETE>[]): Promise<Outcome[]> {
-  const { context, name } = call;
+  const { name } = call;
   const expired = (): Outcome =>
     isFifo(name) ? new SqsError('InvalidParameterValueException', 'the receipt handle has expired') : DONE;
   return runValid(entries, handleOf, async (handles) => {
@@ -49,7 +50,7 @@ function deleteAll(call: SqsCall, entries: readonly Structure<typeof DELETE>[]):
     const late = isFifo(name) ? handles.filter((each) => Date.now() >= each.received_at_ms + each.lease_ms) : [];
     for (const handle of late) if ((await stateOf(call, handle)) === 'ready') outcomes.set(handle, expired());
     const live = handles.filter((handle) => !outcomes.has(handle));
-    const errors = await context.client.leases.ack(name, receiptsOf(live), { any_lease: !isFifo(name) });
+    const errors = await settle(call, name, 'ack', receiptsOf(live), { any_lease: !isFifo(name) });
     for (const [at, handle] of live.entries()) {
       outcomes.set(handle, hasReason(errors[at], 'lease_lost') ? expired() : (errors[at] ?? DONE));
     }
@@ -58,8 +59,7 @@ function deleteAll(call: SqsCall, entries: readonly Structure<typeof DELETE>[]):
 }
 
 function changeAll(call: SqsCall, entries: readonly Structure<typeof CHANGE>[]): Promise<Outcome[]> {
-  const { context, name } = call;
-  const { leases } = context.client;
+  const { name } = call;
   const any_lease = !isFifo(name);
   return runValid(entries, changeOf, async (changes) => {
     await call.queues.recent(name);
@@ -68,9 +68,14 @@ function changeAll(call: SqsCall, entries: readonly Structure<typeof CHANGE>[]):
     const timeouts = [...new Set(changes.map(({ visibility_s }) => visibility_s))].sort((one, other) => other - one);
     for (const timeout_s of timeouts) {
       const part = changes.filter(({ visibility_s }) => visibility_s === timeout_s).reverse();
+      const receipts = receiptsOf(part);
       const errors = await (timeout_s === 0
-        ? leases.nack(name, receiptsOf(part), { delay_ms: 0, reason: 'the visibility timeout was set to 0', any_lease })
-        : leases.extend(name, receiptsOf(part), { lease_ms: timeout_s * 1_000, any_lease, revives: any_lease }));
+        ? settle(call, name, 'nack', receipts, {
+            delay_ms: 0,
+            reason: 'the visibility timeout was set to 0',
+            any_lease,
+          })
+        : settle(call, name, 'extend', receipts, { lease_ms: timeout_s * 1_000, any_lease, revives: any_lease }));
       for (const [at, change] of part.entries()) {
         const is_lost = hasReason(errors[at], 'lease_lost');
         outcomes.set(change, is_lost ? await outcomeOfLost(call, change) : (errors[at] ?? DONE));

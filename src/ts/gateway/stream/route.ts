@@ -8,9 +8,11 @@ import type { Socket } from 'node:net';
 import type { FastifyInstance } from 'fastify';
 import { type WebSocket, WebSocketServer } from 'ws';
 import { STREAM_HEADER, STREAM_JSON_BYTES_MAX, STREAM_PATH, STREAM_SILENCE_MS } from '../../common/stream_frames.js';
+import { assert } from '../../errors.js';
 import { ApiError } from '../api/problem.js';
-import { type Authenticate, type Call, type Route, route } from '../api/route.js';
+import { type Route, route } from '../api/route.js';
 import { Type } from '../api/schema.js';
+import { HttpExchange } from '../http/http_exchange.js';
 import { StreamCalls } from './calls.js';
 import { Stream } from './stream.js';
 
@@ -55,8 +57,8 @@ export function acceptStreams(app: FastifyInstance, server: Server): void {
   });
 }
 
-/** Returns the route that opens a stream. `authenticate` checks each call on it. */
-export function streamRoute(authenticate: Authenticate): Route {
+/** Returns the route that opens a stream. */
+export function streamRoute(): Route {
   const limits = { maxPayload: STREAM_JSON_BYTES_MAX + FRAME_OVERHEAD_BYTES, maxFragments: FRAGMENTS_MAX };
   const server = new WebSocketServer({ noServer: true, clientTracking: false, autoPong: false, ...limits });
   return route({
@@ -77,26 +79,26 @@ export function streamRoute(authenticate: Authenticate): Route {
     }),
     replies: { 101: null },
     async handle(call) {
-      const socket = await upgrade(server, call);
-      if (socket !== null) {
-        await new Stream(socket, call, new StreamCalls(call, authenticate), call.query.silence_ms ?? SILENCE_MS).closed;
-      }
-      return call.reply;
+      assert(call.exchange instanceof HttpExchange, 'a stream begins with an HTTP request');
+      const { reply } = call.exchange;
+      const { request } = reply;
+      const web_socket = await upgrade(server, request.raw);
+      reply.hijack();
+      if (web_socket === null) return;
+      const calls = new StreamCalls(call, request);
+      await new Stream(web_socket, request.socket, call, calls, call.query.silence_ms ?? SILENCE_MS).closed;
     },
   });
 }
 
 /** Resolves to null if the client has hung up. Rejects with ApiError if the request is not a valid upgrade. */
-function upgrade(server: WebSocketServer, { request: { raw }, reply }: Call): Promise<WebSocket | null> {
+function upgrade(server: WebSocketServer, raw: IncomingMessage): Promise<WebSocket | null> {
   return new Promise((resolve, reject) => {
     const refuse = ({ message }: { readonly message: string }): void =>
       reject(new ApiError('invalid_request', `${STREAM_PATH} needs a WebSocket client: ${message}`));
     if (!(raw instanceof ApiRequest && raw.upgrade)) return refuse({ message: 'the request asks for no upgrade' });
     // Without a `verifyClient`, the upgrade succeeds or fails before this call returns.
-    server.once('wsClientError', refuse).handleUpgrade(raw, raw.socket, Buffer.alloc(0), (socket) => {
-      reply.hijack();
-      resolve(socket);
-    });
+    server.once('wsClientError', refuse).handleUpgrade(raw, raw.socket, Buffer.alloc(0), (socket) => resolve(socket));
     server.off('wsClientError', refuse);
     resolve(null);
   });

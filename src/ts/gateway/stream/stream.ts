@@ -46,10 +46,10 @@ export class Stream {
   #next_ping: Buffer | undefined;
   #is_interrupted = false;
 
-  constructor(web_socket: WebSocket, upgrade: Call, calls: StreamCalls, silence_ms: number) {
+  constructor(web_socket: WebSocket, socket: Socket, upgrade: Call, calls: StreamCalls, silence_ms: number) {
     const { traffic, exchange } = upgrade;
     this.#web_socket = web_socket;
-    this.#socket = upgrade.request.socket;
+    this.#socket = socket;
     this.#upgrade = upgrade;
     this.#calls = calls;
     this.#check_ms = silence_ms / 3;

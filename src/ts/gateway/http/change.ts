@@ -6,8 +6,9 @@ import type { ChangeStamp } from '../../protocol/messages.js';
 import { ASSUMED_AGE_MS, beganMs, checkAwaited } from '../../protocol/queues/change_stamp.js';
 import { QueueError } from '../../protocol/queues/errors.js';
 import type { Change } from '../../store_client/queues/change.js';
-import { ApiError } from './problem.js';
-import { Type } from './schema.js';
+import type { ChangeOptions } from '../api/exchange.js';
+import { ApiError } from '../api/problem.js';
+import { Type } from '../api/schema.js';
 
 const STAMP = /^id=([\w-]{16,64}), *sent=(-?\d{1,15}), *timeout=(\d{1,15}), *age=(\d{1,12})$/;
 const STAMP_RULE =
@@ -26,21 +27,9 @@ export const CHANGE_HEADERS = Type.Object({
   ),
 });
 
-/** The options of all calls to stores that one change makes. */
-export interface ChangeOptions {
-  readonly change: Change;
-  /** Fires when the caller closes its connection. */
-  readonly signal: AbortSignal;
-}
-
 /** Starts the change that a request of the API or of an AWS SDK asks for. Rejects if its caller no longer waits. */
-export async function beginChange({
-  request,
-  reply,
-}: {
-  readonly request: FastifyRequest;
-  readonly reply: FastifyReply;
-}): Promise<ChangeOptions> {
+export async function beginChange(reply: FastifyReply): Promise<ChangeOptions> {
+  const { request } = reply;
   // A process that was paused reads a request one turn of the event loop before it reads the end of the connection.
   await nextTurn();
   await nextTurn();

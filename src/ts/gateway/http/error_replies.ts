@@ -4,9 +4,8 @@ import type { Duplex } from 'node:stream';
 import type { FastifyReply, FastifyRequest } from 'fastify';
 import type { Logger } from '../../common/logger.js';
 import { errorStack } from '../../errors.js';
-import { ApiError, PROBLEM_TYPE, problemOf } from './problem.js';
+import { ApiError, PROBLEM_TYPE, problemOf, retryAfterS } from '../api/problem.js';
 
-const RETRY_AFTER_S = 1;
 const METHODS = ['GET', 'HEAD', 'PUT', 'POST', 'PATCH', 'DELETE'] as const;
 /** How much of an unknown path an error repeats. */
 const SHOWN_PATH_LENGTH_MAX = 200;
@@ -18,7 +17,7 @@ export function sendError(reply: FastifyReply, error: unknown, logger: Logger): 
     const { method, routeOptions } = reply.request;
     logger.error({ method, route: routeOptions.url, error: errorStack(error) }, 'cannot handle an API request');
   }
-  if (problem.retryable && !reply.hasHeader('retry-after')) reply.header('retry-after', RETRY_AFTER_S);
+  if (problem.retryable) reply.header('retry-after', retryAfterS(error));
   if (problem.code === 'unauthorized') reply.header('www-authenticate', 'Bearer');
   reply.code(problem.status).header('content-type', PROBLEM_TYPE).send(JSON.stringify(problem));
 }

@@ -1,9 +1,9 @@
 /** Generates the OpenAPI document from the route table. */
 import { type FastifySchema, fastify } from 'fastify';
+import { PROBLEM_TYPE, Problem } from '../api/problem.js';
+import { Reply, type Route, route } from '../api/route.js';
+import { type TSchema, Type } from '../api/schema.js';
 import { CHANGE_HEADERS } from './change.js';
-import { PROBLEM_TYPE, Problem } from './problem.js';
-import { type Route, route } from './route.js';
-import { type TSchema, Type } from './schema.js';
 
 const documents = new WeakMap<readonly Route[], Promise<string>>();
 
@@ -15,11 +15,10 @@ export const OPENAPI_ROUTE = route({
   summary: 'Get this document',
   access: { right: 'any', on_queue: false },
   replies: { 200: Type.Object({}, { additionalProperties: true }) },
-  handle({ routes, reply }) {
+  async handle({ routes }) {
     const document = documents.get(routes) ?? buildOpenApi(routes).then((built) => JSON.stringify(built));
     documents.set(routes, document);
-    reply.type('application/json; charset=utf-8');
-    return document;
+    return new Reply(await document, { media_type: 'application/json; charset=utf-8' });
   },
 });
 

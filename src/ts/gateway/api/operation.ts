@@ -1,0 +1,41 @@
+/**
+ * This folder holds the operations of the API. An operation is a function from a caller, an input and a signal to a
+ * result. It knows no transport: `http/`, `stream/` and `sqs/` translate requests into calls of it. This file defines
+ * what every operation gets besides its input.
+ */
+import type { QueueClient } from '../../store_client/queues/queue_client.js';
+import type { Exchange } from './exchange.js';
+import { ApiError } from './problem.js';
+import type { PubSender } from './pub_sender.js';
+
+/** What a caller may do. `any` stands for at least one of the others. */
+export type Right = 'send' | 'receive' | 'read' | 'monitor' | 'admin' | 'any';
+
+/** The sender of a request. */
+export interface Caller {
+  /** The caller's IP address, if it is known. */
+  readonly address: string | undefined;
+  /**
+   * Whether the caller has a right. `queue` is undefined if the operation does not concern one queue, and `group` if it
+   * concerns all groups.
+   */
+  may(right: Right, queue?: string, group?: string): boolean;
+  /** Throws unless the caller's key is still valid. */
+  checkKey(): void;
+}
+
+/** One call of an operation. */
+export interface OperationCall {
+  readonly client: QueueClient;
+  readonly pubs: PubSender;
+  readonly caller: Caller;
+  /** Has the call's signal, and counts its memory. */
+  readonly exchange: Exchange;
+}
+
+/** Throws ApiError `forbidden` unless the caller has a right. */
+export function requireRight(caller: Caller, right: Right, queue?: string): void {
+  if (caller.may(right, queue)) return;
+  const needed = right === 'any' ? 'a right' : `the right "${right}"`;
+  throw new ApiError('forbidden', `this request needs ${needed}${queue === undefined ? '' : ` on queue "${queue}"`}`);
+}

@@ -1,0 +1,74 @@
+/** The operations that settle and extend leases. They take and return decoded values. */
+import { checkBatch, RESULT_BYTES_MAX } from '../../protocol/queues/limits.js';
+import type { AckSend } from '../../store_client/queues/ack_sends.js';
+import type { AckResult, SettleResults, Settler } from '../../store_client/queues/settler.js';
+import { requireReceipts } from './group_rights.js';
+import type { OperationCall } from './operation.js';
+import { ApiError } from './problem.js';
+import type { ReadMessage } from './send.js';
+
+/** A smaller ack does not wait for its turn among the sends of its queue. */
+const SMALL_BYTES_MAX = 64 * 1024;
+
+/** Acks that may store results and send messages. `Sent` is a message as the transport has decoded it. */
+export interface AckInput<Sent> {
+  readonly acks: readonly { readonly receipt: string; readonly send?: readonly Sent[] }[];
+  /** For each ack, its result. */
+  readonly results: readonly AckResult[];
+  /** The size of the request. */
+  readonly bytes: number;
+}
+
+/** Applies one action to leases. Rejects if a receipt belongs to a group from which the caller may not receive. */
+export function settle<Action extends 'ack' | 'nack' | 'extend' | 'release'>(
+  call: OperationCall,
+  queue: string,
+  action: Action,
+  receipts: readonly string[],
+  options: Parameters<Settler[Action]>[2],
+): Promise<SettleResults> {
+  const { leases } = call.client;
+  if (call.caller.may('receive', queue)) return leases[action](queue, receipts, options);
+  return requireReceipts(call, queue, receipts).then(() => leases[action](queue, receipts, options));
+}
+
+/** Acknowledges messages. Rejects if a message to send is invalid, or if the caller may not send to its queue. */
+export async function acknowledge<Sent extends { readonly queue: string }>(
+  call: OperationCall,
+  queue: string,
+  { acks, results, bytes }: AckInput<Sent>,
+  read: ReadMessage<Sent>,
+): Promise<SettleResults> {
+  checkBatch(acks.length, results.reduce(addStoredSize, 0));
+  const has_sends = acks.some(({ send }) => send !== undefined && send.length > 0);
+  if (has_sends && bytes > SMALL_BYTES_MAX) await call.exchange.waitToSend(bytes);
+  const sends = has_sends ? sendsOf(call, acks, read) : undefined;
+  const receipts = acks.map(({ receipt }) => receipt);
+  return await settle(call, queue, 'ack', receipts, { results, sends });
+}
+
+/** A result that is too large is left out, so it does not count. */
+function addStoredSize(sum: number, result: AckResult): number {
+  return typeof result === 'object' && result.length <= RESULT_BYTES_MAX ? sum + result.length : sum;
+}
+
+function sendsOf<Sent extends { readonly queue: string }>(
+  { caller }: OperationCall,
+  acks: AckInput<Sent>['acks'],
+  read: ReadMessage<Sent>,
+): AckSend[][] {
+  let total_bytes = 0;
+  return acks.map(({ send = [] }, ack_index) =>
+    send.map((sent, index) => {
+      const { queue } = sent;
+      const path = `acks[${ack_index}].send[${index}]`;
+      if (!caller.may('send', queue)) {
+        throw new ApiError('forbidden', `${path} needs the right "send" on queue "${queue}"`, `${path}.queue`);
+      }
+      const message = read(sent, path);
+      total_bytes += message.bytes;
+      checkBatch(acks.length, total_bytes);
+      return { queue, message };
+    }),
+  );
+}

@@ -1,0 +1,61 @@
+/** This folder translates between HTTP and the operations. This file serves the route table with Fastify. */
+import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
+import { runRoute } from '../api/dispatch.js';
+import { type GatewayContext, Reply, type Route } from '../api/route.js';
+import { sendError } from './error_replies.js';
+import { HttpExchange } from './http_exchange.js';
+
+declare module 'fastify' {
+  interface FastifyContextConfig {
+    /** The entry of the route table, for the hooks of plugins. */
+    route?: Route;
+  }
+}
+
+/** Adds the routes of the table to a Fastify scope of their own. */
+export function addRoutes(scope: FastifyInstance, context: GatewayContext): void {
+  const { traffic, logger } = context;
+  // `runRoute` reads the body itself, after it has checked the caller, and counts the bytes as they arrive.
+  scope.removeAllContentTypeParsers();
+  scope.addContentTypeParser('*', (_request, _payload, done) => done(null));
+
+  async function serve(route: Route, request: FastifyRequest, reply: FastifyReply): Promise<void> {
+    const exchange = traffic.track(new HttpExchange(traffic, reply));
+    try {
+      const result = await runRoute(context, route, request, exchange, Object(request.params), request.url);
+      if (traffic.is_closing) reply.header('connection', 'close');
+      if (!reply.sent) sendResult(exchange, result);
+    } catch (error) {
+      if (traffic.is_closing) reply.header('connection', 'close');
+      sendError(reply, error, logger);
+    } finally {
+      exchange.end();
+    }
+  }
+
+  for (const route of context.routes) {
+    const handler = (request: FastifyRequest, reply: FastifyReply): void => void serve(route, request, reply);
+    scope.route({ method: route.method, url: route.url, config: { route }, handler });
+  }
+}
+
+function sendResult(exchange: HttpExchange, result: unknown): void {
+  const { reply } = exchange;
+  if (result instanceof Reply) {
+    const { status = 200, media_type, is_secret } = result.details;
+    reply.code(status);
+    if (media_type !== undefined) reply.type(media_type);
+    if (is_secret) reply.header('cache-control', 'no-store');
+    sendResult(exchange, result.value);
+  } else if (result === undefined) {
+    reply.code(204).send();
+  } else if (typeof result === 'string') {
+    exchange.count(result.length);
+    reply.send(result);
+  } else {
+    // Node.js would join a string with the head of the reply, and then encode it into a buffer of three times its size.
+    const bytes = Buffer.from(JSON.stringify(result));
+    exchange.countReply(bytes.length);
+    reply.header('content-type', 'application/json; charset=utf-8').send(bytes);
+  }
+}
