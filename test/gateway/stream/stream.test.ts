@@ -137,7 +137,8 @@ test.serial(
 );
 
 test.serial('a broken stream keeps the leases of a reply that its client has read', async (t) => {
-  const stream = await openStream(t, api.url);
+  // A paused client answers no ping, and would lose its subscriptions on a slow machine.
+  const stream = await openStream(t, api.url, {}, '?silence_ms=60000');
   const large = { messages: Array.from({ length: 7 }, () => ({ body: 'x'.repeat(1024 * 1024) })) };
   const sends = [large, ONE, large, large, large];
   const queues = await Promise.all(sends.map(() => api.newQueue({ lease_ms: 3_600_000 })));
