@@ -6,6 +6,7 @@ import { request as httpRequest, type IncomingMessage } from 'node:http';
 import { text } from 'node:stream/consumers';
 import test, { type ExecutionContext } from 'ava';
 import type { ServeProcess } from '../../harness/serve_cluster.js';
+import { openStream } from '../gateway/stream/fixture.js';
 import { fullTest } from '../support/tiers.js';
 import { until } from '../support/waiting.js';
 import { type Received, request, startCluster } from './fixture.js';
@@ -183,3 +184,42 @@ slow('three nodes survive the largest sends, receives and listings through all o
   await flood(t, nodes, [largestBatch()], 120, 3);
   await flood(t, nodes, [LIST, RECEIVE], 120, 1);
 });
+
+/** Opens streams that wait, streams that read nothing, and idle ones. Each busy stream makes 1,000 calls at once. */
+async function reachStreamLimits(t: ExecutionContext, busy: number, idle: number): Promise<void> {
+  t.timeout(600_000);
+  const nodes = await startNodes(t);
+  const [node] = nodes as [ServeProcess];
+  await request(nodes, 'PUT', '/v1/queues/empty', { partitions: 4 });
+  await fill(nodes, largestBatch(), 12);
+  const open = () => openStream(t, node.url, {}, '?silence_ms=60000');
+  for (let left = idle; left > 0; left -= 100) await Promise.all(Array.from({ length: 100 }, open));
+  const waiting = await Promise.all(Array.from({ length: busy }, open));
+  const unread = await Promise.all(Array.from({ length: busy }, open));
+  let refused = 0;
+  for (const stream of waiting) {
+    for (let left = 1_000; left > 0; left -= 1) void stream.call('SUBSCRIBE', 'empty').then(() => refused++);
+    await stream.call('ACK', 'empty', { receipts: [] });
+  }
+  await until('the surplus subscriptions are refused', () => refused >= busy * 1_000 - 6_000);
+  for (const stream of unread) {
+    stream.socket.pause();
+    for (let left = 8; left > 0; left -= 1) void stream.call('RECEIVE', 'large');
+  }
+  await until('large replies are unread', async () => (await countsOf(nodes)).groups[0].in_flight >= 32);
+  for (const stream of unread) for (let left = 1_000; left > 0; left -= 1) void stream.call('ACK', 'large', '{');
+  const wait = { method: 'GET', path: '/v1/queues/empty/messages/by-dedup-id?dedup_id=a&wait_ms=1' };
+  t.is(await call(node, wait), 429);
+  const works = async () => (await call(node, { method: 'GET', path: '/v1/queues/other' })) === 200;
+  await until('the node answers for another queue', works);
+  await useOtherQueue(t, node);
+  t.log(/VmHWM:.*/.exec(readFileSync(`/proc/${node.pid}/status`, 'utf8'))?.[0]);
+}
+
+quick('a node survives streams that wait or read nothing, and serves another queue', (t) =>
+  reachStreamLimits(t, 12, 0),
+);
+
+slow('a node survives such streams among nearly as many connections as it admits', (t) =>
+  reachStreamLimits(t, 60, 9_800),
+);

@@ -85,7 +85,7 @@ export abstract class Exchange {
     this.#send_bytes = bytes;
   }
 
-  /** Runs a receive that may wait for messages. Rejects with ApiError if too many receives wait already. */
+  /** Runs a call that may wait for messages or a result. Rejects with ApiError if too many calls wait already. */
   async whileWaiting<Result>(queue: string, receive: () => Promise<Result>): Promise<Result> {
     const { waits } = this.#traffic;
     if (!waits.hasRoom(queue)) throw overloaded();

@@ -247,7 +247,9 @@ async function showMessage(
   if (query.group !== undefined || wait_ms > 0) requireGroup(caller, 'read', queue, group);
   const stored = await (wait_ms === 0
     ? client.status.find(queue, which)
-    : client.status.awaitOutcome(queue, which, { group, wait_ms, signal: exchange.signal }));
+    : exchange.whileWaiting(queue, () =>
+        client.status.awaitOutcome(queue, which, { group, wait_ms, signal: exchange.signal }),
+      ));
   const groups = stored.groups.filter((each) => caller.may('read', queue, each.group));
   if (groups.length === 0) requireRight(caller, 'read', queue);
   const [message = stored] = decompressFitting([stored]);

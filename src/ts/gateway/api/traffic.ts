@@ -26,6 +26,8 @@ export class Traffic {
   readonly waits = new FairBudget<string>(WAIT_LIMITS);
   /** The number of open streams. */
   streams = 0;
+  /** The number of replies on all streams that are not written yet. */
+  unwritten_replies = 0;
   /** Is told about each reply on a stream, which the hooks of Fastify do not see. */
   onStreamReply: (route: string, status: number, elapsed_ms: number) => void = () => undefined;
   readonly #bytes_max: number;

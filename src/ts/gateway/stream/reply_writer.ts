@@ -1,5 +1,6 @@
 import type { Socket } from 'node:net';
 import type { WebSocket } from 'ws';
+import type { Traffic } from '../api/traffic.js';
 import type { StreamExchange } from './calls.js';
 
 /** The stream reads no further calls while more replies than this wait for an earlier one. */
@@ -12,6 +13,7 @@ const WAITING_MAX = 64;
 export class ReplyWriter {
   readonly #web_socket: WebSocket;
   readonly #socket: Socket;
+  readonly #traffic: Traffic;
   readonly #onWritten: () => void;
   readonly #waiting: [call: StreamExchange, bytes: Buffer][] = [];
   /** The calls whose replies wait or are being written. */
@@ -19,9 +21,10 @@ export class ReplyWriter {
   /** Whether a flush is scheduled, or will follow the reply with leases that is being written. */
   #is_flush_due = false;
 
-  constructor(web_socket: WebSocket, socket: Socket, onWritten: () => void) {
+  constructor(web_socket: WebSocket, socket: Socket, traffic: Traffic, onWritten: () => void) {
     this.#web_socket = web_socket;
     this.#socket = socket;
+    this.#traffic = traffic;
     this.#onWritten = onWritten;
     socket.on('drain', () => this.#applyBackpressure());
   }
@@ -31,9 +34,15 @@ export class ReplyWriter {
     return this.#unwritten.size;
   }
 
+  /** Whether many replies wait for a client that has not read the earlier ones. */
+  get is_backed_up(): boolean {
+    return this.#socket.writableLength > 0 && this.#unwritten.size > WAITING_MAX;
+  }
+
   /** Closes the call once its reply is written or lost. */
   write(call: StreamExchange, bytes: Buffer): void {
     this.#unwritten.add(call);
+    this.#traffic.unwritten_replies += 1;
     this.#waiting.push([call, bytes]);
     if (this.#is_flush_due) this.#applyBackpressure();
     else process.nextTick(this.#flush);
@@ -43,6 +52,8 @@ export class ReplyWriter {
   /** Reports the unwritten replies as lost, after the connection has ended. */
   abandon(): void {
     for (const call of this.#unwritten) call.close(false);
+    this.#traffic.unwritten_replies -= this.#unwritten.size;
+    this.#unwritten.clear();
   }
 
   readonly #flush = (): void => {
@@ -51,7 +62,7 @@ export class ReplyWriter {
     this.#socket.cork();
     for (const [call, bytes] of this.#waiting.splice(0, last === -1 ? this.#waiting.length : last + 1)) {
       this.#web_socket.send(bytes, (error) => {
-        this.#unwritten.delete(call);
+        if (this.#unwritten.delete(call)) this.#traffic.unwritten_replies -= 1;
         call.close(!error && !this.#socket.destroyed);
         if (call.leases !== undefined) this.#flush();
         this.#onWritten();

@@ -15,6 +15,10 @@ const REVOKED_MS = 5_000;
 const PARTIAL_BYTES_MAX = 16 * 1024;
 /** The memory that each read of an incomplete frame takes besides its bytes. */
 const READ_OVERHEAD_BYTES = 512;
+/** The estimated memory of a reply whose leases are not confirmed yet. */
+const UNCONFIRMED_BYTES = 1024;
+/** With more unwritten replies than this on all streams, a gateway ends the streams that do not read theirs. */
+const UNWRITTEN_REPLIES_MAX = 4_096;
 /** The size of a client's ping or pong without its payload. */
 const CONTROL_HEADER_BYTES = 6;
 /** The close codes of RFC 6455. */
@@ -53,7 +57,7 @@ export class Stream {
     this.#upgrade = upgrade;
     this.#calls = calls;
     this.#check_ms = silence_ms / 3;
-    this.#writer = new ReplyWriter(web_socket, this.#socket, () => {
+    this.#writer = new ReplyWriter(web_socket, this.#socket, traffic, () => {
       this.#stuck_checks = 0;
       this.#closeIfInterrupted();
     });
@@ -128,7 +132,7 @@ export class Stream {
     else if (frame.kind === FrameKind.CANCEL) this.#running.get(frame.id)?.interrupt();
     else if (frame.kind === FrameKind.CONFIRM) {
       this.#unconfirmed.get(frame.id)?.();
-      this.#unconfirmed.delete(frame.id);
+      this.#forget(frame.id);
     } else if (this.#running.has(frame.id)) this.#close(CloseCode.POLICY, 'a call with this id is in progress');
     else if (this.#running.size >= STREAM_CALLS_MAX) {
       this.#close(CloseCode.POLICY, `a stream may have at most ${STREAM_CALLS_MAX} calls in progress`);
@@ -146,15 +150,24 @@ export class Stream {
     const { leases, retry_after_ms, arrived_ms } = call;
     this.#running.delete(id);
     if (leases?.confirm !== undefined) {
+      if (!this.#unconfirmed.has(id) && !this.#socket.destroyed) this.#upgrade.exchange.count(UNCONFIRMED_BYTES);
       this.#unconfirmed.set(id, leases.confirm);
       const [oldest] = this.#unconfirmed.size > STREAM_CALLS_MAX ? this.#unconfirmed.keys() : [];
-      if (oldest !== undefined) this.#unconfirmed.delete(oldest);
+      if (oldest !== undefined) this.#forget(oldest);
     }
     const waited_ms = Math.min(Math.max(0, Math.floor((leases?.since_ms ?? 0) - arrived_ms)), 2 ** 32 - 1);
     const needs_confirmation = leases?.confirm !== undefined;
     const relayed = status === 200 && this.#upgrade.client.isLedElsewhere(call.frame.queue);
     this.#writer.write(call, encodeFrame({ id, json, status, retry_after_ms, needs_confirmation, waited_ms, relayed }));
     call.end();
+    // A refusal needs a reply too, so only the end of the stream bounds the memory of a client that does not read.
+    const { traffic } = this.#upgrade;
+    const is_short = traffic.is_overloaded || traffic.unwritten_replies > UNWRITTEN_REPLIES_MAX;
+    if (is_short && this.#writer.is_backed_up) this.#web_socket.terminate();
+  }
+
+  #forget(id: number): void {
+    if (this.#unconfirmed.delete(id) && !this.#socket.destroyed) this.#upgrade.exchange.count(-UNCONFIRMED_BYTES);
   }
 
   /** It counts checks instead of time, so that a stall of this process is not a silence of the client. */
