@@ -104,13 +104,19 @@ const IMPORTS = FILES.flatMap(({ path, code }) =>
   [...code.matchAll(/(?:^(?:import|export) (type )?[^;]*?from |import\()'([^']+)'/gm)].map(([, type, name = '']) => ({
     from: path,
     /** Null for a package. */
-    to: name.startsWith('.') ? join(dirname(path), name).replace(/\.js$/, '.ts') : null,
+    to: targetOf(path, name)?.replace(/\.js$/, '.ts') ?? null,
     name,
     is_type: type !== undefined,
   })),
 );
 const LOCAL_IMPORTS = IMPORTS.flatMap(({ to, ...rest }) => (to === null ? [] : [{ to, ...rest }]));
 const CODE_IMPORTS = LOCAL_IMPORTS.filter(({ is_type }) => !is_type);
+
+/** The console reaches the gateway's declarations through `#gateway`. */
+function targetOf(path: string, name: string): string | null {
+  if (name.startsWith('#gateway/')) return name.slice(1);
+  return name.startsWith('.') ? join(dirname(path), name) : null;
+}
 
 function withoutComments(text: string): string {
   return text.replace(/\/\*[\s\S]*?\*\//g, '').replace(/\/\/.*$/gm, '');

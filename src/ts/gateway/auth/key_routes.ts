@@ -18,7 +18,7 @@ import {
 import { formatInstant, instant, parseInstant } from '../api/fields.js';
 import { ApiError, invalidField } from '../api/problem.js';
 import { Reply, type Route, route } from '../api/route.js';
-import { Type } from '../api/schema.js';
+import { type Static, Type } from '../api/schema.js';
 import { callerOf } from './caller.js';
 import type { ClusterKeys } from './cluster_keys.js';
 
@@ -64,6 +64,12 @@ const NewKey = Type.Object(
   { ...KEY_FIELDS, secret: Type.String({ description: 'The bearer token. The cluster cannot show it again.' }) },
   { title: 'NewKey' },
 );
+const Identity = Type.Object({ keys_enabled: Type.Boolean(), key: Type.Nullable(Key), grants: Grants });
+
+/** An API key, without its secret. */
+export type Key = Static<typeof Key>;
+/** The reply of `GET /v1/whoami`. The key is null while keys are off. */
+export type Identity = Static<typeof Identity>;
 
 /** Builds the routes. */
 export function keyRoutes({ cache, connection }: ClusterKeys): Route[] {
@@ -74,7 +80,7 @@ export function keyRoutes({ cache, connection }: ClusterKeys): Route[] {
       name: 'whoami',
       summary: "Show the caller's key and rights, and whether keys are on",
       access: { right: 'any', on_queue: false },
-      replies: { 200: Type.Object({ keys_enabled: Type.Boolean(), key: Type.Nullable(Key), grants: Grants }) },
+      replies: { 200: Identity },
       handle(call) {
         const { key, grants } = callerOf(call);
         return { keys_enabled: key !== null, key: key && keyJson(key), grants: grants.map(grantTerms) };
