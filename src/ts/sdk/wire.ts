@@ -1,23 +1,13 @@
 /** The paths and JSON forms of the HTTP API. */
+
 import { describeValue } from '../common/describe.js';
+import type { MessageJson } from '../common/message_fields.js';
 import { argumentError, PhxQueueError, type Problem, warnOnce } from './errors.js';
 
 /** As milliseconds this is in 1973, and as seconds in the year 5138. */
 const PLAUSIBLE_INSTANT_MS_MIN = 1e11;
 
-/** The fields that every reply with a message has. */
-export interface MessageJson {
-  readonly id: string;
-  readonly sent_at: string;
-  readonly headers: Record<string, string>;
-  readonly headers_base64?: Record<string, string>;
-  readonly body?: string;
-  readonly body_base64?: string;
-  readonly key?: string;
-  readonly priority?: number;
-  readonly tenant?: string;
-  readonly origin?: object;
-}
+export type { MessageJson };
 
 /** A message in the reply to a receive. */
 export interface ReceivedJson extends MessageJson {

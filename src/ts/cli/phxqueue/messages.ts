@@ -3,6 +3,7 @@
 import { isUtf8 } from 'node:buffer';
 import type { Command } from 'commander';
 import { BATCH_MESSAGES_MAX, DEFAULT_PRIORITY } from '../../common/api_limits.js';
+import type { MessageJson } from '../../common/message_fields.js';
 import type { StatusJson } from '../../sdk/wire.js';
 import { type Api, queuePath } from './api.js';
 import type { ClientOptions } from './command.js';
@@ -14,19 +15,7 @@ const LISTED_MESSAGES_MAX = 100_000;
 const PREVIEW_CHARACTERS_MAX = 60;
 
 /** A message as the HTTP API returns it. */
-export interface Message {
-  readonly id: string;
-  readonly body?: string;
-  readonly body_base64?: string;
-  readonly key?: string;
-  readonly priority?: number;
-  readonly tenant?: string;
-  readonly dedup_id?: string;
-  readonly headers: Readonly<Record<string, string>>;
-  readonly headers_base64?: Readonly<Record<string, string>>;
-  readonly sent_at: string;
-  readonly origin?: Pick<Progress, 'group' | 'attempts' | 'reason'> & { readonly queue: string };
-}
+export type Message = MessageJson;
 
 /** How far one group has got with a message. */
 export type Progress = StatusJson;

@@ -1,14 +1,9 @@
 /** The schemas and conversions of the fields that several routes share. */
+import { FIELD_NAMES, type FieldName, type FieldValues, SENT_FIELDS } from '../../common/message_fields.js';
 import { DELAY_MS_MAX } from '../../protocol/limits.js';
-import {
-  BATCH_MESSAGES_MAX,
-  DEFAULT_PRIORITY,
-  KEY_BYTES_MAX,
-  LEASE_MS_MAX,
-  PRIORITY_MAX,
-} from '../../protocol/queues/limits.js';
+import { BATCH_MESSAGES_MAX, KEY_BYTES_MAX, LEASE_MS_MAX } from '../../protocol/queues/limits.js';
 import { invalidField } from './problem.js';
-import { Type } from './schema.js';
+import { type TUnsafe, Type } from './schema.js';
 
 /** The last instant that RFC 3339 can express. */
 const INSTANT_MS_MAX = Date.UTC(10_000, 0) - 1;
@@ -39,17 +34,15 @@ export const Next = Type.Nullable(
 /** A key, or an id that the client chooses. */
 export const shortText = (description: string) => Type.String({ minLength: 1, maxLength: KEY_BYTES_MAX, description });
 
-/** The priority of a message. */
-export const Priority = Type.Integer({
-  minimum: 0,
-  maximum: PRIORITY_MAX,
-  description: `A higher priority is delivered first, unless an earlier message has the same key. The default is ${DEFAULT_PRIORITY}.`,
-});
+/** The schema of each field that a sender may set on a message. */
+export const FIELD_SCHEMAS = Object.fromEntries(
+  FIELD_NAMES.map((name) => [name, SENT_FIELDS[name].schema]),
+) as unknown as {
+  [Name in FieldName]: TUnsafe<FieldValues[Name]>;
+};
 
-/** The tenant of a message. */
-export const TenantName = shortText(
-  'The customer that the message belongs to. Tenants take turns, and keys and `dedup_id`s hold within a tenant.',
-);
+/** The schemas of the priority and the tenant of a message. */
+export const { priority: Priority, tenant: TenantName } = FIELD_SCHEMAS;
 
 /** A duration of up to 366 days. */
 export const duration = (description: string) => Type.Integer({ minimum: 0, maximum: DELAY_MS_MAX, description });

@@ -1,9 +1,27 @@
 /** The JSON form of a stored message. */
+
 import { isUtf8 } from 'node:buffer';
+import {
+  FIELD_NAMES,
+  type FieldName,
+  type FieldValues,
+  SENT_FIELDS,
+  type StoredField,
+  type WithAll,
+} from '../../common/message_fields.js';
 import type { MessageHeader } from '../../protocol/messages.js';
 import type { Message } from '../../store_client/queues/receiver.js';
-import { Count, formatInstant, instant, Priority } from './fields.js';
+import { Count, FIELD_SCHEMAS, formatInstant, instant, Priority } from './fields.js';
 import { type Static, type TObject, Type } from './schema.js';
+import type { UncheckedMessage } from './send.js';
+
+const PLACED_FIELDS = ['key', 'tenant', 'dedup_id', 'priority'] as const;
+/** The schemas of the stored fields that `MESSAGE_FIELDS` does not name. */
+const OTHER_FIELDS = Object.fromEntries(
+  FIELD_NAMES.filter((name) => SENT_FIELDS[name].kept !== 'sent' && !PLACED_FIELDS.some((each) => each === name)).map(
+    (name) => [name, FIELD_SCHEMAS[name]],
+  ),
+) as Pick<typeof FIELD_SCHEMAS, Exclude<StoredField, (typeof PLACED_FIELDS)[number]>>;
 
 /** The fields that every reply with a message has. */
 export const MESSAGE_FIELDS = {
@@ -18,6 +36,7 @@ export const MESSAGE_FIELDS = {
     tenant: Type.String(),
     headers_base64: Type.Record(Type.String(), { description: 'The headers whose values are not valid UTF-8.' }),
     dedup_id: Type.String(),
+    ...OTHER_FIELDS,
     buffer_type: Type.Integer({ description: 'The compression of an item of a pub, if the body still has it.' }),
     origin: Type.Object(
       {
@@ -37,21 +56,35 @@ export const MESSAGE_FIELDS = {
 /** The JSON form of a message. */
 export type MessageJson = Static<TObject<typeof MESSAGE_FIELDS>>;
 
+/** Combines the fields of a message in a request with the parts that the caller has converted. */
+export function fromJson(
+  json: Partial<FieldValues> & { readonly handle_id?: number },
+  body: Uint8Array,
+  headers: UncheckedMessage['headers'],
+  deliver_at_ms: number | undefined,
+): UncheckedMessage {
+  const { key, dedup_id, delay_ms, priority, tenant, handle_id } = json;
+  const message = { body, key, headers, dedup_id, delay_ms, deliver_at_ms, priority, tenant, handle_id };
+  return message satisfies WithAll<Exclude<FieldName, 'deliver_at'>>;
+}
+
 /** Converts a message, and keeps every byte of its body and headers. */
 export function messageJson(message: Message): MessageJson {
   const { id, body, key, headers, dedup_id, sent_at_ms, origin, buffer_type, priority, tenant } = message;
-  const json: MessageJson = { id, sent_at: formatInstant(sent_at_ms), headers: {}, priority };
-  if (isUtf8(body)) json.body = toText(body, 'utf8');
-  else json.body_base64 = toText(body, 'base64');
-  if (key !== '') json.key = key;
-  if (tenant !== '') json.tenant = tenant;
+  const is_text = isUtf8(body);
+  // `JSON.stringify` leaves out the properties that are undefined.
+  // biome-ignore format: the fields share lines.
+  const json = {
+    id, sent_at: formatInstant(sent_at_ms), headers: {}, priority,
+    body: is_text ? toText(body, 'utf8') : undefined, body_base64: is_text ? undefined : toText(body, 'base64'),
+    key: key || undefined, tenant: tenant || undefined, dedup_id: dedup_id || undefined,
+  } satisfies WithAll<StoredField> as MessageJson;
   if (headers.length > 0) {
     const texts = headers.filter(({ value }) => isUtf8(value));
     json.headers = headersJson(texts, 'utf8');
     const others = texts.length === headers.length ? [] : headers.filter(({ value }) => !isUtf8(value));
     if (others.length > 0) json.headers_base64 = headersJson(others, 'base64');
   }
-  if (dedup_id !== '') json.dedup_id = dedup_id;
   if (buffer_type !== 0) json.buffer_type = buffer_type;
   if (origin !== undefined) {
     const { queue, group, reason, attempts } = origin;

@@ -1,14 +1,17 @@
 /** The operations that send messages. They take and return decoded values. */
 import { createHash } from 'node:crypto';
+import { FIELD_NAMES } from '../../common/message_fields.js';
 import type { QueueEntry } from '../../protocol/messages.js';
 import { hasReason, QueueError } from '../../protocol/queues/errors.js';
-import { checkBatch, checkMessage } from '../../protocol/queues/limits.js';
+import { checkBatch } from '../../protocol/queues/limits.js';
+import { checkMessage } from '../../protocol/queues/message.js';
 import type { OutgoingMessage, ProducerSequence, SendResult } from '../../store_client/queues/sender.js';
 import type { SourceSequence } from '../../store_client/queues/source_client.js';
 import type { OperationCall } from './operation.js';
 import { ApiError, invalidField, memberPath } from './problem.js';
 
-const NAMED_QUEUE_FIELDS = ['dedup_id', 'priority', 'tenant'] as const;
+/** The item of a pub has only a key and a delay. */
+const NAMED_QUEUE_FIELDS = FIELD_NAMES.filter((name) => name !== 'key' && name !== 'delay_ms' && name !== 'deliver_at');
 const PUB_FIELDS = ['handle_id'] as const;
 
 /** A message that a request has described. */

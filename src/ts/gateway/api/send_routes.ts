@@ -1,7 +1,8 @@
 /** The routes that send messages. */
 import { DELAY_MS_MAX } from '../../protocol/limits.js';
 import { BATCH_MESSAGES_MAX, BODY_BYTES_MAX } from '../../protocol/queues/limits.js';
-import { duration, instant, Priority, parseInstant, QueueParams, shortText, TenantName } from './fields.js';
+import { FIELD_SCHEMAS, parseInstant, QueueParams, shortText } from './fields.js';
+import { fromJson } from './message_json.js';
 import { invalidField, memberPath, Problem, problemOf } from './problem.js';
 import { type Route, route } from './route.js';
 import { type Static, Type } from './schema.js';
@@ -22,12 +23,7 @@ export const CONTENT_FIELDS = Type.AllOptional({
 });
 
 const MESSAGE_OPTIONS = Type.AllOptional({
-  key: shortText('Messages with the same key are delivered in order.'),
-  delay_ms: duration('Delays the delivery.'),
-  deliver_at: instant('Delays the delivery until this time.'),
-  dedup_id: shortText('The queue stores one message with this id within `dedup_window_ms`.'),
-  priority: Priority,
-  tenant: TenantName,
+  ...FIELD_SCHEMAS,
   handle_id: Type.Integer({
     minimum: 0,
     maximum: 2 ** 31 - 1,
@@ -128,20 +124,7 @@ export const SEND_ROUTES: readonly Route[] = [sendJson, sendRaw];
 
 /** Converts and checks the message at `path` of the request. */
 export function toMessage(json: Static<typeof NewMessage>, path: string, body = bodyOf(json, path)): ApiMessage {
-  const { key, dedup_id, delay_ms, priority, tenant, handle_id } = json;
-  const headers = headersOf(json, path);
-  const message = {
-    body,
-    key,
-    headers,
-    dedup_id,
-    delay_ms,
-    deliver_at_ms: deliverAtMs(json, path),
-    priority,
-    tenant,
-    handle_id,
-  };
-  return checkMessageAt(message, path);
+  return checkMessageAt(fromJson(json, body, headersOf(json, path), deliverAtMs(json, path)), path);
 }
 
 function bodyOf({ body, body_base64 }: Static<typeof NewMessage>, path: string): Buffer {

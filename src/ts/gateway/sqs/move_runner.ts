@@ -2,13 +2,18 @@
  * Runs move tasks. The gateway that started a task moves the messages, and records the progress in the catalog, where
  * every gateway can list or cancel the task. A message is deleted only after its copy is durable.
  */
+
 import { setTimeout as delay } from 'node:timers/promises';
 import { errorMessage } from '../../errors.js';
+import type { QueueEntry } from '../../protocol/messages.js';
+import { QueueError } from '../../protocol/queues/errors.js';
+import { forwardedCopy } from '../../protocol/queues/message.js';
 import type { ReceivedMessage } from '../../store_client/queues/receiver.js';
 import type { Caller } from '../api/operation.js';
 import { requireRight } from '../api/operation.js';
 import { problemOf } from '../api/problem.js';
 import type { GatewayContext } from '../api/route.js';
+import { sendMessages, toApiMessage } from '../api/send.js';
 import { checkParameter } from './errors.js';
 import type { MoveTask, Queues, SqsQueue } from './queues.js';
 
@@ -112,10 +117,11 @@ export class MoveRunner {
         checkParameter(destination !== undefined, 'CouldNotDetermineMessageSource');
         requireRight(caller, 'send', destination);
         // The id keeps a later task from storing a message twice if this one stops before its ack.
-        const copies = part.map(({ body, key, headers, priority, tenant, id }) => {
-          return { body, key, headers, priority, tenant, dedup_id: id };
+        const copies = part.map((message) => {
+          const copy = forwardedCopy(message, undefined, undefined, message.id);
+          return toApiMessage({ ...copy, handle_id: undefined });
         });
-        const results = await client.send(destination, copies);
+        const { results } = await sendMessages(this.#context, destination, copies, { checkQueue: refusePub });
         for (const [at, message] of part.entries()) if (results[at]?.error === undefined) copied.add(message);
         for (const { error } of results) if (error !== undefined) throw error;
       }
@@ -136,4 +142,9 @@ export class MoveRunner {
     const { moves } = await this.#queues.update(source, (queue) => ({ moves: queue.moves.map(change) }));
     return moves.find(({ id }) => id === task.id)?.status;
   }
+}
+
+/** A pub would ignore the `dedup_id` of a copy. */
+function refusePub({ name, pub_id }: QueueEntry): void {
+  if (pub_id !== 0) throw new QueueError('defined_in_files', `"${name}" is a pub: send to it with a Producer`);
 }

@@ -1,16 +1,6 @@
 /** The limits of named queues and their checks, which both stores and clients use. */
-import {
-  BATCH_BYTES_MAX,
-  BATCH_MESSAGES_MAX,
-  BODY_BYTES_MAX,
-  DELAY_MS_MAX,
-  HEADER_OVERHEAD_BYTES,
-  HEADERS_BYTES_MAX,
-  KEY_BYTES_MAX,
-  PRIORITY_MAX,
-} from '../../common/api_limits.js';
-import type { Init, QueueMessage } from '../messages.js';
-import { checkArgument, checkInteger, QueueError } from './errors.js';
+import { BATCH_BYTES_MAX, BATCH_MESSAGES_MAX, KEY_BYTES_MAX } from '../../common/api_limits.js';
+import { QueueError } from './errors.js';
 
 export * from '../../common/api_limits.js';
 
@@ -35,49 +25,9 @@ export function checkKey(name: string, text: string): void {
     throw new QueueError('invalid_argument', `${name} must be valid Unicode`, false, name);
 }
 
-/** Checks a message against the limits, and returns its size. Throws QueueError. */
-export function checkMessage(message: Init<QueueMessage>): number {
-  const {
-    body,
-    key = '',
-    dedup_id = '',
-    headers = [],
-    delay_ms = -1,
-    deliver_at_ms = 0,
-    tenant = '',
-    priority,
-  } = message;
-  checkKey('key', key);
-  checkKey('dedup_id', dedup_id);
-  checkKey('tenant', tenant);
-  if (priority !== undefined) checkInteger('priority', priority, 0, PRIORITY_MAX);
-  if (delay_ms !== -1) checkInteger('delay_ms', delay_ms, 0, DELAY_MS_MAX);
-  checkInteger('deliver_at_ms', deliver_at_ms, 0);
-  checkArgument(delay_ms === -1 || deliver_at_ms === 0, 'set either delay_ms or deliver_at_ms, not both');
-  const body_bytes = body?.length ?? 0;
-  let header_bytes = 0;
-  for (const { name = '', type = '', value } of headers) {
-    checkArgument(name !== '', 'every header needs a name', 'headers');
-    header_bytes += HEADER_OVERHEAD_BYTES + Buffer.byteLength(name) + Buffer.byteLength(type) + (value?.length ?? 0);
-  }
-  checkSize('body', body_bytes, BODY_BYTES_MAX);
-  checkSize('headers', header_bytes, HEADERS_BYTES_MAX);
-  return body_bytes + header_bytes;
-}
-
 /** Throws `request_too_large` if a request has too many messages or receipts, or too many bytes of messages. */
 export function checkBatch(count: number, bytes = 0): void {
   if (count <= BATCH_MESSAGES_MAX && bytes <= BATCH_BYTES_MAX) return;
   const limit = `${BATCH_MESSAGES_MAX} messages and ${BATCH_BYTES_MAX} bytes`;
   throw new QueueError('request_too_large', `a request may have at most ${limit}: split it`);
-}
-
-function checkSize(field: string, bytes: number, bytes_max: number): void {
-  if (bytes <= bytes_max) return;
-  throw new QueueError(
-    'message_too_large',
-    `the ${field} of a message may have ${bytes_max} bytes, but has ${bytes}`,
-    false,
-    field,
-  );
 }

@@ -1,4 +1,5 @@
 /** The policies and limits of schedules, and their checks, which both stores and gateways use. */
+
 import {
   decode,
   type MessageHeader,
@@ -7,7 +8,8 @@ import {
   type ScheduleTimes,
 } from '../messages.js';
 import { checkArgument, checkInteger, QueueError } from './errors.js';
-import { checkMessage, DELAY_MS_MAX, NAME_LENGTH_MAX } from './limits.js';
+import { DELAY_MS_MAX, NAME_LENGTH_MAX } from './limits.js';
+import { checkMessage } from './message.js';
 import { NEVER_MS, timetableOf } from './timetable.js';
 
 /** The values of a schedule's `missed`. The first is the default. */

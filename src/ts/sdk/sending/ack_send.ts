@@ -1,9 +1,10 @@
 /** Prepares a message that an ack will send. */
+
 import { NameCheck } from '../../common/option_check.js';
 import type { EncodedBody } from '../body.js';
 import { queue_events } from '../events.js';
-import { type MessageOptions, toOutgoing } from './outgoing.js';
-import { MESSAGE_NAMES, type SendDestination } from './send_calls.js';
+import { MESSAGE_NAMES, type MessageOptions, toOutgoing } from './outgoing.js';
+import type { SendDestination } from './send_calls.js';
 
 const OPTIONS_CHECK = new NameCheck('sendOnAck option', MESSAGE_NAMES);
 /** The message gets its id only in its queue, which the sender never learns. */

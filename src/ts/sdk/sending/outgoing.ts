@@ -1,16 +1,11 @@
 /** Checks a message before it joins a request, where an invalid one would fail the messages of other callers. */
-import { PRIORITY_MAX } from '../../common/api_limits.js';
+
 import { describeValue } from '../../common/describe.js';
+import { type FieldName, SENT_FIELDS, type WithAll } from '../../common/message_fields.js';
+import type { NamesOf } from '../../common/option_check.js';
 import type { EncodedBody } from '../body.js';
-import { argumentError, PhxQueueError } from '../errors.js';
-import {
-  BODY_BYTES_MAX,
-  checkRange,
-  DELAY_MS_MAX,
-  HEADER_OVERHEAD_BYTES,
-  HEADERS_BYTES_MAX,
-  KEY_BYTES_MAX,
-} from '../limits.js';
+import { argumentError, PhxQueueError, warnOnce } from '../errors.js';
+import { BODY_BYTES_MAX, checkRange, HEADER_OVERHEAD_BYTES, HEADERS_BYTES_MAX, KEY_BYTES_MAX } from '../limits.js';
 import { formatInstant } from '../wire.js';
 
 /** The options of one message. */
@@ -43,6 +38,17 @@ export interface MessageOptions {
   readonly tenant?: string | undefined;
 }
 
+/** The names of the options of one message. */
+export const MESSAGE_NAMES: NamesOf<MessageOptions> = {
+  key: true,
+  headers: true,
+  delayMs: true,
+  deliverAt: true,
+  dedupId: true,
+  priority: true,
+  tenant: true,
+};
+
 /** A checked message. */
 export interface Outgoing {
   /** The message as the HTTP API takes it. */
@@ -57,9 +63,9 @@ export interface Outgoing {
 /** Throws `invalid_argument` or `message_too_large`. */
 export function toOutgoing({ body, body_base64, bytes }: EncodedBody, options: MessageOptions): Outgoing {
   const { key, dedupId: dedup_id, delayMs: delay_ms, deliverAt, priority, tenant } = options;
-  checkRange('priority', priority, 0, PRIORITY_MAX);
+  checkInteger('priority', priority, SENT_FIELDS.priority.schema);
   const headers = options.headers && { ...options.headers };
-  checkRange('delayMs', delay_ms, 0, DELAY_MS_MAX);
+  checkInteger('delayMs', delay_ms, SENT_FIELDS.delay_ms.schema);
   if (delay_ms !== undefined && deliverAt !== undefined) throw argumentError('set either delayMs or deliverAt');
   const deliver_at = deliverAt === undefined ? undefined : formatInstant('deliverAt', deliverAt);
   const header_bytes = headers === undefined ? 0 : sizeOfHeaders(headers);
@@ -67,14 +73,47 @@ export function toOutgoing({ body, body_base64, bytes }: EncodedBody, options: M
   checkSize('the headers', header_bytes, HEADERS_BYTES_MAX);
   const json = { body, body_base64, key, headers, delay_ms, deliver_at, dedup_id, priority, tenant };
   return {
-    json,
+    json: json satisfies WithAll<FieldName>,
     bytes: bytes + header_bytes + sizeOfKey('key', key) + sizeOfKey('dedupId', dedup_id) + sizeOfKey('tenant', tenant),
+  };
+}
+
+/**
+ * Release 0.2.0 ignored `priority` and `tenant`, so a program may pass its own values under these names. A value of
+ * another type is ignored, except for a tenant beside a `dedupId`: the ids of different customers would collide. A value
+ * of the right type that is out of range is more likely a mistake, and is refused.
+ */
+export function tolerate(options: MessageOptions = {}): MessageOptions {
+  const { priority, tenant }: { readonly priority?: unknown; readonly tenant?: unknown } = options;
+  const is_own_priority = priority !== undefined && typeof priority !== 'number';
+  const is_numbered = Number.isSafeInteger(tenant);
+  const is_own_tenant =
+    tenant === null ||
+    is_numbered ||
+    (tenant !== undefined && typeof tenant !== 'string' && options.dedupId === undefined);
+  if (!is_own_priority && !is_own_tenant) return options;
+  if (is_own_priority && priority !== null) {
+    warnOnce('priority', `priority is ignored, because it must be a number, not ${describeValue(priority)}`);
+  }
+  if (is_own_tenant && !is_numbered && tenant !== null) {
+    warnOnce('tenant', `tenant is ignored, because it must be a string, not ${describeValue(tenant)}`);
+  }
+  // A spread would lose the options that are inherited, such as the getters of a class.
+  const all = Object.fromEntries(Object.keys(MESSAGE_NAMES).map((name) => [name, Reflect.get(options, name)]));
+  return {
+    ...all,
+    priority: is_own_priority ? undefined : options.priority,
+    tenant: is_numbered ? String(tenant) : is_own_tenant ? undefined : options.tenant,
   };
 }
 
 /** A message's key together with its tenant, because one key under two tenants is two keys. */
 export function scopedKeyOf({ json: { key, tenant } }: Outgoing): string | undefined {
   return key === undefined || tenant === undefined ? key : `${tenant.length}:${tenant}${key}`;
+}
+
+function checkInteger(name: string, value: number | undefined, range: { minimum: number; maximum: number }): void {
+  checkRange(name, value, range.minimum, range.maximum);
 }
 
 function sizeOfKey(name: string, text: string | undefined): number {

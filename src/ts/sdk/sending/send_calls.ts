@@ -1,10 +1,8 @@
-/** The public side of sending: options, the checks of a call, and its result. */
-import { describeValue } from '../../common/describe.js';
-import { NameCheck, type NamesOf } from '../../common/option_check.js';
+import { NameCheck } from '../../common/option_check.js';
 import type { EncodedBody } from '../body.js';
-import { PhxQueueError, warnOnce } from '../errors.js';
+import { PhxQueueError } from '../errors.js';
 import { queue_events } from '../events.js';
-import { type MessageOptions, type Outgoing, toOutgoing } from './outgoing.js';
+import { MESSAGE_NAMES, type MessageOptions, type Outgoing, tolerate, toOutgoing } from './outgoing.js';
 import type { SentMessage } from './send_request.js';
 import type { Outcomes, QueueSender } from './sender.js';
 
@@ -35,16 +33,6 @@ export class SendBatchError extends PhxQueueError {
   }
 }
 
-/** The names of the options of one message. */
-export const MESSAGE_NAMES: NamesOf<MessageOptions> = {
-  key: true,
-  headers: true,
-  delayMs: true,
-  deliverAt: true,
-  dedupId: true,
-  priority: true,
-  tenant: true,
-};
 const SEND_NAMES = new NameCheck('send option', { signal: true, ...MESSAGE_NAMES });
 const BATCH_NAMES = new NameCheck('message field', { body: true, ...MESSAGE_NAMES });
 
@@ -123,33 +111,4 @@ function prepare<Input>(
     ready.push(toOutgoing(encoded, tolerate(options[at])));
   }
   return ready;
-}
-
-/**
- * Release 0.2.0 ignored `priority` and `tenant`, so a program may pass its own values under these names. A value of
- * another type is ignored, except for a tenant beside a `dedupId`: the ids of different customers would collide. A value
- * of the right type that is out of range is more likely a mistake, and is refused.
- */
-function tolerate(options: MessageOptions = {}): MessageOptions {
-  const { priority, tenant }: { readonly priority?: unknown; readonly tenant?: unknown } = options;
-  const is_own_priority = priority !== undefined && typeof priority !== 'number';
-  const is_numbered = Number.isSafeInteger(tenant);
-  const is_own_tenant =
-    tenant === null ||
-    is_numbered ||
-    (tenant !== undefined && typeof tenant !== 'string' && options.dedupId === undefined);
-  if (!is_own_priority && !is_own_tenant) return options;
-  if (is_own_priority && priority !== null) {
-    warnOnce('priority', `priority is ignored, because it must be a number, not ${describeValue(priority)}`);
-  }
-  if (is_own_tenant && !is_numbered && tenant !== null) {
-    warnOnce('tenant', `tenant is ignored, because it must be a string, not ${describeValue(tenant)}`);
-  }
-  // A spread would lose the options that are inherited, such as the getters of a class.
-  const { key, headers, delayMs, deliverAt, dedupId } = options;
-  return {
-    ...{ key, headers, delayMs, deliverAt, dedupId },
-    priority: is_own_priority ? undefined : options.priority,
-    tenant: is_numbered ? String(tenant) : is_own_tenant ? undefined : options.tenant,
-  };
 }

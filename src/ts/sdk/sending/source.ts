@@ -5,8 +5,8 @@ import { argumentError, asPhxQueueError, fromProblem, PhxQueueError } from '../e
 import { checkRange, KEY_BYTES_MAX } from '../limits.js';
 import type { Session } from '../session.js';
 import { pathOf, type ResultJson, resultsOf, toCamelCase } from '../wire.js';
-import { toOutgoing } from './outgoing.js';
-import { type BatchMessage, MESSAGE_NAMES } from './send_calls.js';
+import { MESSAGE_NAMES, toOutgoing } from './outgoing.js';
+import type { BatchMessage } from './send_calls.js';
 
 /** Options of `Source.send`. */
 export interface SourceSendOptions {

@@ -1,7 +1,9 @@
 /** Binds the messages of acks to the partitions of their target queues. */
+
 import { encode, type ForwardedMessage, type QueueEntry } from '../../protocol/messages.js';
 import { checkInteger, hasReason, QueueError } from '../../protocol/queues/errors.js';
-import { ACK_SENDS_MAX, checkBatch, checkMessage } from '../../protocol/queues/limits.js';
+import { ACK_SENDS_MAX, checkBatch } from '../../protocol/queues/limits.js';
+import { checkMessage } from '../../protocol/queues/message.js';
 import type { CatalogClient } from './catalog_client.js';
 import type { CallOptions } from './connection.js';
 import { partitionOf } from './partitioning.js';

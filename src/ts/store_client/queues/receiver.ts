@@ -1,5 +1,5 @@
 import { PhxError } from '../../errors.js';
-import { decode, type QueueEntry, type QueueMessage } from '../../protocol/messages.js';
+import type { QueueEntry } from '../../protocol/messages.js';
 import { checkInteger } from '../../protocol/queues/errors.js';
 import {
   formatMessageId,
@@ -8,6 +8,7 @@ import {
   receiptFormatter,
 } from '../../protocol/queues/ids.js';
 import { BATCH_MESSAGES_MAX, checkKey, LEASE_MS_MAX, RECEIVE_WAIT_MS_MAX } from '../../protocol/queues/limits.js';
+import { readLeased, readStored, type StoredContent } from '../../protocol/queues/message.js';
 import { SettleAction } from '../../protocol/queues/methods.js';
 import { checkReceiver } from '../../protocol/queues/push.js';
 import { DEFAULT_GROUP } from '../../protocol/queues/settings.js';
@@ -81,7 +82,7 @@ export interface NewLeases {
 }
 
 /** The content of a stored message, and the id by which applications know it. */
-export interface Message extends Omit<QueueMessage, 'former_dedup_id' | 'delay_ms' | 'deliver_at_ms'> {
+export interface Message extends StoredContent {
   /** A UUID that stays the same through delays, retries and redrives. */
   readonly id: string;
   /** Rises in the order in which the messages of a partition were stored. */
@@ -275,20 +276,7 @@ export class Receiver {
     if (onLeases === undefined) confirm?.();
     else onLeases({ since_ms: sent_ms + reply.waited_ms, confirm });
     const [idOf, receiptOf] = [messageIdFormatter(queue, index), receiptFormatter(queue, group_id, index)];
-    return messages.map(
-      ({ id, lease, attempt, isolate, first_received_at_ms, keep_results, message }): ReceivedMessage => {
-        // This repeats `toMessage`, because spreading its result would copy each message property by property.
-        const { body, key, headers, dedup_id, sent_at_ms, origin, buffer_type, priority, tenant } = decode(
-          'QueueMessage',
-          message,
-        );
-        // biome-ignore format: one line for the message, and one for its lease
-        return {
-        id: idOf(id), sequence_number: id, body, key, headers, dedup_id, sent_at_ms, origin, buffer_type, priority, tenant,
-        receipt: receiptOf(id, lease), lease_ms, attempt, isolate, first_received_at_ms, keep_results,
-      };
-      },
-    );
+    return messages.map((each) => readLeased(each, idOf(each.id), receiptOf(each.id, each.lease), lease_ms));
   }
 
   #readinessOf(target: GroupOfQueue): Readiness {
@@ -312,22 +300,5 @@ function aborted(): PhxError {
 
 /** Decodes the record of a message. */
 export function toMessage(queue: QueueEntry, address: MessageAddress, record: Uint8Array): Message {
-  const { body, key, headers, dedup_id, sent_at_ms, origin, buffer_type, priority, tenant } = decode(
-    'QueueMessage',
-    record,
-  );
-  const id = formatMessageId(queue, address);
-  return {
-    id,
-    sequence_number: address.id,
-    body,
-    key,
-    headers,
-    dedup_id,
-    sent_at_ms,
-    origin,
-    buffer_type,
-    priority,
-    tenant,
-  };
+  return readStored(record, formatMessageId(queue, address), address.id);
 }

@@ -2,7 +2,8 @@ import type { Init, QueueEntry, QueueMessage, SendResponse } from '../../protoco
 import { ASSUMED_AGE_MS } from '../../protocol/queues/change_stamp.js';
 import { checkArgument, checkInteger, QueueError } from '../../protocol/queues/errors.js';
 import { messageIdFormatter } from '../../protocol/queues/ids.js';
-import { checkBatch, checkMessage, DEFAULT_PRIORITY } from '../../protocol/queues/limits.js';
+import { checkBatch } from '../../protocol/queues/limits.js';
+import { checkMessage, LEVEL_3_FIELDS, needsLevel3 } from '../../protocol/queues/message.js';
 import type { CatalogClient } from './catalog_client.js';
 import type { CallOptions, QueueConnection } from './connection.js';
 import { partitionOf } from './partitioning.js';
@@ -114,12 +115,8 @@ export class PartitionSender {
   async #sendPart(queue: QueueEntry, index: number, part: Part, options: SendOptions): Promise<SendResponse> {
     const { messages, positions } = part;
     const { producer } = options;
-    if (messages.some(({ tenant, priority = DEFAULT_PRIORITY }) => tenant || priority !== DEFAULT_PRIORITY)) {
-      await this.#connection.checkJobsLevel(
-        'a priority or a tenant',
-        options,
-        queue.partitions.slice(index, index + 1),
-      );
+    if (needsLevel3(messages)) {
+      await this.#connection.checkJobsLevel(LEVEL_3_FIELDS, options, queue.partitions.slice(index, index + 1));
     }
     const producer_id = producer?.id ?? this.#producer_id;
     const call = (

@@ -1,8 +1,10 @@
 /** Prepares the dead letters of a lease group for their queue's `dead_letter_queue`. */
+
 import { decode, type Init, type QueueMessage } from '../../../../protocol/messages.js';
 import { QueueError } from '../../../../protocol/queues/errors.js';
 import { formatMessageId } from '../../../../protocol/queues/ids.js';
 import { BATCH_MESSAGES_MAX } from '../../../../protocol/queues/limits.js';
+import { forwardedCopy } from '../../../../protocol/queues/message.js';
 import { partitionOfKey } from '../../../../store_client/queues/partitioning.js';
 import { targetOf } from '../../context.js';
 import type { Partition } from '../../replicated/leases/partition.js';
@@ -47,10 +49,8 @@ export function deadLetterBacklog(tools: BacklogTools, holder: Partition, group_
       const sends = new Map<number, { source: string; messages: Init<QueueMessage>[]; sequences: number[] }>();
       for (const [at, { id, attempts }] of refs.entries()) {
         const [message = new Uint8Array(0), reason] = [records[at], reasonOf(errors[at] ?? '')];
-        const { body, key, headers, dedup_id, buffer_type, sent_at_ms, priority, tenant } = decode(
-          'QueueMessage',
-          message,
-        );
+        const stored = decode('QueueMessage', message);
+        const { key, tenant, dedup_id, sent_at_ms } = stored;
         const origin = {
           queue: partition.queue.name,
           group: group.entry.name,
@@ -64,7 +64,7 @@ export function deadLetterBacklog(tools: BacklogTools, holder: Partition, group_
         const index = (tenant || key) === '' ? id % target.partitions.length : partitionOfKey(target, tenant || key);
         const send = sends.get(index) ?? { source, messages: [], sequences: [] };
         sends.set(index, send);
-        send.messages.push({ body, key, headers, buffer_type, origin, priority, tenant });
+        send.messages.push(forwardedCopy(stored, origin));
         send.sequences.push(refs[at]?.position ?? 0);
       }
       return { sends: Array.from(sends, ([index, request]) => ({ queue: target, index, request })), removeThrough };

@@ -1,4 +1,5 @@
 /** The master's side of waiting sends: it proposes the acks that bring them, and lists and drops them for operators. */
+
 import { CONTROL_LEVEL } from '../../../../paxos/features/levels.js';
 import {
   decode,
@@ -18,10 +19,10 @@ import {
   BATCH_BYTES_MAX,
   BATCH_MESSAGES_MAX,
   checkBatch,
-  checkMessage,
   DELAY_MS_MAX,
   PARTITIONS_MAX,
 } from '../../../../protocol/queues/limits.js';
+import { checkMessage } from '../../../../protocol/queues/message.js';
 import { SettleAction } from '../../../../protocol/queues/methods.js';
 import { checkName } from '../../../../protocol/queues/settings.js';
 import type { QueueContext } from '../../context.js';

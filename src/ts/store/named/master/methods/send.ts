@@ -1,4 +1,5 @@
 /** The Send method: validates messages, and prepares everything that the replicas need to store them. */
+
 import { DELAY_MS_MAX } from '../../../../protocol/limits.js';
 import {
   encode,
@@ -11,13 +12,14 @@ import {
   type SentMessage,
 } from '../../../../protocol/messages.js';
 import { checkArgument, checkInteger, hasReason, QueueError } from '../../../../protocol/queues/errors.js';
+import { checkBatch, checkKey, DEFAULT_PRIORITY } from '../../../../protocol/queues/limits.js';
 import {
-  checkBatch,
-  checkKey,
   checkMessage,
-  DEFAULT_PRIORITY,
-  PRIORITY_MAX,
-} from '../../../../protocol/queues/limits.js';
+  forwardedCopy,
+  LEVEL_3_FIELDS,
+  needsLevel3,
+  storedCopy,
+} from '../../../../protocol/queues/message.js';
 import { RetCode } from '../../../../protocol/ret_code.js';
 import { refusal } from '../../../../replica/leadership/mastership.js';
 import { type QueueContext, RefusalError, targetOf } from '../../context.js';
@@ -63,16 +65,9 @@ async function send(
   const prepared = messages.map((message, index) => {
     const sequence = sequences[index] ?? 0;
     if (source === '') return prepareNew(partition, message, sequence, wall_ms);
-    const { body, key, headers, origin, buffer_type, priority, tenant } = message;
-    checkInteger('priority', priority, 0, PRIORITY_MAX);
-    return prepare(
-      partition,
-      { body, key, headers, origin, buffer_type, priority, tenant, sent_at_ms: wall_ms },
-      sequence,
-    );
+    return prepare(partition, forwardedCopy(message, message.origin, wall_ms), sequence);
   });
-  if (prepared.some(({ lane }) => lane !== 0))
-    checkJobsLevel(context, context.paxosGroupOf(target), 'a priority or a tenant');
+  if (needsLevel3(messages)) checkJobsLevel(context, context.paxosGroupOf(target), LEVEL_3_FIELDS);
   const has_shares = producer_id !== 0n && hasJobsLevel(context, context.paxosGroupOf(target));
   const attempt = has_shares ? { age_ms: request.age_ms } : undefined;
   const command = {
@@ -183,19 +178,10 @@ export function prepareNew(
   sequence: number,
   wall_ms: number,
 ): SentMessage {
-  const { body, key, headers, dedup_id, deliver_at_ms, priority, tenant } = message;
+  const { dedup_id, deliver_at_ms } = message;
   const { settings } = partition;
   checkArgument(deliver_at_ms <= wall_ms + DELAY_MS_MAX, TOO_LATE);
-  const stored = {
-    body,
-    key: key || undefined,
-    headers,
-    dedup_id: dedup_id || undefined,
-    priority,
-    tenant,
-    sent_at_ms: wall_ms,
-  };
-  const prepared = prepare(partition, stored, sequence);
+  const prepared = prepare(partition, storedCopy(message, wall_ms), sequence);
   const delay_ms = message.delay_ms < 0 ? settings.delay_ms : message.delay_ms;
   prepared.due_ms = deliver_at_ms || (delay_ms === 0 ? 0 : wall_ms + delay_ms);
   if (dedup_id !== '')

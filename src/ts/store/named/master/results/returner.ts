@@ -11,7 +11,8 @@ import {
 } from '../../../../protocol/messages.js';
 import { checkArgument, checkInteger, QueueError } from '../../../../protocol/queues/errors.js';
 import { parseMessageId } from '../../../../protocol/queues/ids.js';
-import { BATCH_BYTES_MAX, checkBatch, checkKey, PRIORITY_MAX } from '../../../../protocol/queues/limits.js';
+import { BATCH_BYTES_MAX, checkBatch, checkKey } from '../../../../protocol/queues/limits.js';
+import { forwardedCopy } from '../../../../protocol/queues/message.js';
 import type { QueueContext } from '../../context.js';
 import type { RecordReader } from '../../record_reader.js';
 import type { MessageRef } from '../../replicated/leases/message_ref.js';
@@ -80,10 +81,10 @@ function proposeReturned(context: QueueContext, target: QueueTarget, request: Se
   // The partition's entry lists only the first of its partitions, but an id may name any of them.
   const queue = { ...partition.queue, partitions: new Array(partition.index + 1) };
   const returned: { ids: number[]; group_ids: number[] } = { ids: [], group_ids: [] };
-  const messages = request.messages.map(({ body, key, headers, buffer_type, priority, tenant, origin }, at) => {
+  const messages = request.messages.map((message, at) => {
+    const { origin } = message;
     const sequence = sequences[at] ?? 0;
     checkInteger('each sequence number', sequence, (sequences[at - 1] ?? 0) + 1);
-    checkInteger('priority', priority, 0, PRIORITY_MAX);
     const address = parseMessageId(queue, origin?.id ?? '');
     checkArgument(origin !== undefined && address?.index === partition.index, 'a message is not from this partition');
     const group = queue.groups.find(({ name }) => name === origin.group);
@@ -91,8 +92,8 @@ function proposeReturned(context: QueueContext, target: QueueTarget, request: Se
     if (group === undefined) throw new QueueError('unavailable', `the partition has no group "${origin.group}"`);
     returned.ids.push(address.id);
     returned.group_ids.push(group.group_id);
-    const original = { dedup_id: origin.dedup_id || undefined, sent_at_ms: origin.sent_at_ms };
-    return prepare(partition, { body, key, headers, buffer_type, priority, tenant, ...original }, sequence);
+    const copy = forwardedCopy(message, undefined, origin.sent_at_ms, origin.dedup_id || undefined);
+    return prepare(partition, copy, sequence);
   });
   const unused = { attempt: undefined, durable_source: undefined, schedule: undefined };
   return proposeSend(context, partition, {

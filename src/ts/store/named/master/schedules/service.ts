@@ -7,7 +7,8 @@ import type {
   ScheduleResponse,
 } from '../../../../protocol/messages.js';
 import { checkInteger, QueueError } from '../../../../protocol/queues/errors.js';
-import { BATCH_MESSAGES_MAX, checkMessage } from '../../../../protocol/queues/limits.js';
+import { BATCH_MESSAGES_MAX } from '../../../../protocol/queues/limits.js';
+import { checkMessage } from '../../../../protocol/queues/message.js';
 import { checkDefinition, firstRun } from '../../../../protocol/queues/schedules.js';
 import { checkName } from '../../../../protocol/queues/settings.js';
 import { timetableOf } from '../../../../protocol/queues/timetable.js';
