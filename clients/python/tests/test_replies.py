@@ -106,3 +106,26 @@ def test_connect_waits_for_a_server_that_is_slower_than_failover_ms(url, monkeyp
     monkeypatch.setattr(httpx.AsyncHTTPTransport, "handle_async_request", hang_once)
     phxqueue.connect(url, timeout_ms=TIMEOUT_MS, failover_ms=50).close()
     assert len(requests) >= 2
+
+
+def test_a_late_copy_of_a_shortening_does_not_undo_a_later_extension(client, queue, intercept):
+    sent = queue.send(1)
+    [message] = queue.receive(wait_ms=60_000, lease_ms=6_000_000)
+    first_due = status(queue, sent)["due_at"]
+    bodies = intercept("/extend", lambda *_: None)
+    message.extend(3_000_000)
+    assert status(queue, sent)["due_at"] < first_due
+    shortening = list(bodies)
+    message.extend(9_000_000)
+    for body in shortening:
+        client.request("POST", f"/v1/queues/{queue.name}/extend", body)
+    assert status(queue, sent)["due_at"] > first_due
+
+
+def test_an_extension_works_with_a_server_that_does_not_know_if_deadline(queue, intercept):
+    queue.send(1)
+    [message] = queue.receive(wait_ms=60_000)
+    unknown = {"code": "invalid_argument", "detail": "unknown", "field": "if_deadline", "retryable": False}
+    bodies = intercept("/extend", lambda body, _: "if_deadline" in body and httpx.Response(400, json=unknown))
+    message.extend(3_000_000)
+    assert [body.get("if_deadline") for body in bodies] == [0, None]

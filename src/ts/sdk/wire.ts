@@ -40,6 +40,7 @@ export interface ResultJson {
   readonly id?: string;
   readonly duplicate?: boolean;
   readonly ok?: true;
+  readonly deadline?: number;
   readonly error?: Problem;
 }
 

@@ -313,3 +313,34 @@ test('a handler that returns after its nack has failed does not acknowledge the 
   await until('the message is settled', settled);
   t.like(await queue.group().info(), { acknowledged: 0, dead: 1 });
 });
+
+test('an extension can shorten a lease, but a late copy of it does not undo a later one', async (t) => {
+  const watched = await proxy(t, url, (_, forward) => forward());
+  const { queue } = await newQueue(t, watched.url, { leaseMs: 600_000 });
+  const { id } = await queue.send(1);
+  const [message] = await queue.receive({ waitMs: 60_000 });
+  const minutesLeft = async () =>
+    Math.round((Number((await queue.get(id)).groups[0]?.dueAt) - Date.now()) / 600_000) * 10;
+  await message?.extend(6_000_000);
+  const before = watched.seen.length;
+  await message?.extend(3_000_000);
+  const shortening = watched.seen.slice(before);
+  t.is(await minutesLeft(), 50);
+  await message?.extend(9_000_000);
+  for (const { path, body } of shortening) {
+    const headers = { 'content-type': 'application/json' };
+    t.true((await fetch(url + path, { method: 'POST', headers, body: JSON.stringify(body) })).ok);
+  }
+  t.is(await minutesLeft(), 150);
+});
+
+test('an extension works with a server that does not know if_deadline', async (t) => {
+  const watched = await proxy(t, url, async ({ body }, forward) =>
+    body?.if_deadline === undefined ? forward() : problem(400, 'invalid_argument', { field: 'if_deadline' }),
+  );
+  const { queue } = await newQueue(t, watched.url);
+  await queue.send(1);
+  const [message] = await queue.receive({ waitMs: 60_000 });
+  await message?.extend(3_000_000);
+  t.like(watched.seen.at(-1)?.body, { lease_ms: 3_000_000, if_deadline: undefined });
+});

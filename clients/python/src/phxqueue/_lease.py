@@ -77,7 +77,10 @@ class Lease:
     async def extend(self, lease_ms: int) -> None:
         """Moves the deadline. The timer of a lease that a worker keeps relies on its not getting shorter."""
         async with self._extending:
-            await self._set_deadline(max(lease_ms, self.lease_ms) if self._timer else lease_ms)
+            wanted_ms = max(lease_ms, self.lease_ms) if self._timer else lease_ms
+            # A request shortens a lease only if it names the deadline, so a late copy cannot undo a later extension.
+            if deadline := await self._set_deadline(wanted_ms):
+                await self._set_deadline(wanted_ms, deadline)
 
     async def report(self, progress: str) -> None:
         """Reports progress with an extension."""
@@ -147,12 +150,18 @@ class Lease:
                 # The failure shows when the lease is lost. Until then the timer tries again.
                 pass
 
-    async def _set_deadline(self, lease_ms: int, **fields: str) -> None:
+    async def _set_deadline(self, lease_ms: int, if_deadline: int = 0, **fields: str) -> int:
+        """Returns the server's deadline of the lease if it stays longer than `lease_ms`, and otherwise 0."""
         until = now() + lease_ms / 1000
-        error = await self._settler.add(f"{self._path}/extend", self.json["receipt"], {"lease_ms": lease_ms, **fields})
+        path, receipt, request = f"{self._path}/extend", self.json["receipt"], {"lease_ms": lease_ms, **fields}
+        result: Json = {}
+        error = await self._settler.add(path, receipt, {"if_deadline": if_deadline, **request}, result.update)
+        # Releases before 0.4.0 lack the field, and shorten a lease without it.
+        if error is not None and error.field == "if_deadline":
+            error = await self._settler.add(path, receipt, request)
         if error is None:
             self.until = until
-            return
+            return int(result.get("deadline", 0))
         # An extension that crosses the message's own ack also fails with `lease_lost`, which is no loss.
         if error.code == "lease_lost" and self.choice is None:
             self.abort(error)

@@ -22,11 +22,12 @@ Outcome = asyncio.Future[PhxQueueError | None]
 
 
 class _Pending:
-    __slots__ = ("is_unknown", "json", "outcome")
+    __slots__ = ("is_unknown", "json", "on_result", "outcome")
 
     def __init__(self, json: bytes) -> None:
         self.json = json
         self.is_unknown = False
+        self.on_result: Callable[[Json], None] | None = None
         self.outcome: Outcome = asyncio.get_running_loop().create_future()
 
     def fail(self, error: PhxQueueError) -> None:
@@ -45,14 +46,18 @@ class Settler:
         self._waiting: dict[tuple[str, bytes], deque[_Pending]] = {}
         self._slots: weakref.WeakValueDictionary[str, asyncio.Semaphore] = weakref.WeakValueDictionary()
 
-    def add(self, path: str, receipt: str, fields: Json) -> Outcome:
-        """Returns a future of the error, or of None once the action is durable. Nobody may cancel that future."""
+    def add(self, path: str, receipt: str, fields: Json, on_result: Callable[[Json], None] | None = None) -> Outcome:
+        """Returns a future of the error, or of None once the action is durable. Nobody may cancel that future.
+
+        `on_result` gets the server's result if the action succeeds.
+        """
         if not fields:
             head, pending = b'{"receipts":[', _Pending(to_json(receipt))
         elif path.endswith("/ack"):
             head, pending = b'{"acks":[', _Pending(to_json({"receipt": receipt, **fields}))
         else:
             head, pending = to_json(fields)[:-1] + b',"receipts":[', _Pending(to_json(receipt))
+        pending.on_result = on_result
         if (path, head) not in self._waiting:
             self._waiting[path, head] = deque()
             self._start(self._drain(path, head))
@@ -93,6 +98,8 @@ class Settler:
             pause_s = next(pauses)
             for pending, result in zip(batch, results, strict=True):
                 if "error" not in result:
+                    if pending.on_result is not None:
+                        pending.on_result(result)
                     pending.outcome.set_result(None)
                     continue
                 failure = from_problem(result["error"])

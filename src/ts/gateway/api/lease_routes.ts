@@ -86,6 +86,15 @@ const Settled = Type.Object({
     Type.Union([Type.Object({ ok: Type.Boolean({ enum: [true] }) }), Type.Object({ error: Problem })]),
   ),
 });
+const deadline = Type.Integer({ description: 'With `if_deadline`: set if the lease lasts longer than requested.' });
+const Extended = Type.Object({
+  results: Type.Array(
+    Type.Union([
+      Type.Object({ ok: Type.Boolean({ enum: [true] }), deadline: Type.Optional(deadline) }),
+      Type.Object({ error: Problem }),
+    ]),
+  ),
+});
 const SETTLE = { method: 'POST', access: RECEIVE, params: QueueParams, replies: { 200: Settled } } as const;
 
 const { handle_id: _only_for_pubs, ...SENT_FIELDS } = NewMessage.properties;
@@ -161,9 +170,29 @@ const extend = route({
     progress: Type.Optional(
       Type.String({ maxLength: PROGRESS_BYTES_MAX, description: 'A text of up to 1 KiB, which the status shows.' }),
     ),
+    if_deadline: Type.Optional(
+      Type.Integer({
+        minimum: 0,
+        maximum: Number.MAX_SAFE_INTEGER,
+        description:
+          'Shortens a lease only if it still has this `deadline` of an earlier reply, so that a late copy of the ' +
+          'request cannot undo a later extension. 0 shortens none.',
+      }),
+    ),
   }),
   ...SETTLE,
-  handle: async (call) => settledReply(await settle(call, call.params.queue, 'extend', call.body.receipts, call.body)),
+  replies: { 200: Extended },
+  async handle(call) {
+    const deadlines: number[] = [];
+    const onLonger = (index: number, deadline: number): void => {
+      deadlines[index] = deadline;
+    };
+    const options = call.body.if_deadline === undefined ? call.body : { onLonger, ...call.body };
+    const { results } = settledReply(await settle(call, call.params.queue, 'extend', call.body.receipts, options));
+    return {
+      results: results.map((result, at) => (at in deadlines ? { deadline: deadlines[at] ?? 0, ...OK } : result)),
+    };
+  },
 });
 
 const release = route({

@@ -120,7 +120,12 @@ export class Lease {
 
   /** Moves the deadline to `lease_ms` from now. A worker's timer relies on a kept lease not getting shorter. */
   extend(lease_ms = this.lease_ms): Promise<void> {
-    return this.#afterExtensions(() => this.#setDeadline(this.is_kept ? Math.max(lease_ms, this.lease_ms) : lease_ms));
+    return this.#afterExtensions(async () => {
+      const wanted_ms = this.is_kept ? Math.max(lease_ms, this.lease_ms) : lease_ms;
+      const deadline = await this.#setDeadline(wanted_ms);
+      // A request shortens a lease only if it names the deadline, so a late copy cannot undo a later extension.
+      if (deadline !== 0) await this.#setDeadline(wanted_ms, undefined, deadline);
+    });
   }
 
   /** Extends the lease by its first duration, unless more time than that is left. */
@@ -154,11 +159,23 @@ export class Lease {
     return this.#extension;
   }
 
-  async #setDeadline(lease_ms: number, progress?: string): Promise<void> {
+  /** Resolves to the server's deadline of the lease if it stays longer than `lease_ms`, and otherwise to 0. */
+  async #setDeadline(lease_ms: number, progress?: string, if_deadline = 0): Promise<number> {
     const until_ms = now() + lease_ms;
-    await this.#settlers.extend.add(this.json.receipt, { lease_ms, progress }, (error) => this.#noteLoss(error));
+    let longer = 0;
+    const onLonger = (deadline: number): void => {
+      longer = deadline;
+    };
+    const add = (fields: object): Promise<void> =>
+      this.#settlers.extend.add(this.json.receipt, fields, (error) => this.#noteLoss(error), onLonger);
+    await add({ lease_ms, progress, if_deadline }).catch((error: PhxQueueError) => {
+      // Releases before 0.4.0 lack the field, and shorten a lease without it.
+      if (error.field !== 'if_deadline') throw error;
+      return add({ lease_ms, progress });
+    });
     this.until_ms = until_ms;
     this.certain_until_ms = until_ms;
+    return longer;
   }
 
   /** An extension that crosses the message's own ack also fails with `lease_lost`, which is no loss. */

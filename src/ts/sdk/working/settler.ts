@@ -21,6 +21,7 @@ interface Pending {
   readonly resolve: () => void;
   readonly reject: (error: PhxQueueError) => void;
   readonly onFailure: (error: PhxQueueError) => void;
+  readonly onLonger: ((deadline: number) => void) | undefined;
   /** Whether an earlier attempt may have taken effect. */
   is_unknown: boolean;
 }
@@ -49,9 +50,15 @@ export class Settler {
 
   /**
    * Resolves once the action is durable. `fields` are the request's other fields, or an ack's own. `onFailure` runs before a rejection,
-   * which spares each message the promise of a `catch`.
+   * which spares each message the promise of a `catch`. `onLonger` gets the deadline of a lease that an extension has
+   * left longer than requested.
    */
-  add(receipt: string, fields: object | undefined, onFailure: (error: PhxQueueError) => void): Promise<void> {
+  add(
+    receipt: string,
+    fields: object | undefined,
+    onFailure: (error: PhxQueueError) => void,
+    onLonger?: (deadline: number) => void,
+  ): Promise<void> {
     const text = fields === undefined ? '' : JSON.stringify(fields);
     const own_fields = fields !== undefined && this.#path.endsWith('/ack') ? fields : undefined;
     const [key, bytes] = own_fields === undefined ? [text, 0] : ['acks', Buffer.byteLength(text)];
@@ -64,7 +71,7 @@ export class Settler {
     this.#waiting.set(key, batch);
     this.#schedule();
     return new Promise((resolve, reject) =>
-      batch.pending.push({ receipt, own_fields, bytes, resolve, reject, onFailure, is_unknown: false }),
+      batch.pending.push({ receipt, own_fields, bytes, resolve, reject, onFailure, onLonger, is_unknown: false }),
     );
   }
 
@@ -100,6 +107,8 @@ export class Settler {
         const has_time = now() + pause_ms < until_ms;
         open = open.filter((pending, at) => {
           const problem = results[at]?.error;
+          const deadline = results[at]?.deadline;
+          if (deadline !== undefined) pending.onLonger?.(deadline);
           if (problem === undefined) return pending.resolve();
           pending.is_unknown ||= problem.outcome_unknown === true;
           if (has_time && isTransient(problem)) return true;

@@ -73,6 +73,14 @@ export interface ExtendOptions extends SettleOptions {
    * @default false
    */
   readonly revives?: boolean;
+  /**
+   * Shortens a lease only if it still has this deadline, so that a late copy of the caller's own request cannot undo a
+   * later one. 0 shortens none.
+   * @default any deadline
+   */
+  readonly if_deadline?: number;
+  /** With `if_deadline`: gets the receipt's index and the deadline of each lease that stays longer than requested. */
+  readonly onLonger?: (index: number, deadline: number) => void;
 }
 
 /** Options of a release. */
@@ -94,6 +102,9 @@ export interface ReleaseOptions extends CallOptions {
 export type SettleResults = (QueueError | null)[];
 
 const NO_RESULT = new Uint8Array(0);
+
+/** The options of all four actions that concern the calls to stores. */
+type PartOptions = AckOptions & Pick<ExtendOptions, 'if_deadline' | 'onLonger'>;
 
 type Action = Init<Omit<Settlement, 'ids' | 'leases' | 'deadlines'>>;
 
@@ -164,7 +175,7 @@ export class Settler {
     return keeps_errors ? cutText(error, ERROR_BYTES_MAX) : cutText(withoutStack(error), REASON_BYTES_MAX);
   }
 
-  async #settle(name: string, texts: readonly string[], action: Action, options?: AckOptions): Promise<SettleResults> {
+  async #settle(name: string, texts: readonly string[], action: Action, options?: PartOptions): Promise<SettleResults> {
     checkBatch(texts.length);
     let queue = await this.#catalog.withQueue(name, options, async (entry) => entry);
     let receipts = parseReceipts(queue, texts);
@@ -214,7 +225,12 @@ export class Settler {
             part.map(([position]) => options?.results?.[position]),
           )
         : action;
-      const outcomes = await this.#call(queue, own, own_action, options, own_sends, refused_by_client);
+      const onLonger = options?.onLonger;
+      const own_options = onLonger && {
+        ...options,
+        onLonger: (at: number, deadline: number) => onLonger(part[at]?.[0] ?? 0, deadline),
+      };
+      const outcomes = await this.#call(queue, own, own_action, own_options ?? options, own_sends, refused_by_client);
       for (const [at, [position]] of part.entries()) results[position] = outcomes[at] ?? null;
     });
     await Promise.all(calls);
@@ -232,7 +248,7 @@ export class Settler {
     queue: QueueEntry,
     receipts: readonly Receipt[],
     action: Action,
-    options?: CallOptions,
+    options?: PartOptions,
     sends?: readonly ForwardedMessage[][],
     refused_by_client: Receipt[] = [],
   ): Promise<SettleResults> {
@@ -250,10 +266,12 @@ export class Settler {
     try {
       const store = sends && queue.partitions.slice(index, index + 1);
       if (store !== undefined) await this.#connection.checkJobsLevel('an ack that sends messages', options, store);
-      const first = await call([]);
+      const if_deadline = options?.if_deadline;
+      let reply = await call(if_deadline ? receipts.map(() => if_deadline) : []);
       // The store shortens a lease only if the request names the lease's current deadline.
-      const { applied, refused, out_of_order, is_store_full } =
-        first.deadlines.length === 0 ? first : await call(first.deadlines);
+      if (if_deadline === undefined && reply.deadlines.length > 0) reply = await call(reply.deadlines);
+      const { applied, refused, out_of_order, is_store_full, deadlines } = reply;
+      for (const [at, deadline] of deadlines.entries()) if (deadline > 0) options?.onLonger?.(at, deadline);
       const failureOf = (at: number): QueueError => {
         if (out_of_order.includes(at)) return outOfOrderError();
         return refused.includes(at) ? noRoomError(queue, is_store_full) : leaseLost();
