@@ -15,7 +15,7 @@ const SHARED_CODES: ReadonlySet<string> = new Set([
   'queue_full',
 ]);
 
-/** The confirmation that a message is on disk on a majority of the nodes. */
+/** The confirmation that a message is on disk on a majority of its replicas. */
 export interface SentMessage {
   /** The id that workers see. */
   readonly id: string;
