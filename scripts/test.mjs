@@ -1,124 +1,183 @@
-// `npm test [-- --unit | --full]`: installs, builds and runs a tier of tests. The last line is `N passed, N failed`.
+// `npm test [-- --unit | --full [PART...]]`: installs, builds and runs a tier of tests. The last line is
+// `N passed, N failed`.
 import { spawn } from 'node:child_process';
-import { rmSync } from 'node:fs';
+import { readdirSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { build } from './build.mjs';
 import { missingToolchain } from './build_native.mjs';
 import { install } from './install.mjs';
 import { installPython, PYTHON } from './python.mjs';
-
-const root = fileURLToPath(new URL('..', import.meta.url));
-const full = process.argv.includes('--full');
-const unit = process.argv.includes('--unit');
-const test_env = { ...process.env, ...(full ? { PHXQUEUE_TEST_FULL: '1' } : {}) };
+import { runFiles } from './test/pool.mjs';
 
 /** The tests of `npm run test:unit`: logic that needs no server, without the slow property tests. */
 const UNIT_TESTS = [
   'layers',
-  'common/!(disk)',
-  'protocol/!(add_request|get_response|item_writer)',
+  'common/(?!disk$)\\w+',
+  'protocol/(?!(add_request|get_response|item_writer)$)\\w+',
   'rpc/server/http/http_reader',
-  'wal/format/!(marks)',
-  'paxos/{core,storage}/*',
-  'paxos/bootstrap/{machine,node_records}',
-  'store/{shared,state,numbered/add,numbered/queue}/!(add_check|queue_index|snapshot)',
-  'store/{named/catalog,numbered/dead_letters,numbered/delayed}/state',
-  'store/named/replicated/leases/!(collections|histories|limits)',
+  'wal/format/(?!marks$)\\w+',
+  'paxos/(core|storage)/\\w+',
+  'paxos/bootstrap/(machine|node_records)',
+  'store/(shared|state|numbered/add|numbered/queue)/(?!(add_check|queue_index|snapshot)$)\\w+',
+  'store/(named/catalog|numbered/dead_letters|numbered/delayed)/state',
+  'store/named/replicated/leases/(?!(collections|histories|limits)$)\\w+',
   'producer/routing/selector',
   'consumer/dispatch/lanes',
-  'lock/{command,lock_table}',
-  'scheduler/{balance,weights}',
-].map((pattern) => `dist/test/${pattern}.test.js`);
+  'lock/(command|lock_table)',
+  'scheduler/(balance|weights)',
+].map((pattern) => new RegExp(`^${pattern}$`));
+
+/** The parts of the full tier. A test file belongs to the first part that matches its path in test/. */
+const PARTS = {
+  sim: /^sim(_core)?\/(?!mutants)/,
+  'sim-queues': /^sim_queues\/(?!mutants)/,
+  mutants: /^sim(_core)?\//,
+  'mutants-queues': /^sim_queues\//,
+  cluster: /^cluster\//,
+  serve: /^(serve|backup|restore|security|tls|deploy)\//,
+  compat: /^compat\//,
+  package: /^package\//,
+  gateway: /^(gateway|console|cli)\//,
+  clients: /^(sdk|clients|postgres|guide)\//,
+  store: /^store\//,
+  log: /^(wal|paxos|replica)\//,
+  rest: /./,
+};
 
 /** These tests use the stream, so the full tier runs them again over HTTP. */
-const SDK_TESTS = ['dist/test/sdk/client/*.test.js'];
+const SDK_TESTS = /^sdk\/client\/\w+$/;
+const SLOWEST_FILES = 20;
+
+const root = fileURLToPath(new URL('..', import.meta.url));
+const tests = join(root, 'dist', 'test');
+const full = process.argv.includes('--full');
+const unit = process.argv.includes('--unit');
+const parts = process.argv.slice(2).filter((argument) => !argument.startsWith('--'));
+if (parts.some((part) => !full || !Object.hasOwn(PARTS, part))) {
+  console.error(`usage: npm run test:full -- [PART...], where a part is one of ${Object.keys(PARTS).join(', ')}`);
+  process.exit(2);
+}
+const runs = (part) => !unit && (parts.length === 0 || parts.includes(part));
+const test_env = { ...process.env, ...(full ? { PHXQUEUE_TEST_FULL: '1' } : {}) };
 
 install(root);
 const python_missing = unit ? null : installPython();
 // The compiler leaves the output of renamed and deleted tests behind.
-rmSync(join(root, 'dist', 'test'), { recursive: true, force: true });
+rmSync(tests, { recursive: true, force: true });
 await build();
-const results = unit ? [await ava(UNIT_TESTS)] : [await lint(), await ava(), await python(), await cargo()];
-if (full) results.push(await ava(SDK_TESTS, { PHXQUEUE_TEST_TRANSPORT: 'http' }, 'The SDK over HTTP'));
-const sum = (kind) => results.reduce((total, result) => total + result[kind], 0);
-process.exitCode = sum('failed') === 0 ? 0 : 1;
-console.log(`${sum('passed')} passed, ${sum('failed')} failed`);
+// The full tier starts the programs as they are shipped.
+if (!full && !unit) {
+  const option = await (await import('./test/bundles.mjs')).buildBundles();
+  test_env.NODE_OPTIONS = `${test_env.NODE_OPTIONS ?? ''} ${option}`.trim();
+}
+// The linters go first, because some tests write files into the checkout.
+const results = runs('rest') ? await lint() : [];
+const [reports, others] = await Promise.all([typeScript(), pythonAndRust()]);
+results.push(...reports.map(({ passed, failures }) => ({ passed, failed: failures.length })), ...others);
+printSummary();
 
-async function lint() {
-  console.log('\n== lint');
-  const { status } = await run(process.execPath, [bin('@biomejs', 'biome', 'bin', 'biome'), 'check', '.']);
-  return status === 0 ? { passed: 1, failed: 0 } : { passed: 0, failed: 1 };
+function printSummary() {
+  console.log('\n== The slowest files');
+  const times = reports.flatMap((report) => report.times).sort((one, other) => other.time_ms - one.time_ms);
+  for (const { name, time_ms } of times.slice(0, SLOWEST_FILES)) {
+    console.log(`${(time_ms / 1_000).toFixed(1).padStart(7)} s  ${name}`);
+  }
+  const failures = [...reports.flatMap((report) => report.failures), ...results.flatMap(({ text }) => text ?? [])];
+  if (failures.length > 0) console.log(`\n== Failures\n${failures.join('\n\n')}`);
+  const sum = (list, kind) => list.reduce((total, result) => total + result[kind], 0);
+  console.log(`\n${sum(reports, 'skipped')} TypeScript tests skipped; ${(process.uptime() / 60).toFixed(1)} minutes`);
+  process.exitCode = sum(results, 'failed') === 0 ? 0 : 1;
+  console.log(`${sum(results, 'passed')} passed, ${sum(results, 'failed')} failed`);
 }
 
-async function ava(files = [], env = {}, title = 'TypeScript') {
-  console.log(`\n== ${title}${full ? ', with the long campaigns' : ''}`);
-  const { status, output } = await run(process.execPath, [bin('ava', 'entrypoints', 'cli.mjs'), ...files], {
-    ...test_env,
-    ...env,
-  });
-  const count = (mark) => output.match(new RegExp(`^ +${mark} `, 'gm'))?.length ?? 0;
-  const failed = count('✘');
-  // A crash or an import error fails the run without failing a test.
-  return { passed: count('✔'), failed: status !== 0 && failed === 0 ? 1 : failed };
+async function lint() {
+  const checks = [await run('Biome', process.execPath, [bin('@biomejs', 'biome', 'bin', 'biome'), 'check', '.'])];
+  if (python_missing === null) {
+    checks.push(await run('ruff check', PYTHON, ['-m', 'ruff', 'check']));
+    checks.push(await run('ruff format', PYTHON, ['-m', 'ruff', 'format', '--check']));
+  }
+  return checks.map((check) => resultOf(check, Number(check.status === 0)));
+}
+
+async function typeScript() {
+  const names = readdirSync(tests, { recursive: true })
+    .flatMap((path) => /^(.+)\.test\.js$/.exec(path)?.[1] ?? [])
+    .sort();
+  const partOf = (name) => Object.keys(PARTS).find((part) => PARTS[part].test(name));
+  const isChosen = (name) => (unit ? UNIT_TESTS.some((pattern) => pattern.test(name)) : runs(partOf(name)));
+  const runNames = (title, isIncluded, env) => {
+    console.log(`\n== ${title}`);
+    const files = names.filter(isIncluded).map((name) => join(tests, `${name}.test.js`));
+    return runFiles(files, { env, silence_ms: (full ? 60 : 10) * 60_000 });
+  };
+  const first = await runNames('TypeScript', isChosen, test_env);
+  if (!full || !runs('clients')) return [first];
+  const http_env = { ...test_env, PHXQUEUE_TEST_TRANSPORT: 'http' };
+  return [first, await runNames('The SDK over HTTP', (name) => SDK_TESTS.test(name), http_env)];
+}
+
+async function pythonAndRust() {
+  return [...(runs('clients') ? await python() : []), ...(runs('log') ? await cargo() : [])];
 }
 
 async function python() {
-  console.log('\n== Python');
   if (python_missing !== null) {
     console.log(`skipped ruff, mypy, pytest and the TypeScript tests that run the Python client: ${python_missing}`);
-    return { passed: 0, failed: 0 };
+    return [];
   }
   const client = join(root, 'clients', 'python');
-  const checks = [
-    await run(PYTHON, ['-m', 'ruff', 'check']),
-    await run(PYTHON, ['-m', 'ruff', 'format', '--check']),
-    await run(PYTHON, ['-m', 'mypy'], test_env, client),
+  const mypy = await run('mypy', PYTHON, ['-m', 'mypy'], test_env, client);
+  const pytest = await run('pytest', PYTHON, ['-m', 'pytest', '--quiet'], test_env, client);
+  const last_line = pytest.output.trim().split('\n').at(-1);
+  const count = (kind) => Number(new RegExp(`(\\d+) ${kind}`).exec(last_line)?.[1] ?? 0);
+  return [
+    resultOf(mypy, Number(mypy.status === 0)),
+    resultOf(pytest, count('passed'), count('failed') + count('error')),
   ];
-  const { status, output } = await run(PYTHON, ['-m', 'pytest', '--quiet'], test_env, client);
-  const count = (kind) => Number(new RegExp(`(\\d+) ${kind}`).exec(output.trim().split('\n').at(-1))?.[1] ?? 0);
-  const failed_checks = checks.filter((check) => check.status !== 0).length;
-  const failed_tests = Math.max(count('failed') + count('error'), Number(status !== 0));
-  return { passed: checks.length - failed_checks + count('passed'), failed: failed_checks + failed_tests };
 }
 
 async function cargo() {
-  console.log('\n== Rust');
   const reason = missingToolchain();
   if (reason !== null) {
-    console.log(`skipped: ${reason}`);
-    return { passed: 0, failed: 0 };
+    console.log(`skipped the Rust tests: ${reason}`);
+    return [];
   }
   // The Node.js binding is excluded: it has no Rust tests, and its dependencies compile more slowly than the engine.
   const args = ['test', '--locked', '--quiet', '--workspace', '--no-default-features'];
   // Optimising pays off only for the long sweeps. The test profile keeps its assertions and overflow checks.
   const env = full ? { ...test_env, CARGO_PROFILE_TEST_OPT_LEVEL: '2' } : test_env;
-  const { status, output } = await run('cargo', args, env);
+  const outcome = await run('Rust', 'cargo', args, env);
   let passed = 0;
   let failed = 0;
-  for (const [, ok, bad] of output.matchAll(/(\d+) passed; (\d+) failed/g)) {
+  for (const [, ok, bad] of outcome.output.matchAll(/(\d+) passed; (\d+) failed/g)) {
     passed += Number(ok);
     failed += Number(bad);
   }
-  return { passed, failed: status !== 0 && failed === 0 ? 1 : failed };
+  return [resultOf(outcome, passed, failed)];
 }
 
 function bin(...parts) {
   return join(root, 'node_modules', ...parts);
 }
 
-/** Runs a program, and both prints and returns its output. */
-function run(command, args, env = process.env, cwd = root) {
-  return new Promise((resolve) => {
-    const child = spawn(command, args, { cwd, env, stdio: ['ignore', 'pipe', 'pipe'] });
-    let output = '';
-    for (const stream of [child.stdout, child.stderr]) {
-      stream.setEncoding('utf8').on('data', (text) => {
-        output += text;
-        process.stdout.write(text);
-      });
-    }
-    child.once('error', (error) => resolve({ status: -1, output: error.message }));
-    child.once('close', (status) => resolve({ status, output }));
-  });
+/** A program that exits with an error counts as a failure, even if it names no failed test. */
+function resultOf({ title, status }, passed, failed = 0) {
+  if (status === 0) return { passed, failed };
+  return { passed, failed: Math.max(failed, 1), text: `  ✘ ${title}: see "== ${title}" above` };
+}
+
+/** Runs a program. It prints the output at the end, because the TypeScript tests may be printing meanwhile. */
+async function run(title, command, args, env = process.env, cwd = root) {
+  const began_ms = performance.now();
+  const child = spawn(command, args, { cwd, env, stdio: ['ignore', 'pipe', 'pipe'] });
+  let output = '';
+  const append = (text) => {
+    output += text;
+  };
+  for (const stream of [child.stdout, child.stderr]) stream.setEncoding('utf8').on('data', append);
+  child.once('error', ({ message }) => append(message));
+  const status = await new Promise((resolve) => child.once('close', resolve));
+  console.log(`\n== ${title} (${((performance.now() - began_ms) / 1_000).toFixed(0)} s)\n${output}`);
+  return { title, status, output };
 }

@@ -1,6 +1,17 @@
 // Runs `wal_tool` on intact and deliberately damaged logs. It must report what it finds, and change nothing. A log
 // consists of segment files and a marks file, which lists the segments and records how far the log is durable.
-import { copyFileSync, mkdirSync, readFileSync, renameSync, rmSync, truncateSync, writeFileSync } from 'node:fs';
+import { spawnSync } from 'node:child_process';
+import {
+  copyFileSync,
+  mkdirSync,
+  mkdtempSync,
+  readFileSync,
+  renameSync,
+  rmSync,
+  truncateSync,
+  writeFileSync,
+} from 'node:fs';
+import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import test, { type ExecutionContext } from 'ava';
@@ -328,16 +339,21 @@ for (const version of [1, 2]) {
   });
 }
 
-test('a folder on a read-only file system is read like any other', async (t) => {
+const MOUNT_READ_ONLY = 'mount --bind "$1" "$1" && mount -o remount,ro,bind "$1"';
+
+function canMount(): boolean {
+  const folder = mkdtempSync(join(tmpdir(), 'phxqueue-mount-'));
+  const { status } = spawnSync('unshare', ['-rm', 'sh', '-c', MOUNT_READ_ONLY, 'sh', folder]);
+  rmSync(folder, { recursive: true });
+  return status === 0;
+}
+
+const mountTest = canMount() ? test : test.skip;
+
+mountTest('a folder on a read-only file system is read like any other', async (t) => {
   const folder = await closedLog(t, appendsOf('one', 'two'));
-  const script = 'mount --bind "$1" "$1" && mount -o remount,ro,bind "$1" && ! touch "$1/new" 2>/dev/null';
+  const script = `${MOUNT_READ_ONLY} && ! touch "$1/new" 2>/dev/null`;
   const inside = (rest: string) => ['-rm', 'sh', '-c', `${script} && ${rest}`, 'sh', folder, process.execPath, PROGRAM];
-  const possible = await runToEnd('unshare', inside('true')).catch(() => null);
-  if (possible?.status !== 0) {
-    t.log('skipped: this machine does not let the test mount a folder read-only');
-    t.pass();
-    return;
-  }
   for (const command of ['inspect', 'verify', 'dump', 'repair']) {
     const run = await runToEnd('unshare', inside(`exec "$2" "$3" ${command} "$1"`));
     t.deepEqual([run.status, run.stderr], [0, ''], command);

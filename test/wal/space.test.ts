@@ -2,7 +2,8 @@
 // files that refuse creation, and both engines run on a small tmpfs if one can be mounted. A "sealed log" is one whose
 // newest segment is full and has no successor.
 import { spawnSync } from 'node:child_process';
-import { readdirSync, rmSync, unlinkSync, writeFileSync } from 'node:fs';
+import { mkdtempSync, readdirSync, rmSync, unlinkSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
 import type { LogEngine } from '../../src/ts/wal/engine.js';
@@ -202,11 +203,21 @@ test('needs space to open a sealed log whose newest segment is missing', async (
   await t.throwsAsync(openPortable(options, { files }), { code: 'LOG_IO', message: /ENOSPC/ });
 });
 
-/** Mounts a tmpfs of this size. Returns null if mounting is not permitted. */
-function mountSmall(t: ExecutionContext, bytes: number): string | null {
+function canMount(): boolean {
+  const probe = 'mount -t tmpfs tmpfs "$0" && umount "$0"';
+  const folder = mkdtempSync(join(tmpdir(), 'phxqueue-mount-'));
+  const { status } = spawnSync('sh', ['-c', probe, folder]);
+  rmSync(folder, { recursive: true });
+  return status === 0;
+}
+
+const mountTest = canMount() ? test : test.skip;
+
+/** Mounts a tmpfs of this size. */
+function mountSmall(t: ExecutionContext, bytes: number): string {
   const folder = temporaryFolder(t);
   const { status } = spawnSync('mount', ['-t', 'tmpfs', '-o', `size=${bytes}`, 'tmpfs', folder]);
-  if (status !== 0) return null;
+  t.is(status, 0);
   t.teardown(() => {
     spawnSync('umount', ['--lazy', folder]);
   });
@@ -223,13 +234,8 @@ function fillUp(path: string): void {
 }
 
 for (const engine of engines) {
-  test(`${engine}: opens a sealed log on a full file system, and recovers by truncation`, async (t) => {
+  mountTest(`${engine}: opens a sealed log on a full file system, and recovers by truncation`, async (t) => {
     const mount = mountSmall(t, 1024 * 1024);
-    if (mount === null) {
-      t.log('skipped: file systems cannot be mounted here');
-      t.pass();
-      return;
-    }
     const folder = join(mount, 'log');
     const ballast = join(mount, 'ballast');
     const first = await open(t, engine, folder, { segment_bytes: 64 * 1024 });
@@ -257,13 +263,8 @@ for (const engine of engines) {
     t.deepEqual(await again.read(1, durable + 300), new Uint8Array(1000).fill((durable + 300) % 256));
   });
 
-  test(`${engine}: loses nothing on a full file system, and recovers by truncation`, async (t) => {
+  mountTest(`${engine}: loses nothing on a full file system, and recovers by truncation`, async (t) => {
     const mount = mountSmall(t, 1024 * 1024);
-    if (mount === null) {
-      t.log('skipped: file systems cannot be mounted here');
-      t.pass();
-      return;
-    }
     const log = await open(t, engine, join(mount, 'log'), { segment_bytes: 64 * 1024 });
     await log.settled();
     const ballast = join(mount, 'ballast');

@@ -9,10 +9,11 @@ import { open, range } from './fixture.js';
 const SENDS_PER_KEY = 5;
 const BACKLOG_PER_KEY_MAX = 20;
 const SENDERS = IS_FULL ? 200 : 10;
+const KILLS = IS_FULL ? 3 : 1;
 /** The messages that must be handled before and after each kill. */
 const PHASE_MESSAGES = IS_FULL ? 5_000 : 100;
 
-test('kill -9 of each node in turn fails no send, and loses, repeats and reorders nothing', async (t) => {
+test('kill -9 of the node in use fails no send, and loses, repeats and reorders nothing', async (t) => {
   const cluster = await ServeCluster.start({ nodes: 3, host: 'localhost' });
   t.teardown(() => cluster.close());
   const client = await open(t, cluster.urls, { failoverMs: 5_000 });
@@ -48,7 +49,7 @@ test('kill -9 of each node in turn fails no send, and loses, repeats and reorder
   };
 
   // The client starts at the first URL and moves on to the next, so each kill hits the node that it uses.
-  for (const node of cluster.nodes) {
+  for (const node of cluster.nodes.slice(0, KILLS)) {
     await progress();
     await node.kill();
     await progress();

@@ -1,0 +1,58 @@
+// A process of pool.mjs. It runs test files one after another with AVA's runner, and reports their events.
+import { once } from 'node:events';
+import { register } from 'node:module';
+import { setImmediate as nextTurn } from 'node:timers/promises';
+import { pathToFileURL } from 'node:url';
+import { inspect } from 'node:util';
+
+// AVA does not export its runner. test/harness/pool.test.ts checks that the pinned version works here.
+const { default: Runner } = await import(new URL('../lib/runner.js', import.meta.resolve('ava')));
+register('./fresh_imports.mjs', import.meta.url);
+
+const unhandled = new Map();
+let runs = 0;
+
+process.on('unhandledRejection', (reason, promise) => unhandled.set(promise, reason));
+process.on('rejectionHandled', (promise) => unhandled.delete(promise));
+process.on('uncaughtException', crash);
+process.on('disconnect', () => process.exit());
+process.on('message', (file) => run(file).catch(crash));
+
+async function run(file) {
+  const runner = new Runner({ file, projectDir: process.cwd() });
+  let declared = 0;
+  runner.on('stateChange', ({ type, title, duration, logs, skip, period, err }) => {
+    if (type === 'declared-test') declared += 1;
+    else process.send({ type, title, duration, logs, skip, period, text: err && describe(err) });
+  });
+  runner.on('error', crash);
+  const finished = runner.once('finish');
+  globalThis[Symbol.for('ava')] = runner.chain;
+  runs += 1;
+  await import(`${pathToFileURL(file)}?run=${runs}`);
+  await nextTurn();
+  if (declared === 0) throw new Error('the file declares no tests');
+  // Without this reference, the event loop runs empty if a test waits for nothing, and the runner then fails that test.
+  process.channel.unref();
+  await finished;
+  process.send({ type: 'finished' });
+  // As in a process of its own, a file ends only after all its servers, sockets and timers have ended.
+  await nextTurn();
+  await once(process, 'beforeExit');
+  process.channel.ref();
+  for (const reason of unhandled.values()) {
+    process.send({ type: 'error', title: 'unhandled rejection', text: inspect(reason) });
+  }
+  process.send({ type: 'idle', rss_bytes: process.memoryUsage.rss() });
+}
+
+function crash(error) {
+  process.send({ type: 'error', title: 'uncaught exception', text: inspect(error) }, () => process.exit(1));
+}
+
+/** Formats an error that the runner has serialized. */
+function describe({ type, message, formattedDetails, stack, originalError }) {
+  if (type !== 'ava') return inspect(originalError);
+  const details = formattedDetails.flatMap(({ label, formatted }) => [label, formatted]);
+  return [message, ...details, stack].filter(Boolean).join('\n');
+}

@@ -1,0 +1,55 @@
+/** The pool of `npm test` must report every way in which a file can fail. */
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { join, resolve } from 'node:path';
+import { pathToFileURL } from 'node:url';
+import test, { type ExecutionContext } from 'ava';
+import { TEST_TIMEOUT_MS } from '../support/waiting.js';
+
+const { runFiles } = await import(pathToFileURL('scripts/test/pool.mjs').href);
+
+/** Runs one test file for each text. The files can import `count` from a helper that adds 1 to it. */
+async function run(t: ExecutionContext, texts: readonly string[], silence_ms = TEST_TIMEOUT_MS) {
+  const folder = mkdtempSync(resolve('dist/test/harness/pool-'));
+  t.teardown(() => rmSync(folder, { recursive: true }));
+  writeFileSync(join(folder, 'helper.js'), 'let calls = 0; export const count = () => ++calls;');
+  const files = texts.map((text, at) => {
+    const file = join(folder, `${at}.js`);
+    writeFileSync(file, `import test from 'ava';\nimport { count } from './helper.js';\n${text}`);
+    return file;
+  });
+  const report: { passed: number; skipped: number; failures: string[] } = await runFiles(files, {
+    env: process.env,
+    silence_ms,
+    print: () => undefined,
+  });
+  return report;
+}
+
+test.serial('files that share a process get fresh helpers and run their own hooks', async (t) => {
+  const text = "test.before(count); test('a', (t) => t.is(count(), 2)); test.skip('b', (t) => t.fail());";
+  t.like(await run(t, Array(25).fill(text)), { passed: 25, skipped: 25, failures: { length: 0 } });
+});
+
+test.serial('reports failed tests and hooks, stray errors, exits and empty files', async (t) => {
+  const passing = "test('a', (t) => t.pass());";
+  const cases: [string, RegExp][] = [
+    ["test('a', (t) => t.is(1, 2));", /Difference/],
+    ["test('a', () => new Promise(() => {}));", /never resolved/],
+    [`${passing} test.after.always(() => { throw new Error('in a hook'); });`, /in a hook/],
+    [`${passing} Promise.reject(new Error('stray'));`, /unhandled rejection/],
+    [`${passing} test.after(() => void setTimeout(() => { throw new Error('late'); }, 50));`, /late/],
+    ["test('a', () => process.exit(0));", /ended with 0/],
+    ['', /declares no tests/],
+  ];
+  const texts = cases.map(([text]) => text);
+  const { failures } = await run(t, texts);
+  t.is(failures.length, cases.length);
+  for (const [at, [, pattern]] of cases.entries()) {
+    t.regex(failures.find((failure) => failure.includes(`/${at}.js ›`)) ?? '', pattern);
+  }
+});
+
+test.serial('fails a file that does not end', async (t) => {
+  const { failures } = await run(t, ["test('a', (t) => { setInterval(count, 100); t.pass(); });"], 1_000);
+  t.regex(failures.join(), /left a server|timed out/);
+});
