@@ -157,6 +157,27 @@ test.serial('a broken stream keeps the leases of a reply that its client has rea
   t.is((await countsOf(queues[1] ?? '')).in_flight, 1);
 });
 
+test.serial('an overloaded gateway ends a stream on which many replies are unread', async (t) => {
+  // After 80 s, the check for a stalled client would end the stream anyway.
+  t.timeout(70_000);
+  const { url } = await addGateway(t, api.cluster, { limits: { in_flight_bytes_max: 8 * 1024 * 1024 } });
+  const [large, deleted] = [await api.newQueue({ lease_ms: 3_600_000 }), await api.newQueue()];
+  const stream = await openStream(t, url, {}, '?silence_ms=60000');
+  await untilWaiting(0);
+  for (const queue of [large, ...Array(100).fill(deleted)]) void stream.call('SUBSCRIBE', queue, { max: 10 });
+  await untilWaiting(101);
+  stream.socket.pause();
+  // JSON doubles the size of these bodies.
+  const messages = Array.from({ length: 7 }, () => ({ body: '\n'.repeat(1024 * 1024) }));
+  await api.call('POST', `/v1/queues/${large}/messages`, { messages });
+  const status = async () => (await send(url, `GET /v1/queues/${large}`, {})).status;
+  await until('the unread reply overloads the gateway', async () => (await status()) === 429);
+  await api.call('DELETE', `/v1/queues/${deleted}`);
+  await until('the gateway serves again', async () => (await status()) === 200);
+  await until('the unread messages are released', async () => (await countsOf(large)).in_flight === 0);
+  t.is((await countsOf(large)).ready, 7);
+});
+
 test.serial('unfinished messages count against the budget, also if pings follow them', async (t) => {
   const { url } = await addGateway(t, api.cluster, { limits: { in_flight_bytes_max: 1024 * 1024 } });
   const holdFragment = async () => {
