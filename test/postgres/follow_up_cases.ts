@@ -60,6 +60,12 @@ export function followUpCases(url: string): void {
     await assertEventually(t, () => readyBodies(shipments), [1, 8, 15]);
   });
 
+  postgresTest('the search for unsent follow-ups lets an idle pool close its connections', async (t) => {
+    const [pool, { orders, shipments }] = [await installedPool(t), await setUp(t)];
+    await orders.work(forwardTo(pool, shipments)).close();
+    await assertEventually(t, () => pool.totalCount, 0);
+  });
+
   postgresTest('several workers send each follow-up once, in the order of its key, under one source', async (t) => {
     const [pool, { orders, shipments }] = [await installedPool(t), await setUp(t)];
     for (const client of [await open(t, url), await open(t, url)]) {

@@ -14,6 +14,8 @@ import { CHUNK_ROWS_MAX } from './relay_functions.js';
 
 /** How often a client looks for follow-ups that a failure has left unsent, and deletes old ones. */
 const SWEEP_MS = 5_000;
+/** The same after a sweep that found none. It exceeds the default idle timeout of a pool, so a program can exit. */
+const IDLE_SWEEP_MS = 12_000;
 /** An ack waits this long for its follow-ups to be sent. They are safe in the database meanwhile. */
 const WAIT_MS_MAX = 2_000;
 /** How often a lasting problem is logged. */
@@ -166,16 +168,18 @@ export class FollowUps {
   #sweepIn(wait_ms: number): void {
     const sweep = async (): Promise<void> => {
       if (this.#isClosed()) return;
-      await this.#sweep().catch((error: unknown) => this.#report(error, undefined));
-      this.#sweepIn(SWEEP_MS);
+      const is_idle = await this.#sweep().catch((error: unknown) => this.#report(error, undefined));
+      this.#sweepIn(is_idle ? IDLE_SWEEP_MS : SWEEP_MS);
     };
     startTimer(sweep, wait_ms)?.unref();
   }
 
-  async #sweep(): Promise<void> {
-    if (!(await this.#hasTable(this.#pool))) return;
+  /** Resolves to true if it has found no work. */
+  async #sweep(): Promise<boolean> {
+    if (!(await this.#hasTable(this.#pool))) return true;
     const select = 'select distinct queue from phxqueue.follow_ups where not is_sent and from_queue = any($1)';
-    for (const { queue } of await selectRows<{ queue: string }>(this.#pool, select, [[...this.#from_queues]])) {
+    const unsent = await selectRows<{ queue: string }>(this.#pool, select, [[...this.#from_queues]]);
+    for (const { queue } of unsent) {
       this.#pass(queue).catch((error: unknown) => this.#report(error, queue));
     }
     // The deletions keep up with any rate of new rows.
@@ -185,6 +189,7 @@ export class FollowUps {
     for (const { queue, source } of rows as { queue: string; source: string }[]) {
       await this.#source(queue, source).delete().catch(ignoreError);
     }
+    return unsent.length === 0 && rows_max === CHUNK_ROWS_MAX;
   }
 
   async #hasTable(database: Queryable): Promise<boolean> {
