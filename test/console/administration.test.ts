@@ -99,7 +99,7 @@ browserTest('an interval may have several units, and the warnings of a schedule 
   t.is(await tab.row('Schedules', 'noon').getByText('America/New_York').count(), 1);
   t.deepEqual(await tab.audit(), []);
 
-  // The secret that gives this warning can no longer be set, so the reply is changed on its way.
+  // The secret that gives this warning can no longer be set, so the reply is changed in flight.
   await api('PUT', 'queues/unclear/groups/default/push', { url: await refusingUrl(t) });
   const json = { ...(await api('GET', 'queues/unclear/groups/default/push')), last_error: 'warning: bad padding' };
   await tab.page.route('**/groups/default/push', (route) => route.fulfill({ json }));

@@ -102,7 +102,7 @@ class Trial implements Subject {
     return [reply.status, refusalOf(reply) ?? answer(reply.body)];
   }
 
-  /** Reads all that the API shows of the queue, once no message is on its way to it. */
+  /** Reads all that the API shows of the queue, once no message is being forwarded to it. */
   async #readState(): Promise<unknown> {
     const read = async (path: string): Promise<Reply['body']> => {
       const { status, body } = await whenAvailable(() => this.#api.call(ADMIN, this.#resolve(`GET ${path}`)));

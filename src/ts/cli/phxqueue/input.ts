@@ -13,7 +13,7 @@ const NEWLINE = 0x0a;
 const CARRIAGE_RETURN = 0x0d;
 const BYTE_ORDER_MARK = Buffer.from('\ufeff');
 
-/** Who reads standard input, and its bytes if that is an option. A command that starts again needs them twice. */
+/** The reader of standard input, and its bytes if that is an option. A command that starts again needs them twice. */
 let stdin_claim: { readonly reader: string; bytes?: Promise<Buffer> } | undefined;
 
 /** A line without its line end and byte order mark. The first line has the number 1. */

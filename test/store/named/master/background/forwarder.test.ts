@@ -179,7 +179,7 @@ test('a node forwards a bounded number of batches of dead letters at once', asyn
   t.true(calls.running_max <= 16, `${calls.running_max} calls ran at once`);
 });
 
-test('a redrive that has failed goes on in a bounded number of batches, and returns each message once', async (t) => {
+test('a redrive that has failed continues in a bounded number of batches, and returns each message once', async (t) => {
   const { clock, client, run, store, jobs, calls, senders } = await withManySenders(t, { partitions: 32 });
   await clock.until('the dead letters are forwarded', () => senders() === 0);
   const returning = () => [...store.state.values()].filter((partition) => partition.returning.count > 0).length;

@@ -27,7 +27,7 @@ const MEMORY_LIMITS = { bytes_max: 64 * BATCH_BYTES, owner_bytes_max: 16 * BATCH
 const [FULL_PAUSE_MS_MIN, PAUSE_MS_MAX] = [10, 1_000];
 const CACHED_QUEUES_MAX = 10_000;
 
-/** How a task goes on after its last attempt. */
+/** How a task continues after its last attempt. */
 interface Pace {
   readonly batch_size: number;
   readonly pause_ms: number;

@@ -21,7 +21,7 @@ interface ReturnSend {
   readonly request: { source: string; is_return: true; messages: QueueMessage[]; sequences: number[] };
 }
 
-/** The messages of a partition that are on their way back. One whose queue or group no longer exists stays here. */
+/** The messages of a partition that are being returned. One whose queue or group no longer exists stays here. */
 export function returnBacklog({ context, reader, findQueue }: BacklogTools, holder: Partition): Backlog {
   const [from, source] = [targetOf(holder), `return/${holder.queue.queue_uid}/${holder.index}`];
   return {
