@@ -179,7 +179,11 @@ export const MUTANTS: readonly Mutant[] = [
     violation: /send without its ack:/,
     seeds: { sim_queues: 2 },
     changes: [
-      { file: 'store/named/master/forwarding/waiting_send_methods.js', from: 'isOpen(index) && ', to: '' },
+      {
+        file: 'store/named/master/forwarding/waiting_send_methods.js',
+        from: 'isOpen(index) && has_space',
+        to: 'has_space',
+      },
       {
         file: 'store/named/replicated/leases/settle.js',
         from: 'return group.leases.endingOf(lease) === action;',

@@ -17,9 +17,10 @@ function decode(bytes: Buffer): RecordedFrame['fields'] {
   return { ...frame, json: frame.json.toString() };
 }
 
-/** The parts of a reply that are the same in each run. */
-function stable({ waited_ms: _, json, ...fields }: RecordedFrame['fields']): unknown {
-  return { ...fields, body: JSON.parse(json, (key, value) => (VARYING.has(key) ? typeof value : value)) };
+/** The parts of a reply that are the same in each run. A lease needs confirmation if its call has waited for 1 ms. */
+function stable({ waited_ms: _, needs_confirmation, json, ...fields }: RecordedFrame['fields']): unknown {
+  const confirmation = receiptOf(json) === undefined ? needs_confirmation : typeof needs_confirmation;
+  return { ...fields, confirmation, body: JSON.parse(json, (key, value) => (VARYING.has(key) ? typeof value : value)) };
 }
 
 function receiptOf(json: string): string | undefined {
