@@ -1,4 +1,4 @@
-/** The schema of an earlier release, and the schema under other tools and settings. */
+/** The schema of release 0.3.0, and the schema under other tools and settings. */
 import { readFileSync } from 'node:fs';
 import type pg from 'pg';
 import { inbox, outbox } from '../../src/ts/postgres.js';

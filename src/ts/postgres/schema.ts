@@ -281,7 +281,7 @@ export async function install(database: Queryable): Promise<void> {
 async function warnIfOlder(database: Queryable, owner: string): Promise<void> {
   const newest = "select 1 from pg_tables where schemaname = 'phxqueue' and tablename = 'follow_ups'";
   if ((await selectRows(database, newest)).length > 0) return;
-  const problem = 'the schema phxqueue is from an earlier release, and this role cannot migrate it';
+  const problem = 'the schema phxqueue is outdated, and this role cannot migrate it';
   const remedy = `run outbox.install or outbox.installSql as its owner "${owner}"`;
   process.emitWarning(`${problem}: ${remedy}`, { code: 'PHXQUEUE_SCHEMA_OUTDATED' });
 }

@@ -1,6 +1,8 @@
 import { mix } from '../digests.js';
 
 const SLOTS_MIN = 4;
+/** The estimated memory of an entry in a `NumberMap`. */
+export const ENTRY_BYTES = 32;
 /** A smaller table never shrinks, so that a count that goes up and down allocates nothing. */
 const SHRINKING_SLOTS_MIN = 4_096;
 /** A larger map is divided into shards, so that no single resize blocks the event loop. */

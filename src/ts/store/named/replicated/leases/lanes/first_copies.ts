@@ -1,10 +1,7 @@
-import { NumberMap } from '../collections/number_map.js';
+import { ENTRY_BYTES, NumberMap } from '../collections/number_map.js';
 import { PositionSet } from '../collections/position_set.js';
 import type { MessageRef } from '../message_ref.js';
 import type { MessageTable } from '../message_table.js';
-
-/** The estimated memory of an entry in a `NumberMap`. */
-const ENTRY_BYTES = 32;
 
 /**
  * Finds the redriven references that are the first of their message in a partition's table, because the original has

@@ -4,6 +4,7 @@
  */
 import { assert } from '../../../../../errors.js';
 import type { SectionReader, SectionWriter } from '../../../../shared/sections.js';
+import { ENTRY_BYTES } from '../collections/number_map.js';
 import { PositionSet } from '../collections/position_set.js';
 import { type MessageRef, MessageSum } from '../message_ref.js';
 import type { MessageTable } from '../message_table.js';
@@ -13,8 +14,6 @@ import { KeyChains } from './key_chains.js';
 import type { LaneGroup } from './lane_group.js';
 import { LaneLists } from './lane_lists.js';
 
-/** The estimated memory of a key's entry in a `NumberMap`. */
-const KEY_BYTES = 32;
 /** The cost in steps of releasing a purged message. */
 const RELEASE_COST = 0.25;
 
@@ -47,7 +46,7 @@ export class SharedBacklog {
 
   /** The estimated memory of the indexes, which no snapshot has. */
   get index_bytes(): number {
-    return this.chains.key_count * KEY_BYTES + this.lanes.memory_bytes + this.first_copies.memory_bytes;
+    return this.chains.key_count * ENTRY_BYTES + this.lanes.memory_bytes + this.first_copies.memory_bytes;
   }
 
   /** Whether `catchUp` has work. */
