@@ -91,3 +91,24 @@ test('a lease that is dropped during its extension starts no timer', async (t) =
   while (held.extend_after_ms === Number.POSITIVE_INFINITY) await turn();
   t.deepEqual(asked, [LEASE_MS]);
 });
+
+test('an abort request fires the signal but keeps the lease, and a revocation ends it', async (t) => {
+  const { asked, lease } = leaseWith(LEASE_MS / 2);
+  const { signal, loss_signal } = lease;
+  lease.notify('abort_requested');
+  const keeper = new LeaseKeeper(LEASE_MS);
+  t.teardown(() => keeper.close());
+  keeper.hold(lease);
+  while (asked.length === 0) await turn();
+  t.deepEqual([signal.reason.code, loss_signal.aborted], ['abort_requested', false]);
+  lease.notify('revoked');
+  t.deepEqual([lease.signal.reason.code, loss_signal.reason.code], ['abort_requested', 'lease_lost']);
+});
+
+test("a notice that crosses the message's ack fires no signal", (t) => {
+  const { lease } = leaseThatFails();
+  void lease.settle('ack');
+  lease.notify('abort_requested');
+  lease.notify('revoked');
+  t.false(lease.signal.aborted);
+});

@@ -1,9 +1,9 @@
 // When a worker starts a handler, and when it does not. The tests are serial, because some replace the clock.
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { getEventListeners } from 'node:events';
-import { setImmediate as turn } from 'node:timers/promises';
+import { setTimeout as sleep, setImmediate as turn } from 'node:timers/promises';
 import test, { type ExecutionContext } from 'ava';
-import type { Message } from '../../../src/ts/index.js';
+import { Message } from '../../../src/ts/sdk/working/message.js';
 import { collect } from '../../support/collector.js';
 import { until } from '../../support/waiting.js';
 import { gate, range } from './fixture.js';
@@ -279,4 +279,18 @@ test.serial('a long-lived client keeps no message, listener or closed worker', a
   };
   await until('the messages are collected', isCollected, 50);
   t.deepEqual([getEventListeners(signal, 'abort').length, warnings], [1, []]);
+});
+
+test.serial('a handler that stops at an abort request is not reported as failed', async (t) => {
+  const server = await start(t);
+  server.offer('q', { id: 'a' }, { id: 'b' }, { id: 'c' });
+  const handler = async (message: Message): Promise<void> => {
+    Message.leaseOf(message).notify('abort_requested');
+    if (message.id === 'a') message.signal.throwIfAborted();
+    if (message.id === 'b') await sleep(LEASE_MS, undefined, { signal: message.signal });
+    throw new Error('another failure');
+  };
+  server.client.queue('q').work(handler, { concurrency: 3, onError: server.onError });
+  await Promise.all(['a', 'b', 'c'].map((id) => server.sees(`nack ${id}`)));
+  t.deepEqual(server.errors, ['undefined c']);
 });

@@ -56,8 +56,8 @@ export class HandlerRunner<Body> {
   }
 
   /**
-   * Calls the handler and starts the settlement. It resolves to undefined, and does neither, if the lease is lost or
-   * `isWanted` returns false before the handler can start. It never rejects.
+   * Calls the handler and starts the settlement. It resolves to undefined, and does neither, if the lease is lost, an
+   * abort is requested or `isWanted` returns false before the handler can start. It never rejects.
    */
   async run(held: Held, isWanted: () => boolean): Promise<Delivery<Body> | undefined> {
     const { lease } = held;
@@ -72,7 +72,7 @@ export class HandlerRunner<Body> {
     if (this.#is_async) await endOfTurn();
     let may_renew = true;
     while (true) {
-      if (!isWanted()) return undefined;
+      if (!isWanted() || lease.abort_request !== undefined) return undefined;
       const now_ms = now();
       if (now_ms >= (may_renew ? lease.until_ms : lease.certain_until_ms)) lease.abort(expiryError());
       if (lease.abort_reason !== undefined) return void this.report(lease.abort_reason, delivery);
@@ -97,7 +97,7 @@ export class HandlerRunner<Body> {
       if (isAbandoned(held, error)) {
         void lease.finish('release');
       } else {
-        this.report(error, delivery);
+        if (!isRequestedEnd(held, error)) this.report(error, delivery);
         void lease.finish('nack', {
           reason: toReason(error),
           dead: decoded.error !== undefined || isNonRetryable(error),
@@ -158,6 +158,12 @@ function untilInterrupted(held: Held, result: unknown): Promise<unknown> {
 /** Whether the error only says that `close` has stopped waiting for the handler. */
 function isAbandoned({ lease }: Held, error: unknown): boolean {
   return error === lease.abort_reason && lease.abort_reason?.code === 'closed';
+}
+
+/** Whether the handler has stopped because of an abort request. Node's own calls wrap the signal's reason. */
+function isRequestedEnd({ lease: { abort_request } }: Held, error: unknown): boolean {
+  if (abort_request === undefined) return false;
+  return error === abort_request || (error instanceof Error && error.cause === abort_request);
 }
 
 /** The name also identifies an error from another copy of this package, and `instanceof` one of a subclass. */

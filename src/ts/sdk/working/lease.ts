@@ -27,8 +27,10 @@ export class Lease {
   certain_until_ms: number;
   /** The action that has ended the lease, or is about to. */
   settlement: Settlement | undefined;
-  /** Why a handler should stop working on the message. */
+  /** Why the worker has given up the message. */
   abort_reason: PhxQueueError | undefined;
+  /** Set once somebody has called `abort` for the message. The lease stays valid, and the handler decides. */
+  abort_request: PhxQueueError | undefined;
   /** Whether a worker extends the lease until its handler ends. */
   is_kept = false;
   /** The messages that the ack sends, as the HTTP API takes them. A promise stands for one whose schema still runs. */
@@ -44,6 +46,7 @@ export class Lease {
   /** Whether the latest ack has failed for certain because of its sends. The attempt can then still be failed. */
   #are_sends_refused = false;
   #controller: AbortController | undefined;
+  #loss_controller: AbortController | undefined;
 
   /** `asked_ms` is when the receive began, and `now_ms` is when its reply arrived. */
   constructor(settlers: Settlers, json: ReceivedJson, lease_ms: number, now_ms: number, asked_ms = now_ms) {
@@ -54,11 +57,19 @@ export class Lease {
     this.certain_until_ms = asked_ms + lease_ms;
   }
 
-  /** Fires with `abort_reason`. It is created on demand, because few handlers use it and it is expensive. */
+  /** Fires with `abort_request` or `abort_reason`. It is created on demand, because it is expensive. */
   get signal(): AbortSignal {
     this.#controller ??= new AbortController();
-    if (this.abort_reason !== undefined) this.#controller.abort(this.abort_reason);
+    const reason = this.abort_request ?? this.abort_reason;
+    if (reason !== undefined) this.#controller.abort(reason);
     return this.#controller.signal;
+  }
+
+  /** Fires with `abort_reason`, also after an abort request. */
+  get loss_signal(): AbortSignal {
+    this.#loss_controller ??= new AbortController();
+    if (this.abort_reason !== undefined) this.#loss_controller.abort(this.abort_reason);
+    return this.#loss_controller.signal;
   }
 
   /** False once a handler has given the message back, even if that call has failed. */
@@ -72,10 +83,22 @@ export class Lease {
     return until_ms - now_ms >= lease_ms * FRESH_SHARE && certain_until_ms - now_ms >= lease_ms * CERTAIN_SHARE;
   }
 
-  /** Fires the signal, unless it has fired already. */
+  /** Gives up the message: fires both signals, and ends a worker's extensions. */
   abort(reason: PhxQueueError): void {
     this.abort_reason ??= reason;
     this.#controller?.abort(this.abort_reason);
+    this.#loss_controller?.abort(this.abort_reason);
+  }
+
+  /** Takes the server's notice that the message is to be aborted, or that its lease is revoked. It may come twice. */
+  notify(notice: 'abort_requested' | 'revoked'): void {
+    if (this.settlement !== undefined || this.abort_reason !== undefined) return;
+    if (notice === 'revoked') {
+      this.abort(new PhxQueueError('lease_lost', 'the server has revoked the lease'));
+    } else {
+      this.abort_request ??= new PhxQueueError('abort_requested', 'an abort of the message was requested');
+      this.#controller?.abort(this.abort_request);
+    }
   }
 
   /** Ends the lease. Repeating the action returns the first call's promise, unless that has failed. */

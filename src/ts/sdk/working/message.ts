@@ -150,8 +150,8 @@ export class Message<Body = unknown> extends StoredMessage<Body> {
   }
 
   /**
-   * Fires when the handler should stop: its lease is lost, its `timeoutMs` has passed, or a `close` has stopped waiting
-   * for it. Outside a worker, it fires only once a call has found the lease lost.
+   * Fires when the handler should stop. The `code` of its `reason` says why: `abort_requested`, `lease_lost`,
+   * `handler_timeout` or `closed`. Outside a worker, it fires once a call such as `extend` has learnt the reason.
    */
   get signal(): AbortSignal {
     return this.#lease.signal;
