@@ -20,8 +20,6 @@ const LAUNCHERS = [
   'config_check_main',
   'wal_tool',
 ];
-/** Compiled modules that run as a thread. */
-const THREADS = ['gateway/process/thread_main.js'];
 
 /** Makes the output a plain script, because Node.js 20 can cache the compiled code of scripts but not of modules. */
 const AS_SCRIPT = {
@@ -52,8 +50,7 @@ export async function buildBundles() {
     const [, module] = /launch\('(.+)'\)/.exec(readFileSync(path, 'utf8'));
     return bundle(path, name, `import { main } from './${module}'; await main(process.argv.slice(2));`);
   });
-  const threads = THREADS.map((module, at) => bundle(join(COMPILED, module), `thread_${at}`, `import './${module}';`));
-  const index = Object.fromEntries(await Promise.all([...launchers, ...threads]));
+  const index = Object.fromEntries(await Promise.all(launchers));
   writeFileSync(join(FOLDER, 'index.json'), JSON.stringify(index));
   return `--require ${JSON.stringify(join(root, 'scripts', 'test', 'start_from_bundle.cjs'))}`;
 }

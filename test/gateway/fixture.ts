@@ -27,6 +27,7 @@ export async function addGateway(t: ExecutionContext, cluster: StoreCluster, opt
     host: '127.0.0.1',
     port: 0,
     topology: () => topology,
+    ownStore: options.topology === undefined ? cluster.ownStore : undefined,
     logger: lineLogger((level, line) => level === 'error' && errors.push(line)),
     pubs: { global_config_path: join(cluster.folder, 'global.conf'), topic: 'test' },
     ...options,

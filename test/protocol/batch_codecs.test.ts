@@ -1,6 +1,7 @@
 // Compares the generated codecs of batches with protobufjs, which reads the same .proto files by reflection.
 import test from 'ava';
 import protobuf from 'protobufjs';
+import { complete } from '../../src/ts/protocol/complete.js';
 import { BATCH_CODECS } from '../../src/ts/protocol/generated/batch_codecs.js';
 import { decode, encode, type MessageName } from '../../src/ts/protocol/messages.js';
 import { fc } from '../support/seeded.js';
@@ -83,6 +84,13 @@ for (const name of Object.keys(BATCH_CODECS) as MessageName[]) {
     fc.assert(property, { numRuns: 30 });
   });
 
+  test(`completing a ${name} gives what encoding and decoding give`, (t) => {
+    const property = fc.property(messagesOf(type), (message) => {
+      t.deepEqual(comparable(type, complete(name, message)), comparable(type, decode(name, encode(name, message))));
+    });
+    fc.assert(property, { numRuns: 10 });
+  });
+
   test(`a truncated ${name} is refused exactly if protobufjs refuses it`, (t) => {
     const property = fc.property(messagesOf(type), fc.nat(), (message, cut) => {
       const whole = encode(name, message);
@@ -102,4 +110,17 @@ for (const name of Object.keys(BATCH_CODECS) as MessageName[]) {
 test('a list of numbers may be packed or not, and unknown fields are skipped', (t) => {
   const writer = protobuf.Writer.create().uint32(8).int64(5).uint32(802).string('unknown').uint32(10).fork();
   t.deepEqual(decode('SendResponse', writer.int64(6).int64(7).ldelim().finish()), { ids: [5, 6, 7], duplicates: [] });
+});
+
+test('a completed message has well-formed text and whole numbers, and shares only its bytes', (t) => {
+  const body = Buffer.from('body');
+  const request = { messages: [{ body, key: 'a\ud800', delay_ms: 1.5, unknown: 1 }], sequences: [1] };
+  const completed = complete('SendRequest', request);
+  t.deepEqual(completed, decode('SendRequest', encode('SendRequest', request)));
+  t.is(completed.messages[0]?.body, body);
+  t.not(completed.sequences, request.sequences);
+  t.deepEqual(
+    complete('QueueResponse', { queue: {} }),
+    decode('QueueResponse', encode('QueueResponse', { queue: {} })),
+  );
 });

@@ -97,6 +97,9 @@ export class StoreCluster {
     return store;
   }
 
+  /** The running store of a cluster with one replica, as a gateway on its thread calls it. */
+  readonly ownStore = () => (this.addresses.length === 1 ? this.#stores.get(0)?.direct : undefined);
+
   confPath(replica: number): string {
     return join(this.folder, `store_server.${replica}.conf`);
   }

@@ -14,6 +14,7 @@ import type { ApiTlsSettings, TlsSettings } from '../common/net/tls_settings.js'
 import { errorMessage, PhxError } from '../errors.js';
 import { type RpcAddress, RpcClient } from '../rpc/client/client.js';
 import type { Topology } from '../store_client/queues/connection.js';
+import type { OwnStore } from '../store_client/queues/direct_calls.js';
 import { QueueClient } from '../store_client/queues/queue_client.js';
 import { type PubFiles, PubSender } from './api/pub_sender.js';
 import type { GatewayContext, Route } from './api/route.js';
@@ -65,6 +66,11 @@ export interface GatewayOptions {
    * @default none
    */
   readonly own_replica?: RpcAddress | undefined;
+  /**
+   * Returns the store on the same thread, which the gateway calls directly, or undefined until it has started.
+   * @default none
+   */
+  readonly ownStore?: (() => OwnStore | undefined) | undefined;
   /** @default no logging */
   readonly logger?: Logger | undefined;
   /** @default plain HTTP */
@@ -103,7 +109,7 @@ const LISTEN_BACKLOG = 4_096;
 
 /** Starts a gateway. It needs no running store. Rejects with PhxError CONFIG if it cannot listen. */
 export async function startGateway(options: GatewayOptions): Promise<Gateway> {
-  const { host, topology, tls, peer_tls, logger = SILENT_LOGGER } = options;
+  const { host, topology, tls, peer_tls, own_replica, ownStore, logger = SILENT_LOGGER } = options;
   if (tls !== undefined) Credentials.of(tls, logger);
   if (peer_tls !== undefined && Credentials.mutual(peer_tls).current.role === 'client') {
     throw new PhxError('CONFIG', `${peer_tls.cert_file} is a client's certificate; a gateway needs the role gateway`);
@@ -114,7 +120,7 @@ export async function startGateway(options: GatewayOptions): Promise<Gateway> {
   const keys = new ClusterKeys({ ...options.keys, required, rpc: key_rpc, topology, logger });
   const auth = new Auth(keys, logger);
   const context: GatewayContext = {
-    client: new QueueClient({ topology, tls: peer_tls, own_replica: options.own_replica }),
+    client: new QueueClient({ topology, tls: peer_tls, own_replica, ownStore }),
     peer_tls,
     topology,
     logger,

@@ -196,6 +196,11 @@ export class ReplicaServer<Machine extends StateMachine> {
     return this.#admin?.port ?? null;
   }
 
+  /** The server of the replica's methods, once it listens. */
+  get rpc(): RpcServer | null {
+    return this.#rpc;
+  }
+
   /** The replica is healthy until an unrecoverable error, such as a storage failure, stops it. */
   health(): Condition {
     return { ok: this.#failed === null, reason: this.#failed ?? '' };

@@ -1,12 +1,12 @@
 /**
  * This folder implements `phxqueue serve`. A node is a store that needs no configuration files, together with a gateway
- * in a worker thread. This file starts and stops the two.
+ * on the same thread. This file starts and stops the two.
  */
 import { setTimeout as delay } from 'node:timers/promises';
 import { Registry } from 'prom-client';
 import { Credentials } from '../common/net/credentials.js';
 import { PhxError } from '../errors.js';
-import { type GatewayThread, startGatewayThread } from '../gateway/process/thread.js';
+import type { EmbeddedGateway } from '../gateway/process/embedded.js';
 import type { Condition } from '../ops/admin.js';
 import type { ClusterMap } from '../protocol/cluster_map.js';
 import type { MemberList } from '../protocol/member_list.js';
@@ -16,7 +16,7 @@ import { rpcAddressOf } from '../store_client/operator/member_list.js';
 import type { Topology } from '../store_client/queues/connection.js';
 import { DataFolder, mapOfRecord, type NodeRecord } from './data_folder.js';
 import { confirmCluster, findCluster, ownAddress, whyStoreEnded } from './discovery.js';
-import type { NodeStore } from './node_store.js';
+import type { NodeStore, startNodeStore } from './node_store.js';
 import { checkPorts, type NodeOptions, type NodeSettings, settingsOf } from './options.js';
 import { readOrFetchRecord } from './record_repair.js';
 
@@ -46,10 +46,10 @@ export class ServeNode {
   readonly #registry: Registry;
   readonly #rpc: RpcClient;
   readonly #stopping = new AbortController();
-  #gateway: Promise<GatewayThread> | null = null;
+  #gateway: Promise<EmbeddedGateway> | null = null;
   #starting_store: Promise<void> | null = null;
   #store: NodeStore | null = null;
-  #api: GatewayThread | null = null;
+  #api: EmbeddedGateway | null = null;
   /** The stores to which the gateway forwards requests. */
   #topology: Topology = topologyOfNodes([]);
   /** Why the node is not ready, unless the store knows that. */
@@ -89,17 +89,21 @@ export class ServeNode {
         },
         ...settings.listen,
       };
-      this.#gateway = startGatewayThread(api_settings, {
+      // The commands that start no node do not load this code.
+      const [{ startEmbeddedGateway }, { startNodeStore }] = await Promise.all([
+        import('../gateway/process/embedded.js'),
+        import('./node_store.js'),
+      ]);
+      this.#gateway = startEmbeddedGateway(api_settings, {
         logger: settings.logger,
         registry: this.#registry,
         topology: () => this.#topology,
+        ownStore: () => this.#store?.direct,
         health: () => this.#store?.health() ?? { ok: true, reason: '' },
         ready: () => this.ready(),
-        onFatal: (error) => this.#fail(error),
       });
-      this.#starting_store = this.#startStore(record, own).catch((error: unknown) => this.#fail(error));
+      this.#starting_store = this.#startStore(startNodeStore, record, own).catch((error: unknown) => this.#fail(error));
       this.#api = await this.#gateway;
-      this.#api.updateTopology();
     } catch (error) {
       this.#fail(error);
     }
@@ -139,7 +143,7 @@ export class ServeNode {
     return this.stopped;
   }
 
-  async #startStore(known: NodeRecord | null, own: RpcAddress): Promise<void> {
+  async #startStore(start: typeof startNodeStore, known: NodeRecord | null, own: RpcAddress): Promise<void> {
     const [settings, folder, rpc] = [this.#settings, this.#folder, this.#rpc];
     const { signal } = this.#stopping;
     const onWaiting = (reason: string, is_mistake: boolean): void => {
@@ -147,8 +151,6 @@ export class ServeNode {
       this.#reason = reason;
     };
     const discovery = { settings, rpc, signal, onWaiting };
-    // The store's code loads only now, so that the gateway's thread loads its own code at the same time.
-    const { startNodeStore } = await import('./node_store.js');
     const record = known === null ? await findCluster(discovery) : await confirmCluster(discovery, known);
     // A start that fails because the API port is taken must not leave a new cluster in the folder.
     if (known === null) await this.#gateway;
@@ -156,7 +158,7 @@ export class ServeNode {
     if (JSON.stringify(record) !== JSON.stringify(known)) await folder.write(record);
     this.#forwardTo(mapOfRecord(record), own);
     this.#reason = 'the log is being read';
-    this.#store = await startNodeStore({
+    this.#store = await start({
       settings,
       folder,
       record,
@@ -196,7 +198,6 @@ export class ServeNode {
     const stores = idsOf(topology);
     if (stores !== idsOf(this.#topology)) this.#settings.logger.info({ stores }, 'the active stores have changed');
     this.#topology = topology;
-    this.#api?.updateTopology();
   }
 
   #fail(error: unknown): void {

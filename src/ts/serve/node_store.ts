@@ -10,6 +10,7 @@ import { CATALOG_STORE, findListedStore } from '../protocol/store_list.js';
 import type { RpcAddress, RpcClient } from '../rpc/client/client.js';
 import { NAMED_QUEUES_LEVEL } from '../store/named/replicated/leases/command.js';
 import { type Embedding, startStore } from '../store/store.js';
+import type { OwnStore } from '../store_client/queues/direct_calls.js';
 import { nativeAvailable } from '../wal/open.js';
 import type { DataFolder, NodeRecord } from './data_folder.js';
 import { mayBootstrap } from './discovery.js';
@@ -43,6 +44,7 @@ export interface NodeStoreOptions {
 
 /** The running store of a node. */
 export interface NodeStore {
+  readonly direct: OwnStore | undefined;
   health(): Condition;
   ready(): Condition;
   close(): Promise<void>;
@@ -143,6 +145,7 @@ export async function startNodeStore(options: NodeStoreOptions): Promise<NodeSto
     throw error;
   });
   return {
+    direct: store.direct,
     health: () => store.health(),
     ready: () => {
       const ready = store.ready();

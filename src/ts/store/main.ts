@@ -5,7 +5,6 @@ import { readVariable } from '../common/typed_values.js';
 import { type ApiSettings, loadStoreConf, type StoreConf } from '../config/server/server_conf.js';
 import { protectApi } from '../gateway/auth/protect_api.js';
 import { checkKeysProtect } from '../gateway/process/exposure.js';
-import { startGatewayThread } from '../gateway/process/thread.js';
 import { optimizeEarlyWhileBusy } from '../ops/early_optimization.js';
 import { type RunningServer, runServer, type ServerContext } from '../ops/lifecycle.js';
 import { SERVERS } from '../ops/server_commands.js';
@@ -42,7 +41,7 @@ async function start(conf: StoreConf, { logger, registry, switches, fail }: Serv
 
 /** Starts the gateway while the store replays its log. If either fails, the process exits. */
 async function startWithApi(conf: StoreConf, api: ApiSettings, context: ServerContext): Promise<RunningServer> {
-  const { logger, registry, fail } = context;
+  const { logger, registry } = context;
   const remedy = `CertFile, BehindTlsProxy = 1 or Insecure = 1 in the [Api] section of ${conf.file}`;
   const admin_key = readVariable('PHXQUEUE_ADMIN_KEY');
   const keys = protectApi({ admin_key, data: conf.data_dir, has_tls: refusesPlainText(api.tls), ...api }, remedy);
@@ -51,15 +50,17 @@ async function startWithApi(conf: StoreConf, api: ApiSettings, context: ServerCo
   checkKeysProtect(keys, { insecure: api.insecure, tls }, store_remedy);
   const settings = { host: api.host, port: api.port, keys, tls: api.tls, peer_tls: tls };
   const { topic_name } = resolveReplica(conf, () => undefined).files.info;
+  // A store without an API does not load the gateway's code.
+  const { startEmbeddedGateway } = await import('../gateway/process/embedded.js');
   let started: Store | undefined;
   const [gateway, store] = await Promise.all([
-    startGatewayThread(settings, {
+    startEmbeddedGateway(settings, {
       logger,
       registry,
       topology: { global_config_path: conf.global_config_path, topic: topic_name },
+      ownStore: () => started?.direct,
       health: () => started?.health() ?? { ok: true, reason: '' },
       ready: () => started?.ready() ?? { ok: false, reason: 'the log is being read' },
-      onFatal: fail,
     }),
     start(conf, context).then((each) => {
       started = each;

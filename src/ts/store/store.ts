@@ -12,6 +12,7 @@ import type { Identity } from '../paxos/bootstrap/identity.js';
 import { type ProcessOptions, ReplicaServer, type Running } from '../replica/replica_server.js';
 import { configStatus } from '../replica/status.js';
 import type { RpcMethod } from '../rpc/server/server.js';
+import type { OwnStore } from '../store_client/queues/direct_calls.js';
 import { MembersService } from './admin/members.js';
 import { OperatorService } from './admin/operator_service.js';
 import { type OpenConfigSource, StoreConfiguration, watchedFiles } from './config/configuration.js';
@@ -79,6 +80,7 @@ export class Store {
   #replica: ReplicaServer<StoreStateMachine> | null = null;
   #serving: StoreServing | null = null;
   #running: Running<StoreStateMachine> | null = null;
+  #direct: OwnStore | undefined;
 
   constructor(conf: StoreConf, options: StoreOptions) {
     const { logger } = options;
@@ -148,6 +150,14 @@ export class Store {
       configuration.close();
       throw error;
     }
+    const { bind_ip: ip, port } = this.#conf.server;
+    const { rpc } = this.#replica;
+    if (rpc !== null) this.#direct = this.#queues.direct(rpc, { ip, port, paxos_port: port });
+  }
+
+  /** The methods of named queues, for a gateway on the same thread. */
+  get direct(): OwnStore | undefined {
+    return this.#direct;
   }
 
   /** The text that follows "store_main" in the line that is logged at start-up. */

@@ -22,14 +22,17 @@ import { requestMetrics } from './request_metrics.js';
 /** A request gets a status of the cluster that is at most this old. */
 const STATUS_REUSE_MS = 500;
 
-/** The options of a gateway that can be sent to a thread. */
-export type GatewaySettings = Omit<GatewayOptions, 'topology' | 'logger' | 'routes' | 'plugins' | 'pubs'> & {
+/** The options of a gateway that do not depend on its host. */
+export type GatewaySettings = Omit<
+  GatewayOptions,
+  'topology' | 'logger' | 'routes' | 'plugins' | 'pubs' | 'ownStore'
+> & {
   /** @default only public addresses, and loopback without API keys */
   readonly push?: PushOptions | undefined;
 };
 
 /** What the hosting process supplies. Without `ready`, the gateway is ready while all masters are known. */
-export interface GatewayHost extends Partial<ProbeSources>, Pick<GatewayOptions, 'topology' | 'pubs'> {
+export interface GatewayHost extends Partial<ProbeSources>, Pick<GatewayOptions, 'topology' | 'pubs' | 'ownStore'> {
   readonly logger: Logger;
 }
 
@@ -41,7 +44,7 @@ export interface HostedGateway extends Gateway {
 
 /** Resolves once the gateway listens. Rejects with PhxError CONFIG if it cannot. */
 export async function startHostedGateway(settings: GatewaySettings, host: GatewayHost): Promise<HostedGateway> {
-  const { topology, pubs, logger } = host;
+  const { topology, pubs, ownStore, logger } = host;
   const registry = new Registry();
   const push = new PushService(settings.push ?? {}, registry);
   const client = new RpcClient({ tls: settings.peer_tls });
@@ -71,7 +74,7 @@ export async function startHostedGateway(settings: GatewaySettings, host: Gatewa
     return condition;
   };
   const probes: ProbeSources = {
-    health: host.health ?? (async () => ({ ok: true, reason: '' })),
+    health: host.health ?? (() => ({ ok: true, reason: '' })),
     ready: isReady,
     metrics: async () => `${(await host.metrics?.()) ?? ''}\n${await registry.metrics()}`,
   };
@@ -79,6 +82,7 @@ export async function startHostedGateway(settings: GatewaySettings, host: Gatewa
     ...settings,
     topology,
     pubs,
+    ownStore,
     logger,
     routes: [
       ...pushRoutes(push),

@@ -40,9 +40,9 @@ export interface ReplySlot {
 /** The server stops reading from a connection that has this many unsent replies. */
 const PENDING_REPLIES_MAX = 1_000;
 /** A reply of up to this size needs no reservation. */
-const SMALL_REPLY_BYTES_MAX = 32 * 1024;
+export const SMALL_REPLY_BYTES_MAX = 32 * 1024;
 /** The longest wait for a reservation. It is shorter than the time after which a client tries another replica. */
-const RESERVATION_WAIT_MS_MAX = 2_000;
+export const RESERVATION_WAIT_MS_MAX = 2_000;
 /** A reservation ends after this time even if its reply is unread, so that a frozen client cannot block the others. */
 const RESERVATION_MS_MAX = 1_000;
 

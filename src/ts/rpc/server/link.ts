@@ -1,37 +1,23 @@
 import { FrameReader, frameHeader, HANG_UP, HEARTBEAT, LINK_METHODS, LINK_REQUEST_BYTES_MAX } from '../link_frames.js';
-import type { Connection, RpcCaller } from './connection.js';
+import type { Connection } from './connection.js';
+import { SingleCaller } from './direct_caller.js';
 
 /** The calls of a client count as gone once this many checks in a row have found no input. */
 const SILENT_CHECKS_MAX = 3;
 
 /** One call that has arrived over a link. */
-export class LinkCall implements RpcCaller {
-  gone = false;
+export class LinkCall extends SingleCaller {
   readonly id: number;
   readonly link: ServerLink;
-  #on_gone: Set<() => void> | undefined;
 
   constructor(link: ServerLink, id: number) {
+    super();
     this.link = link;
     this.id = id;
   }
 
-  onGone(callback: () => void): () => void {
-    if (this.gone) queueMicrotask(callback);
-    this.#on_gone ??= new Set();
-    this.#on_gone.add(callback);
-    return () => this.#on_gone?.delete(callback);
-  }
-
   reserveReply(owner: number, bytes: number): Promise<boolean> {
     return this.link.connection.reserveReply(owner, bytes);
-  }
-
-  /** Tells the method that its client no longer waits. The method still replies. */
-  leave(): void {
-    if (this.gone) return;
-    this.gone = true;
-    for (const callback of this.#on_gone ?? []) callback();
   }
 }
 

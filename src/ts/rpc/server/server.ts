@@ -29,6 +29,7 @@ import { CLIENT_METHODS, ORIGINAL_METHODS, warnOfPlainText } from './access.js';
 import { audited } from './audit.js';
 import { ByteBudget } from './byte_budget.js';
 import { Connection, type RpcCaller } from './connection.js';
+import { DirectCaller } from './direct_caller.js';
 import { ReplyHeads } from './http/reply_head.js';
 import type { RequestHead } from './http/request_head.js';
 import { LinkCall, ServerLink } from './link.js';
@@ -119,6 +120,7 @@ export class RpcServer {
   readonly #plain_connections = new WeakSet<Connection>();
   readonly #client_paths: ReadonlySet<string>;
   readonly #original_paths: ReadonlySet<string>;
+  readonly #service: RpcService;
   readonly #limits: RpcLimits;
   readonly #routes: ReadonlyMap<string, RpcMethod>;
   /** The exceptions to `limits.body_bytes_max`, by path. */
@@ -146,6 +148,7 @@ export class RpcServer {
   #closing: Promise<void> | null = null;
 
   private constructor(options: RpcServerOptions) {
+    this.#service = options.service;
     this.#limits = { ...RPC_LIMITS_DEFAULT, ...options.limits };
     const methods = Object.entries({ PHXEcho: echo, ...options.methods });
     this.#routes = new Map(
@@ -218,6 +221,35 @@ export class RpcServer {
       oversized: this.#oversized,
       malformed: this.#malformed,
     };
+  }
+
+  /**
+   * Admits and counts a call that the server's own thread makes as a function. Returns its caller, which must be passed
+   * to `endDirect`, or the return code of a refusal.
+   */
+  beginDirect(): DirectCaller | number {
+    this.#requests += 1;
+    if (this.#closing !== null) return CLOSING.result;
+    if (this.#requests_in_flight >= this.#limits.requests_max) {
+      this.#countOverload('request');
+      return OVERLOAD.result;
+    }
+    this.#requests_in_flight += 1;
+    return new DirectCaller(this.#large_replies);
+  }
+
+  /** Returns the return code for an unexpected error of such a call. A bug goes to `onBug`. */
+  failDirect(method: string, error: unknown): number {
+    if (error instanceof PhxError) return this.#failure(rpcPath(this.#service, method), error).result;
+    this.#onBug(error);
+    return RetCode.SYS;
+  }
+
+  /** Ends a call that `beginDirect` has admitted. */
+  endDirect(method: string, caller: DirectCaller, ret: number, elapsed_ms: number): void {
+    this.#requests_in_flight -= 1;
+    caller.release();
+    if (rpc_events.answer.active) rpc_events.answer.publish({ path: rpcPath(this.#service, method), ret, elapsed_ms });
   }
 
   /**

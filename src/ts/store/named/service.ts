@@ -1,6 +1,15 @@
 import { BATCH_BYTES_MAX } from '../../common/api_limits.js';
 import { FairBudget } from '../../common/fair_budget.js';
-import { decode, encode, type Init, type QueueTarget } from '../../protocol/messages.js';
+import { complete } from '../../protocol/complete.js';
+import {
+  type Addr,
+  decode,
+  encode,
+  type Init,
+  type QueueTarget,
+  type SendRequest,
+  type SettleRequest,
+} from '../../protocol/messages.js';
 import { LateAttemptError } from '../../protocol/queues/change_stamp.js';
 import { QueueError } from '../../protocol/queues/errors.js';
 import {
@@ -11,11 +20,14 @@ import {
   type ResponseOf,
 } from '../../protocol/queues/methods.js';
 import { RetCode, TransportResult } from '../../protocol/ret_code.js';
+import { refusal } from '../../replica/leadership/mastership.js';
 import type { RpcCaller } from '../../rpc/server/connection.js';
-import type { RpcAnswer, RpcMethod } from '../../rpc/server/server.js';
+import type { DirectCaller } from '../../rpc/server/direct_caller.js';
+import type { RpcAnswer, RpcMethod, RpcServer } from '../../rpc/server/server.js';
+import type { DirectAnswer, OwnStore } from '../../store_client/queues/direct_calls.js';
 import { RefusalError } from './context.js';
 import { reserveReply } from './master/methods/reply_room.js';
-import { checkRequestSize } from './master/methods/request_size.js';
+import { checkRequestSize, DECODED_HEADER_BYTES } from './master/methods/request_size.js';
 import type { NamedQueues } from './named_queues.js';
 
 /** The largest body of a Send request. It has space for the largest item of a pub, as a forwarded dead letter. */
@@ -23,6 +35,8 @@ export const SEND_BODY_BYTES_MAX = 18 * 1024 * 1024;
 /** The large Send requests that a store works on at once, in all and for one queue. Every gateway may send to it. */
 const SEND_LIMITS = { bytes_max: 32 * 1024 * 1024, owner_bytes_max: 16 * 1024 * 1024 };
 const SMALL_SEND_BYTES_MAX = 64 * 1024;
+/** The most bytes of other messages that a view in a direct reply may keep in memory. */
+const RETAINED_BYTES_MAX = 256 * 1024;
 
 /** The handler of each method. It gets the checked target of the request, and throws QueueError or RefusalError. */
 export type Handlers = {
@@ -58,6 +72,53 @@ export class QueueService {
     this.#queues = queues;
   }
 
+  /** Returns the store as its own gateway calls it. `server` admits and counts those calls together with the others. */
+  direct(server: RpcServer, address: Addr): OwnStore {
+    return {
+      address,
+      leads: (target) => {
+        const context = this.#queues?.context;
+        return context?.options.view().store_id === target.store_id && context.leads(context.paxosGroupOf(target));
+      },
+      call: (method, request, onAnswer) => {
+        const caller = server.beginDirect();
+        if (typeof caller === 'number') {
+          queueMicrotask(() => onAnswer(caller));
+          return { leave: () => undefined };
+        }
+        const began_ms = performance.now();
+        const end = (result: number, answer: DirectAnswer<typeof method>): void => {
+          const { waits }: MethodEntry = QUEUE_METHODS[method];
+          const elapsed_ms = performance.now() - began_ms;
+          this.#onAnswered(method, result, waits ? 0 : elapsed_ms);
+          server.endDirect(method, caller, result, elapsed_ms);
+          onAnswer(answer);
+        };
+        this.#callDirect(method, request, caller).then(
+          (response) => end(RetCode.OK, response),
+          (error: unknown) => {
+            if (error instanceof QueueError) return end(RetCode.QUEUE, error);
+            const result = error instanceof RefusalError ? error.refusal.code : server.failDirect(method, error);
+            end(result, result);
+          },
+        );
+        return caller;
+      },
+    };
+  }
+
+  async #callDirect<Method extends QueueMethod>(
+    method: Method,
+    fields: Init<RequestOf<Method>>,
+    caller: DirectCaller,
+  ): Promise<ResponseOf<Method>> {
+    const entry: MethodEntry = QUEUE_METHODS[method];
+    const request = complete(entry.request, fields as object) as RequestOf<Method>;
+    const size = entry.carries_messages ? carriedBytes(request as Partial<SendRequest & SettleRequest>) : 0;
+    const response = await this.#run(method, request, size, caller);
+    return complete(entry.response, response as object, withoutLargeParent) as ResponseOf<Method>;
+  }
+
   async #dispatch(method: QueueMethod, body: Uint8Array, caller: RpcCaller): Promise<RpcAnswer> {
     const began_ms = performance.now();
     let result: number = TransportResult.BAD_REQUEST;
@@ -76,22 +137,50 @@ export class QueueService {
     const size = checkRequestSize(method, body);
     const request = decode(entry.request, body) as RequestOf<Method>;
     if (this.#queues === null) return { result: RetCode.NO_MASTER, body: [] };
+    const response = await this.#run(method, request, size, caller);
+    return { result: RetCode.OK, body: [encode(entry.response, response as object)] };
+  }
+
+  /** Calls a handler within the store's limits on large sends and replies. It may throw instead of rejecting. */
+  #run<Method extends QueueMethod>(
+    method: Method,
+    request: RequestOf<Method>,
+    size: number,
+    caller: RpcCaller,
+  ): Init<ResponseOf<Method>> | Promise<Init<ResponseOf<Method>>> {
+    if (this.#queues === null) throw new RefusalError(refusal(RetCode.NO_MASTER));
+    const { lists_messages, carries_messages }: MethodEntry = QUEUE_METHODS[method];
     const { context, handlers } = this.#queues;
     const target = context.checkTarget(request.target);
-    if (entry.lists_messages) await reserveReply(caller, target, BATCH_BYTES_MAX);
-    const is_large_send = entry.carries_messages && size > SMALL_SEND_BYTES_MAX;
-    if (is_large_send) {
-      if (!this.#sends.hasRoom(target.queue_uid))
-        throw new QueueError('overloaded', 'the store has too many large sends in flight: try again later');
-      this.#sends.hold(target.queue_uid, size);
+    if (!lists_messages && !(carries_messages && size > SMALL_SEND_BYTES_MAX)) {
+      return handlers[method](target, request, caller);
     }
-    try {
-      const response = await handlers[method](target, request, caller);
-      return { result: RetCode.OK, body: [encode(entry.response, response as object)] };
-    } finally {
-      if (is_large_send) this.#sends.release(target.queue_uid, size);
-    }
+    const handle = async (): Promise<Init<ResponseOf<Method>>> => handlers[method](target, request, caller);
+    if (lists_messages) return reserveReply(caller, target, BATCH_BYTES_MAX).then(handle);
+    if (!this.#sends.hasRoom(target.queue_uid))
+      throw new QueueError('overloaded', 'the store has too many large sends in flight: try again later');
+    this.#sends.hold(target.queue_uid, size);
+    return handle().finally(() => this.#sends.release(target.queue_uid, size));
   }
+}
+
+/** Like `checkRequestSize`, for a request that was never encoded. */
+function carriedBytes({ messages = [], sends = [], settlement }: Partial<SendRequest & SettleRequest>): number {
+  let [bytes, header_count] = [0, 0];
+  for (const { body, headers } of messages) {
+    bytes += body.length;
+    header_count += headers.length;
+    for (const { name, value } of headers) bytes += name.length + value.length;
+  }
+  for (const { record } of sends) bytes += record.length;
+  for (const { length } of settlement?.results ?? []) bytes += length;
+  if (bytes <= SEND_BODY_BYTES_MAX) return bytes + DECODED_HEADER_BYTES * header_count;
+  throw new QueueError('request_too_large', `a request may have ${SEND_BODY_BYTES_MAX} bytes`);
+}
+
+/** A message may be a view into a Paxos value of many megabytes, and a push holds it until the receiver answers. */
+function withoutLargeParent(bytes: Uint8Array): Uint8Array {
+  return bytes.buffer.byteLength - bytes.length > RETAINED_BYTES_MAX ? Buffer.from(bytes) : bytes;
 }
 
 function failureReply(error: unknown): RpcAnswer {

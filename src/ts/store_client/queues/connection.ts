@@ -1,7 +1,7 @@
 import { Backoff } from '../../common/backoff.js';
 import { type Environment, sleep } from '../../common/environment.js';
 import { PhxError } from '../../errors.js';
-import { type Addr, decode, encode, type QueueEntry, type QueueTarget } from '../../protocol/messages.js';
+import { type Addr, decode, encode, type Init, type QueueEntry, type QueueTarget } from '../../protocol/messages.js';
 import { LateAttemptError } from '../../protocol/queues/change_stamp.js';
 import { checkArgument, hasReason, isKnownReason, QueueError } from '../../protocol/queues/errors.js';
 import {
@@ -9,6 +9,7 @@ import {
   type MethodEntry,
   QUEUE_METHODS,
   type QueueMethod,
+  type RequestOf,
   type ResponseOf,
 } from '../../protocol/queues/methods.js';
 import { RetCode, retCodeName, TransportResult } from '../../protocol/ret_code.js';
@@ -16,6 +17,7 @@ import type { RpcReply } from '../../rpc/client/call.js';
 import type { RpcClient } from '../../rpc/client/client.js';
 import { isWrongReplica, MasterClient } from '../../rpc/client/master_client.js';
 import { type Change, stampOf } from './change.js';
+import type { DirectAnswer, DirectCalls } from './direct_calls.js';
 import { StoreDownError, StoreOutages } from './store_outages.js';
 
 /** A store of the topic. */
@@ -80,6 +82,8 @@ export interface PartitionTarget {
 /** Dependencies of {@link QueueConnection}. */
 export interface ConnectionOptions {
   readonly rpc: Pick<RpcClient, 'call'>;
+  /** Replaces `rpc` while the store of this process is the master. */
+  readonly direct?: DirectCalls | undefined;
   readonly topology: () => Topology;
   readonly environment: Environment;
 }
@@ -104,6 +108,7 @@ export class QueueConnection {
   readonly environment: Environment;
   readonly topology: () => Topology;
   readonly #masters: MasterClient;
+  readonly #direct: DirectCalls | undefined;
   /** The store that holds the catalog, once it is known. A catalog never moves. */
   #catalog_store: number | null = null;
   /** The stores that are known to be at feature level 3. A level never falls. */
@@ -111,7 +116,8 @@ export class QueueConnection {
   readonly #outages: StoreOutages;
   #is_closed = false;
 
-  constructor({ rpc, topology, environment }: ConnectionOptions) {
+  constructor({ rpc, direct, topology, environment }: ConnectionOptions) {
+    this.#direct = direct;
     this.environment = environment;
     this.topology = topology;
     this.#masters = new MasterClient(rpc, { now_ms: () => environment.monotonic_ms(), random: () => this.#random() });
@@ -143,8 +149,9 @@ export class QueueConnection {
   }
 
   /** The replica that has last answered for a partition, or null. */
-  knownMaster({ store_id, queue_id }: Pick<QueueTarget, 'store_id' | 'queue_id'>): Addr | null {
-    return this.#masters.cachedMaster(routeOf(store_id, queue_id));
+  knownMaster(partition: Pick<QueueTarget, 'store_id' | 'queue_id'>): Addr | null {
+    const route = routeOf(partition.store_id, partition.queue_id);
+    return this.#direct?.masterOf(partition)?.address ?? this.#masters.cachedMaster(route);
   }
 
   /** Calls the master of a partition. */
@@ -157,14 +164,7 @@ export class QueueConnection {
     const { is_unrepeatable }: MethodEntry = QUEUE_METHODS[method];
     const usual_ms = is_unrepeatable ? LONG_ATTEMPT_MS : ATTEMPT_MS;
     const attempt_ms = options.is_long_poll === true ? Number.POSITIVE_INFINITY : usual_ms;
-    const outages = this.#spansStores(partition.queue) ? this.#outages : undefined;
-    return this.#call(method, this.targetOf(partition), fields, options, attempt_ms, outages).catch(
-      (error: unknown) => {
-        if (!hasReason(error, 'queue_not_found')) throw error;
-        // The store keeps only the id of a deleted queue, so its message cannot name the queue.
-        throw new QueueError(error.reason, `queue "${partition.queue.name}" has been deleted`, error.outcome_unknown);
-      },
-    );
+    return this.#call(method, this.targetOf(partition), fields, options, attempt_ms, partition.queue);
   }
 
   /** Calls the master of the catalog. `expected` makes the call fail if the queue or group has been replaced. */
@@ -288,7 +288,7 @@ export class QueueConnection {
     fields: ArgumentsOf<Method>,
     options: PartitionCallOptions,
     first_attempt_ms: number,
-    outages?: StoreOutages,
+    queue?: QueueEntry,
   ): Promise<ResponseOf<Method>> {
     const { timeout_ms = TIMEOUT_MS, signal, needs_outcome = false, patience_ms = timeout_ms } = options;
     checkArgument(timeout_ms >= 0, 'timeout_ms must be a number of at least 0');
@@ -300,10 +300,12 @@ export class QueueConnection {
     }: MethodEntry = QUEUE_METHODS[method];
     const change = kind === 'change' ? (options.change ?? this.#newChange()) : undefined;
     const request: { target: QueueTarget; age_ms?: number } = { target, ...(fields as object) };
+    const outages = queue !== undefined && this.#spansStores(queue) ? this.#outages : undefined;
+    const attempt_signal = needs_outcome ? undefined : signal;
     const first_ms = this.environment.monotonic_ms();
-    const first_body = change === undefined ? encode(request_name, request) : undefined;
-    const until_ms = Math.min(this.environment.monotonic_ms() + timeout_ms, options.change?.until_ms ?? Infinity);
-    const patient_until_ms = this.environment.monotonic_ms() + patience_ms;
+    const until_ms = Math.min(first_ms + timeout_ms, options.change?.until_ms ?? Infinity);
+    const patient_until_ms = first_ms + patience_ms;
+    let first_body: Uint8Array | undefined;
     let backoff: Backoff | undefined;
     let attempt_ms = first_attempt_ms;
     let outcome_unknown = false;
@@ -325,17 +327,24 @@ export class QueueConnection {
         throw new QueueError('unavailable', 'the time limit of the request has passed', outcome_unknown);
       }
       const stamp = change && stampOf(change, this.environment, { timeout_ms: limit_ms, offset_ms, outcome_unknown });
-      let body = first_body ?? encode(request_name, { change: stamp, ...request });
+      let sent: object = stamp === undefined ? request : { change: stamp, ...request };
       if (method === 'Send' && outcome_unknown) {
         // The age is as of this attempt's end, because the store subtracts it from the time of arrival.
-        body = encode('SendRequest', {
-          ...request,
-          age_ms: (request.age_ms ?? 0) + Math.ceil(began_ms - first_ms) + limit_ms,
-        });
+        sent = { ...request, age_ms: (request.age_ms ?? 0) + Math.ceil(began_ms - first_ms) + limit_ms };
       }
-      const outcome = await this.#attempt(method, target, body, limit_ms, needs_outcome ? undefined : signal);
+      // A change always goes through the store's port, which writes its audit line.
+      const own = change === undefined ? this.#direct?.masterOf(target) : undefined;
+      let outcome: DirectAnswer<Method> | undefined =
+        own && (await this.#direct?.call(own, method, sent as Init<RequestOf<Method>>, limit_ms, attempt_signal));
+      if (typeof outcome === 'number' && !isWrongReplica(outcome)) outcome = refusalOf(outcome, target.store_id);
+      if (outcome === undefined || typeof outcome === 'number') {
+        if (sent === request) first_body ??= encode(request_name, sent);
+        const body = (sent === request && first_body) || encode(request_name, sent);
+        const reply = await this.#attempt(method, target, body, limit_ms, attempt_signal);
+        outcome = reply instanceof QueueError ? reply : (decode(response_name, reply) as ResponseOf<Method>);
+      }
       outages?.note(target.store_id, !hasReason(outcome, 'unavailable'));
-      if (!(outcome instanceof QueueError)) return decode(response_name, outcome) as ResponseOf<Method>;
+      if (!(outcome instanceof QueueError)) return outcome;
       outcome_unknown ||= outcome.outcome_unknown && kind !== 'read';
       if (outcome instanceof LateAttemptError) offset_ms = outcome.now_ms - this.environment.wall_ms();
       const now_ms = this.environment.monotonic_ms();
@@ -356,7 +365,10 @@ export class QueueConnection {
         options.is_long_poll === true ||
         this.environment.monotonic_ms() + wait_ms >= give_up_ms
       ) {
-        throw new QueueError(outcome.reason, outcome.message, outcome_unknown, outcome.field);
+        // The store keeps only the id of a deleted queue, so its message cannot name the queue.
+        const is_deleted = queue !== undefined && outcome.reason === 'queue_not_found';
+        const detail = is_deleted ? `queue "${queue.name}" has been deleted` : outcome.message;
+        throw new QueueError(outcome.reason, detail, outcome_unknown, outcome.field);
       }
       await sleep(this.environment, wait_ms);
     }
@@ -426,6 +438,10 @@ function failureOf({ result, body }: RpcReply, store_id: number): QueueError {
       field || undefined,
     );
   }
+  return refusalOf(result, store_id);
+}
+
+function refusalOf(result: number, store_id: number): QueueError {
   const detail = `store ${store_id} replied ${retCodeName(result)}`;
   if (result === RetCode.PROPOSE_FAST_REJECT) return new QueueError('overloaded', `store ${store_id} is overloaded`);
   if (result === RetCode.SIZE_TOO_LARGE) return new QueueError('request_too_large', detail);

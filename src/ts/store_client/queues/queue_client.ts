@@ -12,6 +12,7 @@ import { Links } from '../../rpc/client/links.js';
 import { AdminClient } from './admin_client.js';
 import { CatalogClient } from './catalog_client.js';
 import { QueueConnection, type Topology } from './connection.js';
+import { DirectCalls, type OwnStore } from './direct_calls.js';
 import { type ReceivedMessage, type ReceiveOptions, Receiver } from './receiver.js';
 import { ScheduleClient } from './schedule_client.js';
 import { type OutgoingMessage, PartitionSender, type SendOptions, type SendResult } from './sender.js';
@@ -39,6 +40,11 @@ export interface QueueClientOptions {
    * @default none
    */
   readonly own_replica?: RpcAddress | undefined;
+  /**
+   * Returns the store on the same thread, which is called as functions while it is a partition's master.
+   * @default none
+   */
+  readonly ownStore?: (() => OwnStore | undefined) | undefined;
   /** @default the real clocks and timers */
   readonly environment?: Environment;
 }
@@ -64,9 +70,10 @@ export class QueueClient {
   readonly #receiver: Receiver;
   readonly #own_clients: RpcClient[] = [];
   readonly #links: Links;
+  readonly #direct: DirectCalls | undefined;
   readonly #own_replica: RpcAddress | undefined;
 
-  constructor({ topology, rpc, tls, own_replica, environment = PROCESS_ENVIRONMENT }: QueueClientOptions) {
+  constructor({ topology, rpc, tls, own_replica, ownStore, environment = PROCESS_ENVIRONMENT }: QueueClientOptions) {
     this.#own_replica = own_replica;
     const hasAlternative = (): boolean => topology().stores.some(({ addrs }) => addrs.length > 1);
     const checkMs = (method: string): number => {
@@ -82,14 +89,16 @@ export class QueueClient {
       this.#own_clients.push(client);
       return this.#links.over(client);
     };
-    const connection = new QueueConnection({ rpc: connect(), topology, environment });
+    const direct = ownStore && new DirectCalls(ownStore);
+    this.#direct = direct;
+    const connection = new QueueConnection({ rpc: connect(), direct, topology, environment });
     this.#connection = connection;
     this.catalog = new CatalogClient(connection);
     this.leases = new Settler(connection, this.catalog);
     const watch_rpc = connect(WATCH_CONNECTIONS_MAX);
     this.status = new StatusClient(
       connection,
-      new QueueConnection({ rpc: watch_rpc, topology, environment }),
+      new QueueConnection({ rpc: watch_rpc, direct, topology, environment }),
       this.catalog,
     );
     this.admin = new AdminClient(connection, this.catalog, this.status);
@@ -129,6 +138,7 @@ export class QueueClient {
     this.#connection.close();
     this.#receiver.close();
     this.#links.close();
+    this.#direct?.close();
     await Promise.all(this.#own_clients.map((client) => client.close()));
   }
 }

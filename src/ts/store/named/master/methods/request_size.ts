@@ -10,7 +10,7 @@ import { WireReader, WireType } from '../../../../protocol/wire_reader.js';
 /** Maximum size of a request, not counting the messages of a Send, or the messages and results of acks. */
 const REQUEST_BYTES_MAX = 128 * 1024;
 /** A decoded header takes as much memory as this many bytes of a body, with all of their copies. */
-const DECODED_HEADER_BYTES = 64;
+export const DECODED_HEADER_BYTES = 64;
 /** The tags of `SendRequest.messages` and `QueueMessage.headers`. */
 const MESSAGE_TAG = 2 * 8 + WireType.BYTES;
 const HEADER_TAG = 3 * 8 + WireType.BYTES;

@@ -1,10 +1,8 @@
-import { once } from 'node:events';
-import type { Worker } from 'node:worker_threads';
 import test from 'ava';
 import { Gauge, Registry } from 'prom-client';
 import { lineLogger } from '../../../src/ts/common/logger.js';
+import { type GatewayHooks, startEmbeddedGateway } from '../../../src/ts/gateway/process/embedded.js';
 import { checkExposure } from '../../../src/ts/gateway/process/exposure.js';
-import { type GatewayHooks, startGatewayThread } from '../../../src/ts/gateway/process/thread.js';
 import { STORE_ID, TOPIC_ID } from '../../store/requests.js';
 import { StoreCluster } from '../../store/store_fixture.js';
 import { until } from '../../support/waiting.js';
@@ -12,23 +10,23 @@ import { until } from '../../support/waiting.js';
 const ANY_PORT = { host: '127.0.0.1', port: 0 };
 
 function newHooks(changes: Partial<GatewayHooks> = {}) {
-  const [lines, fatal]: [string[], unknown[]] = [[], []];
+  const lines: string[] = [];
   const hooks: GatewayHooks = {
     logger: lineLogger((level, line) => lines.push(`${level} ${line}`)),
     topology: () => ({ topic_id: TOPIC_ID, stores: [] }),
     registry: new Registry(),
     health: () => ({ ok: true, reason: '' }),
     ready: () => ({ ok: true, reason: '' }),
-    onFatal: (error) => fatal.push(error),
+    ownStore: () => undefined,
     ...changes,
   };
-  return { hooks, lines, fatal };
+  return { hooks, lines };
 }
 
-test.serial('a gateway thread serves the probes, metrics and topology of its host', async (t) => {
+test.serial('an embedded gateway serves the probes, metrics and topology of its host', async (t) => {
   const cluster = await StoreCluster.start(t, { replicas: 1 });
   let is_ready = false;
-  const { hooks, fatal } = newHooks({
+  const { hooks } = newHooks({
     topology: () => {
       return {
         topic_id: TOPIC_ID,
@@ -38,7 +36,7 @@ test.serial('a gateway thread serves the probes, metrics and topology of its hos
     ready: () => ({ ok: is_ready, reason: 'the log is being read' }),
   });
   new Gauge({ name: 'of_the_host', help: 'A test value', registers: [hooks.registry] }).set(42);
-  const gateway = await startGatewayThread(ANY_PORT, hooks);
+  const gateway = await startEmbeddedGateway(ANY_PORT, hooks);
   t.teardown(() => gateway.close());
   const get = async (path: string) => {
     const reply = await fetch(gateway.url + path);
@@ -58,28 +56,25 @@ test.serial('a gateway thread serves the probes, metrics and topology of its hos
   t.notRegex(metrics, /route="[^"]*first/);
 
   const port = Number(new URL(gateway.url).port);
-  await t.throwsAsync(startGatewayThread({ ...ANY_PORT, port }, hooks), {
+  await t.throwsAsync(startEmbeddedGateway({ ...ANY_PORT, port }, hooks), {
     code: 'CONFIG',
     message: new RegExp(`${port}`),
   });
   await gateway.close();
   await t.throwsAsync(get('/healthz'));
-  t.deepEqual(fatal, []);
 });
 
-test.serial("the host gets the thread's log lines, and learns of its end", async (t) => {
-  const { hooks, lines, fatal } = newHooks({
+test.serial('a bug in a request is logged, and leaves the host running', async (t) => {
+  const { hooks, lines } = newHooks({
     health: () => {
       throw new Error('a planted bug');
     },
   });
-  const created = once(process, 'worker');
-  const gateway = await startGatewayThread(ANY_PORT, hooks);
+  const gateway = await startEmbeddedGateway(ANY_PORT, hooks);
+  t.teardown(() => gateway.close());
   t.is((await fetch(`${gateway.url}/healthz`)).status, 500);
   await until('the log line', () => lines.some((line) => /^error .*a planted bug/s.test(line)));
-  await ((await created)[0] as Worker).terminate();
-  await until('the report', () => fatal.length > 0);
-  t.regex(String(fatal), /the gateway's thread exited with code 1/);
+  t.is((await fetch(`${gateway.url}/readyz`)).status, 503);
 });
 
 test('only a loopback address may be used without the insecure setting', (t) => {

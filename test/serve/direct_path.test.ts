@@ -1,0 +1,63 @@
+/** The path between a node's gateway and its own store. */
+import { mkdtemp, rm } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { mock } from 'node:test';
+import { MessagePort, Worker } from 'node:worker_threads';
+import test from 'ava';
+import { lineLogger } from '../../src/ts/common/logger.js';
+import { RpcClient } from '../../src/ts/rpc/client/client.js';
+import { ClientLink } from '../../src/ts/rpc/client/link.js';
+import { rpc_events } from '../../src/ts/rpc/events.js';
+import { connect } from '../../src/ts/sdk/client.js';
+import { startNode } from '../../src/ts/serve/node.js';
+
+const MESSAGES = 20;
+
+test.serial('a message gets from send to ack without an encoded RPC or a message between threads', async (t) => {
+  const data = await mkdtemp(join(tmpdir(), 'phxqueue-'));
+  const lines: string[] = [];
+  const posts = [mock.method(Worker.prototype, 'postMessage'), mock.method(MessagePort.prototype, 'postMessage')];
+  const [over_http, over_link] = [mock.method(RpcClient.prototype, 'call'), mock.method(ClientLink.prototype, 'call')];
+  let threads = 0;
+  const onThread = (): number => (threads += 1);
+  process.on('worker', onThread);
+  const answers: string[] = [];
+  const unsubscribe = rpc_events.answer.subscribe(({ path }) => answers.push(path));
+  const node = await startNode({ data, listen: '127.0.0.1:0', logger: lineLogger((_, line) => lines.push(line)) });
+  const client = await connect(node.url);
+  t.teardown(async () => {
+    await client.close();
+    await node.close();
+    unsubscribe();
+    process.off('worker', onThread);
+    for (const each of [...posts, over_http, over_link]) each.mock.restore();
+    await rm(data, { recursive: true });
+  });
+  await node.whenReady();
+  await fetch(`${node.url}/v1/queues/jobs`, { method: 'PUT' });
+  t.true(lines.some((line) => /^audit action=CreateQueue result=0/.test(line)));
+  for (const each of [over_http, over_link]) each.mock.resetCalls();
+
+  const jobs = client.queue<number>('jobs');
+  let onHandled = (_body: number): void => undefined;
+  const worker = jobs.work(({ body }) => onHandled(body), { concurrency: 1 });
+  for (let sent = 0; sent < MESSAGES; sent += 1) {
+    const handled = new Promise((resolve) => {
+      onHandled = resolve;
+    });
+    await jobs.send(sent);
+    t.is(await handled, sent);
+  }
+  await worker.close();
+
+  // These run in the background, whether or not there are messages.
+  const is_background = /^(?:WatchKeys|ClaimPushes|GetTotals|Status|ListPartitions)$/;
+  const methods = over_http.mock.calls.map((call) => call.arguments[2]).filter((name) => !is_background.test(name));
+  t.deepEqual(methods, []);
+  t.is(over_link.mock.callCount(), 0);
+  t.deepEqual([threads, ...posts.map((each) => each.mock.callCount())], [0, 0, 0]);
+  t.is(answers.filter((path) => path.endsWith('/Send')).length, MESSAGES);
+  const metrics = await (await fetch(`${node.url}/metrics`)).text();
+  t.regex(metrics, new RegExp(`^phxqueue_\\w+\\{[^}]*method="Send"[^}]*\\} ${MESSAGES}$`, 'm'));
+});

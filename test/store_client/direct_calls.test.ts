@@ -1,0 +1,54 @@
+import test from 'ava';
+import { PROCESS_ENVIRONMENT } from '../../src/ts/common/environment.js';
+import { decode, encode } from '../../src/ts/protocol/messages.js';
+import { RetCode } from '../../src/ts/protocol/ret_code.js';
+import { QueueConnection } from '../../src/ts/store_client/queues/connection.js';
+import { DirectCalls, type OwnStore } from '../../src/ts/store_client/queues/direct_calls.js';
+
+const ADDRESS = { ip: '127.0.0.1', port: 1, paxos_port: 1 };
+const PARTITION = { queue: decode('QueueEntry', encode('QueueEntry', { partitions: [{ store_id: 1 }] })), index: 0 };
+
+/** The own store answers with each of `codes`, and then no more. Any other replica answers with a count of 7. */
+function newConnection(...codes: number[]) {
+  const counts = { direct: 0, left: 0, remote: 0 };
+  const store: OwnStore = {
+    address: ADDRESS,
+    leads: () => true,
+    call(_method, _request, onAnswer) {
+      const code = codes[counts.direct++];
+      if (code !== undefined) queueMicrotask(() => onAnswer(code));
+      return { leave: () => counts.left++ };
+    },
+  };
+  const direct = new DirectCalls(() => store);
+  const call = async () => {
+    counts.remote += 1;
+    return { result: RetCode.OK, body: encode('CountResponse', { count: 7 }) };
+  };
+  const topology = () => ({ topic_id: 1, stores: [{ store_id: 1, addrs: [ADDRESS], scale: 1 }] });
+  const connection = new QueueConnection({ rpc: { call }, direct, topology, environment: PROCESS_ENVIRONMENT });
+  return { connection, direct, counts };
+}
+
+test('a direct call is repeated after an overload, and goes to another replica after a change of master', async (t) => {
+  const { connection, counts } = newConnection(RetCode.PROPOSE_FAST_REJECT, RetCode.NOT_MASTER);
+  t.deepEqual(await connection.callPartition('Confirm', PARTITION, {}), { count: 7 });
+  t.deepEqual(counts, { direct: 2, left: 0, remote: 1 });
+});
+
+test('a direct call ends at its deadline, its abort or the close, and tells the method', async (t) => {
+  const { connection, direct, counts } = newConnection();
+  const alive = setInterval(() => undefined, 1_000);
+  t.teardown(() => clearInterval(alive));
+  const aborting = new AbortController();
+  const send = (options: object) => connection.callPartition('Send', PARTITION, {}, { is_long_poll: true, ...options });
+  const [closed, aborted] = [send({}), send({ signal: aborting.signal })];
+  const errors = await Promise.all([30, 1].map((timeout_ms) => t.throwsAsync(send({ timeout_ms }))));
+  for (const error of errors) t.like(error, { reason: 'unavailable', outcome_unknown: true });
+  t.is(counts.left, 2);
+  aborting.abort();
+  await t.throwsAsync(aborted, { code: 'ABORTED' });
+  direct.close();
+  await t.throwsAsync(closed, { code: 'CLOSED' });
+  t.deepEqual(counts, { direct: 4, left: 4, remote: 0 });
+});
