@@ -39,4 +39,12 @@ export type {
 } from './sdk/status.js';
 export type { TlsOptions } from './sdk/transport/connector.js';
 export type { AckOptions, Message, MessageOrigin, NackOptions, StoredMessage } from './sdk/working/message.js';
-export type { CloseOptions, LeaseOptions, MessageHandler, Worker, WorkOptions } from './sdk/working/worker_options.js';
+export type {
+  BatchHandler,
+  BatchOptions,
+  CloseOptions,
+  LeaseOptions,
+  MessageHandler,
+  Worker,
+  WorkOptions,
+} from './sdk/working/worker_options.js';

@@ -36,12 +36,22 @@ import {
   toGroupStatus,
 } from './status.js';
 import { formatInstant, type MessageJson, pathOf, type StatusJson, toCamelCase, toSnakeCase } from './wire.js';
+import { BatchWorker } from './working/batch_worker.js';
 import { Message, StoredMessage } from './working/message.js';
 import { QueueWorker, work_listeners } from './working/worker.js';
-import type { LeaseOptions, MessageHandler, Worker, WorkOptions } from './working/worker_options.js';
+import type {
+  BatchHandler,
+  BatchOptions,
+  LeaseOptions,
+  MessageHandler,
+  Worker,
+  WorkOptions,
+} from './working/worker_options.js';
 
 /** The highest `concurrency` of a worker. */
 const CONCURRENCY_MAX = 100_000;
+/** The highest `size` of a batch. */
+const BATCH_SIZE_MAX = 10_000;
 
 /** Options of `Queue.receive`. */
 export interface ReceiveOptions extends LeaseOptions {
@@ -67,6 +77,8 @@ interface Page {
 const LEASE_NAMES = { group: true, leaseMs: true, perKey: true, signal: true } as const;
 const RECEIVE_NAMES: NamesOf<ReceiveOptions> = { max: true, waitMs: true, ...LEASE_NAMES };
 const WORK_NAMES: NamesOf<WorkOptions> = { concurrency: true, timeoutMs: true, onError: true, ...LEASE_NAMES };
+const BATCH_NAMES: NamesOf<BatchOptions> = { size: true, waitMs: true, ...WORK_NAMES };
+const BATCH_CHECK = new NameCheck('workBatch option', BATCH_NAMES);
 const RECEIVE_CHECK = new NameCheck('receive option', RECEIVE_NAMES);
 const WORK_CHECK = new NameCheck('work option', WORK_NAMES);
 
@@ -144,6 +156,28 @@ export class Queue<Input = unknown, Body = Input, Result = unknown> {
     work_listeners.get(handler)?.(this.#session, this.name);
     const decode = (json: MessageJson) => this.#format.decode(json);
     return new QueueWorker({ session: this.#session, queue: this.name, decode }, handler, { ...options });
+  }
+
+  /**
+   * Starts a worker that calls `handler` with many messages at once. A message that has failed before comes alone, so
+   * one bad message costs the others of its batch one attempt at most.
+   */
+  workBatch(handler: BatchHandler<Body>, options: BatchOptions<Body> = {}): Worker {
+    if (typeof handler !== 'function') throw argumentError('the first argument of workBatch() must be the handler');
+    if (work_listeners.has(handler)) throw argumentError('inbox.once handles single messages: pass it to work()');
+    const { size = 100, waitMs = 0, concurrency = 1 } = options;
+    BATCH_CHECK.check(options);
+    checkLeaseOptions(options);
+    checkRange('size', size, 1, BATCH_SIZE_MAX);
+    checkRange('waitMs', waitMs, 0, LEASE_MS_MAX);
+    checkRange('concurrency', concurrency, 1, Math.floor(CONCURRENCY_MAX / size));
+    this.#session.checkNotClosing();
+    const source = {
+      session: this.#session,
+      queue: this.name,
+      decode: (json: MessageJson) => this.#format.decode(json),
+    };
+    return new BatchWorker(source, handler, { ...options, size, waitMs, concurrency });
   }
 
   /** Leases messages. The caller must settle or extend each one before its lease expires. */

@@ -11,7 +11,8 @@ import { LEASE_MS, scripted } from './scripted_worker.js';
 
 const { now } = performance;
 let skipped_ms = 0;
-performance.now = () => now.call(performance) + skipped_ms;
+let frozen_ms: number | undefined;
+performance.now = () => (frozen_ms ?? now.call(performance)) + skipped_ms;
 
 /** Acts like code that blocks the event loop for this share of a lease. */
 function block(share: number): void {
@@ -293,4 +294,98 @@ test.serial('a handler that stops at an abort request is not reported as failed'
   server.client.queue('q').work(handler, { concurrency: 3, onError: server.onError });
   await Promise.all(['a', 'b', 'c'].map((id) => server.sees(`nack ${id}`)));
   t.deepEqual(server.errors, ['undefined c']);
+});
+
+const idsOf = (messages: readonly Message[]): string => messages.map(({ id }) => id).join('');
+
+test.serial('leases are extended while a batch fills and while it runs', async (t) => {
+  const server = await start(t);
+  // The short lease makes the worker's timer fire often, and the frozen clock keeps the lease from expiring.
+  frozen_ms = now.call(performance);
+  t.teardown(() => {
+    frozen_ms = undefined;
+  });
+  const started = gate<string>();
+  const finish = gate();
+  const handler = (messages: Message[]): Promise<void> => {
+    started.open(idsOf(messages));
+    return finish.opened;
+  };
+  server.client.queue('q').workBatch(handler, { size: 2, waitMs: 3_600_000, timeoutMs: 0, leaseMs: 30 });
+  server.offer('q', { id: 'a' });
+  await until('the worker holds the message', () => server.seen.some(({ body }) => body?.max === 1));
+  skipped_ms += 12;
+  await server.sees('extend a');
+  server.offer('q', { id: 'b' });
+  t.is(await started.opened, 'ab');
+  skipped_ms += 12;
+  await server.sees('extend b');
+  finish.open();
+  await Promise.all([server.sees('ack a'), server.sees('ack b')]);
+});
+
+test.serial('a batch starts after waitMs, and a retried message neither waits nor joins it', async (t) => {
+  const server = await start(t);
+  const seen: string[] = [];
+  const handler = (messages: Message[]) => seen.push(idsOf(messages));
+  server.offer('q', { id: 'a' }, { id: 'r', attempt: 2 }, { id: 'b' });
+  server.client.queue('q').workBatch(handler, { waitMs: 3_600_000 });
+  await server.sees('ack r');
+  server.offer('p', { id: 'c' }, { id: 'd' });
+  server.client.queue('p').workBatch(handler, { waitMs: 5 });
+  await server.sees('ack d');
+  t.deepEqual(seen, ['r', 'cd']);
+});
+
+test.serial('close finishes the running batch, and at once releases the messages that wait', async (t) => {
+  const server = await start(t);
+  const finish = gate();
+  const seen: string[] = [];
+  server.offer('q', ...keyed('a', 'b'));
+  const handler = (messages: Message[]) => seen.push(idsOf(messages)) && finish.opened;
+  const worker = server.client.queue('q').workBatch(handler, { size: 5, perKey: 2 });
+  await until('the batch runs', () => seen.length === 1);
+  server.offer('q', { id: 'c' });
+  await until('the worker holds the third message', () => server.seen.some(({ body }) => body?.max === 2));
+  const closed = worker.close();
+  await server.sees('release c');
+  finish.open();
+  await closed;
+  t.deepEqual([seen, server.actions], [['ab'], ['release c', 'ack a', 'ack b']]);
+});
+
+test.serial('a batch that outlasts timeoutMs fails, and one that outlasts close is released', async (t) => {
+  const server = await start(t);
+  const seen: Message[] = [];
+  const hang = (messages: Message[]) => seen.push(...messages) && gate().opened;
+  server.offer('q', { id: 'a' }, { id: 'b' });
+  server.client.queue('q').workBatch(hang, { timeoutMs: 1, onError: server.onError });
+  await server.sees('nack b');
+  server.offer('p', { id: 'c' }, { id: 'd' });
+  const worker = server.client.queue('p').workBatch(hang, { onError: server.onError });
+  await until('the second batch runs', () => seen.length === 4);
+  await worker.close({ timeoutMs: 0 });
+  t.deepEqual(server.actions, ['nack a', 'nack b', 'release c', 'release d']);
+  t.deepEqual(server.errors, ['handler_timeout a', 'handler_timeout b']);
+  t.is(seen.map(({ signal }) => signal.reason.code).join(), 'handler_timeout,handler_timeout,closed,closed');
+});
+
+test.serial('after a batch has blocked for a whole lease, the next one gets no lost message', async (t) => {
+  const server = await start(t, (action, id) => (action === 'extend' && id === 'c' ? 'lease_lost' : undefined));
+  server.offer('q', { id: 'a', attempt: 2 }, { id: 'b' }, { id: 'c', key: 'k' }, { id: 'd', key: 'k' });
+  const seen: string[] = [];
+  const handler = (messages: Message[]): void => block(seen.push(idsOf(messages)) === 1 ? 0.9 : 0);
+  server.client.queue('q').workBatch(handler, { perKey: 2, timeoutMs: 0, onError: server.onError });
+  await Promise.all([server.sees('ack b'), server.sees('release d')]);
+  t.deepEqual([seen, server.errors], [['a', 'b'], ['lease_lost c']]);
+});
+
+test.serial('an isolated message does not wait for a batch to fill', async (t) => {
+  const server = await start(t);
+  const seen: string[] = [];
+  server.offer('q', { id: 'a' });
+  server.offer('q', { id: 'i', isolate: true, attempt: 3 });
+  server.client.queue('q').workBatch((messages) => seen.push(idsOf(messages)), { waitMs: 3_600_000 });
+  await server.sees('ack i');
+  t.deepEqual(seen, ['a', 'i']);
 });

@@ -13,6 +13,7 @@ export interface Scripted {
   readonly id: string;
   readonly key?: string;
   readonly isolate?: boolean;
+  readonly attempt?: number;
 }
 
 /** Decides the outcome of an action on one receipt: the code of an error, or undefined for success. */
@@ -36,7 +37,7 @@ export async function scripted(t: ExecutionContext, judge: Judge = () => undefin
         attempt: 1,
         ...each,
       }));
-      return { body: { messages, lease_ms: LEASE_MS } };
+      return { body: { messages, lease_ms: body.lease_ms ?? LEASE_MS } };
     }
     const receipts: string[] = body.receipts;
     actions.push(...receipts.map((id) => `${action} ${id}`));

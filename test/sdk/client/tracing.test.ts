@@ -70,3 +70,16 @@ test.serial('a failed send marks its span, and no span is made after the stop', 
     ['queue_not_found', 'queue_not_found', 'invalid_body'],
   );
 });
+
+test.serial('each message of a batch has a span in its own trace', async (t) => {
+  t.teardown(instrument());
+  const queue = await (await open(t, url)).createQueue(newName(), { maxAttempts: 1 });
+  await queue.sendBatch([{ body: 1 }, { body: 2 }]);
+  let calls = 0;
+  queue.workBatch(() => Promise.reject(new RangeError(String(++calls))));
+  await until('both spans have ended', () => spansNamed(`process ${queue.name}`).length === 2);
+  t.deepEqual(
+    spansNamed(`process ${queue.name}`).map((span) => [span.parentSpanContext?.spanId, span.status.message]),
+    spansNamed(`send ${queue.name}`).map((span) => [span.spanContext().spanId, 'RangeError: 1']),
+  );
+});

@@ -2,9 +2,10 @@ import { once } from 'node:events';
 import test, { type ExecutionContext } from 'ava';
 import { lineLogger } from '../../../src/ts/common/logger.js';
 import { type Message, NonRetryableError, type PhxQueueError, type Queue, textCodec } from '../../../src/ts/index.js';
+import { inbox } from '../../../src/ts/postgres.js';
 import { until } from '../../support/waiting.js';
 import { problem, proxy, refusingUrl } from './fake_server.js';
-import { all, gate, newName, open, range, SETTINGS, sharedServer } from './fixture.js';
+import { all, gate, newName, open, range, readyBodies, SETTINGS, sharedServer } from './fixture.js';
 
 const url = await sharedServer();
 
@@ -288,6 +289,84 @@ test('a number that is given as text is refused as a string', async (t) => {
     () => queue.send(1, { delayMs: '10' as never }),
   ];
   for (const call of calls) await t.throwsAsync(call, { message: /not the string "10"/ });
+});
+
+test('workBatch fills its batches from a backlog, and lets a handler settle some messages itself', async (t) => {
+  const { queue } = await newQueue(t, url, { partitions: 3 });
+  await queue.sendBatch(range(60).map((body) => ({ body, key: `key-${body}` })));
+  const sizes: number[] = [];
+  const handler = (messages: Message<number>[]): void => {
+    sizes.push(messages.length);
+    for (const message of messages.splice(0)) if (message.body === 7) void message.nack({ dead: true });
+  };
+  queue.workBatch(handler, { size: 20, waitMs: 3_600_000 });
+  await Promise.all([untilCount(queue, 'acknowledged', 59), untilCount(queue, 'dead', 1)]);
+  t.deepEqual(sizes, [20, 20, 20]);
+});
+
+for (const failure of [new Error('bad'), new NonRetryableError('bad')]) {
+  test(`a message that throws ${failure.name} costs the others of its batch one attempt`, async (t) => {
+    const { client, queue } = await newQueue(t, url, { maxAttempts: 3 });
+    await queue.sendBatch(range(4).map((body) => ({ body })));
+    await client.queue(queue.name, { codec: textCodec }).send('not JSON');
+    const seen: string[] = [];
+    const failed: string[] = [];
+    const handler = (messages: Message<number>[]): void => {
+      seen.push(messages.map(({ body, attempt }) => `${body}/${attempt}`).join(' '));
+      if (messages.some(({ body }) => body === 2)) throw failure;
+    };
+    queue.workBatch(handler, { onError: (_, message) => failed.push(String(message?.bytes)) });
+    await Promise.all([untilCount(queue, 'acknowledged', 3), untilCount(queue, 'dead', 2)]);
+    const last = failure instanceof NonRetryableError ? [] : ['2/3'];
+    t.deepEqual(seen.sort(), ['0/1 1/1 2/1 3/1', '0/2', '1/2', '2/2', ...last, '3/2']);
+    t.deepEqual([...new Set(failed)].sort(), ['0', '1', '2', '3', 'not JSON']);
+  });
+}
+
+test('with perKey, batches keep the order of each key through throws and nacks', async (t) => {
+  const { queue } = await newQueue(t);
+  await queue.sendBatch(range(90).map((body) => ({ body, key: `key-${body % 3}` })));
+  const next = [0, 1, 2];
+  let longest_run = 0;
+  const handler = async (messages: Message<number>[]): Promise<void> => {
+    await queue.info();
+    if (messages.some(({ body }) => body === 40) && messages.length > 1) throw new Error('in a batch');
+    const stopped = new Set<unknown>();
+    longest_run = Math.max(longest_run, messages.filter(({ key }) => key === 'key-0').length);
+    for (const message of messages) {
+      if (stopped.has(message.key)) continue;
+      if (message.body % 20 === 9 && message.attempt === 1) {
+        stopped.add(message.key);
+        void message.nack();
+      } else {
+        t.is(message.body, next[message.body % 3] ?? -1);
+        next[message.body % 3] = message.body + 3;
+      }
+    }
+  };
+  queue.workBatch(handler, { size: 7, concurrency: 3, perKey: 10, onError: () => undefined });
+  await untilCount(queue, 'acknowledged', 90);
+  t.deepEqual(next, [90, 91, 92]);
+  t.true(longest_run > 1);
+});
+
+test('a batch sends what its messages have added to their acks', async (t) => {
+  const { client, queue } = await newQueue(t);
+  const target = await client.createQueue<number>(newName());
+  await queue.sendBatch(range(5).map((body) => ({ body, key: 'k' })));
+  queue.workBatch((messages) => messages.map((each) => each.sendOnAck(target, each.body)), { perKey: 5 });
+  await untilCount(target, 'ready', 5);
+  t.deepEqual(await readyBodies(target), range(5));
+});
+
+test('workBatch refuses invalid options at once', async (t) => {
+  const { queue } = await newQueue(t);
+  for (const options of [{ size: 0 }, { waitMs: -1 }, { size: 1_000, concurrency: 101 }, { perKey: 0 }]) {
+    t.throws(() => queue.workBatch(() => undefined, options), { code: 'invalid_argument' });
+  }
+  t.throws(() => queue.workBatch({} as never), { message: /must be the handler/ });
+  const handler = inbox.once({ connect() {}, query() {}, totalCount: 0, options: {} } as never, () => undefined);
+  t.throws(() => queue.workBatch(handler as never), { message: /pass it to work/ });
 });
 
 test('work refuses invalid options at once', async (t) => {

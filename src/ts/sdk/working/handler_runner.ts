@@ -22,11 +22,18 @@ export interface WorkSource<Body> {
   readonly session: Session;
   readonly queue: string;
   readonly decode: (json: MessageJson) => DecodedBody<Body> | Promise<DecodedBody<Body>>;
+  /** If this is set, it gets the messages instead of the worker's handler. */
+  readonly batcher?: {
+    add(runner: HandlerRunner<Body>, held: Held, isWanted: () => boolean): Promise<Delivery<Body> | undefined>;
+  };
 }
 
 /** A message, and the asynchronous context in which the application's code runs for it. */
 export interface Delivery<Body> {
+  readonly held: Held;
   readonly message: Message<Body>;
+  /** Why the codec or the schema has refused the body. */
+  readonly body_error: Error | undefined;
   readonly scope: AsyncResource;
   /** The errors that `onError` has seen. A failed settlement also arrives as the error of a handler that awaits it. */
   reported: Set<unknown> | undefined;
@@ -34,10 +41,10 @@ export interface Delivery<Body> {
 
 /** Calls the code that an application has given to one worker: its codec, its handler and its `onError`. */
 export class HandlerRunner<Body> {
+  readonly keeper: LeaseKeeper;
   readonly #source: WorkSource<Body>;
   readonly #handler: MessageHandler<Body>;
   readonly #options: WorkOptions<Body>;
-  readonly #keeper: LeaseKeeper;
   /** The asynchronous context of the call of `work`. Each message gets a copy, which `enterWith` may change. */
   readonly #context = newScope();
   /** Whether the handler has ever returned a promise. */
@@ -52,22 +59,65 @@ export class HandlerRunner<Body> {
     this.#source = source;
     this.#handler = handler;
     this.#options = options;
-    this.#keeper = keeper;
+    this.keeper = keeper;
+  }
+
+  /** The URL of the server that gets the client's next request. */
+  get url(): string {
+    return this.#source.session.url;
   }
 
   /**
    * Calls the handler and starts the settlement. It resolves to undefined, and does neither, if the lease is lost, an
    * abort is requested or `isWanted` returns false before the handler can start. It never rejects.
    */
-  async run(held: Held, isWanted: () => boolean): Promise<Delivery<Body> | undefined> {
+  run(held: Held, isWanted: () => boolean): Promise<Delivery<Body> | undefined> {
+    return this.#source.batcher?.add(this, held, isWanted) ?? this.#runAlone(held, isWanted);
+  }
+
+  /** Returns a copy of the asynchronous context of the call of `work`. */
+  newScope(): AsyncResource {
+    return this.#context.runInAsyncScope(newScope);
+  }
+
+  /** Decodes a message. */
+  deliver(held: Held, scope: AsyncResource): Delivery<Body> | Promise<Delivery<Body>> {
+    const decoding = scope.runInAsyncScope(this.#source.decode, undefined, held.lease.json);
+    if (!(decoding instanceof Promise)) return this.#toDelivery(held, scope, decoding);
+    return decoding.then((decoded) => this.#toDelivery(held, scope, decoded));
+  }
+
+  /** Starts the ack after a handler has returned. An ack with sends gives a promise, which may reject. */
+  acknowledge(delivery: Delivery<Body>, result: unknown, isWanted: () => boolean): Promise<unknown> | undefined {
+    const { held } = delivery;
     const { lease } = held;
-    const scope = this.#context.runInAsyncScope(newScope);
-    const decoding = scope.runInAsyncScope(this.#source.decode, undefined, lease.json);
-    const decoded = decoding instanceof Promise ? await decoding : decoding;
-    const from = { session: this.#source.session, queue: this.#source.queue, group: this.#options.group };
     const report = (error: unknown): void => this.report(error, delivery);
-    const message = new Message(lease, from, decoded, report);
-    const delivery: Delivery<Body> = { message, scope, reported: undefined };
+    const is_kept = lease.json.keep_results === true && lease.settlement === undefined;
+    const fields = is_kept ? resultFields(result, report) : undefined;
+    if (lease.sends === undefined || !lease.may_ack) return void lease.finish('ack', fields);
+    return untilInterrupted(held, ackWithSends(lease, fields, isWanted, report));
+  }
+
+  /** Reports an error and starts the nack. Without `is_logged`, the logger is spared a repetition of the error. */
+  fail(delivery: Delivery<Body>, error: unknown, dead: boolean, is_logged = true): void {
+    const { held } = delivery;
+    if (isAbandoned(held, error)) return void held.lease.finish('release');
+    if (!isRequestedEnd(held, error) && (is_logged || this.#options.onError)) this.report(error, delivery);
+    void held.lease.finish('nack', { reason: toReason(error), dead });
+  }
+
+  #toDelivery(held: Held, scope: AsyncResource, decoded: DecodedBody<Body>): Delivery<Body> {
+    const from = { session: this.#source.session, queue: this.#source.queue, group: this.#options.group };
+    const message = new Message(held.lease, from, decoded, (error) => this.report(error, delivery));
+    const delivery: Delivery<Body> = { held, message, body_error: decoded.error, scope, reported: undefined };
+    return delivery;
+  }
+
+  async #runAlone(held: Held, isWanted: () => boolean): Promise<Delivery<Body> | undefined> {
+    const { lease } = held;
+    const decoding = this.deliver(held, this.newScope());
+    const delivery = decoding instanceof Promise ? await decoding : decoding;
+    const { message, scope, body_error } = delivery;
     // The previous handler may block the event loop after an await, which must happen before the lease is checked.
     if (this.#is_async) await endOfTurn();
     let may_renew = true;
@@ -81,28 +131,18 @@ export class HandlerRunner<Body> {
       await endOfTurn();
     }
     try {
-      if (decoded.error !== undefined) throw decoded.error;
-      this.#keeper.start(held);
+      if (body_error !== undefined) throw body_error;
+      this.keeper.start(held);
       let result = scope.runInAsyncScope(this.#call, this, message);
       // A handler that has already returned needs no promises, which are a large part of a message's cost.
       if (result !== undefined) {
         this.#is_async ||= typeof result === 'object';
         result = await untilInterrupted(held, result);
       }
-      const is_kept = lease.json.keep_results === true && lease.settlement === undefined;
-      const fields = is_kept ? resultFields(result, report) : undefined;
-      if (lease.sends === undefined || !lease.may_ack) void lease.finish('ack', fields);
-      else await untilInterrupted(held, ackWithSends(lease, fields, isWanted, report));
+      const sending = this.acknowledge(delivery, result, isWanted);
+      if (sending !== undefined) await sending;
     } catch (error) {
-      if (isAbandoned(held, error)) {
-        void lease.finish('release');
-      } else {
-        if (!isRequestedEnd(held, error)) this.report(error, delivery);
-        void lease.finish('nack', {
-          reason: toReason(error),
-          dead: decoded.error !== undefined || isNonRetryable(error),
-        });
-      }
+      this.fail(delivery, error, body_error !== undefined || isNonRetryable(error));
     }
     return delivery;
   }
@@ -112,7 +152,7 @@ export class HandlerRunner<Body> {
     if (delivery?.reported?.has(error)) return;
     if (delivery !== undefined) delivery.reported = (delivery.reported ?? new Set()).add(error);
     const { session, queue } = this.#source;
-    const { message, scope = this.#context.runInAsyncScope(newScope) } = delivery ?? {};
+    const { message, scope = this.newScope() } = delivery ?? {};
     const log = (cause: unknown, line: string): void =>
       session.logger.warn({ queue, id: message?.id, attempt: message?.attempt, error: describeError(cause) }, line);
     const { onError } = this.#options;
@@ -126,7 +166,7 @@ export class HandlerRunner<Body> {
     const handler = this.#handler;
     if (!queue_events.handle.active) return handler(message);
     const { queue, group } = message;
-    const event = { queue, group, url: this.#source.session.url, message, run: () => handler(message) };
+    const event = { queue, group, url: this.url, message, run: () => handler(message) };
     queue_events.handle.publish(event);
     return event.run();
   }
@@ -137,7 +177,7 @@ function newScope(): AsyncResource {
 }
 
 /** Extends a lease before its handler starts. Returns false if that has failed, or if `close` has stopped waiting. */
-function renew(held: Held): Promise<boolean> {
+export function renew(held: Held): Promise<boolean> {
   return untilInterrupted(held, held.lease.renew()).then(
     () => true,
     () => false,
@@ -166,7 +206,7 @@ function isRequestedEnd({ lease: { abort_request } }: Held, error: unknown): boo
   return error === abort_request || (error instanceof Error && error.cause === abort_request);
 }
 
-/** The name also identifies an error from another copy of this package, and `instanceof` one of a subclass. */
-function isNonRetryable(error: unknown): boolean {
+/** Whether an error is a `NonRetryableError`, also of a subclass or from another copy of this package. */
+export function isNonRetryable(error: unknown): boolean {
   return error instanceof NonRetryableError || (error instanceof Error && error.name === 'NonRetryableError');
 }

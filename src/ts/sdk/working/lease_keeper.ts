@@ -45,8 +45,8 @@ export class LeaseKeeper {
   }
 
   /** Starts the handler's time. */
-  start(held: Held): void {
-    held.timeout_at_ms = now() + this.#timeout_ms;
+  start(held: Held, now_ms = now()): void {
+    held.timeout_at_ms = now_ms + this.#timeout_ms;
     this.#watch(held);
   }
 

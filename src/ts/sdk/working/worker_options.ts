@@ -12,6 +12,12 @@ export type MessageHandler<Body = unknown, Result = unknown> = (
   message: Message<Body>,
 ) => Returned<Result> | PromiseLike<Returned<Result>>;
 
+/**
+ * Handles a batch. Returning acknowledges the messages that the handler has not settled, and throwing fails them. The
+ * return value is ignored: `message.ack({ result })` stores a result.
+ */
+export type BatchHandler<Body = unknown> = (messages: Message<Body>[]) => unknown;
+
 /** The options that `Queue.work` and `Queue.receive` share. */
 export interface LeaseOptions {
   /** @default 'default' */
@@ -51,6 +57,25 @@ export interface WorkOptions<Body = unknown> extends LeaseOptions {
   readonly onError?: ((error: unknown, message?: Message<Body>) => unknown) | undefined;
 }
 
+/** Options of `Queue.workBatch`. With `perKey`, a batch may have several messages of a key, in their order. */
+export interface BatchOptions<Body = unknown> extends WorkOptions<Body> {
+  /**
+   * The most messages in a batch, up to 10,000.
+   * @default 100
+   */
+  readonly size?: number | undefined;
+  /**
+   * How long a batch that could start waits for more messages.
+   * @default 0
+   */
+  readonly waitMs?: number | undefined;
+  /**
+   * The most batches that the worker handles at once.
+   * @default 1
+   */
+  readonly concurrency?: number | undefined;
+}
+
 /** Options of `Client.close` and `Worker.close`. */
 export interface CloseOptions {
   /**
@@ -61,7 +86,7 @@ export interface CloseOptions {
   readonly timeoutMs?: number | undefined;
 }
 
-/** A running `Queue.work`. It keeps the process alive until it is closed. */
+/** A running `Queue.work` or `Queue.workBatch`. It keeps the process alive until it is closed. */
 export interface Worker {
   /** Stops receiving, releases the messages that no handler has started, and waits for the others to be settled. */
   close(options?: CloseOptions): Promise<void>;

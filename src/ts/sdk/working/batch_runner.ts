@@ -1,0 +1,126 @@
+/** Takes one batch through its handler: decode, check the leases, call, settle. */
+import { now } from '../clock.js';
+import { queue_events } from '../events.js';
+import { type Delivery, type HandlerRunner, isNonRetryable, renew } from './handler_runner.js';
+import { expiryError } from './lease.js';
+import type { Held } from './lease_keeper.js';
+import type { Message } from './message.js';
+import type { BatchHandler } from './worker_options.js';
+
+/** Consecutive messages of one key, or one message without a key. */
+export interface KeyRun<Body> {
+  readonly helds: readonly Held[];
+  readonly isWanted: () => boolean;
+  /** Gets the first messages of `helds`, as far as they were handled. It is called once their settlements have begun. */
+  readonly resolve: (handled: readonly Delivery<Body>[]) => void;
+}
+
+/** Resolves every run, and never rejects. */
+export async function runBatch<Body>(
+  runner: HandlerRunner<Body>,
+  handler: BatchHandler<Body>,
+  runs: readonly KeyRun<Body>[],
+): Promise<void> {
+  const scope = runner.newScope();
+  const decoding: (Delivery<Body> | Promise<Delivery<Body>>)[] = [];
+  for (const { helds } of runs) for (const held of helds) decoding.push(runner.deliver(held, scope));
+  // Promises are a large part of a message's cost, so a message gets none here or below unless it must wait.
+  const decoded = decoding.every(isDecoded) ? decoding : await Promise.all(decoding);
+  const checked_ms = now();
+  const stale = decoded.filter(({ held }) => !held.lease.isFresh(checked_ms));
+  if (stale.length > 0) await Promise.all(stale.map(({ held }) => renew(held)));
+  // Nothing is awaited between this check and the call, because other code could block the event loop meanwhile.
+  const now_ms = now();
+  const parts: [KeyRun<Body>, readonly Delivery<Body>[]][] = [];
+  const batch: Delivery<Body>[] = [];
+  let end = 0;
+  for (const run of runs) {
+    const started = selectStarted(runner, run, decoded.slice(end, end + run.helds.length), now_ms);
+    end += run.helds.length;
+    if (started.length > 0) parts.push([run, started]);
+    for (const delivery of started) batch.push(delivery);
+  }
+  if (batch.length === 0) return;
+  let settle = (delivery: Delivery<Body>, { isWanted }: KeyRun<Body>): Promise<unknown> | undefined =>
+    runner.acknowledge(delivery, undefined, isWanted)?.catch((error) => runner.fail(delivery, error, false));
+  try {
+    for (const { held } of batch) runner.keeper.start(held, now_ms);
+    const messages = batch.map(({ message }) => message);
+    await untilInterrupted(batch, () => scope.runInAsyncScope(call, undefined, handler, messages, runner.url));
+  } catch (error) {
+    // An error does not say which message is at fault, so it ends the attempts of a single message at most.
+    const is_dead = batch.length === 1 && isNonRetryable(error);
+    settle = (delivery) => void runner.fail(delivery, error, is_dead, delivery === batch[0]);
+  }
+  const sending: Promise<void>[] = [];
+  const settleInOrder = async (run: KeyRun<Body>, started: readonly Delivery<Body>[]): Promise<void> => {
+    for (const delivery of started) {
+      await settle(delivery, run);
+      if (delivery.held.lease.settlement !== 'ack') break;
+    }
+    run.resolve(started);
+  };
+  for (const [run, started] of parts) {
+    const [first] = started;
+    if (first === undefined || started.length > 1 || first.held.lease.sends) {
+      sending.push(settleInOrder(run, started));
+    } else {
+      void settle(first, run);
+      run.resolve(started);
+    }
+  }
+  await Promise.all(sending);
+}
+
+function isDecoded<Body>(delivery: Delivery<Body> | Promise<Delivery<Body>>): delivery is Delivery<Body> {
+  return !(delivery instanceof Promise);
+}
+
+/** Returns the first messages of a run that the handler may get. If there are none, it resolves the run. */
+function selectStarted<Body>(
+  runner: HandlerRunner<Body>,
+  { isWanted, resolve }: KeyRun<Body>,
+  deliveries: readonly Delivery<Body>[],
+  now_ms: number,
+): readonly Delivery<Body>[] {
+  const count = deliveries.findIndex(({ held: { lease }, body_error }) => {
+    if (now_ms >= lease.certain_until_ms) lease.abort(expiryError());
+    return !isWanted() || (lease.abort_reason ?? lease.abort_request ?? body_error) !== undefined;
+  });
+  const [first] = deliveries;
+  if (count === -1 || first === undefined) return deliveries;
+  if (count > 0) return deliveries.slice(0, count);
+  const { abort_reason } = first.held.lease;
+  const is_refused = abort_reason === undefined && first.body_error !== undefined;
+  if (is_refused) runner.fail(first, first.body_error, true);
+  else if (abort_reason !== undefined && isWanted()) runner.report(abort_reason, first);
+  resolve(is_refused ? [first] : []);
+  return [];
+}
+
+/** A subscriber sees each message, and can await the batch. It cannot give the handler the context of one message. */
+function call<Body>(handler: BatchHandler<Body>, messages: Message<Body>[], url: string): unknown {
+  if (!queue_events.handle.active) return handler(messages);
+  const outcome = Promise.resolve(messages).then(handler);
+  const ends = messages.map(async (message) => {
+    const event = { queue: message.queue, group: message.group, url, message, run: () => outcome };
+    queue_events.handle.publish(event);
+    return event.run();
+  });
+  return Promise.all([outcome, ...ends]);
+}
+
+/** Calls `start` and waits for its result, unless the `interrupt` of a message ends the wait first. */
+function untilInterrupted<Body>(batch: readonly Delivery<Body>[], start: () => unknown): Promise<unknown> {
+  return new Promise((resolve, reject) => {
+    const interrupt: Held['interrupt'] = (reason) => {
+      reject(reason);
+      for (const { held } of batch) {
+        held.interrupt = undefined;
+        held.lease.abort(reason);
+      }
+    };
+    for (const { held } of batch) held.interrupt = interrupt;
+    Promise.resolve(start()).then(resolve, reject);
+  });
+}

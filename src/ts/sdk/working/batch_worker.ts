@@ -1,0 +1,145 @@
+/** The worker behind `Queue.workBatch`. It receives like any other, and collects its messages into batches. */
+import { startTimer, stopTimer } from '../clock.js';
+import { oncePerTurn } from '../waiting.js';
+import { type KeyRun, runBatch } from './batch_runner.js';
+import type { Delivery, HandlerRunner, WorkSource } from './handler_runner.js';
+import type { Held } from './lease_keeper.js';
+import { QueueWorker } from './worker.js';
+import type { BatchHandler, BatchOptions, CloseOptions } from './worker_options.js';
+
+/** The options, with the defaults that batching needs. */
+type Options<Body> = BatchOptions<Body> & { size: number; waitMs: number; concurrency: number };
+
+/** Holds at most `size` times `concurrency` messages, in batches that run, wait or fill. */
+export class BatchWorker<Body> extends QueueWorker<Body> {
+  readonly #batcher: Batcher<Body>;
+
+  constructor(source: WorkSource<Body>, handler: BatchHandler<Body>, options: Options<Body>) {
+    const batcher = new Batcher(handler, options);
+    const concurrency = options.size * options.concurrency;
+    super({ batcher, ...source }, () => undefined, { ...options, concurrency });
+    this.#batcher = batcher;
+  }
+
+  override stopReceiving(): void {
+    super.stopReceiving();
+    this.#batcher.endFilling();
+  }
+
+  override close(options?: CloseOptions): Promise<void> {
+    this.#batcher.giveBack();
+    return super.close(options);
+  }
+}
+
+/** Decides which messages share a batch, and when it starts. */
+class Batcher<Body> {
+  readonly #handler: BatchHandler<Body>;
+  readonly #options: Options<Body>;
+  #runner: HandlerRunner<Body> | undefined;
+  /** The batches that have not started, oldest first. */
+  readonly #waiting: KeyRun<Body>[][] = [];
+  /** The waiting batch that still takes messages, and their number. */
+  #filling: KeyRun<Body>[] | undefined;
+  #filled = 0;
+  #timer: NodeJS.Timeout | undefined;
+  #running = 0;
+  /** With `perKey`: the next message of the same key and receive. */
+  readonly #successors = new WeakMap<Held, Held | undefined>();
+  /** With `perKey`: the messages that were handled in the batch of an earlier one. */
+  readonly #handled = new WeakMap<Held, Delivery<Body>>();
+  readonly #schedule = oncePerTurn(() => this.#startBatches());
+
+  constructor(handler: BatchHandler<Body>, options: Options<Body>) {
+    this.#handler = handler;
+    this.#options = options;
+  }
+
+  /** Acts like `HandlerRunner.run`. The worker passes the messages of a key one after the other. */
+  add(runner: HandlerRunner<Body>, held: Held, isWanted: () => boolean): Promise<Delivery<Body> | undefined> {
+    const { size, perKey = 1 } = this.#options;
+    const handled = perKey > 1 ? this.#handled.get(held) : undefined;
+    if (handled !== undefined) return Promise.resolve(handled);
+    this.#runner = runner;
+    this.#schedule();
+    if (perKey > 1 && !this.#successors.has(held)) this.#linkReply(runner.keeper.held);
+    return new Promise((onEnd) => {
+      const helds = [held];
+      const resolve = (handled: readonly Delivery<Body>[]): void => {
+        if (handled.length > 1) for (const delivery of handled) this.#handled.set(delivery.held, delivery);
+        onEnd(handled[0]);
+      };
+      const run = { helds, isWanted, resolve };
+      if (hasFailed(held)) return void this.#waiting.push([run]);
+      if (this.#filling === undefined) {
+        this.#filling = [];
+        this.#waiting.push(this.#filling);
+      }
+      let next = perKey > 1 ? this.#successors.get(held) : undefined;
+      for (
+        ;
+        next !== undefined && !hasFailed(next) && this.#filled + helds.length < size;
+        next = this.#successors.get(next)
+      ) {
+        helds.push(next);
+      }
+      this.#filling.push(run);
+      this.#filled += helds.length;
+      if (this.#filled === size) this.endFilling();
+    });
+  }
+
+  /** Lets the batch that fills start as it is. */
+  endFilling(): void {
+    stopTimer(this.#timer);
+    this.#timer = undefined;
+    this.#filling = undefined;
+    this.#filled = 0;
+    this.#schedule();
+  }
+
+  /** Lets the worker release the messages that wait. */
+  giveBack(): void {
+    for (const run of this.#waiting.splice(0).flat()) run.resolve([]);
+  }
+
+  /** The worker holds a whole reply before it passes the first message, so the unknown messages are that reply. */
+  #linkReply(all: ReadonlySet<Held>): void {
+    const last_of_key = new Map<string, Held>();
+    for (const held of all) {
+      if (this.#successors.has(held)) continue;
+      this.#successors.set(held, undefined);
+      const { key, tenant } = held.lease.json;
+      if (key === undefined) continue;
+      const scoped_key = JSON.stringify([tenant, key]);
+      const previous = last_of_key.get(scoped_key);
+      if (previous !== undefined) this.#successors.set(previous, held);
+      last_of_key.set(scoped_key, held);
+    }
+  }
+
+  #startBatches(): void {
+    const { waitMs, concurrency } = this.#options;
+    while (this.#running < concurrency && this.#waiting.length > 0) {
+      const must_wait = this.#waiting[0] === this.#filling && waitMs > 0;
+      // The wait begins only now, so that a batch also gets the messages that replace those of the last one.
+      if (must_wait) this.#timer ??= startTimer(() => this.endFilling(), waitMs);
+      const [batch] = this.#waiting.splice(must_wait ? 1 : 0, 1);
+      if (batch === undefined || this.#runner === undefined) return;
+      if (batch === this.#filling) this.endFilling();
+      void this.#run(this.#runner, batch);
+    }
+  }
+
+  async #run(runner: HandlerRunner<Body>, batch: readonly KeyRun<Body>[]): Promise<void> {
+    this.#running += 1;
+    await runBatch(runner, this.#handler, batch);
+    this.#running -= 1;
+    this.#schedule();
+  }
+}
+
+/** Such a message is handled alone, so that a bad one costs its neighbours one attempt at most. */
+function hasFailed({ lease }: Held): boolean {
+  return lease.json.attempt > 1;
+}
