@@ -23,6 +23,7 @@ const RUNS: Readonly<Record<string, Run>> = {
   dequeue: { command: 'dequeue --items 600000 --warm-up 2', row: 0 },
   queues: { command: 'queues --only cycle --rounds 4', row: 1 },
   latency: { command: 'e2e --window 0 --load 0 --seconds 3 --warm-up 4', row: 0, metric: 'p50_ms' },
+  push: { command: 'push --concurrency 10 --items 10000 --rounds 2', row: 1 },
   'catch-up': { command: 'recovery --only absence --items 1000000', row: 0 },
 };
 
@@ -48,7 +49,8 @@ async function compare(checkout: string, { command, row, metric }: Run, rounds: 
 
 const options = readOptions({
   subject: 'versus',
-  about: 'Compares Producer, raw Gets, Consumer, a named queue and catch-up with those of another built checkout.',
+  about:
+    'Compares Producer, raw Gets, Consumer, a named queue, push and catch-up with those of another built checkout.',
   options: { checkout: '', engine: 'native', rounds: '3', only: Object.keys(RUNS).join() },
   parts: Object.keys(RUNS),
 });

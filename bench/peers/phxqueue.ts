@@ -1,31 +1,32 @@
 /** Three `phxqueue serve` nodes with their default settings, used through `connect`. */
-import { ServeCluster } from '../../harness/serve_cluster.js';
-import { type Client, connect, textCodec, type Worker } from '../../src/ts/index.js';
-import { withCleanup } from '../common/cleanup.js';
+import { resolve } from 'node:path';
+import { pathToFileURL } from 'node:url';
+import type { ServeCluster } from '../../harness/serve_cluster.js';
+import type * as Sdk from '../../src/ts/client.js';
 import type { Engine } from '../common/options.js';
-import { type Broker, type BrokerQueue, REPLICAS } from './broker.js';
+import { OWN_CHECKOUT, withServeCluster } from '../common/serve.js';
+import type { Broker, BrokerQueue } from './broker.js';
 
-/** The name of this project in the results. */
-export const OWN_NAME = 'PhxQueue';
-
-/** Calls `use` with a running cluster. */
-export function withPhxQueue<T>(engine: Engine, use: (broker: Broker) => Promise<T>): Promise<T> {
-  const starting = ServeCluster.start({ nodes: REPLICAS, args: ['--engine', engine] });
-  return withCleanup(
-    () => starting.then((cluster) => cluster.close()),
-    async () => {
-      const cluster = await starting;
-      const client = await connect(cluster.urls);
-      const pids = cluster.nodes.flatMap(({ pid }) => pid ?? []);
-      const broker: Broker = { name: OWN_NAME, pids, createQueue: (name) => createQueue(client, name) };
-      return use(broker).finally(() => client.close());
-    },
-  );
+/** Calls `use` with a running cluster and the SDK, both of a built checkout. */
+export async function withPhxQueue<T>(
+  engine: Engine,
+  use: (broker: Broker, cluster: ServeCluster) => Promise<T>,
+  checkout = OWN_CHECKOUT,
+): Promise<T> {
+  const sdk: typeof Sdk = await import(pathToFileURL(resolve(checkout, 'dist/src/ts/client.js')).href);
+  return withServeCluster(resolve(checkout), engine, async (cluster) => {
+    const client = await sdk.connect(cluster.urls);
+    const broker: Broker = {
+      name: checkout === OWN_CHECKOUT ? 'PhxQueue' : 'other checkout',
+      pids: cluster.nodes.flatMap(({ pid }) => pid ?? []),
+      createQueue: async (name) => queueOf(await client.createQueue(name, { codec: sdk.textCodec })),
+    };
+    return use(broker, cluster).finally(() => client.close());
+  });
 }
 
-async function createQueue(client: Client, name: string): Promise<BrokerQueue> {
-  const queue = await client.createQueue(name, { codec: textCodec });
-  const workers: Worker[] = [];
+function queueOf(queue: Sdk.Queue<string>): BrokerQueue {
+  const workers: Sdk.Worker[] = [];
   return {
     send: (body, key) => queue.send(body, { key }),
     async consume(concurrency, handle) {

@@ -34,7 +34,18 @@ test('compares with the peer that has the highest rate, or in an open loop the l
 
 fullTest('measures each installed system, and says how to install the others', (t) => {
   const json = join(temporaryFolder(t), 'report.json');
-  const args = ['--engine', 'portable', '--only', 'keyed,single', '--rounds', '1', '--warm-up', '2', '--json', json];
+  const args = [
+    '--engine',
+    'portable',
+    '--only',
+    'keyed,single,direct',
+    '--rounds',
+    '1',
+    '--warm-up',
+    '1',
+    '--json',
+    json,
+  ];
   const { status, stderr } = spawnSync(process.execPath, ['dist/bench/peers.js', ...args], {
     encoding: 'utf8',
   });
@@ -42,6 +53,8 @@ fullTest('measures each installed system, and says how to install the others', (
   const missing = ['rabbitmq-server', 'nats-server'].filter((program) => findProgram(program) === undefined);
   for (const program of missing) t.regex(stderr, new RegExp(`${program} skipped: .* To install it: `));
   const { rows }: Report = JSON.parse(readFileSync(json, 'utf8'));
-  t.is(rows.length, 2 * (3 - missing.length));
-  for (const { items_per_s, failed } of rows) t.true(Number(items_per_s) > 0 && failed === 0);
+  const compared = rows.filter(({ system }) => system !== undefined);
+  t.is(compared.length, 2 * (3 - missing.length));
+  t.is(rows.filter(({ details }) => Number(details?.['of_queue_client']) > 0).length, 2);
+  for (const { items_per_s, failed } of compared) t.true(Number(items_per_s) > 0 && failed === 0);
 });

@@ -1,0 +1,27 @@
+/** Runs `phxqueue serve` clusters of this checkout or of another one. */
+import { join } from 'node:path';
+import { fileURLToPath } from 'node:url';
+import { ServeCluster } from '../../harness/serve_cluster.js';
+import { withCleanup } from './cleanup.js';
+import type { Engine } from './options.js';
+
+/** The root folder of this checkout. */
+export const OWN_CHECKOUT = fileURLToPath(new URL('../../../', import.meta.url));
+
+const NODES = 3;
+
+/** Calls `use` with three ready nodes of a built checkout. */
+export async function withServeCluster<T>(
+  checkout: string,
+  engine: Engine,
+  use: (cluster: ServeCluster) => Promise<T>,
+): Promise<T> {
+  const cluster = await ServeCluster.start({ nodes: 0, args: ['--engine', engine] });
+  const run = async (): Promise<T> => {
+    for (let made = 0; made < NODES; made += 1) (await cluster.newNode()).program = join(checkout, 'bin/phxqueue');
+    const peers = cluster.nodes.map(({ address }) => address).join();
+    await Promise.all(cluster.nodes.map((node) => node.start(['--peers', peers, '--self', node.address]).ready()));
+    return use(cluster);
+  };
+  return withCleanup(() => cluster.close(), run);
+}
