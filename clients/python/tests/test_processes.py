@@ -4,10 +4,13 @@ import signal
 import subprocess
 import sys
 import textwrap
+import threading
 import time
 
 import pytest
 from support import TIMEOUT_MS, TIMEOUT_S, status, stored, until
+
+import phxqueue
 
 PRELUDE = f"""
 import asyncio, multiprocessing, os, signal, sys, threading, time, warnings
@@ -313,3 +316,22 @@ def signal_and_read(program, number):
     until(lambda: is_waiting(program))
     program.send_signal(number)
     return program.stdout.readline()
+
+
+@pytest.mark.parametrize("interrupted", ["put", "get"])
+def test_a_finalizer_can_use_a_channel_at_any_point_of_another_call(interrupted):
+    """The collector may run the finalizer of a task, which logs, while the I/O thread passes on another record."""
+    channel, added = phxqueue._io.Channel(), []
+
+    def call():
+        channel.put("first")
+        sys.setprofile(lambda *_: (added.append(1), channel.put(1)))
+        channel.put("second") if interrupted == "put" else channel.get()
+        sys.setprofile(None)
+
+    thread = threading.Thread(target=call, daemon=True)
+    thread.start()
+    thread.join(TIMEOUT_S)
+    assert not thread.is_alive()
+    assert added
+    assert [channel.get() for _ in range(len(added) + 2 * (interrupted == "put"))].count(1) == len(added)

@@ -43,19 +43,32 @@ _jitter = random.SystemRandom()
 
 
 class Channel(Generic[Item]):
-    """Passes items to threads. gevent may patch `queue.SimpleQueue` for greenlets although the threads stay real."""
+    """Passes items to threads. gevent may patch `queue.SimpleQueue` for greenlets although the threads stay real.
+
+    `put` waits for no lock, because a finalizer may call it in the middle of another call on the same thread.
+    """
 
     def __init__(self) -> None:
         self._items: deque[Item] = deque()
-        self._count = threading.Semaphore(0)
+        # While this lock is free, there may be items.
+        self._empty = threading.Lock()
 
     def put(self, item: Item) -> None:
         self._items.append(item)
-        self._count.release()
+        self._wake_one()
 
     def get(self) -> Item:
-        self._count.acquire()
-        return self._items.popleft()
+        while True:
+            self._empty.acquire()
+            with contextlib.suppress(IndexError):
+                item = self._items.popleft()
+                if self._items:
+                    self._wake_one()
+                return item
+
+    def _wake_one(self) -> None:
+        with contextlib.suppress(RuntimeError):
+            self._empty.release()
 
 
 class Mailbox:

@@ -37,11 +37,14 @@ class ThreadRunner:
 
     def __init__(self, on_loop_end: Callable[[], object]) -> None:
         self._jobs: Channel[tuple[Call, Done] | None] = Channel()
-        self._idle = threading.Semaphore(0)
+        # One entry for each idle thread. The I/O thread must not wait for a semaphore whose holder runs a finalizer.
+        self._idle: list[None] = []
         self._threads = 0
 
     def start(self, call: Call, done: Done, context: Context) -> None:
-        if not self._idle.acquire(blocking=False):
+        if self._idle:
+            self._idle.pop()
+        else:
             try:
                 threading.Thread(target=self._serve, name="phxqueue-handler", daemon=True).start()
             except RuntimeError as error:
@@ -64,7 +67,7 @@ class ThreadRunner:
                     raise TypeError(NOT_BLOCKING)
             except BaseException as error:
                 failure = error
-            self._idle.release()
+            self._idle.append(None)
             done(result, failure)
 
 
