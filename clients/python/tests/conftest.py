@@ -1,29 +1,18 @@
 """One real server for all tests. It needs a built checkout."""
 
-import json
-import subprocess
 import uuid
-from pathlib import Path
 
 import pytest
 from support import PATIENT, TIMEOUT_MS
 
 import phxqueue
 
-SERVER = """
-import { startServer } from 'phxqueue/testing';
-const { url, stop } = await startServer();
-console.log(JSON.stringify(url));
-process.stdin.resume().on('end', stop);"""
+pytest_plugins = ["phxqueue.testing"]
 
 
 @pytest.fixture(scope="session")
-def url():
-    command = ["node", "--input-type=module", "--eval", SERVER]
-    with subprocess.Popen(
-        command, cwd=Path(__file__).parents[3], stdin=subprocess.PIPE, stdout=subprocess.PIPE
-    ) as node:
-        yield json.loads(node.stdout.readline())
+def url(phxqueue_url):
+    return phxqueue_url
 
 
 @pytest.fixture

@@ -33,7 +33,6 @@ if TYPE_CHECKING:
 
 Delivery = TypeVar("Delivery", bound=BaseMessage[Any])
 
-_CONCURRENCY_MAX = 100_000
 _HANDLER_TIMEOUT_MS = 15 * 60_000
 
 
@@ -275,7 +274,7 @@ class BaseQueue(Generic[Body]):
     ) -> WorkerLoop:
         group, lease_ms = _check_options(options, WorkOptions)
         concurrency, on_error = options.get("concurrency", 1), options.get("on_error")
-        check_range("concurrency", concurrency, 1, _CONCURRENCY_MAX)
+        check_range("concurrency", concurrency, 1, limits.CONCURRENCY_MAX)
         timeout_s = to_seconds("timeout_ms", options.get("timeout_ms", _HANDLER_TIMEOUT_MS))
         _check_function("the handler", handler, "message")
         if on_error is not None:

@@ -1,0 +1,54 @@
+"""The handlers that the tests of the pool run. Each prints a line as it starts, and ends when its file exists."""
+
+import asyncio
+import multiprocessing
+import os
+import subprocess
+import sys
+import time
+
+from support import PATIENT, until
+
+import phxqueue
+
+if os.path.exists("broken"):
+    raise RuntimeError("the module is broken")
+
+client = phxqueue.connect_async(os.environ["PHXQUEUE_URL"], **PATIENT)
+texts = client.queue(os.environ["QUEUE"], codec=phxqueue.TEXT)
+
+
+def wait(message):
+    os.write(1, f"{os.getpid()}\n".encode())
+    until(lambda: os.path.exists(message.body))
+    return message.attempt
+
+
+async def wait_async(message):
+    return await asyncio.to_thread(wait, message)
+
+
+async def block_loop(message):
+    return wait(message)
+
+
+def wait_with_child(message):
+    """The child holds standard output open, so the output ends only when the child has."""
+    subprocess.Popen([sys.executable, "-c", "import time; time.sleep(600)"])
+    return wait(message)
+
+
+def use_processes(message):
+    context = multiprocessing.get_context("fork")
+    sleeper = context.Process(target=time.sleep, args=(600,))
+    sleeper.start()
+    sleeper.terminate()
+    sleeper.join()
+    with multiprocessing.get_context("spawn").Pool(1) as pool:
+        return [sleeper.exitcode, pool.apply(abs, (-3,))]
+
+
+async def forward(message):
+    if message.body != "next":
+        message.send_on_ack(texts, "next", delay_ms=3_600_000)
+    return message.body

@@ -1,0 +1,147 @@
+"""The command `python -m phxqueue work`."""
+
+import os
+import re
+import signal
+import socket
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+from support import TIMEOUT_MS, TIMEOUT_S, status, until
+
+
+@pytest.fixture
+def start(url, queue, tmp_path):
+    pools = []
+
+    def start(handler, *flags):
+        command = [sys.executable, "-m", "phxqueue", "work", handler, "--queue", queue.name, *flags]
+        path = os.pathsep.join([str(Path(__file__).parent), *sys.path])
+        env = {**os.environ, "PHXQUEUE_URL": url, "QUEUE": queue.name, "PYTHONPATH": path}
+        pipe = subprocess.PIPE
+        pools.append(subprocess.Popen(command, stdout=pipe, stderr=pipe, text=True, cwd=tmp_path, env=env))
+        return pools[-1]
+
+    yield start
+    for pool in pools:
+        with pool:
+            pool.kill()
+
+
+def read_until(pool, pattern):
+    """Returns the first match in the pool's log."""
+    found = next(filter(None, (re.search(pattern, line) for line in pool.stderr)), None)
+    assert found, f"the log ends without {pattern}"
+    return found
+
+
+def finish(pool):
+    """Waits until no process holds the pool's output open, and returns the exit status."""
+    pool.communicate(timeout=TIMEOUT_S)
+    return pool.returncode
+
+
+def state_of(queue, sent):
+    found = status(queue, sent)
+    return found["state"], found["attempts"]
+
+
+@pytest.mark.parametrize("handler", ["wait", "wait_async"])
+def test_sigterm_lets_handlers_finish_while_their_leases_are_extended(start, queue, tmp_path, handler):
+    size = 2 if handler == "wait" else 1
+    running = [queue.send("gate") for _ in range(size)]
+    pool = start(f"pool_app:{handler}", f"--processes={size}", "--lease-ms=6000")
+    pids = {int(pool.stdout.readline()) for _ in running}
+    assert len(pids) == size
+    waiting = queue.send("gate")
+    # A service manager signals every process.
+    for pid in (pool.pid, min(pids)):
+        os.kill(pid, signal.SIGTERM)
+    read_until(pool, "stopping")
+    due_at = status(queue, running[-1])["due_at"]
+    until(lambda: status(queue, running[-1])["due_at"] > due_at)
+    (tmp_path / "gate").touch()
+    assert finish(pool) == 0
+    assert [queue.result(sent.id) for sent in running] == [1] * size
+    assert state_of(queue, waiting) == ("ready", 0)
+
+
+def test_a_process_that_dies_is_replaced_with_growing_pauses_and_leaves_no_children(start, queue, tmp_path):
+    queue.send("never")
+    pool = start("pool_app:wait_with_child")
+    pid = int(pool.stdout.readline())
+    (tmp_path / "broken").touch()
+    os.kill(pid, signal.SIGKILL)
+    first = read_until(pool, rf"process {pid} ended with signal 9, replacing it in (\S+) s")
+    read_until(pool, "ended with status 1")
+    third = read_until(pool, r"ended with status 1, replacing it in (\S+) s")
+    assert float(third[1]) >= 2 * float(first[1])
+    (tmp_path / "broken").unlink()
+    assert queue.result(queue.send(".").id, timeout_ms=TIMEOUT_MS) == 1
+    pool.terminate()
+    assert finish(pool) == 0
+
+
+def test_a_killed_pool_leaves_no_processes_and_releases_its_messages(start, queue):
+    sent = queue.send("never")
+    pool = start("pool_app:wait_with_child")
+    pool.stdout.readline()
+    pool.kill()
+    finish(pool)
+    assert state_of(queue, sent) == ("ready", 0)
+
+
+def test_a_second_signal_releases_the_messages(start, queue):
+    sent = queue.send("never")
+    pool = start("pool_app:wait")
+    pool.stdout.readline()
+    until(lambda: pool.send_signal(signal.SIGINT) or pool.poll() is not None)
+    assert finish(pool) == 1
+    assert state_of(queue, sent) == ("ready", 0)
+
+
+def test_the_stop_timeout_ends_a_process_whose_event_loop_is_blocked(start, queue):
+    sent = queue.send("never")
+    pool = start("pool_app:block_loop", "--stop-timeout-ms=0")
+    pool.stdout.readline()
+    pool.terminate()
+    read_until(pool, "killing the processes")
+    assert finish(pool) == 1
+    assert state_of(queue, sent) == ("ready", 0)
+
+
+def test_a_handler_can_start_and_terminate_processes(start, queue):
+    start("pool_app:use_processes")
+    assert queue.result(queue.send(1).id, timeout_ms=TIMEOUT_MS) == [-signal.SIGTERM, 3]
+
+
+def test_a_queue_object_brings_its_client_and_codec(start, queue):
+    start("pool_app:forward", "--queue=pool_app:texts")
+    assert queue.result(queue.send(1).id, timeout_ms=TIMEOUT_MS) == "1"
+    until(lambda: queue.info()["sent"] == 2)
+
+
+def test_a_server_that_is_down_does_not_fail_the_start(start):
+    with socket.socket() as closed:
+        closed.bind(("127.0.0.1", 0))
+        pool = start("pool_app:wait", f"--url=http://127.0.0.1:{closed.getsockname()[1]}")
+        read_until(pool, "server does not answer")
+        pool.kill()
+        finish(pool)
+
+
+@pytest.mark.parametrize(
+    ("arguments", "text", "exit_status"),
+    [
+        (["pool_app.wait"], "must have the form package.module:name", 1),
+        (["pool_app:wiat", "--processes=2"], "the module pool_app has no 'wiat'", 1),
+        (["pool_app:wait", "--queue=pool_app:client"], "must be a queue", 1),
+        (["pool_app:wait", "--processes=0"], "must be an integer from 1 to 1024", 2),
+    ],
+)
+def test_a_pool_that_cannot_start_says_why_and_fails(start, arguments, text, exit_status):
+    pool = start(*arguments)
+    assert text in pool.communicate(timeout=TIMEOUT_S)[1]
+    assert pool.returncode == exit_status
