@@ -2,11 +2,13 @@
 import { existsSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
+import { POSTGRES } from '../../harness/postgres.js';
 import { HAS_PYTHON, PYTHON } from '../../harness/python.js';
 import { ServeCluster } from '../../harness/serve_cluster.js';
 import { Run, scratchFolder } from '../cli/phxqueue/fixture.js';
 import { pythonBlocksOf } from '../guide/snippets.js';
-import { sharedServer } from '../sdk/client/fixture.js';
+import { installedPool, ownPostgres, startRelay, untilRelayed } from '../postgres/fixture.js';
+import { all, newName, open, sharedServer } from '../sdk/client/fixture.js';
 import { makeCertificates } from '../support/certificates.js';
 import { fullTest } from '../support/tiers.js';
 import { TEST_TIMEOUT_MS } from '../support/waiting.js';
@@ -17,6 +19,38 @@ const slowTest = HAS_PYTHON ? fullTest : test.serial.skip;
 /** These tests need a package registry, and the second one installs the last commit. */
 const installTest = existsSync('.git') ? slowTest : test.serial.skip;
 const url = await sharedServer();
+const [blocking = '', awaiting = '', django = '', sqlalchemy = '', ...other_examples] =
+  pythonBlocksOf('docs/guide/python.md');
+
+/** What the recipes for the outbox leave out. Both use the table `orders`. */
+const MODELS = `
+import json, django.conf, sqlalchemy
+from django.db import connection, models, transaction
+from sqlalchemy import orm, text
+from sqlalchemy.orm import Session
+at = sqlalchemy.make_url("DATABASE").set(drivername="postgresql+psycopg")
+engine = sqlalchemy.create_engine(at)
+database = dict(NAME=at.database, USER=at.username, PASSWORD=at.password, HOST=at.host, PORT=at.port)
+django.conf.settings.configure(DATABASES={"default": dict(database, ENGINE="django.db.backends.postgresql")})
+django.setup()
+
+class DjangoOrder(models.Model):
+    customer = models.TextField()
+    class Meta:
+        app_label, db_table = "shop", "orders"
+
+class AlchemyOrder(orm.declarative_base()):
+    __tablename__ = "orders"
+    id: orm.Mapped[int] = orm.mapped_column(primary_key=True)
+    customer: orm.Mapped[str]
+
+def commit_and_roll_back(Order, recipe):
+    exec(recipe)
+    try:
+        exec(recipe + "    raise LookupError")
+    except LookupError:
+        pass
+`;
 
 /** Starts a program in an empty folder. */
 function start(t: ExecutionContext, code: string, python = PYTHON): Run {
@@ -53,12 +87,28 @@ async function install(t: ExecutionContext, source: string): Promise<string> {
 quickTest('the program of the README delivers a message', (t) => runFirstProgram(t));
 
 quickTest('the examples of the guide bill an order, and deliver its email', async (t) => {
-  const [blocking = '', awaiting = '', ...rest] = pythonBlocksOf('docs/guide/python.md');
-  t.deepEqual(rest, []);
+  t.deepEqual(other_examples, []);
   t.like(await start(t, blocking).succeeded(), { stdout: 'billed 350 cents\n', stderr: '' });
   const run = start(t, awaiting);
   await Promise.all(['ada', 'user-0', 'user-1', 'user-2'].map((name) => run.prints(`sending to ${name}@example.com`)));
   t.is(run.stderr, '');
+});
+
+const outboxTest = POSTGRES === undefined ? test.serial.skip : quickTest;
+
+outboxTest('the recipes for Django and SQLAlchemy send a message if their transaction commits', async (t) => {
+  const [postgres, client] = [await ownPostgres(t, { fsync: 'off' }), await open(t, url)];
+  const [pool, queue] = [await installedPool(t, postgres.url()), await client.createQueue(newName())];
+  await pool.query('create table orders (id serial primary key, customer text)');
+  const calls = Object.entries({ DjangoOrder: django, AlchemyOrder: sqlalchemy }).map(
+    ([model, code]) => `commit_and_roll_back(${model}, ${JSON.stringify(code.replace('orders', queue.name))})\n`,
+  );
+  await start(t, MODELS.replace('DATABASE', postgres.url()) + calls.join('')).succeeded();
+  startRelay(t, pool, client);
+  await untilRelayed(pool);
+  const stored = (await all(queue.peek({ key: 'c-42' }))).map(({ body }) => body);
+  t.deepEqual(stored, [{ id: 1 }, { id: 3 }]);
+  t.deepEqual(stored, (await pool.query('select id from orders order by id')).rows);
 });
 
 installTest('a wheel runs the program of the README in an empty folder', async (t) => {

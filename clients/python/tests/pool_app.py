@@ -48,7 +48,7 @@ def use_processes(message):
         return [sleeper.exitcode, pool.apply(abs, (-3,))]
 
 
-async def forward(message):
-    if message.body != "next":
-        message.send_on_ack(texts, "next", delay_ms=3_600_000)
-    return message.body
+async def forward(messages):
+    message = messages[0]
+    message.send_on_ack(texts, "next", delay_ms=3_600_000)
+    await message.ack([each.body for each in messages])

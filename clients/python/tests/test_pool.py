@@ -117,10 +117,11 @@ def test_a_handler_can_start_and_terminate_processes(start, queue):
     assert queue.result(queue.send(1).id, timeout_ms=TIMEOUT_MS) == [-signal.SIGTERM, 3]
 
 
-def test_a_queue_object_brings_its_client_and_codec(start, queue):
-    start("pool_app:forward", "--queue=pool_app:texts")
-    assert queue.result(queue.send(1).id, timeout_ms=TIMEOUT_MS) == "1"
-    until(lambda: queue.info()["sent"] == 2)
+def test_a_queue_object_brings_its_client_and_codec_to_a_batch_handler(start, queue):
+    start("pool_app:forward", "--queue=pool_app:texts", "--batch-size=2", f"--batch-wait-ms={TIMEOUT_MS}")
+    first, _ = queue.send(1), queue.send(2)
+    assert queue.result(first.id, timeout_ms=TIMEOUT_MS) == ["1", "2"]
+    until(lambda: queue.info()["sent"] == 3)
 
 
 def test_a_server_that_is_down_does_not_fail_the_start(start):

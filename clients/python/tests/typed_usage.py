@@ -2,9 +2,14 @@
 
 from typing import Any
 
+from pydantic import BaseModel, TypeAdapter
 from typing_extensions import assert_type
 
 import phxqueue
+
+
+class Order(BaseModel):
+    cents: int
 
 
 def blocking(client: phxqueue.Client) -> None:
@@ -18,6 +23,11 @@ def blocking(client: phxqueue.Client) -> None:
     for message in lines.receive(10):
         message.send_on_ack(lines, "b", key="k")
         assert_type(message.ack(), None)
+    lines.work_batch(lambda messages: assert_type(messages[0].body, str), size=500, per_key=10)
+    assert_type(lines.group("audit").purge(tenant="acme"), int)
+    assert_type(next(lines.dead_letters(reason="declined")), dict[str, Any])
+    assert_type(client.queue("orders", schema=Order), phxqueue.Queue[Order])
+    assert_type(client.create_queue("orders", schema=TypeAdapter(list[Order])), phxqueue.Queue[list[Order]])
 
 
 async def awaiting() -> None:
@@ -28,3 +38,5 @@ async def awaiting() -> None:
         for message in await photos.receive():
             assert_type(message.body, bytes)
             await message.nack("no")
+        async for letter in photos.dead_letters():
+            assert_type(await photos.redrive_dead_letters(ids=[letter["id"]]), int)

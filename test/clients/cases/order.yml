@@ -48,3 +48,22 @@
     - { status: c, until: { state: ready } }
     - { call: open, gate: one }
     - { events: [start a 1, start b 1, end a, start c 1, end c], any_order: true }
+
+- title: with per_key, a failure gives back the later messages of its key and costs them no attempt
+  steps:
+    - { put: [{ body: a, key: k }, { body: b, key: k }, { body: c, key: k }] }
+    - { call: work, options: { concurrency: 5, per_key: 5 }, scripts: { a 1: [{ wait: gate }], b 1: [{ fail: boom }] } }
+    - { status: c, until: { state: in_flight } }
+    - { call: open, gate: gate }
+    - { events: [start a 1, end a, start b 1, start b 2, end b, start c 1, end c] }
+
+- title: with per_key, close releases the messages that wait behind a running one
+  steps:
+    - { put: [{ body: a, key: k }, { body: b, key: k }, { body: c, key: k }] }
+    - { call: work, options: { concurrency: 5, per_key: 5 }, scripts: { a 1: [{ wait: gate }] } }
+    - { events: [start a 1] }
+    - { call: close, as: close }
+    - { call: open, gate: gate }
+    - { await: close }
+    - { events: [start a 1, end a] }
+    - { status: c, until: { state: ready, attempts: 0 } }

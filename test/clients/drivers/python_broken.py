@@ -36,7 +36,7 @@ match sys.argv[1]:
     case "no_extension":
         around(_lease.Lease, "_renew")(lambda *_: asyncio.sleep(0))
     case "no_isolation":
-        around(_worker.WorkerLoop, "_isolate")(lambda _, worker, leases: worker._handle(leases[0]))
+        around(_worker.WorkerLoop, "_isolate")(lambda _, worker, messages: worker._handling.handle([messages]))
     case "impatient_close":
         around(_session.Session, "close")(lambda close, session, _: close(session, 0))
     case "first_url_only":

@@ -3,6 +3,7 @@
 from ._bodies import BYTES, JSON, TEXT, BatchMessage, Codec, MessageOptions
 from ._client import AsyncClient, Client, ConnectOptions, connect, connect_async
 from ._errors import NonRetryableError, PhxQueueError
+from ._group import AsyncGroup, Group
 from ._message import AsyncMessage, Message
 from ._queue import AsyncQueue, AsyncWorker, Queue, Worker
 from ._sender import SendBatchError, SentMessage
@@ -12,6 +13,7 @@ __all__ = [
     "JSON",
     "TEXT",
     "AsyncClient",
+    "AsyncGroup",
     "AsyncMessage",
     "AsyncQueue",
     "AsyncWorker",
@@ -19,6 +21,7 @@ __all__ = [
     "Client",
     "Codec",
     "ConnectOptions",
+    "Group",
     "Message",
     "MessageOptions",
     "NonRetryableError",

@@ -46,6 +46,9 @@ def _parse() -> argparse.Namespace:
     work.add_argument("--group", metavar="NAME", help="default: default")
     add_number("--processes", 1, _PROCESSES_MAX, "default: 1", 1)
     add_number("--concurrency", 1, limits.CONCURRENCY_MAX, "the handlers that each process runs at once; default: 1")
+    add_number("--per-key", 1, limits.BATCH_MESSAGES_MAX, "the most messages of one key in a receive; default: 1")
+    add_number("--batch-size", 1, limits.HANDLER_BATCH_MAX, "call the handler with lists of up to N messages")
+    add_number("--batch-wait-ms", 0, limits.LEASE_MS_MAX, "how long a batch waits for more messages; default: 0")
     add_number("--lease-ms", 1, limits.LEASE_MS_MAX, "default: the group's setting")
     add_number("--timeout-ms", 0, limits.DELAY_MS_MAX, "how long a handler may run; default: 15 minutes; 0: no limit")
     add_number("--stop-timeout-ms", 0, limits.DELAY_MS_MAX, "how long a stop waits for handlers; default: no limit")
@@ -57,6 +60,8 @@ def _parse() -> argparse.Namespace:
     arguments = parser.parse_args()
     if os.name != "posix":
         parser.error("the pool needs a POSIX system, such as Linux or macOS")
+    if arguments.batch_wait_ms is not None and arguments.batch_size is None:
+        parser.error("--batch-wait-ms needs --batch-size")
     return arguments
 
 

@@ -5,7 +5,7 @@ import json
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from datetime import datetime, timezone
-from typing import TYPE_CHECKING, Any, Generic, TypedDict
+from typing import TYPE_CHECKING, Any, Generic, Protocol, TypedDict
 
 from . import _limits as limits
 from ._errors import PhxQueueError, argument_error
@@ -18,6 +18,8 @@ else:
     from typing import TypeVar
 
     Body = TypeVar("Body")
+
+_Checked = TypeVar("_Checked", covariant=True)
 
 Json = dict[str, Any]
 
@@ -48,6 +50,39 @@ TEXT: Codec[str] = Codec(str.encode, bytes.decode)
 """The codec for bodies that are UTF-8 text."""
 BYTES: Codec[bytes] = Codec(lambda data: data, lambda data: data)
 """The codec for bodies that are bytes."""
+
+
+class _Adapter(Protocol[_Checked]):
+    def validate_json(self, data: bytes, /) -> _Checked: ...
+
+
+Schema = type[Body] | _Adapter[Body]
+"""A type that pydantic can check, or its `TypeAdapter`."""
+
+
+def choose_codec(codec: Codec[Any], schema: Any) -> Codec[Any]:
+    """Returns the codec of a queue. With a schema, it is JSON that pydantic checks on both ways."""
+    if schema is None:
+        return codec
+    if codec is not JSON:
+        raise argument_error("a schema describes JSON, so set either codec or schema")
+    try:
+        from pydantic import TypeAdapter
+        from pydantic_core import to_jsonable_python
+    except ImportError as cause:
+        raise argument_error("a schema needs the package pydantic, in version 2 or newer") from cause
+    try:
+        adapter: TypeAdapter[Any] = schema if isinstance(schema, TypeAdapter) else TypeAdapter(schema)
+    except Exception as cause:
+        raise argument_error(f"schema must be a type that pydantic can check, not {schema!r}") from cause
+
+    def encode(body: object) -> bytes:
+        data = to_json(to_jsonable_python(body, by_alias=True, round_trip=True))
+        # A body that a worker would refuse must fail here, and not become a dead letter.
+        adapter.validate_json(data)
+        return data
+
+    return Codec(encode, adapter.validate_json)
 
 
 class MessageOptions(TypedDict, total=False):
@@ -88,6 +123,13 @@ def encode_message(codec: Codec[Body], body: Body, options: Mapping[str, Any]) -
     return message
 
 
+def to_instant(name: str, value: object) -> str:
+    """Converts a time for the HTTP API."""
+    if not isinstance(value, datetime) or value.utcoffset() is None:
+        raise argument_error(f"{name} must be a datetime with a time zone, not {value!r}")
+    return value.astimezone(timezone.utc).isoformat(timespec="milliseconds")
+
+
 def bytes_of(message: Json) -> bytes:
     """Returns the stored bytes of a message's body."""
     text: str | None = message.get("body")
@@ -113,9 +155,7 @@ def _encode_option(name: str, value: object) -> object:
     elif name == "delay_ms":
         limits.check_range(name, value, 0, limits.DELAY_MS_MAX)
     elif name == "deliver_at":
-        if not isinstance(value, datetime) or value.utcoffset() is None:
-            raise argument_error(f"deliver_at must be a datetime with a time zone, not {value!r}")
-        return value.astimezone(timezone.utc).isoformat(timespec="milliseconds")
+        return to_instant(name, value)
     elif name == "headers":
         if not isinstance(value, Mapping):
             raise argument_error(f"headers must be a mapping, not {value!r}")

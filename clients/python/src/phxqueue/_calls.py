@@ -5,7 +5,7 @@ An operation checks its arguments on the caller's thread, hands the work to the 
 
 import asyncio
 import functools
-from collections.abc import Callable, Coroutine
+from collections.abc import AsyncIterator, Callable, Coroutine, Iterator
 from concurrent.futures import Future
 from typing import Any, Concatenate, Generic, ParamSpec, TypeVar, overload
 
@@ -23,15 +23,30 @@ class Awaiting:
     """The base of the classes whose operations must be awaited."""
 
 
+class ObservedFuture(Future[Result]):
+    """A future with a callback that runs on the caller's thread. The I/O thread must run no code of an application."""
+
+    on_end: Callable[[object], None] | None = None
+    """Gets the result, or the error that the caller gets."""
+
+
+def _observe(future: Future[Any], outcome: object) -> None:
+    if isinstance(future, ObservedFuture) and future.on_end is not None:
+        future.on_end(outcome)
+
+
 def block_on(future: Future[Result]) -> Result:
     """Waits for an operation. A KeyboardInterrupt withdraws it, if that is still possible."""
     try:
         if is_io_work() and not future.done():
             raise RuntimeError("a blocking call cannot run on the client's own thread, as it may in a finalizer")
-        return future.result()
-    except BaseException:
+        result = future.result()
+    except BaseException as error:
         future.cancel()
+        _observe(future, error)
         raise
+    _observe(future, result)
+    return result
 
 
 async def wait_on(future: Future[Result]) -> Result:
@@ -42,10 +57,11 @@ async def wait_on(future: Future[Result]) -> Result:
     future.add_done_callback(lambda _: post(wake, waiter))
     try:
         await waiter
-    except BaseException:
+    except BaseException as error:
         future.cancel()
+        _observe(future, error)
         raise
-    return future.result()
+    return block_on(future)
 
 
 class operation(Generic[Params, Result]):
@@ -88,3 +104,47 @@ class eager_operation(operation[Params, Result]):
             return waiting
 
         return awaiting
+
+
+ReadPage = Callable[[str | None], Future[dict[str, Any]]]
+"""Requests the page of messages after a cursor, or the first one."""
+
+
+class listing(Generic[Params]):
+    """Decorates a method that lists messages. It returns an iterator, which is asynchronous in an `Awaiting`."""
+
+    def __init__(self, start: Callable[Concatenate[Any, Params], ReadPage]) -> None:
+        @functools.wraps(start)
+        def iterate(instance: object, /, *args: Any, **kwargs: Any) -> object:
+            read = start(instance, *args, **kwargs)
+            return _await_pages(read) if isinstance(instance, Awaiting) else _block_on_pages(read)
+
+        self._iterate: Any = iterate
+
+    @overload
+    def __get__(self, instance: Blocking, owner: type) -> Callable[Params, Iterator[dict[str, Any]]]: ...
+    @overload
+    def __get__(self, instance: Awaiting, owner: type) -> Callable[Params, AsyncIterator[dict[str, Any]]]: ...
+    @overload
+    def __get__(self, instance: None, owner: type) -> Callable[..., Any]: ...
+    def __get__(self, instance: object, owner: type) -> Any:
+        return self._iterate.__get__(instance, owner)
+
+
+def _block_on_pages(read: ReadPage) -> Iterator[dict[str, Any]]:
+    after = None
+    while True:
+        page = block_on(read(after))
+        yield from page["messages"]
+        if (after := page["next"]) is None:
+            return
+
+
+async def _await_pages(read: ReadPage) -> AsyncIterator[dict[str, Any]]:
+    after = None
+    while True:
+        page = await wait_on(read(after))
+        for message in page["messages"]:
+            yield message
+        if (after := page["next"]) is None:
+            return

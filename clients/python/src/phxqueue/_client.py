@@ -9,7 +9,7 @@ from concurrent.futures import Future
 from typing import TYPE_CHECKING, Any, Literal, TypedDict
 from urllib.parse import quote
 
-from ._bodies import JSON, Body, Codec, Json, to_json
+from ._bodies import JSON, Body, Codec, Json, Schema, choose_codec, to_json
 from ._calls import Awaiting, Blocking, block_on, operation, wait_on
 from ._errors import PhxQueueError, argument_error
 from ._io import backoff, now
@@ -186,19 +186,29 @@ class BaseClient:
 class Client(BaseClient, Blocking):
     """A client whose methods block. `connect` returns one, and `with` closes it."""
 
-    def queue(self, name: str, *, codec: Codec[Body] = JSON) -> Queue[Body]:
-        """Returns the object for a queue that exists. It makes no request."""
-        return Queue(self, name, codec)
+    def queue(self, name: str, *, codec: Codec[Body] = JSON, schema: Schema[Body] | None = None) -> Queue[Body]:
+        """Returns the object for a queue that exists. It makes no request.
+
+        `schema` is a pydantic model, or another type that pydantic can check, such as a dataclass. A send refuses a
+        body that does not match it, handlers get instances of it, and a received mismatch becomes a dead letter.
+        """
+        return Queue(self, name, choose_codec(codec, schema))
 
     def create_queue(
-        self, name: str, *, codec: Codec[Body] = JSON, if_exists: IfExists = "fail", **settings: Any
+        self,
+        name: str,
+        *,
+        codec: Codec[Body] = JSON,
+        schema: Schema[Body] | None = None,
+        if_exists: IfExists = "fail",
+        **settings: Any,
     ) -> Queue[Body]:
         """Creates a queue with settings of the HTTP API, unless it exists. Every process may call this at its start.
 
         If a given setting differs from the existing queue's, `if_exists` decides: `fail` raises `queue_exists`, `keep`
         uses the queue as it is, and `update` changes the settings and adds the missing groups.
         """
-        queue = self.queue(name, codec=codec)
+        queue = self.queue(name, codec=codec, schema=schema)
         block_on(self._create(queue, if_exists, settings))
         return queue
 
@@ -213,15 +223,21 @@ class Client(BaseClient, Blocking):
 class AsyncClient(BaseClient, Awaiting):
     """A client for asyncio. `connect_async` returns one, and `async with` closes it."""
 
-    def queue(self, name: str, *, codec: Codec[Body] = JSON) -> AsyncQueue[Body]:
-        """Returns the object for a queue that exists. It makes no request."""
-        return AsyncQueue(self, name, codec)
+    def queue(self, name: str, *, codec: Codec[Body] = JSON, schema: Schema[Body] | None = None) -> AsyncQueue[Body]:
+        """Returns the object for a queue that exists. See `Client.queue`."""
+        return AsyncQueue(self, name, choose_codec(codec, schema))
 
     async def create_queue(
-        self, name: str, *, codec: Codec[Body] = JSON, if_exists: IfExists = "fail", **settings: Any
+        self,
+        name: str,
+        *,
+        codec: Codec[Body] = JSON,
+        schema: Schema[Body] | None = None,
+        if_exists: IfExists = "fail",
+        **settings: Any,
     ) -> AsyncQueue[Body]:
         """Creates a queue unless it exists. See `Client.create_queue`."""
-        queue = self.queue(name, codec=codec)
+        queue = self.queue(name, codec=codec, schema=schema)
         await wait_on(self._create(queue, if_exists, settings))
         return queue
 

@@ -49,6 +49,22 @@ class Lease:
                 self.choice = (action, {**(fields or {}), **sends})
             return self.choice[0]
 
+    @property
+    def action(self) -> str | None:
+        """The action that has been chosen."""
+        return self.choice[0] if self.choice else None
+
+    @property
+    def is_kept(self) -> bool:
+        """Whether a worker extends the lease."""
+        return self._timer is not None and not self._timer.cancelled()
+
+    def withdraw(self) -> None:
+        """Replaces the choice with a release, unless its request has begun."""
+        with self._lock:
+            if self._settling is None:
+                self.choice = ("release", {})
+
     def add_send(self, message: Json) -> None:
         """Adds a message to the ack."""
         with self._lock:
@@ -100,14 +116,6 @@ class Lease:
             for notify in list(self.on_abort):
                 notify()
 
-    async def keep(self) -> None:
-        """Extends the lease until `drop`. It returns once enough of the lease is left, or the lease is lost."""
-        if self._left_share() < _FRESH_SHARE:
-            await self._renew()
-        self._watch(0)
-        if self._left_share() <= 0:
-            self._expire()
-
     def drop(self) -> None:
         """Stops extending the lease."""
         self.on_abort.clear()
@@ -133,7 +141,7 @@ class Lease:
             self._watch(min(_RETRY_SHARE, self._left_share()))
 
     def _is_live(self) -> bool:
-        return self.abort_reason is None and self._timer is not None and not self._timer.cancelled()
+        return self.abort_reason is None and self.is_kept
 
     def _expire(self) -> None:
         if self.choice is None:
@@ -166,3 +174,14 @@ class Lease:
         if error.code == "lease_lost" and self.choice is None:
             self.abort(error)
         raise error
+
+
+async def keep_all(leases: list[Lease]) -> None:
+    """Extends leases until `drop`. It returns once enough of each lease is left, or the lease is lost."""
+    new = [lease for lease in leases if not lease.is_kept]
+    if renewals := [lease._renew() for lease in new if lease._left_share() < _FRESH_SHARE]:
+        await asyncio.gather(*renewals)
+    for lease in new:
+        lease._watch(0)
+        if lease._left_share() <= 0:
+            lease._expire()

@@ -15,6 +15,7 @@ from ._calls import Awaiting, Blocking, eager_operation
 from ._errors import PhxQueueError, argument_error, logger
 from ._lease import Lease
 from ._session import Session
+from ._tracing import SendSpans
 
 if TYPE_CHECKING:
     from typing_extensions import Unpack
@@ -101,7 +102,9 @@ class BaseMessage(Generic[Body]):
         if getattr(queue, "_client", None) is not self._client:
             raise argument_error(f"send_on_ack needs a queue of the same client as the message, not {queue!r}")
         self._session.check_process()
-        self._lease.add_send({"queue": queue.name, **encode_message(queue._codec, body, options)})
+        with SendSpans(queue.name, self._session.transport.url) as spans:
+            self._lease.add_send({"queue": queue.name, **encode_message(queue._codec, body, spans.start(options))})
+        spans.end(None)
 
     @eager_operation
     def ack(self, result: object = None) -> Future[None]:

@@ -24,7 +24,7 @@ from ._pool import DRAIN, LOG_FORMAT, READY, STOP_SIGNALS
 from ._queue import AsyncQueue, Queue
 from ._session import Session
 
-_WORK_OPTIONS = ("group", "concurrency", "lease_ms", "timeout_ms")
+_WORK_OPTIONS = ("group", "concurrency", "per_key", "lease_ms", "timeout_ms")
 
 
 class _Supervision:
@@ -133,7 +133,12 @@ def run_process(arguments: argparse.Namespace) -> int:
 
     def start(queue: Any) -> Any:
         supervision.prepare(queue._client._session)
-        worker = queue.work(handler, **options)
+        if arguments.batch_size is None:
+            worker = queue.work(handler, **options)
+        else:
+            worker = queue.work_batch(
+                handler, size=arguments.batch_size, wait_ms=arguments.batch_wait_ms or 0, **options
+            )
         supervision.report_ready()
         return worker
 

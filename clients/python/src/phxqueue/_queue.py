@@ -9,13 +9,16 @@ import inspect
 import json
 from collections.abc import Callable, Generator, Iterable, Mapping
 from concurrent.futures import Future
+from datetime import datetime
 from typing import TYPE_CHECKING, Any, Generic, Literal, TypedDict, TypeVar
 from urllib.parse import urlencode
 
 from . import _limits as limits
-from ._bodies import BatchMessage, Body, Codec, Json, MessageOptions, encode_message
-from ._calls import Awaiting, Blocking, block_on, operation, wait_on
+from ._bodies import BatchMessage, Body, Codec, Json, MessageOptions, encode_message, to_instant
+from ._calls import Awaiting, Blocking, ReadPage, block_on, listing, operation, wait_on
 from ._errors import PhxQueueError, argument_error, closed_error
+from ._group import AsyncGroup, Group
+from ._handling import Batching, Job
 from ._io import any_done, now, spawn
 from ._lease import Lease
 from ._limits import check_name, check_range, to_seconds
@@ -23,8 +26,9 @@ from ._message import STACK_HEADING, AsyncMessage, BaseMessage, Message
 from ._runners import NOT_BLOCKING, LoopRunner, Runner, ThreadRunner
 from ._sender import SendCall, SentMessage
 from ._session import POLL_MS, POLL_S_MIN, release_all
+from ._tracing import SendSpans
 from ._transport import Transport
-from ._worker import Job, WorkerLoop, current_worker
+from ._worker import WorkerLoop, current_worker
 
 if TYPE_CHECKING:
     from typing_extensions import Unpack
@@ -43,6 +47,9 @@ class LeaseOptions(TypedDict, total=False):
     """The default is `default`."""
     lease_ms: int | None
     """The time after which the message of a dead worker is delivered again. The default is the group's setting."""
+    per_key: int | None
+    """The most messages of one key in a receive, by default 1. They must be handled in order up to the first failure,
+    which a worker does. A higher value speeds up a queue with few keys."""
 
 
 class WorkOptions(LeaseOptions, total=False):
@@ -54,6 +61,17 @@ class WorkOptions(LeaseOptions, total=False):
     """How long a handler may run before its attempt fails. The default is 15 minutes, and None means no limit."""
     on_error: Callable[[BaseException, Any], object] | None
     """Gets each failure and its message, or None for a failed receive. By default the logger `phxqueue` gets it."""
+
+
+class DeadLetterSelection(TypedDict, total=False):
+    """Selects dead letters. It needs `ids`, `reason` or `all=True`."""
+
+    ids: Iterable[str]
+    reason: str
+    """A text that the last error contains, without its traceback."""
+    all: bool
+    group: str
+    """The default is every group."""
 
 
 class BaseWorker:
@@ -108,8 +126,7 @@ class BaseQueue(Generic[Body]):
 
         Concurrent calls share requests, calls keep their order, and retries create no duplicates.
         """
-        call = SendCall([encode_message(self._codec, body, options)], is_batch=False)
-        return self._client._session.send(self._path, call)
+        return self._send([(body, options)], is_batch=False)
 
     @operation
     def send_batch(self, messages: Iterable[BatchMessage]) -> Future[list[SentMessage]]:
@@ -117,13 +134,7 @@ class BaseQueue(Generic[Body]):
 
         The batch is not a transaction: if only some messages fail, a `SendBatchError` has the outcome of each.
         """
-        encoded = []
-        for message in messages:
-            if not isinstance(message, Mapping) or "body" not in message:
-                raise argument_error('each message of a batch must be a dictionary such as {"body": ..., "key": ...}')
-            options = {name: value for name, value in message.items() if name != "body"}
-            encoded.append(encode_message(self._codec, message["body"], options))
-        return self._client._session.send(self._path, SendCall(encoded, is_batch=True))
+        return self._send(map(_split_message, messages), is_batch=True)
 
     @operation
     def get(
@@ -169,6 +180,42 @@ class BaseQueue(Generic[Body]):
         return self._client._session.request("DELETE", f"{self._path}/messages/{check_name(id)}", repeatable=False)
 
     @operation
+    def reschedule(
+        self, id: str, *, delay_ms: int | None = None, deliver_at: datetime | None = None, group: str | None = None
+    ) -> Future[Json]:
+        """Moves the time of a delayed or retrying message. `delay_ms=0` runs it now. Other messages give `conflict`."""
+        instant = None if deliver_at is None else to_instant("deliver_at", deliver_at)
+        request = _given(delay_ms=delay_ms, deliver_at=instant, group=group)
+        return self._client._session.request("POST", f"{self._path}/messages/{check_name(id)}/reschedule", request)
+
+    @listing
+    def peek(
+        self,
+        *,
+        group: str | None = None,
+        state: Literal["ready", "in_flight", "delayed"] | None = None,
+        key: str | None = None,
+        tenant: str | None = None,
+    ) -> ReadPage:
+        """Lists a group's messages in one state, by default the ready ones, without leasing them."""
+        return self._pages("messages", group=group, state=state, key=key, tenant=tenant)
+
+    @listing
+    def dead_letters(self, *, group: str | None = None, reason: str | None = None) -> ReadPage:
+        """Lists the dead letters of one group or of all. `reason` is a text that their last error contains."""
+        return self._pages("dead-letters", group=group, reason=reason)
+
+    @operation
+    def redrive_dead_letters(self, **selection: Unpack[DeadLetterSelection]) -> Future[int]:
+        """Delivers dead letters again with their attempts reset, and returns their number."""
+        return self._client._session.count(f"{self._path}/dead-letters/redrive", _check_selection(selection))
+
+    @operation
+    def drop_dead_letters(self, **selection: Unpack[DeadLetterSelection]) -> Future[int]:
+        """Deletes dead letters, and returns their number."""
+        return self._client._session.count(f"{self._path}/dead-letters/drop", _check_selection(selection))
+
+    @operation
     def info(self) -> Future[Json]:
         """Reads the queue's settings, groups and counts."""
         return self._client._session.request("GET", self._path)
@@ -204,8 +251,7 @@ class BaseQueue(Generic[Body]):
         Every process may declare the same schedule at its start.
         """
         options = {"key": key, "headers": headers, "priority": priority, "tenant": tenant}
-        times = {"cron": cron, "timezone": timezone, "every_ms": every_ms, "missed": missed, "overlap": overlap}
-        request: Json = {field: value for field, value in times.items() if value is not None}
+        request = _given(cron=cron, timezone=timezone, every_ms=every_ms, missed=missed, overlap=overlap)
         request["message"] = encode_message(self._codec, body, options)
         return self._client._session.request("PUT", f"{self._path}/schedules/{check_name(name)}", request)
 
@@ -219,14 +265,26 @@ class BaseQueue(Generic[Body]):
         """Lists the queue's schedules, sorted by name."""
         return self._client._list(f"{self._path}/schedules", "schedules")
 
+    def _send(self, messages: Iterable[tuple[Body, Mapping[str, Any]]], *, is_batch: bool) -> Future[Any]:
+        session = self._client._session
+        with SendSpans(self.name, session.transport.url) as spans:
+            encoded = [encode_message(self._codec, body, spans.start(options)) for body, options in messages]
+        call = SendCall(encoded, is_batch=is_batch)
+        if spans.ends:
+            call.future.on_end = spans.end
+        return session.send(self._path, call)
+
+    def _pages(self, route: str, **filter: object) -> ReadPage:
+        path = f"{self._path}/{route}"
+        return lambda after: self._client._session.request("GET", f"{path}?{urlencode(_given(after=after, **filter))}")
+
     def _locate(self, id: str | None, dedup_id: str | None, key: str | None, tenant: str | None) -> str:
         """Returns the URL of a message, up to and including its query."""
         if (id is None) == (dedup_id is None):
             raise argument_error("name the message either by its id or by its dedup_id")
         if id is not None:
             return f"{self._path}/messages/{check_name(id)}?"
-        query = {"dedup_id": dedup_id, "key": key, "tenant": tenant}
-        return f"{self._path}/messages/by-dedup-id?{urlencode({k: v for k, v in query.items() if v is not None})}&"
+        return f"{self._path}/messages/by-dedup-id?{urlencode(_given(dedup_id=dedup_id, key=key, tenant=tenant))}&"
 
     async def _await_outcome(self, transport: Transport, target: str, group: str, until: float) -> Json:
         while True:
@@ -251,10 +309,10 @@ class BaseQueue(Generic[Body]):
         self, kind: type[Delivery], max: int, wait_ms: int, options: LeaseOptions
     ) -> Generator[Future[list[Delivery]]]:
         """Starts a receive, and releases its messages if the caller stops waiting although the reply has arrived."""
-        group, lease_ms = _check_options(options, LeaseOptions)
+        group, fields = _check_options(options, LeaseOptions)
         check_range("max", max, 1, limits.BATCH_MESSAGES_MAX)
         check_range("wait_ms", wait_ms, 0, limits.RECEIVE_WAIT_MS_MAX)
-        session, fields = self._client._session, {"group": group, "lease_ms": lease_ms, "max": max, "wait_ms": wait_ms}
+        session, fields = self._client._session, {**fields, "max": max, "wait_ms": wait_ms}
         leases: list[Lease] = []
 
         async def receive() -> list[Delivery]:
@@ -270,22 +328,28 @@ class BaseQueue(Generic[Body]):
             raise
 
     def _work(
-        self, kind: type[Delivery], handler: Callable[[Delivery], object], options: WorkOptions, runner: type[Runner]
+        self,
+        kind: type[Delivery],
+        handler: Callable[[Any], object],
+        options: WorkOptions,
+        runner: type[Runner],
+        batching: Batching | None = None,
     ) -> WorkerLoop:
-        group, lease_ms = _check_options(options, WorkOptions)
+        group, fields = _check_options(options, WorkOptions)
         concurrency, on_error = options.get("concurrency", 1), options.get("on_error")
-        check_range("concurrency", concurrency, 1, limits.CONCURRENCY_MAX)
+        check_range("concurrency", concurrency, 1, limits.CONCURRENCY_MAX // (batching.size if batching else 1))
         timeout_s = to_seconds("timeout_ms", options.get("timeout_ms", _HANDLER_TIMEOUT_MS))
-        _check_function("the handler", handler, "message")
+        if runner is ThreadRunner and (inspect.iscoroutinefunction(handler) or inspect.iscoroutinefunction(on_error)):
+            raise TypeError(NOT_BLOCKING)
+        _check_function("the handler", handler, "messages" if batching else "message")
         if on_error is not None:
             _check_function("on_error", on_error, "error", "message")
         session = self._client._session
         if session.is_closing:
             raise closed_error()
         wrap = lambda lease: kind(self, session, group, lease)  # noqa: E731
-        return WorkerLoop(
-            session, Job(self._path, group, lease_ms, concurrency, timeout_s, wrap, handler, on_error), runner
-        )
+        job = Job(self._path, fields, concurrency, timeout_s, batching, wrap, handler, on_error)
+        return WorkerLoop(session, job, runner)
 
 
 class Queue(BaseQueue[Body], Blocking):
@@ -296,9 +360,26 @@ class Queue(BaseQueue[Body], Blocking):
 
         A handler that returns acknowledges its message. One that raises is retried, unless with `NonRetryableError`.
         """
-        if inspect.iscoroutinefunction(handler) or inspect.iscoroutinefunction(options.get("on_error")):
-            raise TypeError(NOT_BLOCKING)
         return Worker(self._work(Message, handler, options, ThreadRunner))
+
+    def work_batch(
+        self,
+        handler: Callable[[list[Message[Body]]], object],
+        *,
+        size: int = 100,
+        wait_ms: int = 0,
+        **options: Unpack[WorkOptions],
+    ) -> Worker:
+        """Like `work`, but calls `handler` with up to `size` messages, for which it waits up to `wait_ms`.
+
+        Returning acknowledges the messages that the handler has not settled, and raising fails them. A message that
+        has failed before comes alone. `concurrency` counts batches.
+        """
+        return Worker(self._work(Message, handler, options, ThreadRunner, _check_batching(size, wait_ms)))
+
+    def group(self, name: str = "default") -> Group:
+        """Returns the object that creates and manages a group. It makes no request."""
+        return Group(self._client, self._path, name)
 
     def receive(self, max: int = 1, *, wait_ms: int = 0, **options: Unpack[LeaseOptions]) -> list[Message[Body]]:
         """Leases up to `max` messages. The caller must settle or extend each one before its lease expires."""
@@ -307,7 +388,7 @@ class Queue(BaseQueue[Body], Blocking):
 
 
 class AsyncQueue(BaseQueue[Body], Awaiting):
-    """A queue for asyncio. Await its methods, except `work`."""
+    """A queue for asyncio. Await its methods, except `work`, `work_batch` and `group`. Use `async for` on listings."""
 
     def work(self, handler: Callable[[AsyncMessage[Body]], object], **options: Unpack[WorkOptions]) -> AsyncWorker:
         """Starts a worker that runs `handler` as a task of this event loop for each message.
@@ -316,6 +397,21 @@ class AsyncQueue(BaseQueue[Body], Awaiting):
         The worker cancels a handler that loses its lease or exceeds its time.
         """
         return AsyncWorker(self._work(AsyncMessage, handler, options, LoopRunner))
+
+    def work_batch(
+        self,
+        handler: Callable[[list[AsyncMessage[Body]]], object],
+        *,
+        size: int = 100,
+        wait_ms: int = 0,
+        **options: Unpack[WorkOptions],
+    ) -> AsyncWorker:
+        """See `Queue.work_batch`. The worker cancels a handler that loses all of its leases or exceeds its time."""
+        return AsyncWorker(self._work(AsyncMessage, handler, options, LoopRunner, _check_batching(size, wait_ms)))
+
+    def group(self, name: str = "default") -> AsyncGroup:
+        """Returns the object that creates and manages a group. It makes no request."""
+        return AsyncGroup(self._client, self._path, name)
 
     async def receive(
         self, max: int = 1, *, wait_ms: int = 0, **options: Unpack[LeaseOptions]
@@ -332,13 +428,40 @@ def finished() -> Future[None]:
     return future
 
 
-def _check_options(options: LeaseOptions, known: type) -> tuple[str, int | None]:
+def _given(**fields: object) -> Json:
+    return {name: value for name, value in fields.items() if value is not None}
+
+
+def _split_message(message: BatchMessage) -> tuple[Any, Mapping[str, Any]]:
+    if not isinstance(message, Mapping) or "body" not in message:
+        raise argument_error('each message of a batch must be a dictionary such as {"body": ..., "key": ...}')
+    return message["body"], {name: value for name, value in message.items() if name != "body"}
+
+
+def _check_selection(selection: Mapping[str, Any]) -> Json:
+    # A variable that is None by mistake must not widen the selection.
+    if None in selection.values() or isinstance(selection.get("ids"), str):
+        raise argument_error(f"a selection takes a list as ids, and no None, not {selection!r}")
+    return {name: list(value) if name == "ids" else value for name, value in selection.items()}
+
+
+def _check_batching(size: int, wait_ms: int) -> Batching:
+    check_range("size", size, 1, limits.HANDLER_BATCH_MAX)
+    check_range("wait_ms", wait_ms, 0, limits.LEASE_MS_MAX)
+    return Batching(size, wait_ms / 1000)
+
+
+def _check_options(options: LeaseOptions, known: type) -> tuple[str, Json]:
+    """Returns the group, and the fields of a receive."""
     for name in options:
         if name not in known.__annotations__:
             raise TypeError(f"{name!r} is not an option: use {', '.join(known.__annotations__)}")
     if (lease_ms := options.get("lease_ms")) is not None:
         check_range("lease_ms", lease_ms, 1, limits.LEASE_MS_MAX)
-    return check_name(options.get("group", "default")), lease_ms
+    if (per_key := options.get("per_key")) is not None:
+        check_range("per_key", per_key, 1, limits.BATCH_MESSAGES_MAX)
+    group = check_name(options.get("group", "default"))
+    return group, _given(group=group, lease_ms=lease_ms, per_key=per_key)
 
 
 def _check_function(name: str, function: Callable[..., object], *parameters: str) -> None:

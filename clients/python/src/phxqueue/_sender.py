@@ -5,11 +5,11 @@ import math
 import uuid
 from collections import deque
 from collections.abc import Sequence
-from concurrent.futures import Future
 from dataclasses import dataclass
 from typing import Any
 
 from ._bodies import Json, to_json
+from ._calls import ObservedFuture
 from ._errors import PhxQueueError, from_problem, is_transient, with_outcome
 from ._io import backoff, complete, now
 from ._limits import BATCH_MESSAGES_MAX
@@ -48,7 +48,7 @@ class SendCall:
     """One call of `send` or `send_batch`."""
 
     def __init__(self, messages: Sequence[Json], *, is_batch: bool) -> None:
-        self.future: Future[Any] = Future()
+        self.future: ObservedFuture[Any] = ObservedFuture()
         self.sends = [_Send(self, message) for message in messages]
         self.until = math.inf
         self._is_batch = is_batch

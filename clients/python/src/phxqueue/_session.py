@@ -97,6 +97,15 @@ class Session:
         content = None if body is None else to_json(body)
         return self.call(lambda: self.transport.request(method, path, content, repeatable=repeatable))
 
+    def count(self, path: str, body: object) -> Future[int]:
+        """Makes a change that must not be repeated, and returns the number of messages that it has affected."""
+        content = to_json(body)
+
+        async def change() -> int:
+            return int((await self.transport.request("POST", path, content, repeatable=False))["count"])
+
+        return self.call(change)
+
     def send(self, path: str, call: SendCall) -> Future[Any]:
         """Sends messages to the queue with this path."""
         self.io.post(self._add_send, path, call)
@@ -121,8 +130,7 @@ class Session:
 
     async def lease(self, path: str, fields: Json) -> list[Lease]:
         """Leases messages. A cancellation costs no message an attempt."""
-        fields = {name: value for name, value in fields.items() if value is not None}
-        fields["request_id"] = str(uuid.uuid4())
+        fields = {**fields, "request_id": str(uuid.uuid4())}
         wait_s = fields["wait_ms"] / 1000
         began = now()
 

@@ -154,6 +154,11 @@ class Transport:
         self._current = 0
         self._closed: asyncio.Future[None] = loop.create_future()
 
+    @property
+    def url(self) -> httpx.URL:
+        """The server that gets the next request."""
+        return self._settings.urls[self._current]
+
     async def request(
         self,
         method: str,

@@ -1,0 +1,119 @@
+"""The management of one group of a queue."""
+
+from __future__ import annotations
+
+from concurrent.futures import Future
+from datetime import datetime
+from typing import TYPE_CHECKING, Any, TypedDict
+from urllib.parse import urlencode
+
+from ._bodies import Json, to_instant
+from ._calls import Awaiting, Blocking, operation
+from ._errors import PhxQueueError, argument_error
+from ._limits import check_name
+
+if TYPE_CHECKING:
+    from typing_extensions import Unpack
+
+    from ._client import BaseClient
+
+
+class PurgeFilter(TypedDict, total=False):
+    """Selects the messages of `purge`. Without `tenant`, `key` selects among the messages that have none."""
+
+    tenant: str
+    key: str
+
+
+class BaseGroup:
+    """Each group receives every message of its queue, and its workers share them."""
+
+    def __init__(self, client: BaseClient, queue_path: str, name: str) -> None:
+        self.name = check_name(name)
+        self._client = client
+        self._queue_path = queue_path
+        self._path = f"{queue_path}/groups/{self.name}"
+
+    def __repr__(self) -> str:
+        return f"<{type(self).__name__} {self.name}>"
+
+    @operation
+    def create(self, /, **settings: Any) -> Future[Json]:
+        """Creates the group with settings of the HTTP API. If it exists, this replaces all that it overrides."""
+        return self._client._session.request("PUT", self._path, settings)
+
+    @operation
+    def info(self) -> Future[Json]:
+        """Reads the group's settings and counts."""
+        return self._client._session.request("GET", self._path)
+
+    @operation
+    def pause(self) -> Future[Json]:
+        """Stops new deliveries. Workers can still settle the messages that they hold."""
+        return self._client._session.request("POST", f"{self._path}/pause")
+
+    @operation
+    def resume(self) -> Future[Json]:
+        """Ends a pause."""
+        return self._client._session.request("POST", f"{self._path}/resume")
+
+    @operation
+    def purge(self, **filter: Unpack[PurgeFilter]) -> Future[int]:
+        """Discards the unsettled messages, or those of one tenant or key, except dead letters. Returns their number."""
+        # A variable that is None by mistake must not discard the messages of all tenants.
+        if not all(name in ("tenant", "key") and isinstance(value, str) for name, value in filter.items()):
+            raise argument_error(f"a purge takes a tenant and a key, which must be strings, not {filter!r}")
+        return self._client._session.count(f"{self._path}/purge", filter)
+
+    @operation
+    def replay(self, since: datetime) -> Future[int]:
+        """Delivers again the messages that became ready at or after `since`. Returns their number."""
+        return self._client._session.count(f"{self._path}/replay", {"since": to_instant("since", since)})
+
+    @operation
+    def tenants(self, limit: int = 100) -> Future[list[Json]]:
+        """Reads the tenants that have the most messages in the group, largest backlog first."""
+        session, query = self._client._session, urlencode({"group": self.name, "limit": limit})
+
+        async def read() -> list[Json]:
+            return list((await session.transport.request("GET", f"{self._queue_path}/tenants?{query}"))["tenants"])
+
+        return session.call(read)
+
+    @operation
+    def push(self, /, url: str, **settings: Any) -> Future[Json]:
+        """Makes the server deliver the group's messages to a URL, or replaces the push settings."""
+        return self._client._session.request("PUT", f"{self._path}/push", {"url": url, **settings})
+
+    @operation
+    def push_info(self) -> Future[Json | None]:
+        """Reads the push settings and the state of the receiver. Returns None if the group does not push."""
+        session = self._client._session
+
+        async def read() -> Json | None:
+            try:
+                return await session.transport.request("GET", f"{self._path}/push")
+            except PhxQueueError as error:
+                if error.code == "not_found":
+                    return None
+                raise
+
+        return session.call(read)
+
+    @operation
+    def stop_push(self) -> Future[Json]:
+        """Ends the push and forgets its secret. The group keeps its messages, and workers can receive them."""
+        return self._client._session.request("DELETE", f"{self._path}/push", repeatable=False)
+
+    @operation
+    def delete(self) -> Future[Json]:
+        """Deletes the group with its leases and dead letters."""
+        return self._client._session.request("DELETE", self._path, repeatable=False)
+
+
+class Group(BaseGroup, Blocking):
+    """A group whose methods block."""
+
+
+class AsyncGroup(BaseGroup, Awaiting):
+    """A group for asyncio. Await its methods."""

@@ -1,0 +1,293 @@
+"""Takes the messages that a worker has leased through its handler, and settles them. It runs on the I/O thread."""
+
+from __future__ import annotations
+
+import asyncio
+import contextvars
+import functools
+import math
+from collections import deque
+from collections.abc import Callable
+from dataclasses import dataclass
+from typing import Any
+
+from . import _tracing as tracing
+from ._errors import FULL_CODES, NonRetryableError, PhxQueueError, closed_error, logger
+from ._io import backoff, spawn, wake
+from ._lease import Lease, keep_all
+from ._message import BaseMessage, result_fields, to_reason
+from ._runners import Abandoned, Runner
+from ._session import Session
+
+# How many more calls of `on_error` than handlers may run at once. A batch must not get a thread for each message.
+_EXTRA_REPORTS_MAX = 32
+
+
+@dataclass(frozen=True)
+class Batching:
+    """How `Queue.work_batch` fills its batches."""
+
+    size: int
+    wait_s: float
+
+
+@dataclass(frozen=True)
+class Job:
+    """The checked arguments of `Queue.work` or `Queue.work_batch`."""
+
+    path: str
+    # The fields of each receive.
+    fields: dict[str, object]
+    concurrency: int
+    timeout_s: float
+    batching: Batching | None
+    wrap: Callable[[Lease], BaseMessage[Any]]
+    handler: Callable[[Any], object]
+    on_error: Callable[[BaseException, Any], object] | None
+
+
+class Held:
+    """A message that a worker holds."""
+
+    __slots__ = ("finished", "key", "lease", "message")
+
+    def __init__(self, lease: Lease, message: BaseMessage[Any]) -> None:
+        self.lease = lease
+        self.message = message
+        # Messages with equal values here must be handled in order.
+        self.key: object = lease if message.key is None else (message.tenant, message.key)
+        # Resolving this future stops the wait for the handler.
+        self.finished: asyncio.Future[None] | None = None
+
+
+class Handling:
+    """Calls the functions that an application has given to one worker: its codec, its handler and its `on_error`."""
+
+    def __init__(
+        self, session: Session, job: Job, runner: Runner, context: contextvars.Context, is_closing: Callable[[], bool]
+    ) -> None:
+        # The messages whose handlers run or have yet to start.
+        self.running: set[Held] = set()
+        self.unsettled = 0
+        self.reports = 0
+        self._session = session
+        self._job = job
+        self._runner = runner
+        self._context = context
+        self._is_closing = is_closing
+        self._changes = session.changes
+        self._on_error = job.on_error
+        self._waiting_reports: deque[Callable[[], object]] = deque()
+
+    def hold(self, lease: Lease) -> Held:
+        """Takes charge of a message, which must then be passed to `handle`."""
+        held = Held(lease, self._job.wrap(lease))
+        lease.on_abort.append(lambda: self._report_loss(held))
+        self.running.add(held)
+        self.unsettled += 1
+        return held
+
+    async def handle(self, calls: list[list[Held]], turn: asyncio.Task[None] | None = None) -> None:
+        """Makes one call of the handler after the other, and returns once all settlements have begun.
+
+        Once a message is not acknowledged, the later ones of its key are given back.
+        """
+        await keep_all([held.lease for call in calls for held in call])
+        if turn is not None:
+            await turn
+        # By key: the last settlement that may be something other than an ack.
+        doubts: dict[object, asyncio.Task[bool]] = {}
+        stopped_keys: set[object] = set()
+        for call in calls:
+            for held in call:
+                if held.key in doubts and not await doubts[held.key]:
+                    held.lease.choose("release")
+            if any(map(self._may_start, call)):
+                await self._call_handler(call)
+            for held in call:
+                self.running.remove(held)
+                settling = spawn(self._finish(held, doubts.get(held.key)))
+                is_failure = held.lease.action != "ack" or held.lease.abort_reason is not None
+                # The messages behind a failure all wait for that one, so that their releases share a request.
+                if (is_failure or held.lease.sends) and held.key not in stopped_keys:
+                    doubts[held.key] = settling
+                if is_failure:
+                    stopped_keys.add(held.key)
+            self._changes.notify()
+
+    def interrupt(self) -> None:
+        """Stops waiting for the handlers, and gives their messages back."""
+        _give_up(list(self.running), "release", closed_error())
+
+    def close(self) -> None:
+        """Frees the runner. Later failures go to the logger."""
+        self._on_error = None
+        self._runner.close()
+
+    def report(self, error: BaseException, *messages: BaseMessage[Any] | None) -> None:
+        """Passes a failure to `on_error` for each of its messages, or else logs it once. A receive has None."""
+        if self._on_error is None:
+            others = f" and {len(messages) - 1} more" if len(messages) > 1 else ""
+            what = "cannot receive, retrying" if messages[0] is None else f"message failed: {messages[0]!r}{others}"
+            logger.warning("%s: %s", what, error, exc_info=None if isinstance(error, PhxQueueError) else error)
+            return
+        self._waiting_reports += (functools.partial(self._on_error, error, message) for message in messages)
+        self._start_reports()
+
+    def _start_reports(self) -> None:
+        def count() -> None:
+            self.reports -= 1
+            self._start_reports()
+            self._changes.notify()
+
+        def done(_: object, failure: BaseException | None) -> None:
+            if failure is not None and not isinstance(failure, Abandoned):
+                logger.warning("on_error failed", exc_info=failure)
+            self._session.io.post(count)
+
+        while self._on_error and self._waiting_reports and self.reports < self._job.concurrency + _EXTRA_REPORTS_MAX:
+            self.reports += 1
+            self._runner.start(self._waiting_reports.popleft(), done, self._context.copy())
+
+    def _report_loss(self, held: Held) -> None:
+        if held.lease.abort_reason is not None and held.lease.abort_reason.code == "lease_lost":
+            self.report(held.lease.abort_reason, held.message)
+
+    def _may_start(self, held: Held) -> bool:
+        return not self._is_closing() and held.lease.choice is None and held.lease.abort_reason is None
+
+    async def _call_handler(self, call: list[Held]) -> None:
+        """Waits until each lease has a choice. The inner functions run where the handler does."""
+        loop, job = self._session.io.loop, self._job
+        finished: asyncio.Future[None] = loop.create_future()
+        started: list[Held] = []
+        end_span: tracing.End | None = None
+
+        def run() -> object:
+            nonlocal end_span
+            started.extend(self._select(call))
+            if not started:
+                raise Abandoned
+            messages = [held.message for held in started]
+            if tracing.tracer is not None:
+                end_span = tracing.tracer.process(messages, self._session.transport.url, job.batching is not None)
+            return job.handler(messages if job.batching else messages[0])
+
+        def done(result: object, error: BaseException | None) -> None:
+            try:
+                self._conclude(started or call, result, error)
+                if end_span is not None:
+                    end_span(error)
+            finally:
+                self._session.io.post(wake, finished)
+
+        # One lost lease must not cost the others of its batch an attempt.
+        unaborted = deque(call)
+
+        def cancel_if_pointless() -> None:
+            while unaborted and (unaborted[0].lease.abort_reason or unaborted[0].lease.choice):
+                unaborted.popleft()
+            if not unaborted and cancels:
+                cancels.pop()()
+
+        cancel = self._runner.start(run, done, self._context.copy())
+        cancels = [cancel] if cancel else []
+        for held in call:
+            held.finished = finished
+            held.lease.on_abort.append(cancel_if_pointless)
+        if job.timeout_s == math.inf:
+            return await finished
+        timer = loop.call_later(job.timeout_s, lambda: None if finished.done() else self._time_out(started or call))
+        await finished
+        timer.cancel()
+
+    def _select(self, call: list[Held]) -> list[Held]:
+        """Decodes the bodies, and returns the messages that the handler gets. A blocked event loop may delay this."""
+        selected, stopped_keys = [], set()
+        for held in call:
+            if held.key not in stopped_keys and self._may_start(held):
+                try:
+                    _ = held.message.body
+                    selected.append(held)
+                    continue
+                except PhxQueueError as error:
+                    held.lease.choose("nack", {"reason": to_reason(error), "dead": True})
+                    self._session.io.post(self.report, error, held.message)
+            held.lease.choose("release")
+            stopped_keys.add(held.key)
+        return selected
+
+    def _conclude(self, call: list[Held], result: object, error: BaseException | None) -> None:
+        """Chooses how the leases end that the handler has not settled itself."""
+        first = call[0].lease
+        stop_reason = next((held.lease.abort_reason for held in call if held.lease.abort_reason), None)
+        action, fields = "nack", {}
+        if error is None:
+            keeps_result = self._job.batching is None and first.json.get("keep_results") and not first.choice
+            action, fields = "ack", result_fields(result) if keeps_result else {}
+        elif isinstance(error, Abandoned | KeyboardInterrupt):
+            action = "release"
+        elif isinstance(error, asyncio.CancelledError) and stop_reason is not None:
+            fields = {"reason": to_reason(stop_reason)}
+        else:
+            # The error of a batch does not say which message is at fault.
+            fields = {"reason": to_reason(error), "dead": len(call) == 1 and isinstance(error, NonRetryableError)}
+            self._session.io.post(self.report, error, *(held.message for held in call))
+        for held in call:
+            held.lease.choose(action, fields)
+
+    def _time_out(self, call: list[Held]) -> None:
+        limit_ms = self._job.timeout_s * 1000
+        problem = f"the handler did not finish within {limit_ms:.0f} ms: raise the worker's timeout_ms"
+        error = PhxQueueError("handler_timeout", problem)
+        if messages := [held.message for held in call if held.lease.abort_reason is None]:
+            self.report(error, *messages)
+        _give_up(call, "nack", error)
+
+    async def _finish(self, held: Held, earlier: asyncio.Task[bool] | None) -> bool:
+        """Settles a message after an earlier one of its key, and returns whether the later ones may follow."""
+        lease, is_in_order = held.lease, True
+        try:
+            is_in_order = earlier is None or await earlier
+            if not is_in_order:
+                lease.withdraw()
+            await self._settle(held)
+            return is_in_order and lease.action == "ack" and lease.abort_reason is None
+        except PhxQueueError as error:
+            # The server takes back the messages that follow a failed one of their key.
+            if error.code != "lease_lost" or (is_in_order and lease.abort_reason is None):
+                self.report(error, held.message)
+            return False
+        finally:
+            lease.drop()
+            self.unsettled -= 1
+            self._changes.notify()
+
+    async def _settle(self, held: Held) -> None:
+        """While the sends of an ack have no room, this keeps the lease, so that the handler need not run twice."""
+        lease = held.lease
+        choice = lease.choice or ("release", {})
+        for attempt, pause_s in enumerate(backoff(0.02)):
+            try:
+                return await lease.settle()
+            except PhxQueueError as error:
+                # The lease keeps its choice, unless the server has refused the sends of an ack.
+                if lease.choice is not None:
+                    raise
+                if attempt == 0 or error.code not in FULL_CODES:
+                    self.report(error, held.message)
+                if error.code not in FULL_CODES:
+                    lease.choose("nack", {"reason": to_reason(error.with_traceback(None))})
+                elif not await self._changes.until(lambda: self._is_closing() or lease.abort_reason, pause_s):
+                    lease.choose(*choice)
+
+
+def _give_up(call: list[Held], action: str, reason: PhxQueueError) -> None:
+    fields = {"reason": to_reason(reason)} if action == "nack" else {}
+    # A handler that sees the first abort could otherwise return and acknowledge the other messages.
+    for held in call:
+        held.lease.choose(action, fields)
+    for held in call:
+        held.lease.abort(reason)
+        if held.finished is not None:
+            wake(held.finished)

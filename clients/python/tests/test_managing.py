@@ -1,0 +1,61 @@
+"""The methods for groups and dead letters."""
+
+import socket
+from datetime import datetime, timezone
+
+import pytest
+from support import run_async, until
+
+from phxqueue import PhxQueueError
+
+
+def test_a_group_is_created_paused_purged_replayed_and_deleted(queue):
+    audit = queue.group("audit")
+    assert audit.create(max_attempts=9)["max_attempts"] == 9
+    queue.send_batch({"body": tenant, "tenant": tenant} for tenant in "aab")
+    assert [tenant["name"] for tenant in audit.tenants(limit=1)] == ["a"]
+    assert audit.pause()["paused"]
+    assert queue.receive(group="audit") == []
+    assert not audit.resume()["paused"]
+    for mistake in [{"tenant": None}, {"tennant": "a"}]:
+        with pytest.raises(PhxQueueError, match="a purge takes"):
+            audit.purge(**mistake)
+    assert audit.purge(tenant="a") == 2
+    assert [message["body"] for message in queue.peek(group="audit")] == ['"b"']
+    assert audit.purge() == 1
+    assert audit.replay(datetime(2020, 1, 1, tzinfo=timezone.utc)) == 3
+    audit.delete()
+    with pytest.raises(PhxQueueError, match="group_not_found"):
+        audit.info()
+
+
+def test_a_group_starts_and_stops_pushing(queue):
+    group = queue.group()
+    assert group.push_info() is None
+    with socket.create_server(("127.0.0.1", 0)) as receiver:
+        hook = f"http://127.0.0.1:{receiver.getsockname()[1]}/hook"
+        assert group.push(hook, concurrency=3)["secret"].startswith("whsec_")
+    assert group.push_info()["concurrency"] == 3
+    group.stop_push()
+    assert group.push_info() is None
+
+
+def test_dead_letters_are_listed_across_pages_redriven_and_dropped(url, queue):
+    sent = queue.send_batch({"body": number} for number in range(120))
+    worker = queue.work(lambda message: message.nack("odd" if message.body % 2 else "even", dead=True), concurrency=120)
+    until(lambda: queue.group().info()["dead"] == 120)
+    worker.close()
+    assert {letter["id"] for letter in queue.dead_letters()} == {each.id for each in sent}
+
+    async def use(queue):
+        assert len([letter async for letter in queue.dead_letters(group="default")]) == 120
+        assert await queue.redrive_dead_letters(ids=(each.id for each in sent[:2])) == 2
+        return (await queue.group().info())["ready"]
+
+    assert run_async(url, queue, use) == 2
+    for mistake in [{}, {"ids": sent[2].id}, {"all": True, "group": None}]:
+        with pytest.raises(PhxQueueError, match="invalid_argument"):
+            queue.drop_dead_letters(**mistake)
+    assert len(list(queue.dead_letters(reason="odd"))) == 59
+    assert queue.drop_dead_letters(reason="odd") == 59
+    assert queue.drop_dead_letters(all=True) == 59
