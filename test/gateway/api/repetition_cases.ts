@@ -31,21 +31,38 @@ export interface Case {
   readonly reaches_new_queue?: string;
 }
 
-/** The routes that are not reads and have no case, with the reason. */
-export const WITHOUT_CASE: Readonly<Record<string, string>> = {
-  createBackup: 'It only reads.',
-  upgradeCluster: 'It raises the feature level, which never falls.',
-  addMember: 'It needs the nodes of `phxqueue serve`.',
-  replaceMember: 'It needs the nodes of `phxqueue serve`.',
-  removeMember: 'It needs the nodes of `phxqueue serve`.',
-  addStore: 'It needs the nodes of `phxqueue serve`.',
-  updateStore: 'It needs the nodes of `phxqueue serve`.',
-  removeStore: 'It needs the nodes of `phxqueue serve`.',
+/** A request for the whole cluster, and the requests before and after it. `:a` and `:b` are nodes that never start. */
+export interface ClusterCase {
+  readonly before?: Request;
+  readonly request: Request;
+  /** Makes a second effect visible. Without it, the request has no effect that the lists show. */
+  readonly reversal?: Request;
+  readonly refusal?: string;
+}
+
+const [MEMBERS, STORES] = ['/v1/cluster/members', '/v1/cluster/stores'];
+const ADD_MEMBER: Request = [`POST ${MEMBERS}`, { address: ':a' }];
+const REMOVE_MEMBER: Request = [`DELETE ${MEMBERS}/:a`];
+const ADD_STORE: Request = [`POST ${STORES}`, { addresses: [':b'] }];
+
+/** The cases that need `phxqueue serve`, by route. They run in this order on one cluster. */
+export const CLUSTER_CASES: Readonly<Record<string, ClusterCase>> = {
+  addMember: { request: ADD_MEMBER, reversal: REMOVE_MEMBER },
+  removeMember: { before: ADD_MEMBER, request: REMOVE_MEMBER, reversal: ADD_MEMBER },
+  replaceMember: {
+    request: [`POST ${MEMBERS}/:a/replace`, { address: ':b' }],
+    reversal: [`POST ${MEMBERS}/:b/replace`, { address: ':a' }],
+  },
+  addStore: { request: ADD_STORE, reversal: [`DELETE ${STORES}/2`], refusal: 'not_found' },
+  removeStore: { before: ADD_STORE, request: [`DELETE ${STORES}/3`], reversal: ADD_STORE },
+  updateStore: { request: [`PATCH ${STORES}/1`, { weight: 7 }], reversal: [`PATCH ${STORES}/1`, { weight: 8 }] },
+  upgradeCluster: { request: ['POST /v1/cluster/upgrade', {}] },
+  createBackup: { request: ['POST /v1/backup', {}] },
 };
 
 const SCHEDULE = { every_ms: 24 * HOUR_MS, message: { body: 'run' } };
 const GRANTS = [{ right: 'send', queues: '*' }];
-const SENDS_TO_NEW_QUEUE = 'A queue forgets its senders and deduplication ids when it is deleted.';
+const SENDS_TO_NEW_QUEUE = 'The identity of a send has no time, and the deleted queue had the record of it.';
 const count = (body: Reply['body']): unknown => body.count;
 const ids = ({ results }: Reply['body']): unknown => results.map(({ id }: { id: string }) => id);
 const nothing = (): unknown => null;
@@ -145,7 +162,7 @@ export const CASES: Readonly<Record<string, Case>> = {
   ),
 
   receive: after(send, ['POST /receive', { request_id: 'first', wait_ms: 30_000 }], {
-    reaches_new_queue: 'A queue forgets its leases, and with them their request ids, when it is deleted.',
+    reaches_new_queue: 'A request id has no time, and the deleted queue had the record of it.',
   }),
   ack: settles('ack', (receipt) => ({ receipts: [receipt] })),
   'ack with a result and a send': settles('ack', (receipt, { name }) => ({

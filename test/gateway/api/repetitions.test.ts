@@ -5,11 +5,13 @@ import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
 import test, { type ExecutionContext } from 'ava';
+import { startFirstNode } from '../../../harness/serve_stores.js';
 import { LENIENT_PROPOSE_LIMITS } from '../../cluster/fixture.js';
+import { startCluster } from '../../serve/fixture.js';
 import { until } from '../../support/waiting.js';
 import { ADMIN, addKeyedGateway, KEYS_ON, type KeyedApi, type Reply, send, startStore } from '../auth/fixture.js';
 import { HOUR_MS } from '../fixture.js';
-import { CASES, type Case, type Request, type Subject, WITHOUT_CASE } from './repetition_cases.js';
+import { CASES, type Case, CLUSTER_CASES, type Request, type Subject } from './repetition_cases.js';
 
 /** The refusals that may answer a repetition once its queue has been replaced. */
 const NEW_QUEUE_REFUSALS = ['queue_in_use', 'group_not_found', 'message_not_found', 'lease_lost', 'invalid_receipt'];
@@ -90,10 +92,7 @@ class Trial implements Subject {
 
   #send(is_retry: boolean): Promise<Reply> {
     const [line, json] = this.#request;
-    const sent_ms = is_retry ? Date.now() : this.#first_ms;
-    const age_ms = is_retry ? Math.max(1, sent_ms - this.#first_ms) : 0;
-    const stamp = `id=${this.#id}, sent=${sent_ms}, timeout=${HOUR_MS}, age=${age_ms}`;
-    const headers = { authorization: `Bearer ${ADMIN}`, 'phxqueue-change': stamp };
+    const headers = { authorization: `Bearer ${ADMIN}`, ...stampOf(this.#id, this.#first_ms, is_retry) };
     return whenAvailable(() => send(this.#api.gateway.url, this.#resolve(line), headers, json));
   }
 
@@ -126,6 +125,13 @@ class Trial implements Subject {
   }
 }
 
+/** The header of a client's retry, or else that of the first attempt and its copies. */
+function stampOf(id: string, first_ms: number, is_retry: boolean): Record<string, string> {
+  const sent_ms = is_retry ? Date.now() : first_ms;
+  const age_ms = is_retry ? Math.max(1, sent_ms - first_ms) : 0;
+  return { 'phxqueue-change': `id=${id}, sent=${sent_ms}, timeout=${HOUR_MS}, age=${age_ms}` };
+}
+
 /** Repeats a request while a master is missing, as a client would. */
 async function whenAvailable(request: () => Promise<Reply>): Promise<Reply> {
   for (let left = 100; ; left -= 1) {
@@ -152,7 +158,7 @@ test('every changing request, when it is repeated, changes nothing and gets its 
   const operations = Object.values(paths).flatMap((methods) => Object.entries(methods));
   const changing = operations.flatMap(([method, { operationId }]) => (method === 'get' ? [] : [operationId]));
   const tested = new Set(Object.keys(CASES).map((title) => title.split(' ')[0]));
-  t.deepEqual([...tested, ...Object.keys(WITHOUT_CASE)].sort(), changing.sort(), 'each route has a case or a reason');
+  t.deepEqual([...tested, ...Object.keys(CLUSTER_CASES)].sort(), changing.sort(), 'each route has a case');
 
   const trials = Object.entries(CASES).map(([title, example]) => new Trial(t, api, push_url, title, example));
   const inEach = (run: (trial: Trial) => Promise<void>): Promise<unknown> => {
@@ -184,4 +190,44 @@ test('every changing request, when it is repeated, changes nothing and gets its 
     await trial.arrange();
     await trial.repeat('on a new queue of the same name', true);
   });
+});
+
+test('a repeated request for the whole cluster changes nothing, and succeeds or gets a refusal', async (t) => {
+  const cluster = await startCluster(t, { nodes: 0 });
+  const node = await startFirstNode(cluster);
+  const [a, b] = [(await cluster.newNode()).address, (await cluster.newNode()).address];
+  const call = (request: Request, headers = {}): Promise<Reply> => {
+    const [line, json]: Request = JSON.parse(JSON.stringify(request).replaceAll(':a', a).replaceAll(':b', b));
+    return whenAvailable(() => send(node.url, line, headers, json));
+  };
+  const readState = async (): Promise<unknown> => {
+    const [members, stores] = await Promise.all([call(['GET /v1/cluster/members']), call(['GET /v1/cluster/stores'])]);
+    return [members.body.version, stores.body.version];
+  };
+  const repetitions: ((when: string) => Promise<void>)[] = [];
+  for (const [name, { before, request, reversal, refusal }] of Object.entries(CLUSTER_CASES)) {
+    if (before !== undefined) t.true((await call(before)).status < 300, name);
+    const [id, first_ms] = [randomUUID(), Date.now()];
+    const first = await call(request, stampOf(id, first_ms, false));
+    t.true(first.status < 300, `${name}: ${first.text}`);
+    const repeat = async (when: string): Promise<void> => {
+      const state = await readState();
+      for (const is_retry of [false, true]) {
+        const reply = await call(request, stampOf(id, first_ms, is_retry));
+        t.true(
+          reply.status === first.status || (refusal !== undefined && refusalOf(reply) === refusal),
+          `${name} ${when}: ${reply.status}`,
+        );
+        t.deepEqual(await readState(), state, `${name} ${when}`);
+      }
+    };
+    await repeat('at once');
+    if (reversal === undefined) continue;
+    t.true((await call(reversal)).status < 300, name);
+    await repeat('after its reversal');
+    repetitions.push(repeat);
+  }
+  await node.kill();
+  await node.start().ready();
+  for (const repeat of repetitions) await repeat('after a crash');
 });

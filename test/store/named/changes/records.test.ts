@@ -1,6 +1,7 @@
 /** Delivers a late copy of each administrative request to a store in virtual time. */
 import test, { type ExecutionContext } from 'ava';
 import { PhxError } from '../../../../src/ts/errors.js';
+import { CONTROL_LEVEL } from '../../../../src/ts/paxos/features/levels.js';
 import { digestOf, keyIdOf } from '../../../../src/ts/protocol/queues/keys.js';
 import type { RpcClient } from '../../../../src/ts/rpc/client/client.js';
 import { CHANGE_RECORDS_MAX } from '../../../../src/ts/store/named/replicated/changes/records.js';
@@ -217,6 +218,44 @@ for (const [label, purge] of PURGES) {
     t.is(store.partition('jobs').group(1).backlog_count, 2_400);
   });
 }
+
+const sendFromSource: Step = async (client) =>
+  client.sources.sendChecked(await client.catalog.getQueue('jobs'), [ACME], { id: 'table', first_sequence: 1 });
+const RECORDED_STEPS: readonly (readonly [string, (client: QueueClient, options: CallOptions) => Promise<unknown>])[] =
+  [
+    ['purge of a tenant', purgeTenant],
+    ['deletion of a source', ({ sources }, options) => sources.delete('jobs', 'table', options)],
+  ];
+
+for (const [label, step] of RECORDED_STEPS) {
+  test(`a failover right after the ${label} does not let a repetition act again`, async (t) => {
+    const { client, clock, store, run } = await start(t, { level: CONTROL_LEVEL });
+    const change = { id: 'step', began_ms: clock.monotonic_ms(), until_ms: Infinity, is_repeated: false };
+    const held = () => [
+      store.partition('jobs').group(1).backlog_count,
+      store.partition('jobs').durable_sources.sequences.size,
+    ];
+    await run(sendFromSource(client));
+    store.log.intercept = () => {
+      if (held().includes(0)) throw new PhxError('PROPOSE_FAST_REJECT', 'the master is gone');
+    };
+    await run(step(client, { change, timeout_ms: 100 }).catch(String));
+    store.log.refuse(null);
+    store.restart();
+    await run(client.admin.replay('jobs', 'default', 0));
+    await run(sendFromSource(client));
+    const before = held();
+    await run(step(client, { change: { ...change, is_repeated: true } }));
+    t.deepEqual(held(), before);
+  });
+}
+
+test('concurrent copies of a purge of a tenant get the same count', async (t) => {
+  const { client, clock, run } = await start(t, { level: CONTROL_LEVEL });
+  const change = { id: 'purge', began_ms: clock.monotonic_ms(), until_ms: Infinity, is_repeated: false };
+  for (let left = 3; left > 0; left -= 1) await run(client.send('jobs', Array(800).fill(ACME)));
+  t.deepEqual(await run(Promise.all([0, 1].map(() => purgeTenant(client, { change })))), [2_400, 2_400]);
+});
 
 fullTest('beyond the limit of records, an old repetition is refused and new changes still work', async (t) => {
   const { client, clock, store, run } = await start(t);

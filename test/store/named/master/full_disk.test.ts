@@ -1,18 +1,28 @@
 /** Repeats every command on a full disk, on stores in virtual time. */
 import { randomBytes } from 'node:crypto';
 import test from 'ava';
-import type { Init, PartitionCommand } from '../../../../src/ts/protocol/messages.js';
+import { encode, type Init, type PartitionCommand } from '../../../../src/ts/protocol/messages.js';
 import { SettleAction } from '../../../../src/ts/protocol/queues/methods.js';
 import { targetOf } from '../../../../src/ts/store/named/context.js';
 import type { Operation } from '../../../../src/ts/store/named/master/full_disk.js';
-import { CommandKind } from '../../../../src/ts/store/state/command.js';
+import { encodeBury } from '../../../../src/ts/store/numbered/dead_letters/command.js';
+import { DeadLetterService } from '../../../../src/ts/store/numbered/dead_letters/service.js';
+import { encodeDelay } from '../../../../src/ts/store/numbered/delayed/command.js';
+import { encodeFence } from '../../../../src/ts/store/numbered/fences/command.js';
+import { encodeAudit } from '../../../../src/ts/store/numbered/reconciliation/command.js';
+import { encodeReplay } from '../../../../src/ts/store/numbered/replay/command.js';
+import { CommandKind, encodeAdd } from '../../../../src/ts/store/state/command.js';
 import { fitsInReserve } from '../../../../src/ts/store/state/reserve_use.js';
+import { GetFixture } from '../../numbered/get/get_fixture.js';
+import { addBody, STORE_ID, TOPIC_ID, testItem } from '../../requests.js';
 import { message, receiptsOf, receiveAll, sendAll } from '../fixture.js';
+import { forwarded } from '../forwarding/fixture.js';
 import { KIB, startVirtual, type VirtualStore } from './background/virtual_store.js';
 
 const ROUNDS_MAX = 5_000;
 const BACKLOG = 3_000;
 const UNKNOWN_ID = 1_000_000;
+const WAITING_SEND = forwarded('a');
 
 /** Leaves a store 16 KiB for work, and 2 MiB more for carrying forward. */
 function fill(store: VirtualStore): void {
@@ -21,7 +31,7 @@ function fill(store: VirtualStore): void {
 }
 
 /** Repeats a call until it is refused or writes nothing. */
-async function exhaust({ log }: VirtualStore, call: (round: number) => Promise<unknown>) {
+async function exhaust({ log }: { log: { chosen_bytes: number } }, call: (round: number) => Promise<unknown>) {
   for (let round = 1; round <= ROUNDS_MAX; round += 1) {
     const before = log.chosen_bytes;
     const reason = await call(round).then(
@@ -37,7 +47,8 @@ async function exhaust({ log }: VirtualStore, call: (round: number) => Promise<u
 test('after every command has been repeated on a full disk, a drain, a purge and a deletion still work', async (t) => {
   const { client, clock, store, run } = startVirtual(t);
   const { catalog, admin, leases } = client;
-  for (const name of ['jobs', 'purged', 'empty', 'closed']) await run(catalog.createQueue(name, { max_attempts: 0 }));
+  for (const name of ['jobs', 'purged', 'empty', 'closed', 'sender'])
+    await run(catalog.createQueue(name, { max_attempts: 0 }));
   const batch = Array.from({ length: 1_000 }, () => message('a'));
   for (let sent = 0; sent < BACKLOG + 1; sent += 1_000) {
     await run(sendAll(client, 'jobs', ...batch.slice(0, BACKLOG + 1 - sent)));
@@ -47,6 +58,20 @@ test('after every command has been repeated on a full disk, a drain, a purge and
   const targets = { jobs: targetOf(store.partition('jobs'), 1), empty: targetOf(store.partition('empty'), 1) };
   const { queue } = store.partition('empty');
   const closed = targetOf(store.partition('closed'));
+  const sender = targetOf(store.partition('sender'), 1);
+  for (const id of ['first', 'second']) {
+    await run(client.sources.sendChecked(store.partition('sender').queue, [message('a')], { id, first_sequence: 1 }));
+  }
+  const leased = await run(store.queues.context.apply(sender, 'lease', { max: 1, per_key: 1 }));
+  const ack = { action: SettleAction.ACK, ids: leased.map(({ id }) => id), leases: leased.map(({ lease }) => lease) };
+  await run(
+    store.queues.context.apply(sender, 'ack_with_sends', { settlement: ack, send_counts: [1], sends: [WAITING_SEND] }),
+  );
+  const removable = () => [
+    store.partition('sender').waiting_sends.count,
+    store.partition('sender').durable_sources.sequences.size,
+  ];
+  t.deepEqual(removable(), [1, 2]);
   fill(store);
 
   const update = (round: number) => catalog.updateQueue('jobs', { retention_ms: 86_400_000 + round });
@@ -90,14 +115,16 @@ test('after every command has been repeated on a full disk, a drain, a purge and
       ['store_full', () => ({ name: 'nightly', pause: true })],
       ['store_full', () => ({ name: 'nightly', remove: true })],
     ],
-    // A master proposes these only for something that exists, and no request can repeat them.
-    forwarded: [],
-    delete_source: [],
+    forwarded: [['no write', () => ({ target: WAITING_SEND, through: UNKNOWN_ID })]],
+    delete_source: [['no write', () => 'first']],
+    forget_source: [['no write', () => ({ id: 'second', change: change() })]],
+    // These two may use the space for carrying forward, so they come after the drain.
     tick: [],
     carry: [],
   };
   const targetFor = (operation: string) => {
     if (operation === 'close') return closed;
+    if (operation === 'forwarded' || operation.endsWith('_source')) return sender;
     return operation === 'purge' || operation === 'install' ? targets.empty : targets.jobs;
   };
   for (const operation of Object.keys(cases) as Operation[]) {
@@ -106,6 +133,7 @@ test('after every command has been repeated on a full disk, a drain, a purge and
       t.is(await run(exhaust(store, apply)), ending, `${operation} ${index}`);
     }
   }
+  t.deepEqual(removable(), [0, 0]);
 
   await clock.advance(1_000);
   let acknowledged = 0;
@@ -122,7 +150,7 @@ test('after every command has been repeated on a full disk, a drain, a purge and
   t.is(await run(admin.purge('empty', 'default')), 0);
   t.is(await run(admin.purge('purged', 'default')), 1_000);
   t.is(await run(admin.drop('jobs', 'default', { all: true })), 1);
-  for (const name of ['jobs', 'purged', 'empty']) await run(catalog.deleteQueue(name));
+  for (const name of ['jobs', 'purged', 'empty', 'sender']) await run(catalog.deleteQueue(name));
   t.is(store.state.count, 0);
 });
 
@@ -173,4 +201,58 @@ test('of the commands of numbered queues, only those that free space pass the la
     );
   t.deepEqual(fitting(false), ['cursors', 'drop', 'partition', 'catalog', 'member_list']);
   t.deepEqual(fitting(true), ['cursors', 'drop', 'fence', 'partition', 'catalog', 'member_list', 'store_list']);
+});
+
+test('after every command of numbered queues has been repeated on a full disk, acks and drops still work', async (t) => {
+  const store = new GetFixture();
+  const { log, machine } = store;
+  const item = encode('QItem', testItem('a'));
+  const bury = (cursor: number) =>
+    encodeBury(1, [{ queue_id: 0, cursor, consumer_group: 1, pub_id: 1, attempts: 1, reason: '', item }]);
+  await store.add('a', 'b');
+  await log.propose(0, bury(1));
+  await log.propose(0, bury(2));
+  await store.got();
+  const letters = new DeadLetterService(() => store.view);
+  letters.serve({ log, machine, admitRetry: () => true });
+
+  const disk = { log: { chosen_bytes: 0 } };
+  const below = (floor: number) => (_: number, bytes: number) => disk.log.chosen_bytes + bytes <= floor;
+  const budget = { admitsWork: below(KIB), admitsCarry: below(2 * KIB) };
+  const propose = log.propose.bind(log);
+  log.propose = (group, command) => {
+    if (!fitsInReserve(budget, group, command)) return Promise.reject({ reason: 'store_full' });
+    disk.log.chosen_bytes += Buffer.concat(command).length;
+    return propose(group, command);
+  };
+  const acknowledge = (cursor: bigint) =>
+    store.got({ limit: 0, durable: true, prev_cursor_id: cursor, next_cursor_id: 2n });
+  const drop = (letter_id: bigint) =>
+    letters.methods.DropDeadLetter(
+      encode('DropDeadLetterRequest', { topic_id: TOPIC_ID, store_id: STORE_ID, letter_id }),
+    );
+  const delay = {
+    time_ms: 1,
+    queue_id: 0,
+    producer: null,
+    settled_below: 0,
+    items: [{ due_ms: 1, sequence: 0, item }],
+  };
+  type Kind = Exclude<keyof typeof CommandKind, 'partition' | 'catalog' | 'member_list' | 'store_list'>;
+  const cases: Record<Kind, [ending: string, call: (round: number) => Promise<unknown>]> = {
+    delay: ['store_full', () => log.propose(0, encodeDelay(delay))],
+    audit: ['store_full', () => log.propose(0, encodeAudit(0, []))],
+    add: ['store_full', () => log.propose(0, encodeAdd(1, addBody(1, [testItem('a', { count: 1 })])))],
+    replay: ['store_full', (round) => log.propose(0, encodeReplay(`${round}`, []))],
+    bury: ['store_full', () => log.propose(0, bury(1))],
+    fence: ['store_full', (token) => log.propose(0, encodeFence([{ queue_id: 1, consumer_group: 1, token }]))],
+    // No floor stops these two, so their requests must stop writing by themselves.
+    cursors: ['no write', () => acknowledge(1n)],
+    drop: ['no write', () => drop(1n)],
+  };
+  for (const [kind, [ending, call]] of Object.entries(cases)) t.is(await exhaust(disk, call), ending, kind);
+
+  await acknowledge(2n);
+  await drop(2n);
+  t.deepEqual([machine.queue(0)?.cursors.of(1).replicated_prev, machine.features(0).dead_letters.bytes], [2, 0]);
 });

@@ -61,8 +61,12 @@ const RULES: Rules = {
   purge_matching: () => 'paced',
   cancel: () => 'paced',
   carry: () => 'carry',
-  forwarded: () => 'always',
-  delete_source: () => 'always',
+  forwarded({ target, through }, { partition }) {
+    const oldest = target && partition().waiting_sends.to(target)?.refs.first;
+    return oldest !== undefined && oldest.position <= through ? 'always' : { result: 0 };
+  },
+  delete_source: (id, { partition }) => (partition().durable_sources.sequences.has(id) ? 'always' : { result: 0 }),
+  forget_source: ({ id }, subject) => RULES.delete_source(id, subject),
   install({ queue }, { state, command }) {
     if (state.isClosed(command.queue_uid)) return { result: null };
     const installed = state.find(command.queue_uid, command.queue_id)?.queue;

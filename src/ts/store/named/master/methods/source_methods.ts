@@ -1,4 +1,5 @@
 /** The RPC methods that show and forget durable sources, and the check of a send that has one. */
+import { CONTROL_LEVEL } from '../../../../paxos/features/levels.js';
 import type { DurableSource, QueueTarget } from '../../../../protocol/messages.js';
 import { checkArgument, checkInteger } from '../../../../protocol/queues/errors.js';
 import { checkKey } from '../../../../protocol/queues/limits.js';
@@ -29,9 +30,12 @@ export function sourceMethods(context: QueueContext): Pick<Handlers, SourceMetho
       const partition = context.partition(target);
       const name = `delete source ${partition.queue.name} ${partition.index} ${id}`;
       const { earlier, record } = admitInPartition(context, partition, { stamp: change, name });
-      if (earlier !== undefined) return { count: notesOf(earlier).count ?? 0 };
+      if (earlier !== undefined) return { count: notesOf(earlier).count ?? earlier.count };
+      if (context.options.log.featureLevel(context.paxosGroupOf(target)) >= CONTROL_LEVEL) {
+        return { count: await context.apply(target, 'forget_source', { id, change: record }) };
+      }
       const count = sequences.has(id) ? await context.apply(target, 'delete_source', id) : 0;
-      // That command has no field for a record. A drop that selects no send changes nothing but the records.
+      // The command of level 3 has no field for a record. A drop that selects no send changes nothing but the records.
       if (record !== undefined) await context.apply(target, 'drop_sends', { change: withNotes(record, { count }) });
       return { count };
     },

@@ -1,4 +1,5 @@
 /** The RPC methods by which an operator sees the tenants of a group, and purges one tenant or key. */
+import { CONTROL_LEVEL } from '../../../../paxos/features/levels.js';
 import {
   type ChangeRecord,
   decode,
@@ -73,12 +74,16 @@ export async function purgeMatching(
   checkJobsLevel(context, context.paxosGroupOf(target), 'purging a tenant or a key');
   if (before === 0) return { count: 0, from: 1, before: await fixRange(context, target, change) };
   const { earlier, record } = admitForGroup(context, target, change, `purge matching from ${from}`);
-  if (earlier !== undefined) return { count: notesOf(earlier).count ?? 0, from: earlier.before, before };
+  if (earlier !== undefined) return { count: notesOf(earlier).count ?? earlier.count, from: earlier.before, before };
   const { nonce } = partition.queue;
   const command = { tenant_hash: tenantHash(tenant, nonce), key_hash: scopedKeyHash(key, tenant, nonce), from, before };
-  const { count, next } = await context.apply(target, 'purge_matching', command);
-  // The command has no field for a record. A step that has made no progress is repeated under the same name.
-  if (record !== undefined && next !== from) {
+  const is_atomic = context.options.log.featureLevel(context.paxosGroupOf(target)) >= CONTROL_LEVEL;
+  const { count, next } = await context.apply(target, 'purge_matching', {
+    change: is_atomic ? record : undefined,
+    ...command,
+  });
+  // At level 3 the command has no field for a record. A step that has made no progress is repeated under the same name.
+  if (!is_atomic && record !== undefined && next !== from) {
     await storeRecord(context, target, withNotes({ ...record, before: next }, { count }));
   }
   return { count, from: next, before };

@@ -23,7 +23,7 @@ import { applyScheduleCommand, applyScheduledSend } from '../schedules/apply.js'
 import { appendMessages } from './append.js';
 import { type CommandContext, NAMED_QUEUES_LEVEL, PARTITION_FORMAT, type StampedCommand } from './command.js';
 import { grantLeases, type LeaseGrant } from './grant.js';
-import { type Purged, purgeMatching } from './lanes/purge_matching.js';
+import { type Purged, purgeOnce } from './lanes/purge_matching.js';
 import type { LeaseGroup } from './lease_group.js';
 import { STEP_MESSAGES_MAX } from './limits.js';
 import type { Partition } from './partition.js';
@@ -56,6 +56,7 @@ export interface PartitionResults {
   readonly forwarded: number;
   readonly drop_sends: number;
   readonly delete_source: number;
+  readonly forget_source: number;
 }
 
 /** Is told about changes of the partitions, on every replica. Its methods must not throw or propose. */
@@ -144,6 +145,7 @@ function applyStamped(
         command.reschedule ??
         command.returns ??
         command.dead_letters ??
+        command.forget_source ??
         command.drop_sends
       )?.change;
       return change === undefined ? run() : features.changes.applyOnce(change, () => Number(run()));
@@ -172,11 +174,12 @@ function applyToPartition(
   if (command.tick !== undefined) return tick(partition, command.tick.history_bytes_max, now);
   if (carry !== undefined) return relocate(partition, carry, now);
   if (command.cancel !== 0) return partition.cancel(command.cancel) ? 1 : 0;
-  const { forwarded, drop_sends, ack_with_sends, delete_source } = command;
+  const { forwarded, drop_sends, ack_with_sends, delete_source, forget_source } = command;
   if (forwarded?.target !== undefined)
     return partition.waiting_sends.removeThrough(forwarded.target, forwarded.through);
   if (drop_sends !== undefined) return partition.waiting_sends.drop(drop_sends);
   if (delete_source !== '') return Number(partition.durable_sources.sequences.delete(delete_source));
+  if (forget_source !== undefined) return Number(partition.durable_sources.sequences.delete(forget_source.id));
   if (command.returns !== undefined) return applyReturn(partition, command.returns, now);
   if (reschedule !== undefined) {
     const groups = command.group_id === 0 ? partition.groups.values() : [partition.group(command.group_id)];
@@ -205,7 +208,7 @@ function applyToPartition(
     return count;
   }
   if (purge_matching !== undefined) {
-    return purgeMatching(partition, partition.laneGroup(command.group_id), purge_matching, now.steps());
+    return purgeOnce(features.changes, partition, partition.laneGroup(command.group_id), purge_matching, now.steps());
   }
   assert(dead_letters !== undefined, 'a partition command has an operation');
   return removeDeadLetters(group, dead_letters, now);

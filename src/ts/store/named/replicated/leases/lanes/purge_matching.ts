@@ -1,4 +1,5 @@
 import type { PurgeMatchingCommand } from '../../../../../protocol/messages.js';
+import type { ChangeRecords } from '../../changes/records.js';
 import { PositionSet } from '../collections/position_set.js';
 import type { MessageRef } from '../message_ref.js';
 import type { Partition } from '../partition.js';
@@ -16,6 +17,22 @@ export interface Purged {
   readonly next: number;
 }
 
+/** Applies one step of a purge, unless it has a record. A step without progress gets none, because it is sent again. */
+export function purgeOnce(
+  changes: ChangeRecords,
+  partition: Partition,
+  group: LaneGroup,
+  command: PurgeMatchingCommand,
+  steps: Steps,
+): Purged {
+  const { change, from } = command;
+  const earlier = change && changes.find(change.key);
+  if (earlier !== undefined) return { count: earlier.count, next: earlier.before };
+  const { count, next } = purgeMatching(partition, group, command, steps);
+  if (change !== undefined && next !== from) changes.add({ ...change, count, before: next });
+  return { count, next };
+}
+
 /**
  * Discards the messages of one tenant or key whose positions lie from `from` to below `before`, oldest first, as far as
  * the steps go. Delayed messages stay if another group needs them. A key that a replay has restarted since an earlier step
@@ -24,12 +41,7 @@ export interface Purged {
  * A delayed message gets a new position when it falls due or is rescheduled. If the purge covers delayed messages, it
  * therefore continues to the end of the partition, and recognises them there by their ids.
  */
-export function purgeMatching(
-  partition: Partition,
-  group: LaneGroup,
-  command: PurgeMatchingCommand,
-  steps: Steps,
-): Purged {
+function purgeMatching(partition: Partition, group: LaneGroup, command: PurgeMatchingCommand, steps: Steps): Purged {
   const { tenant_hash, key_hash, from, before } = command;
   const { delayed, groups } = partition;
   group.catchUp(steps);
