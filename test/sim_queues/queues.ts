@@ -78,6 +78,7 @@ export class QueueSpec {
       backoff_min_ms: random.pick([0, 20, 100]),
       backoff_max_ms: random.pick([100, 400]),
       rate_per_s: random.pick([0, 0, 0, 15]),
+      concurrency: 0,
       tenant_concurrency: random.pick([0, 1, 2]),
       tenant_rate_per_s: random.pick([0, 0, 10]),
     };

@@ -9,12 +9,28 @@ interface MessageField {
   /** Its JSON schema in a request, with its limits. `maxLength` counts bytes. */
   readonly schema: { readonly type: string; readonly description: string; readonly [keyword: string]: unknown };
   /** The feature level that any other value than the default needs. */
-  readonly level: 2 | 3;
+  readonly level: 2 | 3 | 4;
   /** `sent` lasts until the message is stored, `stored` reaches workers, and `forwarded` also a dead-letter queue. */
   readonly kept: 'sent' | 'stored' | 'forwarded';
 }
 
 const TEXT = { type: 'string', minLength: 1, maxLength: KEY_BYTES_MAX } as const;
+const DURATION = { type: 'integer', minimum: 0, maximum: DELAY_MS_MAX } as const;
+
+/** The values of `dedup_mode`, with their numbers in replicated commands. */
+export const DedupMode = { window: 0, pending: 1, replace: 2 } as const;
+
+/** Whether a value is the name of a `DedupMode`. */
+export function isDedupMode(value: unknown): value is keyof typeof DedupMode {
+  return typeof value === 'string' && Object.hasOwn(DedupMode, value);
+}
+
+/** The schemas of the members of the field `retry`. */
+export const RETRY_FIELDS = {
+  max_attempts: { type: 'integer', minimum: 1, maximum: 1_000 },
+  backoff_min_ms: DURATION,
+  backoff_max_ms: DURATION,
+} as const;
 
 // biome-ignore format: the short properties of a field share a line.
 /** The fields, by their names in JSON. */
@@ -25,7 +41,7 @@ export const SENT_FIELDS = {
   },
   delay_ms: {
     level: 2, kept: 'sent',
-    schema: { type: 'integer', minimum: 0, maximum: DELAY_MS_MAX, description: 'Delays the delivery.' },
+    schema: { ...DURATION, description: 'Delays the delivery.' },
   },
   deliver_at: {
     level: 2, kept: 'sent',
@@ -51,6 +67,29 @@ export const SENT_FIELDS = {
         'The customer that the message belongs to. Tenants take turns, and keys and `dedup_id`s hold within a tenant.',
     },
   },
+  dedup_mode: {
+    level: 4, kept: 'sent',
+    schema: {
+      type: 'string', enum: Object.keys(DedupMode),
+      description: 'How `dedup_id` applies. With `window`, the default, a message is a duplicate within ' +
+        '`dedup_window_ms`, and with `pending` while a group has not settled the original. With `replace`, it takes ' +
+        'the place of an earlier message of that mode that no group has leased.',
+    },
+  },
+  max_delay_ms: {
+    level: 4, kept: 'sent',
+    schema: {
+      ...DURATION,
+      description: 'With `replace`: the message is due at most this long after the first send of its series.',
+    },
+  },
+  retry: {
+    level: 4, kept: 'sent',
+    schema: {
+      type: 'object', properties: RETRY_FIELDS, required: [], additionalProperties: false,
+      description: "Overrides these settings of the message's groups.",
+    },
+  },
 } as const satisfies Record<string, MessageField>;
 
 type Fields = typeof SENT_FIELDS;
@@ -64,8 +103,14 @@ export type FieldsWith<Condition> = { [Name in FieldName]: Fields[Name] extends 
 /** The names of the fields that reach workers. */
 export type StoredField = FieldsWith<{ kept: 'stored' | 'forwarded' }>;
 
+interface JsonTypes {
+  integer: number;
+  string: string;
+  object: Partial<Record<keyof typeof RETRY_FIELDS, number>>;
+}
+
 /** The JSON value of each field. */
-export type FieldValues = { [Name in FieldName]: Fields[Name]['schema']['type'] extends 'integer' ? number : string };
+export type FieldValues = { [Name in FieldName]: JsonTypes[Fields[Name]['schema']['type']] };
 
 /** An object that has each of these properties, if only with the value undefined. */
 export type WithAll<Name extends string> = Readonly<Record<Name, unknown>> & Readonly<Record<string, unknown>>;

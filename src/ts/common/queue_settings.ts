@@ -27,7 +27,7 @@ export interface Setting {
   /** `creation` cannot change later, `queue` can, and `group` can also be overridden by a group. */
   readonly scope: 'creation' | 'queue' | 'group';
   /** The feature level that any other value than the default needs. */
-  readonly level: 2 | 3;
+  readonly level: 2 | 3 | 4;
   /** For the OpenAPI document, the help of the flag, the console and the manual. */
   readonly description: string;
   /** Further rules, for the manual alone. */
@@ -75,6 +75,12 @@ const EDITABLE = {
     flag: '--rate', label: 'Rate limit',
     description: 'The most deliveries per second to each group.',
     details: 'It covers all partitions, and includes retries. Unused tokens accumulate for one second.',
+  },
+  concurrency: {
+    ...COUNT, default: 0, scope: 'group', level: 4,
+    flag: '--concurrency', label: 'Concurrency',
+    description: 'The most messages that each group has in flight, over all workers; 0 means unlimited.',
+    details: 'Each partition gets an equal share, so it must be at least `partitions`.',
   },
   tenant_concurrency: {
     ...COUNT, default: 0, is_nullable: true, scope: 'group', level: 3,

@@ -33,6 +33,11 @@ export interface GroupSettings {
    */
   readonly ratePerS: number | null;
   /**
+   * The most messages that each group has in flight, across all workers. It must be at least `partitions`.
+   * @default 0 (unlimited)
+   */
+  readonly concurrency?: number;
+  /**
    * The most messages of one tenant that each group has in flight, across all workers.
    * @default null (unlimited)
    */

@@ -180,6 +180,10 @@ export const CASES: Readonly<Record<string, Case>> = {
       return [`POST /messages/${messages[0].id}/reschedule`, { delay_ms: 3 * HOUR_MS }];
     },
   },
+  abortMessage: {
+    arrange: async (subject) => [`POST /messages/${await send(subject)}/abort`, { reason: 'not needed' }],
+    answer: ({ id, groups }) => [id, groups.map(({ outcome }: { outcome: string }) => outcome)],
+  },
   cancelMessage: {
     arrange: async (subject) => [`DELETE /messages/${await send(subject)}`],
     refusals: ['message_not_found'],

@@ -1,5 +1,7 @@
 import test from 'ava';
+import { toPatch } from '../../../src/ts/protocol/queues/settings.js';
 import { checkJobsLevel } from '../../../src/ts/store/named/master/jobs_level.js';
+import { receiptsOf, sendAll } from './fixture.js';
 import { startVirtual } from './master/background/virtual_store.js';
 
 test('below feature level 3, a newer feature is refused with the command that raises the level', (t) => {
@@ -29,4 +31,39 @@ test('below feature level 3, priorities, tenants and their settings are refused,
     t.like(await t.throwsAsync(run<unknown>(change())), { reason: 'upgrade_required' });
   }
   t.deepEqual((await run(client.catalog.getQueue('jobs'))).groups[1]?.overrides?.fields, []);
+});
+
+test('below feature level 4, the controls over jobs are refused, and their defaults are accepted', async (t) => {
+  const { store, client, run } = startVirtual(t);
+  store.log.level = 3;
+  await run(client.catalog.createQueue('jobs', { concurrency: 0, keep_results: true }));
+  await run(client.catalog.putGroup('jobs', 'audit', { concurrency: 0 }));
+  const message = { body: Uint8Array.of(1), dedup_id: 'd' };
+  const [id = ''] = await run(sendAll(client, 'jobs', { ...message, dedup_mode: 'window' }));
+  const receipts = receiptsOf(await run(client.receive('jobs')));
+  const queue = await run(client.catalog.getQueue('jobs'));
+  const refused = { reason: 'upgrade_required' };
+  // The master checks too, because the client's knowledge covers a whole store.
+  const call = store.queues.connection.callPartition.bind(store.queues.connection);
+  for (const fields of [{ dedup_mode: 'pending' }, { dedup_mode: 'replace' }, { retry: { max_attempts: 1 } }]) {
+    const messages = [{ ...message, ...fields }];
+    t.like(await run(client.send('jobs', messages)), [{ error: refused }]);
+    const sends = [messages.map((each) => ({ queue: 'jobs', message: each }))];
+    t.like(await run(client.leases.ack('jobs', receipts, { sends })), [refused]);
+    t.like(await t.throwsAsync(run(call('Send', { queue, index: 0 }, { messages }))), refused);
+  }
+  for (const change of [
+    () => client.catalog.updateQueue('jobs', { concurrency: 1 }),
+    () => client.catalog.putGroup('jobs', 'audit', { concurrency: 1 }),
+    () => client.status.abort('jobs', id, {}),
+    () => client.admin.listMessages('jobs', { order: 'desc' }),
+    () => call('AbortMessage', { queue, index: 0 }, { id: 1 }),
+    () => call('ListMessages', { queue, index: 0 }, { state: 'settled', limit: 1 }),
+    () => store.queues.connection.callCatalog('UpdateQueue', { name: 'jobs', settings: toPatch({ concurrency: 1 }) }),
+  ]) {
+    t.like(await t.throwsAsync(run<unknown>(change())), refused);
+  }
+  t.deepEqual(queue.groups[1]?.overrides?.fields, []);
+  t.deepEqual(await run(client.leases.ack('jobs', receipts)), [null]);
+  t.is(store.partition('jobs').control, null);
 });

@@ -87,6 +87,7 @@ async function validRequests() {
     FindMessage: { target, id: 1 },
     AwaitMessage: { target, id: 1, wait_ms: 1 },
     RescheduleMessage: { target, id: 4, delay_ms: 1 },
+    AbortMessage: { target, id: 4, reason: 'r' },
     RemoveMatchingDead: { target, reason: 'r', ids: [1], progress: { from: 1, before: 9, step: 1 } },
     ReturnMessages: {
       target,

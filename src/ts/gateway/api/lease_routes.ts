@@ -30,6 +30,7 @@ export const Received = Type.Object(
     receipt: Type.String({ description: 'Settles this delivery.' }),
     attempt: Type.Integer({ description: '1 for the first delivery.' }),
     isolate: Type.Boolean({ description: 'The last two leases expired: run nothing beside this message.' }),
+    last_attempt: Type.Boolean({ description: 'Whether a failure now makes a dead letter.' }),
     keep_results: Type.Optional(
       Type.Boolean({ description: "Set if a client should store its handler's return value." }),
     ),
@@ -87,10 +88,11 @@ const Settled = Type.Object({
   ),
 });
 const deadline = Type.Integer({ description: 'With `if_deadline`: set if the lease lasts longer than requested.' });
+const abort_requested = Type.Boolean({ description: 'Set if the message has been aborted: stop, or acknowledge it.' });
 const Extended = Type.Object({
   results: Type.Array(
     Type.Union([
-      Type.Object({ ok: Type.Boolean({ enum: [true] }), deadline: Type.Optional(deadline) }),
+      Type.Object({ ok: Type.Boolean({ enum: [true] }), ...Type.AllOptional({ deadline, abort_requested }) }),
       Type.Object({ error: Problem }),
     ]),
   ),
@@ -183,14 +185,13 @@ const extend = route({
   ...SETTLE,
   replies: { 200: Extended },
   async handle(call) {
-    const deadlines: number[] = [];
-    const onLonger = (index: number, deadline: number): void => {
-      deadlines[index] = deadline;
-    };
-    const options = call.body.if_deadline === undefined ? call.body : { onLonger, ...call.body };
+    const notes = new Map<number, { deadline?: number; abort_requested?: boolean }>();
+    const onLonger = (at: number, deadline: number): unknown => notes.set(at, { ...notes.get(at), deadline });
+    const onAbortRequested = (at: number): unknown => notes.set(at, { ...notes.get(at), abort_requested: true });
+    const options = { onAbortRequested, ...(call.body.if_deadline !== undefined && { onLonger }), ...call.body };
     const { results } = settledReply(await settle(call, call.params.queue, 'extend', call.body.receipts, options));
     return {
-      results: results.map((result, at) => (at in deadlines ? { deadline: deadlines[at] ?? 0, ...OK } : result)),
+      results: results.map((result, at) => (notes.has(at) ? { ...notes.get(at), ...OK } : result)),
     };
   },
 });
@@ -214,12 +215,13 @@ function receivedReply(messages: readonly ReceivedMessage[]): object {
   return { messages: messages.map(receivedJson), lease_ms: messages[0]?.lease_ms };
 }
 
-function receivedJson(message: ReceivedMessage): Static<typeof Received> {
+function receivedJson(message: ReceivedMessage & { readonly last_attempt?: boolean }): Static<typeof Received> {
   // `Object.assign` is much slower than these assignments.
   const json = messageJson(message) as Static<typeof Received>;
   json.receipt = message.receipt;
   json.attempt = message.attempt;
   json.isolate = message.isolate;
+  json.last_attempt = message.last_attempt === true;
   if (message.keep_results) json.keep_results = true;
   return json;
 }

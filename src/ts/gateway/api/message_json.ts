@@ -63,8 +63,11 @@ export function fromJson(
   headers: UncheckedMessage['headers'],
   deliver_at_ms: number | undefined,
 ): UncheckedMessage {
-  const { key, dedup_id, delay_ms, priority, tenant, handle_id } = json;
-  const message = { body, key, headers, dedup_id, delay_ms, deliver_at_ms, priority, tenant, handle_id };
+  const { key, dedup_id, dedup_mode, delay_ms, max_delay_ms, priority, tenant, retry, handle_id } = json;
+  // biome-ignore format: the fields share a line.
+  const message = {
+    body, key, headers, dedup_id, dedup_mode, delay_ms, deliver_at_ms, max_delay_ms, priority, tenant, retry, handle_id,
+  };
   return message satisfies WithAll<Exclude<FieldName, 'deliver_at'>>;
 }
 

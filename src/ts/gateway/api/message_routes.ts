@@ -7,11 +7,11 @@ import {
   REASON_BYTES_MAX,
   RECEIVE_WAIT_MS_MAX,
 } from '../../protocol/queues/limits.js';
-import { LISTED_STATES } from '../../protocol/queues/methods.js';
+import { LISTED_STATES, OUTCOMES } from '../../protocol/queues/methods.js';
 import { DEFAULT_GROUP, settingsOf } from '../../protocol/queues/settings.js';
 import { type ListOptions, type MessagePage, sizeOfPage } from '../../store_client/queues/message_pages.js';
 import type { QueueClient } from '../../store_client/queues/queue_client.js';
-import type { MessageSelector } from '../../store_client/queues/status_client.js';
+import type { FoundMessage, MessageSelector } from '../../store_client/queues/status_client.js';
 import { Count, duration, instant, Name, Next, PAGE_QUERY, parseInstant, QueueParams, shortText } from './fields.js';
 import { requireGroup } from './group_rights.js';
 import { MESSAGE_FIELDS, messageJson } from './message_json.js';
@@ -43,13 +43,21 @@ const listMessages = route({
   method: 'GET',
   url: '/v1/queues/:queue/messages',
   name: 'listMessages',
-  summary: "List a group's messages in one state",
+  summary: "List a group's messages in one state, or those that it has finished",
   access: READ,
   params: QueueParams,
   query: Type.Object({
     ...Type.AllOptional({
       group: Name,
-      state: Type.Enum(LISTED_STATES, { default: 'ready' }),
+      state: Type.Enum([...LISTED_STATES, 'settled'], {
+        default: 'ready',
+        description: '`settled` lists the finished messages of the history. `outcome` and `order=desc` imply it.',
+      }),
+      outcome: Type.Enum(OUTCOMES, { description: 'Selects the finished messages with this outcome.' }),
+      order: Type.Enum(['asc', 'desc'], {
+        default: 'asc',
+        description: 'Finished messages are sorted by the time at which they became ready.',
+      }),
       key: shortText('Selects the messages with this key. Without `tenant`, they have no tenant.'),
       tenant: shortText('Selects the messages of this tenant.'),
     }),
@@ -92,7 +100,7 @@ const getMessageByDedupId = route({
   method: 'GET',
   url: '/v1/queues/:queue/messages/by-dedup-id',
   name: 'getMessageByDedupId',
-  summary: 'Show the message that was sent with a `dedup_id` within the deduplication window',
+  summary: 'Show the message that was sent with a `dedup_id`, while the queue remembers that id',
   access: READ,
   params: QueueParams,
   query: Type.Object({
@@ -149,6 +157,28 @@ const cancelMessage = route({
   replies: { 204: null },
   handle: async (call) =>
     call.client.admin.cancelMessage(call.params.queue, call.params.id, await call.exchange.beginChange()),
+});
+
+const abortMessage = route({
+  method: 'POST',
+  url: '/v1/queues/:queue/messages/:id/abort',
+  name: 'abortMessage',
+  summary: 'End a waiting message, or ask the handler of a running one to stop',
+  access: ADMIN,
+  params: MessageParams,
+  body: Type.Object(
+    Type.AllOptional({
+      group: Type.String({ ...Name, description: 'The default is every group.' }),
+      reason: Type.String({ description: 'A text that the status shows. It is cut to 1 KiB.' }),
+    }),
+    { description: 'A message that a group has finished stays as it is there.' },
+  ),
+  replies: { 200: MessageWithStatus },
+  async handle(call) {
+    const { queue, id } = call.params;
+    const stored = await call.client.status.abort(queue, id, call.body, await call.exchange.beginChange());
+    return withStatusJson(stored, stored.groups);
+  },
 });
 
 const listDeadLetters = route({
@@ -232,6 +262,7 @@ export const MESSAGE_ROUTES: readonly Route[] = [
   getMessage,
   getMessageByDedupId,
   rescheduleMessage,
+  abortMessage,
   cancelMessage,
   listDeadLetters,
   listWorkers,
@@ -252,6 +283,10 @@ async function showMessage(
       ));
   const groups = stored.groups.filter((each) => caller.may('read', queue, each.group));
   if (groups.length === 0) requireRight(caller, 'read', queue);
+  return withStatusJson(stored, groups);
+}
+
+function withStatusJson(stored: FoundMessage, groups: FoundMessage['groups']): Static<typeof MessageWithStatus> {
   const [message = stored] = decompressFitting([stored]);
   return { ...messageJson(message), groups: groups.map(statusJson) };
 }

@@ -2,6 +2,7 @@
 import { assert } from '../../errors.js';
 import { decode, encode, type ScheduleDefinition, type ScheduleEntry } from '../../protocol/messages.js';
 import { DELAY_MS_MAX } from '../../protocol/queues/limits.js';
+import { OUTCOMES } from '../../protocol/queues/methods.js';
 import {
   CRON_LENGTH_MAX,
   checkDefinition,
@@ -59,7 +60,12 @@ const POLICIES = {
 };
 
 /** The schema of a schedule in a request. */
-export const NewSchedule = Type.Object({ ...TIMES, message: ScheduleMessage, ...Type.AllOptional(POLICIES) });
+export const NewSchedule = Type.Object({
+  ...TIMES,
+  message: ScheduleMessage,
+  ...Type.AllOptional(POLICIES),
+  last_outcome: Type.Optional(Type.String({ description: 'Ignored, so that a reply can be passed back.' })),
+});
 
 /** The fields of a schedule in a reply. */
 export const SCHEDULE_FIELDS = {
@@ -70,6 +76,11 @@ export const SCHEDULE_FIELDS = {
   paused: Type.Boolean(),
   next_runs: Type.Array(instant('The time of a run.'), { description: 'The next five runs; none while paused.' }),
   last_run: Type.Nullable(instant('The `scheduled-for` of the last message, or null before the first.')),
+  last_outcome: Type.Optional(
+    Type.Enum(OUTCOMES, {
+      description: 'When a schedule is shown or listed: the outcome of its last message, while the history has it.',
+    }),
+  ),
   missed_runs: { ...Count, description: 'The runs that gave no message: after an outage, an overlap or a full queue.' },
   warning: Type.Optional(Type.String({ description: 'Why `cron` or `timezone` may not mean what was intended.' })),
 };
@@ -97,6 +108,7 @@ export function scheduleJson(entry: ScheduleEntry, with_message: boolean): Stati
   const { cron, timezone, every_ms } = definition.times;
   const timetable = timetableOf(definition.times, next_ms);
   const warning = warningOfTimes(definition.times);
+  const last_outcome = OUTCOMES.find((each) => each === entry.last_outcome);
   const next_runs: string[] = [];
   for (let at_ms = next_ms; !paused && at_ms !== NEVER_MS; at_ms = timetable.next(at_ms)) {
     if (next_runs.push(formatInstant(at_ms)) === NEXT_RUNS) break;
@@ -110,6 +122,7 @@ export function scheduleJson(entry: ScheduleEntry, with_message: boolean): Stati
     paused,
     next_runs,
     last_run: last_ms === 0 ? null : formatInstant(last_ms),
+    ...(last_outcome !== undefined && { last_outcome }),
     missed_runs,
     ...(warning !== undefined && { warning }),
   };

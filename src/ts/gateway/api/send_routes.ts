@@ -98,6 +98,8 @@ const sendJson = route({
   },
 });
 
+const { retry: _is_an_object, ...QUERY_OPTIONS } = MESSAGE_OPTIONS;
+
 const sendRaw = route({
   method: 'POST',
   url: '/v1/queues/:queue/send',
@@ -105,7 +107,7 @@ const sendRaw = route({
   summary: 'Send the body of the request as one message',
   access: SEND,
   params: QueueParams,
-  query: Type.Object(MESSAGE_OPTIONS),
+  query: Type.Object(QUERY_OPTIONS),
   has_raw_body: true,
   body_bytes_max: BODY_BYTES_MAX,
   replies: { 200: Sent },

@@ -1,6 +1,6 @@
 /** The JSON form of the status of a message in one group. */
 import { isUtf8 } from 'node:buffer';
-import { LISTED_STATES, ResultNote } from '../../protocol/queues/methods.js';
+import { LISTED_STATES, OUTCOMES, ResultNote } from '../../protocol/queues/methods.js';
 import type { MessageStatus } from '../../store_client/queues/message_pages.js';
 import { Count, formatInstant, instant } from './fields.js';
 import { type Static, Type } from './schema.js';
@@ -12,7 +12,6 @@ export const OMISSION_NOTES = {
   no_space: ResultNote.NO_SPACE,
 } as const;
 const OMISSIONS = ['too_large', 'not_encodable', 'no_space'] as const;
-const OUTCOMES = ['acknowledged', 'dead_lettered', 'expired', 'purged', 'skipped', 'unknown'] as const;
 const WAITS = ['delay', 'retry', 'key', 'tenant', 'rate', 'pause', 'worker'] as const;
 
 const FailedAttempt = Type.Object(
@@ -30,8 +29,16 @@ export const Status = Type.Object({
   state: Type.Enum([...LISTED_STATES, 'settled']),
   attempts: Count,
   ...Type.AllOptional({
-    reason: Type.String({ description: 'The last error of a dead letter, without its stack and cut to 1 KiB.' }),
+    reason: Type.String({
+      description: 'The last error of a dead letter, without its stack, or the reason of an abort. It is cut to 1 KiB.',
+    }),
     outcome: Type.Enum(OUTCOMES, { description: 'Set once the group is done with the message.' }),
+    abort_requested: Type.Boolean({
+      description: 'Set while the handler of an aborted message still holds its lease.',
+    }),
+    replaced_by: Type.String({ description: 'For the outcome `replaced`: the id of the last message of its series.' }),
+    started_at: instant('With `keep_results`: when the last attempt began.'),
+    finished_at: instant('With `keep_results`: when the last attempt or the abort ended the message.'),
     waiting_for: Type.Enum(WAITS, { description: 'Why no worker has the message yet.' }),
     due_at: instant('The end of the delay, the backoff or the lease.'),
     errors: Type.Array(FailedAttempt, { description: 'The last five failed attempts, oldest first.' }),
@@ -45,8 +52,20 @@ export const Status = Type.Object({
 });
 
 /** Converts a status. It has only the fields that apply. */
-export function statusJson({ group, state, attempts, reason, details }: MessageStatus): Static<typeof Status> {
-  const json: Static<typeof Status> = { group, state, attempts, ...(state === 'dead' && { reason }) };
+export function statusJson({
+  group,
+  state,
+  attempts,
+  reason,
+  replaced_by,
+  details,
+}: MessageStatus): Static<typeof Status> {
+  const json: Static<typeof Status> = {
+    group,
+    state,
+    attempts,
+    ...((state === 'dead' || reason !== '') && { reason }),
+  };
   if (details === undefined) {
     if (state === 'dead' || state === 'settled') json.outcome = state === 'dead' ? 'dead_lettered' : 'unknown';
     return json;
@@ -56,6 +75,10 @@ export function statusJson({ group, state, attempts, reason, details }: MessageS
   const waiting_for = WAITS.find((each) => each === details.waiting_for);
   const result_omitted = OMISSIONS.find((each) => OMISSION_NOTES[each] === result_note);
   if (outcome !== undefined) json.outcome = outcome;
+  if (details.abort_requested) json.abort_requested = true;
+  if (replaced_by !== undefined) json.replaced_by = replaced_by;
+  if (details.started_ms > 0) json.started_at = formatInstant(details.started_ms);
+  if (details.finished_ms > 0) json.finished_at = formatInstant(details.finished_ms);
   if (waiting_for !== undefined) json.waiting_for = waiting_for;
   if (due_ms > 0) json.due_at = formatInstant(due_ms);
   if (errors.length > 0)

@@ -3,6 +3,8 @@ import {
   FIELD_NAMES,
   type FieldName,
   type FieldsWith,
+  isDedupMode,
+  RETRY_FIELDS,
   SENT_FIELDS,
   type StoredField,
   type WithAll,
@@ -42,7 +44,7 @@ const CHECKED: Checks<never> = {
   },
 };
 /** The limit of `deliver_at` depends on the time, so the store checks it when it prepares the message. */
-const UNCHECKED: Checks<Exclude<FieldName, 'deliver_at'>> = CHECKED;
+const UNCHECKED: Checks<Exclude<FieldName, 'deliver_at' | FieldsWith<{ level: 4 }>>> = CHECKED;
 
 /** Checks a message against the limits, and returns its size. Throws QueueError. */
 export function checkMessage(message: Init<QueueMessage>): number {
@@ -53,6 +55,7 @@ export function checkMessage(message: Init<QueueMessage>): number {
     .integer('priority', message.priority)
     .integer('delay_ms', delay_ms === -1 ? undefined : delay_ms) satisfies { readonly left?: never };
   checkInteger('deliver_at_ms', deliver_at_ms, 0);
+  if (usesLevel4(message)) checkLevel4Fields(message);
   checkArgument(delay_ms === -1 || deliver_at_ms === 0, 'set either delay_ms or deliver_at_ms, not both');
   const body_bytes = body?.length ?? 0;
   let header_bytes = 0;
@@ -78,6 +81,27 @@ export const LEVEL_3_FIELDS = FIELD_NAMES.flatMap((name) => (name in USES ? `a $
 /** Whether any of these messages needs feature level 3. */
 export function needsLevel3(messages: readonly Init<QueueMessage>[]): boolean {
   return LEVEL_3_TESTS.some((uses) => messages.some(uses));
+}
+
+/** Whether a message has a field that needs feature level 4. */
+export function usesLevel4({ dedup_mode = '', max_delay_ms = -1, retry }: Init<QueueMessage>): boolean {
+  return (dedup_mode !== '' && dedup_mode !== 'window') || max_delay_ms !== -1 || retry !== undefined;
+}
+
+/** Names the fields that need feature level 4, for an error message. */
+export const LEVEL_4_FIELDS = FIELD_NAMES.filter((name) => SENT_FIELDS[name].level === 4).join(' or ');
+
+function checkLevel4Fields({ dedup_id, dedup_mode, max_delay_ms = -1, retry }: Init<QueueMessage>): void {
+  const mode = dedup_mode || 'window';
+  checkArgument(isDedupMode(mode), 'dedup_mode must be window, pending or replace', 'dedup_mode');
+  checkArgument(mode === 'window' || Boolean(dedup_id), `the dedup_mode ${mode} needs a dedup_id`, 'dedup_mode');
+  checkArgument(max_delay_ms === -1 || mode === 'replace', 'max_delay_ms needs the dedup_mode replace', 'max_delay_ms');
+  if (max_delay_ms !== -1) CHECKED.integer('max_delay_ms', max_delay_ms);
+  // The lowest value of each stands for the group's setting.
+  for (const name of ['max_attempts', 'backoff_min_ms', 'backoff_max_ms'] as const) {
+    const { minimum, maximum } = RETRY_FIELDS[name];
+    checkInteger(`retry.${name}`, retry?.[name] ?? minimum, minimum - 1, maximum);
+  }
 }
 
 /** The content of the record of a new message. */
@@ -117,7 +141,7 @@ export function readStored(
 
 /** Like `readStored`, with the lease. Spreading the result of that function would copy each property again. */
 export function readLeased(
-  { id: sequence_number, attempt, isolate, first_received_at_ms, keep_results, message }: LeasedMessage,
+  { id: sequence_number, attempt, isolate, first_received_at_ms, keep_results, last_attempt, message }: LeasedMessage,
   id: string,
   receipt: string,
   lease_ms: number,
@@ -130,7 +154,7 @@ export function readLeased(
   // biome-ignore format: one line for the message, and one for its lease
   return {
     id, sequence_number, body, key, headers, dedup_id, sent_at_ms, origin, buffer_type, priority, tenant,
-    receipt, lease_ms, attempt, isolate, first_received_at_ms, keep_results,
+    receipt, lease_ms, attempt, isolate, first_received_at_ms, keep_results, last_attempt,
   };
 }
 

@@ -77,6 +77,7 @@ export const QUEUE_METHODS = {
   AwaitMessage: { kind: 'read', request: 'MessageRequest', response: 'MessagesResponse',
     link_code: 9, waits: true, check_ms: 3_000 },
   RescheduleMessage: { kind: 'change', request: 'RescheduleRequest', response: 'CountResponse' },
+  AbortMessage: { kind: 'change', request: 'AbortRequest', response: 'MessagesResponse' },
   RemoveMatchingDead: { kind: 'change', request: 'MatchingDeadRequest', response: 'ScanResponse' },
   ReturnMessages: { kind: 'change', request: 'ReturnRequest', response: 'ScanResponse' },
   ListWorkers: { kind: 'read', request: 'TargetRequest', response: 'WorkersResponse' },
@@ -138,6 +139,15 @@ export type TenantRank = Pick<Messages['TenantCounts'], 'ready' | 'hash'>;
 
 /** The states by which messages can be listed. */
 export const LISTED_STATES = ['ready', 'in_flight', 'delayed', 'dead'] as const;
+
+/** The ways in which a group can finish with a message. */
+// biome-ignore format: a list
+export const OUTCOMES = [
+  'acknowledged', 'dead_lettered', 'expired', 'purged', 'skipped', 'unknown', 'aborted', 'replaced',
+] as const;
+
+/** The outcome of a message in one group. */
+export type MessageOutcome = (typeof OUTCOMES)[number];
 
 /** The state of a message in one group. A settled message is kept only for replays or for other groups. */
 export type MessageState = (typeof LISTED_STATES)[number] | 'settled';

@@ -30,6 +30,9 @@ export const SQS_TAG = 'aws:sqs';
 /** The settings that need feature level 3, unless they have their default. */
 export const JOBS_SETTINGS = SETTINGS.filter(({ level }) => level === 3).map(({ name }) => name);
 
+/** The same for feature level 4. */
+export const CONTROL_SETTINGS = SETTINGS.filter(({ level }) => level === 4).map(({ name }) => name);
+
 /** The settings that a group may override. */
 export type GroupSettings = Pick<QueueSettings, GroupSettingName>;
 
@@ -90,10 +93,29 @@ export function checkOverrides(overrides: Partial<QueueSettings>): void {
  * Names a setting of a queue or of its groups that needs feature level 3, if there is one. An override counts with any
  * value, because a release without that level refuses its name.
  */
-export function jobsSettingOf({ settings, groups }: QueueEntry): string | undefined {
-  if (groups.some(({ push }) => push !== undefined)) return 'push delivery';
+export function jobsSettingOf(entry: QueueEntry): string | undefined {
+  return entry.groups.some(({ push }) => push !== undefined) ? 'push delivery' : firstUsed(entry, JOBS_SETTINGS);
+}
+
+/** Like `jobsSettingOf`, for feature level 4. */
+export function controlSettingOf(entry: QueueEntry): string | undefined {
+  return firstUsed(entry, CONTROL_SETTINGS);
+}
+
+/** Throws `invalid_argument` if the `concurrency` of a queue or of a group would leave a partition without a share. */
+export function checkConcurrency(queue: QueueEntry): void {
+  for (const group of [undefined, ...queue.groups]) {
+    const { concurrency, partitions } = settingsOf(queue, group);
+    if (concurrency === 0) continue;
+    checkArgument(queue.pub_id === 0, 'concurrency does not apply to a pub', 'concurrency');
+    const rule = `concurrency must be 0 or at least ${partitions}, because each partition gets a share of it`;
+    checkArgument(concurrency >= partitions, rule, 'concurrency');
+  }
+}
+
+function firstUsed({ settings, groups }: QueueEntry, names: readonly SettingName[]): string | undefined {
   const isOverridden = (field: string): boolean => groups.some(({ overrides }) => overrides?.fields.includes(field));
-  return JOBS_SETTINGS.find((field) => Boolean(settings?.[field]) || isOverridden(field));
+  return names.find((field) => Boolean(settings?.[field]) || isOverridden(field));
 }
 
 /** Converts a subset of the settings to its wire form. */

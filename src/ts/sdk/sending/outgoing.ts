@@ -1,12 +1,22 @@
 /** Checks a message before it joins a request, where an invalid one would fail the messages of other callers. */
 
 import { describeValue } from '../../common/describe.js';
-import { type FieldName, SENT_FIELDS, type WithAll } from '../../common/message_fields.js';
+import { type FieldName, isDedupMode, RETRY_FIELDS, SENT_FIELDS, type WithAll } from '../../common/message_fields.js';
 import type { NamesOf } from '../../common/option_check.js';
 import type { EncodedBody } from '../body.js';
 import { argumentError, PhxQueueError, warnOnce } from '../errors.js';
 import { BODY_BYTES_MAX, checkRange, HEADER_OVERHEAD_BYTES, HEADERS_BYTES_MAX, KEY_BYTES_MAX } from '../limits.js';
 import { formatInstant } from '../wire.js';
+
+/** The settings with which one message overrides those of its groups. */
+export interface RetryOptions {
+  /** The failed deliveries after which the message becomes a dead letter, from 1 to 1,000. */
+  readonly maxAttempts?: number | undefined;
+  /** The wait before the first retry. It doubles with each further retry. */
+  readonly backoffMinMs?: number | undefined;
+  /** The longest wait before a retry. */
+  readonly backoffMaxMs?: number | undefined;
+}
 
 /** The options of one message. */
 export interface MessageOptions {
@@ -27,6 +37,19 @@ export interface MessageOptions {
   /** The queue stores only the first message with this id within its `dedupWindowMs`. It has 1 to 256 bytes. */
   readonly dedupId?: string | undefined;
   /**
+   * How `dedupId` applies. With `pending`, the message is a duplicate while a group has not settled the original. With
+   * `replace`, it takes the place of an earlier message of that mode that no worker has received.
+   * @default 'window'
+   */
+  readonly dedupMode?: 'window' | 'pending' | 'replace' | undefined;
+  /**
+   * With `replace`: the message is due at most this long after the first send of its series.
+   * @default no limit
+   */
+  readonly maxDelayMs?: number | undefined;
+  /** @default the settings of each group */
+  readonly retry?: RetryOptions | undefined;
+  /**
    * From 0 to 9. A higher priority is delivered first, unless an earlier message has the same key.
    * @default 4
    */
@@ -45,9 +68,14 @@ export const MESSAGE_NAMES: NamesOf<MessageOptions> = {
   delayMs: true,
   deliverAt: true,
   dedupId: true,
+  dedupMode: true,
+  maxDelayMs: true,
+  retry: true,
   priority: true,
   tenant: true,
 };
+
+const RETRY_NAMES: NamesOf<RetryOptions> = { maxAttempts: true, backoffMinMs: true, backoffMaxMs: true };
 
 /** A checked message. */
 export interface Outgoing {
@@ -71,7 +99,13 @@ export function toOutgoing({ body, body_base64, bytes }: EncodedBody, options: M
   const header_bytes = headers === undefined ? 0 : sizeOfHeaders(headers);
   checkSize('the body', bytes, BODY_BYTES_MAX);
   checkSize('the headers', header_bytes, HEADERS_BYTES_MAX);
-  const json = { body, body_base64, key, headers, delay_ms, deliver_at, dedup_id, priority, tenant };
+  const dedup_mode = dedupModeOf(options);
+  const max_delay_ms = maxDelayOf(options, dedup_mode);
+  const retry = retryOf(options);
+  // biome-ignore format: the fields share a line.
+  const json = {
+    body, body_base64, key, headers, delay_ms, deliver_at, dedup_id, dedup_mode, max_delay_ms, priority, tenant, retry,
+  };
   return {
     json: json satisfies WithAll<FieldName>,
     bytes: bytes + header_bytes + sizeOfKey('key', key) + sizeOfKey('dedupId', dedup_id) + sizeOfKey('tenant', tenant),
@@ -110,6 +144,41 @@ export function tolerate(options: MessageOptions = {}): MessageOptions {
 /** A message's key together with its tenant, because one key under two tenants is two keys. */
 export function scopedKeyOf({ json: { key, tenant } }: Outgoing): string | undefined {
   return key === undefined || tenant === undefined ? key : `${tenant.length}:${tenant}${key}`;
+}
+
+function dedupModeOf({ dedupMode, dedupId }: MessageOptions): string | undefined {
+  if (!isDedupMode(dedupMode)) return ignore('dedupMode', dedupMode, "must be 'window', 'pending' or 'replace'");
+  if (dedupMode === 'window') return undefined;
+  if (dedupId === undefined) throw argumentError(`the dedupMode '${dedupMode}' needs a dedupId`);
+  return dedupMode;
+}
+
+function maxDelayOf({ maxDelayMs }: MessageOptions, dedup_mode: string | undefined): number | undefined {
+  if (typeof maxDelayMs !== 'number' || dedup_mode !== 'replace') {
+    return ignore('maxDelayMs', maxDelayMs, "must be a number, and needs the dedupMode 'replace'");
+  }
+  checkInteger('maxDelayMs', maxDelayMs, SENT_FIELDS.max_delay_ms.schema);
+  return maxDelayMs;
+}
+
+function retryOf({ retry }: MessageOptions): object | undefined {
+  if (retry === undefined) return undefined;
+  const isSetting = ([name, value]: [string, unknown]): boolean =>
+    Object.hasOwn(RETRY_NAMES, name) && (value === undefined || typeof value === 'number');
+  if (typeof retry !== 'object' || retry === null || !Object.entries(retry).every(isSetting)) {
+    return ignore('retry', retry, 'may have only the numbers maxAttempts, backoffMinMs and backoffMaxMs');
+  }
+  const { maxAttempts: max_attempts, backoffMinMs: backoff_min_ms, backoffMaxMs: backoff_max_ms } = retry;
+  if ((max_attempts ?? backoff_min_ms ?? backoff_max_ms) === undefined) return undefined;
+  checkInteger('retry.maxAttempts', max_attempts, RETRY_FIELDS.max_attempts);
+  checkInteger('retry.backoffMinMs', backoff_min_ms, RETRY_FIELDS.backoff_min_ms);
+  checkInteger('retry.backoffMaxMs', backoff_max_ms, RETRY_FIELDS.backoff_max_ms);
+  return { max_attempts, backoff_min_ms, backoff_max_ms };
+}
+
+/** A program for release 0.3.0 may pass its own value under the name of a later option. */
+function ignore(name: string, value: unknown, rule: string): undefined {
+  if (value !== undefined && value !== null) warnOnce(name, `${name} is ignored, because it ${rule}`);
 }
 
 function checkInteger(name: string, value: number | undefined, range: { minimum: number; maximum: number }): void {

@@ -1,5 +1,6 @@
+import { DedupMode } from '../../common/message_fields.js';
 import type { Command } from '../../paxos/replicated_log.js';
-import { decode } from '../../protocol/messages.js';
+import { decode, type SentMessage } from '../../protocol/messages.js';
 import { QueueError } from '../../protocol/queues/errors.js';
 import type { EncodedCatalogCommand } from '../named/replicated/catalog/feature.js';
 import { appendMessages } from '../named/replicated/leases/append.js';
@@ -62,7 +63,7 @@ export class AfterGapMachine extends StoreStateMachine {
     const { settings } = partition;
     partition.settings = { ...settings, max_bytes: 0 };
     // A durable source keeps its number from before the gap, so that its sender can repeat the lost messages.
-    const unnumbered = { ...send, durable_source: undefined };
+    const unnumbered = { ...send, durable_source: undefined, messages: send.messages.map(withoutPending) };
     try {
       state.change(partition, () =>
         appendMessages({ sequences: state.sequences, state_bytes: 0 }, partition, unnumbered, now),
@@ -87,4 +88,10 @@ export class AfterGapMachine extends StoreStateMachine {
     catalog.cluster_id = change.key_change.cluster_id;
     catalog.keys.put(change.key_change.key, change.key_change.revision);
   }
+}
+
+/** The command that settled the original may be left out, so a message of the mode `pending` is always stored. */
+function withoutPending(message: SentMessage): SentMessage {
+  if (message.dedup_mode !== DedupMode.pending) return message;
+  return { ...message, dedup_mode: DedupMode.window, dedup_digest: new Uint8Array(0) };
 }

@@ -110,11 +110,12 @@ export function skipCursors(group: GroupState, raise: (counter: number) => numbe
   group.features.cursor_gaps.push({ after, through: group.last_cursor });
 }
 
-/** Makes the messages in flight ready again, and all receipts void. The attempts stay counted. */
-function endLeases({ unsettled, leases }: LeaseGroup, last_lease: number): void {
+/** Makes the messages in flight ready again, unless they were aborted, and all receipts void. Attempts stay counted. */
+function endLeases({ unsettled, leases, control }: LeaseGroup, last_lease: number): void {
   for (const delivery of unsettled.values()) {
     if (delivery.state === DeliveryState.IN_FLIGHT) unsettled.setState(delivery, DeliveryState.WAITING);
     delivery.lease = 0;
+    control?.endIfAborted(delivery.id);
   }
   leases.skipThrough(last_lease);
 }

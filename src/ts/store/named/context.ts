@@ -19,10 +19,12 @@ import { FullDiskGate } from './master/full_disk.js';
 import { SendThrottle } from './master/methods/send_throttle.js';
 import { Workers } from './master/methods/workers.js';
 import { Holders } from './master/results/holders.js';
+import type { Timings } from './master/results/timings.js';
 import { UnconfirmedLeases } from './master/subscriptions/unconfirmed_leases.js';
 import { MemoryBudget } from './memory/memory_budget.js';
 import { encodePartitionCommand, NAMED_QUEUES_LEVEL, type Times } from './replicated/leases/command.js';
 import type { PartitionResults } from './replicated/leases/feature.js';
+import type { LeaseGroup } from './replicated/leases/lease_group.js';
 import type { Partition } from './replicated/leases/partition.js';
 import type { GroupPartitions } from './replicated/leases/state.js';
 
@@ -98,6 +100,8 @@ export class QueueContext {
   readonly options: NamedQueuesOptions;
   readonly workers: Workers;
   readonly holders = new Holders();
+  /** Has only the groups whose leases this replica has served. */
+  readonly timings = new WeakMap<LeaseGroup, Timings>();
   readonly unconfirmed = new UnconfirmedLeases(this);
   readonly memory = new MemoryBudget(this);
   readonly full_disk = new FullDiskGate(this);

@@ -5,6 +5,7 @@ import type { Account } from './memory/accounts.js';
 import type { MemoryBudget } from './memory/memory_budget.js';
 import type { NamedQueues } from './named_queues.js';
 import type { Partition } from './replicated/leases/partition.js';
+import { observeTimings } from './timing_metrics.js';
 
 type Kind = 'gauge' | 'counter';
 type QueueField = Exclude<keyof PartitionCounts, 'groups'>;
@@ -53,7 +54,12 @@ const GROUP_METRICS: readonly (readonly [Kind, string, keyof PartitionCounts['gr
   ],
   ['counter', 'dead_lettered_total', 'dead_lettered', 'Messages of a lease group that became dead letters'],
   ['counter', 'expired_total', 'expired', 'Messages that outlived retention_ms before a lease group settled them'],
-  ['counter', 'discarded_total', 'discarded', 'Messages of a lease group that were purged or cancelled'],
+  [
+    'counter',
+    'discarded_total',
+    'discarded',
+    'Messages of a lease group that were purged, cancelled, aborted or replaced',
+  ],
 ];
 
 const SCHEDULE_METRICS: readonly (readonly [Kind, string, 'count' | 'sent_runs' | 'missed_runs', string])[] = [
@@ -123,6 +129,22 @@ export function observeNamedQueues(metrics: ReplicaMetrics, { context, status, w
       ),
     );
   }
+  const replaced_help = 'Messages of a named queue that a later one with the same dedup_id replaced';
+  register('counter', 'phxqueue_queue_replaced_total', replaced_help, ['queue'], () =>
+    allStats().flatMap(([{ queue, control }]) =>
+      control === null ? [] : { series: queue.name, owner: `${queue.queue_uid}`, value: control.replaced_count },
+    ),
+  );
+  const aborts_help = 'Messages that were aborted while they waited or ran in a lease group';
+  register('counter', 'phxqueue_group_aborts_total', aborts_help, ['queue', 'group'], () =>
+    allStats().flatMap(([{ queue, groups }]) =>
+      [...groups.values()].flatMap(({ entry, control }) => {
+        const [series, owner] = [`${queue.name} ${entry.name}`, `${queue.queue_uid} ${entry.group_id}`];
+        return control === null ? [] : { series, owner, value: control.abort_count };
+      }),
+    ),
+  );
+  observeTimings(metrics.registry, context);
   const tenants_help = 'Tenants that have messages in a lease group';
   register('gauge', 'phxqueue_group_tenants', tenants_help, ['queue', 'group'], () =>
     allStats().flatMap(([{ queue, shared }]) =>

@@ -3,9 +3,10 @@
 import { encode, type ForwardedMessage, type QueueEntry } from '../../protocol/messages.js';
 import { checkInteger, hasReason, QueueError } from '../../protocol/queues/errors.js';
 import { ACK_SENDS_MAX, checkBatch } from '../../protocol/queues/limits.js';
-import { checkMessage } from '../../protocol/queues/message.js';
+import { checkMessage, usesLevel4 } from '../../protocol/queues/message.js';
 import type { CatalogClient } from './catalog_client.js';
-import type { CallOptions } from './connection.js';
+import type { CallOptions, QueueConnection } from './connection.js';
+import { checkLevelOfFields } from './control_level.js';
 import { partitionOf } from './partitioning.js';
 import type { OutgoingMessage } from './sender.js';
 
@@ -25,6 +26,7 @@ export interface AckSend {
  * if a message is invalid. `first_number` spreads the messages without a key over the partitions.
  */
 export async function bindSends(
+  connection: QueueConnection,
   catalog: CatalogClient,
   acks: readonly (readonly AckSend[])[],
   first_number: number,
@@ -38,8 +40,18 @@ export async function bindSends(
   );
   const targets = new Map<string, QueueEntry | QueueError>();
   const names = new Set(all.map(({ queue }) => queue)).values();
+  const with_level_4 = all.filter(({ message }) => usesLevel4(message));
   const lookUpRest = async (): Promise<void> => {
-    for (const name of names) targets.set(name, await lookUp(catalog, name, options));
+    for (const name of names) {
+      const target = await lookUp(catalog, name, options);
+      targets.set(name, target);
+      if (target instanceof QueueError) continue;
+      const messages = with_level_4.flatMap(({ queue, message }) => (queue === name ? message : []));
+      await checkLevelOfFields(connection, messages, target.partitions, options)?.catch((error: unknown) => {
+        if (!(error instanceof QueueError)) throw error;
+        targets.set(name, error);
+      });
+    }
   };
   await Promise.all(Array.from({ length: LOOKUPS_MAX }, lookUpRest));
   let number = first_number;

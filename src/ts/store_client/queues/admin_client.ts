@@ -1,13 +1,14 @@
 import type { ListTenantsResponse, QueueEntry } from '../../protocol/messages.js';
 import { checkArgument, checkInteger, hasReason, QueueError } from '../../protocol/queues/errors.js';
 import { parseMessageId } from '../../protocol/queues/ids.js';
-import { checkBatch } from '../../protocol/queues/limits.js';
+import { BATCH_MESSAGES_MAX, checkBatch } from '../../protocol/queues/limits.js';
 import { compareTenants, type TenantRank } from '../../protocol/queues/methods.js';
 import { DEFAULT_GROUP } from '../../protocol/queues/settings.js';
 import type { CatalogClient, GroupOfQueue } from './catalog_client.js';
 import type { CallOptions, QueueConnection } from './connection.js';
 import { eachPartition } from './each_partition.js';
-import { type ListOptions, type MessagePage, readPage } from './message_pages.js';
+import { readFinishedPage } from './finished_pages.js';
+import { type ListOptions, type MessagePage, PAGE_SIZE, readPage } from './message_pages.js';
 import { partitionOfKey } from './partitioning.js';
 import { type QueueStats, readStats } from './queue_stats.js';
 import { type FoundMessage, requireId, type StatusClient } from './status_client.js';
@@ -165,9 +166,15 @@ export class AdminClient {
     });
   }
 
-  /** Reads a page of a group's messages without leasing them, partition by partition. */
+  /** Reads a page of a group's messages without leasing them. */
   async listMessages(name: string, options: ListOptions = {}): Promise<MessagePage> {
-    const list = (target: GroupOfQueue): Promise<MessagePage> => readPage(this.#connection, target, options);
+    const { outcome, order, limit = PAGE_SIZE } = options;
+    const is_for_finished = outcome !== undefined || order === 'desc';
+    const { state = is_for_finished ? 'settled' : 'ready' } = options;
+    checkInteger('limit', limit, 1, BATCH_MESSAGES_MAX);
+    checkArgument(state === 'settled' || !is_for_finished, 'state must be settled with outcome or order=desc', 'state');
+    const read = state === 'settled' ? readFinishedPage : readPage;
+    const list = (target: GroupOfQueue): Promise<MessagePage> => read(this.#connection, target, limit, options);
     if (options.group === undefined) {
       const queue = await this.#catalog.getQueue(name, options);
       if (queue.groups.length === 0 && queue.pub_id === 0) return list({ queue, group_id: 0 });

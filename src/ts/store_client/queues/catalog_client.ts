@@ -11,6 +11,7 @@ import { checkArgument, checkInteger, hasReason, QueueError } from '../../protoc
 import { BATCH_MESSAGES_MAX } from '../../protocol/queues/limits.js';
 import type { ArgumentsOf } from '../../protocol/queues/methods.js';
 import {
+  CONTROL_SETTINGS,
   checkName,
   checkOverrides,
   checkSettings,
@@ -19,6 +20,7 @@ import {
   toPatch,
 } from '../../protocol/queues/settings.js';
 import type { CallOptions, QueueConnection } from './connection.js';
+import { checkControlLevel, hasControlLevel } from './control_level.js';
 
 /** The settings of a new queue, and its groups. */
 export interface NewQueueSettings extends Partial<QueueSettings> {
@@ -224,13 +226,23 @@ export class CatalogClient {
     this.#cache.delete(name);
   }
 
-  /** Below feature level 3, the settings of that level may only be turned off, which they are already. */
+  /** Below its feature level, a setting may only be turned off, which it is already. */
   async #patchOf(settings: Partial<QueueSettings>, options: CallOptions | undefined): Promise<Init<SettingsPatch>> {
-    const given = JOBS_SETTINGS.filter((field) => settings[field] !== undefined);
-    const used = given.find((field) => settings[field]);
-    if (used !== undefined) await this.#connection.checkJobsLevel(used, options);
-    if (given.length === 0 || (await this.#connection.hasJobsLevel(options))) return toPatch(settings);
-    return toPatch({ ...settings, ...Object.fromEntries(given.map((field) => [field, undefined])) });
+    const connection = this.#connection;
+    const isGiven = (field: keyof QueueSettings): boolean => settings[field] !== undefined;
+    const [jobs, control] = [JOBS_SETTINGS.filter(isGiven), CONTROL_SETTINGS.filter(isGiven)];
+    const [used_jobs, used_control] = [jobs, control].map((given) => given.find((field) => settings[field]));
+    if (used_control !== undefined)
+      await checkControlLevel(connection, used_control, connection.topology().stores, options);
+    if (used_jobs !== undefined) await connection.checkJobsLevel(used_jobs, options);
+    const left_out = jobs.length === 0 || (await connection.hasJobsLevel(options)) ? [] : jobs;
+    if (
+      control.length > 0 &&
+      !(await hasControlLevel(connection, [await connection.findCatalog(options ?? {})], options))
+    ) {
+      left_out.push(...control);
+    }
+    return toPatch({ ...settings, ...Object.fromEntries(left_out.map((field) => [field, undefined])) });
   }
 
   #remember(name: string, { queue, created }: QueueResponse): ChangedQueue {

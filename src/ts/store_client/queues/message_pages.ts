@@ -1,8 +1,9 @@
 /** Lists the messages of a group in pages. A page token has the form "partition index-position". */
 import type { MessageDetails, QueueEntry, StoredMessage } from '../../protocol/messages.js';
-import { checkArgument, checkInteger } from '../../protocol/queues/errors.js';
-import { BATCH_BYTES_MAX, BATCH_MESSAGES_MAX } from '../../protocol/queues/limits.js';
-import type { LISTED_STATES, MessageState } from '../../protocol/queues/methods.js';
+import { checkArgument } from '../../protocol/queues/errors.js';
+import { formatMessageId } from '../../protocol/queues/ids.js';
+import { BATCH_BYTES_MAX } from '../../protocol/queues/limits.js';
+import type { MessageOutcome, MessageState } from '../../protocol/queues/methods.js';
 import type { GroupOfQueue } from './catalog_client.js';
 import type { CallOptions, QueueConnection } from './connection.js';
 import { type Message, toMessage } from './receiver.js';
@@ -12,8 +13,10 @@ export interface MessageStatus {
   readonly group: string;
   readonly state: MessageState;
   readonly attempts: number;
-  /** The last error of a dead letter. */
+  /** The last error of a dead letter, or the reason of an abort. */
   readonly reason: string;
+  /** For a replaced message: the id of the last message of its series. */
+  readonly replaced_by?: string;
   /** Absent in the reply of a store of release 0.2.0. */
   readonly details?: MessageDetails | undefined;
 }
@@ -22,8 +25,15 @@ export interface MessageStatus {
 export interface ListOptions extends CallOptions {
   /** @default 'default', or no group if the queue has none */
   readonly group?: string;
-  /** @default 'ready' */
-  readonly state?: (typeof LISTED_STATES)[number];
+  /**
+   * `settled` selects the finished messages of the history, including its dead letters.
+   * @default 'settled' with `outcome` or with the `order` 'desc', and otherwise 'ready'
+   */
+  readonly state?: MessageState;
+  /** @default all outcomes */
+  readonly outcome?: MessageOutcome;
+  /** @default 'asc' */
+  readonly order?: 'asc' | 'desc';
   /** @default all keys */
   readonly key?: string;
   /** @default all tenants, or with `key` no tenant */
@@ -42,16 +52,17 @@ export interface MessagePage {
   readonly next: string;
 }
 
-const PAGE_SIZE = 100;
+/** The default of `ListOptions.limit`. */
+export const PAGE_SIZE = 100;
 
 /** Reads one page, partition by partition. */
 export async function readPage(
   connection: QueueConnection,
   { queue, group_id }: GroupOfQueue,
+  limit: number,
   options: ListOptions,
 ): Promise<MessagePage> {
-  const { state = 'ready', key, tenant, reason, after = '', limit = PAGE_SIZE } = options;
-  checkInteger('limit', limit, 1, BATCH_MESSAGES_MAX);
+  const { state = 'ready', key, tenant, reason, after = '' } = options;
   checkArgument(/^(?:\d{1,4}-\d{1,16})?$/.test(after), 'after must be the next of an earlier page', 'after');
   if (tenant || reason) await connection.checkJobsLevel('selecting by tenant or by error', options, queue.partitions);
   const messages: MessagePage['messages'] = [];
@@ -61,23 +72,35 @@ export async function readPage(
     if (messages.length === limit) return { messages, next: `${index}-0` };
     const request = { state, key, tenant, reason, after: position, limit: limit - messages.length };
     const page = await connection.callPartition('ListMessages', { queue, index, group_id }, request, options);
-    bytes += page.messages.reduce((total, { message, details }) => total + message.length + errorsLength(details), 0);
+    bytes += page.messages.reduce((total, stored) => total + sizeOfStored(stored), 0);
     if (messages.length > 0 && bytes > BATCH_BYTES_MAX) return { messages, next: `${index}-0` };
-    for (const stored of page.messages) {
-      messages.push({ ...statusOf(queue, stored), ...toMessage(queue, { index, id: stored.id }, stored.message) });
-    }
+    for (const stored of page.messages) messages.push(listedMessage(queue, index, stored));
     if (page.next !== 0) return { messages, next: `${index}-${page.next}` };
   }
   return { messages, next: '' };
 }
 
+/** Converts an element of a partition's page from its wire form. */
+export function listedMessage(queue: QueueEntry, index: number, stored: StoredMessage): Message & MessageStatus {
+  return { ...statusOf(queue, index, stored), ...toMessage(queue, { index, id: stored.id }, stored.message) };
+}
+
+/** The size of the record, the errors and the result of an element of a page. */
+export function sizeOfStored({ message, details }: StoredMessage): number {
+  return message.length + errorsLength(details) + (details?.result.length ?? 0);
+}
+
 /** Converts the state of a message from its wire form. */
 export function statusOf(
-  { groups }: QueueEntry,
+  queue: QueueEntry,
+  index: number,
   { group_id, state, attempts, reason, details }: StoredMessage,
 ): MessageStatus {
-  const group = groups.find((each) => each.group_id === group_id && !each.uses_cursors)?.name ?? '';
-  return { group, state: state as MessageState, attempts, reason, details };
+  const group = queue.groups.find((each) => each.group_id === group_id && !each.uses_cursors)?.name ?? '';
+  const status = { group, state: state as MessageState, attempts, reason, details };
+  return details?.replaced_by
+    ? { replaced_by: formatMessageId(queue, { index, id: details.replaced_by }), ...status }
+    : status;
 }
 
 /** The size of the bodies and errors of a page. */

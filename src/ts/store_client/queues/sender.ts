@@ -6,6 +6,7 @@ import { checkBatch } from '../../protocol/queues/limits.js';
 import { checkMessage, LEVEL_3_FIELDS, needsLevel3 } from '../../protocol/queues/message.js';
 import type { CatalogClient } from './catalog_client.js';
 import type { CallOptions, QueueConnection } from './connection.js';
+import { checkLevelOfFields } from './control_level.js';
 import { partitionOf } from './partitioning.js';
 import { type Numbering, SendWindow } from './send_window.js';
 
@@ -118,6 +119,8 @@ export class PartitionSender {
     if (needsLevel3(messages)) {
       await this.#connection.checkJobsLevel(LEVEL_3_FIELDS, options, queue.partitions.slice(index, index + 1));
     }
+    const checking = checkLevelOfFields(this.#connection, messages, queue.partitions.slice(index, index + 1), options);
+    if (checking !== undefined) await checking;
     const producer_id = producer?.id ?? this.#producer_id;
     const call = (
       numbering: Numbering & { age_ms?: number | undefined },

@@ -81,6 +81,8 @@ export interface ExtendOptions extends SettleOptions {
   readonly if_deadline?: number;
   /** With `if_deadline`: gets the receipt's index and the deadline of each lease that stays longer than requested. */
   readonly onLonger?: (index: number, deadline: number) => void;
+  /** Gets the index of each receipt whose message has been aborted. Its lease is extended all the same. */
+  readonly onAbortRequested?: (index: number) => void;
 }
 
 /** Options of a release. */
@@ -104,7 +106,7 @@ export type SettleResults = (QueueError | null)[];
 const NO_RESULT = new Uint8Array(0);
 
 /** The options of all four actions that concern the calls to stores. */
-type PartOptions = AckOptions & Pick<ExtendOptions, 'if_deadline' | 'onLonger'>;
+type PartOptions = AckOptions & Pick<ExtendOptions, 'if_deadline' | 'onLonger' | 'onAbortRequested'>;
 
 type Action = Init<Omit<Settlement, 'ids' | 'leases' | 'deadlines'>>;
 
@@ -225,10 +227,11 @@ export class Settler {
             part.map(([position]) => options?.results?.[position]),
           )
         : action;
-      const onLonger = options?.onLonger;
-      const own_options = onLonger && {
+      const { onLonger, onAbortRequested } = options ?? {};
+      const own_options = (onLonger ?? onAbortRequested) && {
         ...options,
-        onLonger: (at: number, deadline: number) => onLonger(part[at]?.[0] ?? 0, deadline),
+        onLonger: (at: number, deadline: number) => onLonger?.(part[at]?.[0] ?? 0, deadline),
+        onAbortRequested: (at: number) => onAbortRequested?.(part[at]?.[0] ?? 0),
       };
       const outcomes = await this.#call(queue, own, own_action, own_options ?? options, own_sends, refused_by_client);
       for (const [at, [position]] of part.entries()) results[position] = outcomes[at] ?? null;
@@ -240,7 +243,7 @@ export class Settler {
   #bind(sends: readonly (readonly AckSend[])[], options: CallOptions): ReturnType<typeof bindSends> {
     const first_number = this.#sent_count;
     for (const { length } of sends) this.#sent_count += length;
-    return bindSends(this.#catalog, sends, first_number, options);
+    return bindSends(this.#connection, this.#catalog, sends, first_number, options);
   }
 
   /** Settles receipts of one partition and group. */
@@ -272,6 +275,7 @@ export class Settler {
       if (if_deadline === undefined && reply.deadlines.length > 0) reply = await call(reply.deadlines);
       const { applied, refused, out_of_order, is_store_full, deadlines } = reply;
       for (const [at, deadline] of deadlines.entries()) if (deadline > 0) options?.onLonger?.(at, deadline);
+      for (const at of reply.abort_requested) options?.onAbortRequested?.(at);
       const failureOf = (at: number): QueueError => {
         if (out_of_order.includes(at)) return outOfOrderError();
         return refused.includes(at) ? noRoomError(queue, is_store_full) : leaseLost();

@@ -5,6 +5,7 @@ import { messageIdFormatter } from '../../protocol/queues/ids.js';
 import { checkKey } from '../../protocol/queues/limits.js';
 import type { CatalogClient } from './catalog_client.js';
 import type { CallOptions, QueueConnection } from './connection.js';
+import { checkLevelOfFields } from './control_level.js';
 import { eachPartition } from './each_partition.js';
 import { type OutgoingMessage, type SendResult, splitByPartition } from './sender.js';
 
@@ -50,6 +51,7 @@ export class SourceClient {
     checkInteger('source.first_sequence', first_sequence, 1, 2 ** 52);
     checkInteger('source.previous_sequence', previous_sequence ?? 0, 0, first_sequence - 1);
     if (messages.length === 0) return [];
+    await checkLevelOfFields(this.#connection, messages, queue.partitions, options);
     // Every gateway must choose the same partition for a message without a key, so this hash never changes.
     const seed = createHash('sha256').update(id).digest().readBigUInt64BE();
     const parts = splitByPartition(queue, messages, seed, first_sequence);

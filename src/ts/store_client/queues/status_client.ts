@@ -1,13 +1,15 @@
 import { Backoff } from '../../common/backoff.js';
 import { sleep } from '../../common/environment.js';
+import { cutText } from '../../common/error_text.js';
 import type { MessagesResponse, QueueEntry, ScanProgress, ScanResponse } from '../../protocol/messages.js';
 import { checkInteger, hasReason, QueueError } from '../../protocol/queues/errors.js';
 import { type MessageAddress, parseMessageId } from '../../protocol/queues/ids.js';
-import { checkBatch, checkKey, RECEIVE_WAIT_MS_MAX } from '../../protocol/queues/limits.js';
+import { checkBatch, checkKey, REASON_BYTES_MAX, RECEIVE_WAIT_MS_MAX } from '../../protocol/queues/limits.js';
 import type { ArgumentsOf } from '../../protocol/queues/methods.js';
 import { settingsOf } from '../../protocol/queues/settings.js';
 import type { CatalogClient } from './catalog_client.js';
 import type { CallOptions, QueueConnection } from './connection.js';
+import { checkControlLevel } from './control_level.js';
 import { eachPartition } from './each_partition.js';
 import { type MessageStatus, statusOf } from './message_pages.js';
 import { partitionOfKey } from './partitioning.js';
@@ -119,6 +121,30 @@ export class StatusClient {
       : this.#catalog.withGroup(name, group, options, ({ queue, group_id }) => run(queue, group_id));
   }
 
+  /** Aborts a message in one group, or else in all. Resolves to the message with its status afterwards. */
+  abort(
+    name: string,
+    id: string,
+    { group, reason = '' }: { readonly group?: string; readonly reason?: string },
+    options?: CallOptions,
+  ): Promise<FoundMessage> {
+    const run = async (queue: QueueEntry, group_id: number): Promise<FoundMessage> => {
+      const { index, id: number } = requireId(queue, id);
+      await checkControlLevel(
+        this.#connection,
+        'aborting a message',
+        queue.partitions.slice(index, index + 1),
+        options,
+      );
+      const fields = { id: number, reason: cutText(reason, REASON_BYTES_MAX) };
+      const reply = await this.#connection.callPartition('AbortMessage', { queue, index, group_id }, fields, options);
+      return this.#toFound(queue, index, reply, options);
+    };
+    return group === undefined
+      ? this.#catalog.withQueue(name, options, (queue) => run(queue, 0))
+      : this.#catalog.withGroup(name, group, options, ({ queue, group_id }) => run(queue, group_id));
+  }
+
   /** Reads the names of a group's workers. */
   listWorkers(name: string, group: string, options?: CallOptions): Promise<string[]> {
     return this.#catalog.withGroup(name, group, options, async (target) => {
@@ -219,7 +245,10 @@ export class StatusClient {
     const is_stale = messages.some(({ group_id }) => group_id > queue.last_group_id);
     const current = is_stale ? await this.#catalog.getQueue(queue.name, options) : queue;
     const { id = 0, message = new Uint8Array(0) } = messages[0] ?? {};
-    return { groups: messages.map((stored) => statusOf(current, stored)), ...toMessage(queue, { index, id }, message) };
+    return {
+      groups: messages.map((stored) => statusOf(current, index, stored)),
+      ...toMessage(queue, { index, id }, message),
+    };
   }
 }
 

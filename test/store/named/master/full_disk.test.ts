@@ -102,6 +102,7 @@ test('after every command has been repeated on a full disk, a drain, a purge and
     purge: [['no write', () => ({ change: change() })]],
     purge_matching: [['store_full', () => ({ tenant_hash: 1, from: 1, before: 2 })]],
     cancel: [['store_full', () => UNKNOWN_ID]],
+    abort: [['store_full', () => ({ id: UNKNOWN_ID, change: change() })]],
     dead_letters: [
       ['no write', () => ({ change: change() })],
       ['store_full', () => ({ ids: [UNKNOWN_ID] })],

@@ -10,7 +10,7 @@ import type { PartitionResults } from '../replicated/leases/feature.js';
 import { historyBytes } from '../replicated/leases/history.js';
 import type { LeaseGroup } from '../replicated/leases/lease_group.js';
 import type { Partition } from '../replicated/leases/partition.js';
-import { isAcknowledgeable } from '../replicated/leases/settle.js';
+import { awaitsLateAck, isAcknowledgeable } from '../replicated/leases/settle.js';
 import type { GroupPartitions } from '../replicated/leases/state.js';
 import { hasExpiredData } from '../replicated/leases/tick.js';
 import { FullDiskAllowance, fullDiskError, helpsToDrain } from './catalog/allowance.js';
@@ -60,6 +60,7 @@ const RULES: Rules = {
   lease: () => 'paced',
   purge_matching: () => 'paced',
   cancel: () => 'paced',
+  abort: () => 'paced',
   carry: () => 'carry',
   forwarded({ target, through }, { partition }) {
     const oldest = target && partition().waiting_sends.to(target)?.refs.first;
@@ -214,7 +215,7 @@ function repeatedAcks(group: LeaseGroup, { ids, leases }: Settlement): boolean[]
       delivery !== undefined && delivery.lease !== 0 && delivery.lease === leases[index] && isAcknowledgeable(delivery)
     );
   };
-  return ids.some(isOpen)
+  return ids.some(isOpen) || leases.some((lease) => awaitsLateAck(group, lease))
     ? null
     : ids.map((_, index) => group.leases.endingOf(leases[index] ?? 0) === SettleAction.ACK);
 }

@@ -58,6 +58,8 @@ export function usageOf(partition: Partition): Usage {
   const links_bytes = (shared?.chains.key_count ?? 0) > 0 ? messages.count * LINKS_BYTES : 0;
   const lanes_bytes = shared?.lanes.memory_bytes ?? 0;
   let history_bytes = history_share * (messages.state_bytes + links_bytes + lanes_bytes);
+  history_bytes +=
+    ((partition.control?.state_bytes ?? 0) * history_count) / Math.max(1, messages.count + delayed.table.count);
   let heap_bytes = dedup.count * STATE_WEIGHTS.dedup_id + (1 - history_share) * lanes_bytes;
   const future_lanes_bytes = delayed.lane_count * LIST_BYTES;
   heap_bytes += future_lanes_bytes + partition.delayed_tenant_bytes + (partition.schedules?.heap_bytes ?? 0);

@@ -1,5 +1,6 @@
 /** Drives the state machine of one Paxos group with encoded commands and explicit times. It starts no timers. */
 import { deepStrictEqual, ok } from 'node:assert';
+import { DedupMode } from '../../../../../src/ts/common/message_fields.js';
 import { FEATURE_LEVEL_MAX, JOBS_LEVEL } from '../../../../../src/ts/paxos/features/levels.js';
 import type {
   GroupEntry,
@@ -7,6 +8,7 @@ import type {
   PartitionCommand,
   QueueEntry,
   QueueSettings,
+  RetrySettings,
   SendCommand,
   Settlement,
 } from '../../../../../src/ts/protocol/messages.js';
@@ -94,6 +96,9 @@ export interface Message {
   readonly key?: string;
   readonly delay_ms?: number;
   readonly dedup_id?: string;
+  readonly dedup_mode?: keyof typeof DedupMode;
+  readonly max_delay_ms?: number;
+  readonly retry?: Init<RetrySettings>;
   readonly sequence?: number;
   readonly priority?: number;
   readonly tenant?: string;
@@ -229,6 +234,9 @@ export class TestQueue {
         key = '',
         delay_ms,
         dedup_id,
+        dedup_mode = 'window',
+        max_delay_ms,
+        retry,
         sequence,
         priority = DEFAULT_PRIORITY,
         tenant = '',
@@ -239,6 +247,9 @@ export class TestQueue {
         lane: laneOf(tenantHash(tenant, NONCE), priority),
         due_ms: delay_ms === undefined ? undefined : this.wall_ms + delay_ms,
         dedup_digest: dedup_id === undefined ? undefined : digestOf(dedup_id),
+        dedup_mode: DedupMode[dedup_mode],
+        max_delay_ms,
+        retry,
         sequence,
       };
     });

@@ -1,6 +1,5 @@
 /** The master's side of waiting sends: it proposes the acks that bring them, and lists and drops them for operators. */
 
-import { CONTROL_LEVEL } from '../../../../paxos/features/levels.js';
 import {
   decode,
   type ForwardedMessage,
@@ -31,10 +30,11 @@ import { countOf } from '../../replicated/changes/records.js';
 import { followsRefusedAck, needsRefusalMark, sendsOfEachAck } from '../../replicated/forwarding/ack_with_sends.js';
 import type { TargetSends } from '../../replicated/forwarding/waiting_sends.js';
 import type { MessageRef } from '../../replicated/leases/message_ref.js';
+import { awaitsLateAck } from '../../replicated/leases/settle.js';
 import type { Handlers } from '../../service.js';
 import type { Forwarder } from '../background/forwarder.js';
 import { admitInPartition } from '../change_admission.js';
-import { checkJobsLevel } from '../jobs_level.js';
+import { checkJobsLevel, hasControlLevel } from '../jobs_level.js';
 
 /** The size of the largest valid message as a record, with room to spare. A larger record is not decoded. */
 const RECORD_BYTES_MAX = 1_200 * 1024;
@@ -64,7 +64,8 @@ export async function proposeAckWithSends(
   const has_space = context.options.hasSpace(paxos_group) && context.state(paxos_group).has_space;
   // A queue that has used up its memory must still be able to drain, although all of its acks may have messages.
   const has_memory = partition.waiting_sends.count < DRAINING_SENDS_MAX || context.memory.hasRoom(partition);
-  const isOpen = (index: number): boolean => unsettled.get(ids[index] ?? 0)?.lease === leases[index];
+  const isOpen = (index: number): boolean =>
+    unsettled.get(ids[index] ?? 0)?.lease === leases[index] || awaitsLateAck(group, leases[index] ?? 0);
   const sends = sendsOfEachAck(request);
   // The replicas check again. This check keeps the bodies of refused and repeated acks out of the log.
   const left_out = [...sends.keys()].filter((index) => {
@@ -73,7 +74,7 @@ export async function proposeAckWithSends(
       messages.length > 0 && !(isOpen(index) && has_space && has_memory && partition.waiting_sends.hasRoom(messages))
     );
   });
-  const has_marks = context.options.log.featureLevel(paxos_group) >= CONTROL_LEVEL;
+  const has_marks = hasControlLevel(context, paxos_group);
   const needsMark = (ack: RefusedAck): boolean => has_marks && needsRefusalMark(group, ack);
   const refused_by_client = request.refused_by_client.filter(needsMark);
   const changesNothing = (index: number): boolean =>

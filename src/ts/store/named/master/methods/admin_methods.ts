@@ -13,13 +13,7 @@ import {
   GROUPS_MAX,
   PUB_PARTITIONS_MAX,
 } from '../../../../protocol/queues/limits.js';
-import {
-  checkName,
-  checkOverrides,
-  checkSettings,
-  fromPatch,
-  jobsSettingOf,
-} from '../../../../protocol/queues/settings.js';
+import { checkName, checkOverrides, checkSettings, fromPatch } from '../../../../protocol/queues/settings.js';
 import type { KeyMethod } from '../../../keys/key_methods.js';
 import type { QueueContext } from '../../context.js';
 import type { RecordReader } from '../../record_reader.js';
@@ -27,7 +21,7 @@ import { countOf } from '../../replicated/changes/records.js';
 import type { Handlers } from '../../service.js';
 import { admitForGroup, refused } from '../change_admission.js';
 import type { WaitingSendMethod } from '../forwarding/waiting_send_methods.js';
-import { checkJobsLevel } from '../jobs_level.js';
+import { checkLevelOfSettings } from '../jobs_level.js';
 import type { PushMethod } from '../push/push_methods.js';
 import { messageNotFound } from '../results/reports.js';
 import type { StatusMethod } from '../results/status_methods.js';
@@ -63,8 +57,7 @@ export function adminMethods(context: QueueContext, reader: RecordReader): Pick<
     async InstallPartition(target, { config }) {
       checkConfig(target, config);
       context.checkMaster(context.paxosGroupOf(target));
-      const setting = config?.queue && jobsSettingOf(config.queue);
-      if (setting !== undefined) checkJobsLevel(context, context.paxosGroupOf(target), setting);
+      if (config?.queue !== undefined) checkLevelOfSettings(context, context.paxosGroupOf(target), config.queue);
       await context.apply(target, 'install', config);
       return {};
     },

@@ -14,6 +14,7 @@ import type { MessageRef } from '../../replicated/leases/message_ref.js';
 import type { Partition } from '../../replicated/leases/partition.js';
 import { type MessageStatus, statusOf, statusOfDeadLetter } from '../../replicated/leases/status.js';
 import { searchDeadLetters } from '../results/dead_letter_search.js';
+import { listFinished } from '../results/finished.js';
 import { type Report, type Reporter, textsOf } from '../results/reports.js';
 
 /** Maximum number of messages that one request examines in each table, so that a search by key stays short. */
@@ -34,13 +35,14 @@ export async function listMessages(
   request: ListMessagesRequest,
 ): Promise<Init<MessagesResponse>> {
   const { after, limit, reason } = request;
-  const state = LISTED_STATES.find((each) => each === request.state);
-  checkArgument(state !== undefined, `state must be one of ${LISTED_STATES.join(', ')}`);
+  const state = request.state === 'settled' ? 'settled' : LISTED_STATES.find((each) => each === request.state);
+  checkArgument(state !== undefined, `state must be one of ${LISTED_STATES.join(', ')}, settled`);
   checkArgument(reason === '' || state === 'dead', 'only dead letters can be selected by their error', 'reason');
   checkInteger('limit', limit, 1, BATCH_MESSAGES_MAX);
   checkInteger('after', after, 0);
   checkKey('key', request.key);
   checkKey('tenant', request.tenant);
+  if (state === 'settled') return listFinished(context, reporter, target, request);
   const partition = context.partition(target);
   const group = target.group_id === 0 ? undefined : partition.group(target.group_id);
   const search = { from: after + 1, before: Number.POSITIVE_INFINITY, reason };
@@ -56,6 +58,8 @@ export async function listMessages(
     bytes += textsOf(status).reduce((sum, { length }) => sum + length, ref.length);
     if (page.length === limit || (page.length > 0 && bytes > BATCH_BYTES_MAX)) end = Math.min(end, ref.position);
     if (ref.position >= end) break;
+    // A message that this group has aborted may still be delayed for the others.
+    if (status.outcome === 'aborted') continue;
     // A dead letter may have been removed while the search read the errors.
     if (state !== 'dead' || group?.dead.has(ref.position) === true) page.push(reporter.report(group, status));
   }

@@ -1,5 +1,5 @@
 /** The RPC methods that read and change the catalog. */
-import { JOBS_LEVEL } from '../../../../paxos/features/levels.js';
+import { CONTROL_LEVEL, JOBS_LEVEL } from '../../../../paxos/features/levels.js';
 import type {
   GroupEntry,
   GroupRequest,
@@ -10,7 +10,7 @@ import type {
 import { checkArgument, checkInteger, QueueError } from '../../../../protocol/queues/errors.js';
 import { BATCH_MESSAGES_MAX } from '../../../../protocol/queues/limits.js';
 import { withoutCredentials } from '../../../../protocol/queues/push.js';
-import { fromPatch, jobsSettingOf } from '../../../../protocol/queues/settings.js';
+import { checkConcurrency, fromPatch } from '../../../../protocol/queues/settings.js';
 import type { QueueContext } from '../../context.js';
 import { CATALOG_GROUP } from '../../replicated/catalog/feature.js';
 import type { Handlers } from '../../service.js';
@@ -24,7 +24,7 @@ import {
 import * as changes from '../catalog/changes.js';
 import { Directory } from '../catalog/directory.js';
 import { checkPlacement, storesForQueue } from '../catalog/placement.js';
-import { checkJobsLevel, hasJobsLevel } from '../jobs_level.js';
+import { checkLevelOfSettings, hasControlLevel, hasJobsLevel } from '../jobs_level.js';
 
 /** The methods that the catalog's master serves. */
 export type CatalogMethod =
@@ -53,8 +53,8 @@ export function catalogMethods(context: QueueContext, master: CatalogMaster): Pi
     return { queue: directory.describe(after), created };
   };
   const checkLevel = (entry: QueueEntry): QueueEntry => {
-    const setting = jobsSettingOf(entry);
-    if (setting !== undefined) checkJobsLevel(context, CATALOG_GROUP, setting);
+    checkLevelOfSettings(context, CATALOG_GROUP, entry);
+    checkConcurrency(entry);
     return entry;
   };
   const changeGroup = (
@@ -111,8 +111,12 @@ export function catalogMethods(context: QueueContext, master: CatalogMaster): Pi
       const next = names.length > limit ? names[limit - 1] : '';
       const groups = Array.from({ length: context.options.log.groups }, (_, paxos_group) => paxos_group);
       const records_changes = groups.every((paxos_group) => hasJobsLevel(context, paxos_group));
-      const has_jobs_level = records_changes || (context.options.log.initial_level ?? 0) >= JOBS_LEVEL;
-      return { queues, next, has_catalog: directory.catalog.cluster_id !== 0, records_changes, has_jobs_level };
+      const { initial_level = 0 } = context.options.log;
+      const has_jobs_level = records_changes || initial_level >= JOBS_LEVEL;
+      const has_control_level =
+        initial_level >= CONTROL_LEVEL || groups.every((each) => hasControlLevel(context, each));
+      const has_catalog = directory.catalog.cluster_id !== 0;
+      return { queues, next, has_catalog, records_changes, has_jobs_level, has_control_level };
     },
     async PutGroup(target, request) {
       const decide = (directory: Directory, entry: QueueEntry, group: GroupEntry): QueueEntry =>

@@ -17,9 +17,11 @@ import type { QueueContext } from '../../context.js';
 import type { RecordReader } from '../../record_reader.js';
 import { digestOf, digestText } from '../../replicated/leases/digests.js';
 import type { LeaseGrant } from '../../replicated/leases/grant.js';
+import type { LeaseGroup } from '../../replicated/leases/lease_group.js';
 import { proposeAckWithSends } from '../forwarding/waiting_send_methods.js';
 import { hasJobsLevel } from '../jobs_level.js';
 import { detailsOf } from '../results/settlement.js';
+import { Timings } from '../results/timings.js';
 import type { Served, Subscriptions } from '../subscriptions/subscriptions.js';
 import { currentLeases } from './current_leases.js';
 import type { RateLimits } from './rate_limits.js';
@@ -71,6 +73,7 @@ export class Leasing {
     const { grants, waited_ms } = await this.#serve(target, request, caller);
     const group = this.#context.find(target)?.groups.get(target.group_id);
     this.#context.holders.granted(group, grants, request.worker);
+    if (group !== undefined && grants.length > 0) this.#timingsOf(group).granted(grants, this.#wallMs(target));
     const lease_ms = request.lease_ms || group?.settings.lease_ms;
     // A worker that has not waited was alive a moment ago.
     const may_have_vanished = request.confirms && request.waited_ms + waited_ms >= 1;
@@ -83,7 +86,8 @@ export class Leasing {
     });
     const keep_results = group?.settings.keep_results;
     const messages = grants.map(({ id, lease, attempt, isolate, first_received_at_ms }, index) => {
-      return { id, lease, attempt, isolate, first_received_at_ms, keep_results, message: records[index] };
+      const last_attempt = group?.isLastAttempt(id, attempt);
+      return { id, lease, attempt, isolate, first_received_at_ms, keep_results, last_attempt, message: records[index] };
     });
     const [available, next_priority] = [this.#watches.availableNow(target), this.#watches.nextPriority(target)];
     return { messages, available, lease_ms, waited_ms: Math.floor(waited_ms), needs_confirmation, next_priority };
@@ -128,21 +132,41 @@ export class Leasing {
             ...details,
           },
         };
-    if (has_sends) return proposeAckWithSends(this.#context, target, command.settlement, request);
+    const ends_attempt = is_nack || action === SettleAction.ACK;
+    const onAnswered = ends_attempt ? this.#timingsOf(group).settling(ids, leases, this.#wallMs(target)) : undefined;
+    if (has_sends) {
+      const response = await proposeAckWithSends(this.#context, target, command.settlement, request);
+      onAnswered?.(response.applied ?? []);
+      return response;
+    }
     this.#context.unconfirmed.confirm(target, leases);
     const applying = this.#context.apply(target, 'settle', command);
-    // An ack may free the keys, or the tenants' slots, for which other messages wait.
+    // An ack may free the keys or the slots for which other messages wait.
     const has_waiting = group.backlog_count + group.unsettled.ready.size + group.unsettled.blocked.size > 0;
     if (action === SettleAction.ACK && has_waiting) this.#watches.expect(partition, group, ids.length);
     const applied = await applying;
-    if (action === SettleAction.EXTEND && settlement.progress !== '') {
+    onAnswered?.(applied);
+    if (action !== SettleAction.EXTEND) return { applied };
+    if (settlement.progress !== '') {
       for (const [at, id] of ids.entries()) {
         if (applied[at]) this.#context.holders.reported(group, id, leases[at] ?? 0, settlement.progress);
       }
     }
-    return action === SettleAction.EXTEND
-      ? { applied, deadlines: this.#laterDeadlines(target, { ...settlement, leases }) }
-      : { applied };
+    const abort_requested = [...ids.keys()].filter((at) => applied[at] && group.control?.isAborted(ids[at] ?? 0));
+    return { applied, abort_requested, deadlines: this.#laterDeadlines(target, { ...settlement, leases }) };
+  }
+
+  #timingsOf(group: LeaseGroup): Timings {
+    let timings = this.#context.timings.get(group);
+    if (timings === undefined) {
+      timings = new Timings(group);
+      this.#context.timings.set(group, timings);
+    }
+    return timings;
+  }
+
+  #wallMs(target: QueueTarget): number {
+    return this.#context.now(this.#context.paxosGroupOf(target)).wall_ms;
   }
 
   /** The deadlines of the leases that last longer than an extension has asked for; see `SettleResponse`. */

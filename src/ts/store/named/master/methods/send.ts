@@ -1,5 +1,6 @@
 /** The Send method: validates messages, and prepares everything that the replicas need to store them. */
 
+import { DedupMode, isDedupMode } from '../../../../common/message_fields.js';
 import { DELAY_MS_MAX } from '../../../../protocol/limits.js';
 import {
   encode,
@@ -17,8 +18,10 @@ import {
   checkMessage,
   forwardedCopy,
   LEVEL_3_FIELDS,
+  LEVEL_4_FIELDS,
   needsLevel3,
   storedCopy,
+  usesLevel4,
 } from '../../../../protocol/queues/message.js';
 import { RetCode } from '../../../../protocol/ret_code.js';
 import { refusal } from '../../../../replica/leadership/mastership.js';
@@ -27,7 +30,7 @@ import { checkSend } from '../../replicated/leases/append.js';
 import { digestOf, digestText } from '../../replicated/leases/digests.js';
 import { laneOf, scopedKeyHash, tenantHash } from '../../replicated/leases/lanes/lane.js';
 import type { Partition } from '../../replicated/leases/partition.js';
-import { checkJobsLevel, hasJobsLevel } from '../jobs_level.js';
+import { checkControlLevel, checkJobsLevel, hasJobsLevel } from '../jobs_level.js';
 import { plainWork, workOf } from './send_throttle.js';
 import { checkDurableSource } from './source_methods.js';
 import type { Watches } from './watches.js';
@@ -67,6 +70,7 @@ async function send(
     if (source === '') return prepareNew(partition, message, sequence, wall_ms);
     return prepare(partition, forwardedCopy(message, message.origin, wall_ms), sequence);
   });
+  if (messages.some(usesLevel4)) checkControlLevel(context, context.paxosGroupOf(target), LEVEL_4_FIELDS);
   if (needsLevel3(messages)) checkJobsLevel(context, context.paxosGroupOf(target), LEVEL_3_FIELDS);
   const has_shares = producer_id !== 0n && hasJobsLevel(context, context.paxosGroupOf(target));
   const attempt = has_shares ? { age_ms: request.age_ms } : undefined;
@@ -105,6 +109,9 @@ export function prepare({ queue }: Partition, message: Init<QueueMessage>, seque
     dedup_digest: NO_DIGEST,
     sequence,
     lane,
+    dedup_mode: DedupMode.window,
+    max_delay_ms: -1,
+    retry: undefined,
     schedule: '',
   };
 }
@@ -171,14 +178,14 @@ function checkFitsEmptyPartition({ queue, settings }: Partition, messages: reado
   throw new QueueError('message_too_large', `${problem}: raise max_bytes`);
 }
 
-/** Like `prepare`, with the message's delay and `dedup_id`. */
+/** Like `prepare`, with the message's delay, `dedup_id` and retry settings. */
 export function prepareNew(
   partition: Partition,
   message: QueueMessage,
   sequence: number,
   wall_ms: number,
 ): SentMessage {
-  const { dedup_id, deliver_at_ms } = message;
+  const { dedup_id, dedup_mode, deliver_at_ms } = message;
   const { settings } = partition;
   checkArgument(deliver_at_ms <= wall_ms + DELAY_MS_MAX, TOO_LATE);
   const prepared = prepare(partition, storedCopy(message, wall_ms), sequence);
@@ -186,6 +193,9 @@ export function prepareNew(
   prepared.due_ms = deliver_at_ms || (delay_ms === 0 ? 0 : wall_ms + delay_ms);
   if (dedup_id !== '')
     prepared.dedup_digest = formerDigest(partition, message, wall_ms) ?? dedupDigest(partition, message);
+  if (isDedupMode(dedup_mode)) prepared.dedup_mode = DedupMode[dedup_mode];
+  prepared.max_delay_ms = message.max_delay_ms;
+  prepared.retry = message.retry;
   if (message.origin !== undefined && partition.shared !== null) {
     checkKey('schedule', message.origin.schedule);
     prepared.schedule = message.origin.schedule;

@@ -164,7 +164,8 @@ export class OutcomeWaits {
     if (partition === undefined || group.settings.retention_ms === 0) return;
     // The tick that expires a message may also remove it from the history.
     const reports = this.#reporter.reportAll(partition, id);
-    if (outcomeIn(reports, target) === 'expired') message.last = reports;
+    const outcome = outcomeIn(reports, target);
+    if (outcome === 'expired' || outcome === 'aborted') message.last = reports;
   }
 
   #endAll({ target, group, messages }: WatchedGroup, error: QueueError): void {

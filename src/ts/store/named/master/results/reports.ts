@@ -69,15 +69,27 @@ export class Reporter {
     return reports.map(({ group_id, status, local }, at) => {
       const { state, ref, outcome, waiting_for, due_ms, failures, errors_omitted, note, reason = null } = status;
       const errors = failures.map(({ attempt, at_ms, location }) => ({ attempt, at_ms, reason: errorAt(location) }));
+      const { abort_requested, replaced_by, started_ms, finished_ms } = status;
+      const control = { abort_requested, replaced_by, started_ms, finished_ms };
       const result = status.result === null ? undefined : contents.get(status.result);
       return {
         id: ref.id,
         group_id,
         state,
         attempts: ref.attempts,
-        reason: state === 'dead' ? reasonOf(errorAt(reason)) : '',
+        reason: state === 'dead' || reason !== null ? reasonOf(errorAt(reason)) : '',
         message: at < with_record ? records[at] : undefined,
-        details: { outcome, waiting_for, due_ms, errors, errors_omitted, result_note: note, result, ...local },
+        details: {
+          outcome,
+          waiting_for,
+          due_ms,
+          errors,
+          errors_omitted,
+          result_note: note,
+          result,
+          ...control,
+          ...local,
+        },
       };
     });
   }

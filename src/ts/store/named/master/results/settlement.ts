@@ -53,7 +53,7 @@ export function reasonOf(error: string): string {
 }
 
 /** Whether errors and results may be stored. A settlement applies without them too, so that workers can drain a queue. */
-function hasRoomForDetails(context: QueueContext, target: QueueTarget): boolean {
+export function hasRoomForDetails(context: QueueContext, target: QueueTarget): boolean {
   const paxos_group = context.paxosGroupOf(target);
   const has_space = context.options.hasSpace(paxos_group) && context.state(paxos_group).has_space;
   return has_space && context.memory.hasRoom(context.partition(target));

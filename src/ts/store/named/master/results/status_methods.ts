@@ -1,5 +1,7 @@
+import { cutText } from '../../../../common/error_text.js';
 import { DELAY_MS_MAX } from '../../../../protocol/limits.js';
 import type {
+  AbortRequest,
   Init,
   MessageRequest,
   MessagesResponse,
@@ -7,16 +9,16 @@ import type {
   RescheduleRequest,
 } from '../../../../protocol/messages.js';
 import { checkArgument, checkInteger, QueueError } from '../../../../protocol/queues/errors.js';
-import { checkKey } from '../../../../protocol/queues/limits.js';
+import { checkKey, REASON_BYTES_MAX } from '../../../../protocol/queues/limits.js';
 import type { RpcCaller } from '../../../../rpc/server/connection.js';
 import type { QueueContext } from '../../context.js';
 import type { RecordReader } from '../../record_reader.js';
 import { countOf } from '../../replicated/changes/records.js';
-import { digestText } from '../../replicated/leases/digests.js';
+import { idsWithDigest } from '../../replicated/leases/append.js';
 import type { Handlers } from '../../service.js';
 import type { Forwarder } from '../background/forwarder.js';
 import { admitInPartition } from '../change_admission.js';
-import { checkJobsLevel } from '../jobs_level.js';
+import { checkControlLevel, checkJobsLevel } from '../jobs_level.js';
 import { listMessages } from '../methods/browse.js';
 import type { RateLimits } from '../methods/rate_limits.js';
 import { reserveReply } from '../methods/reply_room.js';
@@ -25,6 +27,7 @@ import { removeMatchingDead } from './dead_letter_search.js';
 import { OutcomeWaits } from './outcome_waits.js';
 import { messageNotFound, type Report, Reporter, textsOf } from './reports.js';
 import { returnMessages } from './returner.js';
+import { hasRoomForDetails } from './settlement.js';
 
 /** The RPC methods that show what has happened to messages, and that act on it. */
 export type StatusMethod =
@@ -33,6 +36,7 @@ export type StatusMethod =
   | 'ListMessages'
   | 'ListWorkers'
   | 'RescheduleMessage'
+  | 'AbortMessage'
   | 'RemoveMatchingDead'
   | 'ReturnMessages';
 
@@ -63,6 +67,7 @@ export class StatusMethods {
         return { workers: context.workers.names(target) };
       },
       RescheduleMessage: async (target, request) => ({ count: await this.#reschedule(target, request) }),
+      AbortMessage: async (target, request, caller) => this.#reply(target, await this.#abort(target, request), caller),
       RemoveMatchingDead: (target, request) => removeMatchingDead(context, reader, target, request),
       ReturnMessages: (target, request) => returnMessages(context, reader, forwarder, target, request),
     };
@@ -72,9 +77,10 @@ export class StatusMethods {
     if (request.dedup_id === '') return request.id;
     for (const field of ['dedup_id', 'key', 'tenant'] as const) checkKey(field, request[field]);
     const partition = this.#context.partition(target);
-    const { dedup, settings, queue } = partition;
+    const { settings, queue } = partition;
     const { wall_ms } = this.#context.now(this.#context.paxosGroupOf(target));
-    const id = dedup.find(digestText(dedupDigest(partition, request)), wall_ms - settings.dedup_window_ms);
+    const ids = idsWithDigest(partition, dedupDigest(partition, request), wall_ms);
+    const id = ids.length > 1 ? (ids.find((each) => partition.isUnsettled(each)) ?? ids[0]) : ids[0];
     if (id !== undefined) return id;
     const problem = `queue "${queue.name}" has stored no message with this dedup_id in the last ${settings.dedup_window_ms} ms`;
     throw new QueueError('message_not_found', `${problem}: check the message's key and tenant, or use its id`);
@@ -90,6 +96,22 @@ export class StatusMethods {
       locations.reduce((sum, { length }) => sum + length, 0),
     );
     return { messages: await this.#reporter.read(target, reports, 1) };
+  }
+
+  /** Resolves to the status of the message afterwards. */
+  async #abort(target: QueueTarget, { id, reason, change }: AbortRequest): Promise<readonly Report[]> {
+    const context = this.#context;
+    const partition = context.partition(target);
+    checkInteger('id', id, 1);
+    checkControlLevel(context, context.paxosGroupOf(target), 'aborting a message');
+    const name = `abort ${partition.queue.name} ${partition.index} ${id}`;
+    const { earlier, record } = admitInPartition(context, partition, { stamp: change, name });
+    if (earlier === undefined && this.#reporter.reportAll(partition, id).length > 0) {
+      // A finished message needs the record too, or a late copy of the request could abort it after a redrive.
+      const stored = hasRoomForDetails(context, target) ? Buffer.from(cutText(reason, REASON_BYTES_MAX)) : undefined;
+      await context.apply(target, 'abort', { id, reason: stored, change: record });
+    }
+    return this.#reporter.reportAll(context.partition(target), id);
   }
 
   /** Resolves to the number of waits that have changed. */

@@ -17,8 +17,9 @@ import { checkSend } from '../../replicated/leases/append.js';
 import type { Partition } from '../../replicated/leases/partition.js';
 import type { GroupPartitions } from '../../replicated/leases/state.js';
 import { checkScheduleCommand } from '../../replicated/schedules/apply.js';
-import { hasUnsettledMessage } from '../../replicated/schedules/last_messages.js';
+import { hasUnsettledMessage, lastOutcome } from '../../replicated/schedules/last_messages.js';
 import type { Schedule } from '../../replicated/schedules/state.js';
+import { hasControlLevel } from '../jobs_level.js';
 import { prepareNew, proposeSend } from '../methods/send.js';
 import type { Step } from './plan.js';
 
@@ -69,16 +70,33 @@ export class RunSender {
   /** Answers the question of a schedule's partition about this one, which gets the schedule's messages. */
   checkRun(partition: Partition, name: string, message: QueueMessage | undefined): CheckRunResponse {
     const is_unsettled = hasUnsettledMessage(partition, name);
+    const last_outcome = message === undefined ? this.#outcomeHere(partition, name) : '';
     try {
       if (message !== undefined) {
         checkSend(this.#state(partition), partition, this.#sendCommand(partition, message), this.#wallMs(partition));
         this.#checkRoom(partition);
       }
-      return { reason: '', detail: '', is_unsettled };
+      return { reason: '', detail: '', is_unsettled, last_outcome };
     } catch (error) {
       if (!isFull(error)) throw error;
-      return { reason: error.reason, detail: error.message, is_unsettled };
+      return { reason: error.reason, detail: error.message, is_unsettled, last_outcome };
     }
+  }
+
+  /** Returns a schedule with the outcome of its last message, as far as that is known now. */
+  async withOutcome(partition: Partition, schedule: Schedule): Promise<Schedule> {
+    const { name, last_ms, last_partition, last_forwarded } = schedule;
+    const has_level = hasControlLevel(this.#context, this.#context.paxosGroupOf(partition));
+    if (!has_level || last_ms === 0 || partition.waiting_sends.has(last_forwarded)) return schedule;
+    if (last_partition === partition.index) return { ...schedule, last_outcome: this.#outcomeHere(partition, name) };
+    const answer = await this.#ask(partition, last_partition, name).catch((error: unknown) => {
+      if (!(error instanceof QueueError)) throw error;
+    });
+    return answer ? { ...schedule, last_outcome: answer.last_outcome } : schedule;
+  }
+
+  #outcomeHere(partition: Partition, name: string): string {
+    return lastOutcome(partition, name, this.#context.now(this.#context.paxosGroupOf(partition)));
   }
 
   async #send(
@@ -87,7 +105,7 @@ export class RunSender {
     command: ScheduleCommand & { readonly run: NonNullable<ScheduleCommand['run']> },
   ): Promise<number> {
     const context = this.#context;
-    const message = messageOf(schedule, command.run.sent_ms);
+    const message = messageOf(schedule, command.run.sent_ms, hasControlLevel(context, context.paxosGroupOf(partition)));
     const index = Number(
       uinOfKey(message.tenant || message.key || schedule.name) % BigInt(partition.settings.partitions),
     );
@@ -145,10 +163,10 @@ export class RunSender {
   }
 }
 
-function messageOf({ name, definition }: Schedule, run_ms: number): QueueMessage {
+function messageOf({ name, definition }: Schedule, run_ms: number, shows_outcome: boolean): QueueMessage {
   const message = decode('QueueMessage', definition.message);
   message.headers.push(...runHeaders(name, run_ms));
-  message.origin = definition.overlap === 'skip' ? { ...NO_ORIGIN, schedule: name } : undefined;
+  message.origin = shows_outcome || definition.overlap === 'skip' ? { ...NO_ORIGIN, schedule: name } : undefined;
   return message;
 }
 

@@ -1,6 +1,5 @@
 import type {
   ListSchedulesRequest,
-  ListSchedulesResponse,
   QueueTarget,
   ScheduleCommand,
   ScheduleRequest,
@@ -42,8 +41,18 @@ export type ScheduleMethod =
 export class ScheduleService {
   readonly handlers: Pick<Handlers, ScheduleMethod> = {
     PutSchedule: (target, request) => this.#put(target, request),
-    GetSchedule: (target, { name }) => ({ schedule: requireSchedule(this.#context.partition(target), name) }),
-    ListSchedules: (target, request) => listSchedules(this.#context.partition(target), request),
+    GetSchedule: async (target, { name }) => {
+      const partition = this.#context.partition(target);
+      return { schedule: await this.#sender.withOutcome(partition, requireSchedule(partition, name)) };
+    },
+    ListSchedules: async (target, request) => {
+      const partition = this.#context.partition(target);
+      const { schedules, has_more } = listSchedules(partition, request);
+      return {
+        schedules: await Promise.all(schedules.map((each) => this.#sender.withOutcome(partition, each))),
+        has_more,
+      };
+    },
     PauseSchedule: (target, request) => this.#pause(target, request),
     RunSchedule: (target, request) => this.#run(target, request),
     DeleteSchedule: (target, request) => this.#delete(target, request),
@@ -153,7 +162,10 @@ export class ScheduleService {
   }
 }
 
-function listSchedules(partition: Partition, { after, limit }: ListSchedulesRequest): ListSchedulesResponse {
+function listSchedules(
+  partition: Partition,
+  { after, limit }: ListSchedulesRequest,
+): { schedules: Schedule[]; has_more: boolean } {
   checkInteger('limit', limit, 1, BATCH_MESSAGES_MAX);
   const schedules: Schedule[] = [];
   let bytes = 0;

@@ -29,18 +29,17 @@ export function ackWithSends(
   const refused_keys = new Set<number>();
   const refused: number[] = [];
   for (const ack of command.refused_by_client) markRefused(group, ack);
-  const takeSends = (index: number, delivery: Delivery): boolean => {
-    const [messages, { key_hash }] = [sends[index] ?? [], delivery.ref];
+  const takeSends = (index: number, delivery: Delivery | undefined): boolean => {
+    const [messages, key_hash] = [sends[index] ?? [], delivery?.ref.key_hash ?? 0];
+    const isInOrder = (): boolean => !refused_keys.has(key_hash) && !(delivery && followsRefusedAck(delivery));
     // The sends of a message must not overtake those of an earlier message of its key.
-    const fits =
-      messages.length === 0 ||
-      (has_space && !refused_keys.has(key_hash) && !followsRefusedAck(delivery) && waiting_sends.hasRoom(messages));
+    const fits = messages.length === 0 || (has_space && isInOrder() && waiting_sends.hasRoom(messages));
     if (fits && !refused_by_master.has(index)) {
       for (const message of messages) waiting_sends.add(message, now);
       return true;
     }
     if (key_hash !== 0) refused_keys.add(key_hash);
-    if (now.level >= CONTROL_LEVEL) markRefused(group, delivery);
+    if (now.level >= CONTROL_LEVEL && delivery !== undefined) markRefused(group, delivery);
     refused.push(index);
     return false;
   };

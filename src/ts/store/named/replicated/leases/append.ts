@@ -1,4 +1,6 @@
 /** Stores the messages of a send, without duplicates. A send that exceeds a limit stores nothing. */
+
+import { DedupMode } from '../../../../common/message_fields.js';
 import type { SequenceRun } from '../../../../protocol/add_sequences.js';
 import type { SendCommand, SendResponse, SentMessage } from '../../../../protocol/messages.js';
 import { QueueError } from '../../../../protocol/queues/errors.js';
@@ -41,13 +43,16 @@ export function appendMessages(
   partition.releaseDue(now);
   // A copy of a pub's item has the item's cursor as its id.
   const is_copy = kindOf(send) === 'pub_copy';
-  const ids: number[] = [];
+  const [ids, replaced]: [number[], number[]] = [[], []];
   for (const [index, message] of messages.entries()) {
     const original = originals[index];
     if (original === undefined && send.returned !== undefined) ids.push(storeReturned(partition, send, index, now));
-    else if (original === undefined) ids.push(store(partition, message, is_copy ? message.sequence : undefined, now));
+    else if (original === undefined)
+      ids.push(store(partition, message, is_copy ? message.sequence : undefined, replaced, now));
     else ids.push(typeof original === 'number' ? original : (ids[original.index] ?? 0));
   }
+  // This may use up positions. Doing it last keeps the ids of a send consecutive.
+  for (const id of replaced) partition.control?.retire(id);
   recordSequences(state, partition, send, ids, wall_ms);
   return { ids, duplicates: originals.map((original) => original !== undefined) };
 }
@@ -61,11 +66,13 @@ export function repeatSend(
   now: CommandContext,
 ): void {
   partition.releaseDue(now);
+  const replaced: number[] = [];
   for (const [index, message] of send.messages.entries()) {
     if (duplicates[index]) continue;
-    if (send.returned === undefined) store(partition, message, ids[index], now);
+    if (send.returned === undefined) store(partition, message, ids[index], replaced, now);
     else storeReturned(partition, send, index, now);
   }
+  for (const id of replaced) partition.control?.retire(id);
   recordSequences(state, partition, send, ids, now.wall_ms);
 }
 
@@ -130,8 +137,9 @@ export function checkSend(
   const stored_through =
     kind === 'pub_copy' ? partition.copied_through : (source_through ?? partition.sources.get(send.source));
   const new_digests = new Map<string, Original>();
+  let new_unique: Map<string, Original> | undefined;
   let new_bytes = 0;
-  const originals = send.messages.map(({ record, sequence, dedup_digest }, index) => {
+  const originals = send.messages.map(({ record, sequence, dedup_digest, dedup_mode }, index) => {
     if (stored_through !== undefined && sequence <= stored_through) return 0;
     const resent = cursorOf?.(sequence);
     if (resent === 0) {
@@ -139,8 +147,17 @@ export function checkSend(
       throw new QueueError('sequence_settled', detail);
     }
     if (resent !== undefined) return resent;
-    const digest = settings.dedup_window_ms === 0 ? '' : digestText(dedup_digest);
-    if (digest !== '') {
+    const digest = settings.dedup_window_ms === 0 && dedup_mode === DedupMode.window ? '' : digestText(dedup_digest);
+    if (dedup_mode !== DedupMode.window) {
+      new_unique ??= new Map();
+      if (dedup_mode === DedupMode.pending) {
+        const in_send = new_unique.get(digest) ?? new_digests.get(digest);
+        const original =
+          in_send ?? idsWithDigest(partition, dedup_digest, wall_ms).find((id) => partition.isUnsettled(id));
+        if (original !== undefined) return original;
+      }
+      new_unique.set(digest, { index });
+    } else if (digest !== '') {
       const original = dedup.find(digest, wall_ms - settings.dedup_window_ms) ?? new_digests.get(digest);
       if (original !== undefined) return original;
       new_digests.set(digest, { index });
@@ -177,9 +194,29 @@ export function checkSend(
   return originals;
 }
 
-/** Returns the id of the message, which is its first position unless one is given. */
-function store(partition: Partition, message: SentMessage, given_id: number | undefined, now: CommandContext): number {
-  const { record, key_hash, due_ms, dedup_digest, lane } = message;
+/** The ids of the newest message of each mode that was sent with a `dedup_id`, in descending order. */
+export function idsWithDigest({ dedup, control, settings }: Partition, digest: Uint8Array, wall_ms: number): number[] {
+  const in_window = dedup.find(digestText(digest), wall_ms - settings.dedup_window_ms);
+  const unique = [DedupMode.pending, DedupMode.replace].map((mode) => control?.unique.find(digest, mode));
+  return [in_window, ...unique].filter((id) => id !== undefined).sort((one, other) => other - one);
+}
+
+/**
+ * Returns the id of the message, which is its first position unless one is given. If it replaces another message, it
+ * adds that one's id to `replaced`.
+ */
+function store(
+  partition: Partition,
+  message: SentMessage,
+  given_id: number | undefined,
+  replaced: number[],
+  now: CommandContext,
+): number {
+  const { record, key_hash, dedup_digest, dedup_mode, max_delay_ms, retry, lane } = message;
+  const unleased = dedup_mode === DedupMode.replace ? partition.control?.unique.findUnleased(dedup_digest) : undefined;
+  const earlier = unleased !== undefined && partition.isUnsettled(unleased.id) ? unleased : undefined;
+  const due_ms =
+    max_delay_ms < 0 ? message.due_ms : Math.min(message.due_ms, (earlier?.first_ms ?? now.wall_ms) + max_delay_ms);
   const { instance, offset, length, checksum } = now.locate(record);
   const position = partition.newPosition();
   const id = given_id ?? position;
@@ -189,7 +226,11 @@ function store(partition: Partition, message: SentMessage, given_id: number | un
   const must_wait = due_ms > now.wall_ms || (due_ms > 0 && partition.delayed.next_due_ms <= now.wall_ms);
   if (must_wait) partition.delayed.add(ref);
   else partition.makeReady(ref);
-  if (dedup_digest.length > 0 && partition.settings.dedup_window_ms > 0) {
+  if (earlier !== undefined) replaced.push(earlier.id);
+  if (retry !== undefined) partition.useControl().setRetries(id, retry);
+  if (dedup_mode !== DedupMode.window)
+    partition.useControl().unique.add(id, dedup_digest, dedup_mode, now.wall_ms, earlier);
+  else if (dedup_digest.length > 0 && partition.settings.dedup_window_ms > 0) {
     partition.dedup.add(digestText(dedup_digest), id, now.wall_ms);
   }
   if (message.schedule !== '') noteLastMessage(partition, message.schedule, id);

@@ -233,6 +233,11 @@ export class Delivery {
     return this.#rows.float(this.row, RefField.position);
   }
 
+  /** By the wall clock: when the message became ready. */
+  get ready_ms(): number {
+    return this.#rows.float(this.row, RefField.time_ms);
+  }
+
   get lane(): number {
     return this.#rows.float(this.row, RowField.lane);
   }

@@ -6,6 +6,7 @@
 import { assert } from '../../../../errors.js';
 import { JOBS_LEVEL } from '../../../../paxos/features/levels.js';
 import {
+  type AbortCommand,
   type CarryCommand,
   type DeadLetterCommand,
   decode,
@@ -49,6 +50,7 @@ export interface PartitionResults {
   /** The others give the number of affected messages. */
   readonly dead_letters: number;
   readonly reschedule: number;
+  readonly abort: number;
   readonly returns: number;
   readonly replay: number;
   readonly purge: number;
@@ -143,6 +145,7 @@ function applyStamped(
         command.replay ??
         command.purge ??
         command.reschedule ??
+        command.abort ??
         command.returns ??
         command.dead_letters ??
         command.forget_source ??
@@ -181,6 +184,7 @@ function applyToPartition(
   if (delete_source !== '') return Number(partition.durable_sources.sequences.delete(delete_source));
   if (forget_source !== undefined) return Number(partition.durable_sources.sequences.delete(forget_source.id));
   if (command.returns !== undefined) return applyReturn(partition, command.returns, now);
+  if (command.abort !== undefined) return abort(partition, command.group_id, command.abort, now);
   if (reschedule !== undefined) {
     const groups = command.group_id === 0 ? partition.groups.values() : [partition.group(command.group_id)];
     return partition.reschedule(reschedule.id, reschedule.due_ms, groups, now);
@@ -212,6 +216,12 @@ function applyToPartition(
   }
   assert(dead_letters !== undefined, 'a partition command has an operation');
   return removeDeadLetters(group, dead_letters, now);
+}
+
+function abort(partition: Partition, group_id: number, { id, reason }: AbortCommand, now: CommandContext): number {
+  const group = group_id === 0 ? undefined : partition.laneGroup(group_id);
+  if (!partition.isUnsettled(id)) return 0;
+  return Number(partition.useControl().abort(id, group, reason.length === 0 ? null : now.locate(reason)));
 }
 
 function relocate(partition: Partition, { records }: CarryCommand, now: CommandContext): null {

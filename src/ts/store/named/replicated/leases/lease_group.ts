@@ -1,6 +1,8 @@
 import type { GroupEntry, QueueSettings } from '../../../../protocol/messages.js';
 import type { SectionReader, SectionWriter } from '../../../shared/sections.js';
 import type { CommandContext } from './command.js';
+import type { GroupControl } from './control/group_control.js';
+import type { JobControl, Retries } from './control/job_control.js';
 import type { Delivery } from './delivery.js';
 import type { LeaseReply } from './grant.js';
 import { LeaseNumbers, LOST } from './lease_numbers.js';
@@ -18,8 +20,14 @@ export interface MessageSource {
   readonly messages: MessageTable;
   /** The feature level of the command that is being applied. */
   readonly level: number;
+  /** The position of the partition among those of its queue. */
+  readonly index: number;
+  /** Null until a command has needed it. */
+  readonly control: JobControl | null;
   /** Returns a position that is higher than all earlier ones. */
   newPosition(): number;
+  /** Returns `control`, and creates it if necessary. */
+  useControl(): JobControl;
 }
 
 /**
@@ -37,6 +45,8 @@ export abstract class LeaseGroup {
   reasons = new MessageTable();
   leases = new LeaseNumbers();
   ledger = new Ledger();
+  /** Null until the group has an abort or keeps times. */
+  control: GroupControl | null = null;
   protected readonly source: MessageSource;
 
   constructor(source: MessageSource, entry: GroupEntry, settings: QueueSettings) {
@@ -124,6 +134,17 @@ export abstract class LeaseGroup {
     yield [TableId.REASONS, this.reasons];
   }
 
+  /** The retry settings of a message: its own, or else the group's. */
+  retriesOf(id: number): Retries {
+    return this.source.control?.retriesOf(id, this.settings) ?? this.settings;
+  }
+
+  /** Whether a failure of this attempt makes a message a dead letter. */
+  isLastAttempt(id: number, attempt: number): boolean {
+    const { max_attempts } = this.retriesOf(id);
+    return max_attempts > 0 && attempt >= max_attempts;
+  }
+
   /** Ends the lease of a message, if it has one, without an ack. */
   endLease(delivery: Delivery, ending = LOST): void {
     if (delivery.lease === 0) return;
@@ -162,6 +183,7 @@ export abstract class LeaseGroup {
     this.dead.remove(ref.position);
     this.reasons.remove(ref.position);
     if (redrive) this.enterAgain(ref, wall_ms);
+    else this.source.control?.deadLetterDropped(ref.id);
   }
 
   /** Adds a message that this group has had before to the end of its backlog, with its id and no attempts. */

@@ -4,6 +4,9 @@ import { ENDED_LEASES_MAX } from './limits.js';
 
 /** The ending of a lease that its worker did not settle. Other endings are the `SettleAction` that the worker chose. */
 export const LOST = 0;
+
+/** The ending of a lease that expired or was withdrawn, and whose message was aborted. An ack still applies. */
+export const ABORTED = 5;
 /** The bit of the encoded count that announces the number of skipped lease numbers. */
 const HAS_SKIPPED = 2 ** 31;
 

@@ -17,6 +17,7 @@ export const TableId = {
   REASONS: 6,
   SUMMARIES: 7,
   ERRORS: 8,
+  ABORTS: 30,
   RETURNING: 50,
   WAITING_SENDS: 70,
 } as const;
@@ -172,6 +173,24 @@ export class MessageTable implements Relocatable {
       for (const ref of found) {
         if (ref.time_ms > through_ms) return;
         yield ref;
+      }
+    }
+  }
+
+  /**
+   * Iterates from a position, up or down, over the references that are in a set, or else over those that are not. The
+   * table must not change meanwhile, and the set must not have positions that the table lacks.
+   */
+  *select(from: number, step: 1 | -1, set: PositionSet, is_member: boolean): Generator<MessageRef> {
+    const chunks = this.#chunks;
+    for (let number = Math.min(this.#chunkWith(RefField.position, from), chunks.length - 1); ; number += step) {
+      const chunk = chunks[number];
+      if (chunk === undefined) return;
+      if (membersIn(chunk, set) === (is_member ? 0 : chunk.count)) continue;
+      const first =
+        step > 0 ? indexWith(chunk, RefField.position, from) : indexWith(chunk, RefField.position, from + 1) - 1;
+      for (let index = first; index >= 0 && index < chunk.count; index += step) {
+        if (set.has(chunk.field(index, RefField.position)) === is_member) yield chunk.at(index);
       }
     }
   }

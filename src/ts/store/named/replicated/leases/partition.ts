@@ -14,6 +14,7 @@ import { DurableSources } from '../durable_sources.js';
 import { WaitingSends } from '../forwarding/waiting_sends.js';
 import { Schedules } from '../schedules/state.js';
 import type { CommandContext } from './command.js';
+import { JobControl } from './control/job_control.js';
 import { DedupWindow } from './dedup_window.js';
 import { DelayedMessages } from './delayed_messages.js';
 import { DeliveryState } from './delivery.js';
@@ -25,6 +26,9 @@ import { type GroupPair, upgradeGroups } from './level_2/upgrade.js';
 import { STATE_WEIGHTS } from './limits.js';
 import { type MessageRef, movedRef } from './message_ref.js';
 import { MessageTable, type RecordCopy, type Relocatable, TableId } from './message_table.js';
+
+/** The bit of the encoded number of sources that announces the control state. */
+const HAS_CONTROL = 2 ** 31;
 
 /** The cost in steps that each group adds to making a message ready. */
 const ENTER_COST = 1 / 8;
@@ -46,8 +50,9 @@ export class Partition implements MessageSource {
   /** The queue as of the last install, with only the first of its partitions. */
   queue: QueueEntry;
   settings: QueueSettings;
-  /** The feature level of the command that is changing the partition. No snapshot has it. */
+  /** The feature level and the time of the command that is changing the partition. No snapshot has them. */
   level = 0;
+  wall_ms = 0;
   readonly messages = new MessageTable();
   /** Null at feature level 2. */
   shared: SharedBacklog | null = null;
@@ -63,6 +68,7 @@ export class Partition implements MessageSource {
   readonly waiting_sends = new WaitingSends(this);
   /** Null until a schedule has used the partition. */
   schedules: Schedules | null = null;
+  control: JobControl | null = null;
   /** For a pub: the items up to this cursor were there before a first group that started at the latest. */
   copied_after = 0;
   /** For a pub: all items up to this cursor have been copied into the partition or skipped. */
@@ -91,7 +97,7 @@ export class Partition implements MessageSource {
     let bytes =
       partition + this.messages.state_bytes + this.delayed.table.state_bytes + (this.shared?.state_bytes ?? 0);
     for (const group of this.groups.values()) bytes += group.state_bytes;
-    bytes += this.returning.state_bytes + this.delayed_tenant_bytes;
+    bytes += this.returning.state_bytes + this.delayed_tenant_bytes + (this.control?.state_bytes ?? 0);
     bytes += this.durable_sources.state_bytes + this.waiting_sends.state_bytes + (this.schedules?.state_bytes ?? 0);
     return bytes + (this.dedup.count + this.sources.size) * dedup_id;
   }
@@ -123,6 +129,28 @@ export class Partition implements MessageSource {
   newPosition(): number {
     this.#last_position += 1;
     return this.#last_position;
+  }
+
+  useControl(): JobControl {
+    assert(this.shared !== null, 'the partition is at feature level 4');
+    this.control ??= new JobControl(this);
+    this.shared.control = this.control;
+    return this.control;
+  }
+
+  /** Whether a group has yet to settle a message. A dead letter is settled. Without groups, the first one will get it. */
+  isUnsettled(id: number): boolean {
+    const { delayed, messages, groups, control } = this;
+    if (delayed.table.firstWithId(id) !== undefined) return true;
+    const copies = messages.withId(id);
+    if (groups.size === 0) {
+      const isOver = (position: number): boolean =>
+        Boolean(control?.aborted.has(position) || control?.replaced.has(position));
+      return copies.some(({ position }) => position >= this.history_end && !isOver(position));
+    }
+    return [...groups.values()].some(
+      (group) => group.unsettled.get(id) !== undefined || group.backlogWith(id, copies).length > 0,
+    );
   }
 
   /** Continues the positions, and so the message ids, after a higher one. */
@@ -163,6 +191,7 @@ export class Partition implements MessageSource {
       this.groups.set(entry.group_id, group);
     }
     for (const deleted of earlier.values()) if (deleted instanceof LaneGroup) deleted.dropAll();
+    if ([...earlier.values()].some(({ dead }) => dead.count > 0)) this.control?.startSweep();
     this.#listLaneGroups();
   }
 
@@ -186,6 +215,8 @@ export class Partition implements MessageSource {
     if (this.shared === null) this.messages.append(ref);
     else this.shared.append(ref, this.shared.groups);
     for (const { ledger } of this.groups.values()) ledger.entered.add(ref);
+    // A group may have aborted the message while it was delayed.
+    if (this.control !== null) for (const { control } of this.groups.values()) control?.endIfAborted(ref.id);
   }
 
   /** Makes some of the delayed messages that are due ready, in the order of their due times. */
@@ -204,6 +235,7 @@ export class Partition implements MessageSource {
     if (delayed === null) return group.purge();
     group.ledger.entered.merge(delayed);
     group.ledger.settleAll(delayed, 'discarded');
+    if (delayed.count > 0) this.control?.startSweep();
     this.delayed.clear();
     return delayed.count + group.purge();
   }
@@ -215,6 +247,7 @@ export class Partition implements MessageSource {
       ledger.settle(ref, 'discarded');
     }
     this.delayed.remove(ref.position);
+    this.control?.forgetIfGone(ref.id);
     this.#announceRemoval(ref.id);
   }
 
@@ -282,14 +315,15 @@ export class Partition implements MessageSource {
    * Writes `queue_id i32 | PartitionConfig | last position, copied_through, sent, expired, end of the history without
    * groups, copied_after: 6 x u64 | sources u32 | sources x (name, sequence u64)`, and then the messages, the delayed
    * messages, the `dedup_id`s, from level 3 on the shared backlog, and each group. From level 3 on, the durable
-   * sources, the waiting sends and the schedules follow.
+   * sources, the waiting sends and the schedules follow. If the top bit of `sources` is set, the control state is last.
    */
   encode(writer: SectionWriter): void {
     writer.reserve(4);
     writer.i32(this.queue_id).sized(encode('PartitionConfig', { queue: this.queue, index: this.index }));
     writer.reserve(52);
     writer.u64(this.#last_position).u64(this.copied_through).u64(this.sent).u64(this.expired);
-    writer.u64(this.#groupless_history_end).u64(this.copied_after).u32(this.sources.size);
+    writer.u64(this.#groupless_history_end).u64(this.copied_after);
+    writer.u32(this.sources.size + (this.control === null ? 0 : HAS_CONTROL));
     for (const [name, sequence] of this.sources) {
       writer.sized(Buffer.from(name)).reserve(8);
       writer.u64(sequence);
@@ -299,6 +333,7 @@ export class Partition implements MessageSource {
     if (this.shared !== null)
       for (const part of [this.durable_sources, this.waiting_sends, this.returning]) part.encode(writer);
     if (this.shared !== null) Schedules.encode(this.schedules, writer);
+    this.control?.encode(writer);
   }
 
   /** Throws LOG_CORRUPT. */
@@ -310,7 +345,8 @@ export class Partition implements MessageSource {
     partition.expired = reader.u64();
     partition.#groupless_history_end = reader.u64();
     partition.copied_after = reader.u64();
-    for (let left = reader.u32(); left > 0; left -= 1) {
+    const sources = reader.u32();
+    for (let left = sources % HAS_CONTROL; left > 0; left -= 1) {
       partition.sources.set(Buffer.from(reader.sized()).toString(), reader.u64());
     }
     const { messages, delayed, dedup, shared, groups } = partition;
@@ -318,6 +354,7 @@ export class Partition implements MessageSource {
     if (has_lanes)
       for (const part of [partition.durable_sources, partition.waiting_sends, partition.returning]) part.decode(reader);
     if (has_lanes) partition.schedules = Schedules.decode(reader);
+    if (sources >= HAS_CONTROL) partition.useControl().decode(reader);
     return partition;
   }
 

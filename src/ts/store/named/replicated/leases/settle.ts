@@ -4,12 +4,14 @@
  * order. The later messages of a key are called the successors of an earlier one.
  */
 import { CONTROL_LEVEL } from '../../../../paxos/features/levels.js';
-import type { QueueSettings, Settlement } from '../../../../protocol/messages.js';
+import type { Settlement } from '../../../../protocol/messages.js';
 import { ResultNote, SettleAction } from '../../../../protocol/queues/methods.js';
 import type { CommandContext } from './command.js';
+import type { Retries } from './control/job_control.js';
 import { type Delivery, DeliveryState } from './delivery.js';
 import { mix } from './digests.js';
 import type { LeaseGroup } from './lease_group.js';
+import { ABORTED } from './lease_numbers.js';
 import { type Details, NO_DETAILS } from './outcomes.js';
 
 /** The longest wait before a retry is this multiple of the shortest. */
@@ -17,20 +19,26 @@ const JITTER_FACTOR = 1.5;
 
 /**
  * Applies an action to some leases. Returns for each whether the action took effect, now or in an earlier command.
- * `admitAck` is called just before an ack takes effect, and can refuse it.
+ * `admitAck` is called just before an ack takes effect, and can refuse it. The late ack of an aborted message has no
+ * delivery.
  */
 export function settleLeases(
   group: LeaseGroup,
   settlement: Settlement,
   seed: number,
   now: CommandContext,
-  admitAck?: (index: number, delivery: Delivery) => boolean,
+  admitAck?: (index: number, delivery: Delivery | undefined) => boolean,
 ): boolean[] {
   const { action, ids, leases, duration_ms, dead, deadlines, unless_repeated } = settlement;
   const reason = settlement.reason.length === 0 ? null : now.locate(settlement.reason);
   return ids.map((id, index) => {
     const lease = leases[index] ?? 0;
     const delivery = group.unsettled.get(id);
+    if (action === SettleAction.ACK && awaitsLateAck(group, lease)) {
+      if (admitAck?.(index, undefined) === false) return false;
+      group.control?.acknowledgeLate(id, lease, resultOf(settlement, index, now));
+      return true;
+    }
     if (delivery?.lease !== lease || lease === 0) return group.leases.endingOf(lease) === action;
     if (action === SettleAction.ACK) {
       if (!isAcknowledgeable(delivery) || admitAck?.(index, delivery) === false) return false;
@@ -52,6 +60,7 @@ export function settleLeases(
       return true;
     }
     if (unless_repeated && delivery.batch?.is_repeated === true) return false;
+    const aborted = group.control?.abortedFrom(delivery);
     group.endLease(delivery, action);
     withdrawSuccessors(group, delivery);
     if (action === SettleAction.RELEASE) {
@@ -62,14 +71,17 @@ export function settleLeases(
         group.unsettled.setState(delivery, DeliveryState.BACKOFF, now.clock_ms + duration_ms);
         delivery.is_postponed = true;
       }
+      endAborted(group, aborted);
       return true;
     }
     revokeSuccessors(group, delivery);
+    endAborted(group, aborted);
+    if (aborted?.[0] === id) return true;
     delivery.expiries = 0;
     group.failed(delivery, now.wall_ms, { location: reason, note: settlement.notes[index] ?? ResultNote.NONE });
     if (dead || isExhausted(group, delivery)) group.deadLetter(delivery, now.wall_ms, reason);
     else {
-      const wait_ms = duration_ms < 0 ? backoffMs(group.settings, delivery.attempts, mix(seed ^ id)) : duration_ms;
+      const wait_ms = duration_ms < 0 ? backoffMs(group.retriesOf(id), delivery.attempts, mix(seed ^ id)) : duration_ms;
       if (wait_ms === 0) group.unsettled.setState(delivery, DeliveryState.WAITING);
       else group.unsettled.setState(delivery, DeliveryState.BACKOFF, now.clock_ms + wait_ms);
     }
@@ -87,7 +99,11 @@ export function endDueTimers(group: LeaseGroup, now: CommandContext): void {
       if (retried !== undefined) unsettled.setState(retried, DeliveryState.WAITING);
       continue;
     }
+    const { id } = leased;
+    const aborted = group.control?.abortedFrom(leased);
     withdrawSuccessors(group, leased);
+    endAborted(group, aborted);
+    if (aborted?.[0] === id) continue;
     // The worker has extended the lease of an earlier message of the key, so this one still waits for its turn.
     if (now.level >= CONTROL_LEVEL && leased.previous !== null) {
       withdraw(group, leased);
@@ -100,6 +116,11 @@ export function endDueTimers(group: LeaseGroup, now: CommandContext): void {
   }
 }
 
+/** Whether an ack of a lease applies although its message has left the group, because it was aborted. */
+export function awaitsLateAck({ control, leases }: LeaseGroup, lease: number): boolean {
+  return control !== null && leases.endingOf(lease) === ABORTED;
+}
+
 /** Ends the leases that the later messages of a key still have after they were withdrawn. */
 export function revokeSuccessors(group: LeaseGroup, delivery: Delivery, ending?: number): void {
   for (let next = delivery.next; next !== null && next.lease !== 0; next = next.next) group.endLease(next, ending);
@@ -109,7 +130,7 @@ export function revokeSuccessors(group: LeaseGroup, delivery: Delivery, ending?:
  * The wait before a retry, after `attempts` failures. It doubles with each failure, and has jitter within the limits of
  * the settings. `random` is a 32-bit integer.
  */
-export function backoffMs({ backoff_min_ms, backoff_max_ms }: QueueSettings, attempts: number, random: number): number {
+export function backoffMs({ backoff_min_ms, backoff_max_ms }: Retries, attempts: number, random: number): number {
   const doubled_ms = backoff_min_ms * 2 ** Math.min(attempts - 1, 52);
   const longest_ms = Math.min(backoff_max_ms, doubled_ms * JITTER_FACTOR);
   const shortest_ms = Math.min(longest_ms, Math.max(backoff_min_ms, longest_ms / JITTER_FACTOR));
@@ -127,8 +148,13 @@ export function isAcknowledgeable({ previous }: Delivery): boolean {
   return previous === null || previous.state === DeliveryState.IN_FLIGHT;
 }
 
-function isExhausted({ settings }: LeaseGroup, { attempts }: Delivery): boolean {
-  return settings.max_attempts > 0 && attempts >= settings.max_attempts;
+function isExhausted(group: LeaseGroup, { id, attempts }: Delivery): boolean {
+  return group.isLastAttempt(id, attempts);
+}
+
+/** An aborted message that is no longer in flight gets neither a retry nor a dead letter. */
+function endAborted({ control }: LeaseGroup, ids: readonly number[] | undefined): void {
+  if (ids !== undefined) for (const id of ids) control?.endIfAborted(id);
 }
 
 /** The successors keep their lease numbers, so that a late ack can still succeed. `revokeSuccessors` ends that. */

@@ -123,6 +123,7 @@ export class GroupPartitions implements Times, SendState {
   change<Result>(partition: Partition, run: () => Result): Result {
     const before = partition.state_bytes;
     partition.level = this.level;
+    partition.wall_ms = this.wall_ms;
     try {
       return run();
     } finally {

@@ -1,5 +1,5 @@
 /** Derives the status of a message from the replicated state. It changes nothing. */
-import { ResultNote } from '../../../../protocol/queues/methods.js';
+import { type MessageOutcome, ResultNote } from '../../../../protocol/queues/methods.js';
 import type { Times } from './command.js';
 import { type Delivery, DeliveryState } from './delivery.js';
 import { LaneGroup } from './lanes/lane_group.js';
@@ -21,7 +21,7 @@ export interface MessageStatus {
   /** Has the location of the message's record, and its number of attempts. */
   readonly ref: MessageRef;
   /** Set if the group is done with the message. */
-  readonly outcome?: 'acknowledged' | 'dead_lettered' | (typeof BULK_OUTCOMES)[number];
+  readonly outcome?: MessageOutcome;
   readonly waiting_for?: 'delay' | 'retry' | 'key' | 'tenant' | 'pause' | 'worker';
   /** By the wall clock: the end of the delay, the backoff or the lease. */
   readonly due_ms?: number;
@@ -29,11 +29,18 @@ export interface MessageStatus {
   readonly failures: readonly Failure[];
   /** Whether the store had no space for some errors. */
   readonly errors_omitted: boolean;
-  /** The last error of a dead letter, unless its last lease expired. */
+  /** The last error of a dead letter, unless its last lease expired, or the reason of an abort. */
   readonly reason?: RecordLocation | undefined;
   /** A `ResultNote` about the result. */
   readonly note: number;
   readonly result: RecordLocation | null;
+  /** Set if the message is in flight, and has been aborted. */
+  readonly abort_requested?: boolean;
+  /** For a replaced message: the id of the last message of its series. */
+  readonly replaced_by?: number;
+  /** By the wall clock: the start and the end of the last attempt, or 0, if the group keeps times. */
+  readonly started_ms?: number;
+  readonly finished_ms?: number;
 }
 
 /** A status, and the group that it is for. A queue without groups has one status, which is for no group. */
@@ -76,13 +83,14 @@ export function statusOf(
   dead: MessageRef | undefined,
   now: Times,
 ): MessageStatus | undefined {
-  const unsettled = unsettledStatus(partition, group, id, copies, now);
+  const ended = endedStatus(partition, group, id, copies);
+  const unsettled = ended === undefined ? unsettledStatus(partition, group, id, copies, now) : undefined;
   if (unsettled !== undefined) return withDetails(group, unsettled);
-  const settled = settledStatus(group, id, copies.shared);
+  const settled = ended ?? settledStatus(group, id, copies.shared);
   if (dead === undefined) return settled && withDetails(group, settled);
   // A replay leaves the dead letter in its list, but can give the message another outcome.
   const is_replayed =
-    settled?.outcome === 'acknowledged' || settled?.outcome === 'purged' || settled?.outcome === 'expired';
+    settled?.outcome !== undefined && ['acknowledged', 'purged', 'expired', 'aborted'].includes(settled.outcome);
   return withDetails(group, { ...deadStatus(group, dead), ...(is_replayed && { outcome: settled.outcome }) }, dead);
 }
 
@@ -101,7 +109,37 @@ function withDetails(group: LeaseGroup | undefined, progress: Progress, dead?: M
     failures.push({ attempt: dead.attempts, at_ms: dead.time_ms, location: progress.reason ?? null });
   }
   const [note, result] = has_result ? [summary.note, summary.location] : [ResultNote.NONE, null];
-  return { failures, errors_omitted: summary?.errors_omitted ?? false, note, result, ...progress };
+  const errors_omitted = summary?.errors_omitted ?? false;
+  return { failures, errors_omitted, note, result, ...controlDetails(group, progress), ...progress };
+}
+
+/** The part of a status that comes from the group's aborts and times. */
+function controlDetails(group: LeaseGroup | undefined, { ref, state, outcome }: Progress): Partial<MessageStatus> {
+  const abort = group?.control?.aborts.get(ref.id);
+  // The row of any other message is that of an earlier attempt, or from before a replay.
+  const has_times = state === 'in_flight' || outcome === 'acknowledged' || outcome === 'dead_lettered' || abort;
+  const times = has_times ? group?.control?.times.get(ref.id) : undefined;
+  return {
+    ...(abort && { abort_requested: state === 'in_flight', reason: abort.length > 0 ? abort : undefined }),
+    ...(times && { started_ms: times.key_hash, finished_ms: times.time_ms }),
+  };
+}
+
+/** The status of a message that an abort or a later send has ended. */
+function endedStatus(
+  { control }: Partition,
+  group: LeaseGroup | undefined,
+  id: number,
+  { delayed, shared }: MessageCopies,
+): Progress | undefined {
+  const ref = delayed ?? shared[0];
+  if (control === null || ref === undefined || group?.unsettled.get(id) !== undefined) return undefined;
+  const abort = group?.control?.aborts.get(id);
+  if (abort !== undefined || (group === undefined && control.aborted.has(ref.position))) {
+    return { state: 'settled', ref: { ...ref, attempts: abort?.attempts ?? 0 }, outcome: 'aborted' };
+  }
+  const replaced_by = control.unique.replacementOf(id);
+  return replaced_by === 0 ? undefined : { state: 'settled', ref, outcome: 'replaced', replaced_by };
 }
 
 function unsettledStatus(

@@ -25,6 +25,7 @@ export function tick(partition: Partition, history_bytes_max: number, now: Comma
     if (count > 0) expired.set(group.entry.name, count);
   }
   shared?.catchUp(now.steps());
+  partition.control?.sweep(now.steps());
   trimHistory(partition, history_bytes_max, now.wall_ms, now.steps());
   if (groups.size === 0) {
     const count = expireWithoutGroups(partition, expired_through_ms, now.steps());
@@ -34,8 +35,8 @@ export function tick(partition: Partition, history_bytes_max: number, now: Comma
 }
 
 /** The time until a partition needs a tick for a lease, a backoff, a delay or a tenant's rate, or Infinity. */
-export function timeToNextTimer({ delayed, groups, shared }: Partition, { clock_ms, wall_ms }: Times): number {
-  if (shared?.is_behind === true) return 0;
+export function timeToNextTimer({ delayed, groups, shared, control }: Partition, { clock_ms, wall_ms }: Times): number {
+  if (shared?.is_behind === true || control?.is_behind === true) return 0;
   let wait_ms = delayed.next_due_ms - wall_ms;
   for (const group of groups.values()) wait_ms = Math.min(wait_ms, group.next_due_ms - clock_ms);
   for (const { scheduler } of shared?.groups ?? []) wait_ms = Math.min(wait_ms, scheduler.next_due_ms - clock_ms);

@@ -111,6 +111,7 @@ function declare(schedules: Schedules, { name, next_ms }: ScheduleCommand, defin
   schedules.set({
     ...(earlier ?? { name, paused: false, last_ms: 0, missed_runs: 0, last_partition: 0, last_forwarded: 0 }),
     definition,
+    last_outcome: '',
     version: schedules.last_version,
     next_ms: earlier !== undefined && hasSameTimes(earlier.definition, definition) ? earlier.next_ms : next_ms,
   });

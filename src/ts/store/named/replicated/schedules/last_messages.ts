@@ -1,12 +1,18 @@
 /**
- * Finds out whether a schedule's last message is settled. The partition that stores the message remembers its id,
+ * Finds out what has become of a schedule's last message. The partition that stores the message remembers its id,
  * because the schedule's own partition never learns the id of a forwarded message.
  */
+
+import { CONTROL_LEVEL } from '../../../../paxos/features/levels.js';
+import type { Times } from '../leases/command.js';
 import type { Partition } from '../leases/partition.js';
+import { statusesOf } from '../leases/status.js';
 import { Schedules } from './state.js';
 
 /** Old entries to check and drop for each new message, so that the entries of deleted schedules do not pile up. */
 const EXAMINED_PER_MESSAGE = 2;
+
+const RANKED_OUTCOMES = ['dead_lettered', 'aborted', 'expired', 'purged', 'acknowledged', 'skipped'] as const;
 
 /** Remembers the id of a schedule's newest message. It is deterministic. */
 export function noteLastMessage(partition: Partition, name: string, id: number): void {
@@ -16,7 +22,7 @@ export function noteLastMessage(partition: Partition, name: string, id: number):
   for (let left = Math.min(EXAMINED_PER_MESSAGE, last_messages.size); left > 0; left -= 1) {
     const [[oldest, oldest_id] = ['', 0]] = last_messages;
     last_messages.delete(oldest);
-    if (isUnsettled(partition, oldest_id)) last_messages.set(oldest, oldest_id);
+    if (isWanted(partition, oldest, oldest_id)) last_messages.set(oldest, oldest_id);
   }
   last_messages.set(name, id);
 }
@@ -24,15 +30,21 @@ export function noteLastMessage(partition: Partition, name: string, id: number):
 /** Whether a group has not settled the last message that a schedule has in this partition. */
 export function hasUnsettledMessage(partition: Partition, name: string): boolean {
   const id = partition.schedules?.last_messages.get(name);
-  return id !== undefined && isUnsettled(partition, id);
+  return id !== undefined && partition.isUnsettled(id);
 }
 
-/** A dead letter counts as settled. A queue without groups keeps its messages for the first group. */
-function isUnsettled({ delayed, messages, groups, history_end }: Partition, id: number): boolean {
-  if (delayed.table.withId(id).length > 0) return true;
-  const shared = messages.withId(id);
-  if (groups.size === 0) return shared.some(({ position }) => position >= history_end);
-  return [...groups.values()].some(
-    (group) => group.unsettled.get(id) !== undefined || group.backlogWith(id, shared).length > 0,
-  );
+/** From feature level 4, a schedule shows the outcome of its last message for as long as the partition has that. */
+function isWanted(partition: Partition, name: string, id: number): boolean {
+  const { level, schedules, settings, messages } = partition;
+  // Another partition may have the schedule.
+  const may_exist = schedules?.get(name) !== undefined || settings.partitions > 1;
+  return (level >= CONTROL_LEVEL && may_exist && messages.firstWithId(id) !== undefined) || partition.isUnsettled(id);
+}
+
+/** The outcome of a schedule's last message in this partition, or '' unless every group has one. A failure wins. */
+export function lastOutcome(partition: Partition, name: string, now: Times): string {
+  const id = partition.schedules?.last_messages.get(name);
+  const outcomes = id === undefined ? [] : statusesOf(partition, id, now).map(({ status }) => status.outcome);
+  if (outcomes.includes(undefined)) return '';
+  return RANKED_OUTCOMES.find((outcome) => outcomes.includes(outcome)) ?? '';
 }

@@ -46,8 +46,8 @@ export class Schedules {
   /** The sum of `sizeOfSchedule`. */
   bytes = 0;
   /**
-   * The id of the last message in this partition of each schedule that skips overlapping runs, wherever that schedule
-   * lives. See last_messages.ts.
+   * The id of the last message in this partition of each schedule, wherever that schedule lives. Below feature
+   * level 4, it has only the schedules that skip overlapping runs. See last_messages.ts.
    */
   readonly last_messages = new Map<string, number>();
   readonly #slots = new Map<string, Slot>();

@@ -23,6 +23,11 @@ export class FirstCopies {
     return this.positions.bytes + this.#counts.size * ENTRY_BYTES;
   }
 
+  /** Whether the table has a redriven reference to a message. */
+  hasCopy(id: number): boolean {
+    return this.#counts.size > 0 && this.#counts.get(id) > 0;
+  }
+
   /** Notes a redriven reference that has been appended to the table. */
   added({ id, position }: MessageRef): void {
     const earlier = this.#counts.get(id);

@@ -4,13 +4,14 @@ import type { GroupEntry, QueueSettings } from '../../../../../protocol/messages
 import type { SectionReader, SectionWriter } from '../../../../shared/sections.js';
 import { PositionSet } from '../collections/position_set.js';
 import type { CommandContext } from '../command.js';
+import type { GroupControl } from '../control/group_control.js';
 import { type Delivery, DeliveryState } from '../delivery.js';
 import type { LeaseReply } from '../grant.js';
 import { LeaseGroup, type MessageSource } from '../lease_group.js';
 import type { Outcome } from '../ledger.js';
 import { DRAINING_LEASES_MAX, ENDED_LEASES_MAX, RECONCILED_READS_MAX, UNSETTLED_MAX } from '../limits.js';
 import { type MessageRef, MessageSum } from '../message_ref.js';
-import type { Relocatable } from '../message_table.js';
+import { type Relocatable, TableId } from '../message_table.js';
 import { BULK_OUTCOMES, type Details, NO_DETAILS, Outcomes } from '../outcomes.js';
 import { Steps } from '../steps.js';
 import { type Place, placeOf, Unsettled, type UnsettledListener } from '../unsettled.js';
@@ -77,6 +78,19 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
     return this.#unscheduled_from !== NONE || this.#unscheduled_taken.count > 0;
   }
 
+  /** Whether the current command records when attempts begin and end. */
+  get keeps_times(): boolean {
+    return this.settings.keep_results && this.source.level >= CONTROL_LEVEL;
+  }
+
+  /** The number of further leases that this partition's share of `concurrency` allows. */
+  get #free_slots(): number {
+    const { concurrency, partitions } = this.settings;
+    if (concurrency === 0) return NONE;
+    const share = Math.floor(concurrency / partitions) + Number(this.source.index < concurrency % partitions);
+    return share - this.unsettled.in_flight.size;
+  }
+
   settledBefore(): number {
     return Math.min(this.waiting.first, this.taken.first, this.source.messages.last_position + 1);
   }
@@ -98,7 +112,7 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
   }
 
   available(has_space: boolean): number {
-    return this.entry.paused || !this.#canLease(has_space) ? 0 : this.scheduler.available;
+    return this.entry.paused || !this.#canLease(has_space) ? 0 : Math.min(this.scheduler.available, this.#free_slots);
   }
 
   backlogFrom(position: number): Iterable<MessageRef>[] {
@@ -127,6 +141,11 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
   }
 
   start(at_latest: boolean): void {
+    const { control } = this.source;
+    if (control !== null && control.aborted.count > 0) {
+      const { aborted, gaps } = control.of(this);
+      for (const set of [aborted, gaps, this.outcomes.bulk.skipped]) set.addAll(control.aborted);
+    }
     if (at_latest) this.outcomes.bulk.skipped.addAll(this.#replayable(0));
     else this.rewind(0);
   }
@@ -193,6 +212,8 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
       if (is_new) this.#leaveBacklog(ref);
       reply.add(delivery, ref);
       scheduler.serve(ref.lane);
+      this.source.control?.unique.leased(ref.id);
+      this.#timedControl()?.started(ref.id);
       last = ref;
     }
   }
@@ -249,6 +270,12 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
     }
   }
 
+  /** Removes a message that was aborted or replaced. The caller records its outcome. */
+  withdrawFrom(ref: MessageRef): void {
+    this.discard(ref, 'discarded');
+    this.outcomes.clearBulk(ref.position);
+  }
+
   override revive(delivery: Delivery, now: CommandContext): void {
     const { state, previous, lane } = delivery;
     if (this.#unscheduled_taken.count > 0) return;
@@ -256,7 +283,7 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
     if (state === DeliveryState.IN_FLIGHT) delivery.expiries = 0;
     if (state !== DeliveryState.WAITING || (previous !== null && previous.state !== DeliveryState.IN_FLIGHT)) return;
     const tenant = this.scheduler.tenantOf(lane);
-    if (tenant === undefined || this.scheduler.isSaturated(tenant)) return;
+    if (tenant === undefined || this.scheduler.isSaturated(tenant) || this.#free_slots <= 0) return;
     // When an earlier lease of the same key expired, this message was taken back and its attempt was refunded.
     if (previous !== null || delivery.expiries === 0) delivery.attempts += 1;
     delivery.expiries = 0;
@@ -308,6 +335,7 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
   override *tables(): Generator<[table: number, refs: Relocatable]> {
     yield* super.tables();
     yield* this.outcomes.tables();
+    if (this.control !== null) yield [TableId.ABORTS, this.control.aborts];
   }
 
   /** Writes `unscheduled_from f64`, the scheduler, and the parts that `#parts` lists. */
@@ -329,6 +357,7 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
     const has_bulk = BULK_OUTCOMES.some((outcome) => this.outcomes.bulk[outcome].count > 0);
     const original = has_bulk ? this.source.messages.firstWithId(ref.id) : undefined;
     if (original !== undefined) this.outcomes.clearBulk(original.position);
+    if (this.unsettled.get(ref.id) === undefined) this.control?.dropAbort(ref.id);
     this.outcomes.summarize(ref, 'open', NO_DETAILS);
     this.#shared.redriven.add(ref.position);
     this.#shared.append(ref, [this]);
@@ -361,9 +390,15 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
 
   #canLease(has_space: boolean): boolean {
     const { in_flight, backoff } = this.unsettled;
+    if (this.#free_slots <= 0) return false;
     // Wait for `catchUp`: an unscheduled message may have a higher priority, or belong to the tenant that is next.
     if (this.#unscheduled_taken.count > 0 || (this.is_behind && this.source.messages.lane_count > 0)) return false;
     return has_space ? in_flight.size < UNSETTLED_MAX : in_flight.size + backoff.size < DRAINING_LEASES_MAX;
+  }
+
+  /** Returns `control`, and creates it if the group keeps times. */
+  #timedControl(): GroupControl | null {
+    return this.keeps_times ? this.source.useControl().of(this) : this.control;
   }
 
   #oldest(): MessageRef | undefined {
@@ -388,7 +423,9 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
 
   /** The positions from `first` on that a replay or a new group delivers. */
   #replayable(first: number): PositionSet {
-    return this.source.messages.positionsFrom(first, new PositionSet()).deleteAll(this.#duplicates());
+    const positions = this.source.messages.positionsFrom(first, new PositionSet()).deleteAll(this.#duplicates());
+    for (const ended of [this.source.control?.replaced, this.control?.aborted]) if (ended) positions.deleteAll(ended);
+    return positions;
   }
 
   /** The redriven references that no replay delivers. From feature level 4, the first one replaces a lost original. */
@@ -415,8 +452,10 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
     const originals = is_redriven
       ? this.source.messages.withId(ref.id).filter((each) => !this.#isDuplicate(each.position))
       : [ref];
-    if (originals.some((each) => this.waiting.has(each.position))) this.settle(delivery, 'superseded');
-    else {
+    if (originals.some((each) => this.waiting.has(each.position))) {
+      this.settle(delivery, 'superseded');
+      this.control?.endIfAborted(ref.id);
+    } else {
       this.#unscheduled_taken.delete(position);
       this.moved(delivery, null, placeOf(delivery.state, delivery.previous !== null));
     }
@@ -432,12 +471,15 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
 
   /** Whether the backlog has an earlier message of the same key. A key leaves in order, so one neighbour decides. */
   #waitsBehind(position: number): boolean {
-    const { chains, redriven } = this.#shared;
+    const { chains } = this.#shared;
     let previous = chains.previous(position);
-    // All groups share the chain, so skip the messages that were redriven for other groups.
-    while (previous !== 0 && !this.waiting.has(previous) && redriven.has(previous))
-      previous = chains.previous(previous);
+    // All groups share the chain, so skip the messages that were redriven for others, or aborted in this one.
+    while (previous !== 0 && !this.waiting.has(previous) && this.#isGap(previous)) previous = chains.previous(previous);
     return previous !== 0 && this.waiting.has(previous);
+  }
+
+  #isGap(position: number): boolean {
+    return this.isRedriven(position) || this.control?.gaps.has(position) === true;
   }
 
   /** Removes a message from the backlog. If it was the first of its key there, the next one takes its place. */
@@ -487,6 +529,8 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
     const is_redriven = this.isRedriven(ref.position);
     this.#shared.release(ref);
     if (outcome === 'superseded') return;
+    if (outcome === 'acknowledged') this.control?.dropAbort(ref.id);
+    if (outcome === 'acknowledged' || outcome === 'dead_lettered') this.#timedControl()?.finished(ref.id);
     if (outcome === 'acknowledged') outcomes.acknowledge(ref, result, is_redriven);
     else if (outcome === 'dead_lettered') outcomes.summarize(ref, outcome, NO_DETAILS);
     else if (!this.#isDuplicate(ref.position))

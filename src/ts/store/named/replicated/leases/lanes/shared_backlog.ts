@@ -6,6 +6,7 @@ import { assert } from '../../../../../errors.js';
 import type { SectionReader, SectionWriter } from '../../../../shared/sections.js';
 import { ENTRY_BYTES } from '../collections/number_map.js';
 import { PositionSet } from '../collections/position_set.js';
+import type { JobControl } from '../control/job_control.js';
 import { type MessageRef, MessageSum } from '../message_ref.js';
 import type { MessageTable } from '../message_table.js';
 import type { Steps } from '../steps.js';
@@ -28,6 +29,8 @@ export class SharedBacklog {
   /** The references that a redrive has added for one group. */
   readonly redriven = new PositionSet();
   readonly first_copies: FirstCopies;
+  /** The partition's control state, which is told about the references that leave the table. */
+  control: JobControl | null = null;
   /** The messages of purged and deleted groups, which ticks release a few at a time. */
   readonly #dropped = new PositionSet();
   readonly #messages: MessageTable;
@@ -109,6 +112,7 @@ export class SharedBacklog {
     if (lane !== 0) this.lanes.removed(lane, position);
     let bytes = 0;
     for (const group of this.groups) bytes += group.forget(ref, is_redriven);
+    this.control?.removed(ref, is_redriven || this.first_copies.hasCopy(ref.id));
     return bytes;
   }
 

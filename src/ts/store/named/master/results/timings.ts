@@ -1,0 +1,73 @@
+import { NumberMap } from '../../replicated/leases/collections/number_map.js';
+import type { LeaseGrant } from '../../replicated/leases/grant.js';
+import type { LeaseGroup } from '../../replicated/leases/lease_group.js';
+
+/** The upper bounds of the buckets, apart from the last bucket, which has none. */
+export const BUCKETS_MS: readonly number[] = [5, 25, 100, 500, 2_000, 10_000, 60_000, 300_000, 1_800_000, 10_800_000];
+
+/** The starts of ended retries are dropped once their number exceeds twice the messages in flight plus this. */
+const SPARE_STARTS = 64;
+
+/** A histogram of durations. */
+export class Durations {
+  /** The number of durations in each bucket. They are not cumulative. */
+  readonly counts = new Array<number>(BUCKETS_MS.length + 1).fill(0);
+  sum_ms = 0;
+
+  add(duration_ms: number): void {
+    let bucket = 0;
+    while (bucket < BUCKETS_MS.length && duration_ms > (BUCKETS_MS[bucket] ?? 0)) bucket += 1;
+    this.counts[bucket] = (this.counts[bucket] ?? 0) + 1;
+    this.sum_ms += duration_ms;
+  }
+}
+
+/** How long the messages of one group in one partition have waited and run, while this replica was the master. */
+export class Timings {
+  /** From becoming ready to the first attempt. */
+  readonly waiting = new Durations();
+  /** From the start of an attempt to its ack or nack. */
+  readonly running = new Durations();
+  readonly #group: LeaseGroup;
+  /** When each later attempt began, by lease number. The replicated state has only the start of the first. */
+  #retry_starts = new NumberMap();
+  /** The highest lease that has been counted. A repeated request returns leases again. */
+  #last_lease = 0;
+
+  constructor(group: LeaseGroup) {
+    this.#group = group;
+  }
+
+  /** Counts the leases of one command. */
+  granted(grants: readonly LeaseGrant[], wall_ms: number): void {
+    const { unsettled } = this.#group;
+    if (this.#retry_starts.size > 2 * unsettled.in_flight.size + SPARE_STARTS) this.#prune();
+    for (const { id, lease, attempt, first_received_at_ms } of grants) {
+      if (lease <= this.#last_lease) continue;
+      this.#last_lease = lease;
+      if (attempt > 1) this.#retry_starts.set(lease, wall_ms);
+      else this.waiting.add(first_received_at_ms - (unsettled.get(id)?.ready_ms ?? first_received_at_ms));
+    }
+  }
+
+  /** Call it before an ack or a nack is proposed. Call the result with the command's answer for each lease. */
+  settling(ids: readonly number[], leases: readonly number[], wall_ms: number): (applied: readonly boolean[]) => void {
+    const starts = ids.map((id, at) => {
+      const delivery = this.#group.unsettled.get(id);
+      if (delivery === undefined || delivery.lease !== leases[at]) return 0;
+      return delivery.attempts > 1 ? this.#retry_starts.get(delivery.lease) : delivery.first_received_ms;
+    });
+    return (applied) => {
+      for (let at = 0; at < starts.length; at += 1) {
+        const start_ms = starts[at] ?? 0;
+        if (start_ms > 0 && applied[at] === true) this.running.add(Math.max(0, wall_ms - start_ms));
+      }
+    };
+  }
+
+  #prune(): void {
+    const kept = new NumberMap();
+    for (const { lease } of this.#group.unsettled.in_flight.values()) kept.set(lease, this.#retry_starts.get(lease));
+    this.#retry_starts = kept;
+  }
+}

@@ -1,0 +1,131 @@
+import { SettleAction } from '../../../../../protocol/queues/methods.js';
+import type { SectionReader, SectionWriter } from '../../../../shared/sections.js';
+import { PositionSet } from '../collections/position_set.js';
+import { type Delivery, DeliveryState } from '../delivery.js';
+import type { LaneGroup } from '../lanes/lane_group.js';
+import { ABORTED } from '../lease_numbers.js';
+import type { MessageRef, RecordLocation } from '../message_ref.js';
+import { MessageTable } from '../message_table.js';
+import type { Details } from '../outcomes.js';
+import type { Partition } from '../partition.js';
+import { rowFor } from './rows.js';
+
+/** The aborts of one group in one partition, and the times of its attempts. */
+export class GroupControl {
+  /** The number of messages that were aborted before the group had finished with them. */
+  abort_count = 0;
+  /** The aborted messages, by id, with their attempts and reasons. While one is in flight, its handler decides. */
+  readonly aborts = new MessageTable();
+  /** The positions that a replay leaves out. */
+  readonly aborted = new PositionSet();
+  /** The positions that have ever been in `aborted`. An earlier message of their key may still be in the backlog. */
+  readonly gaps = new PositionSet();
+  /** With `keep_results`: the start of each message's last attempt as `key_hash`, and its end as `time_ms`. */
+  readonly times = new MessageTable();
+  readonly #partition: Partition;
+  readonly #group: LaneGroup;
+
+  constructor(partition: Partition, group: LaneGroup) {
+    this.#partition = partition;
+    this.#group = group;
+  }
+
+  /** The size with which this state counts against `STATE_BYTES_MAX`. */
+  get state_bytes(): number {
+    return this.aborts.state_bytes + this.times.state_bytes + this.aborted.bytes + this.gaps.bytes;
+  }
+
+  /** Whether a message has been aborted, and has not been acknowledged all the same. */
+  isAborted(id: number): boolean {
+    return this.aborts.count > 0 && this.aborts.has(id);
+  }
+
+  /** Aborts a message that the group has not finished. One that is in flight keeps its lease. */
+  abort(id: number, reason: RecordLocation | null): void {
+    const delivery = this.#group.unsettled.get(id);
+    this.aborts.put(rowFor(id, { attempts: delivery?.attempts ?? 0, ...reason }));
+    this.abort_count += 1;
+    if (delivery?.state !== DeliveryState.IN_FLIGHT) this.endIfAborted(id);
+    else for (const ref of this.#partition.messages.withId(id)) this.#skip(ref);
+  }
+
+  /** The ids of the aborted ones among a message and the later messages of its key that are in flight with it. */
+  abortedFrom(first: Delivery): number[] {
+    const ids: number[] = [];
+    if (this.aborts.count === 0) return ids;
+    for (let each: Delivery | null = first; each?.state === DeliveryState.IN_FLIGHT; each = each.next) {
+      if (this.aborts.has(each.id)) ids.push(each.id);
+    }
+    return ids;
+  }
+
+  /** Removes an aborted message from the group. A lease that it still has remains good for an ack. */
+  endIfAborted(id: number): void {
+    if (!this.isAborted(id)) return;
+    const group = this.#group;
+    const delivery = group.unsettled.get(id);
+    if (delivery !== undefined) group.endLease(delivery, ABORTED);
+    for (const ref of this.#partition.messages.withId(id)) {
+      this.#skip(ref);
+      if (group.holds(ref.position)) group.withdrawFrom(ref);
+    }
+    this.finished(id);
+    group.onSettled?.(id);
+  }
+
+  /** Applies the ack of a lease whose ending is `ABORTED`. */
+  acknowledgeLate(id: number, lease: number, result: Details): void {
+    const group = this.#group;
+    group.leases.end(lease, SettleAction.ACK);
+    group.ledger.outcomes.discarded -= 1;
+    group.ledger.outcomes.acknowledged += 1;
+    const [row, ref] = [this.aborts.get(id), this.#partition.messages.withId(id).at(-1)];
+    if (row === undefined || ref === undefined || group.unsettled.get(id) !== undefined) return;
+    const attempts = Math.max(1, row.attempts);
+    group.outcomes.acknowledge({ ...ref, attempts }, result, group.isRedriven(ref.position));
+    this.dropAbort(id);
+    this.finished(id);
+  }
+
+  /** Forgets the abort of a message that has been acknowledged or redriven. */
+  dropAbort(id: number): void {
+    if (!this.isAborted(id)) return;
+    const { messages, groups, control } = this.#partition;
+    this.aborts.remove(id);
+    const was_last = ![...groups.values()].some((group) => group.control?.isAborted(id));
+    for (const { position } of messages.withId(id)) {
+      this.aborted.delete(position);
+      if (was_last) control?.aborted.delete(position);
+    }
+  }
+
+  /** Records that an attempt begins, if the group keeps times. */
+  started(id: number): void {
+    if (this.#group.keeps_times) this.times.put(rowFor(id, { key_hash: this.#partition.wall_ms }));
+    else this.times.remove(id);
+  }
+
+  /** Records that the group has finished with a message, if it keeps times. */
+  finished(id: number): void {
+    if (!this.#group.keeps_times) return;
+    this.times.put(rowFor(id, { key_hash: this.times.get(id)?.key_hash ?? 0, time_ms: this.#partition.wall_ms }));
+  }
+
+  /** Writes `abort_count u64`, the aborts, the two sets and the times. */
+  encode(writer: SectionWriter): void {
+    writer.reserve(8);
+    writer.u64(this.abort_count);
+    for (const part of [this.aborts, this.aborted, this.gaps, this.times]) part.encode(writer);
+  }
+
+  /** Fills an empty state. Throws LOG_CORRUPT. */
+  decode(reader: SectionReader): void {
+    this.abort_count = reader.u64();
+    for (const part of [this.aborts, this.aborted, this.gaps, this.times]) part.decode(reader);
+  }
+
+  #skip({ position }: MessageRef): void {
+    this.aborted.add(position);
+    this.gaps.add(position);
+  }
+}

@@ -1,0 +1,187 @@
+/**
+ * This folder holds the state of feature level 4 that controls single jobs: aborts, unique `dedup_id`s, a message's own
+ * retry settings and the times of attempts (docs/internals/named-queues.md). A partition has none of it until a command
+ * needs it. This file has the part that all groups share.
+ */
+import { assert } from '../../../../../errors.js';
+import type { QueueSettings, RetrySettings } from '../../../../../protocol/messages.js';
+import type { SectionReader, SectionWriter } from '../../../../shared/sections.js';
+import { PositionSet } from '../collections/position_set.js';
+import type { LaneGroup } from '../lanes/lane_group.js';
+import { type MessageRef, movedRef, type RecordLocation } from '../message_ref.js';
+import { MessageTable } from '../message_table.js';
+import type { Partition } from '../partition.js';
+import type { Steps } from '../steps.js';
+import { GroupControl } from './group_control.js';
+import { rowFor } from './rows.js';
+import { UniqueIds } from './unique_ids.js';
+
+const NONE = Number.POSITIVE_INFINITY;
+
+/** The settings that decide what follows a failed attempt. */
+export type Retries = Pick<QueueSettings, 'max_attempts' | 'backoff_min_ms' | 'backoff_max_ms'>;
+
+/** The control state of one partition. */
+export class JobControl {
+  /** The number of messages that have ever been replaced. */
+  replaced_count = 0;
+  readonly unique = new UniqueIds();
+  /** The positions of the replaced messages, which no replay and no new group delivers. */
+  readonly replaced = new PositionSet();
+  /** The positions of the messages that were aborted for all groups, which no new group delivers. */
+  readonly aborted = new PositionSet();
+  /** By id: `RetrySettings`, with the first backoff as `time_ms` and the longest as `key_hash`. */
+  readonly #retries = new MessageTable();
+  /** The rows from this id on may belong to messages that one command has removed in bulk. */
+  #unswept_from = NONE;
+  readonly #partition: Partition;
+
+  constructor(partition: Partition) {
+    this.#partition = partition;
+  }
+
+  /** The size with which this state and that of the groups count against `STATE_BYTES_MAX`. */
+  get state_bytes(): number {
+    let bytes = this.unique.state_bytes + this.replaced.bytes + this.aborted.bytes + this.#retries.state_bytes;
+    for (const { control } of this.#groups) bytes += control?.state_bytes ?? 0;
+    return bytes;
+  }
+
+  /** Whether `sweep` has work. */
+  get is_behind(): boolean {
+    return this.#unswept_from !== NONE;
+  }
+
+  get #groups(): readonly LaneGroup[] {
+    return this.#partition.shared?.groups ?? [];
+  }
+
+  /** Returns the control state of a group, and creates it if necessary. */
+  of(group: LaneGroup): GroupControl {
+    group.control ??= new GroupControl(this.#partition, group);
+    return group.control;
+  }
+
+  /** Gives a message its own retry settings. */
+  setRetries(id: number, { max_attempts, backoff_min_ms, backoff_max_ms }: RetrySettings): void {
+    this.#retries.put(rowFor(id, { attempts: max_attempts, time_ms: backoff_min_ms, key_hash: backoff_max_ms }));
+  }
+
+  /** The retry settings of a message in a group with these settings. */
+  retriesOf(id: number, settings: Retries): Retries {
+    const row = this.#retries.get(id);
+    if (row === undefined) return settings;
+    return {
+      max_attempts: row.attempts || settings.max_attempts,
+      backoff_min_ms: row.time_ms < 0 ? settings.backoff_min_ms : row.time_ms,
+      backoff_max_ms: row.key_hash < 0 ? settings.backoff_max_ms : row.key_hash,
+    };
+  }
+
+  /** Aborts an unsettled message in one group, or else in all. Returns false if that changes nothing. */
+  abort(id: number, group: LaneGroup | undefined, reason: RecordLocation | null): boolean {
+    const { delayed, messages, wall_ms } = this.#partition;
+    const [not_due, copies] = [delayed.table.firstWithId(id), messages.withId(id)];
+    const isAborted = ({ control }: LaneGroup): boolean => control?.isAborted(id) === true;
+    const holds = (each: LaneGroup): boolean => copies.some(({ position }) => each.holds(position));
+    const open = (group ? [group] : this.#groups).filter((each) => !isAborted(each) && (not_due || holds(each)));
+    if (open.length === 0 && this.#groups.length > 0) return false;
+    for (const each of open) this.of(each).abort(id, reason);
+    if (group !== undefined && !(not_due && this.#groups.every(isAborted))) return true;
+    if (not_due !== undefined) {
+      // A delayed message has no status once it is gone, so it joins the history.
+      delayed.remove(not_due.position);
+      this.#partition.makeReady(movedRef(not_due, this.#partition.newPosition(), wall_ms));
+    }
+    for (const { position } of not_due ? messages.withId(id) : copies) this.aborted.add(position);
+    return true;
+  }
+
+  /** Moves a message that no group has leased into the history, because a later one has replaced it. */
+  retire(id: number): void {
+    const partition = this.#partition;
+    const not_due = partition.delayed.table.firstWithId(id);
+    const ref = not_due
+      ? movedRef(not_due, partition.newPosition(), partition.wall_ms)
+      : partition.messages.firstWithId(id);
+    assert(ref !== undefined, 'the partition has an unsettled message');
+    this.replaced.add(ref.position);
+    this.replaced_count += 1;
+    for (const group of this.#groups) if (group.holds(ref.position)) group.withdrawFrom(ref);
+    if (not_due === undefined) return;
+    partition.shared?.append(ref, []);
+    partition.discardDelayed(not_due);
+  }
+
+  /** Forgets a reference that has left the partition's table. `may_have_copy` is false if it was the message's last. */
+  removed({ id, position }: MessageRef, may_have_copy: boolean): void {
+    this.replaced.delete(position);
+    this.aborted.delete(position);
+    for (const { control } of this.#groups) {
+      control?.aborted.delete(position);
+      control?.gaps.delete(position);
+    }
+    if (may_have_copy) this.forgetIfGone(id);
+    else this.#forget(id);
+  }
+
+  /** Forgets a message unless it is delayed or in the partition's table. */
+  forgetIfGone(id: number): void {
+    const { delayed, messages } = this.#partition;
+    if ((messages.firstWithId(id) ?? delayed.table.firstWithId(id)) === undefined) this.#forget(id);
+  }
+
+  /** Forgets the retry settings of a dropped dead letter, unless the partition still has its message. */
+  deadLetterDropped(id: number): void {
+    if (this.#retries.has(id)) this.forgetIfGone(id);
+  }
+
+  /** Makes the next ticks look for the rows of delayed messages or dead letters that were removed all at once. */
+  startSweep(): void {
+    this.#unswept_from = 0;
+  }
+
+  /** Examines one message for each step. */
+  sweep(steps: Steps): void {
+    if (!this.is_behind) return;
+    const tables = [this.#retries, this.unique.newest];
+    for (const { control } of this.#groups) if (control !== null) tables.push(control.aborts, control.times);
+    while (this.is_behind && steps.take()) {
+      const id = Math.min(...tables.map((table) => table.firstFrom(this.#unswept_from)?.position ?? NONE));
+      if (id !== NONE) this.forgetIfGone(id);
+      this.#unswept_from = id + 1;
+    }
+  }
+
+  /**
+   * Writes `replaced_count u64 | unswept_from f64`, the unique ids, the two sets and the retry settings. Then each
+   * group has a u32, which is 1 if its own state follows.
+   */
+  encode(writer: SectionWriter): void {
+    writer.reserve(16);
+    writer.u64(this.replaced_count).f64(this.#unswept_from);
+    for (const part of [this.unique, this.replaced, this.aborted, this.#retries]) part.encode(writer);
+    for (const { control } of this.#groups) {
+      writer.reserve(4);
+      writer.u32(Number(control !== null));
+      control?.encode(writer);
+    }
+  }
+
+  /** Fills an empty state. Throws LOG_CORRUPT. */
+  decode(reader: SectionReader): void {
+    [this.replaced_count, this.#unswept_from] = [reader.u64(), reader.f64()];
+    for (const part of [this.unique, this.replaced, this.aborted, this.#retries]) part.decode(reader);
+    for (const group of this.#groups) if (reader.u32() !== 0) this.of(group).decode(reader);
+  }
+
+  #forget(id: number): void {
+    this.unique.forget(id);
+    for (const { control } of this.#groups) {
+      control?.aborts.remove(id);
+      control?.times.remove(id);
+    }
+    // A dead letter outlasts the history, and needs its settings again after a redrive.
+    if (this.#retries.has(id) && !this.#groups.some(({ dead }) => dead.firstWithId(id))) this.#retries.remove(id);
+  }
+}

@@ -1,0 +1,51 @@
+/** Lists a group's finished messages. It merges the partitions by the time at which their messages became ready. */
+import { checkArgument } from '../../protocol/queues/errors.js';
+import { BATCH_BYTES_MAX } from '../../protocol/queues/limits.js';
+import type { GroupOfQueue } from './catalog_client.js';
+import type { QueueConnection } from './connection.js';
+import { checkControlLevel } from './control_level.js';
+import { eachPartition } from './each_partition.js';
+import { type ListOptions, listedMessage, type MessagePage, sizeOfStored } from './message_pages.js';
+
+/** A place in the list. A page token has its three numbers, joined by hyphens. */
+type Place = readonly [ready_ms: number, index: number, position: number];
+
+/** Reads one page. */
+export async function readFinishedPage(
+  connection: QueueConnection,
+  { queue, group_id }: GroupOfQueue,
+  limit: number,
+  options: ListOptions,
+): Promise<MessagePage> {
+  const { key, tenant, outcome, after = '' } = options;
+  checkArgument(/^(?:\d{1,15}-\d{1,4}-\d{1,16})?$/.test(after), 'after must be the next of an earlier page', 'after');
+  await checkControlLevel(connection, 'listing finished messages', queue.partitions, options);
+  const descending = options.order === 'desc';
+  const step = descending ? -1 : 1;
+  const compare = (one: Place, other: Place): number =>
+    step * (one[0] - other[0] || one[1] - other[1] || one[2] - other[2]);
+  const [after_ms = 0, after_index = -1, after_position = 0] = after === '' ? [] : after.split('-').map(Number);
+  const pages = await eachPartition(queue, (index) => {
+    // Within one millisecond, the partitions follow each other.
+    const from_ms = after_ms > 0 && step * (index - after_index) < 0 ? after_ms + step : after_ms;
+    const start = index === after_index ? { after: after_position } : { from_ms };
+    const request = { state: 'settled', key, tenant, outcome, descending, limit, ...start };
+    return connection.callPartition('ListMessages', { queue, index, group_id }, request, options);
+  });
+  // Beyond the place at which one partition has stopped, its messages would be missing.
+  const stops = pages.flatMap(({ next, next_ms }, index): Place[] => (next === 0 ? [] : [[next_ms, index, next]]));
+  let end = stops.sort(compare)[0];
+  const found = pages.flatMap(({ messages }, index) =>
+    messages.map((stored) => ({ stored, index, place: [stored.ready_ms, index, stored.position] as const })),
+  );
+  found.sort((one, other) => compare(one.place, other.place));
+  const messages: MessagePage['messages'] = [];
+  let bytes = 0;
+  for (const [at, { stored, index, place }] of found.entries()) {
+    if (end !== undefined && compare(place, end) > 0) break;
+    bytes += sizeOfStored(stored);
+    if (at === limit || (at > 0 && bytes > BATCH_BYTES_MAX)) end = found[at - 1]?.place;
+    else messages.push(listedMessage(queue, index, stored));
+  }
+  return { messages, next: end?.join('-') ?? '' };
+}
