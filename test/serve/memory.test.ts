@@ -1,47 +1,32 @@
 /** Valid requests that are large or many, against real nodes with a memory cap. The cap needs `prlimit`, from Linux. */
 import { execFileSync, spawnSync } from 'node:child_process';
-import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
-import { request as httpRequest, type IncomingMessage } from 'node:http';
-import { text } from 'node:stream/consumers';
 import test, { type ExecutionContext } from 'ava';
 import type { ServeProcess } from '../../harness/serve_cluster.js';
 import { openStream } from '../gateway/stream/fixture.js';
 import { fullTest } from '../support/tiers.js';
 import { until } from '../support/waiting.js';
-import { type Received, request, startCluster } from './fixture.js';
+import { request, startCluster } from './fixture.js';
+import {
+  batch,
+  begin,
+  type Call,
+  call,
+  escapedBatch,
+  headerBatch,
+  LIST,
+  largestBatch,
+  MIB,
+  RECEIVE,
+  sqs,
+  statusOf,
+  useOtherQueue,
+} from './large_calls.js';
 
-const MIB = 1024 * 1024;
 const CAP_BYTES = 1024 * MIB;
 const HAS_PRLIMIT = spawnSync('prlimit', ['--version']).status === 0;
 const quick = HAS_PRLIMIT ? test.serial : test.serial.skip;
 const slow = HAS_PRLIMIT ? fullTest : test.serial.skip;
-
-/** A request that a test repeats. */
-interface Call {
-  readonly method?: string;
-  readonly path: string;
-  readonly body?: Buffer;
-  readonly headers?: Readonly<Record<string, string>>;
-}
-
-const json = (value: unknown): Buffer => Buffer.from(JSON.stringify(value));
-const batch = (count: number, message: object, queue = 'large'): Call => ({
-  path: `/v1/queues/${queue}/messages`,
-  body: json({ messages: Array(count).fill(message) }),
-});
-const sqs = (action: string, input: object): Call => ({
-  path: '/',
-  headers: { 'x-amz-target': `AmazonSQS.${action}`, 'content-type': 'application/x-amz-json-1.0' },
-  body: json({ QueueUrl: 'http://localhost/000000000000/large', ...input }),
-});
-const largestBatch = (queue?: string): Call => batch(8, { body: 'x'.repeat(MIB) }, queue);
-/** JSON needs six bytes for each of these characters. */
-const escapedBatch = (): Call => batch(5, { body: '\u0001'.repeat(MIB) });
-const headerBatch = (): Call =>
-  batch(19, { body: '', headers: Object.fromEntries(Array.from({ length: 5_000 }, (_, at) => [at.toString(36), ''])) });
-const RECEIVE: Call = { path: '/v1/queues/large/receive', body: json({ max: 1_000, lease_ms: 600_000 }) };
-const LIST: Call = { method: 'GET', path: '/v1/queues/large/messages?limit=1000' };
 
 /** Starts capped nodes with the queues `large` and `other`. */
 async function startNodes(t: ExecutionContext, count = 1): Promise<ServeProcess[]> {
@@ -49,43 +34,6 @@ async function startNodes(t: ExecutionContext, count = 1): Promise<ServeProcess[
   for (const { pid } of nodes) execFileSync('prlimit', [`--pid=${pid}`, '--core=0', `--data=${CAP_BYTES}`]);
   for (const name of ['large', 'other']) await request(nodes, 'PUT', `/v1/queues/${name}`, { lease_ms: 600_000 });
   return nodes;
-}
-
-/** Resolves once the head of the reply has arrived. The body stays unread. */
-async function begin({ url }: ServeProcess, { method = 'POST', path, body, headers }: Call): Promise<IncomingMessage> {
-  const outgoing = httpRequest(url + path, { method, headers: { connection: 'keep-alive', ...headers }, agent: false });
-  // A refusal can arrive, and the client close the connection, while the body is still being written.
-  outgoing.on('socket', (socket) => socket.on('error', () => undefined));
-  const [reply] = await once(outgoing.end(body), 'response');
-  outgoing.on('error', () => undefined);
-  return reply;
-}
-
-/** The status of a reply, with the throttling error of SQS as 429. */
-function statusOf({ statusCode = 0, headers }: IncomingMessage): number {
-  return headers['x-amzn-query-error'] === 'RequestThrottled;Sender' ? 429 : statusCode;
-}
-
-/** Resolves to 200, to 429, or to the text of any other reply. */
-async function call(node: ServeProcess, each: Call): Promise<number | string> {
-  const reply = await begin(node, each);
-  const status = statusOf(reply);
-  if (status !== 200 && status !== 429) return `${each.path}: ${status} ${await text(reply)}`;
-  await once(reply.resume(), 'end');
-  return status;
-}
-
-/** Sends, receives and acknowledges one message of the queue `other`. The test fails if the node refuses a step. */
-async function useOtherQueue(t: ExecutionContext, { url }: ServeProcess, body = 'm'): Promise<void> {
-  const post = async (route: string, fields: object): Promise<{ messages: Received[] }> => {
-    const reply = await fetch(`${url}/v1/queues/other/${route}`, { method: 'POST', body: JSON.stringify(fields) });
-    t.is(reply.status, 200, `${route}: ${reply.statusText}`);
-    return (await reply.json()) as { messages: Received[] };
-  };
-  await post('messages', { messages: [{ body }] });
-  const { messages } = await post('receive', { wait_ms: 60_000 });
-  t.is(messages.length, 1);
-  await post('ack', { receipts: messages.map(({ receipt }) => receipt) });
 }
 
 /** Spreads clients over the nodes and the calls, and checks that each call gets 200 or 429. Resolves to the 200s. */

@@ -28,6 +28,7 @@ import type { KeyOptions } from './auth/first_key.js';
 import { keyRoutes } from './auth/key_routes.js';
 import { refuseConnection, sendError, unknownRoute } from './http/error_replies.js';
 import { OPENAPI_ROUTE } from './http/openapi.js';
+import { PacedInput } from './http/paced_input.js';
 import { checkRouteRule } from './http/route_rules.js';
 import { addRoutes } from './http/serve_routes.js';
 import { sqsEndpoint } from './sqs/endpoint.js';
@@ -192,6 +193,8 @@ function createHttpServer(listener: RequestListener, limits: typeof GATEWAY_LIMI
     connectionsCheckingInterval: Math.ceil(limits.headers_timeout_ms / 4),
   };
   const server = createServer({ IncomingMessage: ApiRequest, ...timeouts }, listener);
+  const input = new PacedInput();
+  server.on('connection', (socket) => input.add(socket));
   server.maxConnections = limits.connections_max;
   server.timeout = limits.silence_timeout_ms;
   return server;

@@ -2,6 +2,7 @@
 import { constants } from 'node:crypto';
 import type { Socket } from 'node:net';
 import { createServer, type Server, type TLSSocket, type TlsOptions } from 'node:tls';
+import { TurnBudget } from '../turn_budget.js';
 import type { Credentials, LoadedCredentials } from './credentials.js';
 
 /** The number of bytes that identify every protocol. */
@@ -31,6 +32,8 @@ export class ProtocolDetector {
   readonly #options: ProtocolDetectorOptions;
   /** The connections that have not been passed on yet, by `connectionKey`, with the timers of their deadlines. */
   readonly #pending = new Map<string | Socket, { readonly socket: Socket; readonly deadline: NodeJS.Timeout }>();
+  /** A handshake takes about a millisecond, and thousands of clients may connect at once. */
+  readonly #handshakes = new TurnBudget();
   #tls: { readonly server: Server; readonly loaded: LoadedCredentials } | undefined;
 
   constructor(options: ProtocolDetectorOptions) {
@@ -48,7 +51,11 @@ export class ProtocolDetector {
       socket.off('data', onData).off('end', abandon);
       if (credentials !== undefined && first_bytes[0] === TLS_HANDSHAKE) {
         socket.pause().unshift(first_bytes);
-        this.#tlsServer(credentials.current).emit('connection', socket);
+        const shakeHands = (): void => {
+          if (!socket.destroyed) this.#tlsServer(credentials.current).emit('connection', socket);
+        };
+        if (this.#handshakes.hasTime()) shakeHands();
+        else this.#handshakes.defer(shakeHands);
       } else {
         this.#release(key);
         onPlain(socket, first_bytes);

@@ -52,12 +52,12 @@ export async function runRoute(
   exchange.queue = Reflect.get(params, 'queue') ?? '';
   exchange.may_send = access !== 'public' && access.right === 'send';
   const bytes = await exchange.readBody(route.body_bytes_max ?? REQUEST_BYTES_MAX);
-  const size = route.has_raw_body === true ? bytes.length : measureJsonBody(bytes, headers);
+  const size = route.has_raw_body === true ? bytes.length : await measureJsonBody(bytes, headers);
   if (exchange.may_send) await exchange.waitToSend(size);
   else if (size > bytes.length) exchange.countBody(size - bytes.length);
   // Node.js drops a connection whose body is longer than its Content-Length. The first part must not be used.
   if (request.socket.destroyed) throw new ApiError('invalid_request', 'the connection has ended');
-  const body = route.has_raw_body === true ? {} : parseJsonBody(bytes);
+  const body = route.has_raw_body === true ? {} : await parseJsonBody(bytes);
   if (route.body !== undefined || bytes.length > 0) validate(request, route.body ?? NO_FIELDS, body, 'field');
   // biome-ignore format: one line for each source
   const call = {

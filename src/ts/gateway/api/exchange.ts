@@ -108,9 +108,9 @@ export abstract class Exchange {
    */
   countReply(bytes: number): void {
     const { replies } = this.#traffic;
-    if (bytes > SMALL_BYTES_MAX) {
+    if (this.#reply_bytes + bytes > SMALL_BYTES_MAX) {
       const is_refusable = this.#only_reads || this.#undo !== undefined;
-      if (is_refusable && !replies.hasRoom(this.queue)) this.#refuseReply();
+      if (is_refusable && !replies.hasRoom(this.queue, this.#reply_bytes)) this.#refuseReply();
       replies.hold(this.queue, bytes);
       this.#reply_bytes += bytes;
     }

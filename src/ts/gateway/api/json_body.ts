@@ -1,7 +1,9 @@
 /** Parses the JSON body of a request. It refuses what would be slow to parse, and texts that UTF-8 cannot hold. */
 import { isUtf8 } from 'node:buffer';
 import type { IncomingHttpHeaders } from 'node:http';
+import { LONG_TASKS } from '../../common/turn_budget.js';
 import { errorMessage } from '../../errors.js';
+import { JsonScanner, PIECE_BYTES, PieceParser } from './json_pieces.js';
 import { ApiError, invalidField, memberPath } from './problem.js';
 
 /** Maximum nesting of arrays and objects. */
@@ -9,85 +11,100 @@ const JSON_DEPTH_MAX = 16;
 /** Maximum number of array elements and object members in a body. */
 const JSON_VALUES_MAX = 100_000;
 /** A value, such as a header, becomes several objects. They take as much memory as this many bytes of a text. */
-const VALUE_BYTES = 64;
-/** Beyond this length, a native search finds the end of a string faster than a loop. */
-const SHORT_STRING_BYTES = 64;
+export const VALUE_BYTES = 64;
+/** A larger body or reply is converted in pieces, between which the event loop runs. */
+export const AT_ONCE_BYTES_MAX = 512 * 1024;
 
 /** Besides JSON, these are the types that `curl -d` and `fetch` send unless they are told otherwise. */
 const JSON_TYPES = /^(?:application\/(?:(?:[\w.-]+\+)?json|x-www-form-urlencoded)|text\/plain)\s*(?:;|$)/i;
 /** Valid UTF-8 can contain an unpaired surrogate only as an escape. */
 const ESCAPED_SURROGATE = /\\u[dD][89a-fA-F]/;
-const UNPAIRED_SURROGATE = /\p{Surrogate}/u;
-const BYTE_ORDER_MARK = '\ufeff';
-const QUOTE = '"'.charCodeAt(0);
-const [BACKSLASH, COMMA, OPEN_ARRAY, CLOSE_ARRAY, OPEN_OBJECT, CLOSE_OBJECT] = Buffer.from('\\,[]{}');
+const BYTE_ORDER_MARK = Buffer.from('\ufeff');
 
-/** Checks that a body is safe to parse. Returns its size, with an allowance for each value. Throws ApiError. */
-export function measureJsonBody(bytes: Buffer, headers: IncomingHttpHeaders): number {
+/** Checks that a body is safe to parse. Returns its size, with an allowance for each value. Fails with ApiError. */
+export function measureJsonBody(bytes: Buffer, headers: IncomingHttpHeaders): number | Promise<number> {
   if (bytes.length === 0) return 0;
   const type = headers['content-type'];
   if (type !== undefined && !JSON_TYPES.test(type)) {
     throw new ApiError('unsupported_media_type', 'the body must be JSON: set Content-Type to application/json');
   }
   if (!isUtf8(bytes)) throw new ApiError('invalid_json', 'the body is not valid UTF-8: send bytes in body_base64');
-  return bytes.length + VALUE_BYTES * countValues(bytes);
+  return bytes.length <= AT_ONCE_BYTES_MAX ? measure(new JsonScanner(0), bytes) : measureInPieces(bytes);
 }
 
-/** Returns the value of a body that has passed `measureJsonBody`, or `{}` if the body is empty. Throws ApiError. */
+/**
+ * Returns the value of a body that has passed `measureJsonBody`, or `{}` if the body is empty. Only a large body gives
+ * a promise. Fails with ApiError.
+ */
 export function parseJsonBody(bytes: Buffer): unknown {
   if (bytes.length === 0) return {};
-  const decoded = bytes.toString();
-  const text = decoded.startsWith(BYTE_ORDER_MARK) ? decoded.slice(1) : decoded;
+  const has_mark = bytes[0] === BYTE_ORDER_MARK[0] && BYTE_ORDER_MARK.equals(bytes.subarray(0, BYTE_ORDER_MARK.length));
+  const json = has_mark ? bytes.subarray(BYTE_ORDER_MARK.length) : bytes;
+  if (json.length > AT_ONCE_BYTES_MAX) return parseInPieces(json);
+  const text = json.toString();
   let value: unknown;
   try {
     value = JSON.parse(text);
   } catch (error) {
-    throw new ApiError('invalid_json', `the body is not valid JSON: ${errorMessage(error)}`);
+    throw invalidJson(error);
   }
-  if (ESCAPED_SURROGATE.test(text)) checkUnicode(value, '');
+  if (ESCAPED_SURROGATE.test(text)) checkUnicode(value);
   return value;
 }
 
 /** `JSON.parse` would need seconds and gigabytes for a large body of nothing but brackets. */
-function countValues(bytes: Buffer): number {
-  let [depth, values] = [0, 0];
-  for (let at = 0; at < bytes.length; at += 1) {
-    const code = bytes[at];
-    if (code === QUOTE) at = endOfString(bytes, at);
-    else if (code === OPEN_ARRAY || code === OPEN_OBJECT) depth += 1;
-    else if (code === CLOSE_ARRAY || code === CLOSE_OBJECT) depth -= 1;
-    else if (code === COMMA) values += 1;
-    if (depth > JSON_DEPTH_MAX) {
-      throw new ApiError('invalid_json', `the body must not be nested more than ${JSON_DEPTH_MAX} levels deep`);
-    }
-    if (values >= JSON_VALUES_MAX) {
-      throw new ApiError('request_too_large', `the body may have at most ${JSON_VALUES_MAX} values: split the request`);
-    }
+function measure(scanner: JsonScanner, bytes: Buffer): number {
+  scanner.scan(bytes, false);
+  if (scanner.depth_max > JSON_DEPTH_MAX) {
+    throw new ApiError('invalid_json', `the body must not be nested more than ${JSON_DEPTH_MAX} levels deep`);
   }
-  return values;
+  if (scanner.commas >= JSON_VALUES_MAX) {
+    throw new ApiError('request_too_large', `the body may have at most ${JSON_VALUES_MAX} values: split the request`);
+  }
+  return bytes.length + VALUE_BYTES * scanner.commas;
 }
 
-/** The position of the quote that ends the string which begins at `start`. */
-function endOfString(bytes: Buffer, start: number): number {
-  let at = start + 1;
-  for (const end = Math.min(bytes.length, at + SHORT_STRING_BYTES); at < end; at += bytes[at] === BACKSLASH ? 2 : 1) {
-    if (bytes[at] === QUOTE) return at;
+async function measureInPieces(bytes: Buffer): Promise<number> {
+  const scanner = new JsonScanner(0);
+  for (let end = PIECE_BYTES; ; end += PIECE_BYTES) {
+    await LONG_TASKS.pause();
+    const size = measure(scanner, bytes.subarray(0, end));
+    if (end >= bytes.length) return size;
   }
-  const quote = bytes.indexOf(QUOTE, at);
-  if (quote !== -1 && bytes[quote - 1] !== BACKSLASH) return quote;
-  // A text with one escaped quote usually has many, and a native search for each would cost more than this loop.
-  while (at < bytes.length && bytes[at] !== QUOTE) at += bytes[at] === BACKSLASH ? 2 : 1;
-  return at;
 }
 
-function checkUnicode(value: unknown, path: string): void {
+async function parseInPieces(bytes: Buffer): Promise<unknown> {
+  let has_surrogates = false;
+  const parse = (text: string): unknown => {
+    has_surrogates ||= ESCAPED_SURROGATE.test(text);
+    return JSON.parse(text);
+  };
+  const value = await new PieceParser(bytes, parse)
+    .read()
+    .catch((error: unknown) => Promise.reject(invalidJson(error)));
+  if (has_surrogates) checkUnicode(value);
+  await LONG_TASKS.pause();
+  return value;
+}
+
+function invalidJson(error: unknown): ApiError {
+  return new ApiError('invalid_json', `the body is not valid JSON: ${errorMessage(error)}`);
+}
+
+function checkUnicode(value: unknown, path = ''): void {
   // A nack must not fail because an error's text was cut in the middle of a character.
-  if (typeof value === 'string' && path !== 'reason' && UNPAIRED_SURROGATE.test(value)) {
+  if (path === 'reason' || isUnicode(value)) return;
+  if (typeof value === 'string')
     throw invalidField(path || 'body', 'must be valid Unicode, but has an unpaired surrogate');
-  }
-  if (typeof value !== 'object' || value === null) return;
-  for (const [name, member] of Object.entries(value)) {
+  for (const [name, member] of Object.entries(value as object)) {
     checkUnicode(name, path);
     checkUnicode(member, memberPath(path, name, Array.isArray(value)));
   }
+}
+
+/** Building the path of every value would take much longer than this search. */
+function isUnicode(value: unknown): boolean {
+  if (typeof value === 'string') return (value as string & { isWellFormed(): boolean }).isWellFormed();
+  if (typeof value !== 'object' || value === null) return true;
+  return Object.values(value).every(isUnicode) && (Array.isArray(value) || Object.keys(value).every(isUnicode));
 }

@@ -8,6 +8,7 @@ import {
 import type { ReceivedMessage } from '../../store_client/queues/receiver.js';
 import type { AckResult, SettleResults } from '../../store_client/queues/settler.js';
 import { duration, leaseMs, Name, QueueParams, shortText } from './fields.js';
+import { listOfMessages } from './json_reply.js';
 import { MESSAGE_FIELDS, messageJson } from './message_json.js';
 import { invalidField, Problem, problemOf } from './problem.js';
 import { receiveMessages, subscribe } from './receive.js';
@@ -212,7 +213,7 @@ const release = route({
 export const LEASE_ROUTES: readonly Route[] = [receive, ack, nack, extend, release];
 
 function receivedReply(messages: readonly ReceivedMessage[]): object {
-  return { messages: messages.map(receivedJson), lease_ms: messages[0]?.lease_ms };
+  return { messages: listOfMessages(messages, receivedJson), lease_ms: messages[0]?.lease_ms };
 }
 
 function receivedJson(message: ReceivedMessage & { readonly last_attempt?: boolean }): Static<typeof Received> {

@@ -14,6 +14,7 @@ import type { QueueClient } from '../../store_client/queues/queue_client.js';
 import type { FoundMessage, MessageSelector } from '../../store_client/queues/status_client.js';
 import { Count, duration, instant, Name, Next, PAGE_QUERY, parseInstant, QueueParams, shortText } from './fields.js';
 import { requireGroup } from './group_rights.js';
+import { listOfMessages } from './json_reply.js';
 import { MESSAGE_FIELDS, messageJson } from './message_json.js';
 import type { Caller } from './operation.js';
 import { requireRight } from './operation.js';
@@ -328,6 +329,9 @@ async function deadLettersOfAllGroups(
 /** Items that would not fit into the reply after decompression stay compressed, because a page cannot be cut. */
 function pageJson({ messages, next }: MessagePage): Static<typeof Page> {
   const plain = decompressFitting(messages);
-  const listed = messages.map((message, at) => ({ ...messageJson(plain[at] ?? message), ...statusJson(message) }));
+  const listed = listOfMessages(
+    messages.map((message, at) => plain[at] ?? message),
+    (message) => ({ ...messageJson(message), ...statusJson(message) }),
+  );
   return { messages: listed, next: next || null };
 }

@@ -3,8 +3,18 @@ import { nearestName } from '../../common/nearest.js';
 import { ApiError, invalidField, memberPath } from './problem.js';
 import { type TObject, Type } from './schema.js';
 
-/** Makes the validator change nothing, and report the schema and the value of a violation. */
-export const VALIDATOR_OPTIONS = { coerceTypes: false, removeAdditional: false, useDefaults: false, verbose: true };
+/**
+ * Makes the validator change nothing, and report the schema and the value of a violation. Compiling the schema of
+ * schemas would hold up the thread for the first request.
+ */
+export const VALIDATOR_OPTIONS = {
+  coerceTypes: false,
+  removeAdditional: false,
+  useDefaults: false,
+  verbose: true,
+  meta: false,
+  validateSchema: false,
+};
 
 /** The schema of a part for which a route has none. */
 export const NO_FIELDS = Type.Object({});

@@ -2,7 +2,9 @@ import { once } from 'node:events';
 import type { IncomingMessage, OutgoingHttpHeaders, ServerResponse } from 'node:http';
 import type { Socket } from 'node:net';
 import type { FastifyReply } from 'fastify';
+import { concatInTurns } from '../../common/turn_budget.js';
 import { type ChangeOptions, Exchange } from '../api/exchange.js';
+import { AT_ONCE_BYTES_MAX } from '../api/json_body.js';
 import { ApiError } from '../api/problem.js';
 import type { Traffic } from '../api/traffic.js';
 import { beginChange } from './change.js';
@@ -56,7 +58,8 @@ export class HttpExchange extends Exchange {
       if (request.destroyed) onClose();
       request.on('data', onData);
       request.on('end', () => {
-        resolve((chunks.length === 1 ? chunks[0] : undefined) ?? Buffer.concat(chunks));
+        if (length > AT_ONCE_BYTES_MAX) resolve(concatInTurns(chunks));
+        else resolve((chunks.length === 1 ? chunks[0] : undefined) ?? Buffer.concat(chunks));
         chunks.length = 0;
       });
       request.on('close', onClose);

@@ -1,6 +1,7 @@
 /** This folder translates between HTTP and the operations. This file serves the route table with Fastify. */
 import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
 import { runRoute } from '../api/dispatch.js';
+import { encodeReply } from '../api/json_reply.js';
 import { type GatewayContext, Reply, type Route } from '../api/route.js';
 import { sendError } from './error_replies.js';
 import { HttpExchange } from './http_exchange.js';
@@ -24,7 +25,7 @@ export function addRoutes(scope: FastifyInstance, context: GatewayContext): void
     try {
       const result = await runRoute(context, route, request, exchange, Object(request.params), request.url);
       if (traffic.is_closing) reply.header('connection', 'close');
-      if (!reply.sent) sendResult(exchange, result);
+      if (!reply.sent) await sendResult(exchange, result);
     } catch (error) {
       if (traffic.is_closing) reply.header('connection', 'close');
       sendError(reply, error, logger);
@@ -39,14 +40,14 @@ export function addRoutes(scope: FastifyInstance, context: GatewayContext): void
   }
 }
 
-function sendResult(exchange: HttpExchange, result: unknown): void {
+async function sendResult(exchange: HttpExchange, result: unknown): Promise<void> {
   const { reply } = exchange;
   if (result instanceof Reply) {
     const { status = 200, media_type, is_secret } = result.details;
     reply.code(status);
     if (media_type !== undefined) reply.type(media_type);
     if (is_secret) reply.header('cache-control', 'no-store');
-    sendResult(exchange, result.value);
+    await sendResult(exchange, result.value);
   } else if (result === undefined) {
     reply.code(204).send();
   } else if (typeof result === 'string') {
@@ -54,8 +55,7 @@ function sendResult(exchange: HttpExchange, result: unknown): void {
     reply.send(result);
   } else {
     // Node.js would join a string with the head of the reply, and then encode it into a buffer of three times its size.
-    const bytes = Buffer.from(JSON.stringify(result));
-    exchange.countReply(bytes.length);
+    const bytes = await encodeReply(exchange, result);
     reply.header('content-type', 'application/json; charset=utf-8').send(bytes);
   }
 }

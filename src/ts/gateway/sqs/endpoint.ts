@@ -7,6 +7,7 @@ import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
 import { errorStack } from '../../errors.js';
 import type { Exchange } from '../api/exchange.js';
 import { measureJsonBody, parseJsonBody } from '../api/json_body.js';
+import { encodeReply } from '../api/json_reply.js';
 import { ApiError, RateLimitError } from '../api/problem.js';
 import type { GatewayContext } from '../api/route.js';
 import { validate } from '../api/validation.js';
@@ -54,8 +55,8 @@ export async function sqsEndpoint(app: FastifyInstance, context: GatewayContext,
     const readCredential = (): Credential => credentialOf(request, readBody);
     const caller = await auth.identify(request, `sqs:${operation}`, Object(request.params), readCredential);
     const bytes = await readBody();
-    const size = measureJsonBody(bytes, {});
-    const input = parseInput(request, action, bytes);
+    const size = await measureJsonBody(bytes, {});
+    const input = await parseInput(request, action, bytes);
     const queue = action.queueOf(input);
     exchange.moveTo(queue ?? '', size);
     // A caller who may create a queue gets an audit line. Any other can only confirm that the queue exists.
@@ -73,11 +74,7 @@ export async function sqsEndpoint(app: FastifyInstance, context: GatewayContext,
     const exchange = traffic.track(new HttpExchange(traffic, reply));
     try {
       const bytes = await run(exchange, request)
-        .then((result) => {
-          const json = Buffer.from(JSON.stringify(result));
-          exchange.countReply(json.length);
-          return json;
-        })
+        .then((result) => encodeReply(exchange, result))
         .catch((error: unknown) => {
           const failure = failureOf(error);
           if (failure.name === 'InternalFailure')
@@ -127,10 +124,10 @@ function credentialOf(request: FastifyRequest, readBody: () => Promise<Buffer>):
   return { id: signature.key_id, verify };
 }
 
-function parseInput(request: FastifyRequest, action: Action, bytes: Buffer): unknown {
+async function parseInput(request: FastifyRequest, action: Action, bytes: Buffer): Promise<unknown> {
   let input: unknown;
   try {
-    input = parseJsonBody(bytes);
+    input = await parseJsonBody(bytes);
   } catch (error) {
     if (!(error instanceof ApiError && error.field?.endsWith('MessageBody'))) throw error;
     throw new SqsError('InvalidMessageContents', error.message);

@@ -4,6 +4,7 @@ import { errorStack } from '../../errors.js';
 import type { NewLeases } from '../../store_client/queues/receiver.js';
 import { runRoute } from '../api/dispatch.js';
 import { Exchange } from '../api/exchange.js';
+import { encodeReply } from '../api/json_reply.js';
 import { SUBSCRIBE_ROUTE } from '../api/lease_routes.js';
 import { ApiError, problemOf, retryAfterS } from '../api/problem.js';
 import type { GatewayContext, RequestHead, Route } from '../api/route.js';
@@ -53,7 +54,7 @@ export class StreamExchange extends Exchange {
 /** The outcome of a call. */
 export interface Answer {
   readonly status: number;
-  readonly json: string;
+  readonly json: Buffer | string;
 }
 
 /** The calls of one stream. They have the headers, and therefore the API key, of the request that opened it. */
@@ -76,8 +77,7 @@ export class StreamCalls {
     try {
       if (route === undefined) throw new ApiError('route_not_found', `this server has no calls of kind ${kind}`);
       const result = await runRoute(this.#context, route, this.#upgrade, exchange, { queue }, route.url);
-      answer = { status: 200, json: JSON.stringify(result) };
-      exchange.countReply(Buffer.byteLength(answer.json));
+      answer = { status: 200, json: await encodeReply(exchange, result) };
     } catch (error) {
       const problem = problemOf(error);
       if (problem.code === 'internal')
