@@ -1,13 +1,13 @@
 /**
- * The frames and limits of the WebSocket between the SDK and a gateway (proto/stream.proto). The codec is written out
- * here, because protobufjs would be most of the SDK's size.
+ * The limits of the WebSocket between the SDK and a gateway, and the frames of its version 1 (proto/stream.proto). The
+ * codec is written out here, because protobufjs would be most of the SDK's size.
  */
 
 /** The path of the WebSocket. */
 export const STREAM_PATH = '/v1/stream';
 /** The reply header with which a server offers the stream. */
 export const STREAM_HEADER = 'phxqueue-stream';
-/** The largest `json` of a call. A larger request needs HTTP, where it delays no other call. */
+/** The largest payload of a call. A larger request needs HTTP, where it delays no other call. */
 export const STREAM_JSON_BYTES_MAX = 256 * 1024;
 /** The most calls in progress on one stream. */
 export const STREAM_CALLS_MAX = 1_024;
@@ -26,6 +26,7 @@ export const FrameKind = {
   SUBSCRIBE: 7,
   CANCEL: 8,
   CONFIRM: 9,
+  CREDIT: 10,
 } as const;
 
 /** The last part of the path of the HTTP route that each kind of call runs. */

@@ -1,9 +1,11 @@
 /** The traffic of one client with one queue. All `Queue` objects with the same name share it. */
 
 import { randomUUID } from 'node:crypto';
+import { nextRequestId } from '../common/stream_versions.js';
 import { now } from './clock.js';
 import { abortError, asPhxQueueError, PhxQueueError } from './errors.js';
 import { QueueSender } from './sending/sender.js';
+import type { Receiving, Subscription } from './transport/endpoint.js';
 import type { Transport } from './transport/transport.js';
 import { pathOf, type ReceivedJson } from './wire.js';
 import { Lease, type Settlers } from './working/lease.js';
@@ -22,9 +24,19 @@ export interface ReceiveRequest {
   readonly worker: string;
 }
 
+/** A worker that can take several deliveries in one receive. */
+export interface Subscriber {
+  /** The number of further messages that the worker can start now. */
+  readonly credit: () => number;
+  /** Takes the leases of each delivery but the last, which is the result of the receive. */
+  readonly onLeases: (leases: Lease[]) => void;
+  /** Set by the receive. The worker calls its `onCredit` when it has freed a slot. */
+  subscription?: Subscription | undefined;
+}
+
 interface ReceiveReply {
-  readonly messages?: ReceivedJson[];
-  readonly lease_ms?: number;
+  readonly messages: ReceivedJson[];
+  readonly lease_ms: number;
 }
 
 /** Sends, receives and settles the messages of one queue. */
@@ -48,14 +60,29 @@ export class QueueLink {
   }
 
   /**
-   * Leases messages. If the signal fires, it rejects with `aborted`, and no message loses an attempt. On a stream, a
-   * subscription waits beyond `wait_ms`.
+   * Leases messages. If the signal fires, no message loses an attempt: it rejects with `aborted`, or resolves to leases
+   * that the caller must release. On a stream, the receive of a `subscriber` lasts beyond `wait_ms`, and beyond its first
+   * messages.
    */
-  async receive(request: ReceiveRequest, signal: AbortSignal, is_subscription = false): Promise<Lease[]> {
-    const body = { request_id: randomUUID(), ...request };
+  async receive(request: ReceiveRequest, signal: AbortSignal, subscriber?: Subscriber): Promise<Lease[]> {
+    const body = { request_id: randomUUID() as string, ...request };
     const first = { repeated: false, ...body };
-    const onRepeat = (wait_ms: number): ReceiveRequest => ({ ...body, wait_ms });
-    const receiving = { is_subscription, held_ms: 0, leased_ms: now() };
+    const onDelivery = (reply: unknown): number => {
+      const leases = isReceiveReply(reply) ? this.#toLeases(reply, receiving.leased_ms) : [];
+      if (leases.length === 0) return 0;
+      // A repeated request with this id finds the delivery that was lost.
+      body.request_id = nextRequestId(body.request_id);
+      subscriber?.onLeases(leases);
+      return leases.length;
+    };
+    const subscription = subscriber && { credit: subscriber.credit, onDelivery, onCredit: undefined };
+    const receiving: Receiving = { subscription, max: request.max ?? 1, held_ms: 0, leased_ms: now() };
+    if (subscriber !== undefined) subscriber.subscription = subscription;
+    const onRepeat = (wait_ms: number): ReceiveRequest => {
+      if (subscriber === undefined) return { ...body, wait_ms };
+      receiving.max = Math.max(1, subscriber.credit());
+      return { ...body, wait_ms, max: receiving.max };
+    };
     const options = { body: first, onRepeat, repeatable: true, waitMs: request.wait_ms, signal, receiving };
     try {
       return this.#toLeases(await this.#transport.request('POST', this.#receive_path, options), receiving.leased_ms);
@@ -82,14 +109,18 @@ export class QueueLink {
     }
   }
 
-  #toLeases(reply: ReceiveReply | undefined, asked_ms?: number): Lease[] {
-    const { messages, lease_ms = 0 } = reply ?? {};
-    if (!Array.isArray(messages) || !messages.every((json) => json?.receipt && lease_ms > 0)) {
+  #toLeases(reply: unknown, asked_ms?: number): Lease[] {
+    if (!isReceiveReply(reply)) {
       throw new PhxQueueError('bad_reply', 'the reply to a receive lacks its messages or their leases');
     }
-    const now_ms = now();
+    const [{ messages, lease_ms }, now_ms] = [reply, now()];
     return messages.map((json) => new Lease(this.#settlers, json, lease_ms, now_ms, asked_ms));
   }
+}
+
+function isReceiveReply(reply: unknown): reply is ReceiveReply {
+  const { messages, lease_ms = 0 } = (reply ?? {}) as Partial<ReceiveReply>;
+  return Array.isArray(messages) && messages.every((json) => json?.receipt && lease_ms > 0);
 }
 
 /** Gives back the messages that are not settled. It never rejects, because a lease that stays will expire. */

@@ -3,6 +3,8 @@ import { once } from 'node:events';
 import type { ExecutionContext } from 'ava';
 import { type ClientOptions, WebSocket } from 'ws';
 import { decodeFrame, encodeFrame, type Frame, FrameKind } from '../../../src/ts/common/stream_frames.js';
+import { PAYLOADS, PROBLEM } from '../../../src/ts/common/stream_payloads.js';
+import { PARTS, type Part, versionOf } from '../../../src/ts/common/stream_versions.js';
 
 /** A reply with its JSON parsed. */
 export interface Reply extends Frame {
@@ -34,4 +36,39 @@ export async function openStream(t: ExecutionContext, url: string, options: Clie
     tell: (kind: 'CANCEL' | 'CONFIRM', id: number) => socket.send(encodeFrame({ id, kind: FrameKind[kind] })),
   };
   return stream;
+}
+
+/** Like `openStream`, for version 2. `next` resolves to the next reply to a call, with its payload as `body`. */
+export async function openStream2(t: ExecutionContext, url: string, options: ClientOptions = {}, query = '') {
+  const socket = new WebSocket(`${url.replace('http', 'ws')}/v1/stream${query}`, 'phxqueue.v2', options);
+  t.teardown(() => socket.terminate());
+  const closed = new Promise<number>((resolve) => socket.on('error', () => undefined).once('close', resolve));
+  const version = versionOf('phxqueue.v2');
+  const calls: { kind: number; replies: (Part & { body: Reply['body'] })[] }[] = [];
+  socket.on('message', (bytes: Buffer) => {
+    for (const part of version.decode(bytes, 'client') ?? []) {
+      const call = calls[(part.id ?? 0) - 1];
+      const table = part.status === 200 ? PAYLOADS[call?.kind ?? 0]?.reply : PROBLEM;
+      call?.replies.push({ ...part, body: Object(table?.decode(part.payload ?? Buffer.of(), 'client')).value });
+    }
+  });
+  await once(socket, 'open');
+  const write = (...parts: Part[]) => socket.send(PARTS.encode({ parts }) ?? '');
+  function start(name: keyof typeof FrameKind, queue: string, body: object = {}) {
+    const [kind, replies] = [FrameKind[name], [] as (typeof calls)[number]['replies']];
+    const id = calls.push({ kind, replies });
+    write({
+      id,
+      kind,
+      queue,
+      payload: body instanceof Buffer ? body : (PAYLOADS[kind]?.call.encode(body) ?? undefined),
+    });
+    const next = async () => {
+      while (replies.length === 0) await once(socket, 'message');
+      return replies.shift() as (typeof replies)[number];
+    };
+    const credit = (limit: number) => write({ id, kind: FrameKind.CREDIT, limit });
+    return { next, credit, replies, cancel: () => write({ id, kind: FrameKind.CANCEL }) };
+  }
+  return { socket, closed, write, start, call: (...call: Parameters<typeof start>) => start(...call).next() };
 }

@@ -11,7 +11,7 @@ import { fullTest } from '../../support/tiers.js';
 import { until } from '../../support/waiting.js';
 import { ADMIN, addKeyedGateway, send, startStore } from '../auth/fixture.js';
 import { addGateway, shareGateway } from '../fixture.js';
-import { openStream } from './fixture.js';
+import { openStream, openStream2 } from './fixture.js';
 
 const api = shareGateway();
 const ONE = { messages: [{ body: 'a' }] };
@@ -291,3 +291,119 @@ test.serial('a grant for one group reaches no other group through a stream', asy
   t.like(await stream.call('ACK', 'orders', sending), { status: 403 });
   t.deepEqual((await stream.call('ACK', 'orders', { receipts: [receipt] })).body, { results: [{ ok: true }] });
 });
+
+const bodiesOf = ({ body }: { body: { messages: { body: string }[] } }) =>
+  body.messages.map((each) => each.body).join('');
+const fill = (queue: string, letters: string) =>
+  api.call('POST', `/v1/queues/${queue}/messages`, { messages: [...letters].map((body) => ({ body })) });
+
+test.serial(
+  'version 2: a subscription delivers up to its limit, and a repeated or late limit adds nothing',
+  async (t) => {
+    const [queue, stream] = [await api.newQueue(), await openStream2(t, api.url)];
+    await fill(queue, 'abcdef');
+    const subscription = stream.start('SUBSCRIBE', queue, { max: 2 });
+    const first = await subscription.next();
+    t.like({ ...first, bodies: bodiesOf(first) }, { continues: true, limit: 2, bodies: 'ab' });
+    for (const limit of [3, 3, 1]) subscription.credit(limit);
+    t.is(bodiesOf(await subscription.next()), 'c');
+    subscription.credit(4);
+    t.is(bodiesOf(await subscription.next()), 'd');
+    subscription.cancel();
+    t.like(await subscription.next(), { status: 200, continues: false, body: { messages: [] } });
+    t.like(await countsOf(queue), { ready: 2, in_flight: 4 });
+  },
+);
+
+test.serial('version 2: a repeated subscription finds each lost delivery, and ends at its first limit', async (t) => {
+  const [queue, lost, stream] = [await api.newQueue(), await openStream2(t, api.url), await openStream2(t, api.url)];
+  const first = lost.start('SUBSCRIBE', queue, { max: 4, request_id: 'w', repeated: false });
+  for (const letters of ['a', 'bc', 'd']) {
+    await fill(queue, letters);
+    await first.next();
+  }
+  lost.socket.terminate();
+  await fill(queue, 'e');
+  const resumed = stream.start('SUBSCRIBE', queue, { max: 3, request_id: 'w/1' });
+  resumed.credit(9);
+  const replies = [await resumed.next(), await resumed.next()];
+  t.deepEqual(
+    [replies.map(bodiesOf), replies.map(({ continues }) => continues)],
+    [
+      ['bc', 'd'],
+      [true, false],
+    ],
+  );
+  t.like(await countsOf(queue), { ready: 1, in_flight: 4 });
+});
+
+test.serial('version 2: a worker that has been silent confirms even a delivery that comes at once', async (t) => {
+  const [queue, stream] = [await api.newQueue(), await openStream2(t, api.url)];
+  // Each message fills a reply, so the second delivery finds its message ready.
+  const large = { body: 'x'.repeat(1024 * 1024) };
+  for (const _ of 'ab') await api.call('POST', `/v1/queues/${queue}/messages`, { messages: Array(5).fill(large) });
+  const subscription = stream.start('SUBSCRIBE', queue, { max: 10 });
+  await subscription.next();
+  t.is(typeof (await subscription.next()).confirm_id, 'number');
+});
+
+test.serial('version 2: an unconfirmed lease counts no attempt, and a message to isolate is the last', async (t) => {
+  const [queue, stream] = [await api.newQueue(), await openStream2(t, api.url)];
+  const subscription = stream.start('SUBSCRIBE', queue, { max: 9, lease_ms: 1_000 });
+  await untilWaiting(1);
+  await fill(queue, 'a');
+  await subscription.next();
+  for (const attempt of [1, 2]) {
+    const { confirm_id, body, continues } = await subscription.next();
+    t.like({ continues, ...body }, { continues: true, messages: [{ attempt }] });
+    stream.write({ id: confirm_id, kind: FrameKind.CONFIRM });
+  }
+  t.like(await subscription.next(), { continues: false, body: { messages: [{ attempt: 3, isolate: true }] } });
+});
+
+test.serial(
+  'version 2: a bad call gets the problem document of its route, and a bad message ends the stream',
+  async (t) => {
+    const [queue, stream] = [await api.newQueue(), await openStream2(t, api.url)];
+    const refusalOf = async (...call: Parameters<typeof stream.call>) => {
+      const { status, body } = await stream.call(...call);
+      return `${status} ${body.field ?? body.code}`;
+    };
+    t.is(await refusalOf('SEND', 'missing', ONE), '404 queue_not_found');
+    t.is(await refusalOf('SEND', queue, { messages: [{}] }), '400 messages[0].body');
+    t.is(await refusalOf('SEND', queue, { messages: [{ body: '', priority: 10 }] }), '400 messages[0].priority');
+    t.is(await refusalOf('SEND', queue, { messages: Array(1_001).fill({}) }), '413 messages');
+    t.is(await refusalOf('RELEASE', queue, { receipts: ['a'], dead: true }), '400 dead');
+    t.is(await refusalOf('SUBSCRIBE', queue, { max: 0 }), '400 max');
+    // These bytes are a message with the field `origin` of a received one.
+    t.is(await refusalOf('SEND', queue, Buffer.of(10, 3, 0xd2, 2, 0)), '400 invalid_request');
+    t.is(await refusalOf('SUBSCRIBE', queue, Buffer.of(0xff)), '400 invalid_request');
+    t.like(await countsOf(queue), { ready: 0 });
+    stream.socket.send(Buffer.of(0xff));
+    t.is(await stream.closed, 1007);
+  },
+);
+
+test.serial(
+  'version 2: a silent client, a revoked key and a shutdown each end a subscription without credit',
+  async (t) => {
+    const { gateway, admin, newKey } = await addKeyedGateway(t, await startStore(t));
+    await admin('PUT /v1/queues/mine', {});
+    await admin('POST /v1/queues/mine/messages', { messages: Array(3).fill({ body: 'a' }) });
+    const exhaust = async (secret: string, options = {}, query = '') => {
+      const stream = await openStream2(t, gateway.url, { ...bearer(secret), ...options }, query);
+      const subscription = stream.start('SUBSCRIBE', 'mine');
+      await subscription.next();
+      return { ...stream, ...subscription };
+    };
+    const LAST = { status: 200, continues: false, body: { messages: [] } };
+    t.like(await (await exhaust(ADMIN, { autoPong: false }, '?silence_ms=3000')).next(), LAST);
+    const key = await newKey({ receive: 'mine' });
+    const [revoked, closing] = [await exhaust(key.secret), await exhaust(ADMIN)];
+    t.like(await revoked.call('SUBSCRIBE', 'other'), { status: 403 });
+    await admin(`DELETE /v1/keys/${key.id}`);
+    t.like([await revoked.next(), await revoked.closed], [LAST, 1008]);
+    await gateway.close();
+    t.like([await closing.next(), await closing.closed], [LAST, 1001]);
+  },
+);

@@ -15,6 +15,8 @@ export async function tcpProxy(t: ExecutionContext, target: string, rule: Upgrad
     requests: [] as string[],
     /** The first byte of each piece that a client has sent on a WebSocket, which has the opcode. */
     opcodes: [] as number[],
+    /** The mask of each short frame that begins a piece. */
+    masks: [] as string[],
     /** While set, the bytes of the open WebSockets are dropped. Later ones work. */
     dropped: new Set<Socket>(),
     /** The WebSockets pass only this many more bytes to their clients. */
@@ -43,6 +45,7 @@ export async function tcpProxy(t: ExecutionContext, target: string, rule: Upgrad
     client.on('data', (bytes) => {
       if (streams.has(client)) {
         proxy.opcodes.push((bytes[0] ?? 0) & 0xf);
+        if ((bytes[1] ?? 0xff) < 0xfe) proxy.masks.push(bytes.toString('hex', 2, 6));
         if (rule !== 'swallow' && !proxy.dropped.has(client)) upstream.write(bytes);
         return;
       }

@@ -2,6 +2,7 @@
 import { readFileSync } from 'node:fs';
 import { setTimeout as delay } from 'node:timers/promises';
 import test, { type ExecutionContext } from 'ava';
+import { FrameKind } from '../../../src/ts/common/stream_frames.js';
 import { type ConnectOptions, textCodec } from '../../../src/ts/index.js';
 import { Transport } from '../../../src/ts/sdk/transport/transport.js';
 import { Run, scratchFolder } from '../../cli/phxqueue/fixture.js';
@@ -11,6 +12,7 @@ import { fullTest } from '../../support/tiers.js';
 import { until } from '../../support/waiting.js';
 import { proxy as httpProxy } from '../client/fake_server.js';
 import { gate, newName, open, range, readyBodies, SETTINGS } from '../client/fixture.js';
+import { relay } from './relay.js';
 import { tcpProxy } from './tcp_proxy.js';
 
 const api = shareGateway({ groups: 1 });
@@ -171,9 +173,10 @@ fullTest('a subscription that has outlasted its time limit still survives a brok
   const [proxy, name] = [await tcpProxy(t, api.url), await api.newQueue()];
   const transport = new Transport(proxy.url, { timeoutMs: 5_000, ...STREAM });
   t.teardown(() => transport.close());
-  const receiving = { is_subscription: true, held_ms: 0, leased_ms: 0 };
+  const subscription = { credit: () => 1, onDelivery: () => 0, onCredit: undefined };
+  const receiving = { subscription, max: 1, held_ms: 0, leased_ms: 0 };
   const receiving_reply = transport.request('POST', `/v1/queues/${name}/receive`, {
-    body: {},
+    body: { request_id: 'once' },
     repeatable: true,
     receiving,
   });
@@ -234,4 +237,100 @@ test.serial('a worker holds no more messages than it has slots, and one that joi
   t.like(await queue.group().info(), { inFlight: 5, ready: 5 });
   finish.open();
   await Promise.all([first.close(), late.close()]);
+});
+
+for (const key of [undefined, 'one key']) {
+  test.serial(
+    `a worker with one slot sends one frame and gets one for each message ${key ? 'of a key' : 'without a key'}`,
+    async (t) => {
+      const proxy = await relay(t, api.url);
+      const queue = await (await open(t, proxy.url, STREAM)).createQueue<number>(newName(), SETTINGS);
+      await Promise.all(range(200).map((body) => queue.send(body, { key })));
+      const steps: string[] = [];
+      let last = { sent: 0, got: 0, at_ms: Number.NEGATIVE_INFINITY, had_pause: true };
+      let handled = 0;
+      const worker = queue.work(async () => {
+        const [sent, got, at_ms] = [proxy.calls.length, proxy.replies.length, performance.now()];
+        // If the machine pauses for 50 ms, the reply to an ack leaves alone, or the worker must confirm a delivery.
+        const had_pause = at_ms - last.at_ms >= 49;
+        if (!had_pause && !last.had_pause) steps.push(`${sent - last.sent} ${got - last.got}`);
+        last = { sent, got, at_ms, had_pause };
+        handled += 1;
+      });
+      await until('the backlog is drained', () => handled === 200);
+      await worker.close();
+      t.deepEqual(new Set(steps), new Set(['1 1']));
+      t.is(proxy.calls.flat().filter(({ kind }) => kind === FrameKind.SUBSCRIBE).length, 1);
+    },
+  );
+}
+
+test.serial('the client masks its frames with changing keys', async (t) => {
+  const proxy = await tcpProxy(t, api.url);
+  const queue = await (await open(t, proxy.url, STREAM)).createQueue(newName(), SETTINGS);
+  for (const body of range(5)) await queue.send(body);
+  t.true(new Set(proxy.masks).size >= 5);
+});
+
+test.serial('a worker finds every delivery that a broken stream has lost', async (t) => {
+  const proxy = await relay(t, api.url);
+  const queue = await (await open(t, proxy.url, STREAM)).createQueue<string>(newName(), SETTINGS);
+  const direct = (await open(t, api.url)).queue<string>(queue.name);
+  const seen: string[] = [];
+  const worker = queue.work(({ body, attempt }) => void seen.push(`${body} ${attempt}`), { concurrency: 5 });
+  await direct.send('a');
+  await until('the first job has ended', async () => (await direct.group().info()).inFlight === 0 && seen.length === 1);
+  proxy.drops_replies = true;
+  for (const [at, body] of ['b', 'c'].entries()) {
+    await direct.send(body);
+    await until(
+      'the job is delivered',
+      () => proxy.replies.flat().filter(({ continues }) => continues).length === at + 2,
+    );
+  }
+  proxy.cut();
+  await until('all jobs have run', () => seen.length === 3);
+  await worker.close();
+  t.deepEqual(seen, ['a 1', 'b 1', 'c 1']);
+});
+
+test.serial('a closing worker gives back the deliveries that cross its cancellation', async (t) => {
+  const proxy = await relay(t, api.url);
+  const queue = await (await open(t, proxy.url, STREAM)).createQueue<string>(newName(), SETTINGS);
+  const direct = (await open(t, api.url)).queue<string>(queue.name);
+  const worker = queue.work(() => t.fail(), { concurrency: 5 });
+  await untilWaiting(1);
+  proxy.held = [];
+  for (const [at, body] of ['a', 'b'].entries()) {
+    await direct.send(body);
+    await until('the job is delivered', () => proxy.replies.length === at + 1);
+  }
+  const closing = worker.close();
+  await until('the worker has cancelled', () => proxy.calls.flat().some(({ kind }) => kind === FrameKind.CANCEL), 1);
+  proxy.letGo();
+  await closing;
+  t.like(await direct.receive({ max: 5 }), [{ attempt: 1 }, { attempt: 1 }]);
+});
+
+test.serial('the client uses version 1 with a server that takes the first subprotocol, or none', async (t) => {
+  for (const protocol of ['phxqueue.v1', false] as const) {
+    const proxy = await relay(t, api.url, protocol);
+    const queue = await (await open(t, proxy.url, STREAM)).createQueue<string>(newName(), SETTINGS);
+    const seen: string[] = [];
+    const worker = queue.work(({ body }) => void seen.push(body));
+    for (const body of 'ab') await queue.send(body);
+    await until('both jobs have run', () => seen.length === 2);
+    await worker.close();
+    t.deepEqual([seen, proxy.calls[0]?.[0]?.payload?.toString()[0]], [['a', 'b'], '{']);
+  }
+});
+
+test.serial('a large batch is split to fit the stream, and a key that UTF-8 cannot hold is refused', async (t) => {
+  const proxy = await tcpProxy(t, api.url);
+  const queue = await (await open(t, proxy.url, STREAM)).createQueue<string>(newName(), SETTINGS);
+  await queue.send('opens the stream');
+  proxy.requests.length = 0;
+  await queue.sendBatch(range(1_000).map(() => ({ body: 'x'.repeat(1_024) })));
+  t.deepEqual(proxy.requests, []);
+  await t.throwsAsync(queue.send('job', { key: '\ud800' }), { code: 'invalid_argument' });
 });

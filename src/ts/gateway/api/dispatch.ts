@@ -1,6 +1,6 @@
 /** Takes a request to its operation. The steps are the same over HTTP and on a stream. */
 import type { Exchange } from './exchange.js';
-import { measureJsonBody, parseJsonBody } from './json_body.js';
+import { measureJsonBody, parseJsonBody, VALUE_BYTES } from './json_body.js';
 import type { Caller } from './operation.js';
 import { ApiError } from './problem.js';
 import type { GatewayContext, RequestHead, Route } from './route.js';
@@ -9,6 +9,7 @@ import { NO_FIELDS, parseQuery, type SchemaCompiler, validate } from './validati
 /** The default of `Route.body_bytes_max`. */
 const REQUEST_BYTES_MAX = 256 * 1024;
 
+const RAW_BODY = { value: Object.freeze({}), count: 0 };
 const UNAUTHENTICATED: Caller = { address: undefined, may: () => false, checkKey: () => undefined };
 
 /** Returns the caller of a request. Throws or rejects if the gateway has no room, or the caller lacks the right. */
@@ -52,12 +53,15 @@ export async function runRoute(
   exchange.queue = Reflect.get(params, 'queue') ?? '';
   exchange.may_send = access !== 'public' && access.right === 'send';
   const bytes = await exchange.readBody(route.body_bytes_max ?? REQUEST_BYTES_MAX);
-  const size = route.has_raw_body === true ? bytes.length : await measureJsonBody(bytes, headers);
+  const decoded = route.has_raw_body === true ? RAW_BODY : exchange.decodeBody(bytes);
+  const size =
+    decoded === undefined ? await measureJsonBody(bytes, headers) : bytes.length + VALUE_BYTES * decoded.count;
+  // A send in JSON is parsed only after its wait.
+  if (size > bytes.length && (decoded !== undefined || !exchange.may_send)) exchange.countBody(size - bytes.length);
   if (exchange.may_send) await exchange.waitToSend(size);
-  else if (size > bytes.length) exchange.countBody(size - bytes.length);
   // Node.js drops a connection whose body is longer than its Content-Length. The first part must not be used.
   if (request.socket.destroyed) throw new ApiError('invalid_request', 'the connection has ended');
-  const body = route.has_raw_body === true ? {} : await parseJsonBody(bytes);
+  const body = decoded?.value ?? (await parseJsonBody(bytes));
   if (route.body !== undefined || bytes.length > 0) validate(request, route.body ?? NO_FIELDS, body, 'field');
   // biome-ignore format: one line for each source
   const call = {

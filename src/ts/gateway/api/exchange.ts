@@ -18,6 +18,12 @@ export interface ChangeOptions {
   readonly signal: AbortSignal;
 }
 
+/** A body that its transport has decoded, and the number of values in it. */
+export interface DecodedBody {
+  readonly value: object;
+  readonly count: number;
+}
+
 /**
  * One request and its reply, over HTTP or on a stream. It is in flight until the handler has ended and the reply is
  * written or lost.
@@ -27,6 +33,12 @@ export abstract class Exchange {
   queue = '';
   /** Whether the body may hold messages. Other bodies need no share, so senders cannot hold up acknowledgements. */
   may_send = false;
+  /** Whether the `body` of each message in the reply should stay bytes. */
+  takes_bytes = false;
+  /** Whether the client has been silent since before this receive. See `ReceiveOptions.has_waited`. */
+  has_waited = false;
+  /** Set by a receive whose reply has messages: their number, and whether one must run alone. */
+  delivers: { readonly count: number; readonly isolates: boolean } | undefined;
   /** Set if the client confirms its leases itself. See `ReceiveOptions.onLeases`. */
   readonly onLeases: ((leases: NewLeases) => void) | undefined;
   readonly #traffic: Traffic;
@@ -54,6 +66,11 @@ export abstract class Exchange {
     this.#interruption ??= new AbortController();
     if (this.#is_closed || this.#is_interrupted || this.#traffic.is_closing) this.#interruption.abort();
     return this.#interruption.signal;
+  }
+
+  /** Whether the reply has been written or lost. */
+  get is_closed(): boolean {
+    return this.#is_closed;
   }
 
   /** Fires the signal, also for a handler that asks for it later. */
@@ -119,6 +136,11 @@ export abstract class Exchange {
 
   /** Reads the request's body. Rejects with ApiError. */
   abstract readBody(bytes_max: number): Promise<Buffer>;
+
+  /** Returns undefined if the body is JSON or raw bytes. Throws ApiError. */
+  decodeBody(_bytes: Buffer): DecodedBody | undefined {
+    return undefined;
+  }
 
   /** Starts a change that takes effect at most once. Rejects if its caller no longer waits. */
   beginChange(): Promise<ChangeOptions> {

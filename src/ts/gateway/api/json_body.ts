@@ -104,7 +104,7 @@ function checkUnicode(value: unknown, path = ''): void {
 
 /** Building the path of every value would take much longer than this search. */
 function isUnicode(value: unknown): boolean {
-  if (typeof value === 'string') return (value as string & { isWellFormed(): boolean }).isWellFormed();
+  if (typeof value === 'string') return value.isWellFormed();
   if (typeof value !== 'object' || value === null) return true;
   return Object.values(value).every(isUnicode) && (Array.isArray(value) || Object.keys(value).every(isUnicode));
 }

@@ -10,6 +10,7 @@ import type { AckResult, SettleResults } from '../../store_client/queues/settler
 import { duration, leaseMs, Name, QueueParams, shortText } from './fields.js';
 import { listOfMessages } from './json_reply.js';
 import { MESSAGE_FIELDS, messageJson } from './message_json.js';
+import type { OperationCall } from './operation.js';
 import { invalidField, Problem, problemOf } from './problem.js';
 import { receiveMessages, subscribe } from './receive.js';
 import { type Route, route } from './route.js';
@@ -73,13 +74,13 @@ const RECEIVE_FIELDS = {
 
 const receive = route({
   ...RECEIVE_FIELDS,
-  handle: async (call) => receivedReply(await receiveMessages(call, call.params.queue, call.body)),
+  handle: async (call) => receivedReply(call, await receiveMessages(call, call.params.queue, call.body)),
 });
 
 /** A receive without a time limit. Only the stream offers it, because a stream notices a client that is gone. */
 export const SUBSCRIBE_ROUTE = route({
   ...RECEIVE_FIELDS,
-  handle: async (call) => receivedReply(await subscribe(call, call.params.queue, call.body)),
+  handle: async (call) => receivedReply(call, await subscribe(call, call.params.queue, call.body)),
 });
 
 const receipts = Type.Array(Type.String(), { maxItems: BATCH_MESSAGES_MAX });
@@ -212,13 +213,19 @@ const release = route({
 /** The routes of this file. */
 export const LEASE_ROUTES: readonly Route[] = [receive, ack, nack, extend, release];
 
-function receivedReply(messages: readonly ReceivedMessage[]): object {
-  return { messages: listOfMessages(messages, receivedJson), lease_ms: messages[0]?.lease_ms };
+function receivedReply({ exchange }: OperationCall, all: readonly ReceivedMessage[]): object {
+  const messages = exchange.takes_bytes
+    ? all.map((each) => receivedJson(each, true))
+    : listOfMessages(all, (each) => receivedJson(each, false));
+  return { messages, lease_ms: all[0]?.lease_ms };
 }
 
-function receivedJson(message: ReceivedMessage & { readonly last_attempt?: boolean }): Static<typeof Received> {
+function receivedJson(
+  message: ReceivedMessage & { readonly last_attempt?: boolean },
+  keeps_bytes: boolean,
+): Static<typeof Received> {
   // `Object.assign` is much slower than these assignments.
-  const json = messageJson(message) as Static<typeof Received>;
+  const json = messageJson(message, keeps_bytes) as Static<typeof Received>;
   json.receipt = message.receipt;
   json.attempt = message.attempt;
   json.isolate = message.isolate;

@@ -71,15 +71,16 @@ export function fromJson(
   return message satisfies WithAll<Exclude<FieldName, 'deliver_at'>>;
 }
 
-/** Converts a message, and keeps every byte of its body and headers. */
-export function messageJson(message: Message): MessageJson {
+/** Converts a message, and keeps every byte of its body and headers. With `keeps_bytes`, `body` is not converted. */
+export function messageJson(message: Message, keeps_bytes = false): MessageJson {
   const { id, body, key, headers, dedup_id, sent_at_ms, origin, buffer_type, priority, tenant } = message;
-  const is_text = isUtf8(body);
+  const is_text = keeps_bytes || isUtf8(body);
   // `JSON.stringify` leaves out the properties that are undefined.
   // biome-ignore format: the fields share lines.
   const json = {
     id, sent_at: formatInstant(sent_at_ms), headers: {}, priority,
-    body: is_text ? toText(body, 'utf8') : undefined, body_base64: is_text ? undefined : toText(body, 'base64'),
+    body: keeps_bytes ? body : is_text ? toText(body, 'utf8') : undefined,
+    body_base64: is_text ? undefined : toText(body, 'base64'),
     key: key || undefined, tenant: tenant || undefined, dedup_id: dedup_id || undefined,
   } satisfies WithAll<StoredField> as MessageJson;
   if (headers.length > 0) {

@@ -50,10 +50,12 @@ async function lease(
 ): Promise<readonly ReceivedMessage[]> {
   requireGroup(caller, 'receive', queue, fields.group ?? DEFAULT_GROUP);
   exchange.checkReplyShare();
-  const { onLeases, signal } = exchange;
+  const { onLeases, signal, has_waited } = exchange;
   const worker = { name: name ?? caller.address ?? 'local', is_shared: name === undefined };
   const receive = (): Promise<ReceivedMessage[]> =>
-    client.receive(queue, { onLeases, signal, worker, wait_ms, master_wait_ms, ...fields }).catch(noneIfAborted);
+    client
+      .receive(queue, { onLeases, signal, has_waited, worker, wait_ms, master_wait_ms, ...fields })
+      .catch(noneIfAborted);
   const leased = await (wait_ms > 0 ? exchange.whileWaiting(queue, receive) : receive());
   if (leased.length === 0) {
     // Messages that were leased before a revocation still go out, because an error would leave them leased.
@@ -64,6 +66,7 @@ async function lease(
   // The exchange keeps only the receipts, because a slow client may take minutes to read its reply.
   const receipts = leased.map(({ receipt }) => receipt);
   const surplus = receipts.splice(messages.length);
+  exchange.delivers = { count: messages.length, isolates: messages[0]?.isolate === true };
   const unless_repeated = Boolean(fields.request_id);
   exchange.ifUndelivered(() => client.leases.release(queue, receipts, { unless_repeated }));
   if (surplus.length > 0) await client.leases.release(queue, surplus);

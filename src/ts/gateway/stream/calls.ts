@@ -1,9 +1,12 @@
 /** Translates the calls of a stream into those of the route table, so that both have the same fields, rights and limits. */
-import { type Frame, FrameKind, STREAM_ROUTES } from '../../common/stream_frames.js';
-import { errorStack } from '../../errors.js';
+import { FrameKind, STREAM_ROUTES } from '../../common/stream_frames.js';
+import { PAYLOADS, type Payloads, PROBLEM } from '../../common/stream_payloads.js';
+import type { Part, StreamVersion } from '../../common/stream_versions.js';
+import type { Table } from '../../common/table_codec.js';
+import { assert, errorStack } from '../../errors.js';
 import type { NewLeases } from '../../store_client/queues/receiver.js';
 import { runRoute } from '../api/dispatch.js';
-import { Exchange } from '../api/exchange.js';
+import { type DecodedBody, Exchange } from '../api/exchange.js';
 import { encodeReply } from '../api/json_reply.js';
 import { SUBSCRIBE_ROUTE } from '../api/lease_routes.js';
 import { ApiError, problemOf, retryAfterS } from '../api/problem.js';
@@ -12,8 +15,10 @@ import { ROUTES } from '../api/routes.js';
 import type { Traffic } from '../api/traffic.js';
 import type { SchemaCompiler } from '../api/validation.js';
 
+const NO_BYTES = Buffer.alloc(0);
+
 /** The route of each kind of call. */
-const ROUTES_BY_KIND: ReadonlyMap<number, Route | undefined> = new Map(
+const JSON_ROUTES: ReadonlyMap<number, Route | undefined> = new Map(
   Object.entries(STREAM_ROUTES).map(([kind, path]) => [
     Number(kind),
     Number(kind) === FrameKind.SUBSCRIBE
@@ -22,71 +27,113 @@ const ROUTES_BY_KIND: ReadonlyMap<number, Route | undefined> = new Map(
   ]),
 );
 
-/** One call on a stream. It is in flight until its reply has been written or lost. */
+/** The same routes for version 2. Their schemas accept bytes as the `body` of a message. */
+const PROTOBUF_ROUTES: ReadonlyMap<number, Route | undefined> = new Map(
+  Array.from(JSON_ROUTES, ([kind, route]) => {
+    const body = JSON.parse(JSON.stringify(route?.body, (name, schema) => (name === 'body' ? {} : schema)));
+    return [kind, route && { ...route, body }];
+  }),
+);
+
+/** One call on a stream, or one delivery of a subscription. It is in flight until its reply has been written or lost. */
 export class StreamExchange extends Exchange {
-  readonly frame: Frame;
+  readonly part: Part;
+  /** Undefined in version 1. */
+  readonly payloads: Payloads | undefined;
   readonly arrived_ms = performance.now();
+  /** Replaces the payload of `part`. */
+  fields: object | undefined;
   /** Set once a receive has leased messages. */
   leases: NewLeases | undefined;
-  retry_after_ms = 0;
+  /** Is called once the reply has been written or lost. */
+  onClosed: (() => void) | undefined;
 
-  constructor(traffic: Traffic, frame: Frame) {
+  constructor(traffic: Traffic, part: Part, version: StreamVersion) {
     super(traffic, false);
-    this.frame = frame;
+    this.part = part;
+    this.payloads = version.number === 1 ? undefined : PAYLOADS[part.kind ?? 0];
+    this.takes_bytes = this.payloads !== undefined;
   }
 
   override readonly onLeases = (leases: NewLeases): void => {
     this.leases = leases;
   };
 
-  /** Whether the call may wait for messages. */
-  get is_receive(): boolean {
-    return this.frame.kind === FrameKind.RECEIVE || this.frame.kind === FrameKind.SUBSCRIBE;
+  async readBody(bytes_max: number): Promise<Buffer> {
+    const { payload = NO_BYTES } = this.part;
+    this.checkLength(payload.length, bytes_max);
+    this.countBody(payload.length);
+    return payload;
   }
 
-  async readBody(bytes_max: number): Promise<Buffer> {
-    this.checkLength(this.frame.json.length, bytes_max);
-    this.countBody(this.frame.json.length);
-    return this.frame.json;
+  override decodeBody(bytes: Buffer): DecodedBody | undefined {
+    if (this.fields !== undefined) return { value: this.fields, count: 0 };
+    const decoded = this.payloads?.call.decode(bytes, 'node');
+    if (typeof decoded !== 'string') return decoded;
+    throw new ApiError('invalid_request', `the payload of the call is invalid: ${decoded}`);
+  }
+
+  override close(is_delivered: boolean): void {
+    super.close(is_delivered);
+    this.onClosed?.();
   }
 }
 
 /** The outcome of a call. */
 export interface Answer {
   readonly status: number;
-  readonly json: Buffer | string;
+  readonly payload: Buffer;
+  readonly retry_after_ms?: number | undefined;
 }
 
 /** The calls of one stream. They have the headers, and therefore the API key, of the request that opened it. */
 export class StreamCalls {
+  readonly version: StreamVersion;
   readonly #context: GatewayContext;
   readonly #upgrade: RequestHead & SchemaCompiler;
 
-  constructor(context: GatewayContext, upgrade: RequestHead & SchemaCompiler) {
+  constructor(context: GatewayContext, upgrade: RequestHead & SchemaCompiler, version: StreamVersion) {
+    this.version = version;
     this.#context = context;
     this.#upgrade = upgrade;
+  }
+
+  /** Starts to track a call. The caller must pass the result to `answer`, and then call its `end`. */
+  begin(part: Part): StreamExchange {
+    const { traffic } = this.#context;
+    return traffic.track(new StreamExchange(traffic, part, this.version));
   }
 
   /** Runs a call. It never rejects. */
   async answer(exchange: StreamExchange): Promise<Answer> {
     const { logger, traffic } = this.#context;
-    const { kind, queue } = exchange.frame;
-    const route = ROUTES_BY_KIND.get(kind);
+    const { kind = 0, queue = '' } = exchange.part;
+    const route = (this.version.number === 1 ? JSON_ROUTES : PROTOBUF_ROUTES).get(kind);
     const name = route?.name ?? 'other';
     let answer: Answer;
     try {
       if (route === undefined) throw new ApiError('route_not_found', `this server has no calls of kind ${kind}`);
       const result = await runRoute(this.#context, route, this.#upgrade, exchange, { queue }, route.url);
-      answer = { status: 200, json: await encodeReply(exchange, result) };
+      const table = exchange.payloads?.reply;
+      answer = { status: 200, payload: table ? encode(table, result) : await encodeReply(exchange, result) };
+      if (table !== undefined) exchange.countReply(answer.payload.length);
     } catch (error) {
       const problem = problemOf(error);
       if (problem.code === 'internal')
         logger.error({ route: name, error: errorStack(error) }, 'cannot handle an API request');
-      if (problem.retryable) exchange.retry_after_ms = 1_000 * retryAfterS(error);
+      const retry_after_ms = problem.retryable ? 1_000 * retryAfterS(error) : undefined;
+      const payload = encode(this.version.number === 1 ? undefined : PROBLEM, problem);
       exchange.leases = undefined;
-      answer = { status: problem.status, json: JSON.stringify(problem) };
+      exchange.delivers = undefined;
+      answer = { status: problem.status, payload, retry_after_ms };
     }
     traffic.onStreamReply(name, answer.status, performance.now() - exchange.arrived_ms);
     return answer;
   }
+}
+
+function encode(table: Table | undefined, value: unknown): Buffer {
+  const payload = table === undefined ? Buffer.from(JSON.stringify(value)) : table.encode(value);
+  assert(payload !== null, 'the table of a reply has the fields of its route');
+  return payload;
 }

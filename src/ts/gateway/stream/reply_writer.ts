@@ -1,10 +1,13 @@
 import type { Socket } from 'node:net';
 import type { WebSocket } from 'ws';
+import type { Part, StreamVersion } from '../../common/stream_versions.js';
 import type { Traffic } from '../api/traffic.js';
 import type { StreamExchange } from './calls.js';
 
 /** The stream reads no further calls while more replies than this wait for an earlier one. */
 const WAITING_MAX = 64;
+/** How long the reply to a settlement may wait for the delivery that follows it. */
+const PATIENCE_MS = 50;
 
 /**
  * Writes the replies of one stream. Those that are ready together share a write, but a reply with leases ends its write.
@@ -13,15 +16,18 @@ const WAITING_MAX = 64;
 export class ReplyWriter {
   readonly #web_socket: WebSocket;
   readonly #socket: Socket;
+  readonly #version: StreamVersion;
   readonly #traffic: Traffic;
   readonly #onWritten: () => void;
-  readonly #waiting: [call: StreamExchange, bytes: Buffer][] = [];
+  readonly #waiting: [call: StreamExchange, reply: Part][] = [];
   /** The calls whose replies wait or are being written. */
   readonly #unwritten = new Set<StreamExchange>();
   /** Whether a flush is scheduled, or will follow the reply with leases that is being written. */
   #is_flush_due = false;
+  #patience: NodeJS.Timeout | undefined;
 
-  constructor(web_socket: WebSocket, socket: Socket, traffic: Traffic, onWritten: () => void) {
+  constructor(web_socket: WebSocket, socket: Socket, version: StreamVersion, traffic: Traffic, onWritten: () => void) {
+    this.#version = version;
     this.#web_socket = web_socket;
     this.#socket = socket;
     this.#traffic = traffic;
@@ -39,15 +45,23 @@ export class ReplyWriter {
     return this.#socket.writableLength > 0 && this.#unwritten.size > WAITING_MAX;
   }
 
-  /** Closes the call once its reply is written or lost. */
-  write(call: StreamExchange, bytes: Buffer): void {
+  /** Closes the call once its reply is written or lost. A patient reply waits a moment to share the next one's write. */
+  write(call: StreamExchange, reply: Part, is_patient: boolean): void {
     this.#unwritten.add(call);
     this.#traffic.unwritten_replies += 1;
-    this.#waiting.push([call, bytes]);
+    this.#waiting.push([call, reply]);
+    if (is_patient && !this.#is_flush_due && this.#waiting.length === 1)
+      this.#patience ??= setTimeout(this.#flushSoon, PATIENCE_MS);
+    else this.#flushSoon();
+  }
+
+  readonly #flushSoon = (): void => {
+    clearTimeout(this.#patience);
+    this.#patience = undefined;
     if (this.#is_flush_due) this.#applyBackpressure();
     else process.nextTick(this.#flush);
     this.#is_flush_due = true;
-  }
+  };
 
   /** Reports the unwritten replies as lost, after the connection has ended. */
   abandon(): void {
@@ -59,15 +73,19 @@ export class ReplyWriter {
   readonly #flush = (): void => {
     const last = this.#waiting.findIndex(([{ leases }]) => leases !== undefined);
     this.#is_flush_due = last !== -1;
-    this.#socket.cork();
-    for (const [call, bytes] of this.#waiting.splice(0, last === -1 ? this.#waiting.length : last + 1)) {
-      this.#web_socket.send(bytes, (error) => {
+    const batch = this.#waiting.splice(0, last === -1 ? this.#waiting.length : last + 1);
+    const calls = batch.map(([call]) => call);
+    const onWritten = (error?: Error): void => {
+      for (const call of calls) {
         if (this.#unwritten.delete(call)) this.#traffic.unwritten_replies -= 1;
         call.close(!error && !this.#socket.destroyed);
-        if (call.leases !== undefined) this.#flush();
-        this.#onWritten();
-      });
-    }
+      }
+      if (last !== -1) this.#flush();
+      this.#onWritten();
+    };
+    const messages = this.#version.encode(batch.map(([, reply]) => reply));
+    this.#socket.cork();
+    for (const message of messages) this.#web_socket.send(message, message === messages.at(-1) ? onWritten : undefined);
     this.#socket.uncork();
     this.#applyBackpressure();
   };

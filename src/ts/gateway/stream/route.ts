@@ -8,6 +8,7 @@ import type { Socket } from 'node:net';
 import type { FastifyInstance } from 'fastify';
 import { type WebSocket, WebSocketServer } from 'ws';
 import { STREAM_HEADER, STREAM_JSON_BYTES_MAX, STREAM_PATH, STREAM_SILENCE_MS } from '../../common/stream_frames.js';
+import { NODE_HEADER, STREAM_PROTOCOLS, versionOf } from '../../common/stream_versions.js';
 import { assert } from '../../errors.js';
 import { ApiError } from '../api/problem.js';
 import { type Route, route } from '../api/route.js';
@@ -60,7 +61,8 @@ export function acceptStreams(app: FastifyInstance, server: Server): void {
 /** Returns the route that opens a stream. */
 export function streamRoute(): Route {
   const limits = { maxPayload: STREAM_JSON_BYTES_MAX + FRAME_OVERHEAD_BYTES, maxFragments: FRAGMENTS_MAX };
-  const server = new WebSocketServer({ noServer: true, clientTracking: false, autoPong: false, ...limits });
+  const options = { noServer: true, clientTracking: false, autoPong: false, handleProtocols: chooseProtocol };
+  const server = new WebSocketServer({ ...options, ...limits });
   return route({
     method: 'GET',
     url: STREAM_PATH,
@@ -82,24 +84,36 @@ export function streamRoute(): Route {
       assert(call.exchange instanceof HttpExchange, 'a stream begins with an HTTP request');
       const { reply } = call.exchange;
       const { request } = reply;
-      const web_socket = await upgrade(server, request.raw);
+      const web_socket = await upgrade(server, request.raw, call.client.node_name);
       reply.hijack();
       if (web_socket === null) return;
-      const calls = new StreamCalls(call, request);
+      const calls = new StreamCalls(call, request, versionOf(web_socket.protocol));
       await new Stream(web_socket, request.socket, call, calls, call.query.silence_ms ?? SILENCE_MS).closed;
     },
   });
 }
 
+/** Any other subprotocol means version 1. Release 0.3.0 accepted the first that a client offered. */
+function chooseProtocol(offered: ReadonlySet<string>): string | false {
+  const [first = false] = offered;
+  return offered.has(STREAM_PROTOCOLS[1]) ? STREAM_PROTOCOLS[1] : first;
+}
+
 /** Resolves to null if the client has hung up. Rejects with ApiError if the request is not a valid upgrade. */
-function upgrade(server: WebSocketServer, raw: IncomingMessage): Promise<WebSocket | null> {
+function upgrade(
+  server: WebSocketServer,
+  raw: IncomingMessage,
+  node_name: string | undefined,
+): Promise<WebSocket | null> {
   return new Promise((resolve, reject) => {
     const refuse = ({ message }: { readonly message: string }): void =>
       reject(new ApiError('invalid_request', `${STREAM_PATH} needs a WebSocket client: ${message}`));
     if (!(raw instanceof ApiRequest && raw.upgrade)) return refuse({ message: 'the request asks for no upgrade' });
+    const addName = (lines: string[]): unknown => node_name && lines.push(`${NODE_HEADER}: ${node_name}`);
+    server.once('headers', addName);
     // Without a `verifyClient`, the upgrade succeeds or fails before this call returns.
     server.once('wsClientError', refuse).handleUpgrade(raw, raw.socket, Buffer.alloc(0), (socket) => resolve(socket));
-    server.off('wsClientError', refuse);
+    server.off('wsClientError', refuse).off('headers', addName);
     resolve(null);
   });
 }

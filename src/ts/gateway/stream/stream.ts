@@ -1,9 +1,11 @@
 import type { Socket } from 'node:net';
 import type { WebSocket } from 'ws';
-import { decodeFrame, encodeFrame, FrameKind, STREAM_CALLS_MAX } from '../../common/stream_frames.js';
+import { FrameKind, STREAM_CALLS_MAX } from '../../common/stream_frames.js';
+import type { Part } from '../../common/stream_versions.js';
 import type { Call } from '../api/route.js';
-import { type StreamCalls, StreamExchange } from './calls.js';
+import type { Answer, StreamCalls, StreamExchange } from './calls.js';
 import { ReplyWriter } from './reply_writer.js';
+import { type Credit, Subscription } from './subscription.js';
 
 /** A stream ends after this long without input, or with a reply that its client does not read. */
 const STALLED_MS = 75_000;
@@ -17,6 +19,8 @@ const PARTIAL_BYTES_MAX = 16 * 1024;
 const READ_OVERHEAD_BYTES = 512;
 /** The estimated memory of a reply whose leases are not confirmed yet. */
 const UNCONFIRMED_BYTES = 1024;
+/** The estimated memory of a subscription, besides that of its receive. */
+const SUBSCRIPTION_BYTES = 2 * 1024;
 /** With more unwritten replies than this on all streams, a gateway ends the streams that do not read theirs. */
 const UNWRITTEN_REPLIES_MAX = 4_096;
 /** The size of a client's ping or pong without its payload. */
@@ -34,11 +38,12 @@ export class Stream {
   readonly #calls: StreamCalls;
   /** A check runs three times within the client's `silence_ms`. */
   readonly #check_ms: number;
-  /** The calls whose handlers run, by id. */
-  readonly #running = new Map<number, StreamExchange>();
+  /** The calls that lack their last reply, by id. */
+  readonly #running = new Map<number, StreamExchange | Subscription>();
   readonly #writer: ReplyWriter;
-  /** The functions that confirm the leases of a reply, by id, oldest first. */
+  /** The functions that confirm the leases of a reply, by `confirm_id`, oldest first. */
   readonly #unconfirmed = new Map<number, () => void>();
+  #last_confirm_id = 0;
   /** The number of checks since the last input, and since the output last made progress. */
   #silent_checks = 0;
   #stuck_checks = 0;
@@ -57,7 +62,7 @@ export class Stream {
     this.#upgrade = upgrade;
     this.#calls = calls;
     this.#check_ms = silence_ms / 3;
-    this.#writer = new ReplyWriter(web_socket, this.#socket, traffic, () => {
+    this.#writer = new ReplyWriter(web_socket, this.#socket, calls.version, traffic, () => {
       this.#stuck_checks = 0;
       this.#closeIfInterrupted();
     });
@@ -127,38 +132,69 @@ export class Stream {
   #onMessage(bytes: Buffer, is_binary: boolean): void {
     this.#setPartial(0, 0);
     if (this.#web_socket.readyState !== this.#web_socket.OPEN) return;
-    const frame = is_binary ? decodeFrame(bytes) : null;
-    if (frame === null) this.#close(CloseCode.INVALID_DATA, 'each message must be a binary Frame of stream.proto');
-    else if (frame.kind === FrameKind.CANCEL) this.#running.get(frame.id)?.interrupt();
-    else if (frame.kind === FrameKind.CONFIRM) {
-      this.#unconfirmed.get(frame.id)?.();
-      this.#forget(frame.id);
-    } else if (this.#running.has(frame.id)) this.#close(CloseCode.POLICY, 'a call with this id is in progress');
-    else if (this.#running.size >= STREAM_CALLS_MAX) {
-      this.#close(CloseCode.POLICY, `a stream may have at most ${STREAM_CALLS_MAX} calls in progress`);
-    } else {
-      // A view would keep all of its read in memory, which the budgets do not count.
-      if (frame.kind === FrameKind.SUBSCRIBE || frame.kind === FrameKind.RECEIVE) frame.json = Buffer.from(frame.json);
-      void this.#serve(this.#upgrade.traffic.track(new StreamExchange(this.#upgrade.traffic, frame)));
+    const parts = is_binary ? this.#calls.version.decode(bytes, 'node') : null;
+    if (parts === null) this.#close(CloseCode.INVALID_DATA, 'each message must be binary, as stream.proto defines it');
+    const has_credit = parts?.some(({ kind }) => kind === FrameKind.CREDIT) === true;
+    for (const part of parts ?? []) {
+      if (this.#web_socket.readyState === this.#web_socket.OPEN) this.#onPart(part, has_credit);
     }
   }
 
-  async #serve(call: StreamExchange): Promise<void> {
-    const { id } = call.frame;
-    this.#running.set(id, call);
-    const { status, json } = await this.#calls.answer(call);
-    const { leases, retry_after_ms, arrived_ms } = call;
-    this.#running.delete(id);
-    if (leases?.confirm !== undefined) {
-      if (!this.#unconfirmed.has(id) && !this.#socket.destroyed) this.#upgrade.exchange.count(UNCONFIRMED_BYTES);
-      this.#unconfirmed.set(id, leases.confirm);
-      const [oldest] = this.#unconfirmed.size > STREAM_CALLS_MAX ? this.#unconfirmed.keys() : [];
-      if (oldest !== undefined) this.#forget(oldest);
+  /** `has_credit` says that a delivery may follow, with which the reply to an ack can share a message. */
+  #onPart(part: Part, has_credit: boolean): void {
+    const { id = 0, kind, payload } = part;
+    const running = this.#running.get(id);
+    const is_lasting = this.#calls.version.number > 1;
+    if (kind === FrameKind.CANCEL) running?.interrupt();
+    else if (kind === FrameKind.CREDIT && is_lasting) {
+      if (running instanceof Subscription) running.raise(part.limit ?? 0);
+    } else if (kind === FrameKind.CONFIRM) {
+      this.#unconfirmed.get(id)?.();
+      this.#forget(id);
+    } else if (running !== undefined) this.#close(CloseCode.POLICY, 'a call with this id is in progress');
+    else if (this.#running.size >= STREAM_CALLS_MAX) {
+      this.#close(CloseCode.POLICY, `a stream may have at most ${STREAM_CALLS_MAX} calls in progress`);
+    } else {
+      const subscription = kind === FrameKind.SUBSCRIBE && is_lasting ? Subscription.of(this.#calls, part) : undefined;
+      if (subscription !== undefined) void this.#subscribe(id, subscription);
+      // A view would keep all of its read in memory, which the budgets do not count.
+      else if (waits(part)) void this.#serve({ ...part, payload: payload && Buffer.from(payload) }, false);
+      else void this.#serve(part, has_credit && kind === FrameKind.ACK);
     }
-    const waited_ms = Math.min(Math.max(0, Math.floor((leases?.since_ms ?? 0) - arrived_ms)), 2 ** 32 - 1);
-    const needs_confirmation = leases?.confirm !== undefined;
-    const relayed = status === 200 && this.#upgrade.client.isLedElsewhere(call.frame.queue);
-    this.#writer.write(call, encodeFrame({ id, json, status, retry_after_ms, needs_confirmation, waited_ms, relayed }));
+  }
+
+  async #serve(part: Part, is_patient: boolean): Promise<void> {
+    const call = this.#calls.begin(part);
+    this.#running.set(part.id ?? 0, call);
+    const answer = await this.#calls.answer(call);
+    this.#reply(call, answer, undefined, false, is_patient && answer.status === 200);
+  }
+
+  async #subscribe(id: number, subscription: Subscription): Promise<void> {
+    this.#running.set(id, subscription);
+    this.#count(SUBSCRIPTION_BYTES);
+    await subscription.run((call, answer, credit, continues) => this.#reply(call, answer, credit, continues, false));
+    this.#count(-SUBSCRIPTION_BYTES);
+  }
+
+  #reply(
+    call: StreamExchange,
+    answer: Answer,
+    credit: Credit | undefined,
+    continues: boolean,
+    is_patient: boolean,
+  ): void {
+    const { leases, part } = call;
+    const { id = 0, queue = '' } = part;
+    const { status, payload, retry_after_ms } = answer;
+    if (!continues) this.#running.delete(id);
+    const confirm_id = leases?.confirm && this.#awaitConfirmation(id, leases.confirm);
+    const arrived_ms = (credit ?? call).arrived_ms;
+    const waited_ms = leases && Math.min(Math.max(0, Math.floor(leases.since_ms - arrived_ms)), 2 ** 32 - 1);
+    const leader = status === 200 ? this.#upgrade.client.leaderElsewhere(queue) : undefined;
+    const limit = credit?.limit;
+    const reply = { id, payload, status, retry_after_ms, confirm_id, waited_ms, leader, limit, continues };
+    this.#writer.write(call, reply, is_patient);
     call.end();
     // A refusal needs a reply too, so only the end of the stream bounds the memory of a client that does not read.
     const { traffic } = this.#upgrade;
@@ -166,8 +202,24 @@ export class Stream {
     if (is_short && this.#writer.is_backed_up) this.#web_socket.terminate();
   }
 
+  /** Returns the id that the client's CONFIRM will have. In version 1 it is that of the call. */
+  #awaitConfirmation(call_id: number, confirm: () => void): number {
+    this.#last_confirm_id += 1;
+    const id = this.#calls.version.number === 1 ? call_id : this.#last_confirm_id;
+    if (!this.#unconfirmed.has(id)) this.#count(UNCONFIRMED_BYTES);
+    this.#unconfirmed.set(id, confirm);
+    const [oldest] = this.#unconfirmed.size > STREAM_CALLS_MAX ? this.#unconfirmed.keys() : [];
+    if (oldest !== undefined) this.#forget(oldest);
+    return id;
+  }
+
   #forget(id: number): void {
-    if (this.#unconfirmed.delete(id) && !this.#socket.destroyed) this.#upgrade.exchange.count(-UNCONFIRMED_BYTES);
+    if (this.#unconfirmed.delete(id)) this.#count(-UNCONFIRMED_BYTES);
+  }
+
+  /** The end of the connection frees all of the stream's bytes at once. */
+  #count(bytes: number): void {
+    if (!this.#socket.destroyed) this.#upgrade.exchange.count(bytes);
   }
 
   /** It counts checks instead of time, so that a stall of this process is not a silence of the client. */
@@ -176,7 +228,7 @@ export class Stream {
     this.#stuck_checks = this.#writer.size === 0 ? 0 : this.#stuck_checks + 1;
     if (Math.max(this.#silent_checks, this.#stuck_checks) * this.#check_ms > STALLED_MS) this.#web_socket.terminate();
     if (this.#silent_checks < 2) return;
-    const receives = [...this.#running.values()].filter(({ is_receive }) => is_receive);
+    const receives = [...this.#running.values()].filter((call) => call instanceof Subscription || waits(call.part));
     // The connection stays open, because the client may only be busy.
     if (this.#silent_checks > 2) for (const call of receives) call.interrupt();
     else if (receives.length > 0) this.#web_socket.ping();
@@ -185,6 +237,7 @@ export class Stream {
   /** The calls in progress get their replies first. Without a valid key, further calls cannot postpone the end. */
   #onInterrupted(): void {
     this.#is_interrupted = true;
+    for (const call of this.#running.values()) if (call instanceof Subscription) call.interrupt();
     if (!this.#upgrade.traffic.is_closing) setTimeout(() => this.#closeAsInterrupted(), REVOKED_MS).unref();
     this.#closeIfInterrupted();
   }
@@ -203,4 +256,9 @@ export class Stream {
     this.#web_socket.close(code, reason);
     setTimeout(() => this.#web_socket.terminate(), CLOSE_MS).unref();
   }
+}
+
+/** Whether a call may wait for messages. */
+function waits({ kind }: Part): boolean {
+  return kind === FrameKind.RECEIVE || kind === FrameKind.SUBSCRIBE;
 }

@@ -2,6 +2,7 @@
 
 import { randomUUID } from 'node:crypto';
 import { WINDOW_MESSAGES_MAX } from '../../common/api_limits.js';
+import { STREAM_JSON_BYTES_MAX } from '../../common/stream_frames.js';
 import { now } from '../clock.js';
 import { abortError, PhxQueueError } from '../errors.js';
 import { BATCH_MESSAGES_MAX } from '../limits.js';
@@ -15,6 +16,8 @@ import { type PendingSend, type SentMessage, sendRequest } from './send_request.
 const REQUESTS_MAX = 4;
 /** The size of the messages in a request. It stays within the server's limits even if JSON escapes every byte. */
 const REQUEST_BYTES_MAX = 4 * 1024 * 1024;
+/** The same for a request that a stream should carry. It leaves room for the other fields of each message. */
+const STREAM_BYTES_MAX = STREAM_JSON_BYTES_MAX - 64 * BATCH_MESSAGES_MAX;
 /** The size of the unfinished sends from which further calls fail. */
 const BUFFER_BYTES_MAX = 256 * 1024 * 1024;
 /** The memory that an unfinished send needs besides its content. */
@@ -136,6 +139,7 @@ export class QueueSender {
   /** Removes the messages of the next request from the backlog. */
   #take(count_max: number): PendingSend[] {
     const now_ms = now();
+    const bytes_max = Math.min(this.#request_bytes_max, this.#transport.has_stream ? STREAM_BYTES_MAX : Infinity);
     let [count, bytes] = [0, 0];
     return this.#backlog.take(this.#busy_keys, (send) => {
       if (send.state === 'aborted' || send.deadline.until_ms <= now_ms) {
@@ -145,7 +149,7 @@ export class QueueSender {
         return 'drop';
       }
       bytes += send.bytes;
-      if (count === count_max || (count > 0 && bytes > this.#request_bytes_max)) return 'full';
+      if (count === count_max || (count > 0 && bytes > bytes_max)) return 'full';
       count += 1;
       send.state = 'sending';
       return 'take';

@@ -8,18 +8,29 @@ import { abortError, argumentError, PhxQueueError } from '../errors.js';
 import { onAbort } from '../waiting.js';
 import { Connector, diagnose, type TlsOptions } from './connector.js';
 import { badReply, REPLY_BYTES_MAX, type ReplyHead, readReply } from './reply.js';
-import { StreamOpener, type TransportName } from './stream_opener.js';
+import { StreamOpener, type StreamTarget, type TransportName } from './stream_opener.js';
 
 /** An idle connection is closed after this time, or earlier if the server announces a shorter one. */
 const IDLE_MS_MAX = 30_000;
 /** A request that any running server answers at once. */
 const PROBE = { method: 'GET', path: '/healthz', body: undefined, signal: undefined };
 
+/** A worker's side of a receive that may wait without a time limit, and may get several deliveries. */
+export interface Subscription {
+  /** The number of further messages that the worker can start now. */
+  readonly credit: () => number;
+  /** Takes a reply after which the subscription continues. Returns its number of messages. */
+  readonly onDelivery: (reply: unknown) => number;
+  /** Set while a stream holds the subscription. Call it when `credit` has risen. */
+  onCredit: (() => void) | undefined;
+}
+
 /** What a receive and the stream that carries it tell each other. All times are by `now()`. */
 export interface Receiving {
-  /** Whether the receive may wait for messages without a time limit. */
-  readonly is_subscription: boolean;
-  /** How long such waits have lasted. That time does not count against the time limit of the retries. */
+  readonly subscription: Subscription | undefined;
+  /** The `max` of the current attempt. */
+  max: number;
+  /** How long the subscription has lasted. That time does not count against the time limit of the retries. */
   held_ms: number;
   /** The leases of the reply began no earlier than this. */
   leased_ms: number;
@@ -30,8 +41,7 @@ export interface EndpointOptions {
   readonly tls: TlsOptions | undefined;
   readonly transport: TransportName;
   readonly failover_ms: number;
-  /** See `StreamTarget.onReply`. */
-  readonly onReply: (endpoint: Endpoint, queue: string, is_relayed: boolean) => void;
+  readonly onRelayed: StreamTarget['onRelayed'];
 }
 
 /** One attempt of a request. */
@@ -39,7 +49,8 @@ export interface Attempt {
   readonly method: string;
   readonly path: string;
   readonly headers: Readonly<Record<string, string>>;
-  readonly body: Buffer | undefined;
+  /** A JSON value, or undefined. */
+  readonly body: unknown;
   readonly timeout_ms: number;
   readonly signal: AbortSignal | undefined;
   /** For a long poll: the attempt fails early if the server leaves a probe unanswered for this long. */
@@ -61,7 +72,7 @@ export class Endpoint {
   /** How far the server's clock is ahead of `epochMs`, as of its last reply to a change. */
   #clock_offset_ms = 0;
 
-  constructor(text: string, { tls, transport, failover_ms, onReply }: EndpointOptions) {
+  constructor(text: string, { tls, transport, failover_ms, onRelayed }: EndpointOptions) {
     const { origin, pathname } = parseUrl(text);
     this.#connector = new Connector(tls);
     this.#base_path = pathname.replace(/\/+$/, '');
@@ -73,7 +84,7 @@ export class Endpoint {
       connector: this.#connector,
       is_required: transport === 'stream',
       failover_ms,
-      onReply: (queue: string, is_relayed: boolean) => onReply(this, queue, is_relayed),
+      onRelayed,
     };
     this.#streams = transport === 'http' ? undefined : new StreamOpener(target);
   }
@@ -88,12 +99,23 @@ export class Endpoint {
     return this.#streams?.send(attempt, (each) => this.#overHttp(each)) ?? this.#overHttp(attempt);
   }
 
-  /** Returns whether the stream is open. If not, it starts to open in the background. */
-  prepareStream(headers: Attempt['headers']): boolean {
-    return this.#streams?.prepare(headers) ?? false;
+  /** The name that the node gave when its stream last opened. */
+  get node_name(): string | undefined {
+    return this.#streams?.node_name;
   }
 
-  #overHttp({ method, path, headers, body, timeout_ms, signal, probe_ms }: Attempt): Promise<unknown> {
+  /** Whether a stream is open. */
+  get has_stream(): boolean {
+    return this.#streams?.is_open === true;
+  }
+
+  /** Starts to open the stream, unless it is open or has failed lately. The promise never rejects. */
+  openStream(headers: Attempt['headers']): Promise<unknown> | undefined {
+    return this.#streams?.prepare(headers);
+  }
+
+  #overHttp({ method, path, headers, body: value, timeout_ms, signal, probe_ms }: Attempt): Promise<unknown> {
+    const body = value === undefined ? null : Buffer.from(JSON.stringify(value));
     return new Promise((resolve, reject) => {
       /** Set when undici starts to write the request. A request that fails earlier was certainly not sent. */
       let started: Dispatcher.DispatchController | undefined;
@@ -150,7 +172,7 @@ export class Endpoint {
         },
         onResponseError: (_, error) => drop('unreachable', diagnose(error).problem, error),
       };
-      this.#pool.dispatch({ method, path: this.#base_path + path, headers, body: body ?? null }, handler);
+      this.#pool.dispatch({ method, path: this.#base_path + path, headers, body }, handler);
     });
   }
 

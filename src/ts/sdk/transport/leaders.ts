@@ -1,62 +1,81 @@
-/** Finds, among a client's servers, the node that leads each busy queue. Calls to that node save a network hop. */
+/** Sends the calls of each queue to the node that leads it, which saves a network hop. */
+import { now, startTimer, stopTimer } from '../clock.js';
 import type { Endpoint } from './endpoint.js';
 import { queueOfPath } from './stream_opener.js';
 
-/** A queue moves to another server after this many relayed calls. A short script thus stays at its first server. */
-const RELAYED_CALLS_MIN = 200;
 /** Beyond this many queues, the oldest one is forgotten. */
 const QUEUES_MAX = 1_000;
+/** A queue's calls wait this long for a stream to its leader, so a dead server delays them only a little. */
+const OPENING_MS_MAX = 100;
+/** The client looks for an unknown node this often at most, because it may not have the node's URL. */
+const SEARCH_MS = 60_000;
+/** A leader that has failed gets no calls for this long, although other nodes may still reach it. */
+const AVOID_MS = 5_000;
 
-interface Search {
-  /** Undefined until the queue has moved. */
-  endpoint: Endpoint | undefined;
-  relayed: number;
-  /** It doubles with each move, because the client may not have the leader's URL. */
-  relayed_max: number;
-}
-
-/** Tries the servers in turn, until one of them no longer relays a queue's calls. It needs no address of any node. */
+/** Each node gives its name when a stream opens, and a relayed reply names the leader. This class matches the two. */
 export class Leaders {
   readonly #endpoints: readonly Endpoint[];
   readonly #headers: Readonly<Record<string, string>>;
-  readonly #searches = new Map<string, Search>();
+  /** The name of each queue's leader. */
+  readonly #names = new Map<string, string>();
+  readonly #avoided_until_ms = new Map<Endpoint, number>();
+  /** The node that the client has last looked for. */
+  #search = { name: '', until_ms: 0 };
+  #opening: Promise<void> | undefined;
 
   constructor(endpoints: readonly Endpoint[], headers: Readonly<Record<string, string>>) {
     this.#endpoints = endpoints;
     this.#headers = headers;
   }
 
-  /** The server to which the queue of a request has moved, if any. */
+  /** The server that leads the queue of a request, if a stream to it is open. */
   endpointFor(path: string): Endpoint | undefined {
-    return this.#searches.size === 0 ? undefined : this.#searches.get(queueOfPath(path))?.endpoint;
+    const name = this.#names.size === 0 ? undefined : this.#names.get(queueOfPath(path));
+    return name === undefined ? undefined : this.#find(name);
   }
 
-  /** Counts a reply on a server's stream. A queue moves only to an open stream, so a dead server delays no call. */
-  noteReply(endpoint: Endpoint, queue: string, is_relayed: boolean): void {
-    const search = this.#searches.get(queue) ?? (is_relayed ? this.#add(queue) : undefined);
-    if (search === undefined) return;
-    search.relayed = is_relayed ? search.relayed + 1 : 0;
-    if (!is_relayed) search.relayed_max = RELAYED_CALLS_MIN;
-    if (search.relayed < search.relayed_max) return;
-    const at = this.#endpoints.indexOf(endpoint);
-    const others = [...this.#endpoints.slice(at + 1), ...this.#endpoints.slice(0, at)];
-    const next = others.find((each) => each.prepareStream(this.#headers));
-    if (next === undefined) return;
-    search.endpoint = next;
-    search.relayed = 0;
-    search.relayed_max *= 2;
+  /** A promise to await before `endpointFor`, if a stream to the leader may be about to open. */
+  openingFor(path: string): Promise<void> | undefined {
+    return this.#opening !== undefined && this.#names.has(queueOfPath(path)) ? this.#opening : undefined;
   }
 
-  /** Takes all queues away from a server that has failed. */
-  leave(endpoint: Endpoint): void {
-    for (const search of this.#searches.values()) if (search.endpoint === endpoint) search.endpoint = undefined;
+  /** Records the leader that a relayed reply has named. Returns whether the next call may go to that node. */
+  noteRelayed(queue: string, name: string): boolean {
+    if (this.#endpoints.length === 1) return false;
+    const [oldest] = this.#names.size === QUEUES_MAX && !this.#names.has(queue) ? this.#names.keys() : [];
+    if (oldest !== undefined) this.#names.delete(oldest);
+    this.#names.set(queue, name);
+    if (this.#find(name) !== undefined) return true;
+    if (this.#opening !== undefined) return false;
+    const searches = name !== this.#search.name || now() >= this.#search.until_ms;
+    if (searches) this.#search = { name, until_ms: now() + SEARCH_MS };
+    const candidates = this.#endpoints.filter((each) => (searches || each.node_name === name) && this.#mayUse(each));
+    const openings = candidates.flatMap((each) => each.openStream(this.#headers) ?? []);
+    if (openings.length > 0) this.#opening = this.#awaitLeader(name, openings);
+    return openings.length > 0;
   }
 
-  #add(queue: string): Search {
-    const search = { endpoint: undefined, relayed: 0, relayed_max: RELAYED_CALLS_MIN };
-    const [oldest] = this.#searches.size === QUEUES_MAX ? this.#searches.keys() : [];
-    if (oldest !== undefined) this.#searches.delete(oldest);
-    this.#searches.set(queue, search);
-    return search;
+  /** Keeps calls away from a leader that has failed. */
+  avoid(endpoint: Endpoint): void {
+    this.#avoided_until_ms.set(endpoint, now() + AVOID_MS);
+  }
+
+  #find(name: string): Endpoint | undefined {
+    return this.#endpoints.find((each) => each.node_name === name && each.has_stream && this.#mayUse(each));
+  }
+
+  #mayUse(endpoint: Endpoint): boolean {
+    return (this.#avoided_until_ms.get(endpoint) ?? 0) <= now();
+  }
+
+  async #awaitLeader(name: string, openings: readonly Promise<unknown>[]): Promise<void> {
+    let timer: NodeJS.Timeout | undefined;
+    await new Promise<unknown>((resolve) => {
+      timer = startTimer(() => resolve(undefined), OPENING_MS_MAX);
+      for (const opening of openings) void opening.then(() => this.#find(name) && resolve(undefined));
+      void Promise.all(openings).then(resolve);
+    });
+    stopTimer(timer);
+    this.#opening = undefined;
   }
 }

@@ -19,13 +19,19 @@ export interface ReplyHead {
 
 /** Returns the reply's content, or the error that it reports. */
 export function readReply(head: ReplyHead, text: string): unknown {
-  const { status, headers } = head;
+  const { headers } = head;
   let content: unknown = text === '' ? undefined : text;
   try {
     if (text !== '' && headers['content-type']?.includes('json')) content = JSON.parse(text);
   } catch {
     return badReply(head, 'invalid JSON');
   }
+  return readContent(head, content);
+}
+
+/** Like `readReply`, for a reply that has been decoded. */
+export function readContent(head: ReplyHead, content: unknown): unknown {
+  const { status } = head;
   if (status >= 200 && status < 300) return content;
   if (isProblem(content)) {
     return fromProblem({ outcome_unknown: mayHaveTakenEffect(head), ...content, status }, retryAfterMs(head));

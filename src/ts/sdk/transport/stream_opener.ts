@@ -10,13 +10,14 @@ import {
   STREAM_ROUTES,
   STREAM_SILENCE_MS,
 } from '../../common/stream_frames.js';
+import { NODE_HEADER, STREAM_PROTOCOLS } from '../../common/stream_versions.js';
 import { now, startTimeLimit } from '../clock.js';
 import { abortError, PhxQueueError } from '../errors.js';
 import { onAbort } from '../waiting.js';
 import { type Connector, diagnose } from './connector.js';
 import type { Attempt } from './endpoint.js';
 import { REPLY_BYTES_MAX, readReply } from './reply.js';
-import { Stream, type StreamCall } from './stream.js';
+import { type CallName, Stream } from './stream.js';
 
 /** The values of the option `transport`. */
 export const TRANSPORTS = ['auto', 'stream', 'http'] as const;
@@ -43,14 +44,16 @@ export interface StreamTarget {
   readonly connector: Connector;
   readonly is_required: boolean;
   readonly failover_ms: number;
-  /** Is told for each successful call whether the server has relayed it to another node. */
-  readonly onReply: (queue: string, is_relayed: boolean) => void;
+  /** Gets the leader that a relayed reply names. Returns whether the queue's next call may go to that node. */
+  readonly onRelayed: (queue: string, leader: string) => boolean;
 }
 
 /** Keeps at most one stream to a server. */
 export class StreamOpener {
   /** Whether a reply over HTTP has offered the stream, which an older release does not. */
   is_offered = false;
+  /** The name that the node gave when a stream last opened. An older release gives none. */
+  node_name: string | undefined;
   readonly #target: StreamTarget;
   readonly #backoff = new Backoff(REOPEN_BACKOFF);
   #stream: Stream | undefined;
@@ -72,9 +75,9 @@ export class StreamOpener {
   send(attempt: Attempt, overHttp: (attempt: Attempt) => Promise<unknown>): Promise<unknown> {
     const { is_required } = this.#target;
     const call = callOf(attempt);
-    if (call === undefined || (attempt.body?.length ?? 0) > this.#body_bytes_max) return overHttp(attempt);
+    if (call === undefined) return overHttp(attempt);
     if (this.#stream?.is_usable === false) this.#discard(this.#stream);
-    if (this.#stream !== undefined) return this.#stream.is_full ? overHttp(attempt) : this.#stream.send(call, attempt);
+    if (this.#stream !== undefined) return this.#stream.send(call, attempt, this.#body_bytes_max) ?? overHttp(attempt);
     if (is_required || (this.is_offered && now() >= this.#reopen_at_ms)) this.#opening ??= this.#open(attempt.headers);
     const wait_ms = is_required ? attempt.timeout_ms : Math.min(this.#patient_until_ms - now(), attempt.timeout_ms / 2);
     if (this.#opening === undefined || wait_ms <= 0) return overHttp(attempt);
@@ -86,15 +89,22 @@ export class StreamOpener {
         ...attempt,
         timeout_ms: Math.max(attempt.timeout_ms - (now() - began_ms), attempt.timeout_ms / 2),
       };
-      return opened instanceof Stream && opened.is_usable && !opened.is_full ? opened.send(call, rest) : overHttp(rest);
+      const is_usable = opened instanceof Stream && opened.is_usable;
+      return (is_usable ? opened.send(call, rest, this.#body_bytes_max) : undefined) ?? overHttp(rest);
     });
   }
 
-  /** Returns whether the stream is open. If not, it starts to open in the background. */
-  prepare(headers: Attempt['headers']): boolean {
+  /** Whether a stream is open. */
+  get is_open(): boolean {
+    return this.#stream?.is_usable === true;
+  }
+
+  /** See `Endpoint.openStream`. */
+  prepare(headers: Attempt['headers']): Promise<unknown> | undefined {
     if (this.#stream?.is_usable === false) this.#discard(this.#stream);
-    if (this.#stream === undefined && now() >= this.#reopen_at_ms) this.#opening ??= this.#open(headers);
-    return this.#stream !== undefined;
+    if (this.#stream !== undefined || this.#opening !== undefined || now() < this.#reopen_at_ms) return undefined;
+    this.#opening = this.#open(headers);
+    return this.#opening;
   }
 
   /** Closes the stream, which fails the calls in progress. */
@@ -161,14 +171,17 @@ export class StreamOpener {
     });
     this.#socket = socket.unref().setTimeout(UPGRADE_MS_MAX, () => socket.destroy());
     const silence_ms = Math.round(Math.min(Math.max(failover_ms, STREAM_SILENCE_MS.min), STREAM_SILENCE_MS.max));
-    const web_socket = new WebSocket(`${url.replace(/^http/, 'ws')}${STREAM_PATH}?silence_ms=${silence_ms}`, {
+    const stream_url = `${url.replace(/^http/, 'ws')}${STREAM_PATH}?silence_ms=${silence_ms}`;
+    const web_socket = new WebSocket(stream_url, [...STREAM_PROTOCOLS], {
       createConnection: () => socket,
       headers,
       perMessageDeflate: false,
-      // A mask of zeros spares both ends the work of masking. Masks keep a payload from posing as an HTTP request to a
-      // proxy, and JSON has no line breaks with which it could.
-      generateMask: (mask) => void mask.fill(0),
       maxPayload: REPLY_BYTES_MAX,
+    });
+    web_socket.once('upgrade', (response) => {
+      this.node_name = response.headers[NODE_HEADER]?.toString();
+      // A proxy that speaks WebSocket itself may name no subprotocol, which means version 1. The library would fail.
+      response.headers['sec-websocket-protocol'] ??= STREAM_PROTOCOLS[0];
     });
     await new Promise((resolve, reject) => {
       web_socket.on('error', reject).once('close', () => reject(new Error('the server closed the connection')));
@@ -213,9 +226,9 @@ export function queueOfPath(path: string): string {
 }
 
 /** Returns undefined for a request that only HTTP can carry. */
-function callOf({ method, path, receiving }: Attempt): StreamCall | undefined {
+function callOf({ method, path, receiving }: Attempt): CallName | undefined {
   if (method !== 'POST') return undefined;
   const [, queue = '', name = ''] = QUEUE_PATH.exec(path) ?? [];
-  const kind = receiving?.is_subscription === true ? FrameKind.SUBSCRIBE : KINDS.get(name);
+  const kind = receiving?.subscription === undefined ? KINDS.get(name) : FrameKind.SUBSCRIBE;
   return kind === undefined ? undefined : { kind, queue };
 }

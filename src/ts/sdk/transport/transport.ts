@@ -10,7 +10,7 @@ import { pause } from '../waiting.js';
 import { diagnose, isTlsFailure, type TlsOptions } from './connector.js';
 import { Endpoint, type Receiving } from './endpoint.js';
 import { Leaders } from './leaders.js';
-import type { TransportName } from './stream_opener.js';
+import { queueOfPath, type TransportName } from './stream_opener.js';
 
 /** The pauses between retries, once every server has been tried. */
 export const RETRY_BACKOFF: BackoffLimits = { first_ms: 50, longest_ms: 1_000 };
@@ -37,11 +37,11 @@ export interface TransportOptions {
 export interface RequestOptions {
   /** Undefined values are left out. */
   readonly query?: Readonly<Record<string, string | number | boolean | undefined>> | undefined;
-  /** Sent as JSON. */
+  /** A JSON value. It must not change while the request lasts. */
   readonly body?: unknown;
   /**
-   * Called before each attempt that follows an unknown outcome, with the rest of `waitMs`. It may return a body to
-   * replace `body`.
+   * Called before each attempt that follows an unknown outcome or a subscription, with the rest of `waitMs`. It may
+   * return a body to replace `body`.
    */
   readonly onRepeat?: ((wait_ms: number) => unknown) | undefined;
   readonly signal?: AbortSignal | undefined;
@@ -58,7 +58,7 @@ export interface RequestOptions {
 
 /**
  * Sends each request to the server that answered last, and moves on to the next one in the list when that fails. The
- * calls of a busy queue go to the node that leads it instead.
+ * calls of a queue go to the node that leads it instead.
  */
 export class Transport {
   readonly timeout_ms: number;
@@ -77,9 +77,8 @@ export class Transport {
   constructor(urls: string | URL | readonly (string | URL)[], options: TransportOptions = {}) {
     const { tls, logger = SILENT_LOGGER, timeoutMs = TIMEOUT_MS, failoverMs = FAILOVER_MS } = options;
     const texts = [urls].flat().flatMap((url) => String(url).split(','));
-    const onReply: Leaders['noteReply'] = (endpoint, queue, is_relayed) =>
-      this.#leaders.noteReply(endpoint, queue, is_relayed);
-    const settings = { tls, transport: options.transport ?? 'http', failover_ms: failoverMs, onReply };
+    const onRelayed = (queue: string, leader: string): boolean => this.#leaders.noteRelayed(queue, leader);
+    const settings = { tls, transport: options.transport ?? 'http', failover_ms: failoverMs, onRelayed };
     this.#endpoints = texts.map((text) => new Endpoint(text.trim(), settings));
     const [first] = this.#endpoints;
     if (first === undefined) throw argumentError('the list of URLs is empty');
@@ -99,10 +98,16 @@ export class Transport {
     return this.#current.url;
   }
 
+  /** Whether calls travel on a stream at present. */
+  get has_stream(): boolean {
+    return this.#current.has_stream;
+  }
+
   /** Resolves to the reply, whose type the caller states. Rejects with a PhxQueueError. */
   async request<Reply>(method: string, path: string, options: RequestOptions = {}): Promise<Reply> {
     const { signal, receiving, waitMs = 0, repeatable = REPEATABLE_METHODS.has(method) } = options;
-    let body = toJson(options.body);
+    // A retry of a change must not see what the caller has done to the body meanwhile.
+    let body = options.body === undefined || queueOfPath(path) !== '' ? options.body : copyOf(options.body);
     const common = body === undefined ? this.#headers : { 'content-type': 'application/json', ...this.#headers };
     const target = path + formatQuery(options.query);
     const change_id = method === 'GET' ? undefined : randomUUID();
@@ -116,11 +121,13 @@ export class Transport {
     /** The latest failure of each server. */
     const failures = new Map<Endpoint, PhxQueueError>();
     let patience_ms = repeatable ? this.#failover_ms : Number.POSITIVE_INFINITY;
-    let is_unknown = false;
+    let [is_unknown, is_repeated] = [false, false];
+    const opening = this.#leaders.openingFor(path);
+    if (opening !== undefined) await opening;
     for (let attempts = 1; ; attempts += 1) {
       if (signal?.aborted) throw abortError(signal, is_unknown);
       if (this.#closed.signal.aborted) throw closedError(is_unknown);
-      if (is_unknown) body = toJson(options.onRepeat?.(Math.max(0, Math.round(wait_until_ms - now())))) ?? body;
+      if (is_repeated) body = options.onRepeat?.(Math.max(0, Math.round(wait_until_ms - now()))) ?? body;
       const leader = repeatable && failures.size === 0 ? this.#leaders.endpointFor(path) : undefined;
       const endpoint = leader ?? this.#current;
       const is_moved = endpoint !== this.#current;
@@ -148,11 +155,12 @@ export class Transport {
       } catch (error) {
         if (!(error instanceof PhxQueueError)) throw error;
         is_unknown ||= error.outcomeUnknown;
+        is_repeated = is_unknown || receiving?.subscription !== undefined;
         until_ms = first_until_ms + (receiving?.held_ms ?? 0);
         if (this.#closed.signal.aborted) throw closedError(is_unknown);
         if (!isTransient(error)) throw withOutcome(error, is_unknown);
         if (is_moved && error.status !== 429 && now() < until_ms) {
-          this.#leaders.leave(endpoint);
+          this.#leaders.avoid(endpoint);
           // The round of the usual servers has yet to begin.
           attempts -= 1;
           continue;
@@ -193,7 +201,6 @@ export class Transport {
 
   /** Moves on to the next server, unless a concurrent request has done that already. */
   #leave(endpoint: Endpoint): void {
-    this.#leaders.leave(endpoint);
     if (this.#current !== endpoint) return;
     this.#current = this.#endpoints[(this.#endpoints.indexOf(endpoint) + 1) % this.#endpoints.length] ?? endpoint;
   }
@@ -209,8 +216,8 @@ function changeHeader(id: string, { time_ms }: Endpoint, timeout_ms: number, age
   return `id=${id}, sent=${time_ms}, timeout=${Math.ceil(timeout_ms)}, age=${age_ms}`;
 }
 
-function toJson(body: unknown): Buffer | undefined {
-  return body === undefined ? undefined : Buffer.from(JSON.stringify(body));
+function copyOf(json: unknown): unknown {
+  return JSON.parse(JSON.stringify(json));
 }
 
 function isSilence({ status }: PhxQueueError): boolean {

@@ -5,7 +5,7 @@ import { timeoutOption } from '../../common/option_check.js';
 import { now, startTimeLimit, startTimer, stopTimer } from '../clock.js';
 import { closedError } from '../errors.js';
 import { BATCH_MESSAGES_MAX, CLOSE_GRACE_MS } from '../limits.js';
-import { releaseAll } from '../link.js';
+import { releaseAll, type Subscriber } from '../link.js';
 import type { Session } from '../session.js';
 import { newWorkerName } from '../session.js';
 import { endOfTurn, onAbort, pause } from '../waiting.js';
@@ -39,6 +39,8 @@ export class QueueWorker<Body> implements Worker, Isolated {
   /** Ends the receive in progress. */
   #poll = new AbortController();
   #is_receiving = false;
+  /** The worker's side of the latest receive. */
+  #subscriber: Subscriber | undefined;
   /** Whether the worker has given back a message to isolate, which its next receive would only get again. */
   #awaits_isolation = false;
   /** The messages whose handlers have ended, but whose settlements the server has not confirmed. */
@@ -117,20 +119,20 @@ export class QueueWorker<Body> implements Worker, Isolated {
     isolation.workers.delete(this);
   }
 
-  /** Leases messages and starts their handlers. Returns false after a failure. */
+  /** Leases messages and starts their handlers. On a stream it continues until it is stopped. Returns false after a failure. */
   async #receive(): Promise<boolean> {
     const { session, queue } = this.#source;
     const { group, leaseMs: lease_ms, perKey: per_key } = this.#options;
     const { signal } = this.#poll;
     const request = { group, max: this.#free_slots, wait_ms: POLL_MS, lease_ms, per_key, worker: this.#name };
+    const onLeases = (leases: Lease[]): void => void this.#start(leases, signal);
+    this.#subscriber = { credit: () => this.#free_slots, onLeases };
     this.#is_receiving = true;
     try {
       const earliest_next_ms = now() + EMPTY_POLL_MS_MIN;
-      const leases = await session.link(queue).receive(request, signal, true);
+      const leases = await session.link(queue).receive(request, signal, this.#subscriber);
       if (leases.length === 0) await pause(Math.max(0, earliest_next_ms - now()), signal);
-      if (signal.aborted) await releaseAll(leases);
-      else if (leases[0]?.json.isolate) await this.#isolate(leases);
-      else for (const run of this.#holdByKey(leases)) void this.#handleInOrder(run);
+      else await this.#start(leases, signal);
       return true;
     } catch (error) {
       if (!signal.aborted) this.#runner.report(error);
@@ -139,6 +141,26 @@ export class QueueWorker<Body> implements Worker, Isolated {
       this.#is_receiving = false;
       session.isolation.changes.notify();
     }
+  }
+
+  /** Starts the handlers of a delivery, or gives it back if its receive has been stopped. */
+  #start(leases: readonly Lease[], signal: AbortSignal): Promise<void> | undefined {
+    if (signal.aborted) return this.#giveBack(leases);
+    if (leases[0]?.json.isolate) return this.#isolate(leases);
+    for (const run of this.#holdByKey(leases)) void this.#handleInOrder(run);
+    return undefined;
+  }
+
+  async #giveBack(leases: readonly Lease[]): Promise<void> {
+    this.#settling += leases.length;
+    await releaseAll(leases);
+    this.#settling -= leases.length;
+    this.#noteFreeSlot();
+  }
+
+  #noteFreeSlot(): void {
+    this.#subscriber?.subscription?.onCredit?.();
+    this.#source.session.isolation.changes.notify();
   }
 
   #holdByKey(leases: readonly Lease[]): Iterable<Held[]> {
@@ -188,10 +210,9 @@ export class QueueWorker<Body> implements Worker, Isolated {
     onFailure: () => void,
     previous: Promise<void> | undefined,
   ): Promise<void> {
-    const { changes } = this.#source.session.isolation;
     this.#keeper.drop(held);
     this.#settling += 1;
-    changes.notify();
+    this.#noteFreeSlot();
     try {
       if (previous !== undefined) await previous;
       await held.lease.finish('release');
@@ -200,6 +221,6 @@ export class QueueWorker<Body> implements Worker, Isolated {
       if (delivery !== undefined) this.#runner.report(error, delivery);
     }
     this.#settling -= 1;
-    changes.notify();
+    this.#noteFreeSlot();
   }
 }

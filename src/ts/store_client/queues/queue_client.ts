@@ -5,6 +5,7 @@
 
 import { type Environment, PROCESS_ENVIRONMENT } from '../../common/environment.js';
 import type { TlsSettings } from '../../common/net/tls_settings.js';
+import { crc32 } from '../../protocol/hash.js';
 import type { QueueEntry } from '../../protocol/messages.js';
 import { CHECK_MS, METHOD_ENTRIES } from '../../protocol/queues/methods.js';
 import { type RpcAddress, RpcClient } from '../../rpc/client/client.js';
@@ -124,13 +125,18 @@ export class QueueClient {
     return this.#receiver.receive(queue, options);
   }
 
-  /** Whether a queue has one partition, whose last known master is not `own_replica`. False without that option. */
-  isLedElsewhere(name: string): boolean {
+  /** The name by which clients know the node of `own_replica`, if that option is set. */
+  get node_name(): string | undefined {
+    return this.#own_replica && nodeNameOf(this.#own_replica);
+  }
+
+  /** The name of the node that last led a queue with one partition, if that is not the node of `own_replica`. */
+  leaderElsewhere(name: string): string | undefined {
     const own = this.#own_replica;
     const partitions = own && this.catalog.cached(name)?.partitions;
     const partition = partitions?.length === 1 ? partitions[0] : undefined;
     const master = partition === undefined ? null : this.#connection.knownMaster(partition);
-    return master !== null && (master.ip !== own?.ip || master.port !== own.port);
+    return master === null || (master.ip === own?.ip && master.port === own.port) ? undefined : nodeNameOf(master);
   }
 
   /** Makes the operations in progress reject with PhxError CLOSED, and closes the connections. */
@@ -141,4 +147,9 @@ export class QueueClient {
     this.#direct?.close();
     await Promise.all(this.#own_clients.map((client) => client.close()));
   }
+}
+
+/** A client only compares names, so it needs no peer address. */
+function nodeNameOf({ ip, port }: RpcAddress): string {
+  return crc32(Buffer.from(`${ip}:${port}`)).toString(16);
 }

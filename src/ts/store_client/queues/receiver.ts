@@ -39,6 +39,11 @@ export interface ReceiveOptions extends CallOptions {
    * @default it searches until its wait ends
    */
   readonly master_wait_ms?: number | undefined;
+  /**
+   * Whether the worker has been silent since before this receive. It then has to confirm even a lease that comes at once.
+   * @default false
+   */
+  readonly has_waited?: boolean;
   /** @default the group's setting */
   readonly lease_ms?: number;
   /**
@@ -106,6 +111,8 @@ export interface ReceivedMessage extends Message {
 
 /** How long an aborted receive looks for leases that it may have taken. It is short, because its caller waits. */
 const ABORTED_LOOK_UP_MS = 1_000;
+/** A master asks for a confirmation if a worker has waited this long. */
+const CONFIRMED_WAIT_MS = 2;
 /** The number of `Readiness` objects from which idle ones are discarded. */
 const READINESS_CLEANUP_MIN = 64;
 
@@ -160,8 +167,9 @@ export class Receiver {
       // The release of an unconfirmed lease would change the `webhook-id` of a message that may have been pushed.
       confirms: push_revision === 0,
     };
-    const since_ms = this.#connection.environment.monotonic_ms();
-    const wait = { max, since_ms, until_ms: since_ms + wait_ms, signal, master_wait_ms: options.master_wait_ms };
+    const now_ms = this.#connection.environment.monotonic_ms();
+    const since_ms = options.has_waited === true ? now_ms - CONFIRMED_WAIT_MS : now_ms;
+    const wait = { max, since_ms, until_ms: now_ms + wait_ms, signal, master_wait_ms: options.master_wait_ms };
     return this.#catalog.withGroup(name, group, options, async (target) => {
       // The store checks this too, but only when it is asked for a lease, which a waiting receive does last.
       for (const each of target.queue.groups) if (each.name === group) checkReceiver(each, push_revision);

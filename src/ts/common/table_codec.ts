@@ -1,0 +1,237 @@
+/**
+ * A protobuf codec that a table drives. Its values have the form that the HTTP API gives them in JSON, so the same code
+ * handles both. The SDK needs it because protobufjs would be most of the SDK's size.
+ */
+import { isUtf8 } from 'node:buffer';
+
+/**
+ * The type of a field. `base64` is bytes on the wire and a text in a value. `body` is a message's body: a node sees
+ * bytes, and a client sees a text in `body` or else in `body_base64`.
+ */
+export type FieldType = 'uint' | 'bool' | 'text' | 'bytes' | 'base64' | 'body' | Table;
+
+/** A field's number and type, and whether it is an array or an object with arbitrary keys. */
+export type FieldEntry = readonly [number: number, type: FieldType, form?: 'list' | 'map'];
+
+/** A node refuses the fields that it does not know, because ignoring one could change a call's meaning. */
+export type Reader = 'node' | 'client';
+
+interface Field {
+  readonly name: string;
+  readonly number: number;
+  readonly type: FieldType;
+  readonly form: FieldEntry[2];
+  readonly tag: number;
+}
+
+type Value = Record<string, unknown>;
+
+const [VARINT, FIXED64, BYTES, FIXED32] = [0, 1, 2, 5];
+const VARINT_BYTES_MAX = 10;
+/** A length that is not known in advance takes four bytes, which spares moving the content afterwards. */
+const LENGTH_BYTES = 4;
+/** A text of this length has at most 127 bytes, so its length takes one byte. */
+const SHORT_TEXT_LENGTH_MAX = 42;
+/** The most fields of one message that a node decodes. Each becomes an object or a property. */
+const VALUES_MAX = 100_000;
+const SCRATCH = Buffer.allocUnsafeSlow(512 * 1024);
+
+/** The fields of one protobuf message. */
+export class Table {
+  readonly by_name = new Map<string, Field>();
+  readonly by_number: Field[] = [];
+  /** The lists and maps that a decoded value has even if they are empty. */
+  readonly required: readonly Field[];
+
+  constructor(entries: Readonly<Record<string, FieldEntry>>, required: readonly string[] = []) {
+    for (const [name, [number, value_type, form]] of Object.entries(entries)) {
+      const type = form === 'map' ? new Table({ key: [1, 'text'], value: [2, value_type] }) : value_type;
+      const field = {
+        name,
+        number,
+        type,
+        form,
+        tag: 8 * number + (type === 'uint' || type === 'bool' ? VARINT : BYTES),
+      };
+      this.by_name.set(name, field);
+      this.by_number[number] ??= field;
+    }
+    this.required = required.flatMap((name) => this.by_name.get(name) ?? []);
+  }
+
+  /** Returns null if the value has a property that the table cannot represent, or needs more than `bytes_max`. */
+  encode(value: unknown, bytes_max = Number.POSITIVE_INFINITY): Buffer | null {
+    const output = new Output(bytes_max);
+    if (!output.message(this, value) || output.at > bytes_max) return null;
+    const written = output.bytes.subarray(0, output.at);
+    return output.bytes === SCRATCH ? Buffer.from(written) : written;
+  }
+
+  /** Returns the value and its number of fields at all depths, or a text that says what is wrong with the bytes. */
+  decode(bytes: Buffer, reader: Reader): { readonly value: Value; readonly count: number } | string {
+    const input = new Input(bytes, reader);
+    const value = input.message(this, bytes.length);
+    return input.problem ?? { value, count: input.count };
+  }
+}
+
+/** Each method that returns a boolean returns whether the value could be written. */
+class Output {
+  bytes: Buffer = SCRATCH;
+  at = 0;
+  readonly #bytes_max: number;
+
+  constructor(bytes_max: number) {
+    this.#bytes_max = bytes_max;
+  }
+
+  message(table: Table, value: unknown): boolean {
+    if (typeof value !== 'object' || value === null) return false;
+    for (const name in value) {
+      const member = (value as Value)[name];
+      if (member === undefined) continue;
+      const field = table.by_name.get(name);
+      if (field === undefined || !this.#member(field, member)) return false;
+    }
+    return true;
+  }
+
+  #member(field: Field, member: unknown): boolean {
+    if (field.form === undefined) return this.#one(field, member);
+    if (typeof member !== 'object' || member === null || Array.isArray(member) !== (field.form === 'list'))
+      return false;
+    if (Array.isArray(member)) return member.every((each) => this.#one(field, each));
+    for (const key in member) if (!this.#one(field, { key, value: (member as Value)[key] })) return false;
+    return true;
+  }
+
+  #one({ type, tag }: Field, value: unknown): boolean {
+    if (this.at > this.#bytes_max) return false;
+    this.#reserve(2 * VARINT_BYTES_MAX);
+    this.#varint(tag);
+    if (typeof type === 'object') {
+      this.at += LENGTH_BYTES;
+      const start = this.at;
+      return this.message(type, value) && this.#endLength(start);
+    }
+    if (type === 'bool') return typeof value === 'boolean' && this.#varint(Number(value));
+    if (type === 'uint') return Number.isSafeInteger(value) && Number(value) >= 0 && this.#varint(Number(value));
+    if (typeof value !== 'string') return type !== 'text' && value instanceof Uint8Array && this.#copy(value);
+    return type === 'base64' ? this.#copy(Buffer.from(value, 'base64')) : this.#text(value);
+  }
+
+  #text(text: string): boolean {
+    // UTF-8 has no form for an unpaired surrogate.
+    if (text.length > this.#bytes_max || !text.isWellFormed()) return false;
+    this.#reserve(LENGTH_BYTES + (text.length < 4096 ? 3 * text.length : Buffer.byteLength(text)));
+    const is_short = text.length <= SHORT_TEXT_LENGTH_MAX;
+    const start = this.at + (is_short ? 1 : LENGTH_BYTES);
+    this.at = start + this.bytes.write(text, start);
+    if (is_short) this.bytes[start - 1] = this.at - start;
+    return is_short || this.#endLength(start);
+  }
+
+  #copy(bytes: Uint8Array): true {
+    this.#varint(bytes.length);
+    this.#reserve(bytes.length);
+    this.bytes.set(bytes, this.at);
+    this.at += bytes.length;
+    return true;
+  }
+
+  #varint(value: number): true {
+    let rest = value;
+    for (; rest > 0x7f; rest = Math.floor(rest / 0x80)) this.bytes[this.at++] = (rest & 0x7f) | 0x80;
+    this.bytes[this.at++] = rest;
+    return true;
+  }
+
+  /** Writes the length of the content that began at `start`. */
+  #endLength(start: number): boolean {
+    const length = this.at - start;
+    const digits =
+      (length & 0x7f) | ((length << 1) & 0x7f00) | ((length << 2) & 0x7f0000) | ((length << 3) & 0x7f000000);
+    this.bytes.writeInt32LE(digits | 0x808080, start - LENGTH_BYTES);
+    return length < 2 ** (7 * LENGTH_BYTES);
+  }
+
+  #reserve(bytes: number): void {
+    if (this.at + bytes <= this.bytes.length) return;
+    const larger = Buffer.allocUnsafeSlow(Math.ceil(1.5 * this.at) + bytes + 1024);
+    this.bytes.copy(larger, 0, 0, this.at);
+    this.bytes = larger;
+  }
+}
+
+class Input {
+  problem: string | undefined;
+  count = 0;
+  readonly #bytes: Buffer;
+  readonly #is_node: boolean;
+  #at = 0;
+
+  constructor(bytes: Buffer, reader: Reader) {
+    this.#bytes = bytes;
+    this.#is_node = reader === 'node';
+  }
+
+  /** Reads up to the position `end`. After a problem, the result is incomplete. */
+  message(table: Table, end: number): Value {
+    const value: Value = {};
+    while (this.#at < end && this.problem === undefined) {
+      const tag = this.#varint(end);
+      const field = table.by_number[Math.floor(tag / 8)];
+      const kind = tag % 8;
+      const size = kind === VARINT || kind === BYTES ? this.#varint(end) : kind === FIXED64 ? 8 : 4;
+      const next = kind === VARINT ? this.#at : this.#at + size;
+      this.count += 1;
+      if (next > end || tag < 8 || (kind > BYTES && kind !== FIXED32)) this.problem ??= 'it is not protobuf';
+      else if (this.#is_node && this.count > VALUES_MAX) this.problem = `it has more than ${VALUES_MAX} values`;
+      else if (field?.tag === tag) this.#read(value, field, size, next);
+      else if (this.#is_node) this.problem ??= `this server knows no field ${Math.floor(tag / 8)} of this type`;
+      this.#at = next;
+    }
+    for (const { name, form } of table.required) value[name] ??= form === 'list' ? [] : {};
+    return value;
+  }
+
+  /** `number` is the value of a field of a numeric type. */
+  #read(value: Value, { name, type, form }: Field, number: number, end: number): void {
+    let member: unknown;
+    if (type === 'uint') member = number;
+    else if (type === 'bool') member = number !== 0;
+    else if (typeof type === 'object') member = this.message(type, end);
+    else if (type === 'base64') member = this.#bytes.toString('base64', this.#at, end);
+    else if (type === 'bytes' || (type === 'body' && this.#is_node)) member = this.#bytes.subarray(this.#at, end);
+    else member = this.#text(end);
+    if (member === null && type === 'body') value[`${name}_base64`] = this.#bytes.toString('base64', this.#at, end);
+    else if (member === null) this.problem ??= `${name} is not valid UTF-8`;
+    else if (form === undefined) value[name] = member;
+    else if (form === 'list') {
+      value[name] ??= [];
+      (value[name] as unknown[]).push(member);
+    } else {
+      value[name] ??= {};
+      const { key = '', value: entry = '' } = member as { key?: string; value?: unknown };
+      // An assignment would treat the key `__proto__` specially.
+      Object.defineProperty(value[name], key, { value: entry, enumerable: true, writable: true, configurable: true });
+    }
+  }
+
+  /** Returns null if the bytes are not UTF-8. */
+  #text(end: number): string | null {
+    const text = this.#bytes.toString(undefined, this.#at, end);
+    return text.includes('\ufffd') && !isUtf8(this.#bytes.subarray(this.#at, end)) ? null : text;
+  }
+
+  #varint(end: number): number {
+    let [value, factor] = [0, 1];
+    for (const last = Math.min(end, this.#at + VARINT_BYTES_MAX); this.#at < last; factor *= 0x80) {
+      const byte = this.#bytes[this.#at++] ?? 0;
+      value += (byte & 0x7f) * factor;
+      if (byte < 0x80) return value;
+    }
+    this.problem ??= 'it is not protobuf';
+    return 0;
+  }
+}

@@ -1,0 +1,115 @@
+/**
+ * A subscription of version 2. It repeats the receive of its SUBSCRIBE for as long as the worker has credit, so each
+ * delivery has the checks and limits of a receive.
+ */
+import { BATCH_MESSAGES_MAX } from '../../common/api_limits.js';
+import { PAYLOADS } from '../../common/stream_payloads.js';
+import { nextRequestId, type Part } from '../../common/stream_versions.js';
+import type { ReceiveInput } from '../api/receive.js';
+import type { Answer, StreamCalls, StreamExchange } from './calls.js';
+
+/** A worker that has raised its limit within this time has just settled a message, and need not confirm the next. */
+const PRESENT_MS = 50;
+/** An empty payload is a reply without messages. */
+const NO_MESSAGES: Answer = { status: 200, payload: Buffer.alloc(0) };
+
+/** A limit, and when it arrived. */
+export interface Credit {
+  readonly limit: number;
+  readonly arrived_ms: number;
+}
+
+/** Writes a reply. `credit` is the limit under which its leases were taken. */
+export type Deliver = (call: StreamExchange, answer: Answer, credit: Credit, continues: boolean) => void;
+
+/** Leases messages until its worker has as many as its limit says, and continues when the limit rises. */
+export class Subscription {
+  readonly #calls: StreamCalls;
+  readonly #part: Part;
+  readonly #fields: ReceiveInput;
+  /** A repeated subscription looks for the leases of lost deliveries. That is slow, so it ends at its first limit. */
+  readonly #is_repeated: boolean;
+  #credit: Credit;
+  #raised_ms = Number.NEGATIVE_INFINITY;
+  #delivered = 0;
+  #is_interrupted = false;
+  #call: StreamExchange | undefined;
+  #wake: () => void = ignore;
+
+  /** Returns undefined for a malformed payload, which an ordinary call will refuse. */
+  static of(calls: StreamCalls, { id, kind = 0, queue, payload = Buffer.alloc(0) }: Part): Subscription | undefined {
+    const decoded = PAYLOADS[kind]?.call.decode(payload, 'node');
+    return typeof decoded === 'object' ? new Subscription(calls, { id, kind, queue }, decoded.value) : undefined;
+  }
+
+  private constructor(calls: StreamCalls, part: Part, fields: ReceiveInput) {
+    this.#calls = calls;
+    this.#part = part;
+    this.#fields = fields;
+    this.#is_repeated = fields.request_id !== undefined && fields.repeated !== false;
+    this.#credit = { limit: fields.max ?? 1, arrived_ms: performance.now() };
+  }
+
+  /** Takes a limit. A lower one than before changes nothing. */
+  raise(limit: number): void {
+    if (limit <= this.#credit.limit || this.#is_repeated) return;
+    this.#raised_ms = performance.now();
+    this.#credit = { limit, arrived_ms: this.#raised_ms };
+    this.#wake();
+  }
+
+  /** Makes the next reply the last, and makes it come soon. */
+  interrupt(): void {
+    this.#is_interrupted = true;
+    this.#call?.interrupt();
+    this.#wake();
+  }
+
+  /** Reports that the connection has ended. */
+  close(): void {
+    this.interrupt();
+    this.#call?.close(false);
+  }
+
+  /** Delivers messages, up to a last reply. */
+  async run(deliver: Deliver): Promise<void> {
+    for (let fields = this.#fields; !this.#is_interrupted; ) {
+      const credit = this.#credit;
+      const call = this.#calls.begin(this.#part);
+      call.fields = fields;
+      call.has_waited = this.#delivered > 0 && !this.#wasPresent(call.arrived_ms);
+      this.#call = call;
+      const answer = await this.#calls.answer(call);
+      this.#call = undefined;
+      if (call.leases?.confirm !== undefined && this.#wasPresent(call.leases.since_ms)) {
+        call.leases.confirm();
+        call.leases = { since_ms: call.leases.since_ms, confirm: undefined };
+      }
+      this.#delivered += call.delivers?.count ?? 0;
+      // A worker pauses for a message to isolate, so it could start no further one.
+      const is_last = call.delivers?.isolates !== false || (this.#is_repeated && this.#delivered >= credit.limit);
+      if (is_last || this.#is_interrupted) return deliver(call, answer, credit, false);
+      // A client that does not read gets no further leases.
+      call.onClosed = this.#onWritten;
+      deliver(call, answer, credit, true);
+      while (!this.#is_interrupted && !(call.is_closed && this.#credit.limit > this.#delivered)) {
+        await new Promise<void>((resolve) => {
+          this.#wake = resolve;
+        });
+      }
+      const max = Math.min(this.#credit.limit - this.#delivered, BATCH_MESSAGES_MAX);
+      const { request_id } = fields;
+      fields =
+        request_id === undefined ? { ...fields, max } : { ...fields, max, request_id: nextRequestId(request_id) };
+    }
+    deliver(this.#calls.begin(this.#part), NO_MESSAGES, this.#credit, false);
+  }
+
+  #wasPresent(at_ms: number): boolean {
+    return at_ms - this.#raised_ms < PRESENT_MS;
+  }
+
+  readonly #onWritten = (): void => this.#wake();
+}
+
+function ignore(): void {}

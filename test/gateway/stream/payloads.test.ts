@@ -1,0 +1,162 @@
+/** Compares the codec of version 2 with protobufjs reading proto/stream.proto and with the routes, and fuzzes it. */
+import test from 'ava';
+import protobuf from 'protobufjs';
+import { FrameKind, STREAM_ROUTES } from '../../../src/ts/common/stream_frames.js';
+import { PAYLOADS, PROBLEM } from '../../../src/ts/common/stream_payloads.js';
+import { nextRequestId, PARTS, versionOf } from '../../../src/ts/common/stream_versions.js';
+import type { FieldType, Table } from '../../../src/ts/common/table_codec.js';
+import { ROUTES } from '../../../src/ts/gateway/api/routes.js';
+import { fc } from '../../support/seeded.js';
+
+const schema = new protobuf.Root().loadSync('proto/stream.proto', { keepCase: true }).resolveAll();
+const tablesOf = (kind: number) => PAYLOADS[kind] ?? { call: PROBLEM, reply: PROBLEM };
+const TABLES: Record<string, Table> = {
+  Parts: PARTS,
+  Problem: PROBLEM,
+  SendCall: tablesOf(FrameKind.SEND).call,
+  Results: tablesOf(FrameKind.SEND).reply,
+  ReceiveCall: tablesOf(FrameKind.RECEIVE).call,
+  Delivery: tablesOf(FrameKind.RECEIVE).reply,
+  SettleCall: tablesOf(FrameKind.ACK).call,
+};
+const bytes = fc.uint8Array({ maxLength: 200 }).map((each) => Buffer.from(each));
+const text = fc.oneof(fc.string({ unit: 'grapheme', maxLength: 60 }), fc.constantFrom('\ufffd', '€'.repeat(43)));
+
+function valuesOf(type: FieldType): fc.Arbitrary<unknown> {
+  if (type === 'uint') return fc.oneof(fc.nat(9), fc.nat(2 ** 31 - 1));
+  if (type === 'bool') return fc.boolean();
+  if (type === 'text') return text;
+  if (type === 'base64') return bytes.map((each) => each.toString('base64'));
+  if (typeof type === 'string') return bytes;
+  const fields = type.by_number.flatMap(({ name, type: inner, form }) => {
+    if (form !== 'map')
+      return [[name, form ? fc.array(valuesOf(inner), { minLength: 1, maxLength: 2 }) : valuesOf(inner)]];
+    const values = valuesOf((inner as Table).by_name.get('value')?.type ?? 'text');
+    return [
+      [
+        name,
+        fc.dictionary(
+          fc.string({ minLength: 1 }).filter((key) => key !== '__proto__'),
+          values,
+          { minKeys: 1, maxKeys: 2, noNullPrototype: true },
+        ),
+      ],
+    ];
+  });
+  const requiredKeys = type.required.map(({ name }) => name) as never[];
+  return fc.record(Object.fromEntries(fields), { requiredKeys, noNullPrototype: true });
+}
+
+function decoded(table: Table, input: Buffer | null, reader: 'node' | 'client' = 'node'): unknown {
+  const result = table.decode(input ?? Buffer.of(0), reader);
+  return typeof result === 'string' ? result : result.value;
+}
+
+/** The dotted paths of all properties in a JSON schema. */
+function pathsOf({ properties = {}, items, anyOf = [] }: ReturnType<typeof JSON.parse>): string[] {
+  const own = Object.entries(properties).flatMap(([name, each]) => [
+    name,
+    ...pathsOf(each).map((path) => `${name}.${path}`),
+  ]);
+  return [...own, ...(items ? pathsOf(items) : []), ...anyOf.flatMap(pathsOf)];
+}
+
+function hasPath(table: FieldType | undefined, [name, ...rest]: string[]): boolean {
+  return name === undefined
+    ? table !== undefined
+    : typeof table === 'object' && hasPath(table.by_name.get(name)?.type, rest);
+}
+
+test('the tables have every field of their routes and replies', (t) => {
+  for (const [kind, path] of Object.entries(STREAM_ROUTES)) {
+    const route = ROUTES.find(({ method, url }) => method === 'POST' && url === `/v1/queues/:queue/${path}`);
+    const { call, reply } = tablesOf(Number(kind));
+    const missing = (json: unknown, table: Table) => pathsOf(json).filter((each) => !hasPath(table, each.split('.')));
+    t.deepEqual([missing(route?.body, call), missing(route?.replies[200], reply)], [[], []], path);
+  }
+});
+
+for (const [name, table] of Object.entries(TABLES)) {
+  test(`protobufjs and the codec read each other's ${name}`, (t) => {
+    const Reference = schema.lookupType(`phxqueue.stream.${name}`);
+    const property = fc.property(valuesOf(table), (value) => {
+      t.deepEqual(decoded(table, table.encode(value)), value);
+      const read = Reference.decode(table.encode(value) ?? Buffer.of(0));
+      const expected = Reference.fromObject(value as object);
+      t.deepEqual(Reference.encode(read).finish(), Reference.encode(expected).finish());
+      t.deepEqual(decoded(table, Buffer.from(Reference.encode(expected).finish())), value);
+    });
+    fc.assert(property, { numRuns: 60 });
+  });
+
+  test(`a damaged ${name} is refused, or decodes to a value that can be encoded again`, (t) => {
+    const edits = fc.array(fc.tuple(fc.nat(), fc.nat(255)), { maxLength: 3 });
+    const outcomes = new Set<string>();
+    const samples = fc.sample(valuesOf(table), { numRuns: 20, seed: 1 }).map((value) => table.encode(value));
+    const inputs = fc.oneof(fc.constantFrom(...samples), bytes);
+    const property = fc.property(inputs, edits, fc.nat(2_000), (valid, changes, length) => {
+      const input = Buffer.from(valid ?? []).subarray(0, length);
+      for (const [at, value] of changes) input[at % input.length] = value;
+      for (const reader of ['node', 'client'] as const) {
+        const value = decoded(table, input, reader);
+        outcomes.add(typeof value);
+        const again = typeof value === 'string' ? null : table.encode(value);
+        // A number above 2^53 cannot be encoded again, and every route refuses it.
+        if (again !== null && reader === 'node') t.deepEqual(decoded(table, again), value);
+      }
+    });
+    fc.assert(property, { numRuns: 1_000 });
+    t.is(outcomes.size, 2);
+  });
+}
+
+test('a node refuses an unknown field, invalid text and too many values, and a client skips an unknown field', (t) => {
+  const { call, reply } = tablesOf(FrameKind.SEND);
+  const unknown = Buffer.from(
+    protobuf.Writer.create()
+      .uint32(99 * 8 + 2)
+      .string('later')
+      .finish(),
+  );
+  t.regex(String(decoded(call, unknown)), /knows no field 99/);
+  t.deepEqual(decoded(reply, unknown, 'client'), { results: [] });
+  t.is(decoded(call, Buffer.of(10, 3, 34, 1, 0xff)), 'key is not valid UTF-8');
+  t.regex(String(decoded(call, Buffer.alloc(250_000, Buffer.of(10, 0)))), /more than 100000 values/);
+});
+
+test('the encoder refuses what protobuf would change', (t) => {
+  const { call } = tablesOf(FrameKind.SEND);
+  const invalid = [{ key: '\ud800' }, { key: 1 }, { key: null }, { priority: -1 }, { priority: 0.5 }, { origin: {} }];
+  for (const message of invalid) t.is(call.encode({ messages: [message] }), null);
+  t.is(call.encode({ messages: [{ body: 'x'.repeat(101) }] }, 100), null);
+});
+
+test('a client gets a body as text or else as base64, of any size, and any header name', (t) => {
+  const { reply } = tablesOf(FrameKind.RECEIVE);
+  const [large, headers] = ['é'.repeat(2_000_000), JSON.parse('{"__proto__":"x"}')];
+  const sent = [{ body: Buffer.from(large), headers }, { body: Buffer.of(0xff) }, { body: Buffer.of() }];
+  const messages = [
+    { body: large, headers },
+    { body_base64: '/w==', headers: {} },
+    { body: '', headers: {} },
+  ];
+  t.deepEqual(decoded(reply, reply.encode({ messages: sent }), 'client'), { messages });
+});
+
+test('small parts share a message, and a large call has its own', (t) => {
+  const version = versionOf('phxqueue.v2');
+  const [small, large] = [{ payload: Buffer.alloc(10) }, { payload: Buffer.alloc(100_000) }];
+  const counts = (parts: object[]) => version.encode(parts).map((each) => version.decode(each, 'node')?.length);
+  t.deepEqual(counts([small, small, large, small]), [2, 1, 1]);
+  t.deepEqual(
+    counts([
+      { status: 200, ...small },
+      { status: 200, ...large },
+    ]),
+    [2],
+  );
+});
+
+test('the deliveries of a subscription have numbered request ids', (t) => {
+  t.deepEqual(['a', 'a/1', 'a/b/9'].map(nextRequestId), ['a/1', 'a/2', 'a/b/10']);
+});
