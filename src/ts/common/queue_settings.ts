@@ -97,7 +97,7 @@ const EDITABLE = {
     ...DURATION, default: 300_000, scope: 'queue', level: 2,
     flag: '--dedup-window', label: 'Deduplication window',
     description: 'How long the queue remembers a `dedup_id`.',
-    details: 'With 0, the queue ignores `dedup_id`s.',
+    details: 'With 0, the queue ignores the `dedup_id`s of the mode `window`.',
   },
   history_ms: {
     ...DURATION, default: 24 * 3_600_000, scope: 'queue', level: 2,

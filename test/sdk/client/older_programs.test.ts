@@ -67,3 +67,22 @@ test('a send ignores a tenant of its own kind, unless that could make it a dupli
 test('connect ignores a transport that is not a string', async (t) => {
   await t.notThrowsAsync(open(t, url, { transport: { target: 'file' } } as object));
 });
+
+test('a send ignores its own kinds of dedupMode, maxDelayMs and retry, and applies the real ones', async (t) => {
+  const queue = await (await open(t, url)).createQueue(newName(), SETTINGS);
+  const own = [{ dedupMode: 'strict', retry: 3 }, { maxDelayMs: 5, retry: { retries: 3 } }, { retry: null }];
+  await queue.sendBatch(own.map((options) => ({ body: 'own', ...(options as object) })));
+  const options = { dedupId: 'd', dedupMode: 'replace', delayMs: 3_600_000, retry: { maxAttempts: 1 } } as const;
+  await queue.send('old', options);
+  await queue.send('new', { ...options, maxDelayMs: 0 });
+  const received = await queue.receive({ max: 9 });
+  t.deepEqual(
+    received.map(({ body }) => body),
+    ['own', 'own', 'own', 'new'],
+  );
+  await received[3]?.nack();
+  t.like(await queue.group('default').info(), { dead: 1 });
+  for (const invalid of [{ dedupMode: 'pending' }, { retry: { maxAttempts: 0 } }] as const) {
+    await t.throwsAsync(queue.send('invalid', invalid), { code: 'invalid_argument', message: /dedupId|maxAttempts/ });
+  }
+});

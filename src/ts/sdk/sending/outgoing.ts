@@ -8,16 +8,6 @@ import { argumentError, PhxQueueError, warnOnce } from '../errors.js';
 import { BODY_BYTES_MAX, checkRange, HEADER_OVERHEAD_BYTES, HEADERS_BYTES_MAX, KEY_BYTES_MAX } from '../limits.js';
 import { formatInstant } from '../wire.js';
 
-/** The settings with which one message overrides those of its groups. */
-export interface RetryOptions {
-  /** The failed deliveries after which the message becomes a dead letter, from 1 to 1,000. */
-  readonly maxAttempts?: number | undefined;
-  /** The wait before the first retry. It doubles with each further retry. */
-  readonly backoffMinMs?: number | undefined;
-  /** The longest wait before a retry. */
-  readonly backoffMaxMs?: number | undefined;
-}
-
 /** The options of one message. */
 export interface MessageOptions {
   /**
@@ -47,8 +37,17 @@ export interface MessageOptions {
    * @default no limit
    */
   readonly maxDelayMs?: number | undefined;
-  /** @default the settings of each group */
-  readonly retry?: RetryOptions | undefined;
+  /**
+   * Overrides these settings for this message. `maxAttempts` is from 1 to 1,000.
+   * @default the settings of each group
+   */
+  readonly retry?:
+    | {
+        readonly maxAttempts?: number | undefined;
+        readonly backoffMinMs?: number | undefined;
+        readonly backoffMaxMs?: number | undefined;
+      }
+    | undefined;
   /**
    * From 0 to 9. A higher priority is delivered first, unless an earlier message has the same key.
    * @default 4
@@ -75,7 +74,11 @@ export const MESSAGE_NAMES: NamesOf<MessageOptions> = {
   tenant: true,
 };
 
-const RETRY_NAMES: NamesOf<RetryOptions> = { maxAttempts: true, backoffMinMs: true, backoffMaxMs: true };
+const RETRY_NAMES: NamesOf<NonNullable<MessageOptions['retry']>> = {
+  maxAttempts: true,
+  backoffMinMs: true,
+  backoffMaxMs: true,
+};
 
 /** A checked message. */
 export interface Outgoing {
