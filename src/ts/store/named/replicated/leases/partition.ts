@@ -240,14 +240,14 @@ export class Partition implements MessageSource {
     return delayed.count + group.purge();
   }
 
-  /** Removes a delayed message for all groups. */
-  discardDelayed(ref: MessageRef): void {
+  /** Removes a delayed message for all groups. `is_in_history` means that the caller has added it to the table. */
+  discardDelayed(ref: MessageRef, is_in_history = false): void {
     for (const { ledger } of this.groups.values()) {
       ledger.entered.add(ref);
       ledger.settle(ref, 'discarded');
     }
     this.delayed.remove(ref.position);
-    this.control?.forgetIfGone(ref.id);
+    if (!is_in_history) this.control?.forgetIfGone(ref.id);
     this.#announceRemoval(ref.id);
   }
 

@@ -110,7 +110,7 @@ export class JobControl {
     for (const group of this.#groups) if (group.holds(ref.position)) group.withdrawFrom(ref);
     if (not_due === undefined) return;
     partition.shared?.append(ref, []);
-    partition.discardDelayed(not_due);
+    partition.discardDelayed(not_due, true);
   }
 
   /** Forgets a reference that has left the partition's table. `may_have_copy` is false if it was the message's last. */
