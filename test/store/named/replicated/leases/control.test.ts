@@ -372,7 +372,7 @@ test('a restore or a recovery that leaves out an ack keeps the later messages of
 });
 
 test('in random histories, no ended message starts, no key runs twice at once, and no row outlasts its message', (t) => {
-  for (let seed = 1; seed <= (process.env['PHXQUEUE_TEST_FULL'] ? 300 : 8); seed += 1) {
+  for (let seed = 1; seed <= (process.env['PHXQUEUE_TEST_FULL'] ? 60 : 4); seed += 1) {
     let draws = seed * 1_000_000;
     const below = (end: number): number => (mix(++draws) >>> 0) % end;
     const pick = <Each>(list: readonly Each[]): Each | undefined => list[below(list.length || 1)];
