@@ -40,10 +40,12 @@ test.serial('waiting tasks start in order, and the promises that they settle cou
 
 test.serial('the requests of many sockets are spread over turns, with little of their input in memory', async (t) => {
   const { counts, budget } = countSteps(t);
-  const input = new PacedInput(budget);
+  const bugs: unknown[] = [];
+  const input = new PacedInput((error) => bugs.push(error), budget);
   const sockets: Socket[] = [];
   let [passed_bytes, held_bytes_max] = [0, 0];
   const server = createServer((request, response) => {
+    if (request.method === 'GET') throw new Error('a planted bug');
     let length = 0;
     request.on('data', (bytes: Buffer) => {
       counts.steps += 1;
@@ -59,8 +61,11 @@ test.serial('the requests of many sockets are spread over turns, with little of 
   });
   await once(server.listen(0, '127.0.0.1'), 'listening');
   t.teardown(() => server.close());
-  const clients = Array.from({ length: 400 }, () => connect((server.address() as AddressInfo).port, '127.0.0.1'));
-  while (sockets.length < clients.length) await once(server, 'connection');
+  const open = (): Socket => connect((server.address() as AddressInfo).port, '127.0.0.1');
+  t.is(await text(open().end('GET / HTTP/1.0\r\n\r\n')), '');
+  t.like(bugs, [{ message: 'a planted bug' }]);
+  const clients = Array.from({ length: 400 }, open);
+  while (sockets.length <= clients.length) await once(server, 'connection');
   const request = Buffer.from(`POST / HTTP/1.0\r\nContent-Length: 70000\r\n\r\n${'x'.repeat(70_000)}`);
   const replies = await Promise.all(clients.map((client) => text(client.end(request))));
   t.true(replies.every((reply) => reply.endsWith('\r\n70000')));

@@ -1,8 +1,10 @@
 /** Valid requests that are large or many, against real nodes with a memory cap. The cap needs `prlimit`, from Linux. */
 import { execFileSync, spawnSync } from 'node:child_process';
 import { readFileSync } from 'node:fs';
+import type { Socket } from 'node:net';
 import test, { type ExecutionContext } from 'ava';
 import type { ServeProcess } from '../../harness/serve_cluster.js';
+import { STREAM_JSON_BYTES_MAX } from '../../src/ts/common/stream_frames.js';
 import { openStream } from '../gateway/stream/fixture.js';
 import { fullTest } from '../support/tiers.js';
 import { until } from '../support/waiting.js';
@@ -133,15 +135,37 @@ slow('three nodes survive the largest sends, receives and listings through all o
   await flood(t, nodes, [LIST, RECEIVE], 120, 1);
 });
 
-/** Opens streams that wait, streams that read nothing, and idle ones. Each busy stream makes 1,000 calls at once. */
-async function reachStreamLimits(t: ExecutionContext, busy: number, idle: number): Promise<void> {
+/** A WebSocket fragment of zeros, with a mask of zeros. It does not end its message. */
+function fragment(is_first: boolean, bytes: number): Buffer {
+  const head = bytes < 126 ? [0x80 | bytes] : [0x80 | 126, bytes >> 8, bytes & 0xff];
+  return Buffer.concat([Buffer.from([is_first ? 2 : 0, ...head]), Buffer.alloc(4 + bytes)]);
+}
+
+/** An unfinished message of 128 fragments, which is the limit. */
+function unfinished(bytes: number): Buffer {
+  return Buffer.concat(Array.from({ length: 128 }, (_, at) => fragment(at === 0, bytes / 128)));
+}
+
+/** Writes bytes to a stream. Resolves to 'open' once the node has read them, or to the close code. */
+function writeRaw({ socket, closed }: Awaited<ReturnType<typeof openStream>>, bytes: Buffer): Promise<number | 'open'> {
+  (Reflect.get(socket, '_socket') as Socket).write(bytes);
+  socket.ping();
+  return Promise.race([closed, new Promise<'open'>((resolve) => socket.once('pong', () => resolve('open')))]);
+}
+
+/**
+ * Opens streams that wait, streams that read nothing, and others that then all begin the largest message at once. Each
+ * busy stream makes 1,000 calls at once.
+ */
+async function reachStreamLimits(t: ExecutionContext, busy: number, others: number): Promise<void> {
   t.timeout(600_000);
   const nodes = await startNodes(t);
   const [node] = nodes as [ServeProcess];
   await request(nodes, 'PUT', '/v1/queues/empty', { partitions: 4 });
   await fill(nodes, largestBatch(), 12);
   const open = () => openStream(t, node.url, {}, '?silence_ms=60000');
-  for (let left = idle; left > 0; left -= 100) await Promise.all(Array.from({ length: 100 }, open));
+  const writers: Awaited<ReturnType<typeof open>>[] = [];
+  while (writers.length < others) writers.push(...(await Promise.all(Array.from({ length: 50 }, open))));
   const waiting = await Promise.all(Array.from({ length: busy }, open));
   const unread = await Promise.all(Array.from({ length: busy }, open));
   let refused = 0;
@@ -161,11 +185,22 @@ async function reachStreamLimits(t: ExecutionContext, busy: number, idle: number
   const works = async () => (await call(node, { method: 'GET', path: '/v1/queues/other' })) === 200;
   await until('the node answers for another queue', works);
   await useOtherQueue(t, node);
+
+  const largest = unfinished(STREAM_JSON_BYTES_MAX + 1_024);
+  t.is(await writeRaw(await open(), Buffer.concat([largest, fragment(false, 1)])), 1009);
+  t.is(await writeRaw(await open(), Buffer.concat([unfinished(128), fragment(false, 1)])), 1008);
+  const outcomes = await Promise.all(writers.map((stream) => writeRaw(stream, largest)));
+  const held = outcomes.filter((outcome) => outcome === 'open').length;
+  t.true(held > 0 && held * largest.length <= 257 * MIB, `${held} streams hold an unfinished message`);
+  t.is(await call(node, { method: 'GET', path: '/healthz' }), 200);
+  for (const { socket } of writers) socket.terminate();
+  await until('the node answers for another queue', works);
+  await useOtherQueue(t, node);
   t.log(/VmHWM:.*/.exec(readFileSync(`/proc/${node.pid}/status`, 'utf8'))?.[0]);
 }
 
 quick('a node survives streams that wait or read nothing, and serves another queue', (t) =>
-  reachStreamLimits(t, 12, 0),
+  reachStreamLimits(t, 12, 50),
 );
 
 slow('a node survives such streams among nearly as many connections as it admits', (t) =>

@@ -1,5 +1,6 @@
 import test from 'ava';
 import { PROCESS_ENVIRONMENT } from '../../src/ts/common/environment.js';
+import { TurnBudget } from '../../src/ts/common/turn_budget.js';
 import { decode, encode } from '../../src/ts/protocol/messages.js';
 import { RetCode } from '../../src/ts/protocol/ret_code.js';
 import { QueueConnection } from '../../src/ts/store_client/queues/connection.js';
@@ -20,7 +21,8 @@ function newConnection(...codes: number[]) {
       return { leave: () => counts.left++ };
     },
   };
-  const direct = new DirectCalls(() => store);
+  // Each call takes 0.1 ms.
+  const direct = new DirectCalls(() => store, new TurnBudget(() => counts.direct / 10));
   const call = async () => {
     counts.remote += 1;
     return { result: RetCode.OK, body: encode('CountResponse', { count: 7 }) };
@@ -51,4 +53,16 @@ test('a direct call ends at its deadline, its abort or the close, and tells the 
   direct.close();
   await t.throwsAsync(closed, { code: 'CLOSED' });
   t.deepEqual(counts, { direct: 4, left: 4, remote: 0 });
+});
+
+test('a burst of direct calls lets the event loop run, and an aborted call does not start', async (t) => {
+  const { connection, counts } = newConnection(...new Array<number>(100).fill(RetCode.NOT_MASTER));
+  const aborting = new AbortController();
+  const calls = Array.from({ length: 100 }, () => connection.callPartition('Confirm', PARTITION, {}));
+  const aborted = connection.callPartition('Confirm', PARTITION, {}, { signal: aborting.signal });
+  t.is(counts.direct, 40);
+  aborting.abort();
+  await t.throwsAsync(aborted, { code: 'ABORTED' });
+  await Promise.all(calls);
+  t.is(counts.direct, 100);
 });

@@ -71,6 +71,20 @@ export class TurnBudget {
 /** The budget of the work that is done in pieces, such as parsing a large body. A thread has one event loop. */
 export const LONG_TASKS = new TurnBudget();
 
+/** Like `list.map(convert)`, but lets the event loop run between the elements, and before the caller continues. */
+export async function mapInTurns<Each, Result>(
+  list: readonly Each[],
+  convert: (each: Each, at: number) => Result,
+): Promise<Result[]> {
+  const results: Result[] = [];
+  for (const each of list) {
+    if (!LONG_TASKS.hasTimeLeft()) await LONG_TASKS.pause();
+    results.push(convert(each, results.length));
+  }
+  await LONG_TASKS.pause();
+  return results;
+}
+
 /** Like `Buffer.concat`, but lets the event loop run while it copies. It empties `parts`. */
 export async function concatInTurns(parts: Uint8Array[]): Promise<Buffer> {
   const whole = Buffer.allocUnsafe(parts.reduce((sum, { length }) => sum + length, 0));

@@ -11,7 +11,7 @@ import { type Logger, SILENT_LOGGER } from '../common/logger.js';
 import { formatAddress, isLoopback } from '../common/net/address.js';
 import { Credentials } from '../common/net/credentials.js';
 import type { ApiTlsSettings, TlsSettings } from '../common/net/tls_settings.js';
-import { errorMessage, PhxError } from '../errors.js';
+import { errorMessage, errorStack, PhxError } from '../errors.js';
 import { type RpcAddress, RpcClient } from '../rpc/client/client.js';
 import type { Topology } from '../store_client/queues/connection.js';
 import type { OwnStore } from '../store_client/queues/direct_calls.js';
@@ -130,7 +130,7 @@ export async function startGateway(options: GatewayOptions): Promise<Gateway> {
     routes: [...ROUTES, OPENAPI_ROUTE, streamRoute(), ...keyRoutes(keys), ...(options.routes ?? [])],
     guard: auth,
   };
-  const app = createApp((listener) => createHttpServer(listener, limits), logger);
+  const app = createApp((listener) => createHttpServer(listener, limits, logger), logger);
   const { server } = app;
   if (tls !== undefined) acceptTls(server, tls);
   acceptStreams(app, server);
@@ -185,7 +185,7 @@ function createApp(serverFactory: (listener: RequestListener) => Server, logger:
   return app;
 }
 
-function createHttpServer(listener: RequestListener, limits: typeof GATEWAY_LIMITS): Server {
+function createHttpServer(listener: RequestListener, limits: typeof GATEWAY_LIMITS, logger: Logger): Server {
   const timeouts = {
     headersTimeout: limits.headers_timeout_ms,
     requestTimeout: limits.request_timeout_ms,
@@ -193,7 +193,9 @@ function createHttpServer(listener: RequestListener, limits: typeof GATEWAY_LIMI
     connectionsCheckingInterval: Math.ceil(limits.headers_timeout_ms / 4),
   };
   const server = createServer({ IncomingMessage: ApiRequest, ...timeouts }, listener);
-  const input = new PacedInput();
+  const input = new PacedInput((error) =>
+    logger.error({ error: errorStack(error) }, 'cannot handle an API connection'),
+  );
   server.on('connection', (socket) => input.add(socket));
   server.maxConnections = limits.connections_max;
   server.timeout = limits.silence_timeout_ms;

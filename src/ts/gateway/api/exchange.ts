@@ -8,6 +8,7 @@ import type { Traffic } from './traffic.js';
 const REQUEST_OVERHEAD_BYTES = 8 * 1024;
 /** A larger body or reply is refused while its queue has used up its share. */
 const SMALL_BYTES_MAX = 16 * 1024;
+const AT_ONCE_SEND_BYTES_MAX = 1024 * 1024;
 /** How long a send waits for earlier sends to finish before it is refused. */
 const SEND_WAIT_MS_MAX = 10_000;
 
@@ -71,6 +72,11 @@ export abstract class Exchange {
   /** Whether the reply has been written or lost. */
   get is_closed(): boolean {
     return this.#is_closed;
+  }
+
+  /** Whether `waitToSend` has admitted a send that is too large to convert in one turn of the event loop. */
+  get is_large_send(): boolean {
+    return this.#send_bytes > AT_ONCE_SEND_BYTES_MAX;
   }
 
   /** Fires the signal, also for a handler that asks for it later. */

@@ -1,6 +1,7 @@
 /** The operations that send messages. They take and return decoded values. */
 import { createHash } from 'node:crypto';
 import { FIELD_NAMES } from '../../common/message_fields.js';
+import { mapInTurns } from '../../common/turn_budget.js';
 import type { QueueEntry } from '../../protocol/messages.js';
 import { hasReason, QueueError } from '../../protocol/queues/errors.js';
 import { checkBatch } from '../../protocol/queues/limits.js';
@@ -82,7 +83,8 @@ export async function send<Each>(
   if (producer && source) throw invalidField('source', 'must not be set together with producer');
   // A URL cannot have these segments, so such a source could not be shown or deleted.
   if (source?.id === '.' || source?.id === '..') throw invalidField('source.id', 'must not be "." or ".."');
-  const checked = messages.map((message, at) => read(message, pathInBatch(at)));
+  const readAt = (message: Each, at: number): ApiMessage => read(message, pathInBatch(at));
+  const checked = call.exchange.is_large_send ? await mapInTurns(messages, readAt) : messages.map(readAt);
   const checkQueue = (queue: QueueEntry): void => checkKindOfQueue(queue, checked, pathInBatch, producer);
   const options = { producer: producer && toSequence(producer), source, checkQueue };
   try {

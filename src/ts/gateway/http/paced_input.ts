@@ -18,19 +18,31 @@ interface Handle {
 
 /** Paces the input of the sockets of one server. */
 export class PacedInput {
+  readonly #onBug: (error: unknown) => void;
   readonly #budget: TurnBudget;
   /** The sockets that are not waiting for their turn to read again. */
   readonly #reading = new Set<Socket>();
   #held_bytes = 0;
 
-  constructor(budget: TurnBudget = new TurnBudget()) {
+  /** An error that a socket's input causes ends that connection, and not the process. It goes to `onBug`. */
+  constructor(onBug: (error: unknown) => void, budget: TurnBudget = new TurnBudget()) {
+    this.#onBug = onBug;
     this.#budget = budget;
   }
 
   /** Call this after the HTTP server has taken the socket. */
   add(socket: Socket): void {
     const budget = this.#budget;
-    const [push, read] = [socket.push.bind(socket), socket._read.bind(socket)];
+    const [plainPush, read] = [socket.push.bind(socket), socket._read.bind(socket)];
+    const push = (bytes: Buffer | null): boolean => {
+      try {
+        return plainPush(bytes);
+      } catch (error) {
+        socket.destroy();
+        this.#onBug(error);
+        return false;
+      }
+    };
     let has_ended = false;
     /** The reads that wait, and null for the end of the input. */
     const held: (Buffer | null)[] = [];

@@ -1,6 +1,7 @@
 import { pause } from '../../common/backoff.js';
 import type { Logger } from '../../common/logger.js';
 import { ThrottledLogger } from '../../common/throttled_logger.js';
+import { TurnBudget } from '../../common/turn_budget.js';
 import { errorMessage } from '../../errors.js';
 import type { PushAssignment, PushReport, PushSettings } from '../../protocol/messages.js';
 import { hasReason } from '../../protocol/queues/errors.js';
@@ -26,6 +27,8 @@ const PROBE_CANDIDATES = 50;
 /** How long a pusher that stops waits for its requests in flight. */
 const DRAIN_MS = 5_000;
 const GONE = 410;
+/** Signing requests and opening their connections must not hold up a replica on the same thread. */
+const REQUEST_STARTS = new TurnBudget();
 
 /** What the pushers of a gateway share. */
 export interface PusherContext {
@@ -55,6 +58,8 @@ export class GroupPusher {
   /** The leased messages that wait for a free request, in the order in which they were received. */
   #waiting: Held[] = [];
   #requests = 0;
+  /** Whether the waiting messages will be posted in a later turn of the event loop. */
+  #is_deferred = false;
   /** Set while the group is being paused after a 410. */
   #pausing: Promise<void> | null = null;
   /** Ends the receive in progress. */
@@ -197,13 +202,25 @@ export class GroupPusher {
 
   #postWaiting(): void {
     while (this.#requests < this.#webhook.settings.concurrency && !this.#stopping.signal.aborted) {
-      const held = this.#waiting.shift();
-      if (held === undefined) return;
+      const held = this.#waiting[0];
+      if (held === undefined || this.#is_deferred) return;
+      if (!REQUEST_STARTS.hasTimeLeft()) {
+        this.#is_deferred = true;
+        REQUEST_STARTS.defer(this.#postDeferred);
+        return;
+      }
+      this.#waiting.shift();
       // After a stall of this process, another gateway may have delivered the message and the next ones of its key.
       if (performance.now() - held.renewed_ms > PUSH_LEASE_MS / 2) this.#leases.release([held]);
       else this.#post(held, false);
     }
   }
+
+  readonly #postDeferred = (): void => {
+    this.#is_deferred = false;
+    this.#postWaiting();
+    this.#wake();
+  };
 
   #releaseWaiting(): void {
     this.#prefetch.reset();

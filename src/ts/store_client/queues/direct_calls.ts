@@ -1,5 +1,6 @@
 /** Calls the store of the same process as functions, with the time limits and the cancellation of an RPC call. */
 import { startTimer } from '../../common/timers.js';
+import { TurnBudget } from '../../common/turn_budget.js';
 import { PhxError } from '../../errors.js';
 import type { Addr, Init, QueueTarget } from '../../protocol/messages.js';
 import { QueueError } from '../../protocol/queues/errors.js';
@@ -33,16 +34,21 @@ interface Call {
 /** The shortest time between two searches for overdue calls. */
 const CHECK_MS_MIN = 10;
 
-/** The calls of one client to its own store. They share one timer. */
+/**
+ * The calls of one client to its own store. They share one timer. Many calls need no I/O, so without a budget, a burst
+ * or a loop of them would keep the event loop from running.
+ */
 export class DirectCalls {
   readonly #ownStore: () => OwnStore | undefined;
+  readonly #budget: TurnBudget;
   readonly #calls = new Set<Call>();
   #timer: NodeJS.Timeout | undefined;
   #timer_at_ms = Number.POSITIVE_INFINITY;
   #is_closed = false;
 
-  constructor(ownStore: () => OwnStore | undefined) {
+  constructor(ownStore: () => OwnStore | undefined, budget: TurnBudget = new TurnBudget()) {
     this.#ownStore = ownStore;
+    this.#budget = budget;
   }
 
   /** Returns the store if it is the master of a partition. */
@@ -60,25 +66,31 @@ export class DirectCalls {
     signal: AbortSignal | undefined,
   ): Promise<DirectAnswer<Method>> {
     return new Promise((resolve, reject) => {
+      let caller: { leave(): void } | undefined;
       const forget = (): void => {
         this.#calls.delete(call);
         signal?.removeEventListener('abort', onAbort);
       };
       const giveUp = (error: PhxError): void => {
         forget();
-        caller.leave();
+        caller?.leave();
         if (error instanceof QueueError) resolve(error);
         else reject(error);
       };
       const onAbort = (): void => giveUp(new PhxError('ABORTED', `the ${method} call was aborted`));
       const call = { until_ms: performance.now() + timeout_ms, giveUp };
-      const caller = store.call(method, request, (answer) => {
-        forget();
-        resolve(answer);
-      });
+      const start = (): void => {
+        if (!this.#calls.has(call)) return;
+        caller = store.call(method, request, (answer) => {
+          forget();
+          resolve(answer);
+        });
+      };
       this.#calls.add(call);
       signal?.addEventListener('abort', onAbort);
       if (call.until_ms < this.#timer_at_ms) this.#checkAt(call.until_ms);
+      if (this.#budget.hasTime()) start();
+      else this.#budget.defer(start);
     });
   }
 
