@@ -50,6 +50,11 @@ async function handle(client: sdk.Client, { client: name, codec, scripts }: Json
   return result;
 }
 
+async function handleBatch(client: sdk.Client, command: Json, messages: sdk.Message<Json>[]): Promise<void> {
+  write({ client: command.client, batch: messages.map(({ body }) => body) });
+  for (const message of messages) await handle(client, command, message);
+}
+
 async function run(command: Json): Promise<unknown> {
   const { call, client: name, codec, options } = command;
   if (call === 'open') return gateOf(name, command.gate).abort();
@@ -76,6 +81,8 @@ async function run(command: Json): Promise<unknown> {
       return queue.sendBatch(command.messages.map(camel));
     case 'work':
       return void queue.work((message) => handle(client, command, message), { onError, ...camel(options) });
+    case 'work_batch':
+      return void queue.workBatch((batch) => handleBatch(client, command, batch), { onError, ...camel(options) });
     case 'receive':
       return (await queue.receive(camel(options))).map((message) => message.body);
     case 'result':

@@ -41,6 +41,12 @@ async def handle(command, message):
     return result
 
 
+async def handle_batch(command, messages):
+    write(client=command["client"], batch=[message.body for message in messages])
+    for message in messages:
+        await handle(command, message)
+
+
 async def run(command):
     try:
         value = None
@@ -49,7 +55,7 @@ async def run(command):
         elif command["call"] == "connect":
             clients[command["client"]] = await phxqueue.connect_async(command["urls"], **limits_of(command))
         else:
-            value = await finish(call(clients[command["client"]], command, lambda message: handle(command, message)))
+            value = await finish(call(clients[command["client"]], command, handle, handle_batch))
         write_success(command, value)
     except Exception as error:
         write_failure(command, error)

@@ -2,6 +2,7 @@
 
 import base64
 import dataclasses
+import functools
 import json
 import logging
 import sys
@@ -54,7 +55,7 @@ def act(client, message, kind, value):
     raise ValueError(f"unknown action {kind}")
 
 
-def call(client, command, handler):
+def call(client, command, handle, handle_batch):
     """Starts a call of a connected client. The asyncio driver awaits what this returns."""
     if command["call"] == "close":
         return client.close(command.get("timeout_ms"))
@@ -75,7 +76,9 @@ def call(client, command, handler):
         case "send_batch":
             return queue.send_batch(command["messages"])
         case "work":
-            return queue.work(handler, on_error=on_error, **options)
+            return queue.work(functools.partial(handle, command), on_error=on_error, **options)
+        case "work_batch":
+            return queue.work_batch(functools.partial(handle_batch, command), on_error=on_error, **options)
         case "receive":
             return queue.receive(**options)
         case "result":
@@ -90,7 +93,7 @@ def call(client, command, handler):
 def write_success(command, value):
     if command["call"] == "receive":
         value = [message.body for message in value]
-    write(id=command["id"], returns=None if command["call"] in ("create_queue", "work") else value)
+    write(id=command["id"], returns=None if command["call"] in ("create_queue", "work", "work_batch") else value)
 
 
 def limits_of(command):

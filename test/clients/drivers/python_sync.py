@@ -44,6 +44,12 @@ def handle(command, message):
     return result
 
 
+def handle_batch(command, messages):
+    write(client=command["client"], batch=[message.body for message in messages])
+    for message in messages:
+        handle(command, message)
+
+
 def run(command, has_started):
     caller.has_started = has_started
     if command["call"] not in ("send", "send_batch", "close"):
@@ -55,7 +61,7 @@ def run(command, has_started):
         elif command["call"] == "connect":
             clients[command["client"]] = phxqueue.connect(command["urls"], **limits_of(command))
         else:
-            value = call(clients[command["client"]], command, lambda message: handle(command, message))
+            value = call(clients[command["client"]], command, handle, handle_batch)
         write_success(command, value)
     except Exception as error:
         write_failure(command, error)
