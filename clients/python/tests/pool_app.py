@@ -7,21 +7,22 @@ import subprocess
 import sys
 import time
 
-from support import PATIENT, until
-
 import phxqueue
 
 if os.path.exists("broken"):
     raise RuntimeError("the module is broken")
 
-client = phxqueue.connect_async(os.environ["PHXQUEUE_URL"], **PATIENT)
+client = phxqueue.connect_async(os.environ["PHXQUEUE_URL"], timeout_ms=None, failover_ms=None)
 texts = client.queue(os.environ["QUEUE"], codec=phxqueue.TEXT)
 
 
 def wait(message):
     os.write(1, f"{os.getpid()}\n".encode())
-    until(lambda: os.path.exists(message.body))
-    return message.attempt
+    for _ in range(12_000):
+        if os.path.exists(message.body):
+            return message.attempt
+        time.sleep(0.05)
+    raise TimeoutError
 
 
 async def wait_async(message):

@@ -1,7 +1,10 @@
 """Helpers of the tests."""
 
 import asyncio
+import os
 import time
+
+import pytest
 
 import phxqueue
 
@@ -9,6 +12,8 @@ import phxqueue
 TIMEOUT_MS = 120_000
 TIMEOUT_S = TIMEOUT_MS / 1000
 PATIENT = {"timeout_ms": TIMEOUT_MS, "failover_ms": TIMEOUT_MS}
+
+full_tier = pytest.mark.skipif(os.environ.get("PHXQUEUE_TEST_FULL") != "1", reason="the full tier runs the slow tests")
 
 
 def until(holds):

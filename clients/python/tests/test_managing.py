@@ -59,3 +59,14 @@ def test_dead_letters_are_listed_across_pages_redriven_and_dropped(url, queue):
     assert len(list(queue.dead_letters(reason="odd"))) == 59
     assert queue.drop_dead_letters(reason="odd") == 59
     assert queue.drop_dead_letters(all=True) == 59
+
+
+def test_finished_messages_are_listed_newest_first_with_their_times(queue):
+    done, aborted, last = queue.send_batch({"body": number} for number in range(3))
+    assert queue.abort(aborted.id, group="default", reason="no")["groups"][0]["outcome"] == "aborted"
+    queue.work(lambda message: message.body)
+    until(lambda: queue.group().info()["acknowledged"] == 2)
+    assert [each["id"] for each in queue.peek(outcome="aborted")] == [aborted.id]
+    finished = list(queue.peek(outcome="acknowledged", order="desc"))
+    assert [each["id"] for each in finished] == [last.id, done.id]
+    assert all(each["started_at"] <= each["finished_at"] for each in finished)

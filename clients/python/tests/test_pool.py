@@ -9,7 +9,7 @@ import sys
 from pathlib import Path
 
 import pytest
-from support import TIMEOUT_MS, TIMEOUT_S, status, until
+from support import TIMEOUT_MS, TIMEOUT_S, full_tier, status, until
 
 
 @pytest.fixture
@@ -48,7 +48,7 @@ def state_of(queue, sent):
     return found["state"], found["attempts"]
 
 
-@pytest.mark.parametrize("handler", ["wait", "wait_async"])
+@pytest.mark.parametrize("handler", ["wait", pytest.param("wait_async", marks=full_tier)])
 def test_sigterm_lets_handlers_finish_while_their_leases_are_extended(start, queue, tmp_path, handler):
     size = 2 if handler == "wait" else 1
     running = [queue.send("gate") for _ in range(size)]
@@ -102,6 +102,7 @@ def test_a_second_signal_releases_the_messages(start, queue):
     assert state_of(queue, sent) == ("ready", 0)
 
 
+@full_tier
 def test_the_stop_timeout_ends_a_process_whose_event_loop_is_blocked(start, queue):
     sent = queue.send("never")
     pool = start("pool_app:block_loop", "--stop-timeout-ms=0")

@@ -129,3 +129,32 @@ def test_an_extension_works_with_a_server_that_does_not_know_if_deadline(queue, 
     bodies = intercept("/extend", lambda body, _: "if_deadline" in body and httpx.Response(400, json=unknown))
     message.extend(3_000_000)
     assert [body.get("if_deadline") for body in bodies] == [0, None]
+
+
+def test_a_message_that_needs_a_higher_feature_level_fails_alone(client, queue, intercept):
+    problem = {"code": "upgrade_required", "detail": "raise the level", "retryable": False, "outcome_unknown": False}
+    intercept("/messages", lambda body, _: "retry" in str(body) and httpx.Response(409, json=problem))
+    with pytest.raises(phxqueue.SendBatchError, match="upgrade_required: 1 of 3"):
+        queue.send_batch([{"body": 1}, {"body": 2, "retry": {"max_attempts": 1}}, {"body": 3}])
+    assert stored(client, queue) == ["1", "3"]
+
+
+def test_the_default_dedup_mode_is_left_out_for_older_servers(queue, intercept):
+    bodies = intercept("/messages", lambda *_: None)
+    queue.send(1, dedup_id="d", dedup_mode="window")
+    assert bodies[0]["messages"] == [{"body": "1", "dedup_id": "d"}]
+
+
+def test_a_batch_acknowledges_no_message_behind_a_nack_that_has_not_arrived(queue, intercept):
+    intercept("/nack", lambda *_: httpx.Response(400))
+    _, second = queue.send_batch([{"body": body, "key": "k"} for body in "ab"])
+    errors = []
+
+    def handle(messages):
+        with pytest.raises(PhxQueueError):
+            messages[0].nack()
+
+    worker = queue.work_batch(handle, per_key=2, on_error=lambda error, _: errors.append(error))
+    until(lambda: errors)
+    worker.close()
+    assert status(queue, second)["state"] == "ready"

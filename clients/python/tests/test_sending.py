@@ -4,14 +4,13 @@ import asyncio
 import gc
 import inspect
 import json
-import os
 import pickle
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from datetime import datetime, timedelta, timezone
 
 import pytest
-from support import PATIENT, TIMEOUT_MS, run_async, status, stored, until
+from support import PATIENT, TIMEOUT_MS, full_tier, run_async, status, stored, until
 
 import phxqueue
 from phxqueue import PhxQueueError, _io, _transport
@@ -85,7 +84,7 @@ def test_a_send_that_is_cancelled_before_its_request_is_not_sent(url, client, qu
     assert stored(client, queue) == ["1", "3"]
 
 
-@pytest.mark.skipif(os.environ.get("PHXQUEUE_TEST_FULL") != "1", reason="only the full tier fills 256 MiB")
+@full_tier
 def test_unfinished_sends_fill_the_buffer_of_their_queue_only(url, client, queue, sends):
     large = "x" * 1_000_000
 
@@ -163,6 +162,12 @@ def test_bad_input_raises_a_clear_error_and_sends_nothing(client, queue):
         ({"deliver_at": datetime(2030, 1, 1)}, "time zone"),
         ({"deliver_at": datetime.now(timezone.utc), "delay_ms": 1}, "either"),
         ({"headers": [("a", "b")]}, "mapping"),
+        ({"dedup_id": "d", "dedup_mode": "latest"}, "dedup_mode must be"),
+        ({"dedup_mode": "pending"}, "needs a dedup_id"),
+        ({"dedup_id": "d", "max_delay_ms": 1}, "needs the dedup_mode 'replace'"),
+        ({"retry": 3}, "retry may have"),
+        ({"retry": {"maxAttempts": 3}}, "retry may have"),
+        ({"retry": {"max_attempts": 0}}, "max_attempts must be an integer from 1"),
     ]:
         with pytest.raises(PhxQueueError, match=f"invalid_argument.*{text}"):
             queue.send(1, **options)

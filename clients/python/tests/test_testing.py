@@ -5,7 +5,7 @@ import subprocess
 import sys
 
 import pytest
-from support import TIMEOUT_S, until
+from support import TIMEOUT_S, full_tier, until
 
 from phxqueue import testing
 
@@ -17,6 +17,7 @@ def test_the_client_fixture_leaves_no_queues_for_the_next_test(phxqueue_client, 
     phxqueue_client.create_queue("b-jobs", dead_letter_queue="a-dead").send(run)
 
 
+@full_tier
 def test_the_server_deletes_its_data_when_the_tests_are_killed(tmp_path, monkeypatch):
     monkeypatch.setenv("TMPDIR", str(tmp_path))
     code = "from phxqueue.testing import start_server; server = start_server(); print(server.url, flush=True); input()"

@@ -211,3 +211,22 @@ def test_a_received_message_is_settled_once(url, client, queue):
             late()
     assert queue.result(sent.id, timeout_ms=TIMEOUT_MS) == "done"
     assert until(lambda: stored(client, queue)) == ['"next"']
+
+
+def test_an_abort_reaches_a_handler_that_blocks_the_event_loop_and_does_not_cancel_it(url, queue):
+    sent = queue.send(1)
+
+    async def handle(message):
+        with pytest.raises(asyncio.TimeoutError):
+            await asyncio.wait_for(message.wait_aborted(), 0.01)
+        queue.abort(sent.id)
+        assert message.aborted.wait(TIMEOUT_S)
+        await asyncio.sleep(0.01)
+        await message.wait_aborted()
+        return message.abort_reason.code
+
+    async def work(queue):
+        queue.work(handle, lease_ms=6_000)
+        return await queue.result(sent.id, timeout_ms=TIMEOUT_MS)
+
+    assert run_async(url, queue, work) == "abort_requested"

@@ -1,6 +1,6 @@
 """The Python client of PhxQueue. Start with `connect`, or with `connect_async` in asyncio."""
 
-from ._bodies import BYTES, JSON, TEXT, BatchMessage, Codec, MessageOptions
+from ._bodies import BYTES, JSON, TEXT, BatchMessage, Codec, MessageOptions, RetryOptions
 from ._client import AsyncClient, Client, ConnectOptions, connect, connect_async
 from ._errors import NonRetryableError, PhxQueueError
 from ._group import AsyncGroup, Group
@@ -27,6 +27,7 @@ __all__ = [
     "NonRetryableError",
     "PhxQueueError",
     "Queue",
+    "RetryOptions",
     "SendBatchError",
     "SentMessage",
     "Worker",

@@ -5,7 +5,7 @@ import json
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from datetime import datetime, timezone
-from typing import TYPE_CHECKING, Any, Generic, Protocol, TypedDict
+from typing import TYPE_CHECKING, Any, Generic, Literal, Protocol, TypedDict
 
 from . import _limits as limits
 from ._errors import PhxQueueError, argument_error
@@ -85,6 +85,15 @@ def choose_codec(codec: Codec[Any], schema: Any) -> Codec[Any]:
     return Codec(encode, adapter.validate_json)
 
 
+class RetryOptions(TypedDict, total=False):
+    """The settings with which one message overrides those of its groups."""
+
+    max_attempts: int
+    """From 1 to 1,000."""
+    backoff_min_ms: int
+    backoff_max_ms: int
+
+
 class MessageOptions(TypedDict, total=False):
     """The options of one message."""
 
@@ -98,6 +107,13 @@ class MessageOptions(TypedDict, total=False):
     """Delays the delivery until this time, which needs a time zone."""
     dedup_id: str | None
     """The queue stores only the first message with this id within its `dedup_window_ms`."""
+    dedup_mode: Literal["window", "pending", "replace"] | None
+    """With `pending`, the message is a duplicate while a group has not settled the original. With `replace`, it takes
+    the place of an earlier message of that mode that no worker has received. The default is `window`."""
+    max_delay_ms: int | None
+    """With `replace`: the message is due at most this long after the first send of its series."""
+    retry: RetryOptions | None
+    """Overrides the retry settings of the message's groups."""
     priority: int | None
     """From 0 to 9, by default 4. A higher priority is delivered first, unless an earlier message has the same key."""
     tenant: str | None
@@ -120,6 +136,13 @@ def encode_message(codec: Codec[Body], body: Body, options: Mapping[str, Any]) -
             message[name] = _encode_option(name, value)
     if "delay_ms" in message and "deliver_at" in message:
         raise argument_error("set either delay_ms or deliver_at")
+    if message.get("dedup_mode") == "window":
+        # Servers before 0.4.0 refuse the field.
+        del message["dedup_mode"]
+    if "dedup_mode" in message and "dedup_id" not in message:
+        raise argument_error(f"the dedup_mode {message['dedup_mode']!r} needs a dedup_id")
+    if "max_delay_ms" in message and message.get("dedup_mode") != "replace":
+        raise argument_error("max_delay_ms needs the dedup_mode 'replace'")
     return message
 
 
@@ -152,8 +175,18 @@ def _encode_body(codec: Codec[Body], body: Body) -> Json:
 def _encode_option(name: str, value: object) -> object:
     if name == "priority":
         limits.check_range(name, value, 0, limits.PRIORITY_MAX)
-    elif name == "delay_ms":
+    elif name in ("delay_ms", "max_delay_ms"):
         limits.check_range(name, value, 0, limits.DELAY_MS_MAX)
+    elif name == "dedup_mode":
+        if value not in ("window", "pending", "replace"):
+            raise argument_error(f"dedup_mode must be 'window', 'pending' or 'replace', not {value!r}")
+    elif name == "retry":
+        if not isinstance(value, Mapping) or not value.keys() <= RetryOptions.__optional_keys__:
+            raise argument_error(f"retry may have {', '.join(RetryOptions.__annotations__)}, but is {value!r}")
+        for setting, number in value.items():
+            low, high = (1, limits.ATTEMPTS_MAX) if setting == "max_attempts" else (0, limits.DELAY_MS_MAX)
+            limits.check_range(setting, number, low, high)
+        return dict(value)
     elif name == "deliver_at":
         return to_instant(name, value)
     elif name == "headers":

@@ -87,6 +87,15 @@ class Handling:
         self.unsettled += 1
         return held
 
+    async def handle_one(self, held: Held) -> None:
+        """Does what `handle` does for a single message, at a lower cost."""
+        await keep_all([held.lease])
+        if self._may_start(held):
+            await self._call_handler([held])
+        self.running.remove(held)
+        self._changes.notify()
+        await self._finish(held, None)
+
     async def handle(self, calls: list[list[Held]], turn: asyncio.Task[None] | None = None) -> None:
         """Makes one call of the handler after the other, and returns once all settlements have begun.
 
@@ -154,7 +163,7 @@ class Handling:
             self.report(held.lease.abort_reason, held.message)
 
     def _may_start(self, held: Held) -> bool:
-        return not self._is_closing() and held.lease.choice is None and held.lease.abort_reason is None
+        return not self._is_closing() and held.lease.choice is None and held.message.abort_reason is None
 
     async def _call_handler(self, call: list[Held]) -> None:
         """Waits until each lease has a choice. The inner functions run where the handler does."""
@@ -181,20 +190,13 @@ class Handling:
             finally:
                 self._session.io.post(wake, finished)
 
-        # One lost lease must not cost the others of its batch an attempt.
-        unaborted = deque(call)
-
-        def cancel_if_pointless() -> None:
-            while unaborted and (unaborted[0].lease.abort_reason or unaborted[0].lease.choice):
-                unaborted.popleft()
-            if not unaborted and cancels:
-                cancels.pop()()
-
         cancel = self._runner.start(run, done, self._context.copy())
-        cancels = [cancel] if cancel else []
+        if cancel is not None and len(call) > 1:
+            cancel = _once_all_have_ended(call, cancel)
         for held in call:
             held.finished = finished
-            held.lease.on_abort.append(cancel_if_pointless)
+            if cancel is not None:
+                held.lease.on_abort.append(cancel)
         if job.timeout_s == math.inf:
             return await finished
         timer = loop.call_later(job.timeout_s, lambda: None if finished.done() else self._time_out(started or call))
@@ -220,19 +222,21 @@ class Handling:
     def _conclude(self, call: list[Held], result: object, error: BaseException | None) -> None:
         """Chooses how the leases end that the handler has not settled itself."""
         first = call[0].lease
-        stop_reason = next((held.lease.abort_reason for held in call if held.lease.abort_reason), None)
         action, fields = "nack", {}
         if error is None:
             keeps_result = self._job.batching is None and first.json.get("keep_results") and not first.choice
             action, fields = "ack", result_fields(result) if keeps_result else {}
         elif isinstance(error, Abandoned | KeyboardInterrupt):
             action = "release"
-        elif isinstance(error, asyncio.CancelledError) and stop_reason is not None:
+        elif isinstance(error, asyncio.CancelledError) and (
+            stop_reason := next((held.lease.abort_reason for held in call if held.lease.abort_reason), None)
+        ):
             fields = {"reason": to_reason(stop_reason)}
         else:
             # The error of a batch does not say which message is at fault.
             fields = {"reason": to_reason(error), "dead": len(call) == 1 and isinstance(error, NonRetryableError)}
-            self._session.io.post(self.report, error, *(held.message for held in call))
+            if failed := [held.message for held in call if held.lease.abort_request is not error]:
+                self._session.io.post(self.report, error, *failed)
         for held in call:
             held.lease.choose(action, fields)
 
@@ -280,6 +284,19 @@ class Handling:
                     lease.choose("nack", {"reason": to_reason(error.with_traceback(None))})
                 elif not await self._changes.until(lambda: self._is_closing() or lease.abort_reason, pause_s):
                     lease.choose(*choice)
+
+
+def _once_all_have_ended(call: list[Held], cancel: Callable[[], object]) -> Callable[[], None]:
+    """Delays a cancellation, because one lost lease must not cost the others of its batch an attempt."""
+    open_leases = [held.lease for held in call]
+
+    def check() -> None:
+        while open_leases and (open_leases[-1].abort_reason or open_leases[-1].choice):
+            open_leases.pop()
+            if not open_leases:
+                cancel()
+
+    return check
 
 
 def _give_up(call: list[Held], action: str, reason: PhxQueueError) -> None:

@@ -30,9 +30,13 @@ class Lease:
         # The action that ends the lease, and its fields. The first choice wins.
         self.choice: tuple[str, Json] | None = None
         self.sends: list[Json] = []
-        # Why a handler should stop.
+        # Why the worker has given up the message.
         self.abort_reason: PhxQueueError | None = None
         self.on_abort: list[Callable[[], object]] = []
+        # Is set once somebody has called `Queue.abort`. The lease stays valid, and the handler decides.
+        self.abort_request: PhxQueueError | None = None
+        # These functions tell the handler of either.
+        self.on_signal: list[Callable[[], object]] = []
         self._settler = settler
         self._path = path
         self._lock = threading.Lock()
@@ -110,10 +114,10 @@ class Lease:
                     raise
 
     def abort(self, reason: PhxQueueError) -> None:
-        """Tells the handler to stop."""
+        """Gives up the message, and tells the handler to stop."""
         if self.abort_reason is None:
             self.abort_reason = reason
-            for notify in list(self.on_abort):
+            for notify in [*self.on_signal, *self.on_abort]:
                 notify()
 
     def drop(self) -> None:
@@ -169,6 +173,10 @@ class Lease:
             error = await self._settler.add(path, receipt, request)
         if error is None:
             self.until = until
+            if result.get("abort_requested") and self.abort_request is None:
+                self.abort_request = PhxQueueError("abort_requested", "the message has been aborted")
+                for notify in list(self.on_signal):
+                    notify()
             return int(result.get("deadline", 0))
         # An extension that crosses the message's own ack also fails with `lease_lost`, which is no loss.
         if error.code == "lease_lost" and self.choice is None:

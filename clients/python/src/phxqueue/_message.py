@@ -5,14 +5,16 @@ from __future__ import annotations
 import base64
 import threading
 import traceback
+from collections.abc import Callable
 from concurrent.futures import Future
 from datetime import datetime
 from typing import TYPE_CHECKING, Generic, TypeVar
 
 from . import _limits as limits
 from ._bodies import Body, Codec, Json, MessageOptions, bytes_of, encode_message, to_json
-from ._calls import Awaiting, Blocking, eager_operation
+from ._calls import Awaiting, Blocking, eager_operation, wait_on
 from ._errors import PhxQueueError, argument_error, logger
+from ._io import complete
 from ._lease import Lease
 from ._session import Session
 from ._tracing import SendSpans
@@ -44,6 +46,8 @@ class BaseMessage(Generic[Body]):
         """The headers whose values are valid UTF-8. `binary_headers` has the others."""
         self.attempt: int = json["attempt"]
         """1 for the first delivery."""
+        self.last_attempt: bool = json.get("last_attempt", False)
+        """Whether a failure now makes the message a dead letter."""
         self.isolate: bool = json["isolate"]
         """Whether the last two leases expired, so that the message may be one that crashes its worker."""
         self._client = queue._client
@@ -88,13 +92,20 @@ class BaseMessage(Generic[Body]):
 
     @property
     def aborted(self) -> threading.Event:
-        """Is set when the handler should stop: its lease is lost, its time is over, or `close` has stopped waiting."""
+        """Is set when the handler should stop. `abort_reason` says why."""
         if self._aborted is None:
             self._aborted = threading.Event()
-            self._lease.on_abort.append(self._aborted.set)
-            if self._lease.abort_reason is not None:
-                self._aborted.set()
+            self._watch_abort(self._aborted.set)
         return self._aborted
+
+    @property
+    def abort_reason(self) -> PhxQueueError | None:
+        """Why the handler should stop: `abort_requested`, `lease_lost`, `handler_timeout` or `closed`.
+
+        After `abort_requested` the lease is still valid. A handler that returns acknowledges the message, and one that
+        raises, for example this error, ends it as `aborted`.
+        """
+        return self._lease.abort_reason or self._lease.abort_request
 
     def send_on_ack(self, queue: BaseQueue[Other], body: Other, **options: Unpack[MessageOptions]) -> None:
         """Adds a message to the ack. It is stored exactly once if the ack succeeds, and otherwise never."""
@@ -146,6 +157,11 @@ class BaseMessage(Generic[Body]):
             raise argument_error(f"the progress may have {limits.PROGRESS_BYTES_MAX} bytes, but has {len(text)}")
         return self._session.call(lambda: self._lease.report(text.decode()))
 
+    def _watch_abort(self, notify: Callable[[], object]) -> None:
+        self._lease.on_signal.append(notify)
+        if self.abort_reason is not None:
+            notify()
+
     def _settle(self, action: str, fields: Json) -> Future[None]:
         self._session.check_process()
         if (chosen := self._lease.choose(action, fields)) != action:
@@ -159,6 +175,15 @@ class Message(BaseMessage[Body], Blocking):
 
 class AsyncMessage(BaseMessage[Body], Awaiting):
     """One delivery of a message. Await its methods, except `send_on_ack`."""
+
+    async def wait_aborted(self) -> None:
+        """Returns once `aborted` is set. The worker does not cancel a handler because of `Queue.abort`."""
+        future: Future[None] = Future()
+        self._watch_abort(notify := lambda: complete(future, None))
+        try:
+            await wait_on(future)
+        finally:
+            self._lease.on_signal.remove(notify)
 
 
 def result_fields(value: object) -> Json:

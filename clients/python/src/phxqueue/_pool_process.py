@@ -120,7 +120,9 @@ def _check(queue: Queue[Any] | AsyncQueue[Any]) -> None:
     """A refused API key fails the start. A server that is down does not, because the worker keeps trying."""
     session = queue._client._session
     try:
-        block_on(session.call(lambda: session.transport.request("GET", "/v1/queues?limit=1", fail_fast=True)))
+        block_on(
+            session.call(lambda: session.transport.request("GET", "/v1/queues?limit=1&counts=false", fail_fast=True))
+        )
     except PhxQueueError as error:
         if not error.retryable:
             raise

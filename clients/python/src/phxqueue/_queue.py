@@ -156,8 +156,8 @@ class BaseQueue(Generic[Body]):
     ) -> Future[Any]:
         """Waits until a group has acknowledged a message, and returns the handler's value.
 
-        That value is None unless the queue has `keep_results`. The call raises `message_failed`, `message_not_found`,
-        `result_omitted` or `timeout`.
+        That value is None unless the queue has `keep_results`. A replaced message gives the value of the one that ran
+        in its place. The call raises `message_failed`, `message_not_found`, `result_omitted` or `timeout`.
         """
         target, limit_s = self._locate(id, dedup_id, key, tenant), to_seconds("timeout_ms", timeout_ms)
         session, group = self._client._session, check_name(group)
@@ -175,8 +175,17 @@ class BaseQueue(Generic[Body]):
         return session.call(wait, is_poll=True)
 
     @operation
+    def abort(self, id: str, *, group: str | None = None, reason: str | None = None) -> Future[Json]:
+        """Ends a waiting message, or asks the handler of a running one to stop. Returns what `get` does.
+
+        It applies to all groups by default. A handler that acknowledges the message anyway keeps its result.
+        """
+        request = _given(group=group, reason=reason)
+        return self._client._session.request("POST", f"{self._path}/messages/{check_name(id)}/abort", request)
+
+    @operation
     def cancel(self, id: str) -> Future[Json]:
-        """Removes a message for all groups, in any state."""
+        """Removes a message for all groups, in any state, even while its handler runs. Prefer `abort`."""
         return self._client._session.request("DELETE", f"{self._path}/messages/{check_name(id)}", repeatable=False)
 
     @operation
@@ -193,12 +202,17 @@ class BaseQueue(Generic[Body]):
         self,
         *,
         group: str | None = None,
-        state: Literal["ready", "in_flight", "delayed"] | None = None,
+        state: Literal["ready", "in_flight", "delayed", "settled"] | None = None,
+        outcome: str | None = None,
+        order: Literal["asc", "desc"] | None = None,
         key: str | None = None,
         tenant: str | None = None,
     ) -> ReadPage:
-        """Lists a group's messages in one state, by default the ready ones, without leasing them."""
-        return self._pages("messages", group=group, state=state, key=key, tenant=tenant)
+        """Lists a group's messages in one state, by default the ready ones, without leasing them.
+
+        `outcome` and `order="desc"` list finished messages, by the time at which they became ready.
+        """
+        return self._pages("messages", group=group, state=state, outcome=outcome, order=order, key=key, tenant=tenant)
 
     @listing
     def dead_letters(self, *, group: str | None = None, reason: str | None = None) -> ReadPage:
@@ -296,12 +310,11 @@ class BaseQueue(Generic[Body]):
                 if error.code == "queue_not_found":
                     raise PhxQueueError("message_not_found", error.detail, status=error.status) from error
                 raise
-            groups: list[Json] = found.get("groups", [])
-            for status in groups:
-                if status["group"] == group and "outcome" in status:
-                    return status
+            status: Json = next((each for each in found.get("groups", []) if each["group"] == group), {})
+            if "outcome" in status and "replaced_by" not in status:
+                return status
             # The deduplication window may end before the handler does.
-            target = self._locate(found.get("id"), None, None, None)
+            target = self._locate(status.get("replaced_by") or found.get("id"), None, None, None)
             await asyncio.sleep(began + POLL_S_MIN - now())
 
     @contextlib.contextmanager
@@ -487,6 +500,8 @@ def _result_of(status: Json) -> Any:
         errors = status.get("errors") or [{"reason": ""}]
         reason = status.get("reason") or errors[-1]["reason"].partition(STACK_HEADING)[0]
         problem = f"has failed: {reason}" if outcome == "dead_lettered" else f"was not handled ({outcome})"
+        if outcome == "aborted":
+            problem = f"was aborted: {status['reason']}" if status.get("reason") else "was aborted"
         raise PhxQueueError("message_failed", f'in group "{group}", the message {problem}')
     if "result_base64" in status:
         return base64.b64decode(status["result_base64"])

@@ -24,7 +24,9 @@ _SEND_OVERHEAD_BYTES = 512
 # How long a server remembers a silent producer.
 _PRODUCER_MEMORY_S = 600
 # With these codes a server refuses several messages, although it might accept some of them alone.
-_SHARED_CODES = frozenset({"invalid_argument", "message_too_large", "request_too_large", "queue_full"})
+_SHARED_CODES = frozenset(
+    {"invalid_argument", "message_too_large", "request_too_large", "queue_full", "upgrade_required"}
+)
 
 
 @dataclass(frozen=True)

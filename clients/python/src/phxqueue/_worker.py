@@ -135,7 +135,7 @@ class WorkerLoop:
                 for held in messages:
                     by_key.setdefault(held.key, []).append([held])
                 for calls in by_key.values():
-                    spawn(self._handling.handle(calls))
+                    spawn(self._handling.handle(calls) if len(calls) > 1 else self._handling.handle_one(calls[0][0]))
             elif messages:
                 try:
                     await self._fill(messages, self._job.batching)
