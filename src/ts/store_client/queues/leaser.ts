@@ -27,6 +27,9 @@ export interface Leased {
 const EMPTY_LEASES_MAX = 21;
 /** How long a waiting receive retries a partition before it turns to the others. */
 const PATIENCE_MS = 200;
+/** A wait of this length ends without a call if another such wait has made one within `SHARED_ANSWER_MS`. */
+const LONG_WAIT_MS = 10_000;
+const SHARED_ANSWER_MS = 100;
 /** How long a repeated receive waits for a partition that may hold its leases. This outlasts a failover. */
 const LOOK_UP_MS = 10_000;
 
@@ -53,31 +56,46 @@ export class Leaser {
     return (await Promise.all(lookUps)).find((leased) => leased !== undefined && leased.reply.messages.length > 0);
   }
 
-  /** Leases from `first`, and then from the partitions that the watches report, until one has messages or the wait ends. */
-  async leaseWhenReady(
+  /** Leases from a partition that a watch has reported. */
+  async leaseReported(
+    target: GroupOfQueue,
+    index: number,
+    request: Request,
+    wait: Wait,
+    { signal, timeout_ms }: CallOptions,
+  ): Promise<Leased | undefined> {
+    const has_others = target.queue.partitions.length > 1;
+    const limits = { signal, timeout_ms, patience_ms: has_others ? PATIENCE_MS : undefined };
+    const waited_ms = Math.floor(this.#connection.environment.monotonic_ms() - wait.since_ms);
+    try {
+      const leased = await this.#lease(target, index, { waited_ms, ...request }, limits);
+      this.#readinessOf(target).report(index, leased.reply, leased.reply.messages.length > 0);
+      return leased.reply.messages.length > 0 ? leased : undefined;
+    } catch (error) {
+      this.#readinessOf(target).report(index, { available: 0, next_priority: 0 });
+      // A watch reports the partition again once it has a master.
+      if (has_others && hasReason(error, 'unavailable', 'overloaded') && !error.outcome_unknown) return undefined;
+      throw error;
+    }
+  }
+
+  /**
+   * Ends a wait. This finds the messages that a short wait has missed, and reports a failure that the watches have
+   * hidden. Thousands of long waits may end together, so one of them asks for all.
+   */
+  async leaseAtEnd(
     target: GroupOfQueue,
     request: Request,
     wait: Wait,
     options: CallOptions,
-    first: number | null,
   ): Promise<Leased | undefined> {
-    const { signal, timeout_ms } = options;
-    const has_others = target.queue.partitions.length > 1;
-    const limits = { signal, timeout_ms, patience_ms: has_others ? PATIENCE_MS : undefined };
-    for (let known = first; ; known = null) {
-      const index = known ?? (await this.#readinessOf(target).next(wait));
-      if (index === null) return undefined;
-      const waited_ms = Math.floor(this.#connection.environment.monotonic_ms() - wait.since_ms);
-      const leased = await this.#lease(target, index, { waited_ms, ...request }, limits).catch((error: unknown) => {
-        this.#readinessOf(target).report(index, { available: 0, next_priority: 0 });
-        // A watch reports the partition again once it has a master.
-        if (has_others && hasReason(error, 'unavailable', 'overloaded') && !error.outcome_unknown) return undefined;
-        throw error;
-      });
-      if (leased === undefined) continue;
-      this.#readinessOf(target).report(index, leased.reply, leased.reply.messages.length > 0);
-      if (leased.reply.messages.length > 0) return leased;
-    }
+    const readiness = this.#readinessOf(target);
+    const now_ms = this.#connection.environment.monotonic_ms();
+    if (now_ms - wait.since_ms < LONG_WAIT_MS || wait.signal?.aborted)
+      return this.leaseFromAny(target, request, options);
+    if (now_ms < readiness.asked_ms + SHARED_ANSWER_MS) return undefined;
+    readiness.asked_ms = now_ms;
+    return this.leaseFromAny(target, request, options);
   }
 
   /** Leases from any partition that has messages now. */

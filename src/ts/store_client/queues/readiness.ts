@@ -46,6 +46,8 @@ interface Waiter extends Wait {
  * holds one watch for all of them.
  */
 export class Readiness {
+  /** For `Leaser`: when a receive last asked all partitions at the end of a long wait. */
+  asked_ms = Number.NEGATIVE_INFINITY;
   readonly #connection: QueueConnection;
   readonly #rpc: Pick<RpcClient, 'call'>;
   readonly #target: GroupOfQueue;

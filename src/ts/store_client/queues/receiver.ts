@@ -189,42 +189,44 @@ export class Receiver {
     this.#worker_reporter.close();
   }
 
-  /** Resolves to a reply that has messages, or to undefined. */
+  /** The receive loop: choose a partition, and ask it. Resolves to a reply that has messages, or to undefined. */
   async #obtain(
     target: GroupOfQueue,
     request: Request,
     wait: Wait,
     options: ReceiveOptions,
   ): Promise<Leased | undefined> {
-    const [has_one_partition, waits] = [target.queue.partitions.length === 1, wait.until_ms > wait.since_ms];
-    const is_repeated = Boolean(options.request_id) && options.repeated !== false;
-    // A lease from the only partition finds the earlier leases by itself.
-    const earlier =
-      is_repeated && !has_one_partition ? await this.#leaser.findEarlier(target, request, options) : undefined;
-    if (earlier !== undefined) return earlier;
-    if (!waits) return this.#leaser.leaseFromAny(target, request, options);
-    const index = has_one_partition ? 0 : this.#readinessOf(target).busy_partition;
-    let moved_to: number | null = null;
-    if (index !== undefined) {
-      const subscribed = await this.#subscribe(target, index, request, wait);
-      const { reply, sent_ms, is_in_doubt } = subscribed;
-      if (reply !== null && reply.messages.length > 0) return { index, reply, sent_ms };
+    const has_one_partition = target.queue.partitions.length === 1;
+    // Whether an earlier request may have leases. Any answer of the only partition includes them.
+    let is_in_doubt = Boolean(options.request_id) && options.repeated !== false;
+    let leased =
+      is_in_doubt && !has_one_partition ? await this.#leaser.findEarlier(target, request, options) : undefined;
+    is_in_doubt &&= has_one_partition;
+    if (options.wait_ms === undefined || options.wait_ms === 0) {
+      return leased ?? this.#leaser.leaseFromAny(target, request, options);
+    }
+    // The receive waits at its first choice. A partition that a watch reports has messages, so it is asked without a wait.
+    let home = has_one_partition ? 0 : this.#readinessOf(target).busy_partition;
+    for (let reported: number | null = null; leased === undefined; home = undefined) {
+      if (home === undefined) {
+        const index: number | null = reported ?? (await this.#readinessOf(target).next(wait));
+        if (index === null) return this.#leaser.leaseAtEnd(target, request, wait, options);
+        leased = await this.#leaser.leaseReported(target, index, request, wait, options);
+        reported = null;
+        continue;
+      }
+      const { reply, sent_ms, moved_to, is_in_doubt: is_lost } = await this.#subscribe(target, home, request, wait);
+      if (reply !== null && reply.messages.length > 0) return { index: home, reply, sent_ms };
       if (reply !== null && has_one_partition) return undefined;
       if (wait.signal?.aborted === true) {
         const limits = { timeout_ms: ABORTED_LOOK_UP_MS };
-        return is_in_doubt ? this.#leaser.findEarlier(target, request, limits).catch(ignoreFailure) : undefined;
+        return is_lost ? this.#leaser.findEarlier(target, request, limits).catch(ignoreFailure) : undefined;
       }
       // An empty reply shows that the earlier attempts have leased nothing.
-      const must_look_up = reply === null && (is_in_doubt || (is_repeated && has_one_partition));
-      const found = must_look_up ? await this.#leaser.findEarlier(target, request, options) : undefined;
-      if (found !== undefined) return found;
-      moved_to = subscribed.moved_to;
+      if (reply === null && (is_lost || is_in_doubt)) leased = await this.#leaser.findEarlier(target, request, options);
+      reported = moved_to;
     }
-    return (
-      (await this.#leaser.leaseWhenReady(target, request, wait, options, moved_to)) ??
-      // This also finds the messages that a short wait has missed, and reports a failure that the watches have hidden.
-      (await this.#leaser.leaseFromAny(target, request, options))
-    );
+    return leased;
   }
 
   /**

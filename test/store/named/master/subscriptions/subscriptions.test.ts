@@ -410,3 +410,16 @@ test('receives for several partitions miss no message and lease none unseen, alt
   });
   await fc.assert(property, { numRuns: IS_FULL ? 100 : 4 });
 });
+
+test('long waits that end together ask each partition once', async (t) => {
+  const { clock, run, connectThrough } = await start(t, { partitions: 4 });
+  const methods: string[] = [];
+  const gateway = connectThrough((method, forward) => {
+    methods.push(method);
+    return forward();
+  });
+  const waits = numbered(200).map(() => gateway.receive('q', { wait_ms: 30_000 }));
+  await clock.advance(31_000);
+  t.deepEqual((await run(Promise.all(waits))).flat(), []);
+  t.is(methods.filter((method) => method === 'Lease').length, 4);
+});
