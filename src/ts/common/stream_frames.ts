@@ -27,6 +27,7 @@ export const FrameKind = {
   CANCEL: 8,
   CONFIRM: 9,
   CREDIT: 10,
+  WATCH: 11,
 } as const;
 
 /** The last part of the path of the HTTP route that each kind of call runs. */

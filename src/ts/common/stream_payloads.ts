@@ -110,4 +110,8 @@ export const PAYLOADS: Readonly<Record<number, Payloads>> = {
   [FrameKind.NACK]: SETTLE,
   [FrameKind.EXTEND]: SETTLE,
   [FrameKind.RELEASE]: SETTLE,
+  [FrameKind.WATCH]: {
+    call: SETTLE.call,
+    reply: new Table({ revoked: [1, 'uint', 'list'], aborted: [2, 'uint', 'list'] }),
+  },
 };

@@ -9,6 +9,7 @@ import type { Receiving, Subscription } from './transport/endpoint.js';
 import type { Transport } from './transport/transport.js';
 import { pathOf, type ReceivedJson } from './wire.js';
 import { Lease, type Settlers } from './working/lease.js';
+import { LeaseWatch } from './working/lease_watch.js';
 import { Settler } from './working/settler.js';
 
 /** How long an aborted receive searches for the leases that it may have been granted. */
@@ -56,6 +57,7 @@ export class QueueLink {
       nack: settler('nack'),
       extend: settler('extend'),
       release: settler('release'),
+      watch: new LeaseWatch(transport, name),
     };
   }
 
@@ -95,7 +97,8 @@ export class QueueLink {
 
   /** Resolves once every send and settlement has its outcome. */
   async drain(): Promise<void> {
-    await Promise.all([this.sender, ...Object.values(this.#settlers)].map((each) => each.drain()));
+    const { ack, nack, extend, release } = this.#settlers;
+    await Promise.all([this.sender, ack, nack, extend, release].map((each) => each.drain()));
   }
 
   /** The reply may have been in flight when the client hung up. Repeating the request returns the same leases. */

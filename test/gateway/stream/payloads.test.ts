@@ -17,6 +17,7 @@ const TABLES: Record<string, Table> = {
   Results: tablesOf(FrameKind.SEND).reply,
   ReceiveCall: tablesOf(FrameKind.RECEIVE).call,
   Delivery: tablesOf(FrameKind.RECEIVE).reply,
+  Notices: tablesOf(FrameKind.WATCH).reply,
   SettleCall: tablesOf(FrameKind.ACK).call,
 };
 const bytes = fc.uint8Array({ maxLength: 200 }).map((each) => Buffer.from(each));

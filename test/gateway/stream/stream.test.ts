@@ -286,6 +286,7 @@ test.serial('a grant for one group reaches no other group through a stream', asy
   for (const kind of ['ACK', 'NACK', 'EXTEND', 'RELEASE'] as const) {
     t.like(await stream.call(kind, 'orders', foreign), { status: 403 });
   }
+  t.like(await (await openStream2(t, gateway.url, bearer(secret))).call('WATCH', 'orders', foreign), { status: 403 });
   const [{ receipt }] = (await stream.call('SUBSCRIBE', 'orders', { group: 'billing' })).body.messages;
   const sending = { acks: [{ receipt, send: [{ queue: 'orders', body: 'b' }] }] };
   t.like(await stream.call('ACK', 'orders', sending), { status: 403 });

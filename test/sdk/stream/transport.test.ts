@@ -334,3 +334,50 @@ test.serial('a large batch is split to fit the stream, and a key that UTF-8 cann
   t.deepEqual(proxy.requests, []);
   await t.throwsAsync(queue.send('job', { key: '\ud800' }), { code: 'invalid_argument' });
 });
+
+for (const partitions of [1, 3]) {
+  test.serial(
+    `an abort and a cancellation reach running handlers without an extension, in ${partitions} partitions`,
+    async (t) => {
+      const proxy = await relay(t, api.url);
+      const settings = { ...SETTINGS, partitions, leaseMs: 3_600_000 };
+      const queue = await (await open(t, proxy.url, STREAM)).createQueue<string>(newName(), settings);
+      const reasons = new Map<string, string>();
+      const finish = gate();
+      const worker = queue.work(
+        async ({ body, signal }) => {
+          reasons.set(body, 'none');
+          signal.addEventListener('abort', () => reasons.set(body, signal.reason.code));
+          if (body !== 'quick') await finish.opened;
+        },
+        { concurrency: 4, onError: () => undefined },
+      );
+      const [, aborted, cancelled] = await queue.sendBatch(
+        ['quick', 'aborted', 'cancelled', 'kept'].map((body) => ({ body })),
+      );
+      await until(
+        'the leases are watched',
+        () => reasons.size === 4 && proxy.calls.flat().some(({ kind }) => kind === FrameKind.WATCH),
+      );
+      await api.call('POST', `/v1/queues/${queue.name}/messages/${aborted?.id}/abort`, {});
+      await until('the abort has arrived', () => reasons.get('aborted') !== 'none');
+      await queue.cancel(cancelled?.id ?? '');
+      await until('the revocation has arrived', () => reasons.get('cancelled') !== 'none');
+      finish.open();
+      await worker.close();
+      t.deepEqual(Object.fromEntries(reasons), {
+        quick: 'none',
+        aborted: 'abort_requested',
+        cancelled: 'lease_lost',
+        kept: 'none',
+      });
+      const kinds = () => proxy.calls.flat().map(({ kind }) => kind);
+      t.false(kinds().includes(FrameKind.EXTEND));
+      const count = (kind: number) => kinds().filter((each) => each === kind).length;
+      await until('every call has its last reply', () => {
+        const last = proxy.replies.flat().filter(({ continues }) => !continues).length;
+        return last === kinds().length - count(FrameKind.CANCEL) - count(FrameKind.CREDIT) - count(FrameKind.CONFIRM);
+      });
+    },
+  );
+}

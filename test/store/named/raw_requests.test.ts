@@ -86,6 +86,7 @@ async function validRequests() {
     CancelMessage: { target, id: 3 },
     FindMessage: { target, id: 1 },
     AwaitMessage: { target, id: 1, wait_ms: 1 },
+    WatchLeases: { target, ids: [2], leases: [2], wait_ms: 1 },
     RescheduleMessage: { target, id: 4, delay_ms: 1 },
     AbortMessage: { target, id: 4, reason: 'r' },
     RemoveMatchingDead: { target, reason: 'r', ids: [1], progress: { from: 1, before: 9, step: 1 } },

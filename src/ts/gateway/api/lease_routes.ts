@@ -12,7 +12,7 @@ import { listOfMessages } from './json_reply.js';
 import { MESSAGE_FIELDS, messageJson } from './message_json.js';
 import type { OperationCall } from './operation.js';
 import { invalidField, Problem, problemOf } from './problem.js';
-import { receiveMessages, subscribe } from './receive.js';
+import { receiveMessages, subscribe, watchLeases } from './receive.js';
 import { type Route, route } from './route.js';
 import { type Static, Type } from './schema.js';
 import { fromBase64, NewMessage, SEND_JSON_BYTES_MAX, toMessage } from './send_routes.js';
@@ -100,6 +100,16 @@ const Extended = Type.Object({
   ),
 });
 const SETTLE = { method: 'POST', access: RECEIVE, params: QueueParams, replies: { 200: Settled } } as const;
+
+/** A wait for the revocation or the abort of leases. Only the stream offers it. Other workers learn from `extend`. */
+export const WATCH_ROUTE = route({
+  url: '/v1/queues/:queue/watch',
+  name: 'watchLeases',
+  summary: 'Wait until a lease is revoked, or an abort of its message is requested',
+  body: Type.Object({ receipts }),
+  ...SETTLE,
+  handle: (call) => watchLeases(call, call.params.queue, call.body.receipts),
+});
 
 const { handle_id: _only_for_pubs, ...SENT_FIELDS } = NewMessage.properties;
 

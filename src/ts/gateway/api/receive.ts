@@ -1,10 +1,11 @@
-/** The operations that lease messages. They take and return decoded values. */
+/** The operations that lease messages and watch their leases. They take and return decoded values. */
 import { PhxError } from '../../errors.js';
 import { Decompression } from '../../protocol/compression.js';
 import { BATCH_BYTES_MAX } from '../../protocol/queues/limits.js';
 import { DEFAULT_GROUP } from '../../protocol/queues/settings.js';
+import type { LeaseNotices } from '../../store_client/queues/lease_watcher.js';
 import type { Message, ReceivedMessage, ReceiveOptions } from '../../store_client/queues/receiver.js';
-import { requireGroup } from './group_rights.js';
+import { requireGroup, requireReceipts } from './group_rights.js';
 import type { OperationCall } from './operation.js';
 
 /** A subscription repeats receives with this wait. */
@@ -39,6 +40,22 @@ export async function subscribe(
     const messages = await lease(call, queue, input, SUBSCRIPTION_WAIT_MS, SUBSCRIPTION_MASTER_WAIT_MS);
     if (messages.length > 0 || call.exchange.signal.aborted) return messages;
   }
+}
+
+/** Waits for a notice about running leases. Rejects if a receipt belongs to a group that the caller may not receive. */
+export async function watchLeases(
+  call: OperationCall,
+  queue: string,
+  receipts: readonly string[],
+): Promise<LeaseNotices> {
+  const { client, caller, exchange } = call;
+  if (!caller.may('receive', queue)) await requireReceipts(call, queue, receipts);
+  return exchange.whileWaiting(queue, () =>
+    client.watchLeases(queue, receipts, exchange.signal).catch((error: unknown) => {
+      noneIfAborted(error);
+      return { revoked: [], aborted: [] };
+    }),
+  );
 }
 
 async function lease(

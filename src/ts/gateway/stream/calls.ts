@@ -8,7 +8,7 @@ import type { NewLeases } from '../../store_client/queues/receiver.js';
 import { runRoute } from '../api/dispatch.js';
 import { type DecodedBody, Exchange } from '../api/exchange.js';
 import { encodeReply } from '../api/json_reply.js';
-import { SUBSCRIBE_ROUTE } from '../api/lease_routes.js';
+import { SUBSCRIBE_ROUTE, WATCH_ROUTE } from '../api/lease_routes.js';
 import { ApiError, problemOf, retryAfterS } from '../api/problem.js';
 import type { GatewayContext, RequestHead, Route } from '../api/route.js';
 import { ROUTES } from '../api/routes.js';
@@ -27,9 +27,9 @@ const JSON_ROUTES: ReadonlyMap<number, Route | undefined> = new Map(
   ]),
 );
 
-/** The same routes for version 2. Their schemas accept bytes as the `body` of a message. */
+/** The routes of version 2. Their schemas accept bytes as the `body` of a message. */
 const PROTOBUF_ROUTES: ReadonlyMap<number, Route | undefined> = new Map(
-  Array.from(JSON_ROUTES, ([kind, route]) => {
+  [...JSON_ROUTES, [FrameKind.WATCH, WATCH_ROUTE] as const].map(([kind, route]) => {
     const body = JSON.parse(JSON.stringify(route?.body, (name, schema) => (name === 'body' ? {} : schema)));
     return [kind, route && { ...route, body }];
   }),

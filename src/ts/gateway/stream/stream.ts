@@ -258,7 +258,7 @@ export class Stream {
   }
 }
 
-/** Whether a call may wait for messages. */
+/** Whether a call may wait for messages or a notice. */
 function waits({ kind }: Part): boolean {
-  return kind === FrameKind.RECEIVE || kind === FrameKind.SUBSCRIBE;
+  return kind === FrameKind.RECEIVE || kind === FrameKind.SUBSCRIBE || kind === FrameKind.WATCH;
 }

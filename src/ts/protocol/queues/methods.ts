@@ -76,6 +76,8 @@ export const QUEUE_METHODS = {
   FindMessage: { kind: 'read', request: 'MessageRequest', response: 'MessagesResponse' },
   AwaitMessage: { kind: 'read', request: 'MessageRequest', response: 'MessagesResponse',
     link_code: 9, waits: true, check_ms: 3_000 },
+  WatchLeases: { kind: 'read', request: 'WatchLeasesRequest', response: 'WatchLeasesResponse',
+    link_code: 10, waits: true, check_ms: 3_000 },
   RescheduleMessage: { kind: 'change', request: 'RescheduleRequest', response: 'CountResponse' },
   AbortMessage: { kind: 'change', request: 'AbortRequest', response: 'MessagesResponse' },
   RemoveMatchingDead: { kind: 'change', request: 'MatchingDeadRequest', response: 'ScanResponse' },

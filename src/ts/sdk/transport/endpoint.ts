@@ -8,6 +8,7 @@ import { abortError, argumentError, PhxQueueError } from '../errors.js';
 import { onAbort } from '../waiting.js';
 import { Connector, diagnose, type TlsOptions } from './connector.js';
 import { badReply, REPLY_BYTES_MAX, type ReplyHead, readReply } from './reply.js';
+import type { CallName } from './stream.js';
 import { StreamOpener, type StreamTarget, type TransportName } from './stream_opener.js';
 
 /** An idle connection is closed after this time, or earlier if the server announces a shorter one. */
@@ -97,6 +98,11 @@ export class Endpoint {
   /** Resolves to the reply: parsed if it is JSON, undefined if it is empty, and otherwise as text. */
   send(attempt: Attempt): Promise<unknown> {
     return this.#streams?.send(attempt, (each) => this.#overHttp(each)) ?? this.#overHttp(attempt);
+  }
+
+  /** See `StreamOpener.sendIfOpen`. */
+  sendOnStream(call: CallName, attempt: Attempt): Promise<unknown> | undefined {
+    return this.#streams?.sendIfOpen(call, attempt);
   }
 
   /** The name that the node gave when its stream last opened. */

@@ -94,6 +94,14 @@ export class StreamOpener {
     });
   }
 
+  /** Sends a call that neither HTTP nor version 1 has. Returns undefined unless a stream can take it now. */
+  sendIfOpen(call: CallName, attempt: Attempt): Promise<unknown> | undefined {
+    const stream = this.#stream;
+    return stream?.is_usable && stream.version.number > 1
+      ? stream.send(call, attempt, this.#body_bytes_max)
+      : undefined;
+  }
+
   /** Whether a stream is open. */
   get is_open(): boolean {
     return this.#stream?.is_usable === true;

@@ -2,11 +2,13 @@
 import { randomUUID } from 'node:crypto';
 import { Backoff, type BackoffLimits } from '../../common/backoff.js';
 import { type Logger, SILENT_LOGGER } from '../../common/logger.js';
+import { FrameKind } from '../../common/stream_frames.js';
 import { TIMER_MS_MAX } from '../../common/timers.js';
 import { cleanValue } from '../../common/typed_values.js';
 import { now, STALL_MS_MIN } from '../clock.js';
 import { abortError, argumentError, closedError, isTransient, PhxQueueError, withOutcome } from '../errors.js';
 import { pause } from '../waiting.js';
+import { pathOf } from '../wire.js';
 import { diagnose, isTlsFailure, type TlsOptions } from './connector.js';
 import { Endpoint, type Receiving } from './endpoint.js';
 import { Leaders } from './leaders.js';
@@ -20,6 +22,8 @@ export const TIMEOUT_MS = 30_000;
 export const FAILOVER_MS = 5_000;
 /** A call returns from a silent leader to the usual server after this long, which is about the time of an election. */
 const LEADER_PATIENCE_MS = 1_000;
+/** A server ends a WATCH well before this. */
+const WATCH_MS_MAX = 60_000;
 const REPEATABLE_METHODS: ReadonlySet<string> = new Set(['GET', 'PUT', 'PATCH']);
 
 /** Options of a `Transport`. `ConnectOptions` explains them. */
@@ -186,6 +190,15 @@ export class Transport {
         await pause(pause_ms, signal, this.#closed.signal);
       }
     }
+  }
+
+  /** Makes one WATCH call. Resolves to undefined if it fails, or if no stream can carry it. */
+  async watch<Reply>(queue: string, body: object, signal: AbortSignal): Promise<Reply | undefined> {
+    const path = pathOf(queue, 'receive');
+    const attempt = { method: 'POST', path, headers: this.#headers, body, timeout_ms: WATCH_MS_MAX, signal };
+    const endpoint = this.#leaders.endpointFor(path) ?? this.#current;
+    const call = endpoint.sendOnStream({ kind: FrameKind.WATCH, queue }, attempt);
+    return (await call?.catch(() => undefined)) as Reply | undefined;
   }
 
   /** Applies `failFast` to all requests from now on, including those in progress. */

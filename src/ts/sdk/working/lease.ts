@@ -13,8 +13,8 @@ const CERTAIN_SHARE = 1 / 4;
 /** An action that ends a lease. */
 export type Settlement = 'ack' | 'nack' | 'release';
 
-/** The settlers of one queue. */
-export type Settlers = Readonly<Record<Settlement | 'extend', Settler>>;
+/** The settlers of one queue, and the watch over its running leases. */
+export type Settlers = Readonly<Record<Settlement | 'extend', Settler> & { watch?: { add(lease: Lease): void } }>;
 
 /** The client's view of one delivery. All times are by `now()`. */
 export class Lease {
@@ -59,6 +59,7 @@ export class Lease {
 
   /** Fires with `abort_request` or `abort_reason`. It is created on demand, because it is expensive. */
   get signal(): AbortSignal {
+    if (this.#controller === undefined && this.is_kept) this.#settlers.watch?.add(this);
     this.#controller ??= new AbortController();
     const reason = this.abort_request ?? this.abort_reason;
     if (reason !== undefined) this.#controller.abort(reason);

@@ -27,6 +27,7 @@ import { PushMethods } from './master/push/push_methods.js';
 import { sendReturned } from './master/results/returner.js';
 import { StatusMethods } from './master/results/status_methods.js';
 import { ScheduleService } from './master/schedules/service.js';
+import { LeaseWatches } from './master/subscriptions/lease_watches.js';
 import { Subscriptions } from './master/subscriptions/subscriptions.js';
 import { RecordReader } from './record_reader.js';
 import type { PartitionListener } from './replicated/leases/feature.js';
@@ -51,6 +52,7 @@ export class NamedQueues implements PartitionListener {
   readonly connection: QueueConnection;
   readonly status: StatusMethods;
   readonly reconciler: Reconciler;
+  readonly #lease_watches: LeaseWatches;
   readonly #keys: KeyMethods;
   readonly #rates: RateLimits;
   readonly #catalog: CatalogMaster;
@@ -86,6 +88,7 @@ export class NamedQueues implements PartitionListener {
     this.connection = connection;
     this.#forwarder = new Forwarder(context, connection, reader);
     this.status = new StatusMethods(context, this.#forwarder, reader, rates);
+    this.#lease_watches = new LeaseWatches(context);
     this.#rates = rates;
     this.#catalog = new CatalogMaster(context, connection);
     this.reconciler = new Reconciler(context, connection, this.#catalog);
@@ -102,6 +105,7 @@ export class NamedQueues implements PartitionListener {
       Confirm: (target, request) => subscriptions.confirm(target, request),
       Settle: (target, request) => leasing.settle(target, request),
       Watch: (target, request, caller) => watches.watch(target, request, caller),
+      WatchLeases: (target, request, caller) => this.#lease_watches.watch(target, request, caller),
       GetTotals: () => ledTotals(context, watches),
       TakeRate(target, { wanted }) {
         const partition = context.partition(target);
@@ -165,6 +169,7 @@ export class NamedQueues implements PartitionListener {
   /** Answers all watches, so that a shutdown need not wait for them. */
   endWatches(): void {
     this.watches.close();
+    this.#lease_watches.close();
     this.status.waits.close();
     this.#keys.close();
   }
@@ -203,7 +208,10 @@ export class NamedQueues implements PartitionListener {
       this.#copier.check(partition);
       this.#schedules.check(partition);
     }
-    for (const queue_uid of queue_uids) this.watches.changed(queue_uid);
+    for (const queue_uid of queue_uids) {
+      this.watches.changed(queue_uid);
+      this.#lease_watches.changed(queue_uid);
+    }
   }
 
   #poll(): void {
@@ -221,6 +229,7 @@ export class NamedQueues implements PartitionListener {
       this.#sweep(used.filter((paxos_group) => is_sweep || gained.includes(paxos_group)));
       // A change is hidden from the watches if it happens while this replica briefly is not master.
       if (is_sweep || changed.length > 0) this.watches.recheck();
+      if (changed.length > 0) this.#lease_watches.recheck();
       this.status.waits.sweep();
       if (!is_sweep) return;
       this.context.holders.sweep();

@@ -14,6 +14,7 @@ import { AdminClient } from './admin_client.js';
 import { CatalogClient } from './catalog_client.js';
 import { QueueConnection, type Topology } from './connection.js';
 import { DirectCalls, type OwnStore } from './direct_calls.js';
+import { type LeaseNotices, watchLeases } from './lease_watcher.js';
 import { type ReceivedMessage, type ReceiveOptions, Receiver } from './receiver.js';
 import { ScheduleClient } from './schedule_client.js';
 import { type OutgoingMessage, PartitionSender, type SendOptions, type SendResult } from './sender.js';
@@ -67,6 +68,8 @@ export class QueueClient {
   /** Declares, pauses, runs and deletes schedules. */
   readonly schedules: ScheduleClient;
   readonly #connection: QueueConnection;
+  /** Makes the calls that a store holds for long. */
+  readonly #waiting: QueueConnection;
   readonly #sender: PartitionSender;
   readonly #receiver: Receiver;
   readonly #own_clients: RpcClient[] = [];
@@ -97,11 +100,8 @@ export class QueueClient {
     this.catalog = new CatalogClient(connection);
     this.leases = new Settler(connection, this.catalog);
     const watch_rpc = connect(WATCH_CONNECTIONS_MAX);
-    this.status = new StatusClient(
-      connection,
-      new QueueConnection({ rpc: watch_rpc, direct, topology, environment }),
-      this.catalog,
-    );
+    this.#waiting = new QueueConnection({ rpc: watch_rpc, direct, topology, environment });
+    this.status = new StatusClient(connection, this.#waiting, this.catalog);
     this.admin = new AdminClient(connection, this.catalog, this.status);
     this.sources = new SourceClient(connection, this.catalog);
     this.waiting_sends = new WaitingSendClient(connection, this.catalog);
@@ -123,6 +123,11 @@ export class QueueClient {
   /** Leases messages, and waits for some if `wait_ms` is set. */
   receive(queue: string, options?: ReceiveOptions): Promise<ReceivedMessage[]> {
     return this.#receiver.receive(queue, options);
+  }
+
+  /** Waits up to 30 s until the lease of a receipt is revoked, or an abort of its message is requested. */
+  watchLeases(name: string, receipts: readonly string[], signal: AbortSignal): Promise<LeaseNotices> {
+    return this.catalog.withQueue(name, { signal }, (queue) => watchLeases(this.#waiting, queue, receipts, signal));
   }
 
   /** The name by which clients know the node of `own_replica`, if that option is set. */

@@ -46,6 +46,7 @@ type AdminMethod = Exclude<
   | 'Unsubscribe'
   | 'Confirm'
   | 'Watch'
+  | 'WatchLeases'
   | 'Settle'
   | 'TakeRate'
   | 'GetTotals'
