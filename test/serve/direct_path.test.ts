@@ -9,12 +9,12 @@ import { lineLogger } from '../../src/ts/common/logger.js';
 import { RpcClient } from '../../src/ts/rpc/client/client.js';
 import { ClientLink } from '../../src/ts/rpc/client/link.js';
 import { rpc_events } from '../../src/ts/rpc/events.js';
-import { connect } from '../../src/ts/sdk/client.js';
+import { connect, textCodec } from '../../src/ts/sdk/client.js';
 import { startNode } from '../../src/ts/serve/node.js';
 
 const MESSAGES = 20;
 
-test.serial('a message gets from send to ack without an encoded RPC or a message between threads', async (t) => {
+test.serial('a message gets from send to ack without JSON, an encoded RPC or a message between threads', async (t) => {
   const data = await mkdtemp(join(tmpdir(), 'phxqueue-'));
   const lines: string[] = [];
   const posts = [mock.method(Worker.prototype, 'postMessage'), mock.method(MessagePort.prototype, 'postMessage')];
@@ -39,18 +39,31 @@ test.serial('a message gets from send to ack without an encoded RPC or a message
   t.true(lines.some((line) => /^audit action=CreateQueue result=0/.test(line)));
   for (const each of [over_http, over_link]) each.mock.resetCalls();
 
-  const jobs = client.queue<number>('jobs');
+  const jobs = client.queue('jobs', { codec: textCodec });
+  const [parse, stringify] = [mock.method(JSON, 'parse'), mock.method(JSON, 'stringify')];
+  t.teardown(() => {
+    for (const each of [parse, stringify]) each.mock.restore();
+  });
   let onHandled = (_body: number): void => undefined;
-  const worker = jobs.work(({ body }) => onHandled(body), { concurrency: 1 });
+  const worker = jobs.work(({ body }) => onHandled(Number(body)), { concurrency: 1 });
   for (let sent = 0; sent < MESSAGES; sent += 1) {
     const handled = new Promise((resolve) => {
       onHandled = resolve;
     });
-    await jobs.send(sent);
+    await jobs.send(String(sent));
     t.is(await handled, sent);
   }
   await worker.close();
 
+  // The status of the cluster is JSON too, and has none of these fields.
+  const texts = [
+    ...parse.mock.calls.map((call) => call.arguments[0]),
+    ...stringify.mock.calls.map((call) => call.result),
+  ];
+  t.deepEqual(
+    texts.filter((text) => /"(?:messages|results|receipts?|request_id|body)":/.test(String(text))),
+    [],
+  );
   // These run in the background, whether or not there are messages.
   const is_background = /^(?:WatchKeys|ClaimPushes|GetTotals|Status|ListPartitions)$/;
   const methods = over_http.mock.calls.map((call) => call.arguments[2]).filter((name) => !is_background.test(name));
