@@ -74,7 +74,9 @@ export function followUpCases(url: string): void {
     await orders.sendBatch(range(70).map((at) => ({ body: at + 1, key: String((at + 1) % 7) })));
     await until('all are sent', async () => (await countRows(pool, 'phxqueue.follow_ups where is_sent')) === 70);
     await assertNumbers(t, shipments, 70);
-    t.is((await shipments.sources()).length, 1);
+    const sources = await shipments.sources();
+    t.is(sources.length, 1);
+    await t.throwsAsync(shipments.source(sources[0]?.id ?? '').delete(), { message: /force/ });
   });
 
   postgresTest('a repeated delivery sends its follow-ups again only if their queue has lost them', async (t) => {
@@ -95,6 +97,35 @@ export function followUpCases(url: string): void {
     await deliver(first, [8, 1]);
     await deliver(first, [8, 1]);
   });
+
+  postgresTest(
+    'lost follow-ups are sent again before new ones, around the number of one that was set aside',
+    async (t) => {
+      const [pool, { client, orders }] = [await installedPool(t), await setUp(t)];
+      const small = await client.createQueue<string>(newName(), { maxBytes: 100_000 });
+      const forward = async (...bodies: string[]): Promise<void> => {
+        await orders.send(1);
+        await inbox.once(pool, (message) => {
+          for (const body of bodies) message.sendOnAck(small, body);
+        })(await receiveOne(orders));
+        await until('all are sent', async () => (await countRows(pool, 'phxqueue.follow_ups where not is_sent')) === 0);
+      };
+      await forward('a', 'b'.repeat(200_000), 'c');
+      await forward('d');
+      // This is what a restore to before the first row leaves.
+      await small.group().purge();
+      const [{ id = '' } = {}] = await small.sources();
+      await small.source(id).delete({ force: true });
+      await forward('e');
+      t.deepEqual(await readyBodies(small), ['a', 'c', 'd', 'e']);
+      const { rows } = await pool.query('select max(sequence)::float8 as last from phxqueue.follow_ups');
+      t.like(await small.sources(), [{ id, storedThrough: rows[0].last }]);
+      await small.group().purge();
+      await pool.query('update phxqueue.follow_ups set is_sent = false');
+      await forward('f');
+      t.deepEqual(await readyBodies(small), ['f']);
+    },
+  );
 
   postgresTest('follow-ups get new numbers after the database has gone back', async (t) => {
     const [pool, { orders, shipments }] = [await installedPool(t), await setUp(t)];

@@ -2,8 +2,9 @@
 import type { ExecutionContext } from 'ava';
 import pg from 'pg';
 import { assert } from '../../src/ts/errors.js';
-import type { Message, Queue } from '../../src/ts/index.js';
+import type { Queue } from '../../src/ts/index.js';
 import { type InboxHandler, inbox } from '../../src/ts/postgres.js';
+import { Message } from '../../src/ts/sdk/working/message.js';
 import { gate, newName, open, readyBodies, SETTINGS } from '../sdk/client/fixture.js';
 import { assertEventually, TEST_TIMEOUT_MS, until } from '../support/waiting.js';
 import { countRows, installedPool, postgresTest } from './fixture.js';
@@ -132,6 +133,20 @@ export function inboxCases(url: string): void {
     await handler(finishing);
     await handler(finishing);
     t.is(await countRows(pool, 'bookings'), 2);
+  });
+
+  postgresTest('a handler that returns after a request to abort commits, unless its lease is lost too', async (t) => {
+    const { pool, queue } = await setUp(t);
+    const handle = inbox.once(pool, async (message: Message<number>, tx) => {
+      Message.leaseOf(message).notify('abort_requested');
+      t.like(message.signal.reason, { code: 'abort_requested' });
+      await book(message, tx);
+      if (message.body === 2) Message.leaseOf(message).notify('revoked');
+    });
+    await queue.sendBatch([{ body: 1 }, { body: 2 }]);
+    await handle(await receiveOne(queue));
+    await t.throwsAsync(handle(await receiveOne(queue)), { code: 'lease_lost' });
+    t.deepEqual((await pool.query('select number from bookings')).rows, [{ number: 1 }]);
   });
 
   postgresTest('a handler that hangs beyond its time loses its transaction', async (t) => {

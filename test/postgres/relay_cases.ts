@@ -79,6 +79,25 @@ export function relayCases(url: string): void {
     await assertEventually(t, () => idOf(0), undefined);
   });
 
+  postgresTest('get, result and cancel take an outboxId on the client of a relay, or after attach', async (t) => {
+    const { pool, client, queue } = await setUp(t);
+    const [first, second] = [await outbox.send(pool, queue, 1), await outbox.send(pool, queue, 2)];
+    const other = await open(t, url);
+    const same = other.queue(queue.name);
+    await t.throwsAsync(same.get(first.outboxId), { code: 'message_not_found', message: /outbox\.attach/ });
+    outbox.attach(pool, other);
+    await t.throwsAsync(same.get(first.outboxId), { code: 'message_not_found', message: /has not sent/ });
+    await t.throwsAsync(same.result(first.outboxId, { timeoutMs: 1 }), { code: 'timeout' });
+    const result = same.result(first.outboxId, { timeoutMs: 0 });
+    startRelay(t, pool, client);
+    await untilRelayed(pool);
+    t.is((await queue.get(first.outboxId)).body, 1);
+    await queue.cancel(second.outboxId);
+    t.deepEqual(await readyBodies(queue), [1]);
+    queue.work(() => undefined);
+    await t.notThrowsAsync(result);
+  });
+
   postgresTest('the relay works with a schema that has not been migrated', async (t) => {
     const { pool, client, queue } = await setUp(t);
     await pool.query('drop table phxqueue.message_ids');

@@ -4,9 +4,14 @@ import type { ExecutionContext } from 'ava';
 import { freePorts } from '../../harness/free_ports.js';
 import { findProgram } from '../../harness/postgres.js';
 import { ServeCluster } from '../../harness/serve_cluster.js';
+import { addStore, startFirstNode, startJoining } from '../../harness/serve_stores.js';
+import type { Client } from '../../src/ts/index.js';
 import { inbox, outbox } from '../../src/ts/postgres.js';
 import { PHXQUEUE, Run } from '../cli/phxqueue/fixture.js';
+import { problem, proxy } from '../sdk/client/fake_server.js';
 import { open, readyBodies, SETTINGS } from '../sdk/client/fixture.js';
+import { startCluster } from '../serve/fixture.js';
+import { cli, untilStores, writeFolder } from '../serve/stores_fixture.js';
 import { assertEventually, until } from '../support/waiting.js';
 import {
   assertNumbers,
@@ -79,6 +84,69 @@ for (const is_busy of [true, false]) {
       t.deepEqual(await outbox.failed(pool), []);
     },
   );
+}
+
+for (const [part, stores] of [
+  ['the cluster', [1]],
+  ['one of two stores', [1, 2]],
+] as const) {
+  fullPostgresTest(`idle workers send exactly the follow-ups that are missing after ${part} is restored`, async (t) => {
+    const cluster = await startCluster(t, { nodes: 0 });
+    const first = await startFirstNode(cluster);
+    const [node = first] = stores.length > 1 ? await addStore(cluster) : [];
+    await untilStores([first], stores);
+    const [pool, client] = [await installedPool(t), await open(t, first.url)];
+    const orders = await client.createQueue<number>('orders', { stores: [1], ...SETTINGS });
+    const options = { partitions: 4, stores: [...stores], ...SETTINGS };
+    // The backup has a part of the source of `known`, and nothing of that of `unknown`.
+    for (const name of ['known', 'unknown']) await client.createQueue(name, options);
+    let is_cut_off = false;
+    const faulty = await proxy(t, first.url, ({ path }, forward) =>
+      is_cut_off && path.endsWith('/messages') ? problem(409, 'conflict') : forward(),
+    );
+    const workWith = (own: Client) =>
+      own.queue<number>('orders').work(
+        inbox.once<number, void>(pool, (message) => {
+          const send = (queue: string, body: number) =>
+            message.sendOnAck(own.queue(queue), body, { key: `${body % 7}` });
+          send('known', message.body);
+          if (message.body > 10) send('unknown', message.body - 10);
+        }),
+      );
+    const working = await open(t, faulty.url);
+    workWith(working);
+    const handle = async (from: number, through: number): Promise<void> => {
+      for (let number = from; number <= through; number += 1) await orders.result((await orders.send(number)).id);
+    };
+    const untilSent = (): Promise<void> =>
+      until('all are sent', async () => (await countRows(pool, 'phxqueue.follow_ups where not is_sent')) === 0);
+    await handle(1, 10);
+    await untilSent();
+    is_cut_off = true;
+    await handle(11, 20);
+    const backup = join(cluster.folder, 'backup');
+    await cli(first, 'backup', 'create', backup).succeeded();
+    is_cut_off = false;
+    await handle(21, 30);
+    await untilSent();
+    await working.close();
+
+    await node.kill();
+    const restored = await cluster.newNode();
+    await writeFolder(restored, 'backup', 'restore', backup, ...(node === first ? [] : ['--store', '2', '--rejoin']));
+    await (node === first ? restored.start([]) : startJoining(restored, first)).ready();
+    await untilStores([restored], stores);
+    // Two workers notice the loss at once.
+    const clients = [await open(t, restored.url), await open(t, restored.url)] as const;
+    for (const each of clients) workWith(each);
+    const [known, unknown] = [clients[0].queue('known'), clients[0].queue('unknown')];
+    await until('both queues are complete', async () => {
+      return (await readyBodies(known)).length >= 30 && (await readyBodies(unknown)).length >= 20;
+    });
+    await untilSent();
+    await assertNumbers(t, known, 30);
+    await assertNumbers(t, unknown, 20);
+  });
 }
 
 for (const kind of ['a dump', 'a copy of its files', 'a promoted standby']) {

@@ -2,6 +2,9 @@
 import { BATCH_MESSAGES_MAX } from '../common/api_limits.js';
 import { BATCH_JSON_BYTES_MAX, BY_INDEX, LOCK_CLASS } from './relay_functions.js';
 
+/** The SQL for the id of a new source. A gateway deletes such a source only with `force`. */
+export const NEW_SOURCE = "'phxqueue-inbox-' || gen_random_uuid()";
+
 /** The SQL that creates the table and its function. */
 export const FOLLOW_UP_FUNCTIONS: string = `
 create table phxqueue.follow_ups (
@@ -23,6 +26,7 @@ create index on phxqueue.follow_ups (queue, is_sent, sequence, id);
 create index on phxqueue.follow_ups (message_id);
 create index on phxqueue.follow_ups (from_queue) where not is_sent;
 create index on phxqueue.follow_ups (expires_at) where is_sent;
+create index on phxqueue.follow_ups (from_queue, source, sequence) where is_sent;
 
 -- Returns the next follow-ups to send to a queue, and numbers new ones only if every numbered one is sent.
 create function phxqueue.next_follow_ups(name text, rows_max integer) returns json language plpgsql ${BY_INDEX} as $$
@@ -34,10 +38,17 @@ declare
 begin
   perform pg_advisory_xact_lock(${LOCK_CLASS + 1}, hashtext(name));
   loop
-    with head as (
-      select * from phxqueue.follow_ups where queue = name and not is_sent and sequence is not null
-      order by sequence limit rows_max
-    ), oldest as (select source, sequence from head order by sequence limit 1)
+    -- After a restore, the rows of many batches are unsent again. The numbers of one request must be consecutive.
+    with oldest as (
+      select source, sequence from phxqueue.follow_ups where queue = name and not is_sent and sequence is not null
+      order by sequence limit 1
+    ), head as (
+      select * from (
+        select f.sequence, f.message, f.sequence - o.sequence + 1 - row_number() over (order by f.sequence) as skipped
+        from oldest o, phxqueue.follow_ups f where f.queue = name and not f.is_sent and f.source = o.source
+          and f.sequence between o.sequence and o.sequence + rows_max - 1
+      ) unsent where skipped = 0
+    )
     select json_build_object('id', source, 'first', sequence,
       'messages', (select json_agg(message order by sequence) from head), 'is_last', is_last,
       'previous', coalesce((
@@ -50,7 +61,7 @@ begin
     start := greatest(latest.sequence + ${BATCH_MESSAGES_MAX}, extract(epoch from clock_timestamp()) * 1000000);
     -- A source is deleted with its last row, so one that is about to expire gets no more.
     if latest.epoch is distinct from phxqueue.epoch() or latest.expires_at < now() + interval '10 min' then
-      latest.source := 'inbox-' || gen_random_uuid();
+      latest.source := ${NEW_SOURCE};
     end if;
     -- The cluster must never see a number that a crash of the database can take back.
     if current_setting('synchronous_commit') = 'off' then set local synchronous_commit = local; end if;

@@ -7,8 +7,10 @@ import { PhxQueueError } from '../sdk/errors.js';
 import { Source } from '../sdk/sending/source.js';
 import type { Session } from '../sdk/session.js';
 import { pause } from '../sdk/waiting.js';
+import { pathOf } from '../sdk/wire.js';
 import { isAboutRows, type NumberedBatch, postBatch, withoutNul } from './batch.js';
 import { ignoreError, mayInsert, type Queryable, runQuery, selectRows } from './database.js';
+import { NEW_SOURCE } from './follow_up_functions.js';
 import { QUEUE_REFUSALS } from './queue_relay.js';
 import { CHUNK_ROWS_MAX } from './relay_functions.js';
 
@@ -28,7 +30,20 @@ const INSERT = `insert into phxqueue.follow_ups (message_id, from_queue, group_n
 const UNSENT = 'queue = $1 and not is_sent and source = $2 and sequence is not null';
 const CONFIRM = `update phxqueue.follow_ups set is_sent = true, expires_at = greatest(expires_at, now() + interval '1 h')
   where ${UNSENT} and sequence < $3`;
-const CHANGE_SOURCE = `update phxqueue.follow_ups set source = (select 'inbox-' || gen_random_uuid()) where ${UNSENT}`;
+/** For a source that the queue will never know, because some of its rows went to an older queue of that name. */
+const CHANGE_SOURCE = `update phxqueue.follow_ups set source = (select ${NEW_SOURCE}) where ${UNSENT} and exists (
+  select from phxqueue.follow_ups where queue = $1 and is_sent and source = $2 and created_at <= $3)`;
+/** The rows keep their numbers, so that a partition that has not gone back discards those that it has. */
+const REWIND = `update phxqueue.follow_ups set is_sent = false where id = any(array(
+    select id from phxqueue.follow_ups where queue = $1 and is_sent and source = $2 and sequence > $3 and created_at > $4
+    order by sequence desc limit ${CHUNK_ROWS_MAX} for update))
+  returning 1`;
+/** The last sent row of each source, with one index lookup for each. */
+const LAST_SENT = `with recursive last as (
+    select f.* from unnest($1::text[]) as given(name), lateral (${lastSent('from_queue = name')}) f
+    union all
+    select f.* from last, lateral (${lastSent('from_queue = last.from_queue and source < last.source')}) f
+  ) select * from last`;
 const SET_ASIDE = `with taken as (delete from phxqueue.follow_ups where ${UNSENT} and sequence = $3 returning *)
   insert into phxqueue.failed (id, queue, message, created_at, code, error)
   select 0, queue, message, created_at, $4, $5 from taken`;
@@ -46,6 +61,14 @@ const DELETE_OLD = `with gone as (
       where queue = s.queue and is_sent and sequence < s.last and id not in (select id from gone)
       order by sequence desc limit 1)
     and not exists (select from phxqueue.follow_ups where queue = s.queue and not is_sent and source = s.source)`;
+
+/** A row that its queue has confirmed. */
+interface SentRow {
+  readonly queue: string;
+  readonly source: string;
+  readonly sequence: number;
+  readonly created_at?: string;
+}
 
 /** The sends to one queue: the pass in progress, and the one that waits for it. */
 interface Passes {
@@ -98,30 +121,46 @@ export class FollowUps {
     return [...new Set(queues)];
   }
 
-  /** Makes the follow-ups of a row of the inbox unsent again if their queue lacks them, as it may after a restore. */
+  /** Makes the follow-ups of a row of the inbox unsent again if their queue lacks them, even a newer one of its name. */
   async takeBackLost(row: string[]): Promise<void> {
-    const select = `select queue, source, array_agg(id) as ids from phxqueue.follow_ups
+    const select = `select queue, source, max(sequence) as sequence, array_agg(id) as ids from phxqueue.follow_ups
       where message_id = $1 and from_queue = $2 and group_name = $3 and is_sent group by queue, source`;
     const lost = `update phxqueue.follow_ups set is_sent = false, source = null, sequence = null
-      where id = any($1) and is_sent and source = $2 and sequence > $3`;
-    // The rows are read first, so that the cluster's mark can be lower only if the cluster has gone back.
-    const sent = await selectRows<{ queue: string; source: string; ids: number[] }>(this.#pool, select, row);
-    for (const { queue, source, ids } of sent) {
-      const { storedThrough } = await this.#source(queue, source).info();
-      await runQuery(this.#pool, lost, [ids, source, storedThrough]);
+      where id = any($1) and is_sent and source = $2 and created_at <= $3`;
+    for (const sent of await selectRows<SentRow & { ids: number[] }>(this.#pool, select, row)) {
+      const queue_created_at = await this.#rewind(sent);
+      if (queue_created_at !== undefined) await runQuery(this.#pool, lost, [sent.ids, sent.source, queue_created_at]);
     }
+  }
+
+  /**
+   * Makes the rows of a source unsent again that their queue has lost in a restore. If the queue does not know the
+   * source, this leaves out the rows that are older than the queue, and resolves to the time of its creation.
+   */
+  async #rewind({ queue, source, sequence, created_at }: SentRow): Promise<string | undefined> {
+    // The row was read first, so the cluster's mark can be lower only if the cluster has gone back.
+    const { storedThrough, highestSequence } = await this.#source(queue, source).info();
+    if (storedThrough >= sequence) return undefined;
+    const info =
+      highestSequence > 0 ? undefined : await this.#session.request<{ created_at: string }>('GET', pathOf(queue));
+    if (info && created_at && Date.parse(created_at) <= Date.parse(info.created_at)) return info.created_at;
+    const values = [queue, source, storedThrough, info?.created_at ?? 'epoch'];
+    for (let count = CHUNK_ROWS_MAX; count === CHUNK_ROWS_MAX; ) {
+      count = (await runQuery(this.#pool, REWIND, values)).rows.length;
+      if (count > 0) this.#session.logger.warn({ queue, rows: count }, 'queue lacks follow-ups, sending them again');
+    }
+    return info?.created_at;
   }
 
   /** Sends the committed follow-ups of some queues. It rejects only if a queue refuses them until an operator acts. */
   async send(queues: readonly string[]): Promise<void> {
-    const ended = new AbortController();
     const sending = queues.map((queue) =>
       this.#pass(queue).catch((error: unknown) => {
-        if (error instanceof PhxQueueError && QUEUE_REFUSALS.includes(error.code)) throw error;
+        if (isQueueRefusal(error)) throw error;
         this.#report(error, queue);
       }),
     );
-    await Promise.race([Promise.all(sending), pause(WAIT_MS_MAX, ended.signal)]).finally(() => ended.abort());
+    await inTime(sending);
   }
 
   /** Resolves after a pass that begins after this call. Concurrent calls share it. */
@@ -152,8 +191,8 @@ export class FollowUps {
         if (batch.is_last) return;
         rows_max = Math.min(2 * rows_max, BATCH_MESSAGES_MAX);
       } else if (error.code === 'source_behind' && previous > 0) {
-        // The old source keeps its mark, which shows `takeBackLost` what the queue lacks.
-        await runQuery(this.#pool, CHANGE_SOURCE, [queue, id]);
+        const queue_created_at = await this.#rewind({ queue, source: id, sequence: previous });
+        if (queue_created_at !== undefined) await runQuery(this.#pool, CHANGE_SOURCE, [queue, id, queue_created_at]);
       } else if (messages.length > 1 && (isAboutRows(error) || error.code.endsWith('_full'))) {
         rows_max = Math.ceil(messages.length / 2);
       } else if (isAboutRows(error)) {
@@ -177,8 +216,14 @@ export class FollowUps {
   /** Resolves to true if it has found no work. */
   async #sweep(): Promise<boolean> {
     if (!(await this.#hasTable(this.#pool))) return true;
+    const from_queues = [[...this.#from_queues]];
+    // No delivery brings back the follow-ups whose ack was in a backup, so look for them even while nothing is sent.
+    const checks = (await selectRows<SentRow>(this.#pool, LAST_SENT, from_queues)).map((sent) =>
+      this.#rewind(sent).catch((error: unknown) => isQueueRefusal(error) || this.#report(error, sent.queue)),
+    );
+    await inTime(checks);
     const select = 'select distinct queue from phxqueue.follow_ups where not is_sent and from_queue = any($1)';
-    const unsent = await selectRows<{ queue: string }>(this.#pool, select, [[...this.#from_queues]]);
+    const unsent = await selectRows<{ queue: string }>(this.#pool, select, from_queues);
     for (const { queue } of unsent) {
       this.#pass(queue).catch((error: unknown) => this.#report(error, queue));
     }
@@ -187,7 +232,7 @@ export class FollowUps {
     this.#stored_rows = 0;
     const { rows } = await runQuery(this.#pool, DELETE_OLD, [rows_max]);
     for (const { queue, source } of rows as { queue: string; source: string }[]) {
-      await this.#source(queue, source).delete().catch(ignoreError);
+      await this.#source(queue, source).delete({ force: true }).catch(ignoreError);
     }
     return unsent.length === 0 && rows_max === CHUNK_ROWS_MAX;
   }
@@ -210,4 +255,19 @@ export class FollowUps {
     this.#report_at_ms = now() + REPORT_MS;
     this.#session.logger.warn({ queue, error: describeError(error) }, line);
   }
+}
+
+/** Waits for some requests, but not for a queue that does not answer. */
+async function inTime(requests: readonly Promise<unknown>[]): Promise<void> {
+  const ended = new AbortController();
+  await Promise.race([Promise.all(requests), pause(WAIT_MS_MAX, ended.signal)]).finally(() => ended.abort());
+}
+
+function isQueueRefusal(error: unknown): boolean {
+  return error instanceof PhxQueueError && QUEUE_REFUSALS.includes(error.code);
+}
+
+function lastSent(condition: string): string {
+  return `select from_queue, queue, source, sequence, created_at from phxqueue.follow_ups
+    where is_sent and ${condition} order by source desc, sequence desc limit 1`;
 }

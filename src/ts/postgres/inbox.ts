@@ -110,6 +110,8 @@ function once<Body, Result>(
       throw argumentError('inbox.once needs a message from a client of the same package, phxqueue or phxqueue-client');
     }
     const sender = FollowUps.of(pool, Message.sessionOf(message), message.queue);
+    // `message.signal` also fires at a request to abort, after which the handler decides whether to commit.
+    const { loss_signal } = Message.leaseOf(message);
     const tx = await takeConnection(pool, true);
     tx.on('error', ignoreError);
     let handled: Handled<Result>;
@@ -119,7 +121,7 @@ function once<Body, Result>(
         const { rowCount } = await queryInTime(pool, tx, DELETE_OLD).catch(rethrowWithRemedy);
         if (rowCount === CHUNK_ROWS_MAX) cleanup_at_ms = 0;
       }
-      handled = await unlessAborted(transact(pool, tx, message, handler, keepMs, sender), message.signal);
+      handled = await unlessAborted(transact(pool, tx, message, handler, keepMs, sender), loss_signal);
       tx.off('error', ignoreError).release();
     } catch (error) {
       // Closing the connection rolls back. After a plain rollback, a handler that still runs would write without the inbox.

@@ -1,12 +1,13 @@
 /** Remembers which id a queue has given to each row of the outbox. */
 import { describeValue } from '../common/describe.js';
+import { Client } from '../sdk/client.js';
 import { argumentError } from '../sdk/errors.js';
+import { OUTBOX_ID, outbox_lookups } from '../sdk/outbox_ids.js';
 import { checkQueryable, type Queryable, selectRows } from './database.js';
 import { OUTBOX_ID_HEADER } from './schema.js';
 
 /** The most batches whose ids one statement deletes. */
 const DELETED_BATCHES_MAX = 1_000;
-const UUID = /^[\da-f]{8}(?:-[\da-f]{4}){3}-[\da-f]{12}$/;
 
 /** Stores the `ids` that a queue has returned for `messages`. */
 export async function recordIds(
@@ -17,7 +18,7 @@ export async function recordIds(
 ): Promise<void> {
   const pairs = (messages as readonly { headers?: Record<string, string> }[])
     .map(({ headers }, at) => ({ outbox_id: headers?.[OUTBOX_ID_HEADER] ?? '', id: ids[at] }))
-    .filter(({ outbox_id, id }) => id && UUID.test(outbox_id));
+    .filter(({ outbox_id, id }) => id && OUTBOX_ID.test(outbox_id));
   if (pairs.length === 0) return;
   const insert = 'insert into phxqueue.message_ids (queue, outbox_ids, message_ids) values ($1, $2, $3)';
   await database.query(insert, [queue, pairs.map(({ outbox_id }) => outbox_id), pairs.map(({ id }) => id)]);
@@ -33,11 +34,23 @@ export async function deleteOldIds(database: Queryable, queue: string, keep_ms: 
 /** See `Outbox.messageId`. */
 export async function messageId(database: Queryable, outboxId: string): Promise<string | undefined> {
   checkQueryable('outbox.messageId', database);
-  if (typeof outboxId !== 'string' || !UUID.test(outboxId)) {
+  if (typeof outboxId !== 'string' || !OUTBOX_ID.test(outboxId)) {
     throw argumentError(`outbox.messageId needs the outboxId from outbox.send, not ${describeValue(outboxId)}`);
   }
   // A row that was sent again after a restore has a newer id.
   const select = `select message_ids[array_position(outbox_ids, $1::text)] as id from phxqueue.message_ids
     where outbox_ids @> array[$1::text] order by number desc limit 1`;
   return (await selectRows<{ id: string }>(database, select, [outboxId]))[0]?.id;
+}
+
+/** See `Outbox.attach`. */
+export function attach(database: Queryable, client: Client): void {
+  checkQueryable('outbox.attach', database);
+  if (!(client instanceof Client)) throw argumentError('the client of outbox.attach must be the awaited connect()');
+  const session = Client.sessionOf(client);
+  const lookups = outbox_lookups.get(session) ?? new Map();
+  outbox_lookups.set(
+    session,
+    lookups.set(database, (id: string) => messageId(database, id)),
+  );
 }

@@ -1,11 +1,12 @@
 /** The outbox: messages that an application stores in its own PostgreSQL transaction, and a relay sends on. */
 import { randomUUID } from 'node:crypto';
 import { BodyFormat } from '../sdk/body.js';
+import type { Client } from '../sdk/client.js';
 import { Queue } from '../sdk/queue.js';
 import type { MessageOptions, Outgoing } from '../sdk/sending/outgoing.js';
 import { sendOne } from '../sdk/sending/send_calls.js';
 import { checkQueryable, type Queryable, rethrowWithRemedy } from './database.js';
-import { messageId } from './message_ids.js';
+import { attach, messageId } from './message_ids.js';
 import { OutboxRelay, type Relay, type RelayOptions } from './relay.js';
 import { checkQueueName, INSTALL_SQL, install, OUTBOX_ID_HEADER } from './schema.js';
 import { type FailedOptions, type FailedRow, failed, type OutboxStatus, retry, status } from './status.js';
@@ -39,6 +40,8 @@ export interface Outbox {
    * before the relay has sent the row, after the relay's `keepMs`, and if the relay has missed the cluster's reply.
    */
   messageId(database: Queryable, outboxId: string): Promise<string | undefined>;
+  /** Lets `get`, `result` and `cancel` of a client's queues take an `outboxId`. `relay` does this for its client. */
+  attach(database: Queryable, client: Client): void;
   /** Starts a relay, which sends each committed row once. Several may run on one database, and one of them is active. */
   relay(options: RelayOptions): Relay;
   /** Reads the lag and the counts of each queue that the outbox knows. */
@@ -60,6 +63,7 @@ export const outbox: Outbox = {
   installSql: INSTALL_SQL,
   send,
   messageId,
+  attach,
   relay: (options) => new OutboxRelay(options),
   status,
   failed,

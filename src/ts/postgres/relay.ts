@@ -10,6 +10,7 @@ import { argumentError } from '../sdk/errors.js';
 import { CLOSE_GRACE_MS, checkRange } from '../sdk/limits.js';
 import { pause } from '../sdk/waiting.js';
 import { checkPool, ignoreError, KEEP_MS_MAX, selectRows } from './database.js';
+import { attach } from './message_ids.js';
 import { QUEUE_REFUSALS, QueueRelay, type RelayContext } from './queue_relay.js';
 import { RelayConnection } from './relay_connection.js';
 import { RELAY_LEASE_MS } from './relay_functions.js';
@@ -108,6 +109,7 @@ export class OutboxRelay implements Relay {
     checkRange('keepMs', keepMs, 0, KEEP_MS_MAX);
     checkRange('pollMs', pollMs, 1, POLL_MS_MAX);
     if (pool.options.max === 1) throw argumentError('outbox.relay keeps one connection, so its pool needs a max of 2');
+    attach(pool, client);
     const session = Client.sessionOf(client);
     session.checkNotClosing();
     this.#options = { ...options };

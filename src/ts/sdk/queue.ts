@@ -4,6 +4,7 @@ import { BodyFormat, type BodyOptions } from './body.js';
 import { argumentError } from './errors.js';
 import { Group } from './group.js';
 import { BATCH_MESSAGES_MAX, checkRange, LEASE_MS_MAX } from './limits.js';
+import { requireId } from './outbox_ids.js';
 import {
   type ScheduleInfo,
   type ScheduleJson,
@@ -194,7 +195,7 @@ export class Queue<Input = unknown, Body = Input, Result = unknown> {
 
   /** Reads a message and its status in each group. It rejects with `message_not_found` once the history has dropped it. */
   async get(message: string | DedupSelector): Promise<MessageStatus<Body, Result>> {
-    const [path, query] = locateMessage(this.name, message);
+    const [path, query] = locateMessage(this.name, await requireId(this.#session, message));
     const json = await this.#session.request<FoundJson>('GET', path, { query });
     const groups = json.groups.map(toGroupStatus<Result>);
     return Object.assign(new StoredMessage(json, await this.#format.decode(json)), { groups });
@@ -245,7 +246,7 @@ export class Queue<Input = unknown, Body = Input, Result = unknown> {
 
   /** Removes a message for all groups, in any state. */
   async cancel(id: string): Promise<void> {
-    await this.#session.request('DELETE', pathOf(this.name, 'messages', id));
+    await this.#session.request('DELETE', pathOf(this.name, 'messages', await requireId(this.#session, id)));
   }
 
   /** Lists the dead letters of one group, or by default of all groups. */

@@ -5,6 +5,7 @@ import { withoutStack } from '../common/error_text.js';
 import { NameCheck, type NamesOf, timeoutOption } from '../common/option_check.js';
 import { now, startTimeLimit } from './clock.js';
 import { abortError, argumentError, asPhxQueueError, PhxQueueError } from './errors.js';
+import { OUTBOX_ID, translateId } from './outbox_ids.js';
 import type { Session } from './session.js';
 import { onAbort, pause } from './waiting.js';
 import { type MessageJson, pathOf, type StatusJson } from './wire.js';
@@ -99,6 +100,8 @@ const RESULT_NAMES: NamesOf<ResultOptions> = { group: true, timeoutMs: true, sig
 const SELECTOR_CHECK = new NameCheck('message selector', SELECTOR_NAMES);
 /** The number of calls of `result` in progress. */
 const waits_of = new WeakMap<Session, number>();
+/** How often `result` asks the database whether the relay has sent a row. */
+const OUTBOX_POLL_MS = 200;
 const RESULT_CHECK = new NameCheck('result option', RESULT_NAMES);
 
 /** Returns the path and the query that name a message. */
@@ -161,6 +164,16 @@ export async function awaitResult<Result>(
   const count = (change: number): void => void waits_of.set(session, (waits_of.get(session) ?? 0) + change);
   count(1);
   try {
+    while (typeof which === 'string' && OUTBOX_ID.test(which)) {
+      const id = await translateId(session, which);
+      if (id !== undefined) {
+        [path, query] = locateMessage(queue, id);
+        break;
+      }
+      await pause(OUTBOX_POLL_MS, poll.signal);
+      session.checkNotClosing();
+      if (poll.signal.aborted) throw abortError(poll.signal);
+    }
     for (;;) {
       const earliest_next_ms = now() + POLL_MS_MIN;
       const wait_ms = pollMs(waits_of.get(session) ?? 0);

@@ -7,8 +7,8 @@ import { type Route, route } from './route.js';
 import { type Static, Type } from './schema.js';
 
 const SEND = { right: 'send', on_queue: true } as const;
-/** The ids that the relay of a PostgreSQL outbox gives its sources. */
-const RELAY_SOURCE = /^outbox-[\da-f]{8}(?:-[\da-f]{4}){3}-[\da-f]{12}$/;
+/** The ids that the relay of a PostgreSQL outbox, and the inbox, give their sources. */
+const RELAY_SOURCE = /^(?:outbox|phxqueue-inbox)-[\da-f]{8}(?:-[\da-f]{4}){3}-[\da-f]{12}$/;
 const SourceParams = Type.Object({ queue: Name, id: shortText('The `source.id` of the sends.') });
 
 const Source = Type.Object(
@@ -58,14 +58,19 @@ const deleteSource = route({
   access: SEND,
   params: SourceParams,
   query: Type.Object({
-    force: Type.Optional(Type.Boolean({ default: false, description: 'Also forget a source of an outbox relay.' })),
+    force: Type.Optional(
+      Type.Boolean({ default: false, description: 'Also forget a source of the outbox or the inbox.' }),
+    ),
   }),
   replies: { 204: null },
   async handle(call) {
     const { queue, id } = call.params;
     // A relay cannot tell a forgotten source from a cluster that was restored from a backup.
     if (RELAY_SOURCE.test(id) && call.query.force !== true) {
-      throw invalidField('force', 'must be true for a source of an outbox relay, which then sends its kept rows again');
+      throw invalidField(
+        'force',
+        'must be true for a source of an outbox relay or inbox, which then sends its rows again',
+      );
     }
     return call.client.sources.delete(queue, id, await call.exchange.beginChange());
   },

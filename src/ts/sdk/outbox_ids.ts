@@ -1,0 +1,33 @@
+/** Lets the calls that name a message take the id of its outbox row, which only the database can translate. */
+import { PhxQueueError } from './errors.js';
+import type { Session } from './session.js';
+
+/** An `outboxId` is a UUID of version 4, while a message id has version 8. */
+export const OUTBOX_ID: RegExp = /^[\da-f]{8}-[\da-f]{4}-4[\da-f]{3}-[\da-f]{4}-[\da-f]{12}$/;
+
+/** By client: for each of its databases, a function that finds the message id of an outbox row. */
+export const outbox_lookups: WeakMap<Session, Map<object, (id: string) => Promise<string | undefined>>> = new WeakMap();
+
+/**
+ * Resolves to the message id for an `outboxId`, or to undefined while the relay has recorded none. Any other value is
+ * returned as it is.
+ */
+export async function translateId<Which>(session: Session, which: Which): Promise<Which | string | undefined> {
+  if (typeof which !== 'string' || !OUTBOX_ID.test(which)) return which;
+  const lookups = outbox_lookups.get(session);
+  if (lookups === undefined) {
+    throw new PhxQueueError('message_not_found', 'to find a message by its outboxId, call outbox.attach(pool, client)');
+  }
+  for (const lookUp of lookups.values()) {
+    const id = await lookUp(which);
+    if (id !== undefined) return id;
+  }
+  return undefined;
+}
+
+/** Like `translateId`, but rejects with `message_not_found` while the relay has recorded no id. */
+export async function requireId<Which>(session: Session, which: Which): Promise<Which | string> {
+  const id = await translateId(session, which);
+  if (id !== undefined || which === undefined) return id ?? which;
+  throw new PhxQueueError('message_not_found', 'the relay has not sent this row of the outbox, or has not kept its id');
+}
