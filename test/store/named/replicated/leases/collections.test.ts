@@ -95,6 +95,7 @@ test('a message table behaves like an array, and never changes a snapshot that i
           const reader = snapshots.take(table);
           if (name === 'restore') {
             table = new MessageTable();
+            table.indexPositions();
             table.decode(reader);
           }
         }
@@ -119,6 +120,8 @@ test('a message table behaves like an array, and never changes a snapshot that i
         );
         equal(sumOf([...table.olderThan(probe)]), sumOf(model.filter(({ instance }) => instance < probe)));
         equal(sumOf([...table.from(probe)]), sumOf(from));
+        const positions = table.positionsFrom(probe);
+        equal([positions.count, ...positions.from(0)], [from.length, ...from.map(({ position }) => position)]);
       }
       equal([...table.from(0)], model);
       snapshots.checkUnchanged();

@@ -1,6 +1,6 @@
 import { assert } from '../../../../errors.js';
 import type { SectionReader, SectionWriter } from '../../../shared/sections.js';
-import type { PositionSet } from './collections/position_set.js';
+import { PositionSet } from './collections/position_set.js';
 import { type MessageRef, MessageSum, REF_BYTES, RefField } from './message_ref.js';
 import { CHUNK_REFS_MAX, LANE_BYTES, RefChunk } from './ref_chunk.js';
 
@@ -58,6 +58,8 @@ export class MessageTable implements Relocatable {
   #chunks: RefChunk[] = [];
   /** The number of the chunk in which `#seek` ended. The next search usually ends there too. */
   #number = 0;
+  /** All positions, once `indexPositions` has been called. */
+  #positions: PositionSet | null = null;
 
   get count(): number {
     return this.sum.count;
@@ -74,7 +76,10 @@ export class MessageTable implements Relocatable {
 
   /** The memory that the table takes on this replica. */
   get memory_bytes(): number {
-    return this.#chunks.reduce((sum, chunk) => sum + CHUNK_OVERHEAD_BYTES + chunk.memory_bytes, 0);
+    return this.#chunks.reduce(
+      (sum, chunk) => sum + CHUNK_OVERHEAD_BYTES + chunk.memory_bytes,
+      this.#positions?.bytes ?? 0,
+    );
   }
 
   /** The highest position, or 0 if the table is empty. */
@@ -204,18 +209,17 @@ export class MessageTable implements Relocatable {
     }
   }
 
-  /** Adds the positions from `first` on to a set, and returns the set. */
-  positionsFrom(first: number, set: PositionSet): PositionSet {
-    for (const chunk of this.#chunks.slice(this.#chunkWith(RefField.position, first))) {
-      const [low, high] = [chunk.field(0, RefField.position), lastOf(chunk, RefField.position)];
-      if (isDense(chunk)) set.addRange(Math.max(low, first), high);
-      else {
-        for (let index = indexWith(chunk, RefField.position, first); index < chunk.count; index += 1) {
-          set.add(chunk.field(index, RefField.position));
-        }
-      }
-    }
-    return set;
+  /** Keeps a bitmap of the positions from now on. A replay copies that instead of reading every reference. */
+  indexPositions(): PositionSet {
+    const positions = new PositionSet();
+    this.scan((position) => positions.add(position));
+    this.#positions = positions;
+    return positions;
+  }
+
+  /** Returns a new set of the positions from `first` on. */
+  positionsFrom(first: number): PositionSet {
+    return new PositionSet().addAll(this.#positions ?? this.indexPositions()).deleteBefore(first);
   }
 
   /**
@@ -318,12 +322,14 @@ export class MessageTable implements Relocatable {
   /** Removes the references before this position. Their lanes must be 0. */
   removeBefore(position: number): void {
     for (const { sum } of this.#chunks.splice(0, this.#chunkWith(RefField.position, position))) this.sum.merge(sum, -1);
+    this.#positions?.deleteBefore(position);
     const [chunk] = this.#chunks;
     while (chunk !== undefined && chunk.field(0, RefField.position) < position) this.#count(chunk.remove(0), -1);
   }
 
   clear(): void {
     this.#chunks = [];
+    this.#positions?.clear();
     this.sum = new MessageSum();
     this.lane_count = 0;
   }
@@ -374,11 +380,14 @@ export class MessageTable implements Relocatable {
       this.#chunks.push(chunk);
       this.sum.merge(chunk.sum);
     }
+    if (this.#positions !== null) this.indexPositions();
   }
 
   #count(ref: MessageRef, sign: 1 | -1): void {
     this.sum.add(ref, sign);
     if (ref.lane !== 0) this.lane_count += sign;
+    if (sign === 1) this.#positions?.add(ref.position);
+    else this.#positions?.delete(ref.position);
   }
 
   /** Returns the index of a position in the chunk `#number`, or -1 if the table does not have the position. */

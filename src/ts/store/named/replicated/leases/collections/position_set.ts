@@ -102,14 +102,11 @@ export class PositionSet {
     }
   }
 
-  /** Adds all positions from `first` to `last`. */
-  addRange(first: number, last: number): void {
-    for (let position = first; position <= last; ) {
-      const page = this.#ensurePage(position);
-      const [low, high] = [position - page.start, Math.min(PAGE_BITS - 1, last - page.start)];
-      for (let at = low >>> 5; at <= high >>> 5; at += 1) this.#setBits(page, at, maskOf(at, low, high));
-      position = page.start + PAGE_BITS;
-    }
+  /** Removes the members below a position. */
+  deleteBefore(position: number): this {
+    for (const { count } of this.#pages.splice(0, this.#indexOf(position))) this.count -= count;
+    while (this.first < position) this.delete(this.first);
+    return this;
   }
 
   addAll(other: PositionSet): this {

@@ -164,8 +164,7 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
 
   /** Adds stored messages to the backlog, and returns their sum. It resets the scheduler, which `catchUp` refills. */
   enterAll(positions: PositionSet): MessageSum {
-    const sum = this.#shared.sumOf(positions);
-    this.waiting.addAll(positions);
+    const sum = this.#shared.sumOfAdded(positions, this.waiting.addAll(positions), this.#waiting_sum);
     this.#waiting_sum.merge(sum);
     this.#shared.hold(positions);
     this.scheduler.clear();
@@ -423,7 +422,7 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
 
   /** The positions from `first` on that a replay or a new group delivers. */
   #replayable(first: number): PositionSet {
-    const positions = this.source.messages.positionsFrom(first, new PositionSet()).deleteAll(this.#duplicates());
+    const positions = this.source.messages.positionsFrom(first).deleteAll(this.#duplicates());
     for (const ended of [this.source.control?.replaced, this.control?.aborted]) if (ended) positions.deleteAll(ended);
     return positions;
   }

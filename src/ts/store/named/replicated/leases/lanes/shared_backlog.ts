@@ -37,6 +37,7 @@ export class SharedBacklog {
 
   constructor(messages: MessageTable) {
     this.#messages = messages;
+    messages.indexPositions();
     this.first_copies = new FirstCopies(messages, this.redriven);
     this.chains = new KeyChains(messages);
     this.lanes = new LaneLists(messages);
@@ -72,8 +73,7 @@ export class SharedBacklog {
   /** Notes that a group needs some messages of the table. */
   hold(positions: PositionSet): void {
     const added = new PositionSet().addAll(positions).deleteAll(this.held);
-    this.held_sum.merge(this.sumOf(added));
-    this.held.addAll(added);
+    this.held_sum.merge(this.sumOfAdded(added, this.held.addAll(added), this.held_sum));
   }
 
   /** Notes that a group has finished with a message, which becomes history unless another group needs it. */
@@ -123,8 +123,13 @@ export class SharedBacklog {
     return ref;
   }
 
-  sumOf(positions: PositionSet): MessageSum {
-    return this.#messages.sumOf(positions) ?? new MessageSum();
+  /**
+   * The sum of the messages that have been `added` to a set whose sum was `before`. If the set now covers most of the
+   * table, it has whole chunks, whose sums are known.
+   */
+  sumOfAdded(added: PositionSet, set: PositionSet, before: MessageSum): MessageSum {
+    const sumOf = (positions: PositionSet): MessageSum => this.#messages.sumOf(positions) ?? new MessageSum();
+    return this.#messages.count - set.count < added.count ? sumOf(set).merge(before, -1) : sumOf(added);
   }
 
   /** Writes the sum of the held messages and the three sets. */

@@ -1,5 +1,4 @@
 /** Converts the groups of a partition to feature level 3. It runs inside the first command of that level. */
-import { PositionSet } from '../collections/position_set.js';
 import type { LaneGroup } from '../lanes/lane_group.js';
 import type { SharedBacklog } from '../lanes/shared_backlog.js';
 import { type MessageRef, movedRef } from '../message_ref.js';
@@ -27,10 +26,10 @@ export function upgradeGroups(pairs: readonly GroupPair[], messages: MessageTabl
     Object.assign(next, { dead, reasons, leases, ledger });
     copyUnsettled(old, next, shared);
     shared.hold(next.taken);
-    const waiting = messages.positionsFrom(old.next_position, new PositionSet()).deleteAll(shared.redriven);
+    const waiting = messages.positionsFrom(old.next_position).deleteAll(shared.redriven);
     for (const { position } of old.redriven.from(0)) waiting.add(position);
     next.enterAll(waiting);
-    const settled = messages.positionsFrom(0, new PositionSet());
+    const settled = messages.positionsFrom(0);
     next.outcomes.bulk.unknown.addAll(settled.deleteAll(waiting).deleteAll(next.taken).deleteAll(shared.redriven));
   }
 }
