@@ -2,7 +2,8 @@
 import { readFileSync } from 'node:fs';
 import type pg from 'pg';
 import { inbox, outbox } from '../../src/ts/postgres.js';
-import { newName, open, range, SETTINGS } from '../sdk/client/fixture.js';
+import { newName, open, range, readyBodies, SETTINGS } from '../sdk/client/fixture.js';
+import { assertEventually } from '../support/waiting.js';
 import {
   assertNumbers,
   countRows,
@@ -68,6 +69,48 @@ export function schemaCases(url: string): void {
     const handler = inbox.once(pool, () => 0);
     t.deepEqual(await Promise.all((await handled.receive({ waitMs: 10_000 })).map(handler)), [7]);
   });
+
+  postgresTest(
+    'after a migration, the SQL calls of 0.3.0 store the same, and unique jobs reach their queue',
+    async (t) => {
+      const [database, client] = [await newDatabase(), await open(t, url)];
+      const pool = openPool(t, database);
+      await pool.query(`${SCHEMA_0_3_0}; create role producer; grant usage on schema phxqueue to producer;
+      grant insert on phxqueue.outbox to producer`);
+      const sender = openPool(t, database, { options: '-c role=producer' });
+      const bodies = ["'1'", "'1'::json", "'1'::jsonb", "'1'::bytea"];
+      const keys = ["'k'", "'k'::text", "'k'::varchar", 'null', "key => 'k'"];
+      const rests = ['', ", dedup_id => 'd'", `, '{"a": "b"}'`, ", null, 5, null, 'd', 1, 't'"];
+      const calls = bodies.flatMap((body) =>
+        keys.flatMap((key) => rests.slice(0, key.includes('=>') ? 2 : 4).map((rest) => `${body}, ${key}${rest}`)),
+      );
+      const storeAll = async (): Promise<unknown> => {
+        await sender.query(calls.map((call) => `select phxqueue.send('old', ${call})`).join(';'));
+        await sender.query('select phxqueue.send($1, $2, $3, $4)', ['old', '1', 'k', null]);
+        const take = `with taken as (delete from phxqueue.outbox returning *)
+        select message::jsonb #- '{headers,outbox-id}' as message from taken order by id`;
+        return (await pool.query(take)).rows;
+      };
+      const before = await storeAll();
+      await outbox.install(pool);
+      t.deepEqual(await storeAll(), before);
+
+      const queue = await client.createQueue<number>(newName(), { maxAttempts: 20, ...SETTINGS });
+      const send = (rest: string) => sender.query(`select phxqueue.send($1, ${rest})`, [queue.name]);
+      const debounced = { dedupId: 'a', dedupMode: 'replace', delayMs: 3_600_000, maxDelayMs: 0 } as const;
+      await outbox.send(sender, queue, 1, debounced);
+      await send("'2', dedup_id => 'a', dedup_mode => 'replace'::text, delay_ms => 3600000, max_delay_ms => 0");
+      await send("'3'::jsonb, dedup_id => 'b', dedup_mode => 'pending', retry => '{\"max_attempts\": 1}', key => 'k'");
+      await outbox.send(sender, queue, 4, { dedupId: 'b', dedupMode: 'pending', key: 'k' });
+      await send(`'5', retry => '{"max_attempts": 1, "backoff_min_ms": null}'`);
+      await outbox.send(sender, queue, 6, { retry: { maxAttempts: 1 } });
+      startRelay(t, pool, client);
+      await untilRelayed(pool);
+      await assertEventually(t, async () => (await readyBodies(queue)).sort(), [2, 3, 5, 6]);
+      for (const message of await queue.receive({ max: 4 })) await message.nack({ delayMs: 3_600_000 });
+      t.like(await queue.group().info(), { dead: 3, delayed: 1 });
+    },
+  );
 
   for (const release of ['this release', '0.3.0']) {
     postgresTest(`the relay works under a publication for all tables, with a schema from ${release}`, async (t) => {

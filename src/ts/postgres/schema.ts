@@ -8,6 +8,7 @@ import {
   NAME_LENGTH_MAX,
 } from '../common/api_limits.js';
 import { describeValue } from '../common/describe.js';
+import { DedupMode, RETRY_FIELDS } from '../common/message_fields.js';
 import { argumentError } from '../sdk/errors.js';
 import { checkQueryable, type Queryable, runQuery, selectRows } from './database.js';
 import { FOLLOW_UP_FUNCTIONS } from './follow_up_functions.js';
@@ -99,9 +100,10 @@ create constraint trigger wake_relay after insert on phxqueue.outbox deferrable 
   for each row execute function phxqueue.wake_relay();
 `;
 
-const OPTIONS = `key text default null, headers jsonb default null, delay_ms bigint default null,
-  deliver_at timestamptz default null, dedup_id text default null, priority integer default null,
-  tenant text default null`;
+/** The optional parameters of `phxqueue.send` between `key` and those of schema version 2. */
+const SHARED_OPTIONS = `headers jsonb default null, delay_ms bigint default null, deliver_at timestamptz default null,
+  dedup_id text default null, priority integer default null, tenant text default null`;
+const OPTIONS = `key text default null, ${SHARED_OPTIONS}`;
 const OPTION_NAMES = 'key, headers, delay_ms, deliver_at, dedup_id, priority, tenant';
 
 /** Each form of `phxqueue.send` passes its body on as text or as bytes. */
@@ -109,8 +111,10 @@ const BODY_FORMS = { text: 'body, null', json: 'body::text, null', jsonb: 'body:
 
 const HEADERS_RULE = 'headers must be an object whose values are strings';
 
-const SEND_FUNCTIONS = `
-create function phxqueue.insert_message(queue text, body text, body_bytes bytea, ${OPTIONS})
+/** The function that checks and stores a message. The last three arguments extend those of schema version 1. */
+function insertFunction(name: string, parameters = '', checks = '', fields = ''): string {
+  return `
+create function phxqueue.${name}(queue text, body text, body_bytes bytea, ${OPTIONS}${parameters})
 returns uuid language plpgsql as $$
 declare
   outbox_id uuid := gen_random_uuid();
@@ -130,7 +134,7 @@ declare
       then 'deliver_at must be from 1970 to 366 days ahead'
     when jsonb_typeof(headers) <> 'object' then '${HEADERS_RULE}'
     when exists (select from jsonb_each(headers) as h(name, value) where jsonb_typeof(h.value) <> 'string')
-      then '${HEADERS_RULE}'
+      then '${HEADERS_RULE}'${checks}
   end;
 begin
   if problem is null and headers is not null then
@@ -143,17 +147,60 @@ begin
   insert into phxqueue.outbox (queue, message) values (queue, json_strip_nulls(json_build_object(
     'body', body, 'body_base64', translate(encode(body_bytes, 'base64'), chr(10), ''), 'key', key,
     'headers', all_headers, 'delay_ms', delay_ms, 'dedup_id', dedup_id, 'priority', priority, 'tenant', tenant,
-    'deliver_at', to_char(deliver_at at time zone 'UTC', 'YYYY-MM-DD"T"HH24:MI:SS.MS"Z"'))));
+    'deliver_at', to_char(deliver_at at time zone 'UTC', 'YYYY-MM-DD"T"HH24:MI:SS.MS"Z"')${fields})));
   return outbox_id;
 end $$;
-${Object.entries(BODY_FORMS)
-  .map(
+`;
+}
+
+/** One `phxqueue.send` for each form of the body. It passes `values` on to the function `insert`. */
+function sendFunctions(parameters: string, insert: string, values: string): string {
+  const forms = Object.entries(BODY_FORMS).map(
     ([type, body]) => `
-create function phxqueue.send(queue text, body ${type}, ${OPTIONS})
-returns uuid language sql as $$ select phxqueue.insert_message(queue, ${body}, ${OPTION_NAMES}) $$;
+create function phxqueue.send(queue text, body ${type}, ${parameters})
+returns uuid language sql as $$ select phxqueue.${insert}(queue, ${body}, ${values}) $$;
 `,
-  )
-  .join('')}`;
+  );
+  return forms.join('');
+}
+
+const SEND_FUNCTIONS = insertFunction('insert_message') + sendFunctions(OPTIONS, 'insert_message', OPTION_NAMES);
+
+const RETRY_RANGES = Object.entries(RETRY_FIELDS).map(([name, { minimum, maximum }]) => ({ name, minimum, maximum }));
+const JOB_CHECKS = `
+    when dedup_mode not in ('${Object.keys(DedupMode).join("', '")}') then 'dedup_mode must be window, pending or replace'
+    when dedup_mode <> 'window' and dedup_id is null then format('the dedup_mode %s needs a dedup_id', dedup_mode)
+    when max_delay_ms is not null and dedup_mode is distinct from 'replace' then 'max_delay_ms needs the dedup_mode replace'
+    when max_delay_ms not between 0 and ${DELAY_MS_MAX} then 'max_delay_ms must be from 0 to ${DELAY_MS_MAX}'
+    when jsonb_typeof(retry) <> 'object' then 'retry must be an object'
+    when retry is not null then (
+      select case when lowest is null then format('retry has no setting %s', name)
+        else format('retry.%s must be a whole number from %s to %s', name, lowest, highest) end
+      from jsonb_each(jsonb_strip_nulls(retry)) as r(name, value) left join (values
+        ${RETRY_RANGES.map(({ name, minimum, maximum }) => `('${name}', ${minimum}, ${maximum})`).join(', ')}
+      ) as known(name, lowest, highest) using (name)
+      where case when value::text ~ '^[0-9]+$' then value::numeric between lowest and highest end is not true limit 1)`;
+
+/**
+ * The signatures of version 1 stay, because grants and other objects may name them. Each overload therefore requires
+ * one new argument. That takes the place of `key`, with a type that loses against `text` in a call by position.
+ */
+const JOB_FUNCTIONS = `
+create domain phxqueue.dedup_mode as text;
+${insertFunction(
+  'insert_job',
+  ', dedup_mode text default null, max_delay_ms bigint default null, retry jsonb default null',
+  JOB_CHECKS,
+  `, 'dedup_mode', nullif(dedup_mode, 'window'), 'max_delay_ms', max_delay_ms,
+    'retry', nullif(jsonb_strip_nulls(retry), '{}')`,
+)}
+${sendFunctions(
+  `dedup_mode phxqueue.dedup_mode, ${SHARED_OPTIONS},
+  key text default null, max_delay_ms bigint default null, retry jsonb default null`,
+  'insert_job',
+  `${OPTION_NAMES}, dedup_mode, max_delay_ms, retry`,
+)}
+${sendFunctions(`retry jsonb, ${SHARED_OPTIONS}, key text default null`, 'insert_job', `${OPTION_NAMES}, retry => retry`)}`;
 
 const STATUS_VIEW = `
 create view phxqueue.status as
@@ -227,7 +274,7 @@ end;
 if not exists (select from pg_index where indrelid = 'phxqueue.failed'::regclass and indisprimary) then
   alter table phxqueue.failed add column number bigint generated always as identity primary key;
 end if;
-${RETRY_FUNCTION}${FOLLOW_UP_FUNCTIONS}${MESSAGE_IDS}
+${RETRY_FUNCTION}${FOLLOW_UP_FUNCTIONS}${MESSAGE_IDS}${JOB_FUNCTIONS}
 ${copyGrants('inbox', 'follow_ups')}${copyGrants('sent', 'message_ids')}
 update phxqueue.version set version = 2;
 `;
