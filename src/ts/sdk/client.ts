@@ -1,10 +1,9 @@
 /** The SDK: a client of the HTTP API. It imports nothing of the server. docs/guide/sdk.md is its guide. */
-import { describeValue } from '../common/describe.js';
 import { type Logger, lineLogger } from '../common/logger.js';
 import { NameCheck, type NamesOf, timeoutOption } from '../common/option_check.js';
 import type { BodyOptions } from './body.js';
 import { type CreateQueueOptions, createQueue } from './create_queue.js';
-import { argumentError, PhxQueueError, warnOnce } from './errors.js';
+import { PhxQueueError, warnOnce } from './errors.js';
 import { Queue } from './queue.js';
 import { Session } from './session.js';
 import type { QueueInfo } from './settings.js';
@@ -73,12 +72,9 @@ export async function connect(
   CONNECT_CHECK.check(options);
   const { apiKey, tls, logger = STDERR_LOGGER } = options;
   // Release 0.2.0 ignored this option, so a program may pass the `transport` of its logger along with the others.
-  const is_foreign = options.transport !== undefined && typeof options.transport !== 'string';
-  if (is_foreign) warnOnce('transport', 'the connect option "transport" is ignored, because it is not a string');
+  const is_foreign = !TRANSPORTS.includes(options.transport ?? 'auto');
+  if (is_foreign) warnOnce('transport', `transport is ignored, because it must be one of ${TRANSPORTS.join(', ')}`);
   const name = is_foreign ? 'auto' : (options.transport ?? 'auto');
-  if (!TRANSPORTS.includes(name)) {
-    throw argumentError(`transport must be one of ${TRANSPORTS.join(', ')}, not ${describeValue(name)}`);
-  }
   const timeoutMs = timeoutOption('timeoutMs', options.timeoutMs, TIMEOUT_MS);
   const failoverMs = timeoutOption('failoverMs', options.failoverMs, FAILOVER_MS);
   const transport = new Transport(urls, { apiKey, tls, logger, timeoutMs, failoverMs, transport: name });

@@ -46,7 +46,7 @@ export interface PushInfo {
   /** `starting` until a node has reported on these settings, and `down` while it probes the receiver. */
   readonly state: 'starting' | 'active' | 'down' | 'paused';
   readonly consecutiveFailures: number;
-  /** Set only by the call for which the server made the secret. It cannot be read again. */
+  /** Set only by the call for which the server made the secret, or corrected its padding. It cannot be read again. */
   readonly secret?: string;
   /** Until then, requests are also signed with the previous secret. */
   readonly rotationEndsAt?: Date;

@@ -355,12 +355,14 @@ test('the final status decides, whatever interim replies come before it', async 
   t.like((await call(`GET /v1/queues/${name}/dead-letters`)).body.messages, [{ reason: 'HTTP 500' }]);
 });
 
-test('refuses a new secret whose base64 has the wrong padding', async (t) => {
+test('accepts a secret whose base64 has the wrong padding, and replies with the form that libraries read', async (t) => {
   const [{ url }, { path }] = await Promise.all([startReceiver(t), newQueue()]);
   for (const key of ['A'.repeat(43), `${'A'.repeat(42)}=`, `${'A'.repeat(32)}=`, 'A'.repeat(33)]) {
-    t.like(await call(`PUT ${path}`, { url, secret: `whsec_${key}` }), { status: 400, body: { field: 'secret' } }, key);
+    const secret = `whsec_${Buffer.from(key, 'base64').toString('base64')}`;
+    t.like(await call(`PUT ${path}`, { url, secret: `whsec_${key}` }), { status: 200, body: { secret } }, key);
   }
-  t.like(await call(`PUT ${path}`, { url, secret: `whsec_${'A'.repeat(43)}=` }), { status: 200 });
+  const padded = await call(`PUT ${path}`, { url, secret: `whsec_${'A'.repeat(43)}=` });
+  t.like(padded, { status: 200, body: { secret: undefined } });
 });
 
 test('the command line reads quotes, comments, UTF-16 and standard input in the files of a push', async (t) => {

@@ -61,11 +61,13 @@ test('a send ignores a tenant of its own kind, unless that could make it a dupli
   });
   const received = await queue.receive({ max: 3 });
   t.deepEqual(received.map(({ body, tenant }) => `${body} ${tenant}`).sort(), ['1 undefined', '2 undefined']);
+  await queue.send(4, { tenant: '', dedupId: 'order-1' });
+  t.like(await queue.receive(), [{ body: 4, tenant: undefined }]);
   t.is(warnings.filter((line) => line.startsWith('tenant is ignored')).length, 1);
 });
 
-test('connect ignores a transport that is not a string', async (t) => {
-  await t.notThrowsAsync(open(t, url, { transport: { target: 'file' } } as object));
+test('connect ignores a transport that it does not know', async (t) => {
+  for (const transport of [{ target: 'file' }, 'ws']) await t.notThrowsAsync(open(t, url, { transport } as object));
 });
 
 test('a send ignores its own kinds of dedupMode, maxDelayMs and retry, and applies the real ones', async (t) => {

@@ -124,7 +124,10 @@ test('refuses an invalid priority, tenant or limit, and names the field', async 
     { tenant: 'é'.repeat(129) },
   ]) {
     const [field = ''] = Object.keys(options);
-    await t.throwsAsync(async () => queue.send(1, options), { code: 'invalid_argument', message: new RegExp(field) });
+    // The SDK ignores an empty tenant, as release 0.2.0 did.
+    if (options.tenant !== '') {
+      await t.throwsAsync(async () => queue.send(1, options), { code: 'invalid_argument', message: new RegExp(field) });
+    }
     const body = JSON.stringify({ messages: [{ body: '1', ...options }] });
     const reply = await fetch(`${url}/v1/queues/${queue.name}/messages`, {
       method: 'POST',

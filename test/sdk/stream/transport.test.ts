@@ -3,7 +3,7 @@ import { readFileSync } from 'node:fs';
 import { setTimeout as delay } from 'node:timers/promises';
 import test, { type ExecutionContext } from 'ava';
 import { FrameKind } from '../../../src/ts/common/stream_frames.js';
-import { type ConnectOptions, textCodec } from '../../../src/ts/index.js';
+import { textCodec } from '../../../src/ts/index.js';
 import { Transport } from '../../../src/ts/sdk/transport/transport.js';
 import { Run, scratchFolder } from '../../cli/phxqueue/fixture.js';
 import { addGateway, shareGateway } from '../../gateway/fixture.js';
@@ -143,9 +143,6 @@ test.serial(
     t.false(proxy.requests.includes('GET stream'));
     const strict = (await open(t, proxy.url, STREAM)).queue(queue.name);
     await t.throwsAsync(strict.send('job'), { code: 'bad_reply', message: /refused the stream with HTTP 403/ });
-    await t.throwsAsync(open(t, api.url, { transport: 'ws' } as unknown as ConnectOptions), {
-      code: 'invalid_argument',
-    });
   },
 );
 

@@ -3,10 +3,12 @@ import { randomBytes } from 'node:crypto';
 import type { PushResponse } from '../../protocol/messages.js';
 import {
   checkPushSettings,
+  isPadded,
   PUSH_CONCURRENCY_MAX,
   PUSH_TIMEOUT_MS_MAX,
   ROTATION_MS_MAX,
   SECRET_PREFIX,
+  signingKeyOf,
 } from '../../protocol/queues/push.js';
 import { Count, formatInstant, instant, Name } from '../api/fields.js';
 import { ApiError, invalidField } from '../api/problem.js';
@@ -62,7 +64,9 @@ const Push = Type.Object(
     }),
     consecutive_failures: Count,
     ...Type.AllOptional({
-      secret: Type.String({ description: 'Only in the reply to the request for which the server made the secret.' }),
+      secret: Type.String({
+        description: 'Set if the server made the secret for this request, or corrected its padding.',
+      }),
       rotation_ends_at: instant('Until then, requests are also signed with the previous secret.'),
       last_success_at: instant('When the receiver last acknowledged a message.'),
       last_failure_at: instant('When a request last failed.'),
@@ -99,6 +103,9 @@ export function pushRoutes(service: PushService): Route[] {
       const request = { ...call.params, push, random_secret, rotate_secret, rotation_ms };
       const reply = await call.client.catalog.setPush(request, await call.exchange.beginChange());
       service.refresh();
+      // Some receivers accept a secret with wrong padding. The others need this form, which gives the same signatures.
+      if (secret !== undefined && !isPadded(secret))
+        reply.secret = SECRET_PREFIX + signingKeyOf(secret).toString('base64');
       return new Reply(pushJson(call.params, reply), { is_secret: true });
     },
   });

@@ -118,7 +118,7 @@ export function toOutgoing({ body, body_base64, bytes }: EncodedBody, options: M
 /**
  * Release 0.2.0 ignored `priority` and `tenant`, so a program may pass its own values under these names. A value of
  * another type is ignored, except for a tenant beside a `dedupId`: the ids of different customers would collide. A value
- * of the right type that is out of range is more likely a mistake, and is refused.
+ * of the right type that is out of range would be misread, and is refused. An empty tenant means none.
  */
 export function tolerate(options: MessageOptions = {}): MessageOptions {
   const { priority, tenant }: { readonly priority?: unknown; readonly tenant?: unknown } = options;
@@ -126,6 +126,7 @@ export function tolerate(options: MessageOptions = {}): MessageOptions {
   const is_numbered = Number.isSafeInteger(tenant);
   const is_own_tenant =
     tenant === null ||
+    tenant === '' ||
     is_numbered ||
     (tenant !== undefined && typeof tenant !== 'string' && options.dedupId === undefined);
   if (!is_own_priority && !is_own_tenant) return options;
@@ -133,7 +134,7 @@ export function tolerate(options: MessageOptions = {}): MessageOptions {
     warnOnce('priority', `priority is ignored, because it must be a number, not ${describeValue(priority)}`);
   }
   if (is_own_tenant && !is_numbered && tenant !== null) {
-    warnOnce('tenant', `tenant is ignored, because it must be a string, not ${describeValue(tenant)}`);
+    warnOnce('tenant', `tenant is ignored, because it must be a non-empty string, not ${describeValue(tenant)}`);
   }
   // A spread would lose the options that are inherited, such as the getters of a class.
   const all = Object.fromEntries(Object.keys(MESSAGE_NAMES).map((name) => [name, Reflect.get(options, name)]));

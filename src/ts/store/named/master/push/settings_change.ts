@@ -2,11 +2,10 @@
 import { isDeepStrictEqual } from 'node:util';
 import type { Environment } from '../../../../common/environment.js';
 import type { PushSettings, QueueEntry, SetPushRequest } from '../../../../protocol/messages.js';
-import { checkArgument, checkInteger, QueueError } from '../../../../protocol/queues/errors.js';
+import { checkInteger, QueueError } from '../../../../protocol/queues/errors.js';
 import {
   checkPushSettings,
   checkSecret,
-  isPadded,
   PUSH_GROUPS_MAX,
   ROTATION_MS,
   ROTATION_MS_MAX,
@@ -55,12 +54,6 @@ function changedSettings(
   const is_random = given === '' && (old === undefined || rotate_secret);
   const secret = is_random ? random_secret : given || (old?.secret ?? '');
   checkSecret(secret);
-  // An application may declare a stored secret again at every start, and its receiver may accept it as it is.
-  checkArgument(
-    isPadded(secret) || secret === old?.secret,
-    'secret must be padded base64: end it with as many "=" as make the length after "whsec_" a multiple of 4',
-    'secret',
-  );
   let { previous_secret = '', generated_by = '' } = old ?? {};
   let rotation_ends_ms = before?.rotation_ends_ms ?? 0;
   if (secret !== old?.secret) {
