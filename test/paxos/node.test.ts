@@ -31,6 +31,18 @@ test('all replicas apply the proposals in the same order', async (t) => {
   }
 });
 
+test('a new cluster elects the preferred leader of each Paxos group', async (t) => {
+  const three = await cluster(t);
+  three.groups = 6;
+  three.core = { ...STABLE_CORE, election_timeout_ms: 5_000 };
+  three.isPreferredLeader = (group, replica) => replica === 1 + (group % 3);
+  await three.start(...all);
+  const masters = [0, 1, 2, 3, 4, 5].map((group) =>
+    untilFound('a master', () => all.find((replica) => three.at(replica).node.mastership(group).role === 'master')),
+  );
+  t.deepEqual(await Promise.all(masters), [1, 2, 3, 1, 2, 3]);
+});
+
 test('two of three replicas continue without the master, which catches up after its restart', async (t) => {
   const three = await cluster(t);
   await three.start(...all);

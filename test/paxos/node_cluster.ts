@@ -86,6 +86,7 @@ export class Cluster {
   repairs = false;
   /** Lets a test wrap a replica's log. */
   logOf = (_replica: number, log: LogEngine): LogEngine => log;
+  isPreferredLeader = (_group: number, _replica: number): boolean => false;
   /** Offset added to the wall clock of all replicas. */
   wall_ahead_ms = 0;
   readonly leaderless_reports: number[] = [];
@@ -123,6 +124,7 @@ export class Cluster {
         checkpoints: this.checkpoints,
         limits: this.limits,
         level_max: this.level_max,
+        isPreferredLeader: this.isPreferredLeader,
         propose_timeout_ms: 20_000,
         runtime: { ...PROCESS_RUNTIME, wall_ms: () => Date.now() + this.wall_ahead_ms },
         logger,

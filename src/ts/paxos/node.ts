@@ -444,6 +444,7 @@ export class PaxosNode implements ReplicatedLog {
       onMayVote: () => {
         this.#dispatchToAll((group) => ({ type: 'set_member_id', self: this.#bootstrap.idIn(group) }));
         this.#dispatchToAll(() => ({ type: 'voting', allowed: true }));
+        for (let group = 0; group < this.groups; group += 1) this.#chooseFirstLeader(group);
         this.#tick();
       },
       onVoteRevoked: () => {
@@ -455,6 +456,12 @@ export class PaxosNode implements ReplicatedLog {
         this.#proposals.rejectAll(refusalError('PROPOSE_TIMEOUT'));
       },
     });
+  }
+
+  #chooseFirstLeader(group: number): void {
+    const preferred = this.replicas.filter(({ id }) => this.#options.isPreferredLeader?.(group, id));
+    const first = preferred.find(({ id }) => id === this.self || this.#bootstrap.isConnected(id));
+    if (first !== undefined) this.#dispatch(group, { type: 'first_leader', is_self: first.id === this.self });
   }
 
   #onDurable(group: number, append: number): void {

@@ -77,6 +77,11 @@ export interface PaxosNodeOptions {
    */
   readonly joins_only?: boolean | undefined;
   /**
+   * Whether a replica is a preferred leader of a Paxos group. The first election of a new cluster is left to it.
+   * @default the first candidate wins
+   */
+  readonly isPreferredLeader?: (group: number, replica: number) => boolean;
+  /**
    * Called periodically while groups have no master, which usually means that no majority of the replicas is up.
    * `not_ready_reason` explains why this replica cannot vote, and is empty if it can.
    */

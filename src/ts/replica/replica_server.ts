@@ -370,6 +370,7 @@ export class ReplicaServer<Machine extends StateMachine> {
       form_with_majority,
       runningReplicas: () => runningReplicas(parts.rpc_addresses),
       joins_only,
+      isPreferredLeader: (group, replica) => parts.mastership().rank(group, replica) === 0,
       onNoMaster: (groups, connected_peers, reason) => this.#logNoMaster(groups, connected_peers, reason),
       onFailure: (error) => this.fail(error),
     });

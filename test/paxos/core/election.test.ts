@@ -19,6 +19,31 @@ test('a candidate sends no prepare before its own promise is durable', (t) => {
   t.is(probe.take('prepare').length, 2);
 });
 
+test('a new group leaves its first election to the first leader, but not for ever', (t) => {
+  const probe = new Probe();
+  probe.step({ type: 'first_leader', is_self: false });
+  probe.pass(1_900);
+  t.deepEqual(probe.take('pre_vote'), []);
+  probe.pass(200);
+  t.is(probe.take('pre_vote').length, 2);
+
+  const restarted = new Probe({}, { ...EMPTY, promised: ballotFrom(ballotOf(1, 2)) });
+  restarted.step({ type: 'first_leader', is_self: false });
+  restarted.pass(100);
+  t.is(restarted.take('pre_vote').length, 2, 'a group that has had an election does not wait');
+});
+
+test('the first leader of a new group repeats its pre-vote until its peers vote', (t) => {
+  const probe = new Probe();
+  probe.step({ type: 'first_leader', is_self: true });
+  probe.pass(40);
+  t.true(probe.group.quiet_until_ms < probe.now_ms);
+  t.deepEqual(
+    probe.take('pre_vote').map(({ round }) => round),
+    [1, 1, 1, 1],
+  );
+});
+
 test('a new ballot is above the restored promise and above the promises that peers report', (t) => {
   const promised = ballotFrom(ballotOf(7, 3));
   t.is(new Probe({}, { ...EMPTY, promised }).prepare(), ballotOf(8, 1));

@@ -1,10 +1,26 @@
 /** Leader election: a pre-vote, then phase 1 for all instances at once. */
 import { acceptedAbove, boundByLease, promise } from './acceptor.js';
-import { type Ballot, nextBallot } from './ballot.js';
+import { type Ballot, NO_BALLOT, nextBallot } from './ballot.js';
 import { becomeLeader } from './leader.js';
 import { leaseUntil } from './lease.js';
 import { type PaxosState, stepDown } from './state.js';
 import type { AcceptedEntry, MessageOf } from './types.js';
+
+/** A new group's other voters campaign after this many election timeouts, in case its first leader has failed. */
+const FIRST_LEADER_TIMEOUTS = 8;
+
+/** Leaves the first election to the replica that leader balancing would choose, which saves a transfer. */
+export function onFirstLeader(state: PaxosState, is_self: boolean): void {
+  if (state.highest_seen !== NO_BALLOT) return;
+  state.is_first_leader = is_self;
+  const wait_ms = FIRST_LEADER_TIMEOUTS * state.config.options.election_timeout_ms + state.jitter();
+  state.election_at_ms = state.now_ms + (is_self ? 0 : wait_ms);
+}
+
+/** Whether this replica repeats its pre-vote in every tick, because its peers start to vote a moment later. */
+export function awaitsFirstVotes(state: PaxosState): boolean {
+  return state.is_first_leader && state.highest_seen === NO_BALLOT && state.role.type === 'pre_candidate';
+}
 
 /**
  * Starts an election once the election timer and the lease that this replica granted have expired, and abandons an
@@ -25,6 +41,8 @@ export function tickElection(state: PaxosState): void {
     }
   } else if (now_ms >= role.until_ms) {
     stepDown(state);
+  } else if (awaitsFirstVotes(state)) {
+    state.broadcast({ type: 'pre_vote', round: state.pre_vote_round, chosen_through: state.chosen_through });
   }
 }
 

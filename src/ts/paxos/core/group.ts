@@ -22,7 +22,7 @@ import {
 } from './acceptor.js';
 import type { Ballot } from './ballot.js';
 import { onDiverged } from './divergence.js';
-import { onOwnPromise, onPreVoteReply, onPromise, onReject, tickElection } from './election.js';
+import { onFirstLeader, onOwnPromise, onPreVoteReply, onPromise, onReject, tickElection } from './election.js';
 import { expireProposals, flushProposals, onAccepted, onPropose, tickLeader } from './leader.js';
 import { fetchGap, onFetch, onLearn, onLearnedDurable } from './learner.js';
 import { invalidateLease, isResponsive, isSoleVoter, leaseUntil, onHeartbeatReply } from './lease.js';
@@ -84,6 +84,9 @@ export class Group {
         break;
       case 'may_lead':
         state.may_lead = input.allowed;
+        break;
+      case 'first_leader':
+        onFirstLeader(state, input.is_self);
         break;
       case 'snapshot_installed':
         onSnapshotInstalled(state, input.snapshot);

@@ -1,11 +1,12 @@
 /**
  * Lets the caller skip the ticks of an idle Paxos group. A replica has hundreds of groups, and most of them are idle.
  */
+import { awaitsFirstVotes } from './election.js';
 import type { PaxosState } from './state.js';
 
 /** The time before which a tick changes nothing, unless another input arrives first. */
 export function quietUntil(state: PaxosState): number {
-  if (isBusy(state)) return Number.NEGATIVE_INFINITY;
+  if (isBusy(state) || awaitsFirstVotes(state)) return Number.NEGATIVE_INFINITY;
   const { role } = state;
   switch (role.type) {
     case 'follower':

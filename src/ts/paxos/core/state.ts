@@ -296,6 +296,8 @@ export class PaxosState {
   election_at_ms: number;
   highest_seen: Ballot;
   pre_vote_round = 0;
+  /** Whether the peers leave the first election of this new group to this replica. */
+  is_first_leader = false;
   /** Number of elections that this replica has lost since it last granted a lease. */
   failed_elections = 0;
   transfer: Transfer | null = null;

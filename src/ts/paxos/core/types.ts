@@ -153,6 +153,11 @@ export type Input =
    * leadership and starts no elections.
    */
   | { readonly type: 'may_lead'; readonly allowed: boolean }
+  /**
+   * Says whether this replica or another one should win the first election of a new group. It has no effect once the
+   * replica has seen a ballot.
+   */
+  | { readonly type: 'first_leader'; readonly is_self: boolean }
   /** A snapshot from a peer is complete and durable on this replica. */
   | { readonly type: 'snapshot_installed'; readonly snapshot: Snapshot }
   /** The log has been trimmed: `from` is its first instance. */
