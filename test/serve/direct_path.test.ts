@@ -9,7 +9,8 @@ import { lineLogger } from '../../src/ts/common/logger.js';
 import { RpcClient } from '../../src/ts/rpc/client/client.js';
 import { ClientLink } from '../../src/ts/rpc/client/link.js';
 import { rpc_events } from '../../src/ts/rpc/events.js';
-import { connect, textCodec } from '../../src/ts/sdk/client.js';
+import { textCodec } from '../../src/ts/sdk/body.js';
+import { connect } from '../../src/ts/sdk/client.js';
 import { startNode } from '../../src/ts/serve/node.js';
 
 const MESSAGES = 20;
