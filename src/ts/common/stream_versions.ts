@@ -1,5 +1,4 @@
 /** How each version of the stream puts its calls and replies into WebSocket messages (docs/reference/stream.md). */
-import { assert } from '../errors.js';
 import { decodeFrame, encodeFrame } from './stream_frames.js';
 import { type Reader, Table } from './table_codec.js';
 
@@ -14,6 +13,8 @@ export const NODE_HEADER = 'phxqueue-node';
 const SHARED_BYTES_MAX = 16 * 1024;
 /** The estimated size of a part without its payload. */
 const PART_BYTES = 64;
+/** The most parts of one message. A node starts them all at once. */
+const PARTS_MAX = SHARED_BYTES_MAX / PART_BYTES;
 
 /** A call, a reply or a notice. proto/stream.proto explains the fields. */
 export interface Part {
@@ -82,15 +83,12 @@ const VERSION_2: StreamVersion = {
       groups.at(-1)?.push(part);
       bytes += PART_BYTES + (part.payload?.length ?? 0);
     }
-    return groups.map((parts) => {
-      const message = PARTS.encode({ parts });
-      assert(message !== null, 'the parts fit their table');
-      return message;
-    });
+    return groups.map((parts) => PARTS.encode({ parts }));
   },
   decode(bytes, reader) {
     const decoded = PARTS.decode(bytes, reader);
-    return typeof decoded === 'string' ? null : (decoded.value['parts'] as Part[]);
+    const parts = typeof decoded === 'string' ? null : (decoded.value['parts'] as Part[]);
+    return parts !== null && parts.length <= PARTS_MAX ? parts : null;
   },
 };
 

@@ -3,6 +3,7 @@
  * handles both. The SDK needs it because protobufjs would be most of the SDK's size.
  */
 import { isUtf8 } from 'node:buffer';
+import { assert } from '../errors.js';
 
 /**
  * The type of a field. `base64` is bytes on the wire and a text in a value. `body` is a message's body: a node sees
@@ -59,12 +60,17 @@ export class Table {
     this.required = required.flatMap((name) => this.by_name.get(name) ?? []);
   }
 
-  /** Returns null if the value has a property that the table cannot represent, or needs more than `bytes_max`. */
-  encode(value: unknown, bytes_max = Number.POSITIVE_INFINITY): Buffer | null {
-    const output = new Output(bytes_max);
-    if (!output.message(this, value) || output.at > bytes_max) return null;
-    const written = output.bytes.subarray(0, output.at);
-    return output.bytes === SCRATCH ? Buffer.from(written) : written;
+  /** Returns null if the table cannot represent the value exactly, or if it needs more than `bytes_max`. */
+  encodeIfExact(value: unknown, bytes_max: number): Buffer | null {
+    const output = new Output(bytes_max, true);
+    return output.message(this, value) && output.at <= bytes_max ? output.take() : null;
+  }
+
+  /** Encodes a value that has the table's fields. An unpaired surrogate, as in a cut text, becomes U+FFFD. */
+  encode(value: unknown): Buffer {
+    const output = new Output(Number.POSITIVE_INFINITY, false);
+    assert(output.message(this, value), 'the value has the fields of its table');
+    return output.take();
   }
 
   /** Returns the value and its number of fields at all depths, or a text that says what is wrong with the bytes. */
@@ -80,9 +86,16 @@ class Output {
   bytes: Buffer = SCRATCH;
   at = 0;
   readonly #bytes_max: number;
+  readonly #is_exact: boolean;
 
-  constructor(bytes_max: number) {
+  constructor(bytes_max: number, is_exact: boolean) {
     this.#bytes_max = bytes_max;
+    this.#is_exact = is_exact;
+  }
+
+  take(): Buffer {
+    const written = this.bytes.subarray(0, this.at);
+    return this.bytes === SCRATCH ? Buffer.from(written) : written;
   }
 
   message(table: Table, value: unknown): boolean {
@@ -122,7 +135,7 @@ class Output {
 
   #text(text: string): boolean {
     // UTF-8 has no form for an unpaired surrogate.
-    if (text.length > this.#bytes_max || !text.isWellFormed()) return false;
+    if (text.length > this.#bytes_max || (this.#is_exact && !text.isWellFormed())) return false;
     this.#reserve(LENGTH_BYTES + (text.length < 4096 ? 3 * text.length : Buffer.byteLength(text)));
     const is_short = text.length <= SHORT_TEXT_LENGTH_MAX;
     const start = this.at + (is_short ? 1 : LENGTH_BYTES);
@@ -198,7 +211,8 @@ class Input {
   /** `number` is the value of a field of a numeric type. */
   #read(value: Value, { name, type, form }: Field, number: number, end: number): void {
     let member: unknown;
-    if (type === 'uint') member = number;
+    if (number > Number.MAX_SAFE_INTEGER) this.problem ??= `${name} is too large`;
+    else if (type === 'uint') member = number;
     else if (type === 'bool') member = number !== 0;
     else if (typeof type === 'object') member = this.message(type, end);
     else if (type === 'base64') member = this.#bytes.toString('base64', this.#at, end);

@@ -53,7 +53,7 @@ export async function openStream2(t: ExecutionContext, url: string, options: Cli
     }
   });
   await once(socket, 'open');
-  const write = (...parts: Part[]) => socket.send(PARTS.encode({ parts }) ?? '');
+  const write = (...parts: Part[]) => socket.send(PARTS.encode({ parts }));
   function start(name: keyof typeof FrameKind, queue: string, body: object = {}) {
     const [kind, replies] = [FrameKind[name], [] as (typeof calls)[number]['replies']];
     const id = calls.push({ kind, replies });

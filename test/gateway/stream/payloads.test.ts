@@ -48,8 +48,8 @@ function valuesOf(type: FieldType): fc.Arbitrary<unknown> {
   return fc.record(Object.fromEntries(fields), { requiredKeys, noNullPrototype: true });
 }
 
-function decoded(table: Table, input: Buffer | null, reader: 'node' | 'client' = 'node'): unknown {
-  const result = table.decode(input ?? Buffer.of(0), reader);
+function decoded(table: Table, input: Buffer, reader: 'node' | 'client' = 'node'): unknown {
+  const result = table.decode(input, reader);
   return typeof result === 'string' ? result : result.value;
 }
 
@@ -82,7 +82,7 @@ for (const [name, table] of Object.entries(TABLES)) {
     const Reference = schema.lookupType(`phxqueue.stream.${name}`);
     const property = fc.property(valuesOf(table), (value) => {
       t.deepEqual(decoded(table, table.encode(value)), value);
-      const read = Reference.decode(table.encode(value) ?? Buffer.of(0));
+      const read = Reference.decode(table.encode(value));
       const expected = Reference.fromObject(value as object);
       t.deepEqual(Reference.encode(read).finish(), Reference.encode(expected).finish());
       t.deepEqual(decoded(table, Buffer.from(Reference.encode(expected).finish())), value);
@@ -96,14 +96,12 @@ for (const [name, table] of Object.entries(TABLES)) {
     const samples = fc.sample(valuesOf(table), { numRuns: 20, seed: 1 }).map((value) => table.encode(value));
     const inputs = fc.oneof(fc.constantFrom(...samples), bytes);
     const property = fc.property(inputs, edits, fc.nat(2_000), (valid, changes, length) => {
-      const input = Buffer.from(valid ?? []).subarray(0, length);
+      const input = Buffer.from(valid).subarray(0, length);
       for (const [at, value] of changes) input[at % input.length] = value;
       for (const reader of ['node', 'client'] as const) {
         const value = decoded(table, input, reader);
         outcomes.add(typeof value);
-        const again = typeof value === 'string' ? null : table.encode(value);
-        // A number above 2^53 cannot be encoded again, and every route refuses it.
-        if (again !== null && reader === 'node') t.deepEqual(decoded(table, again), value);
+        if (typeof value !== 'string' && reader === 'node') t.deepEqual(decoded(table, table.encode(value)), value);
       }
     });
     fc.assert(property, { numRuns: 1_000 });
@@ -128,8 +126,8 @@ test('a node refuses an unknown field, invalid text and too many values, and a c
 test('the encoder refuses what protobuf would change', (t) => {
   const { call } = tablesOf(FrameKind.SEND);
   const invalid = [{ key: '\ud800' }, { key: 1 }, { key: null }, { priority: -1 }, { priority: 0.5 }, { origin: {} }];
-  for (const message of invalid) t.is(call.encode({ messages: [message] }), null);
-  t.is(call.encode({ messages: [{ body: 'x'.repeat(101) }] }, 100), null);
+  for (const message of invalid) t.is(call.encodeIfExact({ messages: [message] }, 100), null);
+  t.is(call.encodeIfExact({ messages: [{ body: 'x'.repeat(101) }] }, 100), null);
 });
 
 test('a client gets a body as text or else as base64, of any size, and any header name', (t) => {
@@ -149,6 +147,7 @@ test('small parts share a message, and a large call has its own', (t) => {
   const [small, large] = [{ payload: Buffer.alloc(10) }, { payload: Buffer.alloc(100_000) }];
   const counts = (parts: object[]) => version.encode(parts).map((each) => version.decode(each, 'node')?.length);
   t.deepEqual(counts([small, small, large, small]), [2, 1, 1]);
+  t.deepEqual(counts(Array(300).fill({})), [256, 44]);
   t.deepEqual(
     counts([
       { status: 200, ...small },

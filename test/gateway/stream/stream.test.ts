@@ -408,3 +408,19 @@ test.serial(
     t.like([await closing.next(), await closing.closed], [LAST, 1001]);
   },
 );
+
+test.serial('version 2: the node survives a number or a text that it could not write back', async (t) => {
+  const queue = await api.newQueue();
+  const stream = await openStream2(t, api.url);
+  // The error quotes the first 80 code units of this name, which end within a character.
+  const name = `${'a'.repeat(79)}😀`;
+  const twice = { messages: [{ body: '', headers: { [name]: '' }, headers_base64: { [name]: '' } }] };
+  t.like(await stream.call('SEND', queue, twice), { status: 400 });
+  const huge = [...Array(8).fill(0xff), 0x7f];
+  t.like(await stream.call('SUBSCRIBE', queue, Buffer.of(16, ...huge)), { status: 400 });
+  for (const message of [Buffer.of(10, 10, 8, ...huge), Buffer.alloc(2 * 257, Buffer.of(10, 0))]) {
+    const { socket, closed } = await openStream2(t, api.url);
+    socket.send(message);
+    t.is(await closed, 1007);
+  }
+});

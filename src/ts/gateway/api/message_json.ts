@@ -89,7 +89,8 @@ export function messageJson(message: Message, keeps_bytes = false): MessageJson 
     const others = texts.length === headers.length ? [] : headers.filter(({ value }) => !isUtf8(value));
     if (others.length > 0) json.headers_base64 = headersJson(others, 'base64');
   }
-  if (buffer_type !== 0) json.buffer_type = buffer_type;
+  // The stream has no negative numbers.
+  if (buffer_type !== 0) json.buffer_type = keeps_bytes ? buffer_type >>> 0 : buffer_type;
   if (origin !== undefined) {
     const { queue, group, reason, attempts } = origin;
     json.origin = { queue, group, id: origin.id, reason, attempts, sent_at: formatInstant(origin.sent_at_ms) };

@@ -2,8 +2,7 @@
 import { FrameKind, STREAM_ROUTES } from '../../common/stream_frames.js';
 import { PAYLOADS, type Payloads, PROBLEM } from '../../common/stream_payloads.js';
 import type { Part, StreamVersion } from '../../common/stream_versions.js';
-import type { Table } from '../../common/table_codec.js';
-import { assert, errorStack } from '../../errors.js';
+import { errorStack } from '../../errors.js';
 import type { NewLeases } from '../../store_client/queues/receiver.js';
 import { runRoute } from '../api/dispatch.js';
 import { type DecodedBody, Exchange } from '../api/exchange.js';
@@ -115,14 +114,14 @@ export class StreamCalls {
       if (route === undefined) throw new ApiError('route_not_found', `this server has no calls of kind ${kind}`);
       const result = await runRoute(this.#context, route, this.#upgrade, exchange, { queue }, route.url);
       const table = exchange.payloads?.reply;
-      answer = { status: 200, payload: table ? encode(table, result) : await encodeReply(exchange, result) };
+      answer = { status: 200, payload: table ? table.encode(result) : await encodeReply(exchange, result) };
       if (table !== undefined) exchange.countReply(answer.payload.length);
     } catch (error) {
       const problem = problemOf(error);
       if (problem.code === 'internal')
         logger.error({ route: name, error: errorStack(error) }, 'cannot handle an API request');
       const retry_after_ms = problem.retryable ? 1_000 * retryAfterS(error) : undefined;
-      const payload = encode(this.version.number === 1 ? undefined : PROBLEM, problem);
+      const payload = this.version.number === 1 ? Buffer.from(JSON.stringify(problem)) : PROBLEM.encode(problem);
       exchange.leases = undefined;
       exchange.delivers = undefined;
       answer = { status: problem.status, payload, retry_after_ms };
@@ -130,10 +129,4 @@ export class StreamCalls {
     traffic.onStreamReply(name, answer.status, performance.now() - exchange.arrived_ms);
     return answer;
   }
-}
-
-function encode(table: Table | undefined, value: unknown): Buffer {
-  const payload = table === undefined ? Buffer.from(JSON.stringify(value)) : table.encode(value);
-  assert(payload !== null, 'the table of a reply has the fields of its route');
-  return payload;
 }

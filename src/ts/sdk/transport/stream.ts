@@ -93,7 +93,8 @@ export class Stream implements CallHost {
     if (is_downloading || this.#calls.size >= STREAM_CALLS_MAX) return undefined;
     const payloads = this.version.number === 1 ? undefined : PAYLOADS[kind];
     const { body = {} } = attempt;
-    const payload = payloads === undefined ? Buffer.from(JSON.stringify(body)) : payloads.call.encode(body, bytes_max);
+    const payload =
+      payloads === undefined ? Buffer.from(JSON.stringify(body)) : payloads.call.encodeIfExact(body, bytes_max);
     if (payload === null || payload.length > bytes_max) return undefined;
     do this.#last_id = (this.#last_id % 0xffff_ffff) + 1;
     while (this.#calls.has(this.#last_id));
