@@ -26,7 +26,7 @@ test.serial('waiting tasks start in order, and the promises that they settle cou
   const order: number[] = [];
   const numbers = Array.from({ length: 20 }, (_, at) => at);
   const task = async (at: number): Promise<void> => {
-    await new Promise<void>((resolve) => budget.defer(resolve));
+    await budget.laterTurn();
     counts.steps = order.push(at);
   };
   const tasks = Promise.all(numbers.map(task));

@@ -42,7 +42,12 @@ export class TurnBudget {
 
   /** Await this between the steps of a long task. */
   pause(): Promise<void> | undefined {
-    return this.hasTime() ? undefined : new Promise((resolve) => this.defer(resolve));
+    return this.hasTime() ? undefined : this.laterTurn();
+  }
+
+  /** Like `defer`, as a promise. */
+  laterTurn(): Promise<void> {
+    return new Promise((resolve) => this.defer(resolve));
   }
 
   #beginTurn(): void {

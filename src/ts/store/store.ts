@@ -5,6 +5,7 @@
 import { Registry } from 'prom-client';
 import type { Logger } from '../common/logger.js';
 import { formatAddress } from '../common/net/address.js';
+import { LONG_TASKS } from '../common/turn_budget.js';
 import type { StoreConf } from '../config/server/server_conf.js';
 import type { Condition } from '../ops/admin.js';
 import { configMetrics } from '../ops/config_metrics.js';
@@ -97,7 +98,10 @@ export class Store {
     const view = () => this.#configuration.view;
     configMetrics(this.#metrics.registry, () => this.#configuration.state);
     this.#service = new StoreService({ view: view(), metrics: this.#metrics, logger });
-    this.#queues = new QueueService((...call) => this.#metrics.replica.answered(...call));
+    this.#queues = new QueueService(
+      (...call) => this.#metrics.replica.answered(...call),
+      () => LONG_TASKS.laterTurn(),
+    );
     this.#operators = new OperatorService({
       view,
       status: () => ({ health: this.health(), ready: this.ready(), ...this.#replica?.status() }),

@@ -35,6 +35,8 @@ export const SEND_BODY_BYTES_MAX = 18 * 1024 * 1024;
 /** The large Send requests that a store works on at once, in all and for one queue. Every gateway may send to it. */
 const SEND_LIMITS = { bytes_max: 32 * 1024 * 1024, owner_bytes_max: 16 * 1024 * 1024 };
 const SMALL_SEND_BYTES_MAX = 64 * 1024;
+/** A larger send is decoded and handled in different turns of the event loop. */
+const ONE_TURN_SEND_BYTES_MAX = 1024 * 1024;
 /** The most bytes of other messages that a view in a direct reply may keep in memory. */
 const RETAINED_BYTES_MAX = 256 * 1024;
 
@@ -57,10 +59,13 @@ type OnAnswered = (method: string, result: number, elapsed_ms: number) => void;
 export class QueueService {
   readonly methods: Readonly<Record<string, RpcMethod>>;
   readonly #onAnswered: OnAnswered;
+  readonly #laterTurn: (() => Promise<void>) | undefined;
   readonly #sends = new FairBudget<number>(SEND_LIMITS);
   #queues: NamedQueues | null = null;
 
-  constructor(onAnswered: OnAnswered = () => undefined) {
+  /** `laterTurn` waits for a turn of the event loop that has time for a long task. A simulation has no such turns. */
+  constructor(onAnswered: OnAnswered = () => undefined, laterTurn?: () => Promise<void>) {
+    this.#laterTurn = laterTurn;
     this.#onAnswered = onAnswered;
     const names = Object.keys(QUEUE_METHODS) as QueueMethod[];
     this.methods = Object.fromEntries(
@@ -160,7 +165,8 @@ export class QueueService {
     if (!this.#sends.hasRoom(target.queue_uid))
       throw new QueueError('overloaded', 'the store has too many large sends in flight: try again later');
     this.#sends.hold(target.queue_uid, size);
-    return handle().finally(() => this.#sends.release(target.queue_uid, size));
+    const turn = size > ONE_TURN_SEND_BYTES_MAX ? this.#laterTurn?.() : undefined;
+    return (turn?.then(handle) ?? handle()).finally(() => this.#sends.release(target.queue_uid, size));
   }
 }
 
