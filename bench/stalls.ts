@@ -74,6 +74,8 @@ function stepsOf(ids: readonly string[], receipts: readonly string[][]): Step[] 
     ['listDeadLetters', 'reason=absent'],
     ['getMessageByDedupId', 'dedup_id=first-0&key=key-0'],
     ['rescheduleMessage', '', { delay_ms: 1 }, { id: ids[3] ?? '' }],
+    ['abortMessage', '', {}, { id: ids[2] ?? '' }],
+    ['listMessages', 'outcome=aborted&order=desc'],
     ['cancelMessage'],
     ['putSchedule', '', { every_ms: 3_600_000, message: { body: 'x' } }],
     ...plain('listSchedules getSchedule pauseSchedule resumeSchedule runSchedule deleteSchedule'),

@@ -2,9 +2,8 @@
 import type { ExecutionContext } from 'ava';
 import pg from 'pg';
 import { assert } from '../../src/ts/errors.js';
-import type { Queue } from '../../src/ts/index.js';
+import type { Message, Queue } from '../../src/ts/index.js';
 import { type InboxHandler, inbox } from '../../src/ts/postgres.js';
-import { Message } from '../../src/ts/sdk/working/message.js';
 import { gate, newName, open, readyBodies, SETTINGS } from '../sdk/client/fixture.js';
 import { assertEventually, TEST_TIMEOUT_MS, until } from '../support/waiting.js';
 import { countRows, installedPool, postgresTest } from './fixture.js';
@@ -138,14 +137,21 @@ export function inboxCases(url: string): void {
   postgresTest('a handler that returns after a request to abort commits, unless its lease is lost too', async (t) => {
     const { pool, queue } = await setUp(t);
     const handle = inbox.once(pool, async (message: Message<number>, tx) => {
-      Message.leaseOf(message).notify('abort_requested');
+      await fetch(`${url}/v1/queues/${queue.name}/messages/${message.id}/abort`, { method: 'POST', body: '{}' });
+      await until('the signal has fired', () => message.signal.aborted);
       t.like(message.signal.reason, { code: 'abort_requested' });
       await book(message, tx);
-      if (message.body === 2) Message.leaseOf(message).notify('revoked');
+      if (message.body === 1) return;
+      await queue.cancel(message.id);
+      await message.extend().catch(() => undefined);
+      await gate().opened;
     });
-    await queue.sendBatch([{ body: 1 }, { body: 2 }]);
-    await handle(await receiveOne(queue));
-    await t.throwsAsync(handle(await receiveOne(queue)), { code: 'lease_lost' });
+    const codes: unknown[] = [];
+    const noteError = (error: { code: unknown }): number => codes.push(error.code);
+    queue.work((message) => handle(message).catch(noteError), { concurrency: 1, onError() {} });
+    await queue.result((await queue.send(1)).id);
+    await queue.send(2);
+    await assertEventually(t, () => codes, ['lease_lost']);
     t.deepEqual((await pool.query('select number from bookings')).rows, [{ number: 1 }]);
   });
 

@@ -112,6 +112,8 @@ function once<Body, Result>(
     const sender = FollowUps.of(pool, Message.sessionOf(message), message.queue);
     // `message.signal` also fires at a request to abort, after which the handler decides whether to commit.
     const { loss_signal } = Message.leaseOf(message);
+    // The first use of the signal asks the server to report a revoked lease at once.
+    void message.signal;
     const tx = await takeConnection(pool, true);
     tx.on('error', ignoreError);
     let handled: Handled<Result>;
