@@ -71,6 +71,7 @@ function checkScheduleMessage(message: QueueMessage): void {
       throw new QueueError('message_too_large', detail, false, 'body');
     }
     checkArgument(dedup_id === '' && delay_ms === -1 && deliver_at_ms === 0, 'a run has no dedup_id and no delay');
+    checkArgument(message.retry === undefined, 'a run has the retry settings of its groups', 'retry');
     const added = runHeaders('x'.repeat(NAME_LENGTH_MAX), 0);
     for (const { name } of added) {
       const is_free = headers.every((header) => header.name !== name);

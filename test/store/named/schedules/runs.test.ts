@@ -342,3 +342,9 @@ test('a stored schedule whose times a new one may not have keeps running, and ca
   await t.throwsAsync(put('new', times), { message: /EventBridge/ });
   await t.throwsAsync(put('old', { ...times, timezone: 'IST' }), { message: /ambiguous/ });
 });
+
+test("a schedule's message cannot have retry settings, which a run would store below feature level 4", async (t) => {
+  const { put } = await start(t);
+  const error = await t.throwsAsync(put('report', { message: { retry: { max_attempts: 1 } } }));
+  t.like(error, { reason: 'invalid_argument' });
+});

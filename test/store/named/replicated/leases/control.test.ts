@@ -165,6 +165,47 @@ test('an abort leaves a dead letter alone, ends a redriven one, and is forgotten
   t.deepEqual([queue.outcomes(id), queue.partition.control?.state_bytes], [[], 0]);
 });
 
+test("another group's redrive does not bring an aborted message back once its original has left the history", (t) => {
+  const queue = new Jobs({ history_ms: 0 }, TWO_GROUPS);
+  const id = queue.add('a');
+  queue.nack(queue.receive(), { dead: true });
+  queue.abort(id);
+  queue.redrive();
+  queue.tick();
+  queue.update({}, [...TWO_GROUPS, { group_id: 3 }]);
+  t.deepEqual([queue.replay(2), queue.drain(1), queue.drain(2), queue.drain(3)], [0, ['a'], [], []]);
+});
+
+test('an abort for all groups also applies to later ones if each group has aborted the message before', (t) => {
+  for (const delay_ms of [0, 5]) {
+    const queue = new Jobs({}, TWO_GROUPS);
+    const id = queue.add('a', { delay_ms, ...PENDING });
+    queue.receive();
+    queue.abort(id, 1);
+    queue.update({}, [{ group_id: 1 }]);
+    queue.abort(id);
+    if (delay_ms > 0) t.like(queue.counts(), { delayed: 0 });
+    queue.update({}, [{ group_id: 1 }, { group_id: 3 }]);
+    queue.tick(5);
+    t.deepEqual(queue.drain(3), []);
+  }
+});
+
+test('a message that is replaced just after the deletion of its last group leaves its key in order', (t) => {
+  const queue = new Jobs();
+  queue.replica.twin = null;
+  for (let left = 10; left > 0; left -= 1) queue.send(new Array<string>(1_000).fill('filler'));
+  queue.send([...keyed('a1'), { body: 'old', ...replacing({ key: 'a' }) }]);
+  queue.update({}, []);
+  queue.add('new', replacing({ key: 'a' }));
+  queue.update({}, [{ group_id: 2 }]);
+  const leased = Array.from({ length: 11 }, () => bodies(queue.receive({ group_id: 2 })));
+  t.deepEqual(
+    leased.flat().filter((body) => body !== 'filler'),
+    ['a1'],
+  );
+});
+
 test('an abort reaches a running message that a replay has not yet taken back', (t) => {
   const queue = new Jobs();
   queue.replica.twin = null;

@@ -78,23 +78,30 @@ export class JobControl {
     };
   }
 
-  /** Aborts an unsettled message in one group, or else in all. Returns false if that changes nothing. */
+  /** Aborts an unsettled message in one group, or else in all. Returns false if it was aborted there already. */
   abort(id: number, group: LaneGroup | undefined, reason: RecordLocation | null): boolean {
     const { delayed, messages, wall_ms } = this.#partition;
     const [not_due, copies] = [delayed.table.firstWithId(id), messages.withId(id)];
     const isAborted = ({ control }: LaneGroup): boolean => control?.isAborted(id) === true;
     const holds = (each: LaneGroup): boolean => copies.some(({ position }) => each.holds(position));
     const open = (group ? [group] : this.#groups).filter((each) => !isAborted(each) && (not_due || holds(each)));
-    if (open.length === 0 && this.#groups.length > 0) return false;
+    const is_new = open.length > 0 || this.#groups.length === 0;
     for (const each of open) this.of(each).abort(id, reason);
-    if (group !== undefined && !(not_due && this.#groups.every(isAborted))) return true;
+    if (group !== undefined && !(not_due && this.#groups.every(isAborted))) return is_new;
     if (not_due !== undefined) {
       // A delayed message has no status once it is gone, so it joins the history.
       delayed.remove(not_due.position);
       this.#partition.makeReady(movedRef(not_due, this.#partition.newPosition(), wall_ms));
     }
     for (const { position } of not_due ? messages.withId(id) : copies) this.aborted.add(position);
-    return true;
+    return is_new;
+  }
+
+  /** Extends the aborts of a message to a redriven reference, which replays deliver once the original is gone. */
+  redriven({ id, position }: MessageRef): void {
+    const sets = [this, ...this.#groups.map(({ control }) => control)].flatMap((each) => each?.aborted ?? []);
+    const original = sets.some(({ count }) => count > 0) ? this.#partition.messages.firstWithId(id) : undefined;
+    for (const set of sets) if (original !== undefined && set.has(original.position)) set.add(position);
   }
 
   /** Moves a message that no group has leased into the history, because a later one has replaced it. */

@@ -361,6 +361,7 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
     this.#shared.redriven.add(ref.position);
     this.#shared.append(ref, [this]);
     this.#shared.first_copies.added(ref);
+    this.source.control?.redriven(ref);
   }
 
   protected withdraw(ref: MessageRef): void {
@@ -472,13 +473,16 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
   #waitsBehind(position: number): boolean {
     const { chains } = this.#shared;
     let previous = chains.previous(position);
-    // All groups share the chain, so skip the messages that were redriven for others, or aborted in this one.
+    // All groups share the chain, so skip the messages that were redriven for others, aborted here, or replaced.
     while (previous !== 0 && !this.waiting.has(previous) && this.#isGap(previous)) previous = chains.previous(previous);
     return previous !== 0 && this.waiting.has(previous);
   }
 
   #isGap(position: number): boolean {
-    return this.isRedriven(position) || this.control?.gaps.has(position) === true;
+    return (
+      this.isRedriven(position) ||
+      Boolean(this.control?.gaps.has(position) || this.source.control?.replaced.has(position))
+    );
   }
 
   /** Removes a message from the backlog. If it was the first of its key there, the next one takes its place. */
