@@ -338,6 +338,15 @@ test.serial('version 2: a repeated subscription finds each lost delivery, and en
   t.like(await countsOf(queue), { ready: 1, in_flight: 4 });
 });
 
+test.serial('version 2: a repeated subscription stays within its limit if a lost delivery is larger', async (t) => {
+  const [queue, stream] = [await api.newQueue(), await openStream2(t, api.url)];
+  await fill(queue, 'abcd');
+  // The leases of the delivery before this one have ended, so new messages take its place.
+  await stream.call('RECEIVE', queue, { max: 2, request_id: 'w/1' });
+  const resumed = stream.start('SUBSCRIBE', queue, { max: 3, request_id: 'w' });
+  t.deepEqual([await resumed.next(), await resumed.next()].map(bodiesOf), ['cd', 'a']);
+});
+
 test.serial('version 2: a worker that has been silent confirms even a delivery that comes at once', async (t) => {
   const [queue, stream] = [await api.newQueue(), await openStream2(t, api.url)];
   // Each message fills a reply, so the second delivery finds its message ready.

@@ -79,6 +79,8 @@ async function lease(
     caller.checkKey();
     return leased;
   }
+  // A lost delivery may exceed a resumed subscription's credit. The rest is not released: another stream may have it.
+  if (master_wait_ms !== undefined) leased.length = Math.min(leased.length, fields.max ?? 1);
   const messages = decompressFitting(leased);
   // The exchange keeps only the receipts, because a slow client may take minutes to read its reply.
   const receipts = leased.map(({ receipt }) => receipt);
