@@ -2,7 +2,7 @@
 import { type Environment, sleep } from '../../src/ts/common/environment.js';
 import { PhxError } from '../../src/ts/errors.js';
 import { decode } from '../../src/ts/protocol/messages.js';
-import { QueueError, type QueueErrorReason } from '../../src/ts/protocol/queues/errors.js';
+import { hasReason, QueueError, type QueueErrorReason } from '../../src/ts/protocol/queues/errors.js';
 import { RetCode } from '../../src/ts/protocol/ret_code.js';
 import type { RpcReply } from '../../src/ts/rpc/client/call.js';
 import type { CallOptions } from '../../src/ts/store_client/queues/connection.js';
@@ -22,6 +22,17 @@ const NO_MEMORY: readonly QueueErrorReason[] = ['queue_full', 'too_many_partitio
 /** Whether an error is the refusal of a master that is short of memory. */
 export function isMemoryRefusal(error: unknown): boolean {
   return error instanceof QueueError && NO_MEMORY.includes(error.reason) && error.message.includes('memory');
+}
+
+/** Resolves to undefined after a failure that faults or a full queue explain, or one of the expected ones. */
+export function unlessPassing<Result>(
+  operation: Promise<Result>,
+  ...expected: readonly QueueErrorReason[]
+): Promise<Result | undefined> {
+  return operation.catch((error: unknown) => {
+    const is_passing = hasReason(error, ...TRANSIENT, 'queue_full', 'too_many_partitions', ...expected);
+    return is_passing || isMemoryRefusal(error) ? undefined : Promise.reject(error);
+  });
 }
 
 /** The code that a client process runs. When the process dies, the promise stays pending. */

@@ -127,7 +127,8 @@ async function receiveSomehow(client: Client, request: Receive, request_id: stri
   return second;
 }
 
-async function handle(client: Client, deliveries: readonly Delivery[]): Promise<void> {
+/** Works on the messages of one reply, and settles them in some way. */
+export async function handle(client: Client, deliveries: readonly Delivery[]): Promise<void> {
   const { world, history } = client;
   const { random } = world;
   const { message, group_id, lease, lease_ms } = random.pick(deliveries);

@@ -201,7 +201,7 @@ export class History {
   }
 
   /** The partition of a message, and its number there. */
-  addressOf({ id }: Stored): { readonly index: number; readonly id: number } {
+  addressOf({ id }: Pick<Stored, 'id'>): { readonly index: number; readonly id: number } {
     const [, , index = '', high = '', low = ''] = id.split('-');
     return { index: Number.parseInt(index.slice(1), 16), id: Number.parseInt(high.slice(1) + low, 16) };
   }

@@ -3,6 +3,7 @@ import type { Mutant } from '../support/mutants.js';
 
 const SCHEDULER = 'store/named/replicated/leases/lanes/scheduler.js';
 const OUTCOMES = 'store/named/replicated/leases/outcomes.js';
+const GROUP_CONTROL = 'store/named/replicated/leases/control/group_control.js';
 const RETURNS = 'store/named/replicated/leases/returns.js';
 
 export const MUTANTS: readonly Mutant[] = [
@@ -296,5 +297,55 @@ export const MUTANTS: readonly Mutant[] = [
     violation: /runs not accounted for:/,
     seeds: { sim_queues: 1 },
     changes: [{ file: 'store/named/master/schedules/run_sender.js', from: 'missed + 1', to: 'missed' }],
+  },
+  {
+    name: 'an aborted message is retried after a nack or an expiry',
+    violation: /aborted message started:/,
+    seeds: { sim_queues: 1 },
+    changes: [{ file: GROUP_CONTROL, from: 'ids.push(each.id);', to: 'continue;' }],
+  },
+  {
+    name: 'the late ack of an aborted message is answered, but its sends are dropped',
+    violation: /ack lost:/,
+    seeds: { sim_queues: 1 },
+    changes: [
+      { file: 'store/named/replicated/leases/settle.js', from: 'admitAck?.(index, undefined) === false', to: 'false' },
+    ],
+  },
+  {
+    name: 'a replacement ends the new message together with the old one',
+    violation: /update never ran:/,
+    seeds: { sim_queues: 1 },
+    changes: [
+      {
+        file: 'store/named/replicated/leases/append.js',
+        from: 'replaced.push(earlier.id);',
+        to: 'replaced.push(earlier.id, id);',
+      },
+    ],
+  },
+  {
+    name: 'a group may have one message more in flight than its concurrency',
+    violation: /(?<!tenant )concurrency exceeded:/,
+    seeds: { sim_queues: 1 },
+    changes: [
+      {
+        file: 'store/named/replicated/leases/lanes/lane_group.js',
+        from: 'return share - this.unsettled',
+        to: 'return share + 1 - this.unsettled',
+      },
+    ],
+  },
+  {
+    name: 'a subscription takes its limit as further credit',
+    violation: /limit exceeded:/,
+    seeds: { sim_queues: 1 },
+    changes: [
+      {
+        file: 'gateway/stream/subscription.js',
+        from: 'this.#credit.limit - this.#delivered',
+        to: 'this.#credit.limit',
+      },
+    ],
   },
 ];

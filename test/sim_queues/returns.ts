@@ -2,23 +2,13 @@
  * A queue and its dead-letter queue beside the other queues of a run. Workers fail most messages, and operators redrive
  * them from the dead-letter queue while a worker handles some there. Each message must be acknowledged once in each group.
  */
-import { hasReason, type QueueErrorReason } from '../../src/ts/protocol/queues/errors.js';
-import { type Client, type Clients, isMemoryRefusal } from './clients.js';
+import { type Client, type Clients, unlessPassing } from './clients.js';
 import type { History } from './history.js';
 
 const [SOURCE, TARGET] = ['refunds', 'declined'];
 const GROUPS = ['a', 'b'];
 const STEP_MEAN_MS = 150;
 const RETRY_MS = 50;
-const PASSING: readonly QueueErrorReason[] = [
-  'unavailable',
-  'overloaded',
-  'store_full',
-  'queue_full',
-  'too_many_partitions',
-  'upgrade_required',
-  'queue_in_use',
-];
 
 /** Runs the programs of the two queues, and judges what they have seen. */
 export class ReturningQueue {
@@ -44,7 +34,7 @@ export class ReturningQueue {
       clients.keepRunning(role, async (client) => {
         while (client.alive) {
           await client.sleep(client.world.random.wait(STEP_MEAN_MS));
-          await attempt(step(client));
+          await unlessPassing(step(client), 'queue_in_use');
         }
       });
     clients.run('returns setup', async (client) => {
@@ -68,7 +58,7 @@ export class ReturningQueue {
       for (const group of GROUPS) await this.#work(client, SOURCE, group, 1);
       return before + count + (await this.#openCount(client)) === 0;
     };
-    while ((await attempt(isDrained())) !== true) await client.sleep(RETRY_MS);
+    while ((await unlessPassing(isDrained(), 'queue_in_use')) !== true) await client.sleep(RETRY_MS);
     this.unfinished = null;
   }
 
@@ -92,7 +82,7 @@ export class ReturningQueue {
     for (const [name, settings] of Object.entries(queues)) {
       const create = () =>
         client.queues.catalog.createQueue(name, { lease_ms: 300, backoff_min_ms: 50, ...settings }, client.options());
-      while ((await attempt(create())) === undefined) await client.sleep(RETRY_MS);
+      while ((await unlessPassing(create(), 'queue_in_use')) === undefined) await client.sleep(RETRY_MS);
     }
   }
 
@@ -143,11 +133,4 @@ export class ReturningQueue {
     }
     return count;
   }
-}
-
-/** Resolves to undefined after a failure that faults explain. */
-function attempt<Result>(operation: Promise<Result>): Promise<Result | undefined> {
-  return operation.catch((error: unknown) =>
-    hasReason(error, ...PASSING) || isMemoryRefusal(error) ? undefined : Promise.reject(error),
-  );
 }

@@ -16,6 +16,7 @@ import { administer, createQueues } from './administrator.js';
 import { brokenRules } from './checker.js';
 import { Clients } from './clients.js';
 import { consume } from './consumers.js';
+import { ControlledQueue } from './controls.js';
 import { Drain } from './drain.js';
 import { History } from './history.js';
 import { LaneRules } from './lane_rules.js';
@@ -28,6 +29,7 @@ import { ScheduledQueue } from './schedules.js';
 import { produce } from './senders.js';
 import { drawServerSettings, Server, type ServerSettings } from './server.js';
 import { Statuses } from './statuses.js';
+import { StreamWorker } from './subscribers.js';
 
 /** The default length of the phase with faults. */
 export const FAULTS_S = 6;
@@ -42,6 +44,7 @@ export const QUEUES_SCENARIO: Scenario = {
 
 const SENDERS = 2;
 const ADMINISTRATORS = 2;
+const STREAM_WORKERS = 2;
 /** Probability that the faults also strike the bootstrap and the creation of the queues, which often leaves no load. */
 const EARLY_FAULTS_CHANCE = 0.1;
 
@@ -55,6 +58,7 @@ class QueueApplication implements Application {
   readonly #lanes: LaneRules;
   readonly #scheduled: ScheduledQueue;
   readonly #returning: ReturningQueue;
+  readonly #controlled: ControlledQueue;
   readonly #statuses: Statuses;
   readonly #drain = new Drain();
   #is_prepared: boolean;
@@ -69,20 +73,24 @@ class QueueApplication implements Application {
     this.#lanes = new LaneRules(this.#history);
     this.#scheduled = new ScheduledQueue(this.#history);
     this.#returning = new ReturningQueue(this.#history);
+    this.#controlled = new ControlledQueue(this.#history);
     this.#statuses = new Statuses(this.#history);
     this.#is_prepared = world.random.chance(EARLY_FAULTS_CHANCE);
   }
 
   start(): void {
     const clients = this.#clients;
-    const consumers = this.#world.random.integer(3, 5);
+    const consumers = this.#world.random.integer(2, 4);
     this.#scheduled.start(clients);
     this.#returning.start(clients);
+    this.#controlled.start(clients);
     clients.run('setup', async (client) => {
       await createQueues(client);
       this.#is_prepared = true;
       for (let count = 0; count < SENDERS; count += 1) clients.keepRunning('sender', produce);
       for (let count = 0; count < consumers; count += 1) clients.keepRunning('worker', consume);
+      for (let count = 0; count < STREAM_WORKERS; count += 1)
+        clients.keepRunning('stream worker', (each) => new StreamWorker(clients, each).run());
       for (let count = 0; count < ADMINISTRATORS; count += 1) clients.keepRunning('admin', administer);
       clients.keepRunning('observer', (each) => this.#statuses.observe(each));
     });
@@ -100,7 +108,10 @@ class QueueApplication implements Application {
       applied: (paxos_group, stamped_by, queue_uid, queue_id) => {
         const { partitions } = store.features(paxos_group);
         const partition = partitions.find(queue_uid, queue_id);
-        if (partition !== undefined) this.#lanes.applied(partition, partitions.clock_ms);
+        if (partition !== undefined) {
+          this.#lanes.applied(partition, partitions.clock_ms);
+          this.#controlled.rules.applied(partition);
+        }
         listener?.applied(paxos_group, stamped_by, queue_uid, queue_id);
       },
       restored: (paxos_group) => listener?.restored(paxos_group),
@@ -125,11 +136,12 @@ class QueueApplication implements Application {
       await this.#statuses.observeAll(client);
     });
     this.#clients.run('returns drain', (client) => this.#returning.drain(client));
+    this.#clients.run('controls drain', (client) => this.#controlled.drain(client));
     this.#clients.run('schedule drain', (client) => this.#scheduled.drain(client));
   }
 
   unfinished(): string | null {
-    const parts = [this.#drain, this.#statuses, this.#scheduled, this.#returning];
+    const parts = [this.#drain, this.#statuses, this.#scheduled, this.#returning, this.#controlled];
     return parts.find(({ unfinished }) => unfinished !== null)?.unfinished ?? this.#replicas.unfinished();
   }
 
@@ -137,6 +149,7 @@ class QueueApplication implements Application {
     this.#lanes.finish();
     this.#scheduled.finish();
     this.#returning.finish();
+    this.#controlled.rules.finish();
     this.#statuses.finish();
     const broken = brokenRules(this.#history, this.#drain.unfinished === null ? this.#drain.survivors : null);
     if (broken.length > 0) throw new Violation(this.#world.timeline.now_ms, broken.join('; '));

@@ -19,13 +19,26 @@ export interface Credit {
   readonly arrived_ms: number;
 }
 
+/** What a subscription uses of the exchange of one delivery. */
+export type DeliveryCall = Pick<
+  StreamExchange,
+  'arrived_ms' | 'fields' | 'has_waited' | 'leases' | 'delivers' | 'is_closed' | 'onClosed' | 'interrupt' | 'close'
+>;
+
+/** Runs the receives of a subscription, and has the clock of their times. The queue simulator brings its own. */
+export interface Receives<Call extends DeliveryCall> {
+  begin(): Call;
+  /** Never rejects. */
+  answer(call: Call): Promise<Answer>;
+  now(): number;
+}
+
 /** Writes a reply. `credit` is the limit under which its leases were taken. */
-export type Deliver = (call: StreamExchange, answer: Answer, credit: Credit, continues: boolean) => void;
+export type Deliver<Call> = (call: Call, answer: Answer, credit: Credit, continues: boolean) => void;
 
 /** Leases messages until its worker has as many as its limit says, and continues when the limit rises. */
-export class Subscription {
-  readonly #calls: StreamCalls;
-  readonly #part: Part;
+export class Subscription<Call extends DeliveryCall = StreamExchange> {
+  readonly #calls: Receives<Call>;
   readonly #fields: ReceiveInput;
   /** A repeated subscription looks for the leases of lost deliveries. That is slow, so it ends at its first limit. */
   readonly #is_repeated: boolean;
@@ -33,27 +46,32 @@ export class Subscription {
   #raised_ms = Number.NEGATIVE_INFINITY;
   #delivered = 0;
   #is_interrupted = false;
-  #call: StreamExchange | undefined;
+  #call: Call | undefined;
   #wake: () => void = ignore;
 
   /** Returns undefined for a malformed payload, which an ordinary call will refuse. */
   static of(calls: StreamCalls, { id, kind = 0, queue, payload = Buffer.alloc(0) }: Part): Subscription | undefined {
     const decoded = PAYLOADS[kind]?.call.decode(payload, 'node');
-    return typeof decoded === 'object' ? new Subscription(calls, { id, kind, queue }, decoded.value) : undefined;
+    if (typeof decoded !== 'object') return undefined;
+    const receives: Receives<StreamExchange> = {
+      begin: () => calls.begin({ id, kind, queue }),
+      answer: (call) => calls.answer(call),
+      now: () => performance.now(),
+    };
+    return new Subscription(receives, decoded.value);
   }
 
-  private constructor(calls: StreamCalls, part: Part, fields: ReceiveInput) {
+  constructor(calls: Receives<Call>, fields: ReceiveInput) {
     this.#calls = calls;
-    this.#part = part;
     this.#fields = fields;
     this.#is_repeated = fields.request_id !== undefined && fields.repeated !== false;
-    this.#credit = { limit: fields.max ?? 1, arrived_ms: performance.now() };
+    this.#credit = { limit: fields.max ?? 1, arrived_ms: calls.now() };
   }
 
   /** Takes a limit. A lower one than before changes nothing. */
   raise(limit: number): void {
     if (limit <= this.#credit.limit || this.#is_repeated) return;
-    this.#raised_ms = performance.now();
+    this.#raised_ms = this.#calls.now();
     this.#credit = { limit, arrived_ms: this.#raised_ms };
     this.#wake();
   }
@@ -72,10 +90,10 @@ export class Subscription {
   }
 
   /** Delivers messages, up to a last reply. */
-  async run(deliver: Deliver): Promise<void> {
+  async run(deliver: Deliver<Call>): Promise<void> {
     for (let fields = this.#fields; !this.#is_interrupted; ) {
       const credit = this.#credit;
-      const call = this.#calls.begin(this.#part);
+      const call = this.#calls.begin();
       call.fields = fields;
       call.has_waited = this.#delivered > 0 && !this.#wasPresent(call.arrived_ms);
       this.#call = call;
@@ -102,7 +120,7 @@ export class Subscription {
       fields =
         request_id === undefined ? { ...fields, max } : { ...fields, max, request_id: nextRequestId(request_id) };
     }
-    deliver(this.#calls.begin(this.#part), NO_MESSAGES, this.#credit, false);
+    deliver(this.#calls.begin(), NO_MESSAGES, this.#credit, false);
   }
 
   #wasPresent(at_ms: number): boolean {
