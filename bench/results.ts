@@ -1,19 +1,21 @@
 /**
  * `npm run bench -- results`: the memory of acknowledged messages and their results, and the cost of waiting for
- * results. docs/internals/benchmarks.md describes the method.
+ * results and of listing them. docs/internals/benchmarks.md describes the method.
  */
 import { measureParts, runSubject } from './common/report.js';
+import { measureListing } from './results/listing.js';
 import { measureMemory } from './results/memory.js';
 import { measureWaits } from './results/waits.js';
 
-const PARTS = { memory: measureMemory, waits: measureWaits };
+const PARTS = { memory: measureMemory, waits: measureWaits, listing: measureListing };
 
 await runSubject(
   {
     subject: 'results',
     about:
       'Measures the memory of one serve node for each acknowledged message (--items, --checkout), and three nodes at ' +
-      'which\nmany callers wait for results (--concurrency, --seconds).',
+      'which\nmany callers wait for results (--concurrency, --seconds). It also compares the time of listing a page ' +
+      'of a\nhistory of --items with that of a history of 1,000.',
     options: {
       engine: 'native',
       only: Object.keys(PARTS).join(),

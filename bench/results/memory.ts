@@ -11,7 +11,8 @@ import { WITHIN_MS } from '../common/queues.js';
 import { NO_COST, NO_LATENCIES, type Row } from '../common/row.js';
 
 const BATCH = 1_000;
-const BODY = 'x'.repeat(16);
+/** The body of every message. */
+export const BODY = 'x'.repeat(16);
 const RESULT = 'r'.repeat(1_024);
 /** The warm-up puts the compiled code and the caches into the baseline. */
 const WARM_UP_SHARE = 0.1;
@@ -54,9 +55,9 @@ async function measure(options: Options, engine: Engine, { system, program, args
       await node.start().ready();
       const api = new Transport(node.url, { timeoutMs: WITHIN_MS });
       await api.request('PUT', QUEUE, { body: {} });
-      const first_id = await acknowledge(api, count * WARM_UP_SHARE, result);
+      const first_id = await acknowledge(api, QUEUE, count * WARM_UP_SHARE, result);
       const before = await memoryOf(node);
-      await acknowledge(api, count, result);
+      await acknowledge(api, QUEUE, count, result);
       const after = await memoryOf(node);
       const { groups } = await api.request<{ groups: { result?: string }[] }>('GET', `${QUEUE}/messages/${first_id}`);
       assert(groups[0]?.result === result, 'the history still has the first message and its result');
@@ -73,8 +74,13 @@ async function measure(options: Options, engine: Engine, { system, program, args
 }
 
 /** Sends, receives and acknowledges messages with the requests that every release has. Resolves to the first id. */
-async function acknowledge(api: Transport, count: number, result: string | undefined): Promise<string> {
-  const post = <Reply>(path: string, body: object): Promise<Reply> => api.request('POST', `${QUEUE}/${path}`, { body });
+export async function acknowledge(
+  api: Transport,
+  queue: string,
+  count: number,
+  result: string | undefined,
+): Promise<string> {
+  const post = <Reply>(path: string, body: object): Promise<Reply> => api.request('POST', `${queue}/${path}`, { body });
   let first_id = '';
   for (let left = Math.ceil(count); left > 0; ) {
     await post('messages', { messages: new Array(Math.min(left, BATCH)).fill({ body: BODY }) });

@@ -15,6 +15,7 @@ fullTest('the results benchmark measures both kinds of ack, and every waiting ca
     { case: '2,000 acks without a result' },
     { case: '2,000 acks with results of 1 KiB' },
     { case: 'waits', failed: 0, details: { waiting: 30 } },
+    { case: 'a page of a history of 2,000' },
   ]);
   t.true(rows.every(({ details = {} }) => Object.values(details).every(Number.isFinite)));
 });

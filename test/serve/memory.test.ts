@@ -135,6 +135,50 @@ slow('three nodes survive the largest sends, receives and listings through all o
   await flood(t, nodes, [LIST, RECEIVE], 120, 1);
 });
 
+type Problem = { readonly code: string };
+
+/** Sends a million messages in batches. Each is confirmed, or refused for lack of room. */
+async function sendMillion(t: ExecutionContext, messageOf: (number: number) => object) {
+  t.timeout(1_800_000);
+  const nodes = await startNodes(t);
+  const [node] = nodes as [ServeProcess];
+  let confirmed = 0;
+  for (let first = 0; first < 1_000_000; first += 1_000) {
+    const messages = Array.from({ length: 1_000 }, (_, at) => messageOf(first + at));
+    const sending = fetch(`${node.url}/v1/queues/large/messages`, {
+      method: 'POST',
+      body: JSON.stringify({ messages }),
+    });
+    const [reply] = await Promise.all([sending, first % 50_000 === 0 && useOtherQueue(t, node)]);
+    const body = (await reply.json()) as Problem & { results?: { error?: Problem }[] };
+    const problems = body.results?.flatMap(({ error }) => error ?? []) ?? messages.map(() => body);
+    confirmed += messages.length - problems.length;
+    for (const code of new Set(problems.map((each) => each.code)))
+      t.regex(code, /^(queue_full|store_full|overloaded)$/);
+  }
+  await useOtherQueue(t, node);
+  t.log(`${confirmed} confirmed; ${/VmHWM:.*/.exec(readFileSync(`/proc/${node.pid}/status`, 'utf8'))?.[0]}`);
+  return { nodes, confirmed };
+}
+
+slow('a node takes a million replacements of one dedup_id, and delivers the last', async (t) => {
+  const { nodes, confirmed } = await sendMillion(t, (number) => {
+    const delay_ms = number % 3 === 1 ? 3_600_000 : 0;
+    return { body: `${number}`, key: 'k', dedup_id: 'd', dedup_mode: 'replace', delay_ms };
+  });
+  t.is(confirmed, 1_000_000);
+  t.like(await countsOf(nodes), { groups: [{ ready: 1, delayed: 0, discarded: confirmed - 1 }] });
+  t.like(await request(nodes, 'POST', RECEIVE.path, {}), { messages: [{ body: '999999' }] });
+});
+
+slow('a node confirms or refuses a million pending ids, and still recognises the first', async (t) => {
+  const messageOf = (number: number) => ({ body: '', dedup_id: `${number}`, dedup_mode: 'pending' });
+  const { nodes, confirmed } = await sendMillion(t, messageOf);
+  const reply = await request(nodes, 'POST', '/v1/queues/large/messages', { messages: [messageOf(0)] });
+  t.like(reply, { results: [{ duplicate: true }] });
+  t.like(await countsOf(nodes), { sent: confirmed, groups: [{ ready: confirmed }] });
+});
+
 /** A WebSocket fragment of zeros, with a mask of zeros. It does not end its message. */
 function fragment(is_first: boolean, bytes: number): Buffer {
   const head = bytes < 126 ? [0x80 | bytes] : [0x80 | 126, bytes >> 8, bytes & 0xff];
