@@ -301,7 +301,7 @@ export const MUTANTS: readonly Mutant[] = [
   {
     name: 'an aborted message is retried after a nack or an expiry',
     violation: /aborted message started:/,
-    seeds: { sim_queues: 1 },
+    seeds: { sim_queues: 2 },
     changes: [{ file: GROUP_CONTROL, from: 'ids.push(each.id);', to: 'continue;' }],
   },
   {

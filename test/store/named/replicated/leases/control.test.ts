@@ -310,6 +310,14 @@ test('constant sends postpone a series by at most max_delay_ms, and the next ser
   t.deepEqual(ran, ['at 30', 'at 70']);
 });
 
+test('a send finds a message that was never delayed without a search of the history', (t) => {
+  const queue = new Jobs();
+  const ids = [queue.add('old', replacing()), queue.add('first', { ...PENDING, dedup_id: 'e' })];
+  queue.partition.messages.withId = () => t.fail();
+  queue.add('new', replacing());
+  t.deepEqual([queue.add('again', { ...PENDING, dedup_id: 'e' }), queue.drain()], [ids[1], ['first', 'new']]);
+});
+
 test('a repeated send does not restore an older body', (t) => {
   const queue = new Jobs();
   for (const sequence of [1, 2, 1])

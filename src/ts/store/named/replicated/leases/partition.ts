@@ -142,7 +142,9 @@ export class Partition implements MessageSource {
   isUnsettled(id: number): boolean {
     const { delayed, messages, groups, control } = this;
     if (delayed.table.firstWithId(id) !== undefined) return true;
-    const copies = messages.withId(id);
+    // A send asks this for each of its messages, and a search takes longer as the history grows.
+    const usual = this.shared?.first_copies.hasCopy(id) === false ? messages.get(id) : undefined;
+    const copies = usual?.id === id ? [usual] : messages.withId(id);
     if (groups.size === 0) {
       const isOver = (position: number): boolean =>
         Boolean(control?.aborted.has(position) || control?.replaced.has(position));
