@@ -230,16 +230,13 @@ function receivedReply({ exchange }: OperationCall, all: readonly ReceivedMessag
   return { messages, lease_ms: all[0]?.lease_ms };
 }
 
-function receivedJson(
-  message: ReceivedMessage & { readonly last_attempt?: boolean },
-  keeps_bytes: boolean,
-): Static<typeof Received> {
+function receivedJson(message: ReceivedMessage, keeps_bytes: boolean): Static<typeof Received> {
   // `Object.assign` is much slower than these assignments.
   const json = messageJson(message, keeps_bytes) as Static<typeof Received>;
   json.receipt = message.receipt;
   json.attempt = message.attempt;
   json.isolate = message.isolate;
-  json.last_attempt = message.last_attempt === true;
+  json.last_attempt = message.last_attempt;
   if (message.keep_results) json.keep_results = true;
   return json;
 }

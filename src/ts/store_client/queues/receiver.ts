@@ -104,6 +104,8 @@ export interface ReceivedMessage extends Message {
   readonly attempt: number;
   /** The message's last two leases expired, so the worker should run nothing beside it. */
   readonly isolate: boolean;
+  /** Whether a failure of this attempt makes a dead letter. */
+  readonly last_attempt: boolean;
   /** Whether the worker should store its handler's return value. */
   readonly keep_results: boolean;
   readonly first_received_at_ms: number;
