@@ -8,6 +8,14 @@ const STOP_WITHIN_MS = 15_000;
 /** How many of the last characters of a server's standard error are kept. */
 const ERROR_TEXT_MAX = 4_000;
 
+/**
+ * The environment with which a program first runs the code that these Node.js options preload. Under `npm test` the
+ * program still starts from its bundle, so that code may patch globals and Node.js's modules, but no others.
+ */
+export function withPreloads(options: string): Record<string, string> {
+  return { NODE_OPTIONS: `${process.env['NODE_OPTIONS'] ?? ''} ${options}`, TEST_PRELOAD_ALLOWS_BUNDLE: '1' };
+}
+
 /** Options of a `ServerProcess`. */
 export interface ServerProcessOptions {
   readonly name: string;

@@ -71,6 +71,8 @@ if (!full && !unit) {
   const option = await (await import('./test/bundles.mjs')).buildBundles();
   test_env.NODE_OPTIONS = `${test_env.NODE_OPTIONS ?? ''} ${option}`.trim();
 }
+// Node.js parses these certificates at every start, for 0.2 s. The full tier needs them for the package registries.
+if (!full) delete test_env.NODE_EXTRA_CA_CERTS;
 // The linters go first, because some tests write files into the checkout.
 const results = runs('rest') ? await lint() : [];
 const [reports, others] = await Promise.all([typeScript(), pythonAndRust()]);
@@ -146,8 +148,9 @@ async function cargo() {
   // The Node.js binding is excluded: it has no Rust tests, and its dependencies compile more slowly than the engine.
   const args = ['test', '--locked', '--quiet', '--workspace', '--no-default-features'];
   // Optimising pays off only for the long sweeps. The test profile keeps its assertions and overflow checks.
-  const env = full ? { ...test_env, CARGO_PROFILE_TEST_OPT_LEVEL: '2' } : test_env;
-  const outcome = await run('Rust', 'cargo', args, env);
+  // A failure names its line without debug information, which slows the compiler down.
+  const profile = full ? { CARGO_PROFILE_TEST_OPT_LEVEL: '2' } : { CARGO_PROFILE_TEST_DEBUG: 'false' };
+  const outcome = await run('Rust', 'cargo', args, { ...test_env, ...profile, CARGO_INCREMENTAL: '0' });
   let passed = 0;
   let failed = 0;
   for (const [, ok, bad] of outcome.output.matchAll(/(\d+) passed; (\d+) failed/g)) {

@@ -29,7 +29,7 @@ const NEEDS_OWN_PROCESS = new RegExp(
     /\bmock\.(?:timers|method)\b/,
     /\b(?:setFlagsFromString|getHeapStatistics|syncBuiltinESMExports|setGlobal\w+)\(/,
     // The SDK gives each of its warnings once per process.
-    /['"]warning['"]|\bconsole\.warn\b/,
+    /\(\s*(?:process, )?['"]warning['"]|\bconsole\.warn\b/,
     /needs a process of its own/,
   ]
     .map(({ source }) => source)
@@ -61,7 +61,7 @@ export async function runFiles(files, { env, silence_ms, print = console.log }) 
     const began_ms = performance.now();
     let worker = is_alone ? undefined : spare.pop();
     // A process can also end between two files, if the earlier one has left something behind.
-    if (worker === undefined || worker.has_failed) worker = new Worker(env, report, print);
+    if (worker === undefined || worker.has_failed) worker = new Worker(env, is_alone, report, print);
     const rss_bytes = await worker.run(file, name, silence_ms);
     report.times.push({ name, time_ms: performance.now() - began_ms });
     if (is_alone || worker.has_failed || rss_bytes > RSS_BYTES_MAX) await worker.end();
@@ -96,10 +96,10 @@ class Worker {
   #onEvent = () => undefined;
   #is_ending = false;
 
-  constructor(env, report, print) {
+  constructor(env, is_alone, report, print) {
     this.#report = report;
     this.#print = print;
-    this.#child = fork(new URL('worker.mjs', import.meta.url), {
+    this.#child = fork(new URL('worker.mjs', import.meta.url), is_alone ? ['--alone'] : [], {
       cwd: root,
       env: { NODE_ENV: 'test', ...env },
       execArgv: [],

@@ -1,34 +1,41 @@
 // `npm test` preloads this file into every Node.js process that a test starts. A program that has a bundle (see
 // bundles.mjs) then runs from it, with cached compiled code, instead of loading hundreds of modules.
-const { existsSync, readFileSync, renameSync, writeFileSync } = require('node:fs');
 const Module = require('node:module');
-const { join } = require('node:path');
+const { setFlagsFromString } = require('node:v8');
+const { bundleOf, isServer, run } = require('./bundle_cache.cjs');
+
+const is_pool_worker = process.argv[1] === require.resolve('./worker.mjs');
+// A file that has a process of its own may measure it, so that process keeps V8's defaults.
+if (!(is_pool_worker && process.argv.includes('--alone'))) optimizeLate();
+if (is_pool_worker) preloadInTestServers();
 
 const { runMain } = Module;
 Module.runMain = (program = process.argv[1]) => {
-  const bundle = JSON.parse(readFileSync(join(__dirname, '../../dist/test_bundles/index.json'), 'utf8'))[program];
-  if (bundle === undefined || needsModules()) runMain(program);
-  else void compile(bundle).runInThisContext()(Module.createRequire(bundle));
+  const bundle = bundleOf(program);
+  if (bundle === undefined || process.argv[2] === 'consumer') return runMain(program);
+  const preloads = `${process.execArgv.join(' ')} ${process.env.NODE_OPTIONS}`.match(/--(?:import|require)\b/g);
+  if (preloads?.length === 1) return run(bundle);
+  // A test's own preloaded code may observe or patch the modules. Node.js runs `--import` only before an entry point.
+  return runMain(process.env.TEST_PRELOAD_ALLOWS_BUNDLE === '1' ? require.resolve('./run_bundle.cjs') : program);
 };
 
-/** A test's own preloaded code observes or patches the modules, and so do a consumer's handlers. */
-function needsModules() {
-  const preloads = `${process.execArgv.join(' ')} ${process.env.NODE_OPTIONS}`.match(/--(?:import|require)\b/g);
-  return preloads?.length !== 1 || process.argv[2] === 'consumer';
+/** Most processes of the tests end before they regain the time of V8's optimizing compiler, except in hot loops. */
+function optimizeLate() {
+  // Optimizing undici's WebAssembly parser takes about as long as all the rest of a command.
+  setFlagsFromString('--liftoff-only');
+  // Other versions of V8 lack these options.
+  if (!process.versions.v8.startsWith('11.')) return;
+  // The default is 3 ticks. Those of a busy server are 25 times as short; see src/ts/ops/early_optimization.ts.
+  setFlagsFromString(`--ticks-before-optimization=${isServer() ? 500 : 20} --max-bytecode-size-for-early-opt=0`);
 }
 
-function compile(filename) {
-  const { Script } = require('node:vm');
-  const { cachedDataVersionTag, setFlagsFromString } = require('node:v8');
-  const source = readFileSync(filename).toString();
-  // V8 accepts a cache only under the options with which it was written.
-  const cache = `${filename}.${cachedDataVersionTag()}.cache`;
-  if (existsSync(cache)) return new Script(source, { filename, cachedData: readFileSync(cache) });
-  setFlagsFromString('--no-lazy');
-  const script = new Script(source, { filename });
-  setFlagsFromString('--lazy');
-  const draft = `${cache}.${process.pid}`;
-  writeFileSync(draft, script.createCachedData());
-  renameSync(draft, cache);
-  return script;
+/** `startServer` of `phxqueue/testing` gives its server none of the caller's NODE_OPTIONS. */
+function preloadInTestServers() {
+  const { prototype } = require('node:child_process').ChildProcess;
+  const { spawn } = prototype;
+  const restore = (pair) => (pair === 'NODE_OPTIONS=' ? `${pair}--require ${JSON.stringify(__filename)}` : pair);
+  prototype.spawn = function (options) {
+    const is_test_server = options.args[1]?.endsWith('/serve/temporary.js');
+    return spawn.call(this, is_test_server ? { ...options, envPairs: options.envPairs.map(restore) } : options);
+  };
 }

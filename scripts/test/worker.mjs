@@ -1,13 +1,15 @@
 // A process of pool.mjs. It runs test files one after another with AVA's runner, and reports their events.
 import { once } from 'node:events';
-import { register } from 'node:module';
+import { createRequire, Module, register } from 'node:module';
 import { setImmediate as nextTurn } from 'node:timers/promises';
-import { pathToFileURL } from 'node:url';
+import { fileURLToPath, pathToFileURL } from 'node:url';
 import { inspect } from 'node:util';
 
 // AVA does not export its runner. test/harness/pool.test.ts checks that the pinned version works here.
 const { default: Runner } = await import(new URL('../lib/runner.js', import.meta.resolve('ava')));
-register('./fresh_imports.mjs', import.meta.url);
+// Module hooks nearly double the time of loading the product, and a process for a single file can do without them.
+const is_alone = process.argv.includes('--alone');
+if (!is_alone) register('./fresh_imports.mjs', import.meta.url);
 
 const unhandled = new Map();
 let runs = 0;
@@ -28,6 +30,7 @@ async function run(file) {
   runner.on('error', crash);
   const finished = runner.once('finish');
   globalThis[Symbol.for('ava')] = runner.chain;
+  if (is_alone) replaceAva(runner.chain);
   runs += 1;
   await import(`${pathToFileURL(file)}?run=${runs}`);
   await nextTurn();
@@ -44,6 +47,12 @@ async function run(file) {
     process.send({ type: 'error', title: 'unhandled rejection', text: inspect(reason) });
   }
   process.send({ type: 'idle', rss_bytes: process.memoryUsage.rss() });
+}
+
+/** Replaces the CommonJS module whose export is the default export of `ava`. */
+function replaceAva(exports) {
+  const path = fileURLToPath(new URL('../lib/worker/main.cjs', import.meta.resolve('ava')));
+  createRequire(import.meta.url).cache[path] = Object.assign(new Module(path), { exports, loaded: true });
 }
 
 function crash(error) {

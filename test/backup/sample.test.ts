@@ -3,6 +3,7 @@ import { existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from 
 import { join } from 'node:path';
 import { Readable } from 'node:stream';
 import test from 'ava';
+import { withPreloads } from '../../harness/server_process.js';
 import { FrameKind, FrameWriter } from '../../src/ts/backup/format.js';
 import { verifyBackup } from '../../src/ts/backup/reader.js';
 import { claimFolder, INCOMPLETE_MARKER, logIdentity } from '../../src/ts/paxos/bootstrap/identity.js';
@@ -127,7 +128,8 @@ test('after kill -9 at each stage of a restore no server starts, and a second ru
   const args = [PHXQUEUE, 'backup', 'restore', SAMPLE, '--data', data, '--json'];
   for (const [call, name] of stages) {
     const hook = `data:text/javascript,${encodeURIComponent(killBefore(call, name))}`;
-    t.is((await new Run('node', ['--import', hook, ...args]).ended()).child.signalCode, 'SIGKILL', name);
+    const run = new Run('node', ['--import', hook, ...args], { env: withPreloads('') });
+    t.is((await run.ended()).child.signalCode, 'SIGKILL', name);
     await assertRefused();
   }
   t.like((await new Run('node', args).succeeded()).json[0], { counts: COUNTS });

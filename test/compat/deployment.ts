@@ -73,7 +73,7 @@ export function dataUrl(code: string): string {
 
 /** Environment that makes a program run this module first. */
 export function preload(code: string): object {
-  return { NODE_OPTIONS: `--import=${dataUrl(code)}` };
+  return { NODE_OPTIONS: `${process.env['NODE_OPTIONS'] ?? ''} --import=${dataUrl(code)}` };
 }
 
 function launch(build: string, program: string, args: readonly string[], cwd: string, env: object): ChildProcess {

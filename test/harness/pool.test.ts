@@ -30,6 +30,13 @@ test.serial('files that share a process get fresh helpers and run their own hook
   t.like(await run(t, Array(25).fill(text)), { passed: 25, skipped: 25, failures: { length: 0 } });
 });
 
+test.serial('a file can ask for a new process', async (t) => {
+  // The pool would give this file a new process too, if it contained the whole phrase.
+  const text = `// needs a process ${'of its own'}
+    test('a', (t) => t.is((globalThis.files = (globalThis.files ?? 0) + 1), 1));`;
+  t.like(await run(t, Array(4).fill(text)), { passed: 4, failures: { length: 0 } });
+});
+
 test.serial('reports failed tests and hooks, stray errors, exits and empty files', async (t) => {
   const passing = "test('a', (t) => t.pass());";
   const cases: [string, RegExp][] = [

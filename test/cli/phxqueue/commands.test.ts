@@ -3,6 +3,7 @@ import { randomBytes } from 'node:crypto';
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
+import { withPreloads } from '../../../harness/server_process.js';
 import { shareGateway } from '../../gateway/fixture.js';
 import { failNextMessage, PHXQUEUE, Run, type RunOptions, scratchFolder } from './fixture.js';
 
@@ -27,7 +28,7 @@ async function queueWith(bodies: readonly string[], settings: object = {}): Prom
 function terminal(t: ExecutionContext): NodeJS.ProcessEnv {
   const path = join(scratchFolder(t), 'terminal.cjs');
   writeFileSync(path, 'for (const name of ["stdin", "stdout", "stderr"]) process[name].isTTY = true;');
-  return { NODE_OPTIONS: `--require "${path}"` };
+  return withPreloads(`--require "${path}"`);
 }
 
 test.serial('every setting reaches the queue, and `none` turns a limit off', async (t) => {

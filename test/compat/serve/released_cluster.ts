@@ -4,6 +4,7 @@ import { createHash } from 'node:crypto';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { ServeCluster, type ServeProcess } from '../../../harness/serve_cluster.js';
+import { withPreloads } from '../../../harness/server_process.js';
 import { type RequestOptions, Transport } from '../../../src/ts/sdk/transport/transport.js';
 import { TEST_TIMEOUT_MS } from '../../support/waiting.js';
 import { CURRENT } from '../deployment.js';
@@ -148,7 +149,7 @@ export class FixtureCluster {
     other_ports: Surroundings['ports'] = {},
   ): Promise<FixtureCluster> {
     const imports = ['preload.js', ...modules].map((name) => `--import=${new URL(name, import.meta.url)}`);
-    const env: Record<string, string> = { NODE_OPTIONS: imports.join(' ') };
+    const env = withPreloads(imports.join(' '));
     const cluster = await ServeCluster.start({ nodes: 0, env });
     const ports: Record<string, number> = { ...other_ports };
     for (const recorded of PEERS.slice(0, nodes)) {
