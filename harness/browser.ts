@@ -9,6 +9,18 @@ export const CHROMIUM: string | undefined = (process.env['PATH'] ?? '')
   .map((folder) => join(folder, 'chromium'))
   .find((path) => existsSync(path));
 
+/** This list replaces Playwright's own. */
+const DISABLED_FEATURES = [
+  // Each window would load these in further processes, which takes longer than loading the console.
+  ...['WebUIOmniboxPopup', 'WebUIOmniboxAimPopup', 'SpareRendererForSitePerProcess'],
+  // These contact other hosts.
+  ...['AimEnabled', 'LensOverlay', 'MediaRouter', 'NetworkTimeServiceQuerying', 'OptimizationHints'],
+  ...['PreconnectToSearch', 'HttpsUpgrades', 'HttpsFirstBalancedModeAutoEnable'],
+  // Playwright disables these to control pages reliably.
+  ...['AvoidCorsURLLoaderRestartOnRedirect', 'AvoidUnnecessaryBeforeUnloadCheckSync', 'DestroyProfileOnBrowserClose'],
+  ...['PaintHolding', 'ThirdPartyStoragePartitioning'],
+];
+
 /** These flags keep Chromium from contacting any host by itself. */
 const FLAGS = [
   '--disable-background-networking',
@@ -17,6 +29,7 @@ const FLAGS = [
   '--no-first-run',
   '--disable-quic',
   '--disable-gpu',
+  `--disable-features=${DISABLED_FEATURES}`,
 ];
 
 /** Starts Chromium with an empty profile. */
