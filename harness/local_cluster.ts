@@ -28,6 +28,7 @@ export { type LocalClusterOptions, TOPIC_QUEUES } from './cluster_files.js';
 export const READY_WITHIN_MS = 120_000;
 
 const POLL_MS = 20;
+const POLL_MS_MAX = 200;
 
 /**
  * The Node.js options of the servers. They must match those of the launchers in bin/. Requests are
@@ -254,7 +255,7 @@ export class LocalCluster {
       for (const [index, server] of servers.entries()) {
         if (server.running && (await leads(index))) return index;
       }
-      await delay(POLL_MS);
+      await pauseBetweenRequests(deadline_ms);
     }
     throw new PhxError('NO_MASTER', `no server leads the group after ${READY_WITHIN_MS} ms`);
   }
@@ -268,10 +269,16 @@ export class LocalCluster {
       const text = (await response?.text()) ?? last;
       if (response?.ok === true) return;
       last = text.trim();
-      await delay(POLL_MS);
+      await pauseBetweenRequests(deadline_ms);
     }
     throw new PhxError('CLOSED', `${server.name} is not ready after ${READY_WITHIN_MS} ms: ${last}`);
   }
+}
+
+/** Requests take CPU time from the starting servers, so the pause grows to a tenth of the time waited so far. */
+function pauseBetweenRequests(deadline_ms: number): Promise<void> {
+  const waited_ms = performance.now() - (deadline_ms - READY_WITHIN_MS);
+  return delay(Math.min(Math.max(POLL_MS, waited_ms / 10), POLL_MS_MAX));
 }
 
 function at<T>(list: readonly T[], index: number): T {
