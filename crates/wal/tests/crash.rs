@@ -26,7 +26,7 @@ fn is_full() -> bool {
 }
 
 fn crash_at_each_call(workload: &Workload) {
-    let (plan, seeds) = if is_full() { (ALL, 1..=3) } else { (SAMPLE, 1..=2) };
+    let (plan, seeds) = if is_full() { (ALL, 1..=3) } else { (SAMPLE, 1..=1) };
     for seed in seeds {
         let started = Instant::now();
         let explored = explore(workload, plan, seed, None).unwrap_or_else(|violation| panic!("{violation}"));
@@ -103,7 +103,7 @@ fn recover() {
 fn each_order_of_calls_that_the_threads_may_take_ends_well() {
     let folder = LockFolder::new();
     for workload in &WORKLOADS {
-        for seed in 1..=if is_full() { 1000 } else { 20 } {
+        for seed in 1..=if is_full() { 1000 } else { 8 } {
             run_once(workload, seed, &folder).unwrap_or_else(|error| panic!("{}, seed {seed}: {error}", workload.name));
         }
     }

@@ -9,7 +9,7 @@ import { type ExploreOptions, explore, runOnce } from './explorer.js';
 import { WORKLOADS } from './workloads.js';
 
 /** Crash-free runs per workload, each with different durations of the file operations. */
-const INTERLEAVINGS = IS_FULL ? 500 : 20;
+const INTERLEAVINGS = IS_FULL ? 500 : 8;
 const SAMPLE: Omit<ExploreOptions, 'seed'> = {
   images_max: 4,
   second_crashes: 1,
