@@ -23,10 +23,10 @@ Module.runMain = (program = process.argv[1]) => {
 function optimizeLate() {
   // Optimizing undici's WebAssembly parser takes about as long as all the rest of a command.
   setFlagsFromString('--liftoff-only');
-  // Other versions of V8 lack these options.
-  if (!process.versions.v8.startsWith('11.')) return;
-  // The default is 3 ticks. Those of a busy server are 25 times as short; see src/ts/ops/early_optimization.ts.
-  setFlagsFromString(`--ticks-before-optimization=${isServer() ? 500 : 20} --max-bytecode-size-for-early-opt=0`);
+  // A server must keep its leases on a busy machine. Other versions of V8 lack these options.
+  if (isServer() || !process.versions.v8.startsWith('11.')) return;
+  // The default is 3 ticks.
+  setFlagsFromString('--ticks-before-optimization=20 --max-bytecode-size-for-early-opt=0');
 }
 
 /** `startServer` of `phxqueue/testing` gives its server none of the caller's NODE_OPTIONS. */
