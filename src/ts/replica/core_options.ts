@@ -13,6 +13,8 @@ const TRANSFER_TIMEOUT_MAX_MS = 1_000;
 const ACCEPTED_AHEAD_BYTES = 512 * 1024 * 1024;
 /** Each Paxos group's minimum share of that limit: twice the bytes that a leader has in flight with full batches. */
 const ACCEPTED_AHEAD_BYTES_MIN = 16 * 1024 * 1024;
+/** A follower applies this many small values in about a millisecond. */
+const APPLY_BATCH_MAX = 32;
 
 /**
  * Returns the Paxos core options. A configured lease is fixed; with null the master adjusts the lease at run time. A
@@ -26,6 +28,7 @@ export function optionsFor(configured_lease_ms: number | null, groups: number): 
   return {
     ...defaults,
     lease_ms,
+    apply_batch_max: APPLY_BATCH_MAX,
     lease_max_ms: configured_lease_ms ?? defaults.lease_max_ms,
     accepted_ahead_bytes_max: Math.min(
       defaults.accepted_ahead_bytes_max,

@@ -9,6 +9,23 @@ import { acceptAt, ballotOf, entryAt, heartbeatAt, Probe } from './probe.js';
 const old = ballotOf(1, 2);
 const next = ballotOf(2, 3);
 
+test('a follower writes and answers before it applies, until a tick, a heartbeat or a full batch', (t) => {
+  const probe = new Probe({ apply_batch_max: 4 });
+  const accept = (instance: number, text = ''): number => {
+    probe.receive(2, acceptAt(old, instance, text, instance - 1));
+    probe.sync();
+    t.deepEqual(probe.take('accepted').at(-1)?.instances, [instance]);
+    return probe.applied.length;
+  };
+  t.deepEqual([accept(1), accept(2), accept(3)], [0, 0, 0]);
+  t.true(probe.group.quiet_until_ms < probe.now_ms, 'it asks for a tick');
+  probe.pass(20);
+  t.deepEqual([probe.applied.length, accept(4)], [2, 2]);
+  probe.receive(2, heartbeatAt(old, 4));
+  t.deepEqual([probe.applied.length, accept(5), accept(6), accept(7), accept(8)], [4, 4, 4, 4, 7]);
+  t.is(accept(9, 'x'.repeat(16 * 1024)), 8);
+});
+
 test('a stale leader cannot overwrite a fetched value', (t) => {
   const probe = new Probe();
   probe.pass(20);

@@ -24,7 +24,7 @@ import type { Ballot } from './ballot.js';
 import { onDiverged } from './divergence.js';
 import { onFirstLeader, onOwnPromise, onPreVoteReply, onPromise, onReject, tickElection } from './election.js';
 import { expireProposals, flushProposals, onAccepted, onPropose, tickLeader } from './leader.js';
-import { fetchGap, onFetch, onLearn, onLearnedDurable } from './learner.js';
+import { applyChosen, fetchGap, onFetch, onLearn, onLearnedDurable } from './learner.js';
 import { invalidateLease, isResponsive, isSoleVoter, leaseUntil, onHeartbeatReply } from './lease.js';
 import type { Configuration } from './members.js';
 import { checkLeaderMembership, isChangeComplete, isRemoved, onChangeMembers, onRemoved } from './members_change.js';
@@ -34,6 +34,9 @@ import { onStall } from './stall.js';
 import { appliedAt, type Completion, type GroupConfig, PaxosState, type Restored } from './state.js';
 import { continueTransfer, onTakeOver, onTransfer } from './transfer.js';
 import type { AcceptedEntry, Effect, Input, Message } from './types.js';
+
+/** A follower applies values of this total size at once, because deferring them would save nothing more. */
+const APPLY_BATCH_BYTES = 16 * 1024;
 
 /**
  * One replica's part in one Paxos group: proposer, acceptor and learner. The caller passes every event to `step` and
@@ -52,8 +55,10 @@ export class Group {
     const state = this.#state;
     // Ignore a clock that runs backwards.
     if (now_ms > state.now_ms) state.now_ms = now_ms;
+    state.defers_apply = defersApply(state, input);
     switch (input.type) {
       case 'tick':
+        applyChosen(state);
         expireProposals(state);
         tickElection(state);
         if (state.role.type === 'leader') tickLeader(state);
@@ -243,6 +248,13 @@ export class Group {
   get waiting(): number {
     return this.#state.waiting.length;
   }
+}
+
+/** Whether an input is part of a follower's answer to a proposal, and few values wait to be applied. */
+function defersApply(state: PaxosState, input: Input): boolean {
+  const is_answer = input.type === 'durable' || (input.type === 'message' && input.message.type === 'accept');
+  const is_few = state.entries.size < state.config.options.apply_batch_max && state.entries_bytes < APPLY_BATCH_BYTES;
+  return is_answer && is_few && state.role.type === 'follower' && state.pending.size === 0;
 }
 
 function onMessage(state: PaxosState, from: number, message: Message): void {

@@ -42,6 +42,7 @@ export function advanceChosen(state: PaxosState): void {
  * Applies the values that are chosen and durable locally. Every applied value can therefore be read from the local log.
  */
 export function applyChosen(state: PaxosState): void {
+  if (state.defers_apply) return;
   while (state.applied_through < state.chosen_through) {
     const instance = state.applied_through + 1;
     const entry = state.entries.get(instance);

@@ -246,6 +246,8 @@ export class PaxosState {
   /** The local commit index: all instances up to it are chosen, and this replica has their values. */
   chosen_through: number;
   applied_through: number;
+  /** Whether the current step leaves chosen values for a later one to apply. */
+  defers_apply = false;
   /** The first instance that the log still holds. */
   retained_from: number;
   readonly chain: ValueChain;

@@ -292,6 +292,11 @@ export interface CoreOptions {
    * instance after its commit index.
    */
   readonly accepted_ahead_bytes_max: number;
+  /**
+   * While a follower holds fewer unapplied values than this, it applies none until the next tick or heartbeat. Its writes
+   * and acceptances then wait for no state machine, and a batch takes less CPU time than single values.
+   */
+  readonly apply_batch_max: number;
   /** A replica that lags by more instances than this gets no pre-vote, no leadership transfer and no promotion. */
   readonly candidate_lag_max: number;
   /** A leadership transfer that takes longer than this is abandoned. */
@@ -318,6 +323,7 @@ export const DEFAULT_CORE_OPTIONS: CoreOptions = {
   waiting_max: 100_000,
   waiting_bytes_max: 64 * 1024 * 1024,
   accepted_ahead_bytes_max: 64 * 1024 * 1024,
+  apply_batch_max: 0,
   candidate_lag_max: 4096,
   transfer_timeout_ms: 300,
 };
