@@ -134,6 +134,7 @@ export function drawPlan(random: Random): Plan {
       learn_bytes_max: random.pick([16_384, 32_768]),
       part_bytes_max: random.pick([40, 4_096]),
       batch_bytes_max: random.pick([2_048, 8_192]),
+      held_bytes_max: 0,
     },
     checkpoints: {
       instances_min: random.pick([1, 20, 200]),

@@ -2,6 +2,7 @@ import test from 'ava';
 import { IS_FULL } from '../support/tiers.js';
 import { TEST_TIMEOUT_MS } from '../support/waiting.js';
 import { type CampaignResult, REPLAY_EVERY, runCampaign } from './campaign.js';
+import type { Plan } from './faults.js';
 import { neverReached } from './rare_paths.js';
 import { Simulation } from './simulation.js';
 
@@ -28,6 +29,20 @@ test('all invariants hold under faults, and replayed seeds produce the same trac
   t.is(result.replayed, Math.ceil(SEEDS / REPLAY_EVERY), 'traces were compared');
   t.true(result.acknowledged > SEEDS * 100, 'the checks need enough acknowledged proposals');
   if (IS_FULL) t.deepEqual(neverReached(result.reached), []);
+});
+
+test.serial('all invariants hold while followers get and apply values in batches', async (t) => {
+  const seeds = IS_FULL ? 100 : 1;
+  t.timeout(TEST_TIMEOUT_MS + seeds * 10_000);
+  const adjustPlan = (plan: Plan): Plan => ({
+    ...plan,
+    core: { ...plan.core, apply_batch_max: 32 },
+    limits: { ...plan.limits, held_bytes_max: 16_384 },
+  });
+  for (let seed = 1; seed <= seeds; seed += 1) {
+    const { acknowledged } = await new Simulation({ seed, faults_ms: FAULTS_MS / 3, adjustPlan }).run();
+    t.true(acknowledged > 0, `seed ${seed}`);
+  }
 });
 
 test('a seed produces the same trace in another process, and different seeds produce different traces', async (t) => {

@@ -92,6 +92,7 @@ export class Replicas {
         value_cache_bytes_max: 100_000,
         learn_bytes_max: 10_000,
         part_bytes_max: 500,
+        held_bytes_max: 16_384,
         batch_bytes_max: 1_000_000,
       },
       runtime: {

@@ -7,11 +7,13 @@ import { assert } from '../../errors.js';
 import type { BootstrapDriver } from '../bootstrap/driver.js';
 import type { Group } from '../core/group.js';
 import { NO_ID, replicaNumberOf } from '../core/member_ids.js';
+import type { Runtime } from '../runtime.js';
 import type { GroupMessage, PeerMessage } from '../transport/codec.js';
 import type { RemotePeer } from '../transport/incoming.js';
 import type { Connections, TransportStats } from '../transport/transport.js';
 import { causesWrites, validateMessage } from './message_check.js';
 import { resolveSender } from './sender_check.js';
+import { SpareFollowers } from './spare_followers.js';
 
 /** Backpressure: while more bytes than this wait for the disk, messages that would cause writes are dropped. */
 const WRITES_WAITING_BYTES_MAX = 64 * 1024 * 1024;
@@ -21,6 +23,9 @@ export interface PeerRouterOptions {
   readonly groups: readonly Group[];
   readonly bootstrap: BootstrapDriver;
   readonly logger: Logger;
+  readonly runtime: Pick<Runtime, 'monotonic_ms' | 'after'>;
+  /** See `NodeLimits`. */
+  readonly held_bytes_max: number;
   /**
    * Whether a group is suspended to install a checkpoint or to fetch damaged entries. The core of a suspended group may
    * not know its own member id.
@@ -45,14 +50,22 @@ export class PeerRouter {
   readonly #options: PeerRouterOptions;
   /** The replicas whose latest message reported a full disk: their member ids, by replica number. */
   readonly #full_replicas = new Map<number, number>();
+  readonly #spares: SpareFollowers;
   /** Null until the node listens for peers. */
   connections: Connections | null = null;
 
   constructor(options: PeerRouterOptions) {
     this.#options = options;
+    this.#spares = new SpareFollowers(
+      options.runtime,
+      options.held_bytes_max,
+      (replica, message) => this.connections?.send(replica, message),
+      () => this.connections?.flush(),
+    );
   }
 
   async close(): Promise<void> {
+    this.#spares.close();
     await this.connections?.close();
   }
 
@@ -87,13 +100,13 @@ export class PeerRouter {
     return replica === 'self' ? this.#options.isLowOnSpace() : this.#full_replicas.has(replica);
   }
 
-  /** Queues a message to member `to`. It is sent no later than the next flush of the connections. */
+  /** Queues a message to member `to`. The next flush of the connections sends it, unless `SpareFollowers` holds it. */
   send(group: number, to: number, message: PeerMessage): void {
     const replica = replicaNumberOf(to);
     // A joining replica fetches chosen values, so proposals would only add to its load.
     if (message.type === 'accept' && this.#options.bootstrap.isJoining(replica)) return;
     const lacks_space = this.#options.isLowOnSpace();
-    this.connections?.send(replica, { group, from: this.#ownMemberId(group), to, message, lacks_space });
+    this.#spares.send(replica, { group, from: this.#ownMemberId(group), to, message, lacks_space });
   }
 
   /** Delivers a received message to its group if its sender, addressee and contents are valid. */
@@ -115,6 +128,7 @@ export class PeerRouter {
     if (message.type === 'pre_vote' && !isConfigured(replica)) return;
     // Dropping is safe: the sender retries, as it does after a lost message.
     if (waiting_bytes() > WRITES_WAITING_BYTES_MAX && causesWrites(message)) return;
+    if (message.type === 'accepted') this.#spares.onAccepted(core, from, message.instances.at(-1) ?? 0);
     const problem = validateMessage(from, message);
     if (problem === null) deliver(group, from, message);
     else logger.warn({ group, replica, type: message.type, problem }, 'ignored an invalid peer message');

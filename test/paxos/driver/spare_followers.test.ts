@@ -1,0 +1,68 @@
+/** `SpareFollowers` on leader 1, whose followers 2 and 3 answer in the order that a test chooses. */
+import test from 'ava';
+import type { Message } from '../../../src/ts/paxos/core/types.js';
+import { SpareFollowers } from '../../../src/ts/paxos/driver/spare_followers.js';
+import { acceptAt, heartbeatAt } from '../core/probe.js';
+import { Clock } from './clock.js';
+
+/** Follower 3 has accepted instance 1 after it was chosen. */
+function afterLateAnswer(responsive = [1, 2, 3]) {
+  const clock = new Clock();
+  const queued: string[] = [];
+  const flushed: string[] = [];
+  const flush = (): void => void flushed.push(...queued.splice(0));
+  const spares = new SpareFollowers(
+    clock,
+    16 * 1024,
+    (replica, { message }) => queued.push(`${'instance' in message ? message.instance : message.type} to ${replica}`),
+    flush,
+  );
+  const core = {
+    chosen_through: 1,
+    isQuorum: (has: (id: number) => boolean) => [1, 2, 3].filter(has).length >= 2,
+    isResponsive: (id: number) => responsive.includes(id),
+  };
+  spares.onAccepted(core, 3, 1);
+  const broadcast = (message: Message): string[] => {
+    for (const to of [2, 3]) spares.send(to, { group: 0, from: 1, to, message });
+    flush();
+    return flushed.splice(0);
+  };
+  const propose = (instance: number, text = ''): string[] => broadcast(acceptAt(1, instance, text));
+  return { clock, spares, core, flushed, broadcast, propose };
+}
+
+test('a follower that answers late gets values in batches, and other messages at once', (t) => {
+  const { clock, broadcast, propose } = afterLateAnswer();
+  t.deepEqual(propose(2), ['2 to 2']);
+  t.deepEqual(broadcast(heartbeatAt(1, 1)), ['heartbeat to 2', 'heartbeat to 3']);
+  clock.advance(4);
+  t.deepEqual(propose(3), ['3 to 2', '2 to 3', '3 to 3']);
+  t.is(clock.timer_count, 0);
+  t.deepEqual(propose(4, 'x'.repeat(16 * 1024)), ['4 to 2', '4 to 3']);
+});
+
+test('the loss of the prompt follower delays one value by 5 ms, and no later one', (t) => {
+  const { clock, spares, core, flushed, propose } = afterLateAnswer();
+  propose(2);
+  clock.advance(5);
+  t.deepEqual(flushed.splice(0), ['2 to 3']);
+  t.deepEqual(propose(3), ['3 to 2']);
+  spares.onAccepted(core, 3, 2);
+  t.deepEqual(flushed.splice(0), ['3 to 3']);
+  t.deepEqual(propose(4), ['4 to 2', '4 to 3']);
+});
+
+test('a responsive majority always gets values at once', (t) => {
+  const { spares, core, propose } = afterLateAnswer();
+  spares.onAccepted(core, 2, 1);
+  t.deepEqual(propose(2), ['2 to 2']);
+  t.deepEqual(afterLateAnswer([1, 3]).propose(2), ['2 to 2', '2 to 3']);
+});
+
+test('closing cancels the timer of held values', (t) => {
+  const { clock, spares, propose } = afterLateAnswer();
+  propose(2);
+  spares.close();
+  t.is(clock.timer_count, 0);
+});
