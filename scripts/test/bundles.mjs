@@ -21,6 +21,9 @@ const LAUNCHERS = [
   'wal_tool',
 ];
 
+/** The program that `startServer` of `phxqueue/testing` forks. */
+const TEST_SERVER = 'serve/temporary.js';
+
 /** Makes the output a plain script, because Node.js 20 can cache the compiled code of scripts but not of modules. */
 const AS_SCRIPT = {
   name: 'as-script',
@@ -50,7 +53,8 @@ export async function buildBundles() {
     const [, module] = /launch\('(.+)'\)/.exec(readFileSync(path, 'utf8'));
     return bundle(path, name, `import { main } from './${module}'; await main(process.argv.slice(2));`);
   });
-  const index = Object.fromEntries(await Promise.all(launchers));
+  const test_server = bundle(join(COMPILED, TEST_SERVER), 'temporary', `import './${TEST_SERVER}';`);
+  const index = Object.fromEntries(await Promise.all([...launchers, test_server]));
   writeFileSync(join(FOLDER, 'index.json'), JSON.stringify(index));
   return `--require ${JSON.stringify(join(root, 'scripts', 'test', 'start_from_bundle.cjs'))}`;
 }

@@ -68,14 +68,19 @@ async function startFull(t: ExecutionContext, { messages, disk_mib }: typeof SMA
   return {
     call,
     open,
-    /** Runs workers that reject every message with a long reason. */
-    async fail(duration_ms: number): Promise<void> {
+    /** Runs workers that reject every message with a long reason. Resolves to whether the full disk has refused them. */
+    async fail(duration_ms: number): Promise<boolean> {
+      let is_refused = false;
+      const onError = (error: unknown): void => {
+        is_refused ||= Object(error).code === 'store_full';
+      };
       const reject = (): never => {
         throw new Error('the payment provider is down. '.repeat(40));
       };
-      const worker = queue.work(reject, { concurrency: 500, onError() {} });
+      const worker = queue.work(reject, { concurrency: 500, onError });
       await delay(duration_ms);
       await worker.close({ timeoutMs: 0 });
+      return is_refused;
     },
     /** Runs healthy workers until they have handled every message. */
     async drain(): Promise<void> {
@@ -125,12 +130,8 @@ for (const size of [SMALL, LARGE]) {
   'healthy workers drain a full disk on which failing workers were stopped',
   async (t) => {
     const node = await startFull(t, { ...LARGE, messages: 300_000, disk_mib: 512 });
-    const receive = async () => (await node.call('POST /v1/queues/orders/receive', { max: 1 })).text;
     let is_refused = false;
-    for (let round = 0; round < 300 && !is_refused; round += 1) {
-      await node.fail(2_000);
-      is_refused = (await receive()).includes('store_full');
-    }
+    for (let round = 0; round < 300 && !is_refused; round += 1) is_refused = await node.fail(2_000);
     t.true(is_refused);
     await node.drain();
     await node.assertRecovered();

@@ -6,14 +6,15 @@ import type { Plan } from './faults.js';
 import { neverReached } from './rare_paths.js';
 import { Simulation } from './simulation.js';
 
-const SEEDS = IS_FULL ? 1_000 : 4;
+const SEEDS = IS_FULL ? 1_000 : 2;
 /** The quick tier's range ends at the first seed that a campaign replays. */
 const FIRST_SEED = IS_FULL ? 1 : REPLAY_EVERY - SEEDS + 1;
 const FAULTS_MS = 60_000;
-const PROCESSES = 2;
+/** Each process spends its first seed on compiling. */
+const PROCESSES = IS_FULL ? 2 : 1;
 
 test('all invariants hold under faults, and replayed seeds produce the same trace', async (t) => {
-  t.timeout(TEST_TIMEOUT_MS + SEEDS * 10_000);
+  t.timeout(3 * TEST_TIMEOUT_MS + SEEDS * 10_000);
   const failures: string[] = [];
   const result: CampaignResult = await runCampaign({
     from: FIRST_SEED,

@@ -10,12 +10,13 @@ import { Transport } from '../../src/ts/sdk/transport/transport.js';
 import { PHXQUEUE, Run, scratchFolder } from '../cli/phxqueue/fixture.js';
 import { startCluster } from '../serve/fixture.js';
 import { makeCertificates } from '../support/certificates.js';
+import { IS_FULL } from '../support/tiers.js';
 import { assertEventually, TEST_TIMEOUT_MS, until } from '../support/waiting.js';
 import { example, shell } from './guide.js';
 
 const QUEUE = '/v1/queues/orders';
 const KEYS = ['a', 'b', 'c', 'd', 'e', 'f'];
-const SEND_PAUSE_MS = 40;
+const SEND_PAUSE_MS = IS_FULL ? 40 : 160;
 const SENDS_PER_KEY_MAX = 50_000;
 
 /** Sends numbered messages, one at a time per key. It repeats nothing that the SDK's transport does not repeat. */
