@@ -1,0 +1,95 @@
+/** The load on a gateway must not cost the replica on its thread a lease. Three real nodes all get the load. */
+import { once } from 'node:events';
+import { readFileSync } from 'node:fs';
+import { setTimeout as delay } from 'node:timers/promises';
+import { connect, createSecureContext } from 'node:tls';
+import test, { type ExecutionContext } from 'ava';
+import type { ServeProcess } from '../../harness/serve_cluster.js';
+import { scratchFolder } from '../cli/phxqueue/fixture.js';
+import { makeCertificates } from '../support/certificates.js';
+import { IS_FULL } from '../support/tiers.js';
+import { request, startCluster } from './fixture.js';
+import { call, escapedBatch, headerBatch, largestBatch, useOtherQueue } from './large_calls.js';
+
+const LOAD_MS = IS_FULL ? 60_000 : 2_000;
+const PAUSE_MS = 200;
+
+/** The most changes of master that one node has logged, less the transfers with which the nodes balance their groups. */
+function unplannedChanges(nodes: readonly ServeProcess[]): number {
+  const changes = nodes.map(({ output }) => {
+    const masters = new Map<number, string>();
+    let count = 0;
+    for (const [, groups = '', master = ''] of output
+      .join('\n')
+      .matchAll(/INFO: groups? ([\d, -]+): (.*) is master/g)) {
+      for (const [, first, last = first] of groups.matchAll(/(\d+)(?:-(\d+))?/g)) {
+        for (let group = Number(first); group <= Number(last); group += 1) {
+          if ((masters.get(group) ?? master) !== master) count += 1;
+          masters.set(group, master);
+        }
+      }
+    }
+    return masters.size === 0 ? Number.NaN : count;
+  });
+  const transfers = nodes.flatMap(({ output }) => output.filter((line) => line.includes('transferred leadership')));
+  return Math.max(...changes) - transfers.length;
+}
+
+/** Repeats `act` in each client for `LOAD_MS`, while every node in turn serves the queue `other`. */
+async function checkLoad(
+  t: ExecutionContext,
+  nodes: readonly ServeProcess[],
+  clients: number,
+  act: (node: ServeProcess, client: number) => Promise<unknown>,
+): Promise<void> {
+  const before = unplannedChanges(nodes);
+  const until_ms = performance.now() + LOAD_MS;
+  let [acts, rounds, running] = [0, 0, clients];
+  const run = async (_: unknown, client: number): Promise<void> => {
+    try {
+      for (; performance.now() < until_ms; acts += 1) await act(nodes[client % nodes.length] as ServeProcess, client);
+    } finally {
+      running -= 1;
+    }
+  };
+  const serveOther = async (): Promise<void> => {
+    for (; running > 0; rounds += 1) {
+      await useOtherQueue(t, nodes[rounds % nodes.length] as ServeProcess);
+      // This also bounds the disk space of the test.
+      await Promise.all([request(nodes, 'POST', '/v1/queues/large/groups/default/purge', {}), delay(PAUSE_MS)]);
+    }
+  };
+  await Promise.all([serveOther(), ...Array.from({ length: clients }, run)]);
+  t.log(`${acts} calls or connections; the other queue was served ${rounds} times`);
+  t.true(unplannedChanges(nodes) <= before, nodes.map(({ output }) => output.join('\n')).join('\n\n'));
+}
+
+test('neither 40 senders of the largest batches nor a storm of TLS connections changes a master', async (t) => {
+  t.timeout(600_000);
+  const { node: files, ca_file } = await makeCertificates(scratchFolder(t));
+  const args = ['--api-tls-cert', files.cert_file, '--api-tls-key', files.key_file, '--api-tls-mode', 'allow'];
+  const { nodes } = await startCluster(t, { nodes: 3, args });
+  for (const name of ['large', 'other']) await request(nodes, 'PUT', `/v1/queues/${name}`, { lease_ms: 600_000 });
+
+  const batches = [largestBatch(), escapedBatch(), largestBatch(), headerBatch()];
+  const statuses = new Set<number | string>();
+  await checkLoad(t, nodes, 40, async (node, client) => {
+    statuses.add(await call(node, batches[client % batches.length] ?? largestBatch()));
+  });
+  statuses.delete(429);
+  t.deepEqual([...statuses], [200]);
+
+  const secureContext = createSecureContext({ ca: readFileSync(ca_file) });
+  let handshakes = 0;
+  const visit = async ({ url }: ServeProcess): Promise<void> => {
+    const socket = connect({ host: '127.0.0.1', port: Number(new URL(url).port), secureContext });
+    await once(socket, 'secureConnect');
+    handshakes += 1;
+    // The server closes first, so that this machine does not run out of ports.
+    socket.write('GET /healthz HTTP/1.0\r\n\r\n');
+    await once(socket.resume(), 'close');
+  };
+  // A node closes a connection whose handshake takes too long, as it may on a slow machine.
+  await checkLoad(t, nodes, IS_FULL ? 1_500 : 300, (node) => visit(node).catch(() => delay(PAUSE_MS)));
+  t.true(handshakes > 0);
+});
