@@ -1,6 +1,7 @@
 import test from 'ava';
 import { formatDuration } from '../../src/ts/common/duration.js';
 import { bytesOf, formatHex, formatJson } from '../../src/ts/console/body_format.js';
+import { groupByError } from '../../src/ts/console/error_groups.js';
 import { formatAge, nodeName, parseDurationField, parseError } from '../../src/ts/console/format.js';
 import { toReason } from '../../src/ts/sdk/working/outcome.js';
 import { fc } from '../support/seeded.js';
@@ -51,4 +52,26 @@ test('an error of the SDK is split into its message, its causes and its stack', 
 
 test('a node is named by its address, unless that is the path of a socket', (t) => {
   t.deepEqual(['a:7401', '[::1]:7401', '/data/rpc.sock'].map(nodeName), ['a:7401', '[::1]:7401', 'This node']);
+});
+
+test('errors that differ in ids and numbers form one group, which shows what they share', (t) => {
+  const reasons = [
+    'timeout after 1.5s',
+    'order 5578e9c9-b8d1-8000-8000-000000000001 failed at 10.0.0.1:443 with HTTP 503',
+    'order ord_3NxQ failed at 10.0.0.25:443 with HTTP 503',
+    'order 7 failed at 10.0.0.1:443 with HTTP 503',
+    'timeout after 30s',
+    'timeout after retries',
+    '',
+  ];
+  const groups = groupByError(reasons.map((reason) => ({ reason })));
+  t.deepEqual(
+    groups.map(({ label, shared_text, items }) => [label, shared_text, items.length]),
+    [
+      ['order … failed at … with HTTP 503', ' with HTTP 503', 3],
+      ['timeout after …', 'timeout after ', 2],
+      ['timeout after retries', 'timeout after retries', 1],
+      ['', '', 1],
+    ],
+  );
 });

@@ -131,6 +131,15 @@ browserTest('dead letters are grouped by error, and an action leaves a longer er
   await tab.submit('Redrive');
   await tab.sees('No matching dead letters');
   t.like((await api('GET', 'queues/grouped')).groups, [{ ready: 2, dead: 1 }]);
+
+  for (const order of ['A-17', 'B-2040']) {
+    await fill('numbered', [{ body: '{}' }]);
+    await handle('numbered', 'nack', { dead: true, reason: `order ${order} is unknown` });
+  }
+  await tab.visit('queues/numbered/dead-letters');
+  await assertEventually(t, errors, ['order … is unknown']);
+  await tab.press('Redrive 2');
+  await tab.confirms('Redrove 2 dead letters.');
   t.deepEqual(tab.problems, []);
 });
 

@@ -62,6 +62,10 @@ test('an operator finds a failed message, runs it again and gets its result, wit
     stdout: '{"refunded":17}\n',
   });
 
+  const later = await queue.send('later', { dedupId: 'refund-18', delayMs: HOUR_MS });
+  t.is((await run('message cancel refunds --dedup-id refund-18')).stdout, 'Deleted the message.\n');
+  await t.throwsAsync(queue.get(later.id), { code: 'message_not_found' });
+
   const { historySince: first = new Date() } = await queue.info();
   await queue.sendBatch(Array.from({ length: 30 }, () => ({ body: 'x'.repeat(1_000) })));
   await assertEventually(t, () => queue.get(id).then(String, ({ code }) => code), 'message_not_found');

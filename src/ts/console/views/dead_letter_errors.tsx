@@ -3,6 +3,7 @@ import type { JSX } from 'preact';
 import type { Queue } from '../api_types.js';
 import { Card } from '../components/layout.js';
 import { type Column, Count, Pager, Table } from '../components/table.js';
+import { type ErrorGroup, groupByError } from '../error_groups.js';
 import { formatNumber, plural } from '../format.js';
 import { sampleDeadLetters } from '../message_search.js';
 import { useResource } from '../resource.js';
@@ -11,7 +12,7 @@ import { DeadLetterActions, type Letter, mayRedrive } from './dead_letter_action
 
 const ERRORS_MAX = 8;
 
-type Row = readonly [reason: string, letters: Letter[]];
+type Row = ErrorGroup<Letter>;
 
 /**
  * The most frequent errors. The buttons name each counted letter by its id, because a request by `reason` would also
@@ -26,40 +27,42 @@ export function DeadLetterErrors(props: {
   // The list below reports a failure to load.
   const { data } = useResource(`${group} ${has_dead}`, () => sampleDeadLetters(queue, group), { poll_ms: null });
   if (data === undefined || data.letters.length === 0) return null;
-  const by_error = new Map<string, Letter[]>();
-  for (const letter of data.letters) by_error.get(letter.reason)?.push(letter) ?? by_error.set(letter.reason, [letter]);
-  const rows = [...by_error].sort(([, one], [, other]) => other.length - one.length).slice(0, ERRORS_MAX);
+  const groups = groupByError(data.letters);
+  const rows = groups.slice(0, ERRORS_MAX);
   const can_drop = queue.dead_letter_queue === null;
   const columns: (Column<Row> | false)[] = [
     {
       label: 'Error',
       kind: 'title',
-      cell: ([reason]) =>
-        reason === '' ? (
+      cell: ({ label, shared_text }) =>
+        label === '' ? (
           <span class="faint">No reason given</span>
         ) : (
-          <a class="reason brief" href={linkWith({ reason, from: undefined })}>
-            {reason}
+          <a class="reason brief" href={linkWith({ reason: shared_text, from: undefined })}>
+            {label}
           </a>
         ),
     },
-    { label: 'Count', kind: 'number', cell: ([, letters]) => <Count value={letters.length} /> },
+    { label: 'Count', kind: 'number', cell: ({ items }) => <Count value={items.length} /> },
     mayRedrive(queue) && {
       label: 'Actions',
       kind: 'actions',
-      cell: ([, letters]) => (
-        <DeadLetterActions queue={queue.name} letters={letters} kind="batch" can_drop={can_drop} />
-      ),
+      cell: ({ items }) => <DeadLetterActions queue={queue.name} letters={items} kind="batch" can_drop={can_drop} />,
     },
   ];
-  const shown = rows.length < by_error.size ? `The ${rows.length} most frequent of ` : '';
+  const shown = rows.length < groups.length ? `The ${rows.length} most frequent of ` : '';
   const counted = `${data.is_complete ? '' : 'the first '}${formatNumber(data.letters.length)}`;
   return (
     <Card title="Errors">
-      <Table label="Errors" columns={columns} rows={rows} keyOf={([reason]) => reason} />
+      <Table
+        label="Errors"
+        columns={columns}
+        rows={rows}
+        keyOf={({ items: [first] }) => `${first?.id} ${first?.group}`}
+      />
       {(shown !== '' || !data.is_complete) && (
         <Pager
-          summary={`${shown}${plural(by_error.size, 'error')} among ${counted} dead letters`}
+          summary={`${shown}${plural(groups.length, 'error')} among ${counted} dead letters`}
           previous={null}
           next={null}
         />

@@ -1,9 +1,10 @@
-/** `phxqueue message`: shows what has happened to one message, waits for its outcome, and moves its time. */
+/** `phxqueue message`: shows what has happened to one message, waits for its outcome, moves its time or ends it. */
 import { type Command, Option } from 'commander';
 import { UsageError } from '../../../common/command_line.js';
 import { withoutStack } from '../../../common/error_text.js';
 import { type Api, queuePath, withApi } from '../api.js';
 import { addClientCommand, addCommand, type ClientOptions, type CommandHelp } from '../command.js';
+import { type ConfirmOptions, confirm, yesOption } from '../confirm.js';
 import { type MessageWithStatus, printMessage } from '../messages.js';
 import { print, printError, printResult, write } from '../output.js';
 import { parseDurationOption, parseTime } from '../values.js';
@@ -32,7 +33,7 @@ interface RescheduleOptions extends Selection {
 /** Adds `message` and its subcommands. */
 export function register(program: Command): void {
   const parent = addCommand(program, 'message', {
-    summary: 'Show the status of one message, wait for its result, or move its time.',
+    summary: 'Show the status of one message, wait for its result, move its time, or end it.',
     examples: ['phxqueue message show refunds --dedup-id refund-17', 'phxqueue message wait reports "$id"'],
   });
   const add = (name: string, help: CommandHelp): Command =>
@@ -78,18 +79,37 @@ export function register(program: Command): void {
     )
     .option('--group <group>', 'Move only the retry of this group instead of those of all groups.')
     .action(reschedule);
+
+  add('cancel', {
+    summary: 'Delete a message for all groups, in any state.',
+    details: 'It leaves no status, and a handler that is running may still do its work.',
+    examples: ['phxqueue message cancel refunds "$id" --yes'],
+  })
+    .addOption(yesOption())
+    .action(cancel);
+}
+
+function checkSelection(id: string | undefined, { dedupId, key, tenant }: Selection): void {
+  if ((id === undefined) === (dedupId === undefined))
+    throw new UsageError('give either the id of a message or --dedup-id');
+  if (id !== undefined && (key ?? tenant) !== undefined) throw new UsageError('--key and --tenant need --dedup-id');
+}
+
+/** Returns the path of the selected message. */
+async function pathOf(api: Api, queue: string, id: string | undefined, selection: Selection): Promise<string> {
+  checkSelection(id, selection);
+  return queuePath(queue, 'messages', id ?? (await find(api, queue, id, selection)).id);
 }
 
 function find(
   api: Api,
   queue: string,
   id: string | undefined,
-  { dedupId: dedup_id, key, tenant }: Selection,
+  selection: Selection,
   waiting?: { readonly group: string; readonly wait_ms: number },
 ): Promise<MessageWithStatus> {
-  if ((id === undefined) === (dedup_id === undefined))
-    throw new UsageError('give either the id of a message or --dedup-id');
-  if (id !== undefined && (key ?? tenant) !== undefined) throw new UsageError('--key and --tenant need --dedup-id');
+  checkSelection(id, selection);
+  const { dedupId: dedup_id, key, tenant } = selection;
   const request = { query: { dedup_id, key, tenant, ...waiting }, waitMs: waiting?.wait_ms };
   return api.request('GET', queuePath(queue, 'messages', id ?? 'by-dedup-id'), request);
 }
@@ -125,8 +145,16 @@ async function reschedule(queue: string, id: string | undefined, options: Resche
   if ((now ?? delay ?? at) === undefined) throw new UsageError('give --now, --delay or --at');
   const body = { group, delay_ms: now ? 0 : delay, deliver_at: at };
   const reply = await withApi(options, async (api) => {
-    const message = await find(api, queue, id, options);
-    return api.request('POST', queuePath(queue, 'messages', message.id, 'reschedule'), { body, repeatable: true });
+    return api.request('POST', `${await pathOf(api, queue, id, options)}/reschedule`, { body, repeatable: true });
   });
   printResult(options, reply, () => print(now ? 'The message is ready.' : 'Moved the time of the message.'));
+}
+
+function cancel(queue: string, id: string | undefined, options: Selection & ConfirmOptions): Promise<void> {
+  return withApi(options, async (api) => {
+    const path = await pathOf(api, queue, id, options);
+    await confirm(options, `Delete the message from all groups of ${queue}?`);
+    await api.request('DELETE', path);
+    printResult(options, { deleted: true }, () => print('Deleted the message.'));
+  });
 }
