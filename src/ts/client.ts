@@ -29,8 +29,11 @@ export type {
   TenantInfo,
 } from './sdk/settings.js';
 export type {
+  AbortOptions,
   DedupSelector,
   FailedAttempt,
+  FinishedMessage,
+  FinishedOptions,
   GroupStatus,
   MessageStatus,
   RescheduleOptions,
@@ -38,6 +41,7 @@ export type {
   StatusDetails,
 } from './sdk/status.js';
 export type { TlsOptions } from './sdk/transport/connector.js';
+export type { Outcome } from './sdk/wire.js';
 export type { AckOptions, Message, MessageOrigin, NackOptions, StoredMessage } from './sdk/working/message.js';
 export type {
   BatchHandler,

@@ -1,5 +1,5 @@
 import test from 'ava';
-import { formatDuration } from '../../src/ts/common/duration.js';
+import { formatDuration, formatElapsed } from '../../src/ts/common/duration.js';
 import { bytesOf, formatHex, formatJson } from '../../src/ts/console/body_format.js';
 import { groupByError } from '../../src/ts/console/error_groups.js';
 import { formatAge, nodeName, parseDurationField, parseError } from '../../src/ts/console/format.js';
@@ -74,4 +74,10 @@ test('errors that differ in ids and numbers form one group, which shows what the
       ['', '', 1],
     ],
   );
+});
+
+test('the time between two instants has one unit, and is never negative', (t) => {
+  const at = (ms: number): string => new Date(ms).toISOString();
+  const texts = [-5, 999, 1_250, 90_000].map((ms) => formatElapsed(at(0), at(ms)));
+  t.deepEqual([...texts, formatElapsed(at(0), undefined)], ['0ms', '999ms', '1.3s', '1.5m', undefined]);
 });

@@ -104,6 +104,34 @@ browserTest('scheduled, retrying, blocked and running messages are told apart, a
   t.deepEqual(tab.problems, []);
 });
 
+browserTest('a running job is aborted, and finished jobs are listed with their times, newest first', async (t) => {
+  await fill('videos', [{ body: 'older' }], { keep_results: true });
+  const take = async () => (await api('POST', 'queues/videos/receive', {})).messages[0].receipt;
+  await api('POST', 'queues/videos/ack', { acks: [{ receipt: await take(), result: '"done"' }] });
+  const [id] = await fill('videos', [{ body: 'newer' }]);
+  const receipt = await take();
+  const tab = await open(t, `queues/videos/messages/${id}`);
+  await tab.press('Abort');
+  await tab.submit('Abort', { Reason: 'the customer left' });
+  await tab.confirms('Asked the handler to stop.');
+  await tab.seesStatus('Aborting');
+  await api('POST', 'queues/videos/release', { receipts: [receipt] });
+  await tab.seesStatus('Aborted');
+  await tab.sees('the customer left');
+  await tab.sees(/It finished at .* after its send\. The last attempt ran for \d/);
+
+  await tab.visit('queues/videos/messages');
+  await tab.page.getByLabel('State').selectOption('Finished');
+  await assertEventually(t, () => tab.rows('Messages').locator('code').allInnerTexts(), ['newer', 'older']);
+  t.regex(
+    (await tab.row('Messages', 'older').allInnerTexts()).join(),
+    /Acknowledged\s+1\s+[\d.]+m?s\s+[\d.]+m?s\s+"done"/,
+  );
+  await tab.page.getByLabel('Outcome').selectOption('Aborted');
+  await assertEventually(t, () => tab.rows('Messages').count(), 1);
+  t.deepEqual(tab.problems, []);
+});
+
 browserTest('dead letters are grouped by error, and an action leaves a longer error alone', async (t) => {
   for (const [reason, length] of [
     ['timeout', 3],

@@ -32,3 +32,11 @@ export function formatDuration(duration_ms: number): string {
   const [unit, unit_ms] = TIME_UNITS.find(([, each_ms]) => duration_ms % each_ms === 0) ?? ['ms', 1];
   return duration_ms === 0 ? '0s' : `${duration_ms / unit_ms}${unit}`;
 }
+
+/** Formats the time between two instants to a tenth of its largest unit, such as "1.5m", if both are known. */
+export function formatElapsed(from: string | undefined, to: string | undefined): string | undefined {
+  if (from === undefined || to === undefined) return undefined;
+  const elapsed_ms = Math.max(0, Date.parse(to) - Date.parse(from));
+  const [unit, unit_ms] = TIME_UNITS.find(([, each_ms]) => elapsed_ms >= each_ms) ?? ['ms', 1];
+  return `${Math.round((10 * elapsed_ms) / unit_ms) / 10}${unit}`;
+}

@@ -1,4 +1,5 @@
 import { RECEIVE_WAIT_MS_MAX } from '../common/api_limits.js';
+import { describeValue } from '../common/describe.js';
 import { NameCheck, type NamesOf } from '../common/option_check.js';
 import { BodyFormat, type BodyOptions } from './body.js';
 import { argumentError } from './errors.js';
@@ -27,16 +28,28 @@ import type {
   QueueSettings,
 } from './settings.js';
 import {
+  type AbortOptions,
   awaitResult,
   type DedupSelector,
+  type FinishedMessage,
+  type FinishedOptions,
   type FoundJson,
+  type GroupStatus,
   locateMessage,
   type MessageStatus,
   type RescheduleOptions,
   type ResultOptions,
   toGroupStatus,
 } from './status.js';
-import { formatInstant, type MessageJson, pathOf, type StatusJson, toCamelCase, toSnakeCase } from './wire.js';
+import {
+  formatInstant,
+  type MessageJson,
+  type Outcome,
+  pathOf,
+  type StatusJson,
+  toCamelCase,
+  toSnakeCase,
+} from './wire.js';
 import { BatchWorker } from './working/batch_worker.js';
 import { Message, StoredMessage } from './working/message.js';
 import { QueueWorker, work_listeners } from './working/worker.js';
@@ -70,8 +83,8 @@ export interface ReceiveOptions extends LeaseOptions {
   readonly signal?: AbortSignal | undefined;
 }
 
-interface Page {
-  readonly messages: (MessageJson & StatusJson & Pick<ListedMessage, 'state'>)[];
+interface Page<Json> {
+  readonly messages: (MessageJson & Json)[];
   readonly next: string | null;
 }
 
@@ -196,14 +209,27 @@ export class Queue<Input = unknown, Body = Input, Result = unknown> {
   /** Reads a message and its status in each group. It rejects with `message_not_found` once the history has dropped it. */
   async get(message: string | DedupSelector): Promise<MessageStatus<Body, Result>> {
     const [path, query] = locateMessage(this.name, await requireId(this.#session, message));
-    const json = await this.#session.request<FoundJson>('GET', path, { query });
-    const groups = json.groups.map(toGroupStatus<Result>);
-    return Object.assign(new StoredMessage(json, await this.#format.decode(json)), { groups });
+    return this.#toStatus(await this.#session.request('GET', path, { query }));
+  }
+
+  /**
+   * Ends a message that waits, with the outcome `aborted`. For a running one it fires `message.signal`, and the handler
+   * decides: an ack still counts, and any other end gives `aborted` without a retry. Resolves to the status afterwards.
+   */
+  async abort(message: string | DedupSelector, options: AbortOptions = {}): Promise<MessageStatus<Body, Result>> {
+    if (typeof options !== 'object' || options === null) {
+      throw argumentError(`abort() takes options such as { reason }, not ${describeValue(options)}`);
+    }
+    const id = typeof message === 'string' ? await requireId(this.#session, message) : (await this.get(message)).id;
+    const path = pathOf(this.name, 'messages', id, 'abort');
+    // The server refuses an unknown option. A misspelt `group` must not abort the message in all groups.
+    return this.#toStatus(await this.#session.request('POST', path, { body: options, repeatable: true }));
   }
 
   /**
    * Waits until a group has acknowledged a message, and resolves to the handler's return value. That is undefined unless
-   * the queue has `keepResults`. It rejects with `message_failed`, `message_not_found`, `result_omitted` or `timeout`.
+   * the queue has `keepResults`. For a replaced message, it waits for the one that runs in its place. It rejects with
+   * `message_failed`, `message_not_found`, `result_omitted` or `timeout`.
    */
   result(message: string | DedupSelector, options: ResultOptions = {}): Promise<Result> {
     return awaitResult(this.#session, this.name, message, options);
@@ -241,17 +267,26 @@ export class Queue<Input = unknown, Body = Input, Result = unknown> {
 
   /** Lists a group's messages in one state, without leasing them. */
   peek(options: PeekOptions = {}): AsyncGenerator<ListedMessage<Body>, void> {
-    return this.#list('messages', { ...options });
+    return this.#list('messages', { ...options }, toListedStatus);
   }
 
-  /** Removes a message for all groups, in any state. */
+  /** Lists the messages of the history that a group has finished with, newest first. It needs feature level 4. */
+  finished(options: FinishedOptions = {}): AsyncGenerator<FinishedMessage<Body, Result>, void> {
+    const filter = { ...options, state: 'settled', order: options.order ?? 'desc' };
+    return this.#list('messages', filter, (json: StatusJson & { outcome: Outcome }) => ({
+      ...toGroupStatus<Result>(json),
+      outcome: json.outcome,
+    }));
+  }
+
+  /** Deletes a message for all groups, in any state, and leaves no status. To stop a job, use `abort`. */
   async cancel(id: string): Promise<void> {
     await this.#session.request('DELETE', pathOf(this.name, 'messages', await requireId(this.#session, id)));
   }
 
   /** Lists the dead letters of one group, or by default of all groups. */
   deadLetters(options: DeadLetterOptions = {}): AsyncGenerator<ListedMessage<Body>, void> {
-    return this.#list('dead-letters', { ...options });
+    return this.#list('dead-letters', { ...options }, toListedStatus);
   }
 
   /** Delivers dead letters again with their attempts reset, also from the `deadLetterQueue`. Resolves to their number. */
@@ -325,13 +360,23 @@ export class Queue<Input = unknown, Body = Input, Result = unknown> {
     return { queue: this.name, url: this.#session.url, sender, encode: this.#encode };
   }
 
-  async *#list(route: string, filter: Record<string, string | undefined>): AsyncGenerator<ListedMessage<Body>, void> {
+  async #toStatus(json: FoundJson): Promise<MessageStatus<Body, Result>> {
+    const groups = json.groups.map(toGroupStatus<Result>);
+    return Object.assign(new StoredMessage(json, await this.#format.decode(json)), { groups });
+  }
+
+  async *#list<Json, Status>(
+    route: string,
+    filter: Record<string, string | undefined>,
+    toStatus: (json: Json) => Status,
+  ): AsyncGenerator<StoredMessage<Body> & Status, void> {
     let after: string | undefined;
     do {
-      const page = await this.#session.request<Page>('GET', `${this.#path}/${route}`, { query: { after, ...filter } });
+      const page = await this.#session.request<Page<Json>>('GET', `${this.#path}/${route}`, {
+        query: { after, ...filter },
+      });
       for (const json of page.messages) {
-        const status = { ...toGroupStatus(json), state: json.state, reason: json.reason };
-        yield Object.assign(new StoredMessage(json, await this.#format.decode(json)), status);
+        yield Object.assign(new StoredMessage(json, await this.#format.decode(json)), toStatus(json));
       }
       after = page.next ?? undefined;
     } while (after !== undefined);
@@ -341,6 +386,12 @@ export class Queue<Input = unknown, Body = Input, Result = unknown> {
     const path = `${this.#path}/dead-letters/${action}`;
     return (await this.#session.request<{ count: number }>('POST', path, { body })).count;
   }
+}
+
+function toListedStatus(
+  json: StatusJson & Pick<ListedMessage, 'state'>,
+): Omit<GroupStatus, 'reason'> & Pick<ListedMessage, 'state' | 'reason'> {
+  return { ...toGroupStatus(json), state: json.state, reason: json.reason };
 }
 
 function checkLeaseOptions({ leaseMs, perKey }: LeaseOptions): void {

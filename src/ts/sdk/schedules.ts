@@ -4,7 +4,7 @@ import { NameCheck, type NamesOf } from '../common/option_check.js';
 import type { BodyFormat } from './body.js';
 import { argumentError } from './errors.js';
 import { type MessageOptions, toOutgoing } from './sending/outgoing.js';
-import { type MessageJson, toCamelCase } from './wire.js';
+import { type MessageJson, type Outcome, toCamelCase } from './wire.js';
 
 /** A schedule, as `Queue.schedule` declares it. It needs either `cron` or `everyMs`. */
 export interface ScheduleOptions<Body = unknown> extends Pick<MessageOptions, 'headers' | 'priority' | 'tenant'> {
@@ -49,6 +49,8 @@ export interface ScheduleInfo {
   readonly nextRuns: readonly Date[];
   /** The time for which the last message was scheduled, or null before the first. */
   readonly lastRun: Date | null;
+  /** The outcome of the last message, once it has one and while the history keeps it. */
+  readonly lastOutcome?: Outcome;
   /** The number of runs that gave no message, because of an outage, an overlap or a full queue. */
   readonly missedRuns: number;
   /** Why `cron` or `timezone` may not mean what was intended. */
@@ -70,6 +72,7 @@ export interface ScheduleJson
   readonly every_ms?: number;
   readonly next_runs: readonly string[];
   readonly last_run: string | null;
+  readonly last_outcome?: Outcome;
   readonly missed_runs: number;
   readonly message?: Partial<MessageJson>;
 }

@@ -7,8 +7,9 @@ import { now, startTimeLimit } from './clock.js';
 import { abortError, argumentError, asPhxQueueError, PhxQueueError } from './errors.js';
 import { OUTBOX_ID, translateId } from './outbox_ids.js';
 import type { Session } from './session.js';
+import type { PeekOptions } from './settings.js';
 import { onAbort, pause } from './waiting.js';
-import { type MessageJson, pathOf, type StatusJson } from './wire.js';
+import { type MessageJson, type Outcome, pathOf, type StatusJson } from './wire.js';
 import type { StoredMessage } from './working/message.js';
 
 /** The default of `ResultOptions.timeoutMs`. */
@@ -30,8 +31,16 @@ export interface FailedAttempt {
 
 /** The parts of a status that a message has only if they apply. */
 export interface StatusDetails {
-  /** Set once the group is done with the message. It is `unknown` if the message was settled below feature level 3. */
-  readonly outcome?: 'acknowledged' | 'dead_lettered' | 'expired' | 'purged' | 'skipped' | 'unknown';
+  /** Set once the group is done with the message. */
+  readonly outcome?: Outcome;
+  /** Set while a handler still holds a message for which `abort` was called. */
+  readonly abortRequested?: boolean;
+  /** With the outcome `replaced`: the id of the last message of its series. */
+  readonly replacedBy?: string;
+  /** When the last attempt began, if the queue has `keepResults`. */
+  readonly startedAt?: Date;
+  /** When the last attempt or an abort ended the message, if the queue has `keepResults`. */
+  readonly finishedAt?: Date;
   /** Why no worker has the message yet. */
   readonly waitingFor?: 'delay' | 'retry' | 'key' | 'tenant' | 'rate' | 'pause' | 'worker';
   /** The end of the delay, the backoff or the lease. */
@@ -51,7 +60,7 @@ export interface GroupStatus<Result = unknown> extends StatusDetails {
   readonly group: string;
   readonly state: 'ready' | 'in_flight' | 'delayed' | 'dead' | 'settled';
   readonly attempts: number;
-  /** The last error of a dead letter, without its stack. */
+  /** The last error of a dead letter, without its stack, or the reason of an abort. */
   readonly reason?: string;
   /** The handler's return value. A result that is not JSON, from a worker without this SDK, is a string or a Buffer. */
   readonly result?: Result;
@@ -64,7 +73,34 @@ export interface MessageStatus<Body = unknown, Result = unknown> extends StoredM
   readonly groups: readonly GroupStatus<Result>[];
 }
 
-/** Names a message by the options with which it was sent. This works within the queue's `dedupWindowMs`. */
+/** A message that a group has finished with, and its status in that group. */
+export interface FinishedMessage<Body = unknown, Result = unknown> extends StoredMessage<Body>, GroupStatus<Result> {
+  readonly outcome: Outcome;
+}
+
+/** Options of `Queue.finished`. */
+export interface FinishedOptions extends Omit<PeekOptions, 'state'> {
+  /** @default every outcome */
+  readonly outcome?: Outcome | undefined;
+  /**
+   * The order of the times at which the messages became ready.
+   * @default 'desc'
+   */
+  readonly order?: 'asc' | 'desc' | undefined;
+}
+
+/** Options of `Queue.abort`. */
+export interface AbortOptions {
+  /** @default all groups */
+  readonly group?: string | undefined;
+  /** A text of up to 1 KiB, which the message's status keeps. */
+  readonly reason?: string | undefined;
+}
+
+/**
+ * Names a message by the options with which it was sent. This works within the queue's `dedupWindowMs`, and with the
+ * `dedupMode` `pending` or `replace` for as long as the message is unsettled.
+ */
 export interface DedupSelector {
   readonly dedupId: string;
   readonly key?: string | undefined;
@@ -120,13 +156,17 @@ export function locateMessage(
 /** Converts a status. */
 export function toGroupStatus<Result>(json: StatusJson): GroupStatus<Result> {
   const { group, state, attempts, reason, outcome, waiting_for, due_at, errors, worker, progress, result } = json;
-  const { errors_omitted, result_base64, result_omitted } = json;
+  const { errors_omitted, result_base64, result_omitted, abort_requested, replaced_by, started_at, finished_at } = json;
   return {
     group,
     state,
     attempts,
     ...(reason !== undefined && { reason }),
     ...(outcome !== undefined && { outcome }),
+    ...(abort_requested === true && { abortRequested: true }),
+    ...(replaced_by !== undefined && { replacedBy: replaced_by }),
+    ...(started_at !== undefined && { startedAt: new Date(started_at) }),
+    ...(finished_at !== undefined && { finishedAt: new Date(finished_at) }),
     ...(waiting_for !== undefined && { waitingFor: waiting_for }),
     ...(due_at !== undefined && { dueAt: new Date(due_at) }),
     ...(errors !== undefined && { errors: errors.map((error) => ({ ...error, at: new Date(error.at) })) }),
@@ -182,9 +222,9 @@ export async function awaitResult<Result>(
       const { id, groups } = await session.poll<FoundJson>(queue, path, request, poll);
       const status = groups?.find((each) => each.group === group);
       if (status === undefined) throw new PhxQueueError('bad_reply', `the reply lacks the status of group "${group}"`);
-      if (status.outcome !== undefined) return resultOf(toGroupStatus(status));
+      if (status.outcome !== undefined && status.replaced_by === undefined) return resultOf(toGroupStatus(status));
       // The deduplication window may end before the handler does.
-      [path, query] = locateMessage(queue, id);
+      [path, query] = locateMessage(queue, status.replaced_by ?? id);
       await pause(earliest_next_ms - now(), poll.signal);
     }
   } catch (caught) {
@@ -210,7 +250,9 @@ function resultOf<Result>({ group, outcome, reason, errors, result, resultOmitte
   const problem =
     outcome === 'dead_lettered'
       ? `has failed: ${reason ?? withoutStack(errors?.at(-1)?.reason ?? '')}`
-      : `was not handled (${outcome})`;
+      : outcome === 'aborted'
+        ? `was aborted${reason ? `: ${reason}` : ''}`
+        : `was not handled (${outcome})`;
   throw new PhxQueueError('message_failed', `in group "${group}", the message ${problem}`);
 }
 

@@ -14,8 +14,20 @@ export interface ReceivedJson extends MessageJson {
   readonly receipt: string;
   readonly attempt: number;
   readonly isolate: boolean;
+  readonly last_attempt?: boolean;
   readonly keep_results?: boolean;
 }
+
+/** How a group has finished with a message. It is `unknown` if the message was settled below feature level 3. */
+export type Outcome =
+  | 'acknowledged'
+  | 'dead_lettered'
+  | 'aborted'
+  | 'replaced'
+  | 'expired'
+  | 'purged'
+  | 'skipped'
+  | 'unknown';
 
 /** The status of a message in one group. */
 export interface StatusJson {
@@ -23,7 +35,11 @@ export interface StatusJson {
   readonly state: 'ready' | 'in_flight' | 'delayed' | 'dead' | 'settled';
   readonly attempts: number;
   readonly reason?: string;
-  readonly outcome?: 'acknowledged' | 'dead_lettered' | 'expired' | 'purged' | 'skipped' | 'unknown';
+  readonly outcome?: Outcome;
+  readonly abort_requested?: boolean;
+  readonly replaced_by?: string;
+  readonly started_at?: string;
+  readonly finished_at?: string;
   readonly waiting_for?: 'delay' | 'retry' | 'key' | 'tenant' | 'rate' | 'pause' | 'worker';
   readonly due_at?: string;
   readonly errors?: readonly { readonly attempt: number; readonly at: string; readonly reason: string }[];
@@ -41,6 +57,7 @@ export interface ResultJson {
   readonly duplicate?: boolean;
   readonly ok?: true;
   readonly deadline?: number;
+  readonly abort_requested?: boolean;
   readonly error?: Problem;
 }
 

@@ -1,9 +1,8 @@
 // Runs `phxqueue message` against `phxqueue serve`.
 import { join } from 'node:path';
 import test from 'ava';
-import { SILENT_LOGGER } from '../../../src/ts/common/logger.js';
-import { connect } from '../../../src/ts/index.js';
 import { topicConfig } from '../../../src/ts/serve/store_config.js';
+import { open } from '../../sdk/client/fixture.js';
 import { assertEventually, untilFound } from '../../support/waiting.js';
 import { PHXQUEUE, Run, scratchFolder } from './fixture.js';
 
@@ -19,8 +18,7 @@ test('an operator finds a failed message, runs it again and gets its result, wit
   const server = new Run(PHXQUEUE, ['serve', '--data', data, '--listen', '127.0.0.1:0', '--history-bytes', '20kB']);
   t.teardown(async () => void (server.child.kill('SIGKILL') && (await server.ended())));
   const url = await untilFound('the node serves', () => /http:\/\/127\.0\.0\.1:\d+/.exec(server.stdout)?.[0]);
-  const client = await connect(url, { logger: SILENT_LOGGER });
-  t.teardown(() => client.close());
+  const client = await open(t, url);
   const run = (line: string): Promise<Run> => new Run(PHXQUEUE, [...line.split(' '), '--url', url]).ended();
   const settings = {
     keepResults: true,
@@ -65,6 +63,26 @@ test('an operator finds a failed message, runs it again and gets its result, wit
   const later = await queue.send('later', { dedupId: 'refund-18', delayMs: HOUR_MS });
   t.is((await run('message cancel refunds --dedup-id refund-18')).stdout, 'Deleted the message.\n');
   await t.throwsAsync(queue.get(later.id), { code: 'message_not_found' });
+
+  const exports = await client.createQueue('exports', settings);
+  const send = async (flags: string): Promise<string> =>
+    (await run(`send exports 1 --dedup-id doc --dedup-mode replace --delay 1h${flags}`)).stdout.trim();
+  const [replaced] = [await send(''), await send(' --max-delay 0 --max-attempts 1')];
+  const [running] = await exports.receive({ waitMs: 60_000 });
+  t.true(running?.lastAttempt);
+  t.is(
+    (await run('message abort exports --dedup-id doc --reason late')).stdout,
+    'default: its handler is asked to stop\n',
+  );
+  await running?.nack();
+  t.is(
+    (await run(`message wait exports ${replaced}`)).stderr,
+    'error: the outcome of the message is "aborted": late\n',
+  );
+  t.regex(
+    (await run('peek exports --outcome aborted')).stdout,
+    /WAITED +RAN +RESULT +BODY\n.* aborted +[\d.]+m?s +[\d.]+m?s +late +1\n$/,
+  );
 
   const { historySince: first = new Date() } = await queue.info();
   await queue.sendBatch(Array.from({ length: 30 }, () => ({ body: 'x'.repeat(1_000) })));

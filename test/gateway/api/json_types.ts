@@ -9,9 +9,7 @@ import type * as sdk from '../../../src/ts/sdk/wire.js';
 /** The names in a client's type that the server never sends. The server's type must also fit the client's. */
 type UnknownFields<Client, Server extends Client> = Exclude<keyof Client, keyof Server>;
 type None<Names extends never> = Names;
-type Sent = Static<typeof Page>['messages'][number];
-/** The clients' types do not have the outcomes of feature level 4 yet. */
-type Listed = Omit<Sent, 'outcome'> & { outcome?: Exclude<NonNullable<Sent['outcome']>, 'aborted' | 'replaced'> };
+type Listed = Static<typeof Page>['messages'][number];
 
 /** One entry for each hand-written type. */
 export type Checks = [
@@ -19,5 +17,5 @@ export type Checks = [
   None<UnknownFields<sdk.ReceivedJson, Static<typeof Received>>>,
   None<UnknownFields<cli.Message, MessageJson>>,
   None<UnknownFields<cli.Progress, Listed>>,
-  None<UnknownFields<cli.MessagePage, Omit<Static<typeof Page>, 'messages'> & { messages: Listed[] }>>,
+  None<UnknownFields<cli.MessagePage, Static<typeof Page>>>,
 ];

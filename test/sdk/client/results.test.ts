@@ -1,5 +1,5 @@
 import test from 'ava';
-import { NonRetryableError, type PhxQueueError } from '../../../src/ts/index.js';
+import { type Message, NonRetryableError, type PhxQueueError } from '../../../src/ts/index.js';
 import { assertEventually } from '../../support/waiting.js';
 import { fakeServer } from './fake_server.js';
 import { all, gate, newName, open, range, SETTINGS, sharedServer } from './fixture.js';
@@ -29,8 +29,9 @@ test("a caller gets the handler's return value, and sees its progress meanwhile"
   t.is((await result).total, 42);
   const status = await jobs.get({ dedupId: 'once', tenant: 'acme' });
   t.like(status, { id, body: 21 });
-  t.deepEqual(status.groups, [
-    { group: 'default', state: 'settled', attempts: 1, outcome: 'acknowledged', result: { total: 42 } },
+  const times = { startedAt: status.groups[0]?.startedAt, finishedAt: status.groups[0]?.finishedAt };
+  t.deepEqual<unknown, unknown>(status.groups, [
+    { group: 'default', state: 'settled', attempts: 1, outcome: 'acknowledged', result: { total: 42 }, ...times },
   ]);
 });
 
@@ -144,4 +145,117 @@ test('a client at which many callers wait renews their requests less often, and 
   await jobs.result('alone', NO_LIMIT);
   t.deepEqual(['id-0', 'id-199', 'alone'].map(waitOf), [10_000, 10_000, 10_000]);
   t.true(waitOf('id-319') > 10_000 && waitOf('id-319') <= 16_000);
+});
+
+test('abort ends a message that is ready, delayed or waiting for a retry', async (t) => {
+  const jobs = await (await open(t, url)).createQueue<string>(newName(), { groups: ['default', 'audit'], ...KEEPING });
+  const sent = await jobs.sendBatch([{ body: 'retrying' }, { body: 'ready' }, { body: 'delayed', delayMs: HOUR_MS }]);
+  await (await jobs.receive())[0]?.nack({ delayMs: HOUR_MS });
+  const failures = sent.map(({ id }) =>
+    t.throwsAsync(jobs.result(id, NO_LIMIT), { code: 'message_failed', message: /was aborted: too late$/ }),
+  );
+  for (const { id } of sent) {
+    const { groups } = await jobs.abort(id, { group: 'default', reason: 'too late' });
+    const outcomes = Object.fromEntries(groups.map(({ group, outcome }) => [group, outcome]));
+    t.deepEqual(outcomes, { default: 'aborted', audit: undefined });
+  }
+  await Promise.all(failures);
+  t.like(await jobs.group().info(), { ready: 0, dead: 0 });
+});
+
+test('abort takes a dedupId, and refuses options that could widen it', async (t) => {
+  const jobs = await (await open(t, url)).createQueue(newName(), { dedupWindowMs: 1, ...SETTINGS });
+  const { id } = await jobs.send(1, { dedupId: 'once', dedupMode: 'pending' });
+  for (const options of ['a reason', null, { grup: 'audit' }, { reason: new Error('no text') }]) {
+    await t.throwsAsync(jobs.abort(id, options as never), { code: 'invalid_argument' });
+  }
+  await t.throwsAsync(jobs.abort(undefined as never), { code: 'invalid_argument' });
+  t.like(await jobs.abort({ dedupId: 'once' }), { id, body: 1, groups: [{ outcome: 'aborted' }] });
+  t.false((await jobs.send(2, { dedupId: 'once', dedupMode: 'pending' })).duplicate);
+});
+
+test('an aborted handler blocks its key, is not retried if it throws, and succeeds if it returns', async (t) => {
+  const client = await open(t, url);
+  const [jobs, mails] = [await client.createQueue<string>(newName(), KEEPING), await client.createQueue(newName())];
+  const bodies = ['throws', 'returns', 'next'];
+  const sent = await jobs.sendBatch(bodies.map((body) => ({ body, key: body === 'returns' ? 'b' : 'a' })));
+  const [throws = '', returns = '', next = ''] = sent.map(({ id }) => id);
+  const finish = gate();
+  const started: string[] = [];
+  const handler = async (message: Message<string>): Promise<string> => {
+    started.push(message.body);
+    await finish.opened;
+    if (message.body === 'throws') throw new Error('stopped');
+    if (message.body === 'returns') message.sendOnAck(mails, 'receipt');
+    return 'paid';
+  };
+  jobs.work(handler, { concurrency: 3 });
+  await assertEventually(t, () => started.length, 2);
+  for (const id of [throws, returns]) t.like((await jobs.abort(id)).groups, [{ abortRequested: true }]);
+  t.like((await jobs.get(next)).groups, [{ waitingFor: 'key' }]);
+  finish.open();
+  await t.throwsAsync(jobs.result(throws, NO_LIMIT), { message: /was aborted$/ });
+  t.deepEqual(await Promise.all([returns, next].map((id) => jobs.result(id, NO_LIMIT))), ['paid', 'paid']);
+  t.like(await mails.receive({ waitMs: 60_000 }), [{ body: 'receipt' }]);
+  t.deepEqual([started, (await jobs.group().info()).dead], [bodies, 0]);
+});
+
+test('result follows replacements, also those that come while it waits', async (t) => {
+  const jobs = await (await open(t, url)).createQueue<number, number, number>(newName(), KEEPING);
+  const replace = { dedupId: 'doc', dedupMode: 'replace', delayMs: HOUR_MS } as const;
+  jobs.work(({ body }) => body);
+  const first = await jobs.send(1, replace);
+  const result = jobs.result(first.id, NO_LIMIT);
+  const second = await jobs.send(2, replace);
+  t.like((await jobs.get(first.id)).groups, [{ outcome: 'replaced', replacedBy: second.id }]);
+  t.like(await jobs.get({ dedupId: 'doc' }), { id: second.id });
+  await jobs.send(3, { ...replace, maxDelayMs: 0 });
+  t.deepEqual([await result, await jobs.result(second.id, NO_LIMIT)], [3, 3]);
+});
+
+test('a retry does not stop at its waiting successor, and a dead message frees no later dedupId', async (t) => {
+  const jobs = await (await open(t, url)).createQueue<number>(newName(), SETTINGS);
+  const replace = { key: 'doc', dedupId: 'doc', dedupMode: 'replace', retry: { maxAttempts: 2 } } as const;
+  const seen: string[] = [];
+  const take = async (): Promise<Message<number> | undefined> => {
+    const [message] = await jobs.receive({ waitMs: 60_000 });
+    seen.push(`${message?.body} ${message?.lastAttempt}`);
+    return message;
+  };
+  await jobs.send(1, replace);
+  const running = await take();
+  await jobs.send(2, replace);
+  await running?.nack();
+  await (await take())?.nack();
+  await jobs.send(3, replace);
+  await (await take())?.ack();
+  t.deepEqual(seen, ['1 false', '1 true', '3 false']);
+  t.like(await jobs.group().info(), { ready: 0, dead: 1 });
+});
+
+test('the messages of an ack take dedupMode and retry', async (t) => {
+  const client = await open(t, url);
+  const [edits, index] = [await client.createQueue(newName()), await client.createQueue(newName(), SETTINGS)];
+  const options = { key: 'doc', dedupId: 'doc', dedupMode: 'replace', retry: { maxAttempts: 1 } } as const;
+  await edits.sendBatch(range(3).map((body) => ({ body, key: 'doc' })));
+  edits.work((message) => message.sendOnAck(index, message.body, options));
+  await assertEventually(t, async () => (await all(index.finished({ outcome: 'replaced' }))).length, 2);
+  t.like(await index.receive({ max: 3, perKey: 3 }), [{ body: 2, lastAttempt: true }]);
+});
+
+test('finished lists the newest first, with results and times, and a schedule has its last outcome', async (t) => {
+  const jobs = await (await open(t, url)).createQueue<number, number, number>(newName(), KEEPING);
+  await jobs.sendBatch(range(120).map((body) => ({ body })));
+  await jobs.schedule('hourly', { everyMs: HOUR_MS, body: 120 });
+  await jobs.runSchedule('hourly');
+  jobs.work(({ body }) => (body === 7 ? Promise.reject(new NonRetryableError('odd')) : -body), { concurrency: 50 });
+  await assertEventually(t, async () => (await jobs.group().info()).acknowledged, 120);
+  await assertEventually(t, async () => (await all(jobs.finished())).map(({ body }) => body), range(121).reverse());
+  const [, second] = await all(jobs.finished({ outcome: 'acknowledged', order: 'asc' }));
+  t.like(second, { body: 1, result: -1, outcome: 'acknowledged', attempts: 1 });
+  t.true(
+    Number(second?.sentAt) <= Number(second?.startedAt) && Number(second?.startedAt) <= Number(second?.finishedAt),
+  );
+  t.like(await all(jobs.finished({ outcome: 'dead_lettered' })), [{ body: 7, reason: 'NonRetryableError: odd' }]);
+  t.like(await jobs.schedules(), [{ lastOutcome: 'acknowledged' }]);
 });

@@ -144,6 +144,10 @@ function statusFields(status: Progress): [string, Cell][] {
   const { errors = [], result, result_base64, result_omitted } = status;
   const fields: [string, string | undefined][] = [
     ['outcome', status.outcome?.replace('_', ' ')],
+    ['abort', status.abort_requested ? 'requested' : undefined],
+    ['replaced by', status.replaced_by],
+    ['started', status.started_at],
+    ['finished', status.finished_at],
     ['waits for', status.waiting_for],
     [status.state === 'in_flight' ? 'lease ends' : 'due', status.due_at],
     ['worker', status.worker],

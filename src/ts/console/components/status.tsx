@@ -5,9 +5,12 @@ import { Badge, type Tone } from './feedback.js';
 
 type Wording = readonly [label: string, tone: Tone, explanation: string];
 
-const OUTCOMES: Readonly<Record<NonNullable<MessageStatus['outcome']>, Wording>> = {
+/** The wording of each outcome. */
+export const OUTCOMES: Readonly<Record<NonNullable<MessageStatus['outcome']>, Wording>> = {
   acknowledged: ['Acknowledged', 'good', 'A worker has handled the message.'],
   dead_lettered: ['Failed', 'bad', 'The message became a dead letter, which has since been moved or dropped.'],
+  aborted: ['Aborted', 'neutral', 'The message was aborted before a worker acknowledged it.'],
+  replaced: ['Replaced', 'neutral', 'A later message with the same deduplication ID has taken its place.'],
   expired: ['Expired', 'warning', "The queue's retention ended before a worker acknowledged the message."],
   purged: ['Purged', 'neutral', 'The message was purged or deleted before a worker acknowledged it.'],
   skipped: ['Skipped', 'neutral', 'The group started after this message.'],
@@ -31,7 +34,8 @@ const STATES: Readonly<Record<MessageStatus['state'], Wording>> = {
 };
 
 /** The label, the colour and the explanation of a status. Only an acknowledged message is green. */
-export function wordingOf({ state, outcome, waiting_for }: MessageStatus): Wording {
+export function wordingOf({ state, outcome, waiting_for, abort_requested }: MessageStatus): Wording {
+  if (abort_requested) return ['Aborting', 'warning', 'The handler is asked to stop. Its ack would still count.'];
   if (state === 'dead' && outcome !== undefined && outcome !== 'dead_lettered') {
     const replay = OUTCOMES[outcome][0].toLowerCase();
     return ['Dead', 'bad', `The message is a dead letter, although a replay of it has been ${replay}.`];

@@ -1,5 +1,6 @@
 /** What has happened to a message in one group, from its send to its present status. */
 import type { ComponentChildren, JSX } from 'preact';
+import { formatElapsed } from '../../common/duration.js';
 import type { MessageStatus } from '../api_types.js';
 import { formatJson } from '../body_format.js';
 import { parseError, plural } from '../format.js';
@@ -27,17 +28,22 @@ export function Timeline({ sent_at, status }: { sent_at: string; status: Message
           <ErrorText text={text} />
         </Step>
       ))}
-      {errors.length === 0 && reason !== undefined && (
+      {errors.length === 0 && reason !== undefined && !isAborted(status) && (
         <Step tone="bad" title="The last attempt failed">
           <ErrorText text={reason} />
         </Step>
       )}
-      <Present status={status} />
+      <Present sent_at={sent_at} status={status} />
     </ol>
   );
 }
 
-function Present({ status }: { status: MessageStatus }): JSX.Element {
+function isAborted({ state, outcome, abort_requested }: MessageStatus): boolean {
+  return state !== 'dead' && (outcome === 'aborted' || abort_requested === true);
+}
+
+function Present({ sent_at, status }: { sent_at: string; status: MessageStatus }): JSX.Element {
+  const { started_at, finished_at, reason } = status;
   const { state, attempts, due_at, worker, progress, result, result_base64, result_omitted } = status;
   const [label, tone, explanation] = wordingOf(status);
   const is_running = state === 'in_flight';
@@ -53,6 +59,13 @@ function Present({ status }: { status: MessageStatus }): JSX.Element {
           </>
         )}
       </p>
+      {isAborted(status) && reason && <div class="reason neutral">{reason}</div>}
+      {finished_at !== undefined && (
+        <p>
+          It finished at <Time instant={finished_at} />, {formatElapsed(sent_at, finished_at)} after its send.
+          {started_at !== undefined && ` The last attempt ran for ${formatElapsed(started_at, finished_at)}.`}
+        </p>
+      )}
       {due_at !== undefined && (
         <p>
           {is_running ? 'The lease ends' : 'It is due'} at <TimeFromNow instant={due_at} />.

@@ -4,7 +4,7 @@ import { queuePath, request } from '../api.js';
 import type { Message, MessageStatus, Queue } from '../api_types.js';
 import { DialogButton, FormDialog } from '../components/dialog.js';
 import { act, Loaded } from '../components/feedback.js';
-import { type FieldReader, TimeField } from '../components/fields.js';
+import { Field, type FieldReader, TimeField } from '../components/fields.js';
 import { Card, type Fact, Facts } from '../components/layout.js';
 import { MessageBody } from '../components/message_body.js';
 import { Time } from '../components/message_cells.js';
@@ -20,16 +20,24 @@ import { DeadLetterActions, mayRedrive } from './dead_letter_actions.js';
 export function MessageView({ queue, id }: { queue: Queue; id: string }): JSX.Element {
   const { name } = queue;
   const resource = useGet<Message & { groups: MessageStatus[] }>(queuePath(name, 'messages', id));
-  const remove = may('admin', name) && resource.data?.groups.some(({ state }) => state !== 'settled') && (
-    <DialogButton class="small" dialog={<DeleteMessage queue={name} id={id} />}>
-      Delete the message
-    </DialogButton>
+  const groups = resource.data?.groups ?? [];
+  const actions = may('admin', name) && groups.some(({ state }) => state !== 'settled') && (
+    <div class="actions">
+      {groups.some(({ outcome, abort_requested }) => outcome === undefined && !abort_requested) && (
+        <DialogButton class="small" dialog={<AbortMessage queue={name} id={id} />}>
+          Abort
+        </DialogButton>
+      )}
+      <DialogButton class="small" dialog={<DeleteMessage queue={name} id={id} />}>
+        Delete the message
+      </DialogButton>
+    </div>
   );
   return (
     <Loaded resource={resource}>
       {(message) => (
         <>
-          <Card title="Message" actions={remove}>
+          <Card title="Message" actions={actions}>
             <Facts facts={factsOf(name, message)} />
           </Card>
           {message.groups.map((status) => (
@@ -81,7 +89,9 @@ function StatusActions({ queue, id, status }: { queue: Queue; id: string; status
   );
 }
 
-function factsOf(queue: string, { id, key, tenant, priority, sent_at, dedup_id, origin }: Message): (Fact | false)[] {
+function factsOf(queue: string, message: Message & { groups: MessageStatus[] }): (Fact | false)[] {
+  const { id, key, tenant, priority, sent_at, dedup_id, origin, groups } = message;
+  const successor = groups.find(({ replaced_by }) => replaced_by)?.replaced_by;
   const shown_dedup_id = dedup_id ?? origin?.dedup_id;
   const list = queuePath(queue, 'messages');
   return [
@@ -91,6 +101,10 @@ function factsOf(queue: string, { id, key, tenant, priority, sent_at, dedup_id, 
     ['Priority', priority ?? NONE],
     ['Sent', <Time instant={sent_at} />],
     shown_dedup_id !== undefined && ['Deduplication ID', <code>{shown_dedup_id}</code>],
+    successor !== undefined && [
+      'Replaced by',
+      <a href={linkTo(queuePath(queue, 'messages', successor))}>{successor}</a>,
+    ],
     origin !== undefined && ['Failed in', <Origin origin={origin} holder={queue} />],
     origin !== undefined && ['Last error', <div class="reason">{origin.reason}</div>],
   ];
@@ -120,6 +134,24 @@ function HeaderList({ message: { headers, headers_base64 = {} } }: { message: Me
     <Card title="Headers">
       <Facts facts={all.map(([name, value]) => [name, <code>{value}</code>])} />
     </Card>
+  );
+}
+
+function AbortMessage({ queue, id }: { queue: string; id: string }): JSX.Element {
+  const submit = async (field: FieldReader): Promise<string> => {
+    const [path, body] = [queuePath(queue, 'messages', id, 'abort'), { reason: field('reason') || undefined }];
+    const { groups } = await request<{ groups: MessageStatus[] }>('POST', path, body);
+    if (groups.some(({ abort_requested }) => abort_requested)) return 'Asked the handler to stop.';
+    return groups.some(({ outcome }) => outcome === 'aborted') ? 'Aborted the message.' : 'The message had finished.';
+  };
+  return (
+    <FormDialog title="Abort the message" verb="Abort" submit={submit}>
+      <p>
+        This ends the message in every group that has not finished it. A running handler is asked to stop, and may still
+        succeed.
+      </p>
+      <Field label="Reason" name="reason" placeholder="None" />
+    </FormDialog>
   );
 }
 

@@ -2,11 +2,12 @@
 import type { JSX } from 'preact';
 import { useState } from 'preact/hooks';
 import { DEFAULT_PRIORITY } from '../../common/api_limits.js';
+import { formatElapsed } from '../../common/duration.js';
 import { queuePath, withQuery } from '../api.js';
 import type { ListedMessage, Queue } from '../api_types.js';
 import { Empty, Loaded, Notice } from '../components/feedback.js';
 import { MessageSummary, Time } from '../components/message_cells.js';
-import { StatusBadge } from '../components/status.js';
+import { OUTCOMES, StatusBadge } from '../components/status.js';
 import { type Column, Count, Pager, Table, usePageLinks } from '../components/table.js';
 import { formatDistance, NONE, parseError, plural } from '../format.js';
 import { searchMessages } from '../message_search.js';
@@ -23,16 +24,31 @@ const LISTED_STATES = {
   ready: 'Ready or blocked',
 };
 
+const RESULT_CHARACTERS_MAX = 300;
+
+/** Both times are those of the last attempt, so its wait includes a delay and the earlier attempts. */
+const FINISHED_COLUMNS: readonly Column<ListedMessage>[] = [
+  { label: 'Waited', kind: 'number', cell: (row) => formatElapsed(row.sent_at, row.started_at) ?? NONE },
+  { label: 'Ran', kind: 'number', cell: (row) => formatElapsed(row.started_at, row.finished_at) ?? NONE },
+  {
+    label: 'Result',
+    kind: 'wide',
+    cell: ({ result }) => <div class="reason brief neutral">{result?.slice(0, RESULT_CHARACTERS_MAX)}</div>,
+  },
+];
+
 /** The Messages tab. Its list does not poll, because rows would move while the user reads them. */
 export function Messages({ queue }: { queue: Queue }): JSX.Element {
   const groups = readableGroups(queue).map(({ name }) => name);
-  const { state = '', key = '', tenant = '', from } = place.value.query;
+  const { state = '', outcome, key = '', tenant = '', from } = place.value.query;
+  const is_finished = state === 'settled';
+  const filter = { key, tenant, ...(is_finished && { outcome, order: 'desc' }) };
   const is_search = key !== '' || tenant !== '';
   // A search covers all groups by default. A plain list shows one, because it would repeat most messages for each.
   const { group = is_search ? '' : groups.includes('default') ? 'default' : groups[0] } = place.value.query;
   const searched = group === '' && groups.length > 0 ? groups : [group];
   const paths = (state === '' ? Object.keys(LISTED_STATES) : [state]).flatMap((each) =>
-    searched.map((name) => withQuery(queuePath(queue.name, 'messages'), { group: name, state: each, key, tenant })),
+    searched.map((name) => withQuery(queuePath(queue.name, 'messages'), { group: name, state: each, ...filter })),
   );
   const page = useResource(`${paths} ${from}`, () => searchMessages(paths, from), { poll_ms: null });
   const [not_found, setNotFound] = useState<string>();
@@ -44,7 +60,11 @@ export function Messages({ queue }: { queue: Queue }): JSX.Element {
     { label: 'Message', kind: 'title', cell: (message) => <MessageSummary queue={queue.name} message={message} /> },
     searched.length > 1 && { label: 'Group', cell: (message) => message.group },
     { label: 'State', cell: (message) => <State message={message} /> },
-    rows.some(({ errors, reason }) => errors ?? reason) && { label: 'Last error', kind: 'wide', cell: lastError },
+    rows.some(({ errors, reason }) => errors ?? reason) && {
+      label: is_finished ? 'Reason' : 'Last error',
+      kind: 'wide',
+      cell: lastError,
+    },
     rows.some((row) => row.tenant) && {
       label: 'Tenant',
       cell: (row) => <span class="clipped">{row.tenant ?? NONE}</span>,
@@ -55,6 +75,7 @@ export function Messages({ queue }: { queue: Queue }): JSX.Element {
       cell: ({ priority }) => priority,
     },
     { label: 'Attempts', kind: 'number', cell: ({ attempts }) => <Count value={attempts} /> },
+    ...(rows.some(({ finished_at, result }) => finished_at ?? result) ? FINISHED_COLUMNS : []),
     { label: 'Sent', cell: ({ sent_at }) => <Time instant={sent_at} /> },
   ];
   return (
@@ -73,13 +94,24 @@ export function Messages({ queue }: { queue: Queue }): JSX.Element {
             </select>
           )}
           <select aria-label="State" value={state} onChange={choose('state')}>
-            <option value="">All states</option>
+            <option value="">All but finished</option>
             {Object.entries(LISTED_STATES).map(([each, label]) => (
               <option key={each} value={each}>
                 {label}
               </option>
             ))}
+            <option value="settled">Finished</option>
           </select>
+          {is_finished && (
+            <select aria-label="Outcome" value={outcome ?? ''} onChange={choose('outcome')}>
+              <option value="">All outcomes</option>
+              {Object.entries(OUTCOMES).map(([each, [label]]) => (
+                <option key={each} value={each}>
+                  {label}
+                </option>
+              ))}
+            </select>
+          )}
           <button type="button" onClick={reloadAll}>
             Refresh
           </button>
@@ -102,8 +134,10 @@ export function Messages({ queue }: { queue: Queue }): JSX.Element {
               <Empty
                 title={`No ${from ? 'further ' : ''}messages${key !== '' ? ' with this key' : is_search ? ' of this tenant' : ''}`}
               >
-                {key !== '' && tenant === '' && 'If the messages have a tenant, enter it too. '}Acknowledged messages
-                are not listed. You can find one by its ID while it is in the queue's history.
+                {key !== '' && tenant === '' && 'If the messages have a tenant, enter it too. '}
+                {is_finished
+                  ? "Finished messages are listed while they are in the queue's history."
+                  : 'To see acknowledged messages, choose the state Finished.'}
               </Empty>
             )}
             {(messages.length > 0 || (links.previous ?? links.next) !== null) && (

@@ -7,6 +7,7 @@ import { DialogButton, FormDialog } from '../components/dialog.js';
 import { act, Badge, Empty, Loaded } from '../components/feedback.js';
 import { Card } from '../components/layout.js';
 import { Time } from '../components/message_cells.js';
+import { OUTCOMES } from '../components/status.js';
 import { type Column, Count, Pager, Table, usePageLinks } from '../components/table.js';
 import { formatDistance, formatNumber, NONE, plural } from '../format.js';
 import { useGet } from '../resource.js';
@@ -39,6 +40,14 @@ const COLUMNS: readonly Column<Schedule>[] = [
   },
   { label: 'Next run', cell: ({ next_runs: [next] }) => <Run instant={next} /> },
   { label: 'Last run', cell: ({ last_run }) => <Run instant={last_run ?? undefined} /> },
+  {
+    label: 'Last outcome',
+    cell: ({ last_outcome }) => {
+      if (last_outcome === undefined) return <span class="faint">{NONE}</span>;
+      const [label, tone] = OUTCOMES[last_outcome];
+      return <Badge tone={tone}>{label}</Badge>;
+    },
+  },
   {
     label: 'Missed',
     kind: 'number',

@@ -56,14 +56,7 @@ export class StoredMessage<Body = unknown> {
   readonly #json: MessageJson;
 
   static {
-    // Release 0.2.0 lacked these getters, so a program may keep its own values under their names.
-    for (const name of ['priority', 'tenant', 'binaryHeaders']) {
-      Object.defineProperty(StoredMessage.prototype, name, {
-        set(this: object, value: unknown) {
-          Object.defineProperty(this, name, { value, writable: true, enumerable: true, configurable: true });
-        },
-      });
-    }
+    allowOwnValues(StoredMessage.prototype, ['priority', 'tenant', 'binaryHeaders']);
   }
 
   /** @internal */
@@ -122,6 +115,10 @@ export class Message<Body = unknown> extends StoredMessage<Body> {
   readonly #session: Session;
   readonly #onFailure: ((error: unknown) => void) | undefined;
 
+  static {
+    allowOwnValues(Message.prototype, ['lastAttempt']);
+  }
+
   /** @internal */
   constructor(
     lease: Lease,
@@ -147,6 +144,11 @@ export class Message<Body = unknown> extends StoredMessage<Body> {
   /** @internal */
   static sessionOf<Body>(message: Message<Body>): Session {
     return message.#session;
+  }
+
+  /** Whether a failure now makes the message a dead letter. Servers before release 0.4.0 never say so. */
+  get lastAttempt(): boolean {
+    return this.#lease.json.last_attempt === true;
   }
 
   /**
@@ -250,6 +252,17 @@ export class Message<Body = unknown> extends StoredMessage<Body> {
   #watch(call: Promise<void>): Promise<void> {
     if (this.#onFailure !== undefined) call.catch(this.#onFailure);
     return call;
+  }
+}
+
+/** Earlier releases lacked these getters, so a program may keep its own values under their names. */
+function allowOwnValues(prototype: object, names: readonly string[]): void {
+  for (const name of names) {
+    Object.defineProperty(prototype, name, {
+      set(this: object, value: unknown) {
+        Object.defineProperty(this, name, { value, writable: true, enumerable: true, configurable: true });
+      },
+    });
   }
 }
 

@@ -30,6 +30,11 @@ interface RescheduleOptions extends Selection {
   readonly at?: string;
 }
 
+interface AbortOptions extends Selection {
+  readonly group?: string;
+  readonly reason?: string;
+}
+
 /** Adds `message` and its subcommands. */
 export function register(program: Command): void {
   const parent = addCommand(program, 'message', {
@@ -40,7 +45,7 @@ export function register(program: Command): void {
     addClientCommand(parent, name, help)
       .argument('<queue>', 'The queue.')
       .argument('[id]', 'The id of the message.')
-      .option('--dedup-id <id>', "Find the message by this instead of its id, within the queue's --dedup-window.")
+      .option('--dedup-id <id>', 'Find the message by this instead of its id, while the queue remembers it.')
       .option('--key <key>', 'With --dedup-id: the key of the message, if it has one.')
       .option('--tenant <tenant>', 'With --dedup-id: the tenant of the message, if it has one.');
 
@@ -53,7 +58,8 @@ export function register(program: Command): void {
 
   add('wait', {
     summary: 'Wait until a group is done with a message, and print its result.',
-    details: 'The exit status is 0 only if the group has acknowledged the message.',
+    details: `The exit status is 0 only if the group has acknowledged the message. For a replaced message, the command
+      waits for the one that runs in its place.`,
     examples: [
       'phxqueue message wait reports "$id"',
       'phxqueue message wait orders "$id" --group billing --timeout 5m',
@@ -80,9 +86,18 @@ export function register(program: Command): void {
     .option('--group <group>', 'Move only the retry of this group instead of those of all groups.')
     .action(reschedule);
 
+  add('abort', {
+    summary: 'End a waiting message, or ask the handler of a running one to stop.',
+    details: 'A running handler decides: its ack still counts, and any other end is not retried.',
+    examples: ['phxqueue message abort exports "$id" --reason "the customer left"'],
+  })
+    .option('--group <group>', 'Abort the message in this group instead of in all.')
+    .option('--reason <text>', "A text that the message's status keeps.")
+    .action(abort);
+
   add('cancel', {
     summary: 'Delete a message for all groups, in any state.',
-    details: 'It leaves no status, and a handler that is running may still do its work.',
+    details: 'It leaves no status, and a handler that is running may still do its work. `abort` asks it to stop.',
     examples: ['phxqueue message cancel refunds "$id" --yes'],
   })
     .addOption(yesOption())
@@ -120,11 +135,15 @@ async function wait(api: Api, queue: string, id: string | undefined, options: Wa
   const waiting = () => ({ group, wait_ms: Math.max(1, Math.min(POLL_MS, Math.ceil(until_ms - performance.now()))) });
   const statusIn = ({ groups }: MessageWithStatus) => groups.find((each) => each.group === group);
   let message = await find(api, queue, id, options, waiting());
-  while (statusIn(message)?.outcome === undefined && performance.now() < until_ms) {
+  for (;;) {
+    const { outcome, replaced_by } = statusIn(message) ?? {};
+    // A replacement is looked up even if the time is up, since it may have its outcome already.
+    if (replaced_by === undefined && outcome !== undefined) break;
+    if (performance.now() >= until_ms + (replaced_by === undefined ? 0 : POLL_MS)) break;
     // The deduplication window may end before the handler does, so later requests use the id.
-    message = await find(api, queue, message.id, { url: options.url }, waiting());
+    message = await find(api, queue, replaced_by ?? message.id, { url: options.url }, waiting());
   }
-  const { outcome, state, errors, result, result_base64, result_omitted } = statusIn(message) ?? {};
+  const { outcome, state, reason, errors, result, result_base64, result_omitted } = statusIn(message) ?? {};
   printResult(options, message, () => {
     if (result !== undefined) print(result);
     else if (result_omitted !== undefined)
@@ -137,7 +156,8 @@ async function wait(api: Api, queue: string, id: string | undefined, options: Wa
   if (outcome === undefined) throw new Error(`the time is up, and the message is still ${state?.replace('_', ' ')}`);
   if (outcome === 'dead_lettered')
     throw new Error(`the message has failed: ${withoutStack(errors?.at(-1)?.reason ?? '')}`);
-  if (outcome !== 'acknowledged') throw new Error(`the outcome of the message is "${outcome}"`);
+  if (outcome !== 'acknowledged')
+    throw new Error(`the outcome of the message is "${outcome}"${reason ? `: ${reason}` : ''}`);
 }
 
 async function reschedule(queue: string, id: string | undefined, options: RescheduleOptions): Promise<void> {
@@ -148,6 +168,22 @@ async function reschedule(queue: string, id: string | undefined, options: Resche
     return api.request('POST', `${await pathOf(api, queue, id, options)}/reschedule`, { body, repeatable: true });
   });
   printResult(options, reply, () => print(now ? 'The message is ready.' : 'Moved the time of the message.'));
+}
+
+async function abort(queue: string, id: string | undefined, options: AbortOptions): Promise<void> {
+  const { group, reason } = options;
+  const request = { body: { group, reason }, repeatable: true };
+  const message = await withApi(options, async (api) =>
+    api.request<MessageWithStatus>('POST', `${await pathOf(api, queue, id, options)}/abort`, request),
+  );
+  printResult(options, message, () => {
+    for (const { group: name, outcome, state } of message.groups.filter(
+      (each) => (group ?? each.group) === each.group,
+    )) {
+      const text = outcome === undefined && state === 'in_flight' ? 'its handler is asked to stop' : (outcome ?? state);
+      print(`${name || 'no group'}: ${text.replace('_', ' ')}`);
+    }
+  });
 }
 
 function cancel(queue: string, id: string | undefined, options: Selection & ConfirmOptions): Promise<void> {

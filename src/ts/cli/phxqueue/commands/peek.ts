@@ -1,22 +1,26 @@
 /** `phxqueue peek`: shows messages without leasing them. */
 import { type Command, Option } from 'commander';
+import { formatElapsed } from '../../../common/duration.js';
 import { type Api, queuePath, withApi } from '../api.js';
 import { addClientCommand, type ClientOptions } from '../command.js';
 import {
   addPaging,
   bodyText,
   listMessages,
+  type Message,
   noteNextPage,
   type PagingOptions,
+  type Progress,
   preview,
   showMessage,
   withLanes,
 } from '../messages.js';
-import { printError, printResult, printTable } from '../output.js';
+import { type Cell, printError, printResult, printTable } from '../output.js';
 
 interface PeekOptions extends ClientOptions, PagingOptions {
   readonly group?: string;
   readonly state: string;
+  readonly outcome?: string;
   readonly key?: string;
   readonly tenant?: string;
   readonly id?: string;
@@ -26,19 +30,34 @@ interface PeekOptions extends ClientOptions, PagingOptions {
 export function register(program: Command): void {
   const command = addClientCommand(program, 'peek', {
     summary: 'Show messages without receiving them.',
-    examples: ['phxqueue peek emails', 'phxqueue peek orders --group billing --state in_flight --key user-42'],
+    examples: [
+      'phxqueue peek emails',
+      'phxqueue peek orders --group billing --state in_flight --key user-42',
+      'phxqueue peek exports --state settled',
+    ],
   })
     .argument('<queue>', 'The queue.')
     .option('--group <group>', 'Show the messages of this group instead of `default`.')
     .addOption(
-      new Option('--state <state>', 'Show the messages in this state.')
-        .choices(['ready', 'in_flight', 'delayed'])
+      new Option('--state <state>', 'Show the messages in this state. `settled` lists the finished ones, newest first.')
+        .choices(['ready', 'in_flight', 'delayed', 'settled'])
         .default('ready', 'ready'),
+    )
+    .addOption(
+      new Option('--outcome <outcome>', 'Show the finished messages with this outcome, such as `aborted`.')
+        .implies({ state: 'settled' }),
     )
     .option('--key <key>', 'Show only the messages with this key. Without --tenant, among those that have none.')
     .option('--tenant <tenant>', 'Show only the messages of this tenant.')
     .addOption(
-      new Option('--id <id>', 'Show one message in full.').conflicts(['group', 'state', 'key', 'tenant', 'after']),
+      new Option('--id <id>', 'Show one message in full.').conflicts([
+        'group',
+        'state',
+        'outcome',
+        'key',
+        'tenant',
+        'after',
+      ]),
     );
   addPaging(command).action((queue: string, options: PeekOptions) =>
     withApi(options, (api) =>
@@ -48,12 +67,35 @@ export function register(program: Command): void {
 }
 
 async function peek(api: Api, queue: string, options: PeekOptions): Promise<void> {
-  const { group, state, key, tenant } = options;
-  const page = await listMessages(api, queuePath(queue, 'messages'), { group, state, key, tenant }, options);
+  const { group, state, outcome, key, tenant } = options;
+  const is_finished = state === 'settled';
+  const query = { group, state, outcome, order: is_finished ? 'desc' : undefined, key, tenant };
+  const page = await listMessages(api, queuePath(queue, 'messages'), query, options);
   printResult(options, page, () => {
-    const rows = page.messages.map((each) => [each.id, each.sent_at, each.key, each.attempts, preview(bodyText(each))]);
+    const header = [
+      'ID',
+      'SENT',
+      'KEY',
+      'ATTEMPTS',
+      ...(is_finished ? ['OUTCOME', 'WAITED', 'RAN', 'RESULT'] : []),
+      'BODY',
+    ];
+    const rows = page.messages.map((each) => [
+      each.id,
+      each.sent_at,
+      each.key,
+      each.attempts,
+      ...(is_finished ? finishedCells(each) : []),
+      preview(bodyText(each)),
+    ]);
     if (rows.length === 0) printError(`No such message is ${state.replace('_', ' ')}. --state shows the others.`);
-    else printTable(...withLanes(page.messages, ['ID', 'SENT', 'KEY', 'ATTEMPTS', 'BODY'], rows));
+    else printTable(...withLanes(page.messages, header, rows));
     noteNextPage(page);
   });
+}
+
+function finishedCells({ outcome, sent_at, started_at, finished_at, result, reason }: Message & Progress): Cell[] {
+  const text = result ?? reason;
+  const times = [formatElapsed(sent_at, started_at), formatElapsed(started_at, finished_at)];
+  return [outcome?.replace('_', ' '), ...times, text && preview(text)];
 }

@@ -139,10 +139,17 @@ async function list(queue: string, options: ClientOptions): Promise<void> {
   printResult(options, { schedules }, () => {
     if (schedules.length === 0) return print(`The queue ${queue} has no schedules.`);
     const rows = schedules.map((each) => {
-      const { name, paused, next_runs, last_run, missed_runs } = each;
-      return [name, timesOf(each), paused ? 'paused' : next_runs[0], last_run, missed_runs];
+      const { name, paused, next_runs, last_run, last_outcome, missed_runs } = each;
+      return [
+        name,
+        timesOf(each),
+        paused ? 'paused' : next_runs[0],
+        last_run,
+        last_outcome?.replace('_', ' '),
+        missed_runs,
+      ];
     });
-    printTable(['SCHEDULE', 'TIMES', 'NEXT RUN', 'LAST RUN', 'MISSED'], rows, 4);
+    printTable(['SCHEDULE', 'TIMES', 'NEXT RUN', 'LAST RUN', 'OUTCOME', 'MISSED'], rows, 5);
     for (const { name, warning } of schedules) if (warning !== undefined) print(`Warning for ${name}: ${warning}.`);
   });
 }
@@ -160,6 +167,7 @@ function printSchedule(schedule: ScheduleJson): void {
     ['overlap', overlap],
     ['paused', paused ? 'yes' : 'no'],
     ['last run', last_run],
+    ['last outcome', schedule.last_outcome?.replace('_', ' ')],
     ['missed runs', missed_runs],
     ...next_runs.map((time, at) => [at === 0 ? 'next runs' : '', time] as const),
   ]);

@@ -5,6 +5,7 @@ import { type Command, Option } from 'commander';
 import { BATCH_MESSAGES_MAX, BODY_BYTES_MAX, PRIORITY_MAX } from '../../../common/api_limits.js';
 import { Backoff, pause } from '../../../common/backoff.js';
 import { UsageError } from '../../../common/command_line.js';
+import { DedupMode, RETRY_FIELDS } from '../../../common/message_fields.js';
 import { fromProblem, isTransient, type Problem } from '../../../sdk/errors.js';
 import { formatCount } from '../../table.js';
 import { type Api, queuePath, withApi } from '../api.js';
@@ -26,6 +27,11 @@ interface SendOptions extends ClientOptions {
   readonly delay?: number;
   readonly at?: string;
   readonly dedupId?: string;
+  readonly dedupMode?: string;
+  readonly maxDelay?: number;
+  readonly maxAttempts?: number;
+  readonly backoffMin?: number;
+  readonly backoffMax?: number;
   readonly priority?: number;
   readonly tenant?: string;
   readonly lines?: boolean;
@@ -48,6 +54,7 @@ export function register(program: Command): void {
     examples: [
       `phxqueue send emails '{"to":"ada@example.com"}' --key user-42`,
       'phxqueue send reminders "water the plants" --delay 10m',
+      'phxqueue send index doc-7 --dedup-id doc-7 --dedup-mode replace --delay 5s --max-delay 1m',
       'phxqueue send thumbnails < photo.jpg',
       'phxqueue send orders --lines < orders.jsonl',
     ],
@@ -63,6 +70,20 @@ export function register(program: Command): void {
     .option('--dedup-id <id>', 'The queue ignores later sends with this id during its deduplication window.')
     .addOption(
       new Option(
+        '--dedup-mode <mode>',
+        '`pending` ignores sends until the message is settled, and `replace` replaces one that waits.',
+      ).choices(Object.keys(DedupMode)),
+    )
+    .option('--max-delay <duration>', 'With `replace`: the longest delay since the first send.', parseDurationOption)
+    .option(
+      '--max-attempts <count>',
+      "Override the groups' setting for this message.",
+      integerParser(1, RETRY_FIELDS.max_attempts.maximum),
+    )
+    .option('--backoff-min <duration>', 'Override the wait before the first retry.', parseDurationOption)
+    .option('--backoff-max <duration>', 'Override the longest wait before a retry.', parseDurationOption)
+    .addOption(
+      new Option(
         '--lines',
         'Send each line of standard input that is not empty, without its line end. UTF-16 becomes UTF-8.',
       ).conflicts('dedupId'),
@@ -70,6 +91,10 @@ export function register(program: Command): void {
     .action(async (queue: string, given: string | undefined, options: SendOptions) => {
       const body = given === '-' ? undefined : given;
       if (options.lines && body !== undefined) throw new UsageError('--lines reads standard input, so give no body');
+      if (options.dedupMode && options.dedupId === undefined) throw new UsageError('--dedup-mode needs --dedup-id');
+      if (options.maxDelay !== undefined && options.dedupMode !== 'replace') {
+        throw new UsageError('--max-delay needs --dedup-mode replace');
+      }
       if (body === undefined) claimInput('the body');
       if (body === undefined && process.stdin.isTTY) printError('Reading standard input; end it with Ctrl-D.');
       await withApi(options, (api) => {
@@ -131,9 +156,14 @@ async function sendLines(send: Send, options: SendOptions): Promise<void> {
 }
 
 /** Numbers the messages, so that the server recognises a repeated request. */
-function sender(api: Api, queue: string, { key, header, delay, at, dedupId, priority, tenant }: SendOptions): Send {
+function sender(api: Api, queue: string, options: SendOptions): Send {
+  const { key, header: headers, delay: delay_ms, at: deliver_at, priority, tenant } = options;
+  const { dedupId: dedup_id, dedupMode: dedup_mode, maxDelay: max_delay_ms } = options;
+  const { maxAttempts: max_attempts, backoffMin: backoff_min_ms, backoffMax: backoff_max_ms } = options;
+  const has_retry = (max_attempts ?? backoff_min_ms ?? backoff_max_ms) !== undefined;
+  const retry = has_retry ? { max_attempts, backoff_min_ms, backoff_max_ms } : undefined;
   const path = queuePath(queue, 'messages');
-  const fields = { key, headers: header, delay_ms: delay, deliver_at: at, dedup_id: dedupId, priority, tenant };
+  const fields = { key, headers, delay_ms, deliver_at, dedup_id, dedup_mode, max_delay_ms, priority, tenant, retry };
   const id = crypto.randomUUID();
   let sequence = 1;
   return async (bodies) => {
