@@ -10,7 +10,7 @@ const SEND_ONE = `await emails.send({ to: 'reader@example.com' });`;
 function complete({ language, code }: Snippet, webhook_url: string): string {
   if (language === 'sh') return code;
   const group = /group(?:: |\()'(audit|hooks)'/.exec(code)?.[1] ?? 'default';
-  const has_worker = code.includes('emails.work(') || code.includes('hooks.push(');
+  const has_worker = code.includes('emails.work') || code.includes('hooks.push(');
   return `
     globalThis.connect = (await import('phxqueue/client')).connect;
     globalThis.client = await globalThis.connect('http://127.0.0.1:7400', { timeoutMs: 0 });
@@ -33,12 +33,16 @@ test('every code block of the guides runs', async (t) => {
   const results = await runSnippets(PAGES, { prepare: (snippet) => complete(snippet, webhook.url) });
   const outputOf = (title: string) => results.find(({ heading }) => heading === title)?.stdout ?? '';
   t.is(results.length, PAGES.flatMap(snippetsOf).length);
-  // The command line notes an empty listing on standard error.
-  const quiet = results.filter(({ code }) => !/phxqueue (?:peek|waiting-sends list)/.test(code));
+  // The command line notes an empty listing on standard error, where a worker also logs a failed attempt.
+  const quiet = results.filter(({ code }) => !/phxqueue (?:peek|waiting-sends list)|'try again'/.test(code));
   t.is(quiet.map(({ stderr }) => stderr).join(''), '');
   t.regex(outputOf('The Node.js SDK'), /to ada@example.com/);
   t.regex(outputOf('Run workers'), /to eve@example.com/);
   t.regex(outputOf('Receiving without a worker'), /to reader@example.com/);
+  t.regex(outputOf('Handle messages in batches'), /to reader@example.com/);
+  t.is(outputOf('Unique jobs and debouncing'), '2\n');
+  t.is(outputOf('Stop a job'), 'aborted\n');
+  t.is(outputOf('Coming from BullMQ or Celery'), '400\nacknowledged 2\n');
   t.regex(outputOf('Groups'), /^audit [\da-f-]{36}$/m);
   t.deepEqual(webhook.seen.at(-1)?.body, { to: 'reader@example.com' });
 });
