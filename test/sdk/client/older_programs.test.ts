@@ -31,7 +31,17 @@ test('a program may keep its own values in the newer properties of a message', a
   const queue = await (await open(t, url)).createQueue(newName(), SETTINGS);
   await queue.sendBatch([{ body: 1 }, { body: 2, tenant: 'acme' }]);
   const [first, second] = await queue.receive({ max: 2 });
-  const names = ['tenant', 'priority', 'binaryHeaders', 'queue', 'group', 'progress', 'postpone', 'sendOnAck', 'lastAttempt'];
+  const names = [
+    'tenant',
+    'priority',
+    'binaryHeaders',
+    'queue',
+    'group',
+    'progress',
+    'postpone',
+    'sendOnAck',
+    'lastAttempt',
+  ];
   const own = Object.fromEntries(names.map((name) => [name, { name }]));
   t.like({ ...Object.assign(first ?? {}, own) }, own);
   t.like(second, { tenant: 'acme', priority: 4, lastAttempt: false });

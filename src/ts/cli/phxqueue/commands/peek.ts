@@ -44,8 +44,9 @@ export function register(program: Command): void {
         .default('ready', 'ready'),
     )
     .addOption(
-      new Option('--outcome <outcome>', 'Show the finished messages with this outcome, such as `aborted`.')
-        .implies({ state: 'settled' }),
+      new Option('--outcome <outcome>', 'Show the finished messages with this outcome, such as `aborted`.').implies({
+        state: 'settled',
+      }),
     )
     .option('--key <key>', 'Show only the messages with this key. Without --tenant, among those that have none.')
     .option('--tenant <tenant>', 'Show only the messages of this tenant.')
