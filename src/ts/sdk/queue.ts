@@ -34,22 +34,13 @@ import {
   type FinishedMessage,
   type FinishedOptions,
   type FoundJson,
-  type GroupStatus,
   locateMessage,
   type MessageStatus,
   type RescheduleOptions,
   type ResultOptions,
   toGroupStatus,
 } from './status.js';
-import {
-  formatInstant,
-  type MessageJson,
-  type Outcome,
-  pathOf,
-  type StatusJson,
-  toCamelCase,
-  toSnakeCase,
-} from './wire.js';
+import { formatInstant, type MessageJson, pathOf, type StatusJson, toCamelCase, toSnakeCase } from './wire.js';
 import { BatchWorker } from './working/batch_worker.js';
 import { Message, StoredMessage } from './working/message.js';
 import { QueueWorker, work_listeners } from './working/worker.js';
@@ -83,8 +74,8 @@ export interface ReceiveOptions extends LeaseOptions {
   readonly signal?: AbortSignal | undefined;
 }
 
-interface Page<Json> {
-  readonly messages: (MessageJson & Json)[];
+interface Page {
+  readonly messages: (MessageJson & StatusJson & Pick<ListedMessage, 'state'>)[];
   readonly next: string | null;
 }
 
@@ -265,18 +256,12 @@ export class Queue<Input = unknown, Body = Input, Result = unknown> {
     return new Group(this.#session, this.name, name);
   }
 
+  /** Lists the messages of the history that a group has finished with. It needs feature level 4. */
+  peek(options: FinishedOptions): AsyncGenerator<FinishedMessage<Body, Result>, void>;
   /** Lists a group's messages in one state, without leasing them. */
-  peek(options: PeekOptions = {}): AsyncGenerator<ListedMessage<Body>, void> {
-    return this.#list('messages', { ...options }, toListedStatus);
-  }
-
-  /** Lists the messages of the history that a group has finished with, newest first. It needs feature level 4. */
-  finished(options: FinishedOptions = {}): AsyncGenerator<FinishedMessage<Body, Result>, void> {
-    const filter = { ...options, state: 'settled', order: options.order ?? 'desc' };
-    return this.#list('messages', filter, (json: StatusJson & { outcome: Outcome }) => ({
-      ...toGroupStatus<Result>(json),
-      outcome: json.outcome,
-    }));
+  peek(options?: PeekOptions): AsyncGenerator<ListedMessage<Body>, void>;
+  peek(options: PeekOptions | FinishedOptions = {}): AsyncGenerator<StoredMessage<Body>, void> {
+    return this.#list('messages', { ...options });
   }
 
   /** Deletes a message for all groups, in any state, and leaves no status. To stop a job, use `abort`. */
@@ -286,7 +271,7 @@ export class Queue<Input = unknown, Body = Input, Result = unknown> {
 
   /** Lists the dead letters of one group, or by default of all groups. */
   deadLetters(options: DeadLetterOptions = {}): AsyncGenerator<ListedMessage<Body>, void> {
-    return this.#list('dead-letters', { ...options }, toListedStatus);
+    return this.#list('dead-letters', { ...options });
   }
 
   /** Delivers dead letters again with their attempts reset, also from the `deadLetterQueue`. Resolves to their number. */
@@ -365,18 +350,13 @@ export class Queue<Input = unknown, Body = Input, Result = unknown> {
     return Object.assign(new StoredMessage(json, await this.#format.decode(json)), { groups });
   }
 
-  async *#list<Json, Status>(
-    route: string,
-    filter: Record<string, string | undefined>,
-    toStatus: (json: Json) => Status,
-  ): AsyncGenerator<StoredMessage<Body> & Status, void> {
+  async *#list(route: string, filter: Record<string, string | undefined>): AsyncGenerator<ListedMessage<Body>, void> {
     let after: string | undefined;
     do {
-      const page = await this.#session.request<Page<Json>>('GET', `${this.#path}/${route}`, {
-        query: { after, ...filter },
-      });
+      const page = await this.#session.request<Page>('GET', `${this.#path}/${route}`, { query: { after, ...filter } });
       for (const json of page.messages) {
-        yield Object.assign(new StoredMessage(json, await this.#format.decode(json)), toStatus(json));
+        const status = { ...toGroupStatus(json), state: json.state, reason: json.reason };
+        yield Object.assign(new StoredMessage(json, await this.#format.decode(json)), status);
       }
       after = page.next ?? undefined;
     } while (after !== undefined);
@@ -386,12 +366,6 @@ export class Queue<Input = unknown, Body = Input, Result = unknown> {
     const path = `${this.#path}/dead-letters/${action}`;
     return (await this.#session.request<{ count: number }>('POST', path, { body })).count;
   }
-}
-
-function toListedStatus(
-  json: StatusJson & Pick<ListedMessage, 'state'>,
-): Omit<GroupStatus, 'reason'> & Pick<ListedMessage, 'state' | 'reason'> {
-  return { ...toGroupStatus(json), state: json.state, reason: json.reason };
 }
 
 function checkLeaseOptions({ leaseMs, perKey }: LeaseOptions): void {

@@ -78,16 +78,14 @@ export interface FinishedMessage<Body = unknown, Result = unknown> extends Store
   readonly outcome: Outcome;
 }
 
-/** Options of `Queue.finished`. */
-export interface FinishedOptions extends Omit<PeekOptions, 'state'> {
-  /** @default every outcome */
-  readonly outcome?: Outcome | undefined;
+/** The options with which `Queue.peek` lists finished messages: the state `settled`, or one `outcome`. */
+export type FinishedOptions = Omit<PeekOptions, 'state'> & {
   /**
-   * The order of the times at which the messages became ready.
-   * @default 'desc'
+   * The order of the times at which the messages became ready. `desc` lists the newest first.
+   * @default 'asc'
    */
   readonly order?: 'asc' | 'desc' | undefined;
-}
+} & ({ readonly state: 'settled'; readonly outcome?: Outcome | undefined } | { readonly outcome: Outcome });
 
 /** Options of `Queue.abort`. */
 export interface AbortOptions {

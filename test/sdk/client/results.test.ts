@@ -239,23 +239,27 @@ test('the messages of an ack take dedupMode and retry', async (t) => {
   const options = { key: 'doc', dedupId: 'doc', dedupMode: 'replace', retry: { maxAttempts: 1 } } as const;
   await edits.sendBatch(range(3).map((body) => ({ body, key: 'doc' })));
   edits.work((message) => message.sendOnAck(index, message.body, options));
-  await assertEventually(t, async () => (await all(index.finished({ outcome: 'replaced' }))).length, 2);
+  await assertEventually(t, async () => (await all(index.peek({ outcome: 'replaced' }))).length, 2);
   t.like(await index.receive({ max: 3, perKey: 3 }), [{ body: 2, lastAttempt: true }]);
 });
 
-test('finished lists the newest first, with results and times, and a schedule has its last outcome', async (t) => {
+test('peek lists finished messages with results and times, and a schedule has its last outcome', async (t) => {
   const jobs = await (await open(t, url)).createQueue<number, number, number>(newName(), KEEPING);
   await jobs.sendBatch(range(120).map((body) => ({ body })));
   await jobs.schedule('hourly', { everyMs: HOUR_MS, body: 120 });
   await jobs.runSchedule('hourly');
   jobs.work(({ body }) => (body === 7 ? Promise.reject(new NonRetryableError('odd')) : -body), { concurrency: 50 });
   await assertEventually(t, async () => (await jobs.group().info()).acknowledged, 120);
-  await assertEventually(t, async () => (await all(jobs.finished())).map(({ body }) => body), range(121).reverse());
-  const [, second] = await all(jobs.finished({ outcome: 'acknowledged', order: 'asc' }));
+  await assertEventually(
+    t,
+    async () => (await all(jobs.peek({ state: 'settled', order: 'desc' }))).map(({ body }) => body),
+    range(121).reverse(),
+  );
+  const [, second] = await all(jobs.peek({ outcome: 'acknowledged' }));
   t.like(second, { body: 1, result: -1, outcome: 'acknowledged', attempts: 1 });
   t.true(
     Number(second?.sentAt) <= Number(second?.startedAt) && Number(second?.startedAt) <= Number(second?.finishedAt),
   );
-  t.like(await all(jobs.finished({ outcome: 'dead_lettered' })), [{ body: 7, reason: 'NonRetryableError: odd' }]);
+  t.like(await all(jobs.peek({ outcome: 'dead_lettered' })), [{ body: 7, reason: 'NonRetryableError: odd' }]);
   t.like(await jobs.schedules(), [{ lastOutcome: 'acknowledged' }]);
 });
