@@ -2,7 +2,7 @@
  * The rules on priorities and tenants. They concern messages that no client has seen, so they read a replica's state
  * after each command. They recompute what is eligible, and do not trust the scheduler's own lists.
  */
-import { DeliveryState } from '../../src/ts/store/named/replicated/leases/delivery.js';
+import { type Delivery, DeliveryState } from '../../src/ts/store/named/replicated/leases/delivery.js';
 import { priorityOf, tenantOf } from '../../src/ts/store/named/replicated/leases/lanes/lane.js';
 import type { LaneGroup } from '../../src/ts/store/named/replicated/leases/lanes/lane_group.js';
 import { TENANT_BURST_MS } from '../../src/ts/store/named/replicated/leases/limits.js';
@@ -52,8 +52,7 @@ export class LaneRules {
         const rate_per_s = tenantOf(lane) === 0 ? 0 : group.settings.tenant_rate_per_s;
         this.#leases.set(key, leases.set(lease, { clock_ms, rate_per_s }));
       }
-      const refs = granted.map(({ ref }) => ref);
-      this.#checkSelection(name, group, refs, watched.passed_by, clock_ms);
+      this.#checkSelection(name, group, granted, watched.passed_by, clock_ms);
     }
   }
 
@@ -75,7 +74,7 @@ export class LaneRules {
   #checkSelection(
     name: string,
     group: LaneGroup,
-    granted: readonly MessageRef[],
+    granted: readonly Delivery[],
     passed_by: Watched['passed_by'],
     clock_ms: number,
   ): void {
@@ -106,9 +105,10 @@ export class LaneRules {
       if (left.some((ref) => ref.position < id && priorityOf(ref.lane) < priorityOf(lane)))
         world.sometimes('a higher priority overtakes');
     }
+    // With `per_key`, the later messages of a key share the turn of its first.
     this.#checkTurns(
       name,
-      granted,
+      granted.filter(({ previous }) => previous === null).map(({ ref }) => ref),
       left.filter(({ lane }) => inFlight(tenantOf(lane)) === 0),
       passed_by,
     );

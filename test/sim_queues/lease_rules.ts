@@ -92,6 +92,8 @@ function checkStaleReceipts(history: History, delivery: Delivery, later: readonl
   );
   for (const { action, began_ms, outcome } of settlements) {
     if (outcome !== 'applied' || began_ms < ended_ms) continue;
+    // The master itself releases a lease whose confirmation is lost.
+    if (action === 'release' && delivery.needed_confirmation) continue;
     if (endings.some((each) => each.action === action && each.began_ms < ended_ms)) continue;
     history.violate('stale receipt accepted', `the ${action} of ${describe(delivery)} succeeded`);
   }

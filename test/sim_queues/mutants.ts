@@ -110,7 +110,7 @@ export const MUTANTS: readonly Mutant[] = [
   {
     name: 'the tenant that was served last goes first',
     violation: /tenant starved:/,
-    seeds: { sim_queues: 1 },
+    seeds: { sim_queues: 2 },
     changes: [{ file: SCHEDULER, from: 'one.served - other.served ||\n', to: 'other.served - one.served ||\n' }],
   },
   {
@@ -195,7 +195,7 @@ export const MUTANTS: readonly Mutant[] = [
   {
     name: 'a receipt of an earlier delivery settles a later one',
     violation: /stale receipt accepted:/,
-    seeds: { sim_queues: 2 },
+    seeds: { sim_queues: 1 },
     changes: [
       { file: 'store/named/replicated/leases/settle.js', from: 'delivery?.lease !== lease', to: '!delivery?.lease' },
     ],
@@ -339,7 +339,7 @@ export const MUTANTS: readonly Mutant[] = [
   {
     name: 'a subscription takes its limit as further credit',
     violation: /limit exceeded:/,
-    seeds: { sim_queues: 1 },
+    seeds: { sim_queues: 3 },
     changes: [
       {
         file: 'gateway/stream/subscription.js',
