@@ -3,6 +3,7 @@ import test from 'ava';
 import { PhxQueueError } from '../../../src/ts/sdk/errors.js';
 import { Lease } from '../../../src/ts/sdk/working/lease.js';
 import { LeaseKeeper } from '../../../src/ts/sdk/working/lease_keeper.js';
+import { Settler } from '../../../src/ts/sdk/working/settler.js';
 import { gate } from './fixture.js';
 
 const LEASE_MS = 600_000;
@@ -103,6 +104,15 @@ test('an abort request fires the signal but keeps the lease, and a revocation en
   t.deepEqual([signal.reason.code, loss_signal.aborted], ['abort_requested', false]);
   lease.notify('revoked');
   t.deepEqual([lease.signal.reason.code, loss_signal.reason.code], ['abort_requested', 'lease_lost']);
+});
+
+test('the reply to an extension tells a handler about an abort, which keeps its lease', async (t) => {
+  const results = [{ ok: true }, { ok: true, abort_requested: true }];
+  const extend = new Settler({ request: async () => ({ results }), timeout_ms: LEASE_MS } as never, '/extend');
+  const leases = results.map(() => new Lease({ extend } as never, {} as never, LEASE_MS, performance.now()));
+  await Promise.all(leases.map((lease) => lease.extend()));
+  const codes = leases.map(({ signal }) => signal.reason?.code);
+  t.deepEqual([codes, leases[1]?.loss_signal.aborted], [[undefined, 'abort_requested'], false]);
 });
 
 test("a notice that crosses the message's ack fires no signal", (t) => {

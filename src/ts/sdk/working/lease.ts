@@ -2,7 +2,7 @@ import { describeError } from '../../common/describe.js';
 import { now } from '../clock.js';
 import { argumentError, isTransient, PhxQueueError } from '../errors.js';
 import { LEASE_MS_MAX } from '../limits.js';
-import type { ReceivedJson } from '../wire.js';
+import type { ReceivedJson, ResultJson } from '../wire.js';
 import type { Settler } from './settler.js';
 
 /** A handler starts only if at least this share of its lease is left. */
@@ -187,11 +187,12 @@ export class Lease {
   async #setDeadline(lease_ms: number, progress?: string, if_deadline = 0): Promise<number> {
     const until_ms = now() + lease_ms;
     let longer = 0;
-    const onLonger = (deadline: number): void => {
+    const onResult = ({ deadline = 0, abort_requested }: ResultJson): void => {
       longer = deadline;
+      if (abort_requested) this.notify('abort_requested');
     };
     const add = (fields: object): Promise<void> =>
-      this.#settlers.extend.add(this.json.receipt, fields, (error) => this.#noteLoss(error), onLonger);
+      this.#settlers.extend.add(this.json.receipt, fields, (error) => this.#noteLoss(error), onResult);
     await add({ lease_ms, progress, if_deadline }).catch((error: PhxQueueError) => {
       // Releases before 0.4.0 lack the field, and shorten a lease without it.
       if (error.field !== 'if_deadline') throw error;

@@ -6,7 +6,7 @@ import { asPhxQueueError, fromProblem, isTransient, type PhxQueueError, withOutc
 import { BATCH_MESSAGES_MAX } from '../limits.js';
 import { RETRY_BACKOFF, type Transport } from '../transport/transport.js';
 import { ConditionVariable, oncePerTurn, pause } from '../waiting.js';
-import { resultsOf } from '../wire.js';
+import { type ResultJson, resultsOf } from '../wire.js';
 
 /** The most requests in progress. Receipts that arrive meanwhile form the next request. */
 const REQUESTS_MAX = 4;
@@ -21,7 +21,7 @@ interface Pending {
   readonly resolve: () => void;
   readonly reject: (error: PhxQueueError) => void;
   readonly onFailure: (error: PhxQueueError) => void;
-  readonly onLonger: ((deadline: number) => void) | undefined;
+  readonly onResult: ((result: ResultJson) => void) | undefined;
   /** Whether an earlier attempt may have taken effect. */
   is_unknown: boolean;
 }
@@ -50,14 +50,13 @@ export class Settler {
 
   /**
    * Resolves once the action is durable. `fields` are the request's other fields, or an ack's own. `onFailure` runs before a rejection,
-   * which spares each message the promise of a `catch`. `onLonger` gets the deadline of a lease that an extension has
-   * left longer than requested.
+   * which spares each message the promise of a `catch`. `onResult` gets the server's result of a success.
    */
   add(
     receipt: string,
     fields: object | undefined,
     onFailure: (error: PhxQueueError) => void,
-    onLonger?: (deadline: number) => void,
+    onResult?: (result: ResultJson) => void,
   ): Promise<void> {
     const text = fields === undefined ? '' : JSON.stringify(fields);
     const own_fields = fields !== undefined && this.#path.endsWith('/ack') ? fields : undefined;
@@ -71,7 +70,7 @@ export class Settler {
     this.#waiting.set(key, batch);
     this.#schedule();
     return new Promise((resolve, reject) =>
-      batch.pending.push({ receipt, own_fields, bytes, resolve, reject, onFailure, onLonger, is_unknown: false }),
+      batch.pending.push({ receipt, own_fields, bytes, resolve, reject, onFailure, onResult, is_unknown: false }),
     );
   }
 
@@ -107,8 +106,7 @@ export class Settler {
         const has_time = now() + pause_ms < until_ms;
         open = open.filter((pending, at) => {
           const problem = results[at]?.error;
-          const deadline = results[at]?.deadline;
-          if (deadline !== undefined) pending.onLonger?.(deadline);
+          if (problem === undefined) pending.onResult?.(results[at] ?? {});
           if (problem === undefined) return pending.resolve();
           pending.is_unknown ||= problem.outcome_unknown === true;
           if (has_time && isTransient(problem)) return true;
