@@ -67,6 +67,23 @@ test('a stalled key holds up the same key of its own tenant only', async (t) => 
   t.deepEqual(await sent(), ['a1', 'a3,a4', 'a2']);
 });
 
+test('a replacement without a key waits for its stalled predecessor, which would otherwise replace it', async (t) => {
+  const { sender, requests, sent } = setUp();
+  const send = (body: string, dedup_mode: string): void => {
+    const json = { body, key: undefined, dedup_id: body[0], dedup_mode };
+    void sender.add([{ json, bytes: 1 }]);
+  };
+  send('a1', 'replace');
+  send('p1', 'pending');
+  await sent();
+  send('a2', 'replace');
+  send('b1', 'replace');
+  send('p2', 'pending');
+  t.deepEqual(await sent(), ['a1,p1', 'b1,p2']);
+  requests[0]?.reply();
+  t.deepEqual(await sent(), ['a1,p1', 'b1,p2', 'a2']);
+});
+
 test('a key whose waiting messages fill several requests keeps their order', async (t) => {
   const { requests, send, sent } = setUp();
   void send('a1');
@@ -149,6 +166,17 @@ test('the halves of a refused request keep their sequence numbers, and go one af
   requests[1]?.reply();
   t.deepEqual((await sent()).slice(2), ['a3,a4']);
   t.like(requests[2]?.producer, { first_sequence: 3, settled_below: 1 });
+});
+
+test('a message that needs a higher feature level does not fail the others of its request', async (t) => {
+  const { requests, send, sent } = setUp();
+  const outcomes = Promise.all([send('a1'), send('b1')]);
+  const refusal = { error: { code: 'upgrade_required' } };
+  for (const [at, results] of [[refusal, refusal], [refusal], [STORED]].entries()) {
+    await sent();
+    requests[at]?.reply(results);
+  }
+  t.like(await outcomes, [refusal.error, STORED]);
 });
 
 test('the second half is not sent while the first could still arrive', async (t) => {

@@ -86,6 +86,7 @@ export interface Outgoing {
   readonly json: {
     readonly key: string | undefined;
     readonly dedup_id: string | undefined;
+    readonly dedup_mode?: string | undefined;
     readonly tenant?: string | undefined;
   };
   readonly bytes: number;
@@ -145,8 +146,12 @@ export function tolerate(options: MessageOptions = {}): MessageOptions {
   };
 }
 
-/** A message's key together with its tenant, because one key under two tenants is two keys. */
-export function scopedKeyOf({ json: { key, tenant } }: Outgoing): string | undefined {
+/**
+ * A message's key together with its tenant, because one key under two tenants is two keys. A replacement without a key
+ * is ordered by its `dedup_id`, or an earlier message that arrives late would replace it.
+ */
+export function scopedKeyOf({ json }: Outgoing): string | undefined {
+  const { key = json.dedup_mode === 'replace' ? json.dedup_id : undefined, tenant } = json;
   return key === undefined || tenant === undefined ? key : `${tenant.length}:${tenant}${key}`;
 }
 
