@@ -3,6 +3,7 @@
  * handles both. The SDK needs it because protobufjs would be most of the SDK's size.
  */
 import { isUtf8 } from 'node:buffer';
+import { types } from 'node:util';
 import { assert } from '../errors.js';
 
 /**
@@ -100,7 +101,7 @@ class Output {
 
   message(table: Table, value: unknown): boolean {
     if (typeof value !== 'object' || value === null) return false;
-    for (const name in value) {
+    for (const name of Object.keys(value)) {
       const member = (value as Value)[name];
       if (member === undefined) continue;
       const field = table.by_name.get(name);
@@ -114,8 +115,7 @@ class Output {
     if (typeof member !== 'object' || member === null || Array.isArray(member) !== (field.form === 'list'))
       return false;
     if (Array.isArray(member)) return member.every((each) => this.#one(field, each));
-    for (const key in member) if (!this.#one(field, { key, value: (member as Value)[key] })) return false;
-    return true;
+    return Object.entries(member).every(([key, value]) => this.#one(field, { key, value }));
   }
 
   #one({ type, tag }: Field, value: unknown): boolean {
@@ -129,7 +129,8 @@ class Output {
     }
     if (type === 'bool') return typeof value === 'boolean' && this.#varint(Number(value));
     if (type === 'uint') return Number.isSafeInteger(value) && Number(value) >= 0 && this.#varint(Number(value));
-    if (typeof value !== 'string') return type !== 'text' && value instanceof Uint8Array && this.#copy(value);
+    // In the realm of a test runner, a Buffer may be no instance of Uint8Array.
+    if (typeof value !== 'string') return type !== 'text' && types.isUint8Array(value) && this.#copy(value);
     return type === 'base64' ? this.#copy(Buffer.from(value, 'base64')) : this.#text(value);
   }
 

@@ -1,4 +1,5 @@
 /** Compares the codec of version 2 with protobufjs reading proto/stream.proto and with the routes, and fuzzes it. */
+import { runInNewContext } from 'node:vm';
 import test from 'ava';
 import protobuf from 'protobufjs';
 import { FrameKind, STREAM_ROUTES } from '../../../src/ts/common/stream_frames.js';
@@ -128,6 +129,14 @@ test('the encoder refuses what protobuf would change', (t) => {
   const invalid = [{ key: '\ud800' }, { key: 1 }, { key: null }, { priority: -1 }, { priority: 0.5 }, { origin: {} }];
   for (const message of invalid) t.is(call.encodeIfExact({ messages: [message] }, 100), null);
   t.is(call.encodeIfExact({ messages: [{ body: 'x'.repeat(101) }] }, 100), null);
+});
+
+test('the encoder takes the bytes of another realm, and skips inherited properties as JSON does', (t) => {
+  const part = Object.assign(Object.create({ inherited: 1 }), { payload: runInNewContext('Uint8Array.of(7)') });
+  t.deepEqual(decoded(PARTS, PARTS.encode({ parts: [part] })), { parts: [{ payload: Buffer.of(7) }] });
+  const { call } = tablesOf(FrameKind.SEND);
+  const headers = Object.assign(Object.create({ inherited: 'x' }), { own: 'y' });
+  t.deepEqual(decoded(call, call.encode({ messages: [{ headers }] })), { messages: [{ headers: { own: 'y' } }] });
 });
 
 test('a client gets a body as text or else as base64, of any size, and any header name', (t) => {
