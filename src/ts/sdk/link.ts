@@ -90,7 +90,7 @@ export class QueueLink {
       return this.#toLeases(await this.#transport.request('POST', this.#receive_path, options), receiving.leased_ms);
     } catch (error) {
       if (!signal.aborted) throw error;
-      if (asPhxQueueError(error).outcomeUnknown) await this.#releaseUnseen(body);
+      if (asPhxQueueError(error).outcomeUnknown) await this.#releaseUnseen(body, subscriber?.credit() ?? 1);
       throw abortError(signal);
     }
   }
@@ -101,12 +101,22 @@ export class QueueLink {
     await Promise.all([this.sender, ack, nack, extend, release].map((each) => each.drain()));
   }
 
-  /** The reply may have been in flight when the client hung up. Repeating the request returns the same leases. */
-  async #releaseUnseen(body: ReceiveRequest): Promise<void> {
-    const options = { body: { ...body, max: 1, wait_ms: 0 }, repeatable: true, failFast: true };
+  /** Replies may have been in flight when the client hung up. Repeating a request returns the same leases. */
+  async #releaseUnseen(request: ReceiveRequest & { request_id: string }, messages_max: number): Promise<void> {
+    const until_ms = now() + RECOVERY_MS_MAX;
+    const released = new Set<string>();
+    let { request_id } = request;
     try {
-      const request = { timeoutMs: RECOVERY_MS_MAX, ...options };
-      await releaseAll(this.#toLeases(await this.#transport.request('POST', this.#receive_path, request)));
+      do {
+        const body = { ...request, request_id, max: 1, wait_ms: 0 };
+        const options = { body, repeatable: true, failFast: true, timeoutMs: until_ms - now() };
+        const leases = this.#toLeases(await this.#transport.request('POST', this.#receive_path, options));
+        await releaseAll(leases);
+        // An id without a lost reply leases a ready message, which is usually one that has just been released.
+        if (leases.every(({ json }) => released.has(json.id))) return;
+        for (const { json } of leases) released.add(json.id);
+        request_id = nextRequestId(request_id);
+      } while (released.size < messages_max && now() < until_ms);
     } catch {
       // Any such leases expire.
     }

@@ -309,6 +309,35 @@ test.serial('a closing worker gives back the deliveries that cross its cancellat
   t.like(await direct.receive({ max: 5 }), [{ attempt: 1 }, { attempt: 1 }]);
 });
 
+test.serial('a closing worker gives back every delivery that a broken stream has lost', async (t) => {
+  const proxy = await relay(t, api.url);
+  const queue = await (await open(t, proxy.url, STREAM)).createQueue<string>(newName(), SETTINGS);
+  const direct = (await open(t, api.url)).queue<string>(queue.name);
+  const worker = queue.work(() => t.fail(), { concurrency: 5 });
+  await untilWaiting(1);
+  proxy.drops_replies = true;
+  for (const [at, body] of ['a', 'b'].entries()) {
+    await direct.send(body);
+    await until('the job is delivered', () => proxy.replies.length === at + 1);
+  }
+  const closing = worker.close();
+  proxy.cut();
+  await closing;
+  t.like(await direct.receive({ max: 5 }), [{ attempt: 1 }, { attempt: 1 }]);
+});
+
+test.serial('a worker fills more slots than one delivery has messages', async (t) => {
+  const queue = await (await open(t, api.url, STREAM)).createQueue<number>(newName(), SETTINGS);
+  const [started, finish] = [new Set<number>(), gate()];
+  t.teardown(() => finish.open());
+  await Promise.all(range(1_002).map((body) => queue.send(body)));
+  const worker = queue.work(({ body }) => finish.opened.then(void started.add(body)), { concurrency: 1_001 });
+  await until('the worker is full', () => started.size === 1_001);
+  t.like(await queue.group().info(), { inFlight: 1_001, ready: 1 });
+  finish.open();
+  await worker.close();
+});
+
 test.serial('the client uses version 1 with a server that takes the first subprotocol, or none', async (t) => {
   for (const protocol of ['phxqueue.v1', false] as const) {
     const proxy = await relay(t, api.url, protocol);

@@ -85,6 +85,8 @@ export class StreamCall {
     this.#received += count;
     if (count === 0) this.lose('unreachable', 'the stream has a malformed delivery');
     else if (must_move) this.cancel();
+    // The worker may have more free slots than it has offered, because one offer is at most a batch.
+    else this.#onCredit();
   }
 
   /** Returns the part that states a subscription's new limit, if that has risen. */
