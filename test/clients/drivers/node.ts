@@ -11,9 +11,10 @@ const clients = new Map<string, sdk.Client>();
 const gates = new Map<string, AbortController>();
 
 const write = (line: object): void => console.log(JSON.stringify(line));
-const camel = ({ groups, ...options }: Json = {}): Json => ({
+const camel = ({ groups, retry, ...options }: Json = {}): Json => ({
   ...toCamelCase<object>(options),
   ...(groups && { groups }),
+  ...(retry && { retry: toCamelCase(retry) }),
 });
 const untilFired = (signal: AbortSignal): unknown => signal.aborted || once(signal, 'abort');
 
@@ -25,9 +26,9 @@ function gateOf(client: string, name: string): AbortController {
 
 /** Runs the actions that the case has for this attempt of the message. */
 async function handle(client: sdk.Client, { client: name, codec, scripts }: Json, message: sdk.Message<Json>) {
-  const { attempt, key, tenant, priority, headers } = message;
+  const { attempt, lastAttempt: last_attempt, key, tenant, priority, headers } = message;
   const body = codec === 'bytes' ? message.bytes.toString('base64') : message.body;
-  write({ client: name, start: { body, attempt, key, tenant, priority, headers } });
+  write({ client: name, start: { body, attempt, last_attempt, key, tenant, priority, headers } });
   let result: unknown;
   for (const action of scripts?.[`${body} ${attempt}`] ?? []) {
     const [kind, value]: [string, Json] = Object.entries(action)[0] ?? ['', undefined];
@@ -35,6 +36,10 @@ async function handle(client: sdk.Client, { client: name, codec, scripts }: Json
       await untilFired(message.signal);
       write({ client: name, abort: body });
       throw message.signal.reason;
+    }
+    if (kind === 'notice') {
+      await untilFired(message.signal);
+      write({ client: name, notice: message.signal.reason.code });
     }
     if (kind === 'wait') await untilFired(gateOf(name, value).signal);
     if (kind === 'fail') throw new Error(value);
@@ -85,6 +90,8 @@ async function run(command: Json): Promise<unknown> {
       return void queue.workBatch((batch) => handleBatch(client, command, batch), { onError, ...camel(options) });
     case 'receive':
       return (await queue.receive(camel(options))).map((message) => message.body);
+    case 'abort':
+      return void (await queue.abort(command.message, options));
     case 'result':
       return queue.result(command.message, camel(options));
     case 'schedule':

@@ -28,9 +28,14 @@ async def handle(command, message):
     for kind, value in actions:
         if (kind, value) == ("wait", "abort"):
             try:
-                await asyncio.Future()
+                await message.wait_aborted()
+                # The worker must cancel the handler for every other reason.
+                raise message.abort_reason if message.abort_reason.code == "abort_requested" else await asyncio.Future()
             finally:
                 write(client=command["client"], abort=body)
+        elif kind == "notice":
+            await message.wait_aborted()
+            write(client=command["client"], notice=message.abort_reason.code)
         elif kind == "wait":
             await gate_of(command, value).wait()
         elif kind == "return":

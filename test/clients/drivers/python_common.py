@@ -29,7 +29,9 @@ def write_failure(command, error):
 def begin_handler(command, message):
     """Reports the start of a handler. Returns the body as the cases write it, and the actions for this attempt."""
     body = base64.b64encode(message.body).decode() if command.get("codec") == "bytes" else message.body
-    fields = {name: getattr(message, name) for name in ("attempt", "key", "tenant", "priority", "headers")}
+    fields = {
+        name: getattr(message, name) for name in ("attempt", "last_attempt", "key", "tenant", "priority", "headers")
+    }
     write(client=command["client"], start={"body": body, **fields})
     actions = command.get("scripts", {}).get(f"{body} {message.attempt}", [])
     return body, [next(iter(action.items())) for action in actions]
@@ -81,6 +83,8 @@ def call(client, command, handle, handle_batch):
             return queue.work_batch(functools.partial(handle_batch, command), on_error=on_error, **options)
         case "receive":
             return queue.receive(**options)
+        case "abort":
+            return queue.abort(command["message"], **options)
         case "result":
             return queue.result(command["message"], **options)
         case "schedule":

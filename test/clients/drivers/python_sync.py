@@ -33,8 +33,11 @@ def handle(command, message):
         if (kind, value) == ("wait", "abort"):
             message.aborted.wait()
             write(client=command["client"], abort=body)
-            raise RuntimeError("aborted")
-        if kind == "wait":
+            raise message.abort_reason if message.abort_reason.code == "abort_requested" else RuntimeError("aborted")
+        if kind == "notice":
+            message.aborted.wait()
+            write(client=command["client"], notice=message.abort_reason.code)
+        elif kind == "wait":
             gate_of(command, value).wait()
         elif kind == "return":
             result = value
