@@ -102,7 +102,7 @@ export class ControlRules {
     for (const { group, details } of statuses) {
       const run = this.#run(id, group);
       if (details?.outcome === '' && !details.abort_requested)
-        this.#history.violate('abort ignored', `job ${id} in ${group} goes on`);
+        this.#history.violate('abort ignored', `job ${id} in ${group} continues`);
       if (details?.outcome !== 'aborted' && details?.abort_requested !== true) continue;
       world.sometimes(`an abort reaches a ${details.abort_requested ? 'running' : 'waiting'} message`);
       run.aborted_ms = Math.min(run.aborted_ms, now_ms);

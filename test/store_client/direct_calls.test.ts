@@ -9,7 +9,7 @@ import { DirectCalls, type OwnStore } from '../../src/ts/store_client/queues/dir
 const ADDRESS = { ip: '127.0.0.1', port: 1, paxos_port: 1 };
 const PARTITION = { queue: decode('QueueEntry', encode('QueueEntry', { partitions: [{ store_id: 1 }] })), index: 0 };
 
-/** The own store answers with each of `codes`, and then no more. Any other replica answers with a count of 7. */
+/** The local store answers with each of `codes`, and then no more. Any other replica answers with a count of 7. */
 function newConnection(...codes: number[]) {
   const counts = { direct: 0, left: 0, remote: 0 };
   const store: OwnStore = {

@@ -29,7 +29,7 @@ export class Lease {
   settlement: Settlement | undefined;
   /** Why the worker has given up the message. */
   abort_reason: PhxQueueError | undefined;
-  /** Set once somebody has called `abort` for the message. The lease stays valid, and the handler decides. */
+  /** Set once a client has called `abort` for the message. The lease stays valid, and the handler decides. */
   abort_request: PhxQueueError | undefined;
   /** Whether a worker extends the lease until its handler ends. */
   is_kept = false;
