@@ -72,7 +72,8 @@ export class PostgresServer {
   /** Writes a file to `folder`, which only the server's user can enter, and returns its path. */
   writeFile(name: string, text: string): string {
     const path = join(this.folder, name);
-    writeFileSync(path, text, { mode: 0o644 });
+    writeFileSync(path, text, { mode: 0o600 });
+    if (this.#user !== undefined) chownSync(path, this.#user.uid, this.#user.gid);
     return path;
   }
 

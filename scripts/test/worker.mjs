@@ -12,6 +12,7 @@ const is_alone = process.argv.includes('--alone');
 if (!is_alone) register('./fresh_imports.mjs', import.meta.url);
 
 const unhandled = new Map();
+const umask = process.umask();
 let runs = 0;
 
 process.on('unhandledRejection', (reason, promise) => unhandled.set(promise, reason));
@@ -21,6 +22,8 @@ process.on('disconnect', () => process.exit());
 process.on('message', (file) => run(file).catch(crash));
 
 async function run(file) {
+  // An earlier file may have opened a data folder, which changes the umask of the whole process.
+  process.umask(umask);
   const runner = new Runner({ file, projectDir: process.cwd() });
   let declared = 0;
   runner.on('stateChange', ({ type, title, duration, logs, skip, period, err }) => {

@@ -30,6 +30,12 @@ test.serial('files that share a process get fresh helpers and run their own hook
   t.like(await run(t, Array(25).fill(text)), { passed: 25, skipped: 25, failures: { length: 0 } });
 });
 
+test.serial('a file does not inherit the umask of an earlier one', async (t) => {
+  // With this import, as with a call inside the product, the pool does not see that the file changes its process.
+  const text = "import { umask } from 'node:process'; test('a', (t) => t.not(umask(0o057), 0o057));";
+  t.like(await run(t, Array(25).fill(text)), { passed: 25, failures: { length: 0 } });
+});
+
 test.serial('a file can ask for a new process', async (t) => {
   // The pool would give this file a new process too, if it contained the whole phrase.
   const text = `// needs a process ${'of its own'}
