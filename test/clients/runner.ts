@@ -13,6 +13,8 @@ import { FaultProxy } from './proxy.js';
 
 const FOLDER = 'test/clients/cases';
 const POLL_MS_MAX = 250;
+/** The server converts a lease's end from another clock for each status, so `due_at` also varies without an extension. */
+const EXTENSION_MS_MIN = 1_000;
 /** With these settings, no lease expires and no call gives up unless a case asks for it. */
 const QUEUE_SETTINGS = { lease_ms: 10 * TEST_TIMEOUT_MS, backoff_min_ms: 0, backoff_max_ms: 0 };
 const CLIENT_OPTIONS = { urls: ['a'], timeout_ms: TEST_TIMEOUT_MS, failover_ms: TEST_TIMEOUT_MS };
@@ -119,8 +121,8 @@ class CaseRun {
       case 'status':
         return eventually(status, step.until);
       case 'extended': {
-        const { due_at } = await status();
-        return eventually(async () => (await status()).due_at > due_at, true);
+        const due_ms = Date.parse((await status()).due_at);
+        return eventually(async () => Date.parse((await status()).due_at) >= due_ms + EXTENSION_MS_MIN, true);
       }
       case 'stored':
         return check(await this.#stored(queue, step.codec), value);

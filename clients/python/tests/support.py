@@ -3,6 +3,7 @@
 import asyncio
 import os
 import time
+from datetime import datetime
 
 import pytest
 
@@ -31,6 +32,16 @@ def status(queue, sent):
 
 def until_state(queue, sent, state):
     return until(lambda: (found := status(queue, sent))["state"] == state and found)
+
+
+def until_extended(queue, sent):
+    """The server converts `due_at` from another clock for each status, so it varies a little without an extension."""
+
+    def due_s():
+        return datetime.fromisoformat(status(queue, sent)["due_at"].replace("Z", "+00:00")).timestamp()
+
+    first_s = due_s()
+    until(lambda: due_s() >= first_s + 1)
 
 
 def stored(client, queue):

@@ -9,7 +9,7 @@ import sys
 from pathlib import Path
 
 import pytest
-from support import TIMEOUT_MS, TIMEOUT_S, full_tier, status, until
+from support import TIMEOUT_MS, TIMEOUT_S, full_tier, status, until, until_extended
 
 
 @pytest.fixture
@@ -60,8 +60,7 @@ def test_sigterm_lets_handlers_finish_while_their_leases_are_extended(start, que
     for pid in (pool.pid, min(pids)):
         os.kill(pid, signal.SIGTERM)
     read_until(pool, "stopping")
-    due_at = status(queue, running[-1])["due_at"]
-    until(lambda: status(queue, running[-1])["due_at"] > due_at)
+    until_extended(queue, running[-1])
     (tmp_path / "gate").touch()
     assert finish(pool) == 0
     assert [queue.result(sent.id) for sent in running] == [1] * size

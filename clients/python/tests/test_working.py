@@ -8,7 +8,7 @@ import threading
 import time
 
 import pytest
-from support import PATIENT, TIMEOUT_MS, TIMEOUT_S, run_async, status, stored, until, until_state
+from support import PATIENT, TIMEOUT_MS, TIMEOUT_S, run_async, status, stored, until, until_extended, until_state
 
 import phxqueue
 from phxqueue import PhxQueueError
@@ -18,8 +18,7 @@ def test_a_handler_that_blocks_the_event_loop_keeps_its_lease(url, queue):
     sent = queue.send(1)
 
     def block(message):
-        first_due_at = status(queue, sent)["due_at"]
-        until(lambda: status(queue, sent)["due_at"] > first_due_at)
+        until_extended(queue, sent)
         return message.attempt
 
     async def work(queue):
