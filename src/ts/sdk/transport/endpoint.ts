@@ -8,7 +8,7 @@ import { abortError, argumentError, PhxQueueError } from '../errors.js';
 import { onAbort } from '../waiting.js';
 import { Connector, diagnose, type TlsOptions } from './connector.js';
 import { badReply, REPLY_BYTES_MAX, type ReplyHead, readReply } from './reply.js';
-import type { CallName } from './stream.js';
+import type { CallName } from './stream_call.js';
 import { StreamOpener, type StreamTarget, type TransportName } from './stream_opener.js';
 
 /** An idle connection is closed after this time, or earlier if the server announces a shorter one. */

@@ -10,7 +10,7 @@ import { type Part, type StreamVersion, versionOf } from '../../common/stream_ve
 import { now, startTimer, stopTimer } from '../clock.js';
 import { oncePerTurn } from '../waiting.js';
 import type { Attempt } from './endpoint.js';
-import { type CallHost, StreamCall } from './stream_call.js';
+import { type CallHost, type CallName, StreamCall } from './stream_call.js';
 import type { StreamTarget } from './stream_opener.js';
 
 /** A stream checks its server this many times within `failoverMs`. */
@@ -21,12 +21,6 @@ const IDLE_MS_MAX = 30_000;
 const DOWNLOAD_MS_MAX = 200;
 /** The close code of RFC 6455 for a message that is too large. */
 const CLOSE_TOO_LARGE = 1009;
-
-/** The kind and the queue of a call. */
-export interface CallName {
-  readonly kind: number;
-  readonly queue: string;
-}
 
 /** One WebSocket to a server. While no call waits, it does not keep the process alive. */
 export class Stream implements CallHost {

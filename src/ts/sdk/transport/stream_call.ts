@@ -16,6 +16,12 @@ const CLOCK_SHARE = 0.999;
 const CANCEL_MS = 1_000;
 const NO_BYTES = Buffer.alloc(0);
 
+/** The kind and the queue of a call. */
+export interface CallName {
+  readonly kind: number;
+  readonly queue: string;
+}
+
 /** What a call needs of its stream. */
 export interface CallHost {
   readonly url: string;

@@ -17,7 +17,8 @@ import { onAbort } from '../waiting.js';
 import { type Connector, diagnose } from './connector.js';
 import type { Attempt } from './endpoint.js';
 import { REPLY_BYTES_MAX, readReply } from './reply.js';
-import { type CallName, Stream } from './stream.js';
+import { Stream } from './stream.js';
+import type { CallName } from './stream_call.js';
 
 /** The values of the option `transport`. */
 export const TRANSPORTS = ['auto', 'stream', 'http'] as const;
