@@ -66,3 +66,14 @@ test('a burst of direct calls lets the event loop run, and an aborted call does 
   await Promise.all(calls);
   t.is(counts.direct, 100);
 });
+
+test("a call for another queue does not wait for all of one queue's burst", async (t) => {
+  const { connection, counts } = newConnection(...new Array<number>(1_001).fill(RetCode.NOT_MASTER));
+  const order: number[] = [];
+  const numbers = Array.from({ length: 1_000 }, (_, at) => at);
+  const burst = numbers.map((at) => connection.callPartition('Confirm', PARTITION, {}).then(() => order.push(at)));
+  await connection.callPartition('Confirm', { queue: { ...PARTITION.queue, queue_uid: 2 }, index: 0 }, {});
+  t.true(counts.direct < 100, `${counts.direct} calls have started`);
+  await Promise.all(burst);
+  t.deepEqual(order, numbers);
+});

@@ -1,7 +1,7 @@
 /** Calls the store of the same process as functions, with the time limits and the cancellation of an RPC call. */
 import { startTimer } from '../../common/timers.js';
 import { TurnBudget } from '../../common/turn_budget.js';
-import { PhxError } from '../../errors.js';
+import { assert, PhxError } from '../../errors.js';
 import type { Addr, Init, QueueTarget } from '../../protocol/messages.js';
 import { QueueError } from '../../protocol/queues/errors.js';
 import type { QueueMethod, RequestOf, ResponseOf } from '../../protocol/queues/methods.js';
@@ -31,6 +31,12 @@ interface Call {
   readonly giveUp: (error: PhxError) => void;
 }
 
+/** The functions that start the waiting calls of one queue. The iterator finds the oldest in constant time. */
+interface Waiting {
+  readonly starts: Set<() => void>;
+  readonly oldest: Iterator<() => void>;
+}
+
 /** The shortest time between two searches for overdue calls. */
 const CHECK_MS_MIN = 10;
 
@@ -42,6 +48,8 @@ export class DirectCalls {
   readonly #ownStore: () => OwnStore | undefined;
   readonly #budget: TurnBudget;
   readonly #calls = new Set<Call>();
+  /** By `queue_uid`. The queues take turns, so that a burst for one does not hold up the others. */
+  readonly #waiting = new Map<number | undefined, Waiting>();
   #timer: NodeJS.Timeout | undefined;
   #timer_at_ms = Number.POSITIVE_INFINITY;
   #is_closed = false;
@@ -90,7 +98,7 @@ export class DirectCalls {
       signal?.addEventListener('abort', onAbort);
       if (call.until_ms < this.#timer_at_ms) this.#checkAt(call.until_ms);
       if (this.#budget.hasTime()) start();
-      else this.#budget.defer(start);
+      else this.#defer(request.target?.queue_uid, start);
     });
   }
 
@@ -100,6 +108,24 @@ export class DirectCalls {
     clearTimeout(this.#timer);
     for (const { giveUp } of this.#calls) giveUp(new PhxError('CLOSED', 'the queue client is closed'));
   }
+
+  #defer(queue_uid: number | undefined, start: () => void): void {
+    const starts = this.#waiting.get(queue_uid)?.starts ?? new Set();
+    if (starts.size === 0) this.#waiting.set(queue_uid, { starts, oldest: starts.values() });
+    starts.add(start);
+    this.#budget.defer(this.#startNext);
+  }
+
+  readonly #startNext = (): void => {
+    const [first] = this.#waiting;
+    assert(first !== undefined, 'each task of the budget has a waiting call');
+    const [queue_uid, waiting] = first;
+    const start = waiting.oldest.next().value;
+    waiting.starts.delete(start);
+    this.#waiting.delete(queue_uid);
+    if (waiting.starts.size > 0) this.#waiting.set(queue_uid, waiting);
+    start();
+  };
 
   #checkAt(at_ms: number): void {
     clearTimeout(this.#timer);
