@@ -202,13 +202,18 @@ test('Retry-After delays the retry by at most an hour', async (t) => {
   t.is(receiver.requests.length, 1);
 });
 
-for (const maxAttempts of [1, 5]) {
-  test(`410 pauses the group and keeps the message, with max_attempts ${maxAttempts}`, async (t) => {
+for (const [when, maxAttempts, retry] of [
+  ['before the last attempt', 5, {}],
+  ["in the group's last attempt", 1, {}],
+  ["in the message's own last attempt", 5, { maxAttempts: 1 }],
+] as const) {
+  test(`410 pauses the group and keeps the message ${when}`, async (t) => {
     const statuses = [410];
     const receiver = await startReceiver(t, () => statuses.shift() ?? 200);
     const { queue, group } = await pushingQueue({ url: receiver.url }, { maxAttempts });
-    await queue.send(1);
-    await until('the message is back', async () => receiver.requests.length > 0 && (await group.info()).ready === 1);
+    await queue.send(1, { retry });
+    await until('the lease has ended', async () => receiver.requests.length > 0 && (await group.info()).inFlight === 0);
+    t.like(await group.info(), { ready: 1, dead: 0 });
     t.like(await group.pushInfo(), { state: 'paused' });
     t.is(receiver.requests.length, 1);
     await group.resume();

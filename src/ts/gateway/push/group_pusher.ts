@@ -282,7 +282,9 @@ export class GroupPusher {
    */
   #giveBack(held: Held, reason: string): void {
     const { max_attempts } = this.#assignment;
-    if (max_attempts > 0 && held.message.attempt >= max_attempts) this.#leases.release([held]);
+    const { attempt, last_attempt } = held.message;
+    // Only the store knows a message's own limit, but a store of 0.3.0 does not mark the last attempt.
+    if (last_attempt || (max_attempts > 0 && attempt >= max_attempts)) this.#leases.release([held]);
     else this.#leases.nack(held, { reason, delay_ms: 0 });
   }
 
