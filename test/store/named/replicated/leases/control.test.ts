@@ -344,6 +344,19 @@ test("a message's own retry settings override the group's, also after a redrive 
   t.is(queue.partition.control?.state_bytes, 0);
 });
 
+test("the group's longest backoff does not cut a message's own first backoff", (t) => {
+  const queue = new Jobs({ backoff_min_ms: 1, backoff_max_ms: 5 });
+  const ids = [{ backoff_min_ms: 900 }, { backoff_min_ms: 900, backoff_max_ms: 7 }].map((retry) => {
+    const id = queue.add('a', { retry });
+    queue.nack(queue.receive());
+    return id;
+  });
+  t.deepEqual(
+    ids.map((id) => queue.status(id)?.due_ms),
+    [queue.wall_ms + 900, queue.wall_ms + 7],
+  );
+});
+
 test('ticks free the rows of purged delayed messages, and of the dead letters of a deleted group', (t) => {
   const queue = new Jobs({ history_ms: 0 });
   const retry = { max_attempts: 1 };

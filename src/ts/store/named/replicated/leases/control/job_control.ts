@@ -74,7 +74,8 @@ export class JobControl {
     return {
       max_attempts: row.attempts || settings.max_attempts,
       backoff_min_ms: row.time_ms < 0 ? settings.backoff_min_ms : row.time_ms,
-      backoff_max_ms: row.key_hash < 0 ? settings.backoff_max_ms : row.key_hash,
+      // The group's longest backoff must not cut the first one that the message has asked for.
+      backoff_max_ms: row.key_hash < 0 ? Math.max(settings.backoff_max_ms, row.time_ms) : row.key_hash,
     };
   }
 
