@@ -1,6 +1,8 @@
+import { mock } from 'node:test';
 import test from 'ava';
 import { type Message, NonRetryableError, type PhxQueueError } from '../../../src/ts/index.js';
-import { assertEventually } from '../../support/waiting.js';
+import { Lease } from '../../../src/ts/sdk/working/lease.js';
+import { assertEventually, until } from '../../support/waiting.js';
 import { fakeServer } from './fake_server.js';
 import { all, gate, newName, open, range, SETTINGS, sharedServer } from './fixture.js';
 
@@ -200,6 +202,39 @@ test('an aborted handler blocks its key, is not retried if it throws, and succee
   t.deepEqual([started, (await jobs.group().info()).dead], [bodies, 0]);
 });
 
+const notices = mock.method(Lease.prototype, 'notify').mock;
+
+for (const place of ['behind its key', 'for the next batch']) {
+  test(`on a stream, a message that is aborted while it waits ${place} does not start`, async (t) => {
+    const client = await open(t, url, { transport: 'stream' });
+    const jobs = await client.createQueue<string>(newName(), { ...KEEPING, leaseMs: HOUR_MS });
+    const [running, finish] = [gate(), gate()];
+    const started: string[] = [];
+    const handler = (message: Message<string>): Promise<void> => {
+      started.push(message.body);
+      running.open();
+      return finish.opened;
+    };
+    const is_batch = place === 'for the next batch';
+    await jobs.send('first', { key: 'a' });
+    if (is_batch) {
+      jobs.workBatch((messages) => Promise.all(messages.map(handler)), { size: 2 });
+      await running.opened;
+    }
+    const { id } = await jobs.send('second', { key: is_batch ? 'b' : 'a' });
+    if (!is_batch) jobs.work(handler, { perKey: 2, concurrency: 2 });
+    await running.opened;
+    await assertEventually(t, async () => (await jobs.group().info()).inFlight, 2);
+    await jobs.abort(id);
+    await until('the worker has heard of the abort', () =>
+      notices.calls.some((call) => (call.this as Lease).json.id === id),
+    );
+    finish.open();
+    await t.throwsAsync(jobs.result(id, NO_LIMIT), { message: /was aborted$/ });
+    t.deepEqual(started, ['first']);
+  });
+}
+
 test('result follows replacements, also those that come while it waits', async (t) => {
   const jobs = await (await open(t, url)).createQueue<number, number, number>(newName(), KEEPING);
   const replace = { dedupId: 'doc', dedupMode: 'replace', delayMs: HOUR_MS } as const;
@@ -261,5 +296,5 @@ test('peek lists finished messages with results and times, and a schedule has it
     Number(second?.sentAt) <= Number(second?.startedAt) && Number(second?.startedAt) <= Number(second?.finishedAt),
   );
   t.like(await all(jobs.peek({ outcome: 'dead_lettered' })), [{ body: 7, reason: 'NonRetryableError: odd' }]);
-  t.like(await jobs.schedules(), [{ lastOutcome: 'acknowledged' }]);
+  await assertEventually(t, async () => (await jobs.schedules())[0]?.lastOutcome, 'acknowledged');
 });

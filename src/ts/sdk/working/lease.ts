@@ -59,7 +59,7 @@ export class Lease {
 
   /** Fires with `abort_request` or `abort_reason`. It is created on demand, because it is expensive. */
   get signal(): AbortSignal {
-    if (this.#controller === undefined && this.is_kept) this.#settlers.watch?.add(this);
+    if (this.#controller === undefined && this.is_kept) this.watch();
     this.#controller ??= new AbortController();
     const reason = this.abort_request ?? this.abort_reason;
     if (reason !== undefined) this.#controller.abort(reason);
@@ -76,6 +76,11 @@ export class Lease {
   /** False once a handler has given the message back, even if that call has failed. */
   get may_ack(): boolean {
     return (this.settlement ?? this.#failed?.action ?? 'ack') === 'ack';
+  }
+
+  /** Asks a server on a stream to report an abort or a revocation at once. */
+  watch(): void {
+    this.#settlers.watch?.add(this);
   }
 
   /** Whether enough of the lease is left to start a handler. */

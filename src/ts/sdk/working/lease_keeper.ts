@@ -1,4 +1,4 @@
-/** Extends the leases of one worker and times its handlers, with a single timer. */
+/** Extends the leases of one worker and times its handlers, with one timer for all of them. */
 import { now, startTimer, stopTimer } from '../clock.js';
 import { PhxQueueError } from '../errors.js';
 import { expiryError, type Lease } from './lease.js';
@@ -7,6 +7,8 @@ import { expiryError, type Lease } from './lease.js';
 const DUE_SHARE = 2 / 3;
 /** A lease with this share left joins the request of one that is due. */
 const EARLY_SHARE = 5 / 6;
+/** `watchSoon` waits this long, so that a message that ends sooner costs no call. */
+const WATCH_AFTER_MS = 200;
 
 /** A lease that a worker holds. */
 export interface Held {
@@ -25,6 +27,7 @@ export class LeaseKeeper {
   readonly #held = new Set<Held>();
   #timer: NodeJS.Timeout | undefined;
   #timer_at_ms = Number.POSITIVE_INFINITY;
+  #watch_timer: NodeJS.Timeout | undefined;
 
   constructor(timeout_ms: number) {
     this.#timeout_ms = timeout_ms;
@@ -55,8 +58,17 @@ export class LeaseKeeper {
     this.#held.delete(held);
   }
 
-  /** Stops the timer. */
+  /** Lets the server report the aborts of all held messages, so that those that still wait here do not start. */
+  watchSoon(): void {
+    this.#watch_timer ??= startTimer(() => {
+      this.#watch_timer = undefined;
+      for (const { lease } of this.#held) lease.watch();
+    }, WATCH_AFTER_MS);
+  }
+
+  /** Stops the timers. */
   close(): void {
+    stopTimer(this.#watch_timer);
     stopTimer(this.#timer);
   }
 
