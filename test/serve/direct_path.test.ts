@@ -12,6 +12,7 @@ import { rpc_events } from '../../src/ts/rpc/events.js';
 import { textCodec } from '../../src/ts/sdk/body.js';
 import { connect } from '../../src/ts/sdk/client.js';
 import { startNode } from '../../src/ts/serve/node.js';
+import { TEST_TIMEOUT_MS } from '../support/waiting.js';
 
 const MESSAGES = 20;
 
@@ -26,7 +27,7 @@ test.serial('a message gets from send to ack without JSON, an encoded RPC or a m
   const answers: string[] = [];
   const unsubscribe = rpc_events.answer.subscribe(({ path }) => answers.push(path));
   const node = await startNode({ data, listen: '127.0.0.1:0', logger: lineLogger((_, line) => lines.push(line)) });
-  const client = await connect(node.url);
+  const client = await connect(node.url, { timeoutMs: TEST_TIMEOUT_MS, failoverMs: TEST_TIMEOUT_MS });
   t.teardown(async () => {
     await client.close();
     await node.close();

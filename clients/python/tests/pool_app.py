@@ -12,6 +12,8 @@ import phxqueue
 if os.path.exists("broken"):
     raise RuntimeError("the module is broken")
 
+# A process that was forked after this import would share the connections of the module.
+IMPORTING_PID = os.getpid()
 client = phxqueue.connect_async(os.environ["PHXQUEUE_URL"], timeout_ms=None, failover_ms=None)
 texts = client.queue(os.environ["QUEUE"], codec=phxqueue.TEXT)
 
@@ -46,7 +48,7 @@ def use_processes(message):
     sleeper.terminate()
     sleeper.join()
     with multiprocessing.get_context("spawn").Pool(1) as pool:
-        return [sleeper.exitcode, pool.apply(abs, (-3,))]
+        return [os.getpid() == IMPORTING_PID, sleeper.exitcode, pool.apply(abs, (-3,))]
 
 
 async def forward(messages):

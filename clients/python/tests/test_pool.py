@@ -52,7 +52,7 @@ def state_of(queue, sent):
 def test_sigterm_lets_handlers_finish_while_their_leases_are_extended(start, queue, tmp_path, handler):
     size = 2 if handler == "wait" else 1
     running = [queue.send("gate") for _ in range(size)]
-    pool = start(f"pool_app:{handler}", f"--processes={size}", "--lease-ms=6000")
+    pool = start(f"pool_app:{handler}", f"--processes={size}", "--lease-ms=9000")
     pids = {int(pool.stdout.readline()) for _ in running}
     assert len(pids) == size
     waiting = queue.send("gate")
@@ -112,9 +112,9 @@ def test_the_stop_timeout_ends_a_process_whose_event_loop_is_blocked(start, queu
     assert state_of(queue, sent) == ("ready", 0)
 
 
-def test_a_handler_can_start_and_terminate_processes(start, queue):
+def test_a_handler_inherits_no_module_and_can_start_and_terminate_processes(start, queue):
     start("pool_app:use_processes")
-    assert queue.result(queue.send(1).id, timeout_ms=TIMEOUT_MS) == [-signal.SIGTERM, 3]
+    assert queue.result(queue.send(1).id, timeout_ms=TIMEOUT_MS) == [True, -signal.SIGTERM, 3]
 
 
 def test_a_queue_object_brings_its_client_and_codec_to_a_batch_handler(start, queue):

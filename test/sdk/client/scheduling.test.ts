@@ -365,6 +365,7 @@ test.serial('a batch that outlasts timeoutMs fails, and one that outlasts close 
   const worker = server.client.queue('p').workBatch(hang, { onError: server.onError });
   await until('the second batch runs', () => seen.length === 4);
   await worker.close({ timeoutMs: 0 });
+  await server.sees('release d');
   t.deepEqual(server.actions, ['nack a', 'nack b', 'release c', 'release d']);
   t.deepEqual(server.errors, ['handler_timeout a', 'handler_timeout b']);
   t.is(seen.map(({ signal }) => signal.reason.code).join(), 'handler_timeout,handler_timeout,closed,closed');
