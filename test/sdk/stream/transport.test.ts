@@ -1,8 +1,10 @@
 /** The SDK on its stream, against a gateway and a store in this process. The tests are serial, because some count commits. */
 import { readFileSync } from 'node:fs';
+import { mock } from 'node:test';
 import { setTimeout as delay } from 'node:timers/promises';
 import test, { type ExecutionContext } from 'ava';
 import { FrameKind } from '../../../src/ts/common/stream_frames.js';
+import { TurnBudget } from '../../../src/ts/common/turn_budget.js';
 import { textCodec } from '../../../src/ts/index.js';
 import { Transport } from '../../../src/ts/sdk/transport/transport.js';
 import { Run, scratchFolder } from '../../cli/phxqueue/fixture.js';
@@ -236,30 +238,33 @@ test.serial('a worker holds no more messages than it has slots, and one that joi
   await Promise.all([first.close(), late.close()]);
 });
 
-for (const key of [undefined, 'one key']) {
-  test.serial(
-    `a worker with one slot sends one frame and gets one for each message ${key ? 'of a key' : 'without a key'}`,
-    async (t) => {
-      const proxy = await relay(t, api.url);
-      const queue = await (await open(t, proxy.url, STREAM)).createQueue<number>(newName(), SETTINGS);
-      await Promise.all(range(200).map((body) => queue.send(body, { key })));
-      const steps: string[] = [];
-      let last = { sent: 0, got: 0, at_ms: Number.NEGATIVE_INFINITY, had_pause: true };
-      let handled = 0;
-      const worker = queue.work(async () => {
-        const [sent, got, at_ms] = [proxy.calls.length, proxy.replies.length, performance.now()];
-        // If the machine pauses for 50 ms, the reply to an ack leaves alone, or the worker must confirm a delivery.
-        const had_pause = at_ms - last.at_ms >= 49;
-        if (!had_pause && !last.had_pause) steps.push(`${sent - last.sent} ${got - last.got}`);
-        last = { sent, got, at_ms, had_pause };
-        handled += 1;
-      });
-      await until('the backlog is drained', () => handled === 200);
-      await worker.close();
-      t.deepEqual(new Set(steps), new Set(['1 1']));
-      t.is(proxy.calls.flat().filter(({ kind }) => kind === FrameKind.SUBSCRIBE).length, 1);
-    },
-  );
+for (const [variant, key, is_busy] of [
+  ['without a key', undefined, false],
+  ['of a key', 'one key', false],
+  ['while the node has time for one call per turn', undefined, true],
+] as const) {
+  test.serial(`a worker with one slot sends one frame and gets one for each message ${variant}`, async (t) => {
+    const proxy = await relay(t, api.url);
+    const queue = await (await open(t, proxy.url, STREAM)).createQueue<number>(newName(), SETTINGS);
+    await Promise.all(range(200).map((body) => queue.send(body, { key })));
+    const no_time = is_busy ? mock.method(TurnBudget.prototype, 'hasTimeLeft', () => false) : undefined;
+    t.teardown(() => no_time?.mock.restore());
+    const steps: string[] = [];
+    let last = { sent: 0, got: 0, at_ms: Number.NEGATIVE_INFINITY, had_pause: true };
+    let handled = 0;
+    const worker = queue.work(async () => {
+      const [sent, got, at_ms] = [proxy.calls.length, proxy.replies.length, performance.now()];
+      // If the machine pauses for 50 ms, the reply to an ack leaves alone, or the worker must confirm a delivery.
+      const had_pause = at_ms - last.at_ms >= 49;
+      if (!had_pause && !last.had_pause) steps.push(`${sent - last.sent} ${got - last.got}`);
+      last = { sent, got, at_ms, had_pause };
+      handled += 1;
+    });
+    await until('the backlog is drained', () => handled === 200);
+    await worker.close();
+    t.deepEqual(new Set(steps), new Set(['1 1']));
+    t.is(proxy.calls.flat().filter(({ kind }) => kind === FrameKind.SUBSCRIBE).length, 1);
+  });
 }
 
 test.serial('the client masks its frames with changing keys', async (t) => {

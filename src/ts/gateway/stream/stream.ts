@@ -147,7 +147,9 @@ export class Stream {
     const is_lasting = this.#calls.version.number > 1;
     if (kind === FrameKind.CANCEL) running?.interrupt();
     else if (kind === FrameKind.CREDIT && is_lasting) {
-      if (running instanceof Subscription) running.raise(part.limit ?? 0);
+      // The settlements of this message must reach the store first. A busy node may commit the two separately, and a
+      // worker that gets its delivery before the reply to its ack holds back its next credit.
+      if (running instanceof Subscription) afterMicrotasks(() => running.raise(part.limit ?? 0));
     } else if (kind === FrameKind.CONFIRM) {
       this.#unconfirmed.get(id)?.();
       this.#forget(id);
@@ -261,4 +263,9 @@ export class Stream {
 /** Whether a call may wait for messages or a notice. */
 function waits({ kind }: Part): boolean {
   return kind === FrameKind.RECEIVE || kind === FrameKind.SUBSCRIBE || kind === FrameKind.WATCH;
+}
+
+/** Runs a task in this turn of the event loop, once all promises have settled that need no I/O. */
+function afterMicrotasks(task: () => void): void {
+  void Promise.resolve(task).then(process.nextTick);
 }
