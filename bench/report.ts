@@ -41,10 +41,14 @@ if (options !== null) {
     from === null
       ? await report(options, () => runAll(RUNS.filter((run) => options.runs(subjectOf(run)))))
       : JSON.parse(await readFile(from, 'utf8'));
-  await writeFile(new URL('docs/performance.svg', ROOT), chartOf(measured.rows));
-  const pages = { 'README.md': summaryOf(measured), ...resultsOf(measured) };
-  for (const [path, parts] of Object.entries(pages)) await rewrite(path, parts);
-  console.log(`\nwritten: ${Object.keys(pages).join(', ')} and the chart`);
+  const hasRows = (of_peers: boolean) => measured.rows.some(({ subject }) => (subject === 'peers') === of_peers);
+  if (hasRows(true)) await writeFile(new URL('docs/performance.svg', ROOT), chartOf(measured.rows));
+  // A page keeps its figures if none of its benchmarks has run.
+  const pages = Object.entries({ 'README.md': summaryOf(measured), ...resultsOf(measured) }).filter(([path]) =>
+    hasRows(!path.includes('from-files')),
+  );
+  for (const [path, parts] of pages) await rewrite(path, parts);
+  console.log(`\nwritten: ${pages.map(([path]) => path).join(', ')}`);
 }
 
 async function rewrite(path: string, parts: readonly string[]): Promise<void> {
