@@ -52,12 +52,14 @@ export function statusOf({ statusCode = 0, headers }: IncomingMessage): number {
   return headers['x-amzn-query-error'] === 'RequestThrottled;Sender' ? 429 : statusCode;
 }
 
-/** Resolves to 200, to 429, or to the text of any other reply. */
-export async function call(node: ServeProcess, each: Call): Promise<number | string> {
+/** Resolves to 200, to 429, or to the text of any other reply. Unless it `hangs_up`, a refused upload continues. */
+export async function call(node: ServeProcess, each: Call, { hangs_up = false } = {}): Promise<number | string> {
   const reply = await begin(node, each);
+  const { socket } = reply;
   const status = statusOf(reply);
   if (status !== 200 && status !== 429) return `${each.path}: ${status} ${await text(reply)}`;
   await once(reply.resume(), 'end');
+  if (hangs_up) socket.destroy();
   return status;
 }
 

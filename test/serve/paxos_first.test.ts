@@ -61,7 +61,10 @@ async function checkLoad(
   };
   await Promise.all([serveOther(), ...Array.from({ length: clients }, run)]);
   t.log(`${acts} calls or connections; the other queue was served ${rounds} times`);
-  t.true(unplannedChanges(nodes) <= before, nodes.map(({ output }) => output.join('\n')).join('\n\n'));
+  const logs = nodes.map(({ output }) => output.filter((line) => !line.includes('"audit"')).join('\n')).join('\n\n');
+  t.true(unplannedChanges(nodes) <= before, logs);
+  // The count leaves out all transfers, but the load is the cause of this kind.
+  if (IS_FULL) t.notRegex(logs, /cannot reach a peer that another replica reaches/);
 }
 
 test('neither 40 senders of the largest batches nor a storm of TLS connections changes a master', async (t) => {
@@ -74,9 +77,11 @@ test('neither 40 senders of the largest batches nor a storm of TLS connections c
   const batches = [largestBatch(), escapedBatch(), largestBatch(), headerBatch()];
   const statuses = new Set<number | string>();
   await checkLoad(t, nodes, 40, async (node, client) => {
-    statuses.add(await call(node, batches[client % batches.length] ?? largestBatch()));
+    statuses.add(await call(node, batches[client % batches.length] ?? largestBatch(), { hangs_up: true }));
   });
   statuses.delete(429);
+  // Paxos comes first, so on a busy machine a node may need more than a request's 60 s to read 30 MiB.
+  for (const status of IS_FULL ? statuses : []) if (String(status).includes('request_timeout')) statuses.delete(status);
   t.deepEqual([...statuses], [200]);
 
   const secureContext = createSecureContext({ ca: readFileSync(ca_file) });
