@@ -1,7 +1,6 @@
 /** Runs a server as the process's main job: handles signals, reports progress and sets the exit status. */
 import type { LogFields, Logger, LogLevel } from '../common/logger.js';
 import { errorStack, PhxError } from '../errors.js';
-import { optimizeEarlyWhileBusy } from '../ops/early_optimization.js';
 import { DUPLICATE_SIGNAL_MS } from '../ops/server_commands.js';
 import { consoleLogger } from './console_logger.js';
 
@@ -40,7 +39,6 @@ export async function runInForeground(
   try {
     const server = await starting;
     const { url } = server;
-    optimizeEarlyWhileBusy();
     logger.info({ url, ...fields }, 'listening');
     const announce = (): void => {
       logger.info({ url }, 'ready');

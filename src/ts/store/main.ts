@@ -5,7 +5,6 @@ import { readVariable } from '../common/typed_values.js';
 import { type ApiSettings, loadStoreConf, type StoreConf } from '../config/server/server_conf.js';
 import { protectApi } from '../gateway/auth/protect_api.js';
 import { checkKeysProtect } from '../gateway/process/exposure.js';
-import { optimizeEarlyWhileBusy } from '../ops/early_optimization.js';
 import { type RunningServer, runServer, type ServerContext } from '../ops/lifecycle.js';
 import { SERVERS } from '../ops/server_commands.js';
 import { confirmConf } from '../replica/confirm_conf.js';
@@ -35,7 +34,6 @@ async function start(conf: StoreConf, { logger, registry, switches, fail }: Serv
     form_with_majority: switches.has(FORM_WITH_MAJORITY),
     onFatal: fail,
   });
-  optimizeEarlyWhileBusy();
   return store;
 }
 
