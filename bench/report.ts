@@ -1,6 +1,6 @@
 /**
  * `npm run bench -- report`: regenerates the figures of the README and of the manual. It runs the benchmarks in
- * sequence, takes about ten minutes, and needs an otherwise idle machine.
+ * sequence, and needs an otherwise idle machine.
  */
 import { readFile, writeFile } from 'node:fs/promises';
 import { errorMessage } from '../src/ts/errors.js';
