@@ -8,12 +8,14 @@ import { LinkWatch } from '../../../src/ts/replica/leadership/link_watch.js';
 interface Faults {
   /** The cut links, such as "12". */
   readonly cut: readonly string[];
+  /** The cut links are only slow, and a call over one takes this long. */
+  readonly slow_ms?: number;
   readonly full?: number;
   /** A replica whose release lacks the method `Reach`. */
   readonly old?: number;
 }
 
-function network(size: number, { cut, full, old }: Faults) {
+function network(size: number, { cut, slow_ms = Number.POSITIVE_INFINITY, full, old }: Faults) {
   const replicas = Array.from({ length: size }, (_, index) => ({ id: index + 1, host: '', paxos_port: 0 }));
   const state = { leaders: replicas.map(({ id }) => id), calls: 0, transfers: 0, now_ms: 0 };
   const isUp = (a: number, b: number): boolean => !cut.includes([a, b].sort().join(''));
@@ -32,9 +34,9 @@ function network(size: number, { cut, full, old }: Faults) {
             return true;
           },
         },
-        async call({ id }, method) {
+        async call({ id }, method, timeout_ms) {
           state.calls += 1;
-          if (!isUp(self, id)) throw new PhxError('RPC_TIMEOUT', 'no reply');
+          if (!isUp(self, id) && timeout_ms < slow_ms) throw new PhxError('RPC_TIMEOUT', 'no reply');
           const answer = method === 'Reach' && id !== old ? await watches[id - 1]?.answer() : undefined;
           return { result: answer?.result ?? RetCode.SYS, body: Buffer.concat(answer?.body ?? []) };
         },
@@ -55,6 +57,10 @@ test('both ends of a cut link transfer their groups to the replica that reaches 
   t.like(await settle(), { leaders: [3, 3, 3], transfers: 2 });
   t.true(await watches[2]?.reachesLess(1));
   t.false(await watches[0]?.reachesLess(3));
+});
+
+test('transfers nothing if a busy peer takes a second to answer', async (t) => {
+  t.is((await network(3, { cut: ['12'], slow_ms: 1_000 }).settle()).transfers, 0);
 });
 
 test('makes no call while all voters respond', async (t) => {

@@ -10,6 +10,8 @@ import type { RpcAnswer } from '../../rpc/server/server.js';
 
 /** How long a peer may take to answer an echo before it counts as out of reach. */
 const ECHO_MS = 500;
+/** The same for the last check before a transfer, because the peer may only be busy. */
+const LAST_ECHO_MS = 1_500;
 /** The pause after a check that found nothing, which is the usual result while a peer is down. */
 const RECHECK_MS = 1_000;
 /** The pause after a failed transfer, each of which interrupts its Paxos group. */
@@ -83,7 +85,7 @@ export class LinkWatch {
   async #findBetter(candidates: readonly number[], suspects: ReadonlySet<number>): Promise<Better | null> {
     const reaches = await Promise.all(candidates.map((replica) => this.#reachOf(replica)));
     if (!reaches.some((reach) => reach?.some((id) => suspects.has(id)))) return null;
-    const own = await this.#ownReach();
+    const own = await this.#ownReach(LAST_ECHO_MS);
     for (const [index, replica] of candidates.entries()) {
       const reach = reaches[index] ?? [];
       const unreachable = reach.filter((id) => suspects.has(id) && !own.includes(id));
@@ -108,10 +110,10 @@ export class LinkWatch {
     return !outcomes.includes(false);
   }
 
-  async #ownReach(): Promise<number[]> {
+  async #ownReach(timeout_ms: number = ECHO_MS): Promise<number[]> {
     const { self, replicas } = this.#options.log;
     const probes = replicas.map(async (peer) =>
-      peer.id === self || (await this.#call(peer, 'PHXEcho', ECHO_MS)) !== null ? [peer.id] : [],
+      peer.id === self || (await this.#call(peer, 'PHXEcho', timeout_ms)) !== null ? [peer.id] : [],
     );
     return (await Promise.all(probes)).flat();
   }
