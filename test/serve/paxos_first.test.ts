@@ -8,6 +8,7 @@ import type { ServeProcess } from '../../harness/serve_cluster.js';
 import { scratchFolder } from '../cli/phxqueue/fixture.js';
 import { makeCertificates } from '../support/certificates.js';
 import { IS_FULL } from '../support/tiers.js';
+import { until } from '../support/waiting.js';
 import { request, startCluster } from './fixture.js';
 import { call, escapedBatch, headerBatch, largestBatch, useOtherQueue } from './large_calls.js';
 
@@ -42,6 +43,8 @@ async function checkLoad(
   clients: number,
   act: (node: ServeProcess, client: number) => Promise<unknown>,
 ): Promise<void> {
+  // A node may be ready before it logs its first masters.
+  await until('every node has logged a master', () => !Number.isNaN(unplannedChanges(nodes)));
   const before = unplannedChanges(nodes);
   const until_ms = performance.now() + LOAD_MS;
   let [acts, rounds, running] = [0, 0, clients];
