@@ -251,7 +251,8 @@ export class NamedQueues implements PartitionListener {
     for (const paxos_group of changed) {
       if (!this.#led.delete(paxos_group)) this.#led.add(paxos_group);
       this.#rates.mastershipChanged(paxos_group, this.#led.has(paxos_group));
-      this.context.unconfirmed.forget(paxos_group);
+      // A new master may have granted leases before this poll has noticed its election.
+      if (!this.#led.has(paxos_group)) this.context.unconfirmed.forget(paxos_group);
     }
     return changed;
   }
