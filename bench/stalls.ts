@@ -56,6 +56,8 @@ async function fill(call: Call, count: number): Promise<{ ids: string[]; receipt
 /** The operations, with those that remove messages last. */
 function stepsOf(ids: readonly string[], receipts: readonly string[][]): Step[] {
   const [audit, source] = [{ group: 'audit' }, { id: 'db' }];
+  // This lease is among those that are only extended.
+  const receipt = receipts[2]?.[0];
   const plain = (names: string): Step[] => names.split(' ').map((name) => [name]);
   const filters = ['ready', 'in_flight', 'delayed', 'dead'].map((state) => `state=${state}`);
   return [
@@ -70,6 +72,13 @@ function stepsOf(ids: readonly string[], receipts: readonly string[][]): Step[] 
     ['deleteSource', 'force=true', undefined, source],
     ['receive', '', { max: BATCH }],
     ...['ack', 'nack', 'extend', 'release'].map((name, at): Step => [name, '', { receipts: receipts[at] }]),
+    ['recordStep', '', { receipt, name: 'run', value: '1' }],
+    ['spawn', '', { receipt, name: 'spawn', queue: 'large', messages: Array(BATCH).fill({ body: 'x' }) }],
+    ['suspend', '', { receipt, name: 'join', for: 'children' }],
+    ['signalMessage', '', {}, { id: ids[3] ?? '', name: 'go' }],
+    ['sendMessages', '', { messages: [{ body: 'x', dedup_id: 'signalled' }] }],
+    ['signalMessageByDedupId', '', { dedup_id: 'signalled' }, { name: 'go' }],
+    ['listChildren'],
     ...[...filters, 'key=absent', 'tenant=absent'].map((query): Step => ['listMessages', query]),
     ['listDeadLetters', 'reason=absent'],
     ['getMessageByDedupId', 'dedup_id=first-0&key=key-0'],

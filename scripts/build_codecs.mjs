@@ -11,6 +11,9 @@ const ROOTS = [
   'LeaseResponse',
   'SettleRequest',
   'SettleResponse',
+  'StepRequest',
+  'StepResponse',
+  'ReportChildrenRequest',
   'PartitionCommand',
   // A checkpoint encodes every schedule in one step.
   'ScheduleEntry',

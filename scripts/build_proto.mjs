@@ -47,7 +47,11 @@ const SCALAR_TYPES = new Map([
 export async function buildProto({ declarations = true } = {}) {
   const outputs = declarations ? [...OUTPUTS, DECLARATIONS] : OUTPUTS;
   const scripts = ['build_proto.mjs', 'build_codecs.mjs'].map((name) => join(root, 'scripts', name));
-  const inputs = [...sources, ...['comm', 'queues', 'keys', 'status', 'schedules'].map(inFolder), ...scripts];
+  const inputs = [
+    ...sources,
+    ...['comm', 'queues', 'keys', 'status', 'schedules', 'workflows'].map(inFolder),
+    ...scripts,
+  ];
   const changed_ms = Math.max(...(await Promise.all(inputs.map(changedAt))));
   const built_ms = Math.min(...(await Promise.all(outputs.map((name) => changedAt(join(target_folder, name))))));
   if (built_ms > changed_ms) return false;

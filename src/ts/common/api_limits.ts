@@ -41,6 +41,18 @@ export const WAITING_SEND_LIMITS = {
   in_all: { messages_max: 100_000, bytes_max: 512 * MIB },
   target_partitions_max: 1_024,
 } as const;
+/** Maximum size of the JSON text of a step's or a signal's value. */
+export const STEP_VALUE_BYTES_MAX = 64 * KIB;
+/** Maximum number of entries of a journal. Replicas apply this limit and the next three too. */
+export const JOURNAL_ENTRIES_MAX = 10_000;
+/** Maximum size of the names and values of a journal. */
+export const JOURNAL_BYTES_MAX = 4 * MIB;
+/** Maximum number of a message's signals that no wait has taken. */
+export const UNREAD_SIGNALS_MAX = 100;
+/** Maximum number of children of a message in one group. */
+export const CHILDREN_MAX = 1_000_000;
+/** Maximum size of the results and reasons that a parent keeps of its children. */
+export const CHILD_DETAILS_BYTES_MAX = 64 * MIB;
 /** Maximum number of durable sources that a partition remembers. Replicas apply this limit too. */
 export const SOURCES_MAX = 1_000;
 /** The longest wait of a receive. */

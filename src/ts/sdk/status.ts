@@ -42,7 +42,17 @@ export interface StatusDetails {
   /** When the last attempt or an abort ended the message, if the queue has `keepResults`. */
   readonly finishedAt?: Date;
   /** Why no worker has the message yet. */
-  readonly waitingFor?: 'delay' | 'retry' | 'key' | 'tenant' | 'rate' | 'pause' | 'worker';
+  readonly waitingFor?:
+    | 'delay'
+    | 'retry'
+    | 'key'
+    | 'tenant'
+    | 'rate'
+    | 'pause'
+    | 'worker'
+    | 'sleep'
+    | 'signal'
+    | 'children';
   /** The end of the delay, the backoff or the lease. */
   readonly dueAt?: Date;
   /** The last five failed attempts, oldest first. */

@@ -40,7 +40,17 @@ export interface StatusJson {
   readonly replaced_by?: string;
   readonly started_at?: string;
   readonly finished_at?: string;
-  readonly waiting_for?: 'delay' | 'retry' | 'key' | 'tenant' | 'rate' | 'pause' | 'worker';
+  readonly waiting_for?:
+    | 'delay'
+    | 'retry'
+    | 'key'
+    | 'tenant'
+    | 'rate'
+    | 'pause'
+    | 'worker'
+    | 'sleep'
+    | 'signal'
+    | 'children';
   readonly due_at?: string;
   readonly errors?: readonly { readonly attempt: number; readonly at: string; readonly reason: string }[];
   readonly errors_omitted?: boolean;

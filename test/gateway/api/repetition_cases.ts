@@ -172,6 +172,15 @@ export const CASES: Readonly<Record<string, Case>> = {
   release: settles('release', (receipt) => ({ receipts: [receipt] })),
   extend: settles('extend', (receipt) => ({ receipts: [receipt], lease_ms: 3 * HOUR_MS })),
 
+  recordStep: settles('steps', (receipt) => ({ receipt, name: 'charge', value: '1' })),
+  suspend: settles('suspend', (receipt) => ({ receipt, name: 'approved', for: 'signal' })),
+  spawn: settles('spawn', (receipt, { name }) => ({ receipt, name: 'parts', queue: name, messages: [{ body: 'a' }] })),
+  signalMessage: { arrange: async (subject) => [`POST /messages/${await send(subject)}/signals/go`, { value: '1' }] },
+  signalMessageByDedupId: after(
+    (subject) => send(subject, { dedup_id: 'order', dedup_mode: 'replace' }),
+    ['POST /messages/by-dedup-id/signals/go', { dedup_id: 'order' }],
+  ),
+
   rescheduleMessage: {
     async arrange(subject) {
       await send(subject, { delay_ms: HOUR_MS });

@@ -89,6 +89,12 @@ async function validRequests() {
     WatchLeases: { target, ids: [2], leases: [2], wait_ms: 1 },
     RescheduleMessage: { target, id: 4, delay_ms: 1 },
     AbortMessage: { target, id: 4, reason: 'r' },
+    RecordStep: { target, id: 2, lease: 2, kind: 2, name: 's', timeout_ms: 1, first_index: 1, child_group_id: 1 },
+    SignalMessage: { target, id: 4, name: 's', value: '1' },
+    ListChildren: { target, id: 4, from: 1, limit: 2, finished: 1 },
+    ReportChildren: { target, queue_uid, partition: 1, outcomes: [{ number: 1, child: { outcome: 'purged' } }] },
+    CheckChildren: { target, queue_uid, partition: 1, numbers: [1], abort: [1] },
+    GetOldestTime: { target },
     RemoveMatchingDead: { target, reason: 'r', ids: [1], progress: { from: 1, before: 9, step: 1 } },
     ReturnMessages: {
       target,

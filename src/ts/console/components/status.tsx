@@ -24,6 +24,9 @@ const WAITS: Readonly<Record<NonNullable<MessageStatus['waiting_for']>, Wording>
   rate: ['Blocked by rate', 'warning', 'The group has reached its rate limit.'],
   pause: ['Blocked by pause', 'warning', 'The group is paused.'],
   worker: ['Ready', 'neutral', 'The message waits for a worker.'],
+  sleep: ['Sleeping', 'info', 'The workflow sleeps.'],
+  signal: ['Waits for a signal', 'info', 'The workflow waits for a signal.'],
+  children: ['Waits for children', 'info', 'The workflow waits for its children.'],
 };
 const STATES: Readonly<Record<MessageStatus['state'], Wording>> = {
   ready: WAITS.worker,

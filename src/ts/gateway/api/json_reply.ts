@@ -1,6 +1,6 @@
 /** Encodes a reply as JSON. A large one is encoded in pieces, between which the event loop runs. */
 import { concatInTurns, LONG_TASKS } from '../../common/turn_budget.js';
-import type { Message } from '../../store_client/queues/receiver.js';
+import type { Message, ReceivedMessage } from '../../store_client/queues/receiver.js';
 import type { Exchange } from './exchange.js';
 import { AT_ONCE_BYTES_MAX, VALUE_BYTES } from './json_body.js';
 import { PIECE_BYTES } from './json_pieces.js';
@@ -104,8 +104,9 @@ function weigh(value: unknown): number {
   return weight;
 }
 
-function weighMessage({ body, headers }: Message): number {
+function weighMessage({ body, headers, steps }: Message & Partial<Pick<ReceivedMessage, 'steps'>>): number {
   let weight = body.length + MESSAGE_BYTES;
+  if (steps !== undefined) for (const { name, value } of steps) weight += VALUE_BYTES + name.length + value.length;
   for (const { name, value } of headers) weight += VALUE_BYTES + name.length + value.length;
   return weight;
 }

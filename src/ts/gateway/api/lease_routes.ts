@@ -17,7 +17,7 @@ import { type Route, route } from './route.js';
 import { type Static, Type } from './schema.js';
 import { fromBase64, NewMessage, SEND_JSON_BYTES_MAX, toMessage } from './send_routes.js';
 import { acknowledge, settle } from './settle.js';
-import { OMISSION_NOTES } from './status_json.js';
+import { OMISSION_NOTES, Steps, stepsJson } from './status_json.js';
 
 const RECEIVE = { right: 'receive', on_queue: true, by_group: true } as const;
 const OK = { ok: true };
@@ -33,6 +33,7 @@ export const Received = Type.Object(
     attempt: Type.Integer({ description: '1 for the first delivery.' }),
     isolate: Type.Boolean({ description: 'The last two leases expired: run nothing beside this message.' }),
     last_attempt: Type.Boolean({ description: 'Whether a failure now makes a dead letter.' }),
+    steps: Type.Optional(Steps),
     keep_results: Type.Optional(
       Type.Boolean({ description: "Set if a client should store its handler's return value." }),
     ),
@@ -238,6 +239,7 @@ function receivedJson(message: ReceivedMessage, keeps_bytes: boolean): Static<ty
   json.isolate = message.isolate;
   json.last_attempt = message.last_attempt;
   if (message.keep_results) json.keep_results = true;
+  if (message.steps.length > 0) json.steps = stepsJson(message.steps);
   return json;
 }
 

@@ -23,6 +23,12 @@ const OTHER_FIELDS = Object.fromEntries(
   ),
 ) as Pick<typeof FIELD_SCHEMAS, Exclude<StoredField, (typeof PLACED_FIELDS)[number]>>;
 
+/** The schema of the workflow that spawned a message. */
+export const Parent = Type.Object(
+  { queue: Type.String(), group: Type.String(), id: Type.String() },
+  { description: 'The message whose workflow spawned this one.' },
+);
+
 /** The fields that every reply with a message has. */
 export const MESSAGE_FIELDS = {
   id: Type.String({ description: 'Stays the same through delays, retries, redrives and replays.' }),
@@ -38,6 +44,7 @@ export const MESSAGE_FIELDS = {
     dedup_id: Type.String(),
     ...OTHER_FIELDS,
     buffer_type: Type.Integer({ description: 'The compression of an item of a pub, if the body still has it.' }),
+    parent: Parent,
     origin: Type.Object(
       {
         queue: Type.String(),
@@ -73,7 +80,7 @@ export function fromJson(
 
 /** Converts a message, and keeps every byte of its body and headers. With `keeps_bytes`, `body` is not converted. */
 export function messageJson(message: Message, keeps_bytes = false): MessageJson {
-  const { id, body, key, headers, dedup_id, sent_at_ms, origin, buffer_type, priority, tenant } = message;
+  const { id, body, key, headers, dedup_id, sent_at_ms, origin, buffer_type, priority, tenant, parent } = message;
   const is_text = keeps_bytes || isUtf8(body);
   // `JSON.stringify` leaves out the properties that are undefined.
   // biome-ignore format: the fields share lines.
@@ -91,6 +98,7 @@ export function messageJson(message: Message, keeps_bytes = false): MessageJson 
   }
   // The stream has no negative numbers.
   if (buffer_type !== 0) json.buffer_type = keeps_bytes ? buffer_type >>> 0 : buffer_type;
+  if (parent !== undefined) json.parent = { queue: parent.queue, group: parent.group, id: parent.id };
   if (origin !== undefined) {
     const { queue, group, reason, attempts } = origin;
     json.origin = { queue, group, id: origin.id, reason, attempts, sent_at: formatInstant(origin.sent_at_ms) };

@@ -120,7 +120,7 @@ const rescheduleMessage = route({
   method: 'POST',
   url: '/v1/queues/:queue/messages/:id/reschedule',
   name: 'rescheduleMessage',
-  summary: 'Run a delayed or retrying message now, or move its time',
+  summary: 'Run a delayed, retrying or suspended message now, or move its time',
   access: ADMIN,
   params: MessageParams,
   body: Type.Object(
@@ -289,7 +289,9 @@ async function showMessage(
 
 function withStatusJson(stored: FoundMessage, groups: FoundMessage['groups']): Static<typeof MessageWithStatus> {
   const [message = stored] = decompressFitting([stored]);
-  return { ...messageJson(message), groups: groups.map(statusJson) };
+  const json = messageJson(message);
+  const { parent } = json;
+  return { ...json, groups: groups.map((each) => ({ ...statusJson(each), ...(parent && { parent }) })) };
 }
 
 function leaseGroups({ groups }: QueueEntry): string[] {

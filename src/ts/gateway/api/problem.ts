@@ -17,6 +17,8 @@ const QUEUE_STATUS: Readonly<Record<QueueErrorReason, number>> = {
   group_pushes: 409,
   defined_in_files: 409,
   lease_lost: 409,
+  message_finished: 409,
+  workflow_limit: 409,
   sequence_settled: 409,
   not_repeatable: 409,
   source_not_found: 404,

@@ -12,6 +12,7 @@ import { SEND_ROUTES } from './send_routes.js';
 import { SOURCE_ROUTES } from './source_routes.js';
 import { STORE_ROUTES } from './store_routes.js';
 import { WAITING_SEND_ROUTES } from './waiting_send_routes.js';
+import { WORKFLOW_ROUTES } from './workflow_routes.js';
 
 /** The routes that every gateway serves. */
 export const ROUTES: readonly Route[] = [
@@ -20,6 +21,7 @@ export const ROUTES: readonly Route[] = [
   ...SOURCE_ROUTES,
   ...LEASE_ROUTES,
   ...MESSAGE_ROUTES,
+  ...WORKFLOW_ROUTES,
   ...WAITING_SEND_ROUTES,
   ...GROUP_ROUTES,
   ...SCHEDULE_ROUTES,

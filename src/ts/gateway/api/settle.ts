@@ -7,8 +7,8 @@ import type { OperationCall } from './operation.js';
 import { ApiError } from './problem.js';
 import type { ReadMessage } from './send.js';
 
-/** A smaller ack does not wait for its turn among the sends of its queue. */
-const SMALL_BYTES_MAX = 64 * 1024;
+/** A smaller ack or spawn does not wait for its turn among the sends of its queue. */
+export const SMALL_BYTES_MAX = 64 * 1024;
 
 /** Acks that may store results and send messages. `Sent` is a message as the transport has decoded it. */
 export interface AckInput<Sent> {

@@ -13,6 +13,8 @@ const RETRYABLE = {
   defined_in_files: false,
   invalid_receipt: false,
   lease_lost: false,
+  message_finished: false,
+  workflow_limit: false,
   sequence_settled: false,
   not_repeatable: false,
   source_not_found: false,

@@ -16,7 +16,8 @@ import { BODY_BYTES_MAX, checkKey, DEFAULT_PRIORITY, HEADER_OVERHEAD_BYTES, HEAD
 type ForwardedField = 'body' | 'headers' | 'buffer_type' | FieldsWith<{ kept: 'forwarded' }>;
 
 /** What the record of a message holds. */
-export type StoredContent = Pick<QueueMessage, ForwardedField | StoredField | 'sent_at_ms' | 'origin'>;
+export type StoredContent = Pick<QueueMessage, ForwardedField | StoredField | 'sent_at_ms' | 'origin'> &
+  Partial<Pick<QueueMessage, 'parent'>>;
 
 /** The checks of a message so far. `Left` names the fields that they have not covered. */
 interface Checks<Left> {
@@ -106,10 +107,10 @@ function checkLevel4Fields({ dedup_id, dedup_mode, max_delay_ms = -1, retry }: I
 
 /** The content of the record of a new message. */
 export function storedCopy(message: QueueMessage, sent_at_ms: number): Init<QueueMessage> {
-  const { body, key, headers, dedup_id, priority, tenant } = message;
+  const { body, key, headers, dedup_id, priority, tenant, parent } = message;
   // biome-ignore format: the fields share a line.
   return {
-    body, key: key || undefined, headers, dedup_id: dedup_id || undefined, priority, tenant, sent_at_ms,
+    body, key: key || undefined, headers, dedup_id: dedup_id || undefined, priority, tenant, sent_at_ms, parent,
   } satisfies WithAll<StoredField>;
 }
 
@@ -132,29 +133,43 @@ export function readStored(
   id: string,
   sequence_number: number,
 ): StoredContent & { id: string; sequence_number: number } {
-  const { body, key, headers, dedup_id, sent_at_ms, origin, buffer_type, priority, tenant } = decode(
+  const { body, key, headers, dedup_id, sent_at_ms, origin, buffer_type, priority, tenant, parent } = decode(
     'QueueMessage',
     record,
   );
-  return { id, sequence_number, body, key, headers, dedup_id, sent_at_ms, origin, buffer_type, priority, tenant };
+  return {
+    id,
+    sequence_number,
+    body,
+    key,
+    headers,
+    dedup_id,
+    sent_at_ms,
+    origin,
+    buffer_type,
+    priority,
+    tenant,
+    parent,
+  };
 }
 
 /** Like `readStored`, with the lease. Spreading the result of that function would copy each property again. */
 export function readLeased(
-  { id: sequence_number, attempt, isolate, first_received_at_ms, keep_results, last_attempt, message }: LeasedMessage,
+  leased: LeasedMessage,
   id: string,
   receipt: string,
   lease_ms: number,
 ): ReturnType<typeof readStored> &
   Omit<LeasedMessage, 'id' | 'lease' | 'message'> & { receipt: string; lease_ms: number } {
-  const { body, key, headers, dedup_id, sent_at_ms, origin, buffer_type, priority, tenant } = decode(
+  const { id: sequence_number, attempt, isolate, first_received_at_ms, keep_results, last_attempt, steps } = leased;
+  const { body, key, headers, dedup_id, sent_at_ms, origin, buffer_type, priority, tenant, parent } = decode(
     'QueueMessage',
-    message,
+    leased.message,
   );
   // biome-ignore format: one line for the message, and one for its lease
   return {
-    id, sequence_number, body, key, headers, dedup_id, sent_at_ms, origin, buffer_type, priority, tenant,
-    receipt, lease_ms, attempt, isolate, first_received_at_ms, keep_results, last_attempt,
+    id, sequence_number, body, key, headers, dedup_id, sent_at_ms, origin, buffer_type, priority, tenant, parent,
+    receipt, lease_ms, attempt, isolate, first_received_at_ms, keep_results, last_attempt, steps,
   };
 }
 

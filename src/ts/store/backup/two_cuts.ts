@@ -57,6 +57,8 @@ export class TwoCutMachine extends StoreStateMachine {
     const { queue_uid, queue_id, install, close, send } = content;
     if (install !== undefined || close) super.apply(group, instance, [command]);
     if (result instanceof QueueError) return;
+    // The child's partition may have forgotten an outcome by its first cut.
+    if (content.children_ended ?? content.signal) super.apply(group, instance, [command]);
     repeatScheduleCommand(this.features(group), content, now);
     if (send === undefined) return;
     const state = this.features(group).partitions;

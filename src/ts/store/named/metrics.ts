@@ -5,6 +5,7 @@ import type { Account } from './memory/accounts.js';
 import type { MemoryBudget } from './memory/memory_budget.js';
 import type { NamedQueues } from './named_queues.js';
 import type { Partition } from './replicated/leases/partition.js';
+import type { Workflows } from './replicated/workflows/state.js';
 import { observeTimings } from './timing_metrics.js';
 
 type Kind = 'gauge' | 'counter';
@@ -71,6 +72,12 @@ const SCHEDULE_METRICS: readonly (readonly [Kind, string, 'count' | 'sent_runs' 
     'missed_runs',
     'Runs of schedules that an outage, an overlap or a full queue cost',
   ],
+];
+
+const WORKFLOW_METRICS: readonly (readonly [Kind, string, (workflows: Workflows) => number, string])[] = [
+  ['counter', 'steps_total', (each) => each.step_count, 'Steps that the workflows of a named queue have recorded'],
+  ['gauge', 'unfinished_children', (each) => each.spawned.unfinished_count, 'Spawned children without an outcome'],
+  ['counter', 'failed_children_total', (each) => each.failed_child_count, 'Spawned children that ended without an ack'],
 ];
 
 /** Registers the metrics. */
@@ -144,6 +151,13 @@ export function observeNamedQueues(metrics: ReplicaMetrics, { context, status, w
       }),
     ),
   );
+  for (const [kind, name, read, help] of WORKFLOW_METRICS) {
+    register(kind, `phxqueue_queue_${name}`, help, ['queue'], () =>
+      allStats().flatMap(([{ queue, control }]) =>
+        control?.workflows ? { series: queue.name, owner: `${queue.queue_uid}`, value: read(control.workflows) } : [],
+      ),
+    );
+  }
   observeTimings(metrics.registry, context);
   const tenants_help = 'Tenants that have messages in a lease group';
   register('gauge', 'phxqueue_group_tenants', tenants_help, ['queue', 'group'], () =>

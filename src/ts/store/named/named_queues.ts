@@ -29,6 +29,7 @@ import { StatusMethods } from './master/results/status_methods.js';
 import { ScheduleService } from './master/schedules/service.js';
 import { LeaseWatches } from './master/subscriptions/lease_watches.js';
 import { Subscriptions } from './master/subscriptions/subscriptions.js';
+import { WorkflowService } from './master/workflows/service.js';
 import { RecordReader } from './record_reader.js';
 import type { PartitionListener } from './replicated/leases/feature.js';
 import type { MessageSum } from './replicated/leases/message_ref.js';
@@ -59,6 +60,7 @@ export class NamedQueues implements PartitionListener {
   readonly #ticker: Ticker;
   readonly #compactor: Compactor;
   readonly #forwarder: Forwarder;
+  readonly #workflows: WorkflowService;
   readonly #copier: PubCopier;
   readonly #schedules: ScheduleService;
   /** The Paxos groups that this replica led at the last poll. */
@@ -87,6 +89,7 @@ export class NamedQueues implements PartitionListener {
     this.watches = watches;
     this.connection = connection;
     this.#forwarder = new Forwarder(context, connection, reader);
+    this.#workflows = new WorkflowService(this.#forwarder.tools, connection);
     this.status = new StatusMethods(context, this.#forwarder, reader, rates);
     this.#lease_watches = new LeaseWatches(context);
     this.#rates = rates;
@@ -115,6 +118,7 @@ export class NamedQueues implements PartitionListener {
       ...this.#keys.handlers,
       ...new PushMethods(context, this.#catalog).handlers,
       ...this.status.handlers,
+      ...this.#workflows.handlers,
       ...adminMethods(context, reader),
       ...sourceMethods(context),
       ...this.#schedules.handlers,
@@ -268,6 +272,7 @@ export class NamedQueues implements PartitionListener {
     const led = paxos_groups.filter((paxos_group) => this.#led.has(paxos_group));
     for (const partition of led.flatMap((paxos_group) => [...this.context.state(paxos_group).values()])) {
       this.#forwarder.sweep(partition);
+      this.#workflows.sweep(partition);
       this.#copier.check(partition);
       this.#schedules.check(partition);
     }

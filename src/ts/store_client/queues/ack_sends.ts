@@ -43,7 +43,7 @@ export async function bindSends(
   const with_level_4 = all.filter(({ message }) => usesLevel4(message));
   const lookUpRest = async (): Promise<void> => {
     for (const name of names) {
-      const target = await lookUp(catalog, name, options);
+      const target = await lookUpTarget(catalog, name, options, 'an ack');
       targets.set(name, target);
       if (target instanceof QueueError) continue;
       const messages = with_level_4.flatMap(({ queue, message }) => (queue === name ? message : []));
@@ -91,18 +91,24 @@ export function outOfOrderError(): QueueError {
   return new QueueError('queue_full', `${problem}: repeat the acks in the order of their messages`);
 }
 
-/** A cached entry may be that of a deleted queue with the same name, for which the messages would wait forever. */
-async function lookUp(
+/**
+ * Finds the queue for some waiting sends. It asks the catalog, because a cached entry may be that of a deleted queue with
+ * the same name, for which the messages would wait forever. `sender` is the subject of an error's message.
+ */
+export async function lookUpTarget(
   catalog: CatalogClient,
   name: string,
-  options: CallOptions = {},
+  options: CallOptions | undefined,
+  sender: string,
 ): Promise<QueueEntry | QueueError> {
   try {
     const queue = await catalog.getQueue(name, { ...options, timeout_ms: LOOKUP_MS }).catch((error: unknown) => {
       if (!hasReason(error, 'unavailable', 'overloaded')) throw error;
       return catalog.withQueue(name, options, async (cached) => cached);
     });
-    return queue.pub_id === 0 ? queue : new QueueError('defined_in_files', `an ack cannot send to the pub "${name}"`);
+    return queue.pub_id === 0
+      ? queue
+      : new QueueError('defined_in_files', `${sender} cannot send to the pub "${name}"`);
   } catch (error) {
     if (error instanceof QueueError) return error;
     throw error;

@@ -260,7 +260,8 @@ function isSameVersion(one: QueueEntry, other: QueueEntry): boolean {
   return one.cluster_id === other.cluster_id && one.queue_uid === other.queue_uid && one.version === other.version;
 }
 
-function leaseGroup(queue: QueueEntry, name: string): GroupEntry {
+/** Finds a lease group by its name. Throws QueueError. */
+export function leaseGroup(queue: QueueEntry, name: string): GroupEntry {
   checkName('group', name);
   const group = queue.groups.find((each) => each.name === name);
   if (group === undefined) {

@@ -22,6 +22,7 @@ import { Settler } from './settler.js';
 import { SourceClient } from './source_client.js';
 import { StatusClient } from './status_client.js';
 import { WaitingSendClient } from './waiting_send_client.js';
+import { WorkflowClient } from './workflow_client.js';
 
 /** Without a link, each watch occupies a connection, so watches get their own, larger pool. */
 const WATCH_CONNECTIONS_MAX = 16_384;
@@ -61,6 +62,8 @@ export class QueueClient {
   readonly admin: AdminClient;
   /** Shows what has happened to messages, waits for their outcomes, and runs failed ones again. */
   readonly status: StatusClient;
+  /** Records the steps of workflows, signals them, and lists their children. */
+  readonly workflows: WorkflowClient;
   /** Sends for durable sources, and shows and deletes them. */
   readonly sources: SourceClient;
   /** Lists and drops the messages that wait in one queue for another. */
@@ -103,6 +106,7 @@ export class QueueClient {
     this.#waiting = new QueueConnection({ rpc: watch_rpc, direct, topology, environment });
     this.status = new StatusClient(connection, this.#waiting, this.catalog);
     this.admin = new AdminClient(connection, this.catalog, this.status);
+    this.workflows = new WorkflowClient(connection, this.catalog);
     this.sources = new SourceClient(connection, this.catalog);
     this.waiting_sends = new WaitingSendClient(connection, this.catalog);
     this.schedules = new ScheduleClient(connection, this.catalog);

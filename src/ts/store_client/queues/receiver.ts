@@ -1,5 +1,5 @@
 import { PhxError } from '../../errors.js';
-import type { QueueEntry } from '../../protocol/messages.js';
+import type { JournalEntry, QueueEntry } from '../../protocol/messages.js';
 import { checkInteger } from '../../protocol/queues/errors.js';
 import {
   formatMessageId,
@@ -109,6 +109,8 @@ export interface ReceivedMessage extends Message {
   /** Whether the worker should store its handler's return value. */
   readonly keep_results: boolean;
   readonly first_received_at_ms: number;
+  /** The finished steps of the message's workflow. */
+  readonly steps: readonly JournalEntry[];
 }
 
 /** How long an aborted receive looks for leases that it may have taken. It is short, because its caller waits. */

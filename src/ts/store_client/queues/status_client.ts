@@ -260,7 +260,10 @@ export function requireId(queue: QueueEntry, id: string): MessageAddress {
 }
 
 /** The partition of a message, and the fields that name it there. */
-function locate(queue: QueueEntry, which: MessageSelector): { index: number; fields: ArgumentsOf<'FindMessage'> } {
+export function locate(
+  queue: QueueEntry,
+  which: MessageSelector,
+): { index: number; fields: ArgumentsOf<'FindMessage'> } {
   if (typeof which === 'string') {
     const { index, id } = requireId(queue, which);
     return { index, fields: { id } };

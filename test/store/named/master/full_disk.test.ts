@@ -3,6 +3,7 @@ import { randomBytes } from 'node:crypto';
 import test from 'ava';
 import { encode, type Init, type PartitionCommand } from '../../../../src/ts/protocol/messages.js';
 import { SettleAction } from '../../../../src/ts/protocol/queues/methods.js';
+import { StepKind } from '../../../../src/ts/protocol/queues/workflows.js';
 import { targetOf } from '../../../../src/ts/store/named/context.js';
 import type { Operation } from '../../../../src/ts/store/named/master/full_disk.js';
 import { encodeBury } from '../../../../src/ts/store/numbered/dead_letters/command.js';
@@ -67,6 +68,8 @@ test('after every command has been repeated on a full disk, a drain, a purge and
   await run(
     store.queues.context.apply(sender, 'ack_with_sends', { settlement: ack, send_counts: [1], sends: [WAITING_SEND] }),
   );
+  const [running] = await run(store.queues.context.apply(sender, 'lease', { max: 1, per_key: 1 }));
+  const workflow = { id: running?.id, lease: running?.lease };
   const removable = () => [
     store.partition('sender').waiting_sends.count,
     store.partition('sender').durable_sources.sequences.size,
@@ -103,6 +106,16 @@ test('after every command has been repeated on a full disk, a drain, a purge and
     purge_matching: [['store_full', () => ({ tenant_hash: 1, from: 1, before: 2 })]],
     cancel: [['store_full', () => UNKNOWN_ID]],
     abort: [['store_full', () => ({ id: UNKNOWN_ID, change: change() })]],
+    step: [
+      ['store_full', (round) => ({ ...workflow, name_hash: round, record: Buffer.alloc(2 * KIB) })],
+      ['store_full', (round) => ({ ...workflow, name_hash: round, record: Buffer.alloc(100) })],
+      ['store_full', () => ({ ...workflow, kind: StepKind.spawn, sends: [WAITING_SEND] })],
+    ],
+    signal: [['store_full', () => ({ id: UNKNOWN_ID, change: change() })]],
+    children_ended: [['store_full', () => ({ children: [{ number: UNKNOWN_ID }] })]],
+    notices_sent: [['no write', () => ({ target: WAITING_SEND, through: UNKNOWN_ID })]],
+    abort_children: [['store_full', () => ({ ids: [UNKNOWN_ID], reason: Buffer.from('r') })]],
+    release_journals: [['store_full', () => 1]],
     dead_letters: [
       ['no write', () => ({ change: change() })],
       ['store_full', () => ({ ids: [UNKNOWN_ID] })],
@@ -125,7 +138,7 @@ test('after every command has been repeated on a full disk, a drain, a purge and
   };
   const targetFor = (operation: string) => {
     if (operation === 'close') return closed;
-    if (operation === 'forwarded' || operation.endsWith('_source')) return sender;
+    if (operation === 'forwarded' || operation === 'step' || operation.endsWith('_source')) return sender;
     return operation === 'purge' || operation === 'install' ? targets.empty : targets.jobs;
   };
   for (const operation of Object.keys(cases) as Operation[]) {

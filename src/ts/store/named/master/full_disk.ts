@@ -19,6 +19,8 @@ import { FullDiskAllowance, fullDiskError, helpsToDrain } from './catalog/allowa
 const UNPACED_BYTES_MAX = 64 * 1024;
 /** After that, one command of each operation is admitted in this time. */
 const PACE_MS = 1_000;
+/** A step with a record up to this size is treated like a lease. */
+const SMALL_STEP_BYTES_MAX = 1_024;
 
 /** The name of an operation of a partition command. */
 export type Operation = Exclude<keyof PartitionCommand, 'queue_uid' | 'queue_id' | 'group_id'>;
@@ -62,6 +64,16 @@ const RULES: Rules = {
   cancel: () => 'paced',
   abort: () => 'paced',
   carry: () => 'carry',
+  // A workflow needs its steps to finish, but their values must not use up the space for leases.
+  step: ({ sends, record }) => (sends.length > 0 ? 'no' : record.length > SMALL_STEP_BYTES_MAX ? 'work' : 'paced'),
+  signal: () => 'change',
+  release_journals: () => 'change',
+  abort_children: () => 'paced',
+  children_ended: () => 'paced',
+  notices_sent({ target, through }, { partition }) {
+    const oldest = target && partition().control?.workflows?.children.from(target)?.notices.refs.first;
+    return oldest !== undefined && oldest.position <= through ? 'always' : { result: 0 };
+  },
   forwarded({ target, through }, { partition }) {
     const oldest = target && partition().waiting_sends.to(target)?.refs.first;
     return oldest !== undefined && oldest.position <= through ? 'always' : { result: 0 };

@@ -9,6 +9,7 @@ import type { Init, PartitionCommand, QueueEntry, SentMessage } from '../../../p
 import { QueueError } from '../../../protocol/queues/errors.js';
 import type { MemoryLimits } from '../../shared/replica_resources.js';
 import type { QueueContext } from '../context.js';
+import { areOwnChildren } from '../replicated/leases/append.js';
 import { LaneGroup } from '../replicated/leases/lanes/lane_group.js';
 import type { LeaseGroup } from '../replicated/leases/lease_group.js';
 import { DRAINING_LEASES_MAX, SEND_STATE_BYTES_MAX, STATE_WEIGHTS } from '../replicated/leases/limits.js';
@@ -30,6 +31,8 @@ interface Multiples {
 /** Leases stop later than sends, so that the workers of a full queue can still have many messages in flight. */
 const SEND: Multiples = { node: 4, paxos_group: 16 };
 const LEASE: Multiples = { node: 16, paxos_group: 32 };
+/** Children stop between the two, so that the workflows of a full queue can finish. */
+const CHILDREN: Multiples = { node: 8, paxos_group: 24 };
 /** Once full, a queue stays full until it falls below these lower limits, so that its state does not flap. */
 const RECOVERED: Multiples = { node: 3, paxos_group: 12 };
 /** Beyond each limit, this share of it is divided equally among the queues, so that a small queue always works. */
@@ -98,11 +101,24 @@ export class MemoryBudget {
     );
   }
 
+  /** Like `checkRoom`, with the higher limit for the children of a partition's workflows. */
+  checkRoomForChildren(partition: Partition, bytes = 0): void {
+    if (!this.#fits(partition, CHILDREN, bytes)) this.checkRoom(partition, bytes);
+  }
+
+  /** Like `checkRoom`, for a step or a signal. Those stop last, because a workflow frees its memory by finishing. */
+  checkRoomForStep(partition: Partition): void {
+    if (this.#fits(partition, LEASE, 0)) return;
+    if (this.#is_exhausted || !this.#context.state(this.#context.paxosGroupOf(partition)).has_space)
+      this.checkRoom(partition);
+  }
+
   /** Like `checkRoom`, and counts the messages until `endSend` is called with the result. */
   beginSend(partition: Partition, messages: readonly SentMessage[]): number {
     let bytes = messages.length * MESSAGE_BYTES;
     for (const { dedup_digest } of messages) if (dedup_digest.length > 0) bytes += STATE_WEIGHTS.dedup_id;
-    this.checkRoom(partition, bytes);
+    if (areOwnChildren(partition, messages)) this.checkRoomForChildren(partition, bytes);
+    else this.checkRoom(partition, bytes);
     this.#addPending(partition, bytes);
     return bytes;
   }
@@ -197,6 +213,11 @@ export class MemoryBudget {
     return this.limits.state_bytes_max * (1 - HISTORY_SHARE);
   }
 
+  get #is_exhausted(): boolean {
+    const { fixed_bytes, live_bytes } = this.accounts.total;
+    return fixed_bytes + live_bytes > EXHAUSTED * this.#live_bytes_max;
+  }
+
   /**
    * The most messages that a lease of a group may take. Without room, a group still gets its retries and a few new
    * messages, which is enough to drain it, but workers that fail cannot turn its whole backlog into retries.
@@ -205,7 +226,7 @@ export class MemoryBudget {
     if (this.#fits(partition, LEASE, 0)) return Number.POSITIVE_INFINITY;
     const { total } = this.accounts;
     const bytes_max = this.#live_bytes_max;
-    const is_exhausted = total.fixed_bytes + total.live_bytes > EXHAUSTED * bytes_max;
+    const is_exhausted = this.#is_exhausted;
     const share = Math.floor((bytes_max * GUARANTEED_SHARE) / (total.groups * RETRY_BYTES));
     const allowance = Math.min(DRAINING_LEASES_MAX, is_exhausted ? Math.max(DRAINING_LEASES_MIN, share) : Infinity);
     if (is_exhausted && dead.count >= allowance && total.dead_bytes > (EXHAUSTED - 1) * bytes_max) return 0;

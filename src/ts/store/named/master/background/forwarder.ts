@@ -13,6 +13,7 @@ import type { RecordReader } from '../../record_reader.js';
 import type { Partition } from '../../replicated/leases/partition.js';
 import { type Backlog, type BacklogTools, firstRefs, partitionKey } from '../forwarding/backlog.js';
 import { deadLetterBacklog } from '../forwarding/dead_letter_backlog.js';
+import { noticeBacklog } from '../forwarding/notice_backlog.js';
 import { returnBacklog } from '../forwarding/return_backlog.js';
 import { waitingSendBacklog } from '../forwarding/waiting_send_backlog.js';
 import { isRoutine, RETRY_PAUSE_MS } from './background.js';
@@ -49,7 +50,7 @@ interface Task {
 export class Forwarder {
   readonly #context: QueueContext;
   readonly #connection: QueueConnection;
-  readonly #tools: BacklogTools;
+  readonly tools: BacklogTools;
   readonly #warnings: ThrottledLogger;
   readonly #memory = new FairBudget<string>(MEMORY_LIMITS);
   /** By queue id. The partitions of a queue never move. */
@@ -65,24 +66,27 @@ export class Forwarder {
   constructor(context: QueueContext, connection: QueueConnection, reader: RecordReader) {
     this.#context = context;
     this.#connection = connection;
-    this.#tools = { context, reader, findQueue: this.#findQueue.bind(this), knownQueue: this.#knownQueue.bind(this) };
+    this.tools = { context, reader, findQueue: this.#findQueue.bind(this), knownQueue: this.#knownQueue.bind(this) };
     this.#warnings = new ThrottledLogger(context.options.logger);
   }
 
-  /** Starts moving the dead letters and waiting sends of a partition that this replica leads, if it has any. */
+  /** Starts moving the dead letters, waiting sends and notices of a partition that this replica leads, if it has any. */
   check(partition: Partition): void {
     if (partition.waiting_sends.count > 0) {
-      for (const to of partition.waiting_sends.targets()) this.#start(waitingSendBacklog(this.#tools, partition, to));
+      for (const to of partition.waiting_sends.targets()) this.#start(waitingSendBacklog(this.tools, partition, to));
+    }
+    for (const to of partition.control?.workflows?.children.senders.values() ?? []) {
+      if (to.notices.refs.count > 0) this.#start(noticeBacklog(this.tools, partition, to));
     }
     if (partition.settings.dead_letter_queue === '') return;
     for (const [group_id, { dead }] of partition.groups) {
-      if (dead.count > 0) this.#start(deadLetterBacklog(this.#tools, partition, group_id));
+      if (dead.count > 0) this.#start(deadLetterBacklog(this.tools, partition, group_id));
     }
   }
 
   /** Like `check`, and also continues a redrive whose request has failed, or whose master has changed. */
   sweep(partition: Partition): void {
-    if (partition.returning.count > 0) this.#start(returnBacklog(this.#tools, partition));
+    if (partition.returning.count > 0) this.#start(returnBacklog(this.tools, partition));
     this.check(partition);
   }
 
@@ -91,7 +95,7 @@ export class Forwarder {
    * each batch begins with the oldest message that has not been removed.
    */
   async returnAll(partition: Partition): Promise<void> {
-    const backlog = returnBacklog(this.#tools, partition);
+    const backlog = returnBacklog(this.tools, partition);
     while (this.#hasMessages(backlog)) await this.#forward(backlog, backlog.kind.batch_size_max);
   }
 
@@ -158,9 +162,9 @@ export class Forwarder {
       const refs = firstRefs((partition && backlog.refsIn(partition))?.from(0) ?? [], batch_size, BATCH_BYTES);
       if (partition === undefined || refs.length === 0) return;
       const { sends, removeThrough } = await backlog.read(partition, refs);
-      for (const { queue, index, request } of sends) {
+      for (const { method = 'Send', queue, index, request } of sends) {
         onStep?.(partitionKey(queue.queue_uid, index));
-        await this.#connection.callPartition('Send', { queue, index }, request, CALL_OPTIONS);
+        await this.#connection.callPartition(method, { queue, index }, request, CALL_OPTIONS);
       }
       onStep?.(backlog.id);
       await removeThrough(refs.at(-1)?.position ?? 0);

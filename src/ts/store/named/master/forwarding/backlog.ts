@@ -7,7 +7,7 @@ import type { MessageRef } from '../../replicated/leases/message_ref.js';
 import type { MessageTable } from '../../replicated/leases/message_table.js';
 import type { Partition } from '../../replicated/leases/partition.js';
 
-/** Messages of one partition that the forwarder moves in order: dead letters, waiting sends or returned messages. */
+/** What the forwarder moves from one partition in order: dead letters, waiting sends, returned messages or notices. */
 export interface Backlog {
   readonly kind: BacklogKind;
   /** Differs from the id of every other backlog of the store. */
@@ -36,11 +36,13 @@ export interface BacklogKind {
 
 /** The oldest messages of a backlog, ready to be sent. */
 export interface Batch {
-  /** One Send request for each target partition. */
+  /** One request for each target partition. */
   readonly sends: Iterable<{
+    /** @default 'Send' */
+    readonly method?: 'ReportChildren';
     readonly queue: QueueEntry;
     readonly index: number;
-    readonly request: ArgumentsOf<'Send'>;
+    readonly request: ArgumentsOf<'Send'> | ArgumentsOf<'ReportChildren'>;
   }>;
   /** Removes the messages up to a position from the backlog, once their targets have stored them. */
   removeThrough(position: number): Promise<unknown>;

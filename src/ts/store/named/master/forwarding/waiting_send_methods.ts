@@ -164,18 +164,19 @@ function checkSends(request: Pick<SettleRequest, 'send_counts' | 'sends'>, acks:
   checkArgument(total === sends.length, `the request needs ${total} sends`);
   let bytes = 0;
   for (const message of sends) {
-    bytes += checkSend(message, wall_ms);
+    bytes += checkWaitingSend(message, wall_ms);
     checkBatch(acks, bytes);
   }
 }
 
-/** Returns the size of the message. */
-function checkSend({ queue_uid, queue, partition, record }: ForwardedMessage, wall_ms: number): number {
+/** Checks a message that is to wait for another partition, and returns its size. Throws QueueError. */
+export function checkWaitingSend({ queue_uid, queue, partition, record }: ForwardedMessage, wall_ms: number): number {
   checkName('queue', queue);
   checkInteger('queue_uid', queue_uid, 1);
   checkInteger('partition', partition, 0, PARTITIONS_MAX - 1);
   checkInteger('the size of a record', record.length, 1, RECORD_BYTES_MAX);
   const message = decode('QueueMessage', record);
   checkInteger('deliver_at_ms', message.deliver_at_ms, 0, wall_ms + DELAY_MS_MAX);
+  checkArgument(message.parent === undefined, 'the store sets the parent of a message');
   return checkMessage(message);
 }

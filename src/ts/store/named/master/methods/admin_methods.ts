@@ -26,6 +26,7 @@ import type { PushMethod } from '../push/push_methods.js';
 import { messageNotFound } from '../results/reports.js';
 import type { StatusMethod } from '../results/status_methods.js';
 import type { ScheduleMethod } from '../schedules/service.js';
+import type { WorkflowMethod } from '../workflows/service.js';
 import type { CatalogMethod } from './catalog_methods.js';
 import type { SourceMethod } from './source_methods.js';
 import { cursorStats, partitionStats } from './stats.js';
@@ -40,6 +41,7 @@ type AdminMethod = Exclude<
   | ScheduleMethod
   | SourceMethod
   | WaitingSendMethod
+  | WorkflowMethod
   | 'Send'
   | 'Lease'
   | 'Subscribe'

@@ -23,6 +23,7 @@ import { hasJobsLevel } from '../jobs_level.js';
 import { detailsOf } from '../results/settlement.js';
 import { Timings } from '../results/timings.js';
 import type { Served, Subscriptions } from '../subscriptions/subscriptions.js';
+import { entriesOf, isFinished, readEntries } from '../workflows/journal_reader.js';
 import { currentLeases } from './current_leases.js';
 import type { RateLimits } from './rate_limits.js';
 import { reserveReply } from './reply_room.js';
@@ -78,16 +79,22 @@ export class Leasing {
     // A worker that has not waited was alive a moment ago.
     const may_have_vanished = request.confirms && request.waited_ms + waited_ms >= 1;
     const needs_confirmation = may_have_vanished && this.#context.unconfirmed.add(target, grants, lease_ms ?? 0);
-    const bytes = grants.reduce((sum, { length }) => sum + length, 0);
+    // Without the journal, a handler would repeat its finished steps.
+    if (group === undefined && grants.length > 0) this.#context.partition(target).group(target.group_id);
+    const workflows = group?.workflows;
+    const journals = group && workflows && grants.map(({ id }) => entriesOf(group, id).filter(isFinished));
+    const bytes = (journals ? [...grants, ...journals.flat()] : grants).reduce((sum, { length }) => sum + length, 0);
     const reading = reserveReply(caller, target, bytes).then(() => this.#reader.read(target.queue_id, grants));
-    const records = await reading.catch((error: unknown) => {
-      // The leases exist, and repeating the request returns them.
-      throw error instanceof QueueError ? new QueueError(error.reason, error.message, true) : error;
-    });
-    const keep_results = group?.settings.keep_results;
+    const records = await reading.catch(failWithLeases);
+    const steps = journals && (await readEntries(this.#reader, target.queue_id, journals).catch(failWithLeases));
     const messages = grants.map(({ id, lease, attempt, isolate, first_received_at_ms }, index) => {
       const last_attempt = group?.isLastAttempt(id, attempt);
-      return { id, lease, attempt, isolate, first_received_at_ms, keep_results, last_attempt, message: records[index] };
+      const keep_results = group?.settings.keep_results || workflows?.children.sharesResult(id, target.group_id);
+      // biome-ignore format: the fields share lines.
+      return {
+        id, lease, attempt, isolate, first_received_at_ms, keep_results, last_attempt,
+        message: records[index], steps: steps?.[index],
+      };
     });
     const [available, next_priority] = [this.#watches.availableNow(target), this.#watches.nextPriority(target)];
     return { messages, available, lease_ms, waited_ms: Math.floor(waited_ms), needs_confirmation, next_priority };
@@ -241,4 +248,9 @@ export class Leasing {
     this.#rate_limited.delete(attempt);
     return grants;
   }
+}
+
+/** The leases exist although their messages could not be read, and repeating the request returns them. */
+function failWithLeases(error: unknown): never {
+  throw error instanceof QueueError ? new QueueError(error.reason, error.message, true) : error;
 }

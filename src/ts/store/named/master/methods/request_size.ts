@@ -17,6 +17,7 @@ const HEADER_TAG = 3 * 8 + WireType.BYTES;
 /** The tags of `SettleRequest.settlement`, `Settlement.results` and `SettleRequest.sends`. */
 const SETTLEMENT_TAG = 2 * 8 + WireType.BYTES;
 const RESULT_TAG = 32 * 8 + WireType.BYTES;
+/** The children of a spawn and the outcomes of children have this tag too. */
 const ACK_SEND_TAG = 72 * 8 + WireType.BYTES;
 
 /**
@@ -31,7 +32,7 @@ export function checkRequestSize(method: QueueMethod, body: Uint8Array): number 
   while (reader.pos < reader.end) {
     const start = reader.pos;
     const tag = reader.tag();
-    if (method === 'Settle' && tag === ACK_SEND_TAG) {
+    if (method !== 'Send' && tag === ACK_SEND_TAG) {
       messages += 1;
       checkBatch(Math.ceil(messages / ACK_SENDS_MAX));
       reader.skip(tag);

@@ -5,6 +5,7 @@ import { DELAY_MS_MAX } from '../../../../protocol/limits.js';
 import {
   encode,
   type Init,
+  type MessageParent,
   type QueueMessage,
   type QueueTarget,
   type SendCommand,
@@ -67,6 +68,7 @@ async function send(
   const { wall_ms } = context.now(context.paxosGroupOf(target));
   const prepared = messages.map((message, index) => {
     const sequence = sequences[index] ?? 0;
+    if (message.parent !== undefined) checkChild(context, partition, message.parent, waiting_source);
     if (source === '') return prepareNew(partition, message, sequence, wall_ms);
     return prepare(partition, forwardedCopy(message, message.origin, wall_ms), sequence);
   });
@@ -97,6 +99,16 @@ async function send(
   }
 }
 
+function checkChild(context: QueueContext, partition: Partition, parent: MessageParent, waiting_source: string): void {
+  checkArgument(
+    waiting_source === `${parent.queue_uid}/${parent.partition}/0`,
+    'the store sets the parent of a message',
+  );
+  checkControlLevel(context, context.paxosGroupOf(partition), 'a child of a workflow');
+  // A child whose group is missing counts as lost, so it must wait for a group that is still being created.
+  if (parent.child_group_id > partition.queue.last_group_id) partition.group(parent.child_group_id);
+}
+
 /** Turns a message into the part of a send command that stores it without delay or deduplication. */
 export function prepare({ queue }: Partition, message: Init<QueueMessage>, sequence: number): SentMessage {
   const { key = '', tenant = '', priority = DEFAULT_PRIORITY } = message;
@@ -113,6 +125,7 @@ export function prepare({ queue }: Partition, message: Init<QueueMessage>, seque
     max_delay_ms: -1,
     retry: undefined,
     schedule: '',
+    parent: undefined,
   };
 }
 
@@ -196,6 +209,7 @@ export function prepareNew(
   if (isDedupMode(dedup_mode)) prepared.dedup_mode = DedupMode[dedup_mode];
   prepared.max_delay_ms = message.max_delay_ms;
   prepared.retry = message.retry;
+  if (message.parent !== undefined) prepared.parent = { ...message.parent, group: '', id: '', blocked_keys: [] };
   if (message.origin !== undefined && partition.shared !== null) {
     checkKey('schedule', message.origin.schedule);
     prepared.schedule = message.origin.schedule;

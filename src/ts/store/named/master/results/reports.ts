@@ -2,7 +2,14 @@
  * This folder serves what has happened to messages: their status, errors and results, the waits for an outcome, and the
  * changes that an operator makes because of them. This file turns a status into the element of a reply.
  */
-import type { Init, MessageDetails, QueueTarget, StoredMessage } from '../../../../protocol/messages.js';
+import type {
+  ChildCounts,
+  Init,
+  JournalDetails,
+  MessageDetails,
+  QueueTarget,
+  StoredMessage,
+} from '../../../../protocol/messages.js';
 import { QueueError } from '../../../../protocol/queues/errors.js';
 import type { QueueContext } from '../../context.js';
 import type { RecordReader } from '../../record_reader.js';
@@ -23,6 +30,7 @@ export interface Report {
   readonly status: MessageStatus;
   /** What only the master knows. */
   readonly local: Init<Pick<MessageDetails, 'waiting_for' | 'worker' | 'progress'>>;
+  readonly children: ChildCounts | undefined;
 }
 
 /** Makes reports, and reads their texts from the log. */
@@ -45,7 +53,9 @@ export class Reporter {
     } else if (group !== undefined && status.waiting_for === 'worker' && this.#rates.throttledMs(group) > 0) {
       local = { waiting_for: 'rate' };
     }
-    return { group_id: group?.entry.group_id ?? 0, status, local };
+    const parent = group?.workflows?.parentOf(group, status.ref.id);
+    const children = parent && { total: parent.total, acknowledged: parent.acknowledged, failed: parent.failed };
+    return { group_id: group?.entry.group_id ?? 0, status, local, children };
   }
 
   /** Reports on a message in every group. There is no report if the partition does not have the message. */
@@ -59,6 +69,7 @@ export class Reporter {
     { queue_id }: Pick<QueueTarget, 'queue_id'>,
     reports: readonly Report[],
     with_record: number,
+    journals: readonly (Init<JournalDetails> | undefined)[] = [],
   ): Promise<Init<StoredMessage>[]> {
     const bodies = reports.slice(0, with_record).map(({ status }) => status.ref);
     const locations = [...bodies, ...reports.flatMap(({ status }) => textsOf(status))];
@@ -66,7 +77,7 @@ export class Reporter {
     const contents = new Map(locations.map((location, at) => [location, records[at] ?? new Uint8Array(0)]));
     const errorAt = (location: RecordLocation | null): string =>
       location === null ? LEASE_EXPIRED : Buffer.from(contents.get(location) ?? []).toString();
-    return reports.map(({ group_id, status, local }, at) => {
+    return reports.map(({ group_id, status, local, children }, at) => {
       const { state, ref, outcome, waiting_for, due_ms, failures, errors_omitted, note, reason = null } = status;
       const errors = failures.map(({ attempt, at_ms, location }) => ({ attempt, at_ms, reason: errorAt(location) }));
       const { abort_requested, replaced_by, started_ms, finished_ms } = status;
@@ -87,6 +98,8 @@ export class Reporter {
           errors_omitted,
           result_note: note,
           result,
+          children,
+          journal: journals[at],
           ...control,
           ...local,
         },

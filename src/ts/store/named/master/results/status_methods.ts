@@ -23,6 +23,7 @@ import { listMessages } from '../methods/browse.js';
 import type { RateLimits } from '../methods/rate_limits.js';
 import { reserveReply } from '../methods/reply_room.js';
 import { dedupDigest } from '../methods/send.js';
+import { selectJournals } from '../workflows/journal_reader.js';
 import { removeMatchingDead } from './dead_letter_search.js';
 import { OutcomeWaits } from './outcome_waits.js';
 import { messageNotFound, type Report, Reporter, textsOf } from './reports.js';
@@ -46,19 +47,21 @@ export class StatusMethods {
   readonly waits: OutcomeWaits;
   readonly #context: QueueContext;
   readonly #reporter: Reporter;
+  readonly #reader: RecordReader;
 
   constructor(context: QueueContext, forwarder: Forwarder, reader: RecordReader, rates: RateLimits) {
     const reporter = new Reporter(context, reader, rates);
     this.#context = context;
     this.#reporter = reporter;
+    this.#reader = reader;
     this.waits = new OutcomeWaits(context, reporter);
     this.handlers = {
       FindMessage: (target, request, caller) => {
-        const id = this.#idOf(target, request);
+        const id = idOfRequest(context, target, request);
         return this.#reply(target, reporter.reportAll(context.partition(target), id), caller);
       },
       AwaitMessage: async (target, request, caller) => {
-        const reports = await this.waits.wait(target, this.#idOf(target, request), request.wait_ms, caller);
+        const reports = await this.waits.wait(target, idOfRequest(context, target, request), request.wait_ms, caller);
         return this.#reply(target, reports, caller);
       },
       ListMessages: (target, request) => listMessages(context, reader, reporter, target, request),
@@ -73,29 +76,20 @@ export class StatusMethods {
     };
   }
 
-  #idOf(target: QueueTarget, request: MessageRequest): number {
-    if (request.dedup_id === '') return request.id;
-    for (const field of ['dedup_id', 'key', 'tenant'] as const) checkKey(field, request[field]);
-    const partition = this.#context.partition(target);
-    const { settings, queue } = partition;
-    const { wall_ms } = this.#context.now(this.#context.paxosGroupOf(target));
-    const ids = idsWithDigest(partition, dedupDigest(partition, request), wall_ms);
-    const id = ids.length > 1 ? (ids.find((each) => partition.isUnsettled(each)) ?? ids[0]) : ids[0];
-    if (id !== undefined) return id;
-    const problem = `queue "${queue.name}" has stored no message with this dedup_id in the last ${settings.dedup_window_ms} ms`;
-    throw new QueueError('message_not_found', `${problem}: check the message's key and tenant, or use its id`);
-  }
-
   async #reply(target: QueueTarget, reports: readonly Report[], caller: RpcCaller): Promise<Init<MessagesResponse>> {
     const [first] = reports;
     if (first === undefined) throw messageNotFound(this.#context.partition(target));
     const locations = [first.status.ref, ...reports.flatMap(({ status }) => textsOf(status))];
+    const groups = reports.map(({ group_id }) => this.#context.find(target)?.groups.get(group_id));
+    const journals = selectJournals(groups, first.status.ref.id);
     await reserveReply(
       caller,
       target,
-      locations.reduce((sum, { length }) => sum + length, 0),
+      locations.reduce((sum, { length }) => sum + length, journals.bytes),
     );
-    return { messages: await this.#reporter.read(target, reports, 1) };
+    return {
+      messages: await this.#reporter.read(target, reports, 1, await journals.read(this.#reader, target.queue_id)),
+    };
   }
 
   /** Resolves to the status of the message afterwards. */
@@ -135,4 +129,22 @@ export class StatusMethods {
     if (this.#reporter.reportAll(partition, id).length === 0) throw messageNotFound(partition);
     return context.apply(target, 'reschedule', { id, due_ms: deliver_at_ms || wall_ms + delay_ms, change: record });
   }
+}
+
+/** The id of the message that a request names. Throws QueueError. */
+export function idOfRequest(
+  context: QueueContext,
+  target: QueueTarget,
+  request: Pick<MessageRequest, 'id' | 'dedup_id' | 'key' | 'tenant'>,
+): number {
+  if (request.dedup_id === '') return request.id;
+  for (const field of ['dedup_id', 'key', 'tenant'] as const) checkKey(field, request[field]);
+  const partition = context.partition(target);
+  const { settings, queue } = partition;
+  const { wall_ms } = context.now(context.paxosGroupOf(target));
+  const ids = idsWithDigest(partition, dedupDigest(partition, request), wall_ms);
+  const id = ids.length > 1 ? (ids.find((each) => partition.isUnsettled(each)) ?? ids[0]) : ids[0];
+  if (id !== undefined) return id;
+  const problem = `queue "${queue.name}" has stored no message with this dedup_id in the last ${settings.dedup_window_ms} ms`;
+  throw new QueueError('message_not_found', `${problem}: check the message's key and tenant, or use its id`);
 }

@@ -46,6 +46,8 @@ export const ROW_BYTES = 120;
 const POSTPONED = 0x100;
 /** The bit of the field `state` that marks a message in flight whose ack was refused, from feature level 4. */
 const ACK_REFUSED = 0x200;
+/** The bit of the field `state` that marks a waiting workflow, from feature level 4. */
+const SUSPENDED = 0x400;
 const PAGE_ROWS = 32;
 const PAGE_BYTES = PAGE_ROWS * ROW_BYTES;
 /** A pool of empty pages. Without it, a group whose workers keep up would allocate new pages for every batch. */
@@ -117,7 +119,7 @@ export class DeliveryRows {
   }
 
   state(row: number): DeliveryState {
-    return (this.uint(row, RowField.state) & ~(POSTPONED | ACK_REFUSED)) as DeliveryState;
+    return (this.uint(row, RowField.state) & ~(POSTPONED | ACK_REFUSED | SUSPENDED)) as DeliveryState;
   }
 
   /** Sets the state, and clears the marks of the old one. An extension of a lease is no change of state. */
@@ -253,6 +255,15 @@ export class Delivery {
 
   set is_postponed(value: boolean) {
     this.#rows.setUint(this.row, RowField.state, this.state | (value ? POSTPONED : 0));
+  }
+
+  /** Whether the message is in backoff because its workflow waits. The next change of state clears this. */
+  get is_suspended(): boolean {
+    return (this.#rows.uint(this.row, RowField.state) & SUSPENDED) !== 0;
+  }
+
+  set is_suspended(value: boolean) {
+    this.#rows.setUint(this.row, RowField.state, this.state | (value ? SUSPENDED : 0));
   }
 
   /** Whether an ack of the current lease was refused because of its sends. */

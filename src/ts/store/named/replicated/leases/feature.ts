@@ -21,6 +21,7 @@ import type { StoreStateMachine } from '../../../state/state_machine.js';
 import { startAtFloor } from '../counter_floor.js';
 import { type AckOutcomes, ackWithSends } from '../forwarding/ack_with_sends.js';
 import { applyScheduleCommand, applyScheduledSend } from '../schedules/apply.js';
+import { abortChildren, applySignal, applyStep, countChildren, type StepResult } from '../workflows/apply.js';
 import { appendMessages } from './append.js';
 import { type CommandContext, NAMED_QUEUES_LEVEL, PARTITION_FORMAT, type StampedCommand } from './command.js';
 import { grantLeases, type LeaseGrant } from './grant.js';
@@ -45,12 +46,18 @@ export interface PartitionResults {
   readonly ack_with_sends: AckOutcomes;
   readonly tick: Expired;
   readonly purge_matching: Purged;
+  readonly step: StepResult;
+  readonly release_journals: null;
   /** 1 if the command created a schedule. */
   readonly schedule: number;
   /** The others give the number of affected messages. */
   readonly dead_letters: number;
   readonly reschedule: number;
   readonly abort: number;
+  readonly signal: number;
+  readonly children_ended: number;
+  readonly notices_sent: number;
+  readonly abort_children: number;
   readonly returns: number;
   readonly replay: number;
   readonly purge: number;
@@ -146,6 +153,7 @@ function applyStamped(
         command.purge ??
         command.reschedule ??
         command.abort ??
+        command.signal ??
         command.returns ??
         command.dead_letters ??
         command.forget_source ??
@@ -185,6 +193,16 @@ function applyToPartition(
   if (forget_source !== undefined) return Number(partition.durable_sources.sequences.delete(forget_source.id));
   if (command.returns !== undefined) return applyReturn(partition, command.returns, now);
   if (command.abort !== undefined) return abort(partition, command.group_id, command.abort, now);
+  const { step, signal, children_ended, notices_sent, abort_children, release_journals } = command;
+  if (step !== undefined) return applyStep(partition, partition.laneGroup(command.group_id), step, now);
+  if (signal !== undefined) return applySignal(partition, signal, now);
+  if (children_ended !== undefined) return countChildren(partition, children_ended, now);
+  if (notices_sent !== undefined) return partition.control?.workflows?.children.removeNotices(notices_sent) ?? 0;
+  if (abort_children !== undefined) return abortChildren(partition, abort_children, now);
+  if (release_journals !== 0) {
+    partition.control?.workflows?.releaseJournals(release_journals);
+    return null;
+  }
   if (reschedule !== undefined) {
     const groups = command.group_id === 0 ? partition.groups.values() : [partition.group(command.group_id)];
     return partition.reschedule(reschedule.id, reschedule.due_ms, groups, now);

@@ -80,8 +80,8 @@ export class LeaseReply {
   }
 
   /** Whether the reply has space for a message, of which `expiries` leases in a row have expired. */
-  admits({ length }: MessageRef, expiries: number): boolean {
-    return this.grants.length === 0 || (!isIsolated(expiries) && this.#bytes + length <= BATCH_BYTES_MAX);
+  admits(ref: MessageRef, expiries: number): boolean {
+    return this.grants.length === 0 || (!isIsolated(expiries) && this.#bytes + this.#sizeOf(ref) <= BATCH_BYTES_MAX);
   }
 
   /** Leases a message that the reply admits. */
@@ -96,9 +96,13 @@ export class LeaseReply {
     group.unsettled.setState(delivery, DeliveryState.IN_FLIGHT, this.deadline_ms);
     if (this.request !== '') group.unsettled.joinBatch(delivery, this.request);
     this.grants.push(toGrant(delivery, ref));
-    this.#bytes += ref.length;
+    this.#bytes += this.#sizeOf(ref);
     if (isIsolated(delivery.expiries)) this.#max = 0;
     if (this.#per_key > 1) this.#granted_by_key.set(ref.key_hash, (this.#granted_by_key.get(ref.key_hash) ?? 0) + 1);
+  }
+
+  #sizeOf({ id, length }: MessageRef): number {
+    return length + (this.#group.workflows?.journals.replyBytes(this.#group, id) ?? 0);
   }
 }
 

@@ -1,4 +1,5 @@
 /** A partition's history: the messages that all groups have settled, kept for replays and for status queries. */
+import { PositionSet } from './collections/position_set.js';
 import { RECORD_OVERHEAD_BYTES, STEP_MESSAGES_MAX } from './limits.js';
 import { type MessageRef, MessageSum } from './message_ref.js';
 import type { Partition } from './partition.js';
@@ -22,12 +23,12 @@ export function historySum({ messages, history_end, shared }: Partition): Messag
   return sum;
 }
 
-/** The estimated log space of a partition's history, with its results and errors. */
+/** The estimated log space of a partition's history, with its results, errors and journals. */
 export function historyBytes(partition: Partition): number {
   let bytes = logBytes(historySum(partition));
   if (bytes === 0) return 0;
   for (const { outcomes, unsettled } of partition.shared?.groups ?? []) bytes += outcomes.historyBytes(unsettled.count);
-  return bytes;
+  return bytes + (partition.control?.workflows?.journals.ended_bytes ?? 0);
 }
 
 /** The oldest message of the history, if it became ready at or before `through_ms`. */
@@ -38,6 +39,25 @@ export function oldestInHistory(partition: Partition, through_ms = Number.POSITI
   return ref !== undefined && ref.position < history_end && ref.time_ms <= through_ms ? ref : undefined;
 }
 
+/** Whether a tick would remove history that is older than `history_ms`, or stop keeping a finished workflow. */
+export function hasOldHistory(partition: Partition, wall_ms: number): boolean {
+  const through_ms = wall_ms - partition.settings.history_ms;
+  const kept = partition.control?.workflows?.history;
+  if (kept === undefined) return oldestInHistory(partition, through_ms) !== undefined;
+  const [oldest] = removable(partition, through_ms);
+  return kept.oldest_ms <= through_ms || (oldest !== undefined && oldest.position < partition.history_end);
+}
+
+/** From level 3 on: the history up to a time, without the workflows that are kept because they ended later. */
+function removable(
+  { messages, shared, control }: Partition,
+  through_ms = Number.POSITIVE_INFINITY,
+): Iterable<MessageRef> {
+  const kept = control?.workflows?.history.positions;
+  if (shared === null || (messages.first?.time_ms ?? 0) > through_ms) return [];
+  return messages.outside(kept?.count ? new PositionSet().addAll(shared.held).addAll(kept) : shared.held, through_ms);
+}
+
 /** Removes some of the history that is older than `history_ms` or exceeds `bytes_max`. -1 means no limit on the size. */
 export function trimHistory(partition: Partition, bytes_max: number, wall_ms: number, steps: Steps): void {
   const { messages, settings, history_end, shared } = partition;
@@ -46,12 +66,20 @@ export function trimHistory(partition: Partition, bytes_max: number, wall_ms: nu
     trimFront(partition, bytes_max, through_ms);
     return;
   }
+  const workflows = partition.control?.workflows;
+  workflows?.history.release(through_ms);
   if (shared.held.count === messages.count) return;
   let excess_bytes = bytes_max < 0 ? 0 : historyBytes(partition) - bytes_max;
-  for (const ref of messages.outside(shared.held, excess_bytes > 0 ? undefined : through_ms)) {
+  if (workflows && excess_bytes > 0) {
+    const [oldest] = removable(partition);
+    const is_history = oldest !== undefined && oldest.position < history_end;
+    workflows.history.release(is_history ? oldest.time_ms : wall_ms);
+  }
+  for (const ref of removable(partition, excess_bytes > 0 ? undefined : through_ms)) {
     if (ref.position >= history_end || (excess_bytes <= 0 && ref.time_ms > through_ms) || !steps.take(TRIM_COST))
       return;
-    const outcome_bytes = shared.remove(ref);
+    const journal_bytes = workflows?.journals.ended_bytes ?? 0;
+    const outcome_bytes = shared.remove(ref) + journal_bytes - (workflows?.journals.ended_bytes ?? 0);
     if (outcome_bytes > 0) steps.take();
     excess_bytes -= ref.length + RECORD_OVERHEAD_BYTES + outcome_bytes;
   }

@@ -1,5 +1,6 @@
 import type { GroupEntry, QueueSettings } from '../../../../protocol/messages.js';
 import type { SectionReader, SectionWriter } from '../../../shared/sections.js';
+import type { Workflows } from '../workflows/state.js';
 import type { CommandContext } from './command.js';
 import type { GroupControl } from './control/group_control.js';
 import type { JobControl, Retries } from './control/job_control.js';
@@ -53,6 +54,11 @@ export abstract class LeaseGroup {
     this.source = source;
     this.entry = entry;
     this.settings = settings;
+  }
+
+  /** The workflows of the group's partition. Null until a command has needed them. */
+  get workflows(): Workflows | null {
+    return this.source.control?.workflows ?? null;
   }
 
   get backlog_count(): number {
@@ -183,7 +189,7 @@ export abstract class LeaseGroup {
     this.dead.remove(ref.position);
     this.reasons.remove(ref.position);
     if (redrive) this.enterAgain(ref, wall_ms);
-    else this.source.control?.deadLetterDropped(ref.id);
+    else this.source.control?.deadLetterDropped(this, ref.id);
   }
 
   /** Adds a message that this group has had before to the end of its backlog, with its id and no attempts. */

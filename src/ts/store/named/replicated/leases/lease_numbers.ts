@@ -7,6 +7,8 @@ export const LOST = 0;
 
 /** The ending of a lease that expired or was withdrawn, and whose message was aborted. An ack still applies. */
 export const ABORTED = 5;
+/** The ending of a lease whose workflow has begun to wait. */
+export const SUSPENDED = 6;
 /** The bit of the encoded count that announces the number of skipped lease numbers. */
 const HAS_SKIPPED = 2 ** 31;
 

@@ -5,8 +5,9 @@ import { type MessageRef, MessageSum, REF_BYTES, RefField } from './message_ref.
 import { CHUNK_REFS_MAX, LANE_BYTES, RefChunk } from './ref_chunk.js';
 
 /**
- * Identifies a collection of references within a partition, in CARRY commands. All but the first two and the last
- * belong to a group. The tables of errors have the numbers from `ERRORS` on.
+ * Identifies a collection of references within a partition, in CARRY commands. Those from `UNSETTLED` to `ABORTS`
+ * belong to a group. The tables of errors have the numbers from `ERRORS` on. A table of notices has the number `NOTICES`
+ * plus the index of the parents' partition, and the uid of their queue in place of a group.
  */
 export const TableId = {
   MESSAGES: 1,
@@ -20,6 +21,8 @@ export const TableId = {
   ABORTS: 30,
   RETURNING: 50,
   WAITING_SENDS: 70,
+  JOURNALS: 80,
+  NOTICES: 1_000,
 } as const;
 
 /** The bit of the encoded count that announces the lanes. */

@@ -22,7 +22,8 @@ const ENDINGS = ['acknowledged', 'dead_lettered', 'expired', 'open'] as const;
 /** The field `lane` of a summary is the sum of its ending, its note times 16, and this bit if it lacks errors. */
 const ERRORS_OMITTED = 0x100;
 const ENDING_CODES = 16;
-const NO_RECORD: RecordLocation = { instance: Number.POSITIVE_INFINITY, offset: 0, length: 0, checksum: 0 };
+/** The location in a row that refers to no record. */
+export const NO_RECORD: RecordLocation = { instance: Number.POSITIVE_INFINITY, offset: 0, length: 0, checksum: 0 };
 
 /** The last thing that has happened to a message in a group. */
 export interface Summary extends Details {

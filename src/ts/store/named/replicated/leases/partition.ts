@@ -138,13 +138,17 @@ export class Partition implements MessageSource {
     return this.control;
   }
 
+  /** The references to a message in the table. One that was neither delayed nor redriven needs no search. */
+  copiesOf(id: number): MessageRef[] {
+    const usual = this.shared?.first_copies.hasCopy(id) === false ? this.messages.get(id) : undefined;
+    return usual?.id === id ? [usual] : this.messages.withId(id);
+  }
+
   /** Whether a group has yet to settle a message. A dead letter is settled. Without groups, the first one will get it. */
   isUnsettled(id: number): boolean {
-    const { delayed, messages, groups, control } = this;
+    const { delayed, groups, control } = this;
     if (delayed.table.firstWithId(id) !== undefined) return true;
-    // A send asks this for each of its messages, and a search takes longer as the history grows.
-    const usual = this.shared?.first_copies.hasCopy(id) === false ? messages.get(id) : undefined;
-    const copies = usual?.id === id ? [usual] : messages.withId(id);
+    const copies = this.copiesOf(id);
     if (groups.size === 0) {
       const isOver = (position: number): boolean =>
         Boolean(control?.aborted.has(position) || control?.replaced.has(position));
@@ -193,7 +197,8 @@ export class Partition implements MessageSource {
       this.groups.set(entry.group_id, group);
     }
     for (const deleted of earlier.values()) if (deleted instanceof LaneGroup) deleted.dropAll();
-    if ([...earlier.values()].some(({ dead }) => dead.count > 0)) this.control?.startSweep();
+    if ([...earlier.values()].some(({ dead, workflows }) => dead.count > 0 || workflows !== null))
+      this.control?.startSweep();
     this.#listLaneGroups();
   }
 
@@ -281,14 +286,17 @@ export class Partition implements MessageSource {
       return 1;
     }
     let count = 0;
-    for (const { unsettled } of groups) {
+    for (const group of groups) {
+      const { unsettled } = group;
       const delivery = unsettled.get(id);
       if (delivery?.state !== DeliveryState.BACKOFF) continue;
-      const { is_postponed } = delivery;
+      const { is_postponed, is_suspended } = delivery;
+      if (is_suspended) group.workflows?.journals.moveDeadline(group, id, Math.max(due_ms, now.wall_ms));
       if (due_ms <= now.wall_ms) unsettled.setState(delivery, DeliveryState.WAITING);
       else {
         unsettled.setState(delivery, DeliveryState.BACKOFF, now.clock_ms + due_ms - now.wall_ms);
-        delivery.is_postponed = is_postponed;
+        if (is_suspended) delivery.is_suspended = true;
+        else delivery.is_postponed = is_postponed;
       }
       count += 1;
     }
@@ -309,6 +317,7 @@ export class Partition implements MessageSource {
     yield { table: TableId.DELAYED, group_id: 0, refs: this.delayed.table };
     if (this.returning.count > 0) yield { table: TableId.RETURNING, group_id: 0, refs: this.returning };
     if (this.waiting_sends.count > 0) yield { table: TableId.WAITING_SENDS, group_id: 0, refs: this.waiting_sends };
+    if (this.control?.workflows) yield* this.control.workflows.tables();
     for (const [group_id, group] of this.groups)
       for (const [table, refs] of group.tables()) yield { table, group_id, refs };
   }

@@ -11,7 +11,7 @@ import type { Retries } from './control/job_control.js';
 import { type Delivery, DeliveryState } from './delivery.js';
 import { mix } from './digests.js';
 import type { LeaseGroup } from './lease_group.js';
-import { ABORTED } from './lease_numbers.js';
+import { ABORTED, SUSPENDED } from './lease_numbers.js';
 import { type Details, NO_DETAILS } from './outcomes.js';
 
 /** The longest wait before a retry is this multiple of the shortest. */
@@ -87,6 +87,19 @@ export function settleLeases(
     }
     return true;
   });
+}
+
+/** Ends a lease as a release does, and keeps the message in backoff until `due_ms` or until something wakes it. */
+export function suspend(group: LeaseGroup, delivery: Delivery, due_ms: number): void {
+  const aborted = group.control?.abortedFrom(delivery);
+  group.endLease(delivery, SUSPENDED);
+  withdrawSuccessors(group, delivery);
+  revokeSuccessors(group, delivery, SettleAction.RELEASE);
+  delivery.attempts -= 1;
+  delivery.expiries = 0;
+  group.unsettled.setState(delivery, DeliveryState.BACKOFF, due_ms);
+  delivery.is_suspended = true;
+  endAborted(group, aborted);
 }
 
 /** Ends the leases and backoffs that are due. A message whose lease has expired is ready again at once. */

@@ -1,5 +1,6 @@
 /** Derives the status of a message from the replicated state. It changes nothing. */
 import { type MessageOutcome, ResultNote } from '../../../../protocol/queues/methods.js';
+import { WAITS, type WaitKind } from '../../../../protocol/queues/workflows.js';
 import type { Times } from './command.js';
 import { type Delivery, DeliveryState } from './delivery.js';
 import { LaneGroup } from './lanes/lane_group.js';
@@ -22,7 +23,7 @@ export interface MessageStatus {
   readonly ref: MessageRef;
   /** Set if the group is done with the message. */
   readonly outcome?: MessageOutcome;
-  readonly waiting_for?: 'delay' | 'retry' | 'key' | 'tenant' | 'pause' | 'worker';
+  readonly waiting_for?: 'delay' | 'retry' | 'key' | 'tenant' | 'pause' | 'worker' | WaitKind;
   /** By the wall clock: the end of the delay, the backoff or the lease. */
   readonly due_ms?: number;
   /** The last failed attempts, oldest first. */
@@ -162,6 +163,11 @@ function unsettledStatus(
   }
   const due_ms = now.wall_ms + delivery.due_ms - now.clock_ms;
   if (delivery.state === DeliveryState.IN_FLIGHT) return { state: 'in_flight', ref, due_ms };
+  const wait = group.workflows?.journals.waitOf(group, id);
+  if (wait !== undefined) {
+    const waiting_for = WAITS.get(wait.kind) ?? 'delay';
+    return { state: 'delayed', ref, waiting_for, ...(Number.isFinite(wait.time_ms) && { due_ms }) };
+  }
   return { state: 'delayed', ref, due_ms, waiting_for: delivery.is_postponed ? 'delay' : 'retry' };
 }
 

@@ -1,6 +1,6 @@
 /** The work that the passing of time causes in a partition, and the master's tests for whether any is due. */
 import type { CommandContext, Times } from './command.js';
-import { expireWithoutGroups, oldestInHistory, trimHistory } from './history.js';
+import { expireWithoutGroups, hasOldHistory, trimHistory } from './history.js';
 import type { Partition } from './partition.js';
 import { endDueTimers } from './settle.js';
 
@@ -48,7 +48,7 @@ export function hasExpiredData(partition: Partition, now: Times): boolean {
   const { settings, messages, groups, dedup, shared } = partition;
   if (dedup.oldest_ms <= now.wall_ms - settings.dedup_window_ms) return true;
   if (shared?.groups.some(({ scheduler }) => scheduler.hasTooManyIdle(now.clock_ms)) === true) return true;
-  if (oldestInHistory(partition, now.wall_ms - settings.history_ms) !== undefined) return true;
+  if (hasOldHistory(partition, now.wall_ms)) return true;
   if (settings.retention_ms === 0) return false;
   const times =
     groups.size === 0 ? [messages.first?.time_ms] : Array.from(groups.values(), ({ oldest_ms }) => oldest_ms);

@@ -70,6 +70,7 @@ export class GroupControl {
       if (group.holds(ref.position)) group.withdrawFrom(ref);
     }
     this.finished(id);
+    group.workflows?.ended(group, id, 'aborted');
     group.onSettled?.(id);
   }
 

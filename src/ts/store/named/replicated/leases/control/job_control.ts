@@ -6,8 +6,10 @@
 import { assert } from '../../../../../errors.js';
 import type { QueueSettings, RetrySettings } from '../../../../../protocol/messages.js';
 import type { SectionReader, SectionWriter } from '../../../../shared/sections.js';
+import { Workflows } from '../../workflows/state.js';
 import { PositionSet } from '../collections/position_set.js';
 import type { LaneGroup } from '../lanes/lane_group.js';
+import type { LeaseGroup } from '../lease_group.js';
 import { type MessageRef, movedRef, type RecordLocation } from '../message_ref.js';
 import { MessageTable } from '../message_table.js';
 import type { Partition } from '../partition.js';
@@ -30,6 +32,8 @@ export class JobControl {
   readonly replaced = new PositionSet();
   /** The positions of the messages that were aborted for all groups, which no new group delivers. */
   readonly aborted = new PositionSet();
+  /** Null until a command has needed it. */
+  workflows: Workflows | null = null;
   /** By id: `RetrySettings`, with the first backoff as `time_ms` and the longest as `key_hash`. */
   readonly #retries = new MessageTable();
   /** The rows from this id on may belong to messages that one command has removed in bulk. */
@@ -44,12 +48,12 @@ export class JobControl {
   get state_bytes(): number {
     let bytes = this.unique.state_bytes + this.replaced.bytes + this.aborted.bytes + this.#retries.state_bytes;
     for (const { control } of this.#groups) bytes += control?.state_bytes ?? 0;
-    return bytes;
+    return bytes + (this.workflows?.state_bytes ?? 0);
   }
 
   /** Whether `sweep` has work. */
   get is_behind(): boolean {
-    return this.#unswept_from !== NONE;
+    return this.#unswept_from !== NONE || this.workflows?.journals.is_behind === true;
   }
 
   get #groups(): readonly LaneGroup[] {
@@ -60,6 +64,12 @@ export class JobControl {
   of(group: LaneGroup): GroupControl {
     group.control ??= new GroupControl(this.#partition, group);
     return group.control;
+  }
+
+  /** Returns `workflows`, and creates it if necessary. */
+  useWorkflows(): Workflows {
+    this.workflows ??= new Workflows(this.#partition);
+    return this.workflows;
   }
 
   /** Gives a message its own retry settings. */
@@ -124,6 +134,7 @@ export class JobControl {
   /** Forgets a reference that has left the partition's table. `may_have_copy` is false if it was the message's last. */
   removed({ id, position }: MessageRef, may_have_copy: boolean): void {
     this.replaced.delete(position);
+    this.workflows?.history.positions.delete(position);
     this.aborted.delete(position);
     for (const { control } of this.#groups) {
       control?.aborted.delete(position);
@@ -139,40 +150,44 @@ export class JobControl {
     if ((messages.firstWithId(id) ?? delayed.table.firstWithId(id)) === undefined) this.#forget(id);
   }
 
-  /** Forgets the retry settings of a dropped dead letter, unless the partition still has its message. */
-  deadLetterDropped(id: number): void {
+  /** Forgets the retry settings and the journal of a dropped dead letter, unless the partition still has its message. */
+  deadLetterDropped(group: LeaseGroup, id: number): void {
+    this.workflows?.deadLetterDropped(group, id);
     if (this.#retries.has(id)) this.forgetIfGone(id);
   }
 
-  /** Makes the next ticks look for the rows of delayed messages or dead letters that were removed all at once. */
+  /** Makes the next ticks look for the rows of messages or groups that were removed all at once. */
   startSweep(): void {
     this.#unswept_from = 0;
   }
 
   /** Examines one message for each step. */
   sweep(steps: Steps): void {
-    if (!this.is_behind) return;
-    const tables = [this.#retries, this.unique.newest];
+    this.workflows?.journals.sweep(steps);
+    if (this.#unswept_from === NONE) return;
+    const tables = [this.#retries, this.unique.newest, ...(this.workflows?.tablesById() ?? [])];
     for (const { control } of this.#groups) if (control !== null) tables.push(control.aborts, control.times);
-    while (this.is_behind && steps.take()) {
+    while (this.#unswept_from !== NONE && steps.take()) {
       const id = Math.min(...tables.map((table) => table.firstFrom(this.#unswept_from)?.position ?? NONE));
-      if (id !== NONE) this.forgetIfGone(id);
       this.#unswept_from = id + 1;
+      if (id === NONE) return;
+      this.workflows?.review(id);
+      this.forgetIfGone(id);
     }
   }
 
   /**
    * Writes `replaced_count u64 | unswept_from f64`, the unique ids, the two sets and the retry settings. Then each
-   * group has a u32, which is 1 if its own state follows.
+   * group has a u32, which is 1 if its own state follows, and so have the workflows.
    */
   encode(writer: SectionWriter): void {
     writer.reserve(16);
     writer.u64(this.replaced_count).f64(this.#unswept_from);
     for (const part of [this.unique, this.replaced, this.aborted, this.#retries]) part.encode(writer);
-    for (const { control } of this.#groups) {
+    for (const part of [...this.#groups.map(({ control }) => control), this.workflows]) {
       writer.reserve(4);
-      writer.u32(Number(control !== null));
-      control?.encode(writer);
+      writer.u32(Number(part !== null));
+      part?.encode(writer);
     }
   }
 
@@ -181,9 +196,11 @@ export class JobControl {
     [this.replaced_count, this.#unswept_from] = [reader.u64(), reader.f64()];
     for (const part of [this.unique, this.replaced, this.aborted, this.#retries]) part.decode(reader);
     for (const group of this.#groups) if (reader.u32() !== 0) this.of(group).decode(reader);
+    if (reader.u32() !== 0) this.useWorkflows().decode(reader);
   }
 
   #forget(id: number): void {
+    this.workflows?.review(id);
     this.unique.forget(id);
     for (const { control } of this.#groups) {
       control?.aborts.remove(id);

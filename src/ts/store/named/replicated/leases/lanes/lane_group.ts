@@ -187,6 +187,7 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
       if (ref.key_hash !== 0) this.#shared.chains.link(position, ref.key_hash);
       // A replayed message loses its old outcome. A redriven one keeps its open summary, which ties it to this group.
       if (this.outcomes.summary(ref.id)?.ending !== 'open') this.outcomes.clear(ref.id);
+      this.workflows?.scheduled(this, ref.id);
       this.#schedule(ref);
     }
   }
@@ -231,6 +232,7 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
     this.ledger.settleAll(this.#waiting_sum.merge(this.unsettled.sum), 'discarded');
     const purged = this.dropAll();
     this.outcomes.bulk.purged.addAll(purged.deleteAll(this.#duplicates()));
+    if (this.workflows !== null) this.source.control?.startSweep();
     this.onSettled?.(0);
     return count;
   }
@@ -358,6 +360,7 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
     if (original !== undefined) this.outcomes.clearBulk(original.position);
     if (this.unsettled.get(ref.id) === undefined) this.control?.dropAbort(ref.id);
     this.outcomes.summarize(ref, 'open', NO_DETAILS);
+    this.workflows?.redriven(this, ref.id);
     this.#shared.redriven.add(ref.position);
     this.#shared.append(ref, [this]);
     this.#shared.first_copies.added(ref);
@@ -455,6 +458,7 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
     if (originals.some((each) => this.waiting.has(each.position))) {
       this.settle(delivery, 'superseded');
       this.control?.endIfAborted(ref.id);
+      this.workflows?.dropJournal(this.entry.group_id, ref.id);
     } else {
       this.#unscheduled_taken.delete(position);
       this.moved(delivery, null, placeOf(delivery.state, delivery.previous !== null));
@@ -539,6 +543,7 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
     else if (!this.#isDuplicate(ref.position))
       outcomes.bulk[outcome === 'expired' ? 'expired' : 'purged'].add(ref.position);
     else if (outcome === 'expired') outcomes.summarize(ref, outcome, NO_DETAILS);
+    this.workflows?.ended(this, ref.id, outcome === 'discarded' ? 'purged' : outcome, result);
     this.onSettled?.(ref.id);
   }
 }

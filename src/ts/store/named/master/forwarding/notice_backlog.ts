@@ -1,0 +1,60 @@
+/** Prepares the outcomes of a partition's children for the partition of their parents. */
+import type { ChildOutcome, Init } from '../../../../protocol/messages.js';
+import { messageIdFormatter } from '../../../../protocol/queues/ids.js';
+import { BATCH_MESSAGES_MAX } from '../../../../protocol/queues/limits.js';
+import { CHILD_OUTCOMES } from '../../../../protocol/queues/workflows.js';
+import { targetOf } from '../../context.js';
+import type { Partition } from '../../replicated/leases/partition.js';
+import type { ChildSender } from '../../replicated/workflows/children.js';
+import { reasonOf } from '../results/settlement.js';
+import { type Backlog, type BacklogKind, type BacklogTools, partitionKey } from './backlog.js';
+
+const NOTICES: BacklogKind = {
+  first_batch_size: BATCH_MESSAGES_MAX,
+  batch_size_max: BATCH_MESSAGES_MAX,
+  warning: 'cannot report the outcomes of children to their parents; will retry',
+  routine_reasons: ['queue_not_found', 'overloaded'],
+};
+
+/** The notices for one partition. They are discarded if its queue has been deleted. */
+export function noticeBacklog(tools: BacklogTools, holder: Partition, to: ChildSender): Backlog {
+  const { queue_uid, partition: index } = to;
+  // Notices have their own task, because they must not wait behind the sends that a full queue refuses.
+  const [from, target] = [targetOf(holder), `notices ${partitionKey(queue_uid, index)}`];
+  let has_failed = false;
+  return {
+    kind: NOTICES,
+    id: `${from.queue_uid}/${holder.index} ${target}`,
+    from,
+    queue: to.queue,
+    target,
+    refsIn: ({ control }) => control?.workflows?.children.from(to)?.notices.refs,
+    async read(partition, refs) {
+      const finding = has_failed ? tools.findQueue(to.queue) : tools.knownQueue(to.queue, queue_uid);
+      has_failed = true;
+      const reading = tools.reader.read(
+        partition.queue_id,
+        refs.filter(({ length }) => length > 0),
+      );
+      const [queue, stored] = await Promise.all([finding, reading]);
+      const [records, idOf] = [stored.values(), messageIdFormatter(partition.queue, partition.index)];
+      const outcomes = refs.map((ref) => {
+        const { id, number, note, outcome: code } = to.notices.rowOf(ref);
+        const [outcome, record] = [CHILD_OUTCOMES[code], ref.length > 0 ? records.next().value : undefined];
+        const details: Init<ChildOutcome> =
+          outcome === 'acknowledged'
+            ? { result_note: note, result: record }
+            : { reason: reasonOf(Buffer.from(record ?? []).toString()) };
+        return { number, child: { queue: partition.queue.name, id: idOf(id), outcome, ...details } };
+      });
+      const request = { queue_uid: from.queue_uid, partition: partition.index, outcomes };
+      return {
+        sends: queue?.queue_uid === queue_uid ? [{ method: 'ReportChildren', queue, index, request }] : [],
+        removeThrough(through) {
+          has_failed = false;
+          return tools.context.apply(from, 'notices_sent', { target: { queue_uid, partition: index }, through });
+        },
+      };
+    },
+  };
+}

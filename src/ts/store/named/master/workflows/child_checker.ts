@@ -1,0 +1,192 @@
+import { PhxError } from '../../../../errors.js';
+import { encode, type Init, type NumberedOutcome, type QueueEntry } from '../../../../protocol/messages.js';
+import { formatMessageId } from '../../../../protocol/queues/ids.js';
+import { BATCH_MESSAGES_MAX } from '../../../../protocol/queues/limits.js';
+import type { QueueConnection } from '../../../../store_client/queues/connection.js';
+import { type QueueContext, targetOf } from '../../context.js';
+import type { Partition } from '../../replicated/leases/partition.js';
+import type { ChildTarget, Spawned } from '../../replicated/workflows/spawned.js';
+import { BackgroundTasks } from '../background/background.js';
+import type { BacklogTools } from '../forwarding/backlog.js';
+
+/** The time between two checks of the children in one queue. */
+const CHECK_INTERVAL_MS = 10_000;
+/** The most children that one request names. */
+const PAGE_SIZE = 5_000;
+/** The most parts of spawns that a listing examines. */
+const SCANNED_PARTS_MAX = 50_000;
+const CALL_OPTIONS = { timeout_ms: 3_000 };
+
+/** What a master remembers of its checks of one target. */
+interface Progress {
+  next_ms: number;
+  /** The partition's `abort_count` at the start of the last check that left no abort to be repeated. */
+  abort_count: number;
+  /** When the catalog first lacked the queue, or Infinity if it has the queue. */
+  missing_since_ms: number;
+}
+
+/**
+ * Asks the partitions of unfinished children whether they still have them, and passes on the aborts of their parents. A
+ * partition forgets a child only after the parent has its outcome, so an unfinished child that it lacks is lost.
+ */
+export class ChildChecker {
+  readonly #context: QueueContext;
+  readonly #connection: QueueConnection;
+  readonly #tools: BacklogTools;
+  readonly #tasks: BackgroundTasks;
+  readonly #progress = new WeakMap<ChildTarget, Progress>();
+
+  constructor(tools: BacklogTools, connection: QueueConnection) {
+    this.#context = tools.context;
+    this.#connection = connection;
+    this.#tools = tools;
+    this.#tasks = new BackgroundTasks(tools.context, 'cannot check the children of workflows; will retry');
+  }
+
+  /** Starts the checks that are due in a partition that this replica leads. */
+  sweep(partition: Partition): void {
+    const spawned = partition.control?.workflows?.spawned;
+    if (spawned === undefined) return;
+    for (const to of spawned.targets.values()) {
+      const { next_ms, abort_count } = this.#progressOf(to);
+      if (this.#now() < next_ms && abort_count === spawned.abort_count) continue;
+      const key = `${partition.queue.queue_uid}/${partition.index} ${to.queue_uid}`;
+      this.#tasks.start(key, () => this.#checkQueue(partition, spawned, to));
+    }
+  }
+
+  /** Lists the first unfinished children of a parent. A child has an id if its partition can tell it now. */
+  async listUnfinished(
+    partition: Partition,
+    spawned: Spawned,
+    parent: number,
+    limit: number,
+  ): Promise<Init<NumberedOutcome>[]> {
+    const targets = [...spawned.targets.values()];
+    const found: { to: ChildTarget; number: number; index: number; id?: string }[] = [];
+    let scanned = 0;
+    for (const part of parent === 0 ? [] : spawned.parts.range(parent)) {
+      scanned += 1;
+      if (found.length >= limit || scanned > SCANNED_PARTS_MAX) break;
+      for (const to of part.parent === parent ? targets : []) {
+        for (const number of to.unfinished.from(part.first_number)) {
+          if (number > part.key) break;
+          found.push({ to, number, index: part.first_index + number - part.first_number });
+        }
+      }
+    }
+    const page = found.sort((one, other) => one.index - other.index).slice(0, limit);
+    const addIds = async (to: ChildTarget): Promise<void> => {
+      const children = page.filter((each) => each.to === to);
+      const queue = await this.#tools.knownQueue(to.queue, to.queue_uid);
+      const ids = await this.#ask(
+        partition,
+        queue,
+        to,
+        children.map(({ number }) => number),
+        [],
+      );
+      for (const [at, child] of children.entries()) {
+        if (ids[at]) child.id = formatMessageId(queue, { index: to.partition, id: ids[at] });
+      }
+    };
+    await Promise.all(Array.from(new Set(page.map(({ to }) => to)), (to) => addIds(to).catch(ignoreFailure)));
+    return page.map(({ to, index, id }) => ({ number: index, child: { queue: to.queue, id } }));
+  }
+
+  /** Checks the partitions of one queue, one after another. A store that fails does not hold up the others. */
+  async #checkQueue(partition: Partition, spawned: Spawned, { queue: name, queue_uid }: ChildTarget): Promise<void> {
+    const named = await this.#tools.findQueue(name);
+    const queue = named?.queue_uid === queue_uid ? named : undefined;
+    const failures = new Map<number | undefined, unknown>();
+    for (const to of [...spawned.targets.values()].filter((each) => each.queue_uid === queue_uid)) {
+      const store_id = queue?.partitions[to.partition]?.store_id;
+      if (failures.has(store_id)) continue;
+      await this.#check(partition, spawned, queue, to).catch((error: unknown) => failures.set(store_id, error));
+    }
+    for (const error of failures.values()) throw error;
+  }
+
+  /** `queue` is undefined if the catalog does not have it. */
+  async #check(partition: Partition, spawned: Spawned, queue: QueueEntry | undefined, to: ChildTarget): Promise<void> {
+    const [context, progress, from] = [this.#context, this.#progressOf(to), targetOf(partition)];
+    let { abort_count } = spawned;
+    progress.missing_since_ms = queue ? Number.POSITIVE_INFINITY : Math.min(progress.missing_since_ms, this.#now());
+    // A restored catalog lacks the newer queues until it has compared itself with the stores.
+    const is_certain = queue !== undefined || this.#now() >= progress.missing_since_ms + CHECK_INTERVAL_MS;
+    const last = spawned.parts.refs.last_position;
+    for (let next = to.unfinished.first; is_certain && next <= last; next = to.unfinished.firstFrom(next)) {
+      if (context.find(from) !== partition || !context.leads(context.paxosGroupOf(from))) return;
+      const waiting = queue && partition.waiting_sends.to(to)?.refs;
+      const [numbers, abort]: [number[], number[]] = [[], []];
+      let owner = spawned.ownerOf(next);
+      for (const number of to.unfinished.from(next)) {
+        if (numbers.length === PAGE_SIZE) break;
+        next = number + 1;
+        if (number > owner.part.key) owner = spawned.ownerOf(number);
+        if (waiting?.has(number)) {
+          // The child is on its way, so the next sweep must try to abort it again.
+          if (owner.parent.is_aborted === 1) abort_count = -1;
+          continue;
+        }
+        numbers.push(number);
+        if (owner.parent.is_aborted === 1) abort.push(number);
+      }
+      const ids =
+        queue === undefined || numbers.length === 0 ? [] : await this.#ask(partition, queue, to, numbers, abort);
+      await this.#countAsLost(
+        partition,
+        to,
+        numbers.filter((number, at) => !ids[at] && to.unfinished.has(number)),
+      );
+    }
+    Object.assign(progress, { abort_count, next_ms: this.#now() + CHECK_INTERVAL_MS });
+  }
+
+  async #ask(
+    partition: Partition,
+    queue: QueueEntry,
+    to: ChildTarget,
+    numbers: number[],
+    abort: number[],
+  ): Promise<number[]> {
+    const request = { queue_uid: partition.queue.queue_uid, partition: partition.index, numbers, abort };
+    return (
+      await this.#connection.callPartition('CheckChildren', { queue, index: to.partition }, request, CALL_OPTIONS)
+    ).ids;
+  }
+
+  async #countAsLost(
+    holder: Partition,
+    { queue, queue_uid, partition }: ChildTarget,
+    numbers: number[],
+  ): Promise<void> {
+    const record = encode('ChildOutcome', { queue, outcome: 'lost' });
+    for (let at = 0; at < numbers.length; at += BATCH_MESSAGES_MAX) {
+      const children = numbers.slice(at, at + BATCH_MESSAGES_MAX).map((number) => ({ number, failed: true, record }));
+      const count = await this.#context.apply(targetOf(holder), 'children_ended', { queue_uid, partition, children });
+      const fields = { queue: holder.queue.name, target: queue, children: count };
+      if (count > 0) this.#context.options.logger.warn(fields, 'children of workflows are lost');
+    }
+  }
+
+  #progressOf(to: ChildTarget): Progress {
+    const first = {
+      next_ms: this.#now() + CHECK_INTERVAL_MS,
+      abort_count: 0,
+      missing_since_ms: Number.POSITIVE_INFINITY,
+    };
+    const progress = this.#progress.get(to) ?? first;
+    this.#progress.set(to, progress);
+    return progress;
+  }
+
+  #now(): number {
+    return this.#context.options.environment.monotonic_ms();
+  }
+}
+
+function ignoreFailure(error: unknown): void {
+  if (!(error instanceof PhxError)) throw error;
+}

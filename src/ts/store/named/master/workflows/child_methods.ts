@@ -1,0 +1,126 @@
+/** Handles the requests with which the partitions of parents and of children inform each other, and lists children. */
+import {
+  type CheckChildrenRequest,
+  decode,
+  type EndedChild,
+  encode,
+  type Init,
+  type ListChildrenRequest,
+  type ListChildrenResponse,
+  type QueueTarget,
+  type ReportChildrenRequest,
+} from '../../../../protocol/messages.js';
+import { checkArgument, checkInteger } from '../../../../protocol/queues/errors.js';
+import {
+  BATCH_MESSAGES_MAX,
+  BODY_BYTES_MAX,
+  CHILD_DETAILS_BYTES_MAX,
+  checkBatch,
+} from '../../../../protocol/queues/limits.js';
+import { ResultNote } from '../../../../protocol/queues/methods.js';
+import type { QueueContext } from '../../context.js';
+import type { RecordReader } from '../../record_reader.js';
+import { statusesOf } from '../../replicated/leases/status.js';
+import { groupToAbort } from '../../replicated/workflows/apply.js';
+import type { ChildRow } from '../../replicated/workflows/journals.js';
+import { messageNotFound } from '../results/reports.js';
+import type { ChildChecker } from './child_checker.js';
+
+/** The most children that one command aborts. */
+const ABORTS_MAX = 250;
+/** The most stored outcomes that one request examines. */
+const SCANNED_MAX = 100_000;
+const ABORT_REASON = Buffer.from('the parent was aborted');
+
+/** Handles a ReportChildren request on the parents' partition. Resolves to the number of first outcomes. */
+export async function reportChildren(
+  context: QueueContext,
+  target: QueueTarget,
+  request: ReportChildrenRequest,
+): Promise<number> {
+  const { queue_uid, partition, outcomes } = request;
+  checkBatch(outcomes.length);
+  const spawned = context.partition(target).control?.workflows?.spawned;
+  const paxos_group = context.paxosGroupOf(target);
+  const has_disk = context.options.hasSpace(paxos_group);
+  const added_bytes = new Map<number, number>();
+  const children: Init<EndedChild>[] = [];
+  for (const { number, child } of outcomes) {
+    checkArgument(child !== undefined, 'each child needs an outcome');
+    if (spawned?.isUnfinished(request, number) !== true) continue;
+    const { parent } = spawned.ownerOf(number);
+    const { queue, id, outcome } = child;
+    const failed = outcome !== 'acknowledged';
+    if (parent.journal === 0 || (!failed && child.result_note === ResultNote.NONE)) {
+      children.push({ number, failed });
+      continue;
+    }
+    const detail_bytes = child.result.length + Buffer.byteLength(child.reason);
+    const bytes = (added_bytes.get(parent.key) ?? 0) + detail_bytes;
+    if (detail_bytes === 0 || (has_disk && parent.detail_bytes + bytes <= CHILD_DETAILS_BYTES_MAX)) {
+      added_bytes.set(parent.key, bytes);
+      children.push({ number, failed, detail_bytes, record: encode('ChildOutcome', child) });
+    } else {
+      const record = encode('ChildOutcome', { queue, id, outcome, result_note: ResultNote.NO_SPACE });
+      children.push({ number, failed, record });
+    }
+  }
+  return children.length === 0 ? 0 : context.apply(target, 'children_ended', { queue_uid, partition, children });
+}
+
+/** Handles a CheckChildren request on the children's partition. Resolves to the ids of the children. */
+export async function checkChildren(
+  context: QueueContext,
+  target: QueueTarget,
+  request: CheckChildrenRequest,
+): Promise<number[]> {
+  for (const number of [...request.numbers, ...request.abort]) checkInteger('each number', number, 1);
+  const partition = context.partition(target);
+  const sender = partition.control?.workflows?.children.from(request);
+  const idOf = (number: number): number => sender?.ids.get(number) ?? 0;
+  const found = request.numbers.map(idOf);
+  const ids = request.abort.map(idOf).filter((id) => groupToAbort(partition, id) !== undefined);
+  for (let at = 0; at < ids.length; at += ABORTS_MAX) {
+    await context.apply(target, 'abort_children', { ids: ids.slice(at, at + ABORTS_MAX), reason: ABORT_REASON });
+  }
+  return found;
+}
+
+/** Handles a ListChildren request. */
+export async function listChildren(
+  context: QueueContext,
+  reader: RecordReader,
+  checker: ChildChecker,
+  target: QueueTarget,
+  { id, from, limit, finished, unfinished }: ListChildrenRequest,
+): Promise<Init<ListChildrenResponse>> {
+  checkInteger('id', id, 1);
+  checkInteger('limit', limit, 1, BATCH_MESSAGES_MAX);
+  const partition = context.partition(target);
+  const group = partition.group(target.group_id);
+  const { workflows } = group;
+  const journal = workflows?.journals.get(group, id);
+  if (workflows === null || journal === undefined) {
+    if (statusesOf(partition, id, context.now(context.paxosGroupOf(target))).length > 0) return {};
+    throw messageNotFound(partition);
+  }
+  if (unfinished)
+    return { children: await checker.listUnfinished(partition, workflows.spawned, journal.parent, limit) };
+  const page: ChildRow[] = [];
+  let [scanned, bytes, next] = [0, 0, 0];
+  for (const row of workflows.journals.childrenOf(journal, from)) {
+    if (page.length === limit || bytes >= BODY_BYTES_MAX || scanned === SCANNED_MAX) {
+      next = row.index;
+      break;
+    }
+    scanned += 1;
+    if (finished >= 0 && row.rank > finished) continue;
+    page.push(row);
+    bytes += row.length;
+  }
+  const records = await reader.read(target.queue_id, page);
+  return {
+    children: records.map((each, at) => ({ number: page[at]?.index, child: decode('ChildOutcome', each) })),
+    next,
+  };
+}

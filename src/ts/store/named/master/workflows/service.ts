@@ -1,0 +1,45 @@
+/** This folder holds a master's work for workflows (docs/internals/workflows.md). This file assembles its parts. */
+import type { QueueConnection } from '../../../../store_client/queues/connection.js';
+import type { Partition } from '../../replicated/leases/partition.js';
+import type { Handlers } from '../../service.js';
+import type { BacklogTools } from '../forwarding/backlog.js';
+import { ChildChecker } from './child_checker.js';
+import { checkChildren, listChildren, reportChildren } from './child_methods.js';
+import { JournalReleaser, oldestTime } from './journal_releaser.js';
+import { recordStep, signalMessage } from './step_methods.js';
+
+/** The RPC methods of workflows. */
+export type WorkflowMethod =
+  | 'RecordStep'
+  | 'SignalMessage'
+  | 'ListChildren'
+  | 'ReportChildren'
+  | 'CheckChildren'
+  | 'GetOldestTime';
+
+/** Serves these methods, and does the background work of workflows. */
+export class WorkflowService {
+  readonly handlers: Pick<Handlers, WorkflowMethod>;
+  readonly #checker: ChildChecker;
+  readonly #releaser: JournalReleaser;
+
+  constructor(tools: BacklogTools, connection: QueueConnection) {
+    const { context, reader } = tools;
+    this.#checker = new ChildChecker(tools, connection);
+    this.#releaser = new JournalReleaser(tools, connection);
+    this.handlers = {
+      RecordStep: (target, request) => recordStep(context, reader, target, request),
+      SignalMessage: async (target, request) => ({ count: await signalMessage(context, target, request) }),
+      ListChildren: (target, request) => listChildren(context, reader, this.#checker, target, request),
+      ReportChildren: async (target, request) => ({ count: await reportChildren(context, target, request) }),
+      CheckChildren: async (target, request) => ({ ids: await checkChildren(context, target, request) }),
+      GetOldestTime: (target) => ({ count: oldestTime(context.partition(target)) }),
+    };
+  }
+
+  /** Starts the work that is due in a partition that this replica leads. */
+  sweep(partition: Partition): void {
+    this.#checker.sweep(partition);
+    this.#releaser.sweep(partition);
+  }
+}

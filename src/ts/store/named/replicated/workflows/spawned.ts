@@ -1,0 +1,135 @@
+/** What a partition knows about the children that its messages have spawned. A child has the number of its send. */
+import { assert } from '../../../../errors.js';
+import { decode, encode, type ForwardingTarget } from '../../../../protocol/messages.js';
+import { PUB_PARTITIONS_MAX } from '../../../../protocol/queues/limits.js';
+import type { SectionReader, SectionWriter } from '../../../shared/sections.js';
+import { PositionSet } from '../leases/collections/position_set.js';
+import { type Row, RowTable } from './row_table.js';
+
+/** The size with which each other partition counts against `STATE_BYTES_MAX`. */
+export const PEER_BYTES = 1_024;
+
+const PARENT = {
+  id: 'id',
+  group_id: 'attempts',
+  /** The number of the parent's journal, or 0 once that has been dropped. */
+  journal: 'lane',
+  total: 'key_hash',
+  acknowledged: 'time_ms',
+  failed: 'offset',
+  /** The size of the stored results and reasons. */
+  detail_bytes: 'length',
+  /** 1 if the unfinished children are to be aborted. */
+  is_aborted: 'checksum',
+} as const;
+
+/** The children of one command have consecutive numbers and indexes. The key is the last number. */
+const PART = { first_number: 'id', first_index: 'offset', parent: 'key_hash', unfinished: 'attempts' } as const;
+
+/** A message with children. Its key is the number of its first child, which no replay or restore repeats. */
+export type Parent = Row<typeof PARENT>;
+
+/** Identifies a partition of any queue. */
+export type PartitionName = Pick<ForwardingTarget, 'queue_uid' | 'partition'>;
+
+/** A partition to which children were sent, with the numbers of those whose outcome is unknown. */
+export interface ChildTarget extends Readonly<ForwardingTarget> {
+  readonly unfinished: PositionSet;
+}
+
+/** A number that differs for every partition of a cluster. */
+export function numberOfPartition({ queue_uid, partition }: PartitionName): number {
+  return queue_uid * PUB_PARTITIONS_MAX + partition;
+}
+
+/** The parents of a partition, and one bit for each of their unfinished children. */
+export class Spawned {
+  /** A row outlasts its journal while it has unfinished children, so that an abort still reaches them. */
+  readonly parents = new RowTable(PARENT);
+  readonly parts = new RowTable(PART);
+  /** By `numberOfPartition`. Each has an unfinished child. */
+  readonly targets = new Map<number, ChildTarget>();
+  /** The number of parents that have ever been aborted. */
+  abort_count = 0;
+
+  /** The size with which this state counts against `STATE_BYTES_MAX`. */
+  get state_bytes(): number {
+    let bytes = this.parents.refs.state_bytes + this.parts.refs.state_bytes;
+    for (const { unfinished } of this.targets.values()) bytes += PEER_BYTES + unfinished.bytes;
+    return bytes;
+  }
+
+  get unfinished_count(): number {
+    return [...this.targets.values()].reduce((sum, { unfinished }) => sum + unfinished.count, 0);
+  }
+
+  /** Adds children whose sends have the numbers from `first_number` on. */
+  add(parent: Parent, first_number: number, sends: readonly ForwardingTarget[]): void {
+    for (const [at, to] of sends.entries()) this.#target(to).unfinished.add(first_number + at);
+    const key = first_number + sends.length - 1;
+    this.parts.put({ key, first_number, first_index: parent.total, parent: parent.key, unfinished: sends.length });
+    parent.total += sends.length;
+    this.save(parent);
+  }
+
+  /** Whether a child that was sent to a partition has no outcome yet. */
+  isUnfinished(to: PartitionName, number: number): boolean {
+    return this.targets.get(numberOfPartition(to))?.unfinished.has(number) === true;
+  }
+
+  /** The parent of an unfinished child, and the part of a spawn that has the child. */
+  ownerOf(number: number): { parent: Parent; part: Row<typeof PART> } {
+    const part = this.parts.firstFrom(number);
+    const parent = part && this.parents.get(part.parent);
+    assert(part !== undefined && parent !== undefined, 'an unfinished child has a parent');
+    return { parent, part };
+  }
+
+  /** Clears the bit of a child. Returns its parent, which the caller saves, or undefined if it had ended before. */
+  finish(to: PartitionName, number: number): { parent: Parent; index: number } | undefined {
+    const unfinished = this.targets.get(numberOfPartition(to))?.unfinished;
+    if (unfinished?.delete(number) !== true) return undefined;
+    if (unfinished.count === 0) this.targets.delete(numberOfPartition(to));
+    const { parent, part } = this.ownerOf(number);
+    part.unfinished -= 1;
+    if (part.unfinished === 0) this.parts.refs.remove(part.key);
+    else this.parts.put(part);
+    return { parent, index: part.first_index + number - part.first_number };
+  }
+
+  /** Stores a parent, or removes it if nothing needs it any more. */
+  save(parent: Parent): void {
+    if (parent.journal === 0 && isJoined(parent)) this.parents.refs.remove(parent.key);
+    else this.parents.put(parent);
+  }
+
+  /** Writes `abort_count u64 | targets u32 | targets x (ForwardingTarget, set)`, the parents and the parts. */
+  encode(writer: SectionWriter): void {
+    writer.reserve(12);
+    writer.u64(this.abort_count).u32(this.targets.size);
+    for (const { unfinished, ...to } of this.targets.values())
+      unfinished.encode(writer.sized(encode('ForwardingTarget', to)));
+    for (const { refs } of [this.parents, this.parts]) refs.encode(writer);
+  }
+
+  /** Fills an empty state. Throws LOG_CORRUPT. */
+  decode(reader: SectionReader): void {
+    this.abort_count = reader.u64();
+    for (let left = reader.u32(); left > 0; left -= 1) {
+      this.#target(decode('ForwardingTarget', reader.sized())).unfinished.decode(reader);
+    }
+    for (const { refs } of [this.parents, this.parts]) refs.decode(reader);
+  }
+
+  #target({ queue_uid, queue, partition }: ForwardingTarget): ChildTarget {
+    const key = numberOfPartition({ queue_uid, partition });
+    const target = this.targets.get(key) ?? { queue_uid, queue, partition, unfinished: new PositionSet() };
+    this.targets.set(key, target);
+    return target;
+  }
+}
+
+/** Whether all children of a parent have ended. */
+export function isJoined({ total, acknowledged, failed }: Pick<Parent, 'total' | 'acknowledged' | 'failed'>): boolean {
+  return acknowledged + failed === total;
+}

@@ -1,0 +1,173 @@
+/**
+ * This folder holds the replicated state of workflows: journals, signals, parents and children
+ * (docs/internals/workflows.md). A partition has none of it until a command needs it. This file keeps that state in step
+ * with what happens to the messages.
+ */
+import { ResultNote } from '../../../../protocol/queues/methods.js';
+import type { ChildEnding } from '../../../../protocol/queues/workflows.js';
+import type { SectionReader, SectionWriter } from '../../../shared/sections.js';
+import type { LeaseGroup } from '../leases/lease_group.js';
+import { type MessageTable, TableId } from '../leases/message_table.js';
+import { type Details, NO_DETAILS } from '../leases/outcomes.js';
+import type { NamedTable, Partition } from '../leases/partition.js';
+import { Children } from './children.js';
+import { Journals, Phase } from './journals.js';
+import { KeptHistory } from './kept_history.js';
+import { type Parent, Spawned } from './spawned.js';
+
+/** The workflows of one partition. */
+export class Workflows {
+  readonly journals = new Journals();
+  readonly spawned = new Spawned();
+  readonly children = new Children();
+  readonly history = new KeptHistory((id, position, ended_ms) => this.#isLastEnd(id, position, ended_ms));
+  /** The number of entries that have ever been finished, and of the children that have failed. */
+  step_count = 0;
+  failed_child_count = 0;
+  /** When a message with a journal last moved to the dead-letter queue. */
+  forwarded_ms = 0;
+  /** The dead-letter queue has none of the messages that moved there up to this time. */
+  released_ms = 0;
+  readonly #partition: Partition;
+
+  constructor(partition: Partition) {
+    this.#partition = partition;
+  }
+
+  /** The size with which this state counts against `STATE_BYTES_MAX`. */
+  get state_bytes(): number {
+    return this.journals.state_bytes + this.spawned.state_bytes + this.children.state_bytes + this.history.state_bytes;
+  }
+
+  /** The counts of a message's children, if it has any. */
+  parentOf(group: LeaseGroup, id: number): Parent | undefined {
+    return this.spawned.parents.get(this.journals.get(group, id)?.parent ?? 0);
+  }
+
+  /** Notes that a group has finished a message. Only the first outcome of a child counts. */
+  ended(group: LeaseGroup, id: number, outcome: ChildEnding, result = NO_DETAILS): void {
+    const ending = group.control?.isAborted(id) ? 'aborted' : outcome;
+    const child = this.children.unfinished.get(id);
+    if (child?.group_id === group.entry.group_id)
+      this.children.end(child, ending, detailsOf(group, id, ending, result));
+    const journal = this.journals.get(group, id);
+    if (journal === undefined) return;
+    const parent = this.spawned.parents.get(journal.parent);
+    if (parent?.is_aborted === 0 && ending === 'aborted') {
+      this.spawned.save({ ...parent, is_aborted: 1 });
+      this.spawned.abort_count += 1;
+    }
+    const { wall_ms } = this.#partition;
+    // A shorter history would not free the journal of a dead letter.
+    const history_bytes = ending === 'dead_lettered' ? 0 : journal.bytes + (parent?.detail_bytes ?? 0);
+    this.journals.save(group, { ...journal, phase: Phase.ended, since_ms: wall_ms }, history_bytes);
+    const ref = this.#partition.copiesOf(id).at(-1);
+    if (ref !== undefined) this.history.keep(id, ref.position, wall_ms);
+  }
+
+  /** Notes that a message of the backlog is scheduled again. If it has run before, a replay has put it there. */
+  scheduled(group: LeaseGroup, id: number): void {
+    const phase = this.journals.get(group, id)?.phase ?? Phase.queued;
+    if (phase !== Phase.queued && group.unsettled.get(id) === undefined) this.dropJournal(group.entry.group_id, id);
+  }
+
+  /** Notes that a dead letter is about to join the backlog, with its journal. */
+  redriven(group: LeaseGroup, id: number): void {
+    const journal = this.journals.get(group, id);
+    if (journal === undefined || group.unsettled.get(id) !== undefined) return;
+    this.journals.save(group, { ...journal, phase: Phase.queued });
+  }
+
+  /** Notes that a dead letter is gone. Its journal stays while a dead-letter queue may send the message back. */
+  deadLetterDropped(group: LeaseGroup, id: number): void {
+    const { settings, wall_ms } = this.#partition;
+    const journal = this.journals.get(group, id);
+    if (journal?.phase === Phase.ended && settings.dead_letter_queue !== '') {
+      this.journals.save(group, { ...journal, phase: Phase.forwarded, since_ms: wall_ms });
+      this.forwarded_ms = wall_ms;
+    }
+    this.review(id);
+  }
+
+  /** Lets ticks drop the journals whose messages moved to the dead-letter queue at or before a time. */
+  releaseJournals(through_ms: number): void {
+    this.released_ms = Math.max(this.released_ms, through_ms);
+    this.#partition.control?.startSweep();
+  }
+
+  /** Brings the rows of a message up to date after it was removed without a call of `ended`, as in a purge. */
+  review(id: number): void {
+    const partition = this.#partition;
+    const child = this.children.unfinished.get(id);
+    if (child !== undefined) {
+      const group = partition.groups.get(child.group_id);
+      if (group === undefined) this.children.end(child, 'lost', NO_DETAILS);
+      else if (!isUnfinished(partition, group, id)) this.ended(group, id, 'purged');
+    }
+    for (const [group_id, table] of this.journals.by_group) {
+      const [journal, group] = [table.get(id), partition.groups.get(group_id)];
+      if (journal === undefined || (group !== undefined && isUnfinished(partition, group, id))) continue;
+      if (group !== undefined && journal.phase < Phase.ended) this.ended(group, id, 'purged');
+      const may_return = journal.phase === Phase.forwarded && journal.since_ms > this.released_ms;
+      const is_needed = group && (may_return || partition.messages.firstWithId(id) || group.dead.firstWithId(id));
+      if (!is_needed) this.dropJournal(group_id, id);
+    }
+  }
+
+  /** Removes the journal of a message. Its children keep running, and their outcomes are discarded. */
+  dropJournal(group_id: number, id: number): void {
+    const parent = this.spawned.parents.get(this.journals.drop(group_id, id)?.parent ?? 0);
+    if (parent !== undefined) this.spawned.save({ ...parent, journal: 0 });
+  }
+
+  /** The tables whose positions are the ids of messages. */
+  tablesById(): MessageTable[] {
+    return [this.children.unfinished, ...this.journals.by_group.values()].map(({ refs }) => refs);
+  }
+
+  /** The collections that refer to records in the log. */
+  *tables(): Generator<NamedTable> {
+    yield { table: TableId.JOURNALS, group_id: 0, refs: this.journals.rows };
+    for (const { queue_uid, partition, notices } of this.children.senders.values()) {
+      yield { table: TableId.NOTICES + partition, group_id: queue_uid, refs: notices.refs };
+    }
+  }
+
+  /** Writes `step_count, failed_child_count, forwarded_ms, released_ms: 4 x u64` and the four parts. */
+  encode(writer: SectionWriter): void {
+    writer.reserve(32);
+    writer.u64(this.step_count).u64(this.failed_child_count).u64(this.forwarded_ms).u64(this.released_ms);
+    for (const part of [this.journals, this.spawned, this.children, this.history]) part.encode(writer);
+  }
+
+  /** Fills an empty state. Throws LOG_CORRUPT. */
+  decode(reader: SectionReader): void {
+    [this.step_count, this.failed_child_count] = [reader.u64(), reader.u64()];
+    [this.forwarded_ms, this.released_ms] = [reader.u64(), reader.u64()];
+    for (const part of [this.journals, this.spawned, this.children, this.history]) part.decode(reader);
+  }
+
+  #isLastEnd(id: number, position: number, ended_ms: number): boolean {
+    const has_later = [...this.journals.by_group.values()].some((table) => {
+      const journal = table.get(id);
+      return journal?.phase === Phase.ended && journal.since_ms > ended_ms;
+    });
+    // After a redrive, the later end keeps another position.
+    return !has_later || this.#partition.copiesOf(id).at(-1)?.position !== position;
+  }
+}
+
+/** Whether a group has yet to finish a message. */
+export function isUnfinished(partition: Partition, group: LeaseGroup, id: number): boolean {
+  if (group.unsettled.get(id) !== undefined) return true;
+  const copies = partition.copiesOf(id);
+  if (copies.length > 0) return group.backlogWith(id, copies).length > 0;
+  return partition.delayed.table.firstWithId(id) !== undefined && group.control?.isAborted(id) !== true;
+}
+
+/** The result of a message that has just been acknowledged, or the reason for which it has just failed. */
+function detailsOf({ control, dead, reasons }: LeaseGroup, id: number, ending: ChildEnding, result: Details): Details {
+  if (ending === 'acknowledged') return result;
+  const reason = ending === 'dead_lettered' ? reasons.get(dead.last_position) : control?.aborts.get(id);
+  return { location: reason ?? null, note: ResultNote.NONE };
+}

@@ -1,0 +1,105 @@
+/** Workflows through the HTTP API. The rules of the replicated state have their own tests. */
+import test from 'ava';
+import { checkReplies } from '../api/requests.js';
+import { addKeyedGateway, startStore } from '../auth/fixture.js';
+import { HOUR_MS, shareGateway } from '../fixture.js';
+import { newQueue } from './fixture.js';
+
+const api = shareGateway({}, { plugins: [checkReplies] });
+
+test('a workflow records a step, waits for a signal and joins its children', async (t) => {
+  const [orders, parts] = [await newQueue(api), await newQueue(api)];
+  const [id] = await orders.send({ dedup_id: 'd', dedup_mode: 'pending' });
+  let [{ receipt }] = await orders.receive();
+  t.deepEqual(await orders.ok('POST', 'steps', { receipt, name: 'charge', value: '{"a":1}' }), { value: '{"a":1}' });
+  t.deepEqual(await orders.ok('POST', 'steps', { receipt, name: 'mail' }), {});
+  const spawn = { name: 'parts', queue: parts.name, messages: [{ body: 'a' }, { body: 'b' }] };
+  t.deepEqual(await orders.ok('POST', 'spawn', { receipt, ...spawn }), { count: 2 });
+  t.deepEqual(await orders.ok('POST', 'suspend', { receipt, name: 'all', for: 'children' }), { suspended: true });
+  t.deepEqual(await orders.ok('POST', 'messages/by-dedup-id/signals/a%2Fb', { dedup_id: 'd' }), { duplicate: false });
+  t.deepEqual(await orders.ok('POST', `messages/${id}/signals/a%2Fb`, { value: '2' }), { duplicate: true });
+  const steps = [
+    { name: 'charge', kind: 'run', value: '{"a":1}' },
+    { value: undefined },
+    { kind: 'spawn', value: '2' },
+  ];
+  const waiting = { state: 'delayed', waiting_for: 'children', waiting_step: 'all', due_at: undefined };
+  t.like(await orders.status(id), { ...waiting, steps, signals: [{ name: 'a/b' }], children: { total: 2 } });
+
+  const [good, ...bad] = await parts.receive(2);
+  t.like(await parts.status(good.id), { parent: { queue: orders.name, group: 'default', id } });
+  await parts.ok('POST', 'ack', { acks: [{ receipt: good.receipt, result: '7' }] });
+  await parts.settle('nack', bad, { dead: true, reason: 'broken' });
+  const [woken] = await orders.receive();
+  t.like(woken, { steps });
+  receipt = woken.receipt;
+  t.deepEqual(await orders.ok('POST', 'suspend', { receipt, name: 'a/b', for: 'signal' }), {
+    suspended: false,
+    value: 'null',
+  });
+  const page = await orders.ok('GET', `messages/${id}/children?limit=1`);
+  t.deepEqual(page.children, [{ index: 0, queue: parts.name, id: good.id, outcome: 'acknowledged', result: '7' }]);
+  const rest = { children: [{ index: 1, outcome: 'dead_lettered', reason: 'broken' }], next: null };
+  t.like(await orders.ok('GET', `messages/${id}/children?after=${page.next}`), rest);
+});
+
+test('an invalid step names its field, and records nothing', async (t) => {
+  const queue = await newQueue(api);
+  const [id] = await queue.send('a');
+  const [{ receipt }] = await queue.receive();
+  const step = { receipt, name: 'a' };
+  for (const [path, json, field] of [
+    ['steps', { ...step, value: 'not JSON' }, 'value'],
+    ['steps', { ...step, value: '"\ud800"' }, 'value'],
+    ['steps', { ...step, name: 'é'.repeat(200) }, 'name'],
+    ['steps', { ...step, receipt: 'none' }, 'receipt'],
+    ['suspend', { ...step, for: 'time' }, 'timeout_ms'],
+    ['spawn', { ...step, queue: queue.name, messages: [{ body: '', parent: {} }] }, 'messages[0].parent'],
+    [`messages/${id}/signals/a`, { value: '' }, 'value'],
+  ] as const) {
+    t.like(await queue.call('POST', path, json), { status: 400, body: { field } });
+  }
+  t.like(await queue.call('GET', `messages/${id}/children?after=x`), { status: 400, body: { field: 'after' } });
+  t.like(await queue.status(id), { state: 'in_flight', steps: undefined, signals: undefined });
+});
+
+test('a key steps only in its group, spawns only where it may send, and gets only results that it may read', async (t) => {
+  const { admin, call } = await addKeyedGateway(t, await startStore(t));
+  const [Q, PARTS] = ['/v1/queues/orders', '/v1/queues/parts'];
+  for (const path of [Q, PARTS]) await admin(`PUT ${path}`, { groups: ['default', 'audit'], lease_ms: HOUR_MS });
+  const grants = [
+    { right: 'receive', queues: 'orders', group: 'default' },
+    { right: 'send', queues: 'parts' },
+    { right: 'read', queues: 'parts', group: 'audit' },
+  ];
+  const { secret } = await admin('POST /v1/keys', { name: 'worker', grants });
+  const receive = async (path: string, group: string) =>
+    (await admin(`POST ${path}/receive`, { group, wait_ms: 60_000 })).messages[0];
+  await admin(`POST ${Q}/messages`, { messages: [{ body: 'a' }] });
+  const [{ id, receipt }, foreign] = [await receive(Q, 'default'), await receive(Q, 'audit')];
+  const [step, spawn] = [
+    { receipt: foreign.receipt, name: 'a' },
+    { queue: 'parts', messages: [{ body: 'a' }] },
+  ];
+  for (const [line, body] of [
+    [`POST ${Q}/steps`, step],
+    [`POST ${Q}/suspend`, { ...step, for: 'signal' }],
+    [`POST ${Q}/spawn`, { ...step, ...spawn }],
+    [`POST ${Q}/spawn`, { ...step, ...spawn, receipt, queue: 'orders' }],
+    [`POST ${Q}/messages/${id}/signals/a`, {}],
+    [`GET ${Q}/messages/${id}/children?group=audit`, undefined],
+  ] as const) {
+    t.is((await call(secret, line, body)).status, 403, line);
+  }
+  for (const group of ['default', 'audit'])
+    await call(secret, `POST ${Q}/spawn`, { receipt, name: group, group, ...spawn });
+  await call(secret, `POST ${Q}/suspend`, { receipt, name: 'all', for: 'children' });
+  for (const group of ['default', 'audit', 'audit']) {
+    await admin(`POST ${PARTS}/nack`, { receipts: [(await receive(PARTS, group)).receipt], dead: true, reason: group });
+  }
+  await receive(Q, 'default');
+  t.like((await call(secret, `GET ${Q}/messages/${id}/children`)).body.children, [
+    { outcome: 'dead_lettered', reason: undefined },
+    { reason: 'audit' },
+  ]);
+});

@@ -1,0 +1,277 @@
+/** Spawns and joins, together with everything that can happen to a parent or a child. */
+import test from 'ava';
+import { commandsIn } from '../../../../src/ts/paxos/driver/recovery.js';
+import { CHILD_DETAILS_BYTES_MAX, CHILDREN_MAX } from '../../../../src/ts/protocol/queues/limits.js';
+import { ResultNote } from '../../../../src/ts/protocol/queues/methods.js';
+import { AfterGapMachine } from '../../../../src/ts/store/backup/after_gap.js';
+import { TwoCutMachine } from '../../../../src/ts/store/backup/two_cuts.js';
+import { message, receiptsOf, sendAll } from '../fixture.js';
+import { MIB } from '../master/background/virtual_store.js';
+import { assertRefused } from '../shared_store.js';
+import { HOUR_MS, joined, SUSPENDED, startWorkflows } from './fixture.js';
+
+type World = Awaited<ReturnType<typeof startWorkflows>>;
+
+/** Starts a parent that waits for its children, and returns its id. */
+async function waitingParent(
+  { begin }: World,
+  ...spawn: [children: Parameters<Awaited<ReturnType<World['begin']>>['spawn']>[1], rest?: object]
+) {
+  const order = await begin();
+  await order.spawn('parts', ...spawn);
+  await order.wait('all', 'children');
+  return order.id;
+}
+
+const join = async ({ next }: World) => (await next()).wait('all', 'children');
+
+test('repeated and overlapping parts of a spawn store each child once', async (t) => {
+  const { begin, next, poll, clock, restart } = await startWorkflows(t);
+  const order = await begin();
+  t.deepEqual(await order.wait('none', 'children'), joined(0, 0, 0));
+  t.is(await order.spawn('parts', 3, { done: false }), 3);
+  await assertRefused(t, order.spawn('parts', 1, { first_index: 4 }), 'invalid_argument', /the 3 messages/);
+  await order.nack();
+  restart();
+  const again = await next();
+  t.deepEqual(Object.keys(again.journal), ['none']);
+  t.is(await again.spawn('parts', 2, { done: false }), 3);
+  t.deepEqual([await again.spawn('parts', 3, { first_index: 2 }), await again.spawn('parts', 9)], [5, 5]);
+  await clock.advance(2_000);
+  const children = await poll('parts');
+  t.deepEqual(
+    children.map(({ body }) => Buffer.from(body).toString()),
+    ['0', '1', '2', '3', '4'],
+  );
+  t.like(children, [{ keep_results: true, parent: { queue: 'orders', group: 'default', id: order.id } }]);
+});
+
+test('a join counts the first outcome of each child in one group, and then no state remains', async (t) => {
+  const world = await startWorkflows(t, { history_ms: 0 }, { groups: ['default', 'audit'] });
+  const { next, poll, client, run, clock, restart, children, stateBytes } = world;
+  const id = await waitingParent(world, 6);
+  await run(client.leases.ack('parts', receiptsOf(await poll('parts', { group: 'audit' }))));
+  await (await next('parts')).ack('42');
+  await (await next('parts')).ack();
+  await (await next('parts')).nack({ dead: true, reason: 'broken' });
+  const [aborted, cancelled, last] = [await next('parts'), await next('parts'), await next('parts')];
+  await run(client.status.abort('parts', aborted.id, { reason: 'why' }));
+  await aborted.nack();
+  await run(client.admin.cancelMessage('parts', cancelled.id));
+  await run(client.admin.redrive('parts', 'default', { all: true }));
+  await (await next('parts')).ack('late');
+  restart();
+  await clock.advance(30_000);
+  t.deepEqual(await poll(), []);
+  t.like(await run(client.workflows.listChildren('orders', id, { unfinished: true })), {
+    children: [{ index: 5, id: last.id }],
+  });
+  await run(client.admin.purge('parts', 'default'));
+  const order = await next();
+  t.deepEqual(await order.wait('all', 'children'), joined(6, 2, 4));
+  t.deepEqual(await children(id), [
+    '0 acknowledged 42',
+    '2 dead_lettered broken',
+    '3 aborted why',
+    '4 purged',
+    '5 purged',
+  ]);
+  t.like(await run(client.workflows.listChildren('orders', id, { from: 1, limit: 1 })), {
+    children: [{ index: 2 }],
+    next: 3,
+  });
+  await order.ack();
+  await clock.advance(5_000);
+  t.is(stateBytes(), 0);
+});
+
+test('a join that has timed out keeps its counts and its list', async (t) => {
+  const world = await startWorkflows(t);
+  const { begin, next, children, clock } = world;
+  const order = await begin();
+  await order.spawn('parts', 2);
+  await order.wait('all', 'children', 5_000);
+  const [slow, fast] = [await next('parts'), await next('parts')];
+  await fast.ack('fast');
+  const woken = await next();
+  t.deepEqual(await woken.wait('all', 'children'), joined(2, 1, 0, true));
+  await slow.ack('slow');
+  await clock.advance(1_000);
+  t.deepEqual(
+    [await woken.wait('all', 'children'), await woken.wait('later', 'children')],
+    [joined(2, 1, 0, true), joined(2, 2, 0)],
+  );
+  t.deepEqual(await children(order.id, { finished: 1 }), ['1 acknowledged fast']);
+});
+
+const REMOVALS: Record<string, [outcome: string, remove: (world: World) => Promise<unknown>]> = {
+  'its queue is deleted and created again': [
+    'lost',
+    ({ client }) => client.catalog.deleteQueue('parts').then(() => client.catalog.createQueue('parts')),
+  ],
+  'its group is deleted': ['lost', ({ client }) => client.catalog.deleteGroup('parts', 'default')],
+  'its queue is purged': ['purged', ({ client }) => client.admin.purge('parts', 'default')],
+  'its tenant is purged': ['purged', ({ client }) => client.admin.purgeMatching('parts', 'default', { tenant: 't' })],
+  'it expires': ['expired', ({ client }) => client.catalog.updateQueue('parts', { retention_ms: 1_000 })],
+};
+
+for (const [title, [outcome, remove]] of Object.entries(REMOVALS)) {
+  test(`a ready or delayed child does not block a join if ${title}`, async (t) => {
+    const world = await startWorkflows(t);
+    const id = await waitingParent(
+      world,
+      [0, 5_000].map((delay_ms) => message('a', { delay_ms, tenant: 't' })),
+    );
+    await world.clock.advance(1_000);
+    await world.run(remove(world));
+    t.deepEqual(await join(world), joined(2, 0, 2));
+    t.deepEqual(await world.children(id), [`0 ${outcome}`, `1 ${outcome}`]);
+  });
+}
+
+test('a child is not lost while it waits for room or while its store is down, but it is once its send is dropped', async (t) => {
+  const world = await startWorkflows(t, {}, { max_bytes: 1_024 });
+  const { next, poll, client, run, clock, child_store, details } = world;
+  const id = await waitingParent(world, Array(2).fill({ body: Buffer.alloc(800) }));
+  const stored = await next('parts');
+  for (const is_reachable of [false, true]) {
+    child_store.is_reachable = is_reachable;
+    await clock.advance(70_000);
+    t.like(await details(id), { children: { total: 2, failed: 0 } });
+  }
+  t.deepEqual(await poll(), []);
+  await run(client.waiting_sends.drop('orders', { all: true }));
+  await clock.advance(2_000);
+  await stored.ack();
+  t.deepEqual(await join(world), joined(2, 1, 1));
+  t.deepEqual(await world.children(id), ['1 lost']);
+});
+
+test('a notice outlasts the history, the truncation of the log and a restart', async (t) => {
+  const world = await startWorkflows(t, {}, { history_ms: 0 });
+  const { next, client, run, clock, cluster, store, child_store } = world;
+  cluster.history_bytes_max = 0;
+  const id = await waitingParent(world, 1);
+  const child = await next('parts');
+  store.log.refuse('other');
+  await child.ack('kept');
+  for (let left = 6; left > 0; left -= 1) await run(sendAll(client, 'parts', { body: Buffer.alloc(MIB) }));
+  await run(client.admin.purge('parts', 'default'));
+  await clock.advance(30_000);
+  world.restart();
+  t.true(child_store.log_bytes < MIB);
+  store.log.refuse(null);
+  t.deepEqual(await join(world), joined(1, 1, 0));
+  t.deepEqual(await world.children(id), ['0 acknowledged kept']);
+});
+
+test('the children of a replayed or deleted parent keep running, and count for nobody', async (t) => {
+  const world = await startWorkflows(t);
+  const { next, poll, client, run, clock, children, stateBytes } = world;
+  const id = await waitingParent(world, 1);
+  await run(client.admin.replay('orders', 'default', 0));
+  const again = await next();
+  await again.spawn('parts', 1);
+  await again.wait('all', 'children');
+  await (await next('parts')).ack('old');
+  t.deepEqual([await poll(), await children(id)], [[], []]);
+  await run(client.catalog.deleteQueue('orders'));
+  await (await next('parts')).ack('new');
+  await clock.advance(5_000);
+  t.is(stateBytes(), 0);
+});
+
+test('an abort reaches the descendants in their group, also those that arrive after the parent has gone', async (t) => {
+  const world = await startWorkflows(t, { history_ms: 0 }, { groups: ['default', 'audit'] });
+  const { begin, next, poll, client, run, clock, details, child_store } = world;
+  const order = await begin();
+  await order.spawn('parts', 2);
+  const [middle, running] = [await next('parts'), await next('parts')];
+  await middle.spawn('leaves', [message('ready'), message('delayed', { delay_ms: HOUR_MS })]);
+  await middle.wait('all', 'children');
+  await waitingParent(world, [message('unrelated')]);
+  await run(client.status.abort('orders', order.id, {}));
+  await clock.advance(3_000);
+  t.like(await details(running.id, 'parts'), { abort_requested: false }, 'the handler of the parent has not decided');
+  child_store.log.refuse('send');
+  await order.spawn('late', 1);
+  t.deepEqual(await order.wait('all', 'children'), SUSPENDED);
+  await clock.advance(3_000);
+  child_store.log.refuse(null);
+  await clock.advance(3_000);
+  t.like(await details(running.id, 'parts'), { abort_requested: true });
+  t.like(await details(middle.id, 'parts'), { outcome: 'aborted', children: { total: 2, failed: 2 } });
+  t.deepEqual(
+    (await poll('parts')).map(({ body }) => Buffer.from(body).toString()),
+    ['unrelated'],
+  );
+  t.is((await poll('parts', { group: 'audit' })).length, 5);
+});
+
+test('a parent that fills its queue and its only slot finishes with children in that queue', async (t) => {
+  const world = await startWorkflows(t, { concurrency: 1, max_bytes: 1_024 });
+  const order = await world.begin({ body: Buffer.alloc(950) });
+  await order.spawn('parts', 2, { queue: 'orders' });
+  await order.wait('all', 'children');
+  for (let left = 2; left > 0; left -= 1) await (await world.next()).ack();
+  t.deepEqual(await join(world), joined(2, 2, 0));
+});
+
+test('a spawn refuses children that could never end, and no sender can name a parent', async (t) => {
+  const { begin, next, client, run } = await startWorkflows(t);
+  const order = await begin({ key: 'k' });
+  const [keyed, own] = [[message('a', { key: 'k' })], { queue: 'orders' }];
+  await assertRefused(t, order.spawn('a', keyed, own), 'invalid_argument', /wait for its parent/);
+  await assertRefused(t, order.spawn('a', [message('a', { dedup_id: 'd' })]), 'invalid_argument', /dedup_id/);
+  await assertRefused(t, order.spawn('a', 1, { group: 'none' }), 'group_not_found');
+  await assertRefused(t, order.spawn('a', 1, { queue: 'none' }), 'queue_not_found');
+  t.is(await order.spawn('a', keyed), 1);
+  const child = await next('parts');
+  await assertRefused(t, child.spawn('a', keyed, own), 'invalid_argument', /earlier ancestor/);
+  t.is(await child.spawn('a', [message('a', { key: 'k', tenant: 'other' })], own), 1);
+  const forged = { ...message('a'), parent: child.parent };
+  await assertRefused(t, run(sendAll(client, 'parts', forged)), 'invalid_argument', /sets the parent/);
+  const [refusal] = await run(
+    client.leases.ack('orders', [order.receipt], { sends: [[{ queue: 'parts', message: forged }]] }),
+  );
+  await assertRefused(t, refusal, 'invalid_argument', /sets the parent/);
+});
+
+test('a spawn stops at the limits of waiting sends and of children, and results stop at theirs', async (t) => {
+  const { begin, next, client, run, clock, store, child_store } = await startWorkflows(t);
+  const order = await begin();
+  await order.spawn('first', 2);
+  const children = [await next('parts'), await next('parts')];
+  child_store.log.refuse('send');
+  for (let at = 0; at < 10; at += 1) await order.spawn(`${at}`, 1_000);
+  await assertRefused(t, order.spawn('more', 1), 'queue_full', /queue "parts"/);
+  // The full tier reaches these two limits with real messages.
+  const spawned = store.partition('orders').control?.workflows?.spawned;
+  const parent = spawned?.parents.firstFrom(0);
+  if (parent !== undefined)
+    spawned?.save({ ...parent, total: CHILDREN_MAX, detail_bytes: CHILD_DETAILS_BYTES_MAX - 1 });
+  await assertRefused(t, order.spawn('more', 1), 'workflow_limit', /1000000 children/);
+  await run(client.leases.ack('parts', receiptsOf(children), { results: children.map(() => Buffer.from('1')) }));
+  await clock.advance(100);
+  const notes = [ResultNote.STORED, ResultNote.NO_SPACE].map((result_note) => ({ result_note }));
+  t.like((await run(client.workflows.listChildren('orders', order.id, {}))).children, notes);
+});
+
+test('a restore and a recovery keep the outcomes and signals that came after their last complete state', async (t) => {
+  const world = await startWorkflows(t);
+  const { log } = world.store;
+  const id = await waitingParent(world, 2);
+  const cut = log.appliedThrough(0);
+  await (await world.next('parts')).ack('1');
+  await world.signal(id, 'go');
+  await world.clock.advance(100);
+  for (const machine of [new TwoCutMachine(1, cut), new AfterGapMachine(1, cut, (counter) => counter + 2 ** 40)]) {
+    for (let at = 1; at <= log.appliedThrough(0); at += 1)
+      machine.apply(0, at, commandsIn(log.value(0, at) as Uint8Array));
+    const [partition] = machine.features(0).partitions.values();
+    const group = partition?.group(1);
+    t.like(group?.workflows?.parentOf(group, 1), { total: 2, acknowledged: 1, failed: 0 });
+    t.is(group?.workflows?.journals.rows.count, 4, 'the spawn, the join, the result and the signal');
+    t.true(group?.unsettled.get(1)?.is_suspended);
+  }
+});

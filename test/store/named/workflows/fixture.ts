@@ -1,0 +1,85 @@
+/** The queues "orders" and "parts" in two virtual stores, and the calls of a workflow on them. */
+import type { ExecutionContext } from 'ava';
+import type { NewQueueSettings } from '../../../../src/ts/store_client/queues/catalog_client.js';
+import type { ReceivedMessage } from '../../../../src/ts/store_client/queues/receiver.js';
+import type { OutgoingMessage } from '../../../../src/ts/store_client/queues/sender.js';
+import type { ChildSelection, SpawnPart, Wait } from '../../../../src/ts/store_client/queues/workflow_client.js';
+import { message, sendAll } from '../fixture.js';
+import { startVirtual } from '../master/background/virtual_store.js';
+
+export const HOUR_MS = 3_600_000;
+
+/** `settings` are those of "orders", and `child_settings` those of "parts". */
+export async function startWorkflows(
+  t: ExecutionContext,
+  settings: NewQueueSettings = {},
+  child_settings: NewQueueSettings = {},
+) {
+  const { cluster, clock, store, run } = startVirtual(t);
+  const child_store = cluster.addStore(2);
+  const client = cluster.connect();
+  const { workflows, leases, catalog } = client;
+  cluster.history_bytes_max = 2 ** 30;
+  await run(catalog.createQueue('parts', { lease_ms: HOUR_MS, stores: [2], ...child_settings }));
+  await run(catalog.createQueue('orders', { lease_ms: HOUR_MS, stores: [1], ...settings }));
+  const poll = (queue = 'orders', options: object = {}) =>
+    run(client.receive(queue, { max: 1_000, wait_ms: 100, ...options }));
+
+  /** The calls of a handler that holds a message. */
+  function handle(leased: ReceivedMessage, queue = 'orders') {
+    const { receipt } = leased;
+    return {
+      ...leased,
+      journal: Object.fromEntries(leased.steps.map(({ name, value }) => [name, value])),
+      record: (name: string, value = '1') => run(workflows.record(queue, { receipt, name, value })),
+      wait: (name: string, what: Wait['for'], timeout_ms?: number) =>
+        run(workflows.suspend(queue, { receipt, name, for: what, timeout_ms })),
+      spawn(name: string, children: number | OutgoingMessage[], rest: Partial<SpawnPart> = {}) {
+        const numbered = (_: unknown, at: number) => message(String((rest.first_index ?? 0) + at));
+        const messages = typeof children === 'number' ? Array.from({ length: children }, numbered) : children;
+        return run(workflows.spawn(queue, { receipt, name, queue: 'parts', messages, shares_details: true, ...rest }));
+      },
+      ack: (result?: string) =>
+        run(leases.ack(queue, [receipt], { results: [result === undefined ? undefined : Buffer.from(result)] })),
+      nack: (options: object = {}) => run(leases.nack(queue, [receipt], { delay_ms: 0, ...options })),
+    };
+  }
+
+  async function next(queue = 'orders', options: object = {}) {
+    const [leased] = await poll(queue, { max: 1, wait_ms: 60_000, ...options });
+    if (leased === undefined) throw new Error(`queue "${queue}" has delivered nothing`);
+    return handle(leased, queue);
+  }
+
+  const send = async (fields: OutgoingMessage = {}) =>
+    (await run(sendAll(client, 'orders', message('order', fields))))[0] ?? '';
+  // biome-ignore format: the plain names share a line.
+  return {
+    cluster, clock, store, child_store, client, run, poll, next, send, handle,
+    /** Sends a message to "orders", and receives it. */
+    begin: (fields?: OutgoingMessage) => send(fields).then(() => next()),
+    signal: (id: string, name: string, value = '1') => run(workflows.signal('orders', id, name, value)),
+    details: async (id: string, queue = 'orders') => (await run(client.status.find(queue, id))).groups[0]?.details,
+    /** Each listed child as its index, its outcome and its result or reason. */
+    async children(id: string, selection: ChildSelection = {}) {
+      const { children } = await run(workflows.listChildren('orders', id, selection));
+      return children.map(({ index, outcome, result, reason }) => `${index} ${outcome} ${Buffer.from(result)}${reason}`.trim());
+    },
+    /** The size of the workflows' state in both stores. */
+    stateBytes: () => cluster.stores.flatMap(({ state }) => [...state.values()]).reduce((sum, { control }) => sum + (control?.workflows?.state_bytes ?? 0), 0),
+    /** Restarts both stores from new checkpoints. */
+    restart() {
+      for (const each of cluster.stores) {
+        each.checkpoint();
+        each.restart();
+      }
+    },
+  };
+}
+
+/** The reply to a join that is over. */
+export function joined(total: number, acknowledged: number, failed: number, timed_out = false) {
+  return { suspended: false, value: JSON.stringify({ total, acknowledged, failed, timed_out }) };
+}
+
+export const SUSPENDED = { suspended: true, value: '' };
