@@ -163,6 +163,19 @@ export class MessageTable implements Relocatable {
     }
   }
 
+  /** The references from one position to below another, or only those of them that have a `key_hash`. */
+  between(from: number, before: number, key_hash?: number): MessageRef[] {
+    const found: MessageRef[] = [];
+    const [first, last] = [this.#chunkWith(RefField.position, from), this.#chunkWith(RefField.position, before)];
+    for (const chunk of this.#chunks.slice(first, last + 1)) {
+      const end = indexWith(chunk, RefField.position, before);
+      for (let index = indexWith(chunk, RefField.position, from); index < end; index += 1) {
+        if (key_hash === undefined || chunk.field(index, RefField.key_hash) === key_hash) found.push(chunk.at(index));
+      }
+    }
+    return found;
+  }
+
   /**
    * Iterates over the references that are not in a set, until one of them is later than `through_ms`. The table may
    * change meanwhile. The set must not have positions that the table lacks.

@@ -144,23 +144,16 @@ export class Journals {
 
   /** The entries and unread signals of a journal in the order in which they began, or only those of one name. */
   entriesOf({ number }: Journal, name_hash?: number): Entry[] {
-    const entries: Entry[] = [];
-    for (const row of this.rows.from(number * JOURNAL_POSITIONS)) {
-      if (row.position >= number * JOURNAL_POSITIONS + FIRST_CHILD) break;
-      if (name_hash === undefined || row.key_hash === name_hash) entries.push(toEntry(row));
-    }
-    return entries;
+    const first = number * JOURNAL_POSITIONS;
+    return this.rows.between(first, first + FIRST_CHILD, name_hash).map(toEntry);
   }
 
   /** The position for a journal's next entry or signal. */
   nextPosition({ number, entries }: Journal): number {
-    // No entry is ever removed, so the last row lies at or after the place of the last entry in a journal without gaps.
-    let next = number * JOURNAL_POSITIONS + entries;
-    for (const { position } of this.rows.from(next)) {
-      if (position >= number * JOURNAL_POSITIONS + FIRST_CHILD) break;
-      next = position + 1;
-    }
-    return next;
+    const first = number * JOURNAL_POSITIONS;
+    // No entry is ever removed, so the search can skip one position for each.
+    const last = this.rows.between(first + entries, first + FIRST_CHILD).at(-1);
+    return last === undefined ? first + entries : last.position + 1;
   }
 
   put(entry: Entry): void {
