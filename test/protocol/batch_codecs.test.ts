@@ -6,7 +6,9 @@ import { BATCH_CODECS } from '../../src/ts/protocol/generated/batch_codecs.js';
 import { decode, encode, type MessageName } from '../../src/ts/protocol/messages.js';
 import { fc } from '../support/seeded.js';
 
-const ROOT = new protobuf.Root().loadSync('proto/queue_commands.proto', { keepCase: true }).resolveAll();
+const ROOT = new protobuf.Root()
+  .loadSync(['proto/queue_commands.proto', 'proto/workflows.proto'], { keepCase: true })
+  .resolveAll();
 
 const SCALARS: Readonly<Record<string, fc.Arbitrary<unknown>>> = {
   bool: fc.boolean(),

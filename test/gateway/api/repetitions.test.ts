@@ -116,6 +116,9 @@ class Trial implements Subject {
       return waiting.every(({ target }) => target !== this.name);
     });
     const [{ keys }, ...pages] = await Promise.all(['/v1/keys', '', ...LISTS].map(read));
+    // A listing leaves out the steps and signals.
+    const listed = /^(recordStep|signal)/.test(this.name) ? pages.flatMap(({ messages = [] }) => messages) : [];
+    for (const { id } of listed) pages.push(await read(`/messages/${id}`));
     const state = [keys.filter(({ name }: Subject) => name === this.name), waiting.map(({ id }) => id), pages];
     return JSON.parse(JSON.stringify(state), (field, value) => {
       // A failover shifts the end of a lease or a backoff a little. The cases use whole hours.

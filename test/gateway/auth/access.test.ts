@@ -18,9 +18,9 @@ const RULES: Readonly<Record<string, string>> = {
   'any on some queue': 'listQueues whoami getOpenApi openStream',
   'monitor on some queue': 'getStats getMetrics',
   any: 'createQueue getQueue getGroup',
-  send: 'sendMessages sendRaw listSources getSource deleteSource',
-  receive: 'receive ack nack extend release',
-  read: 'listMessages getMessage getMessageByDedupId listDeadLetters',
+  send: 'sendMessages sendRaw listSources getSource deleteSource signalMessage signalMessageByDedupId',
+  receive: 'receive ack nack extend release recordStep suspend spawn',
+  read: 'listMessages getMessage getMessageByDedupId listDeadLetters listChildren',
   monitor:
     'getQueueStats getPush listWorkers getCluster reconcileCluster listMembers listStores listTenants listSchedules getSchedule',
 };
