@@ -30,18 +30,23 @@ export type {
 } from './sdk/settings.js';
 export type {
   AbortOptions,
+  ChildCounts,
   DedupSelector,
   FailedAttempt,
   FinishedMessage,
   FinishedOptions,
   GroupStatus,
+  MessageParent,
   MessageStatus,
+  RecordedStep,
   RescheduleOptions,
   ResultOptions,
   StatusDetails,
 } from './sdk/status.js';
 export type { TlsOptions } from './sdk/transport/connector.js';
 export type { Outcome } from './sdk/wire.js';
+export type { ChildMessage, ChildOutcome, JoinResult } from './sdk/workflows/children.js';
+export type { AsJson, SpawnOptions, Step, StepContext, WaitOptions } from './sdk/workflows/step.js';
 export type { AckOptions, Message, MessageOrigin, NackOptions, StoredMessage } from './sdk/working/message.js';
 export type {
   BatchHandler,

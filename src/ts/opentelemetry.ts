@@ -56,6 +56,7 @@ function traceHandler(tracer: Tracer, event: HandleEvent): void {
     'messaging.consumer.group.name': group,
     'messaging.message.id': message.id,
     'messaging.phxqueue.attempt': message.attempt,
+    ...(message.parent && { 'messaging.phxqueue.parent.id': message.parent.id }),
     ...attributesOf('process', queue, url),
   };
   const send = trace.getSpanContext(parent);

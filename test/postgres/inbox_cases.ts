@@ -72,6 +72,33 @@ export function inboxCases(url: string): void {
     },
   );
 
+  postgresTest('each step commits once and keeps its value, and a transaction cannot wait', async (t) => {
+    const { pool, client, queue } = await setUp(t);
+    const emails = await client.createQueue<number[]>(newName());
+    const waiting = inbox.once(pool, (message: Message<number>) => message.step.sleep('inside', 1));
+    const booking = inbox.once(pool, (message: Message<number>, tx) => book(message, tx).then(() => 7));
+    await queue.send(1);
+    const first = await receiveOne(queue);
+    await t.throwsAsync(waiting(first), { message: /cannot wait inside inbox.once/ });
+    await first.step.sleep('outside', 0).catch((error) => t.is(error.code, 'suspended'));
+    await first.release();
+    let has_crashed = false;
+    queue.work(async (message) => {
+      message.sendOnAck(emails, []);
+      const charged = await message.step.run('charge', async () => {
+        const value = await booking(message);
+        if (has_crashed) return value;
+        has_crashed = true;
+        throw new Error('a crash after the commit');
+      });
+      const refunded = await message.step.run('refund', () => booking(message));
+      await message.step.sleep('pause', 1);
+      message.sendOnAck(emails, [charged, refunded]);
+    });
+    await assertEventually(t, () => readyBodies(emails), [[], [7, 7]]);
+    t.is(await countRows(pool, 'bookings'), 2);
+  });
+
   postgresTest('a handler that fails in any way commits nothing, and is called again', async (t) => {
     const { pool, queue } = await setUp(t);
     const [late_write, errors] = [gate<() => Promise<void>>(), [] as unknown[]];

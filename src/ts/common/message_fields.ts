@@ -126,5 +126,6 @@ export interface MessageJson extends Readonly<Partial<Pick<FieldValues, StoredFi
   readonly headers_base64?: Readonly<Record<string, string>>;
   readonly body?: string;
   readonly body_base64?: string;
+  readonly parent?: Readonly<Record<'queue' | 'group' | 'id', string>>;
   readonly origin?: Readonly<Record<'queue' | 'group' | 'id' | 'reason', string>> & { readonly attempts: number };
 }

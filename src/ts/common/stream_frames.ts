@@ -28,6 +28,9 @@ export const FrameKind = {
   CONFIRM: 9,
   CREDIT: 10,
   WATCH: 11,
+  STEP: 12,
+  SUSPEND: 13,
+  SPAWN: 14,
 } as const;
 
 /** The last part of the path of the HTTP route that each kind of call runs. */
@@ -39,6 +42,9 @@ export const STREAM_ROUTES: Readonly<Record<number, string>> = {
   [FrameKind.EXTEND]: 'extend',
   [FrameKind.RELEASE]: 'release',
   [FrameKind.SUBSCRIBE]: 'receive',
+  [FrameKind.STEP]: 'steps',
+  [FrameKind.SUSPEND]: 'suspend',
+  [FrameKind.SPAWN]: 'spawn',
 };
 
 /** A decoded frame. proto/stream.proto explains the fields. */

@@ -44,11 +44,15 @@ const ORIGIN = new Table({
   sent_at: [6, 'text'], dedup_id: [7, 'text'],
 });
 
+const STEP = new Table({ name: [1, 'text'], kind: [2, 'text'], value: [3, 'text'], at: [4, 'text'] });
+const PARENT = new Table({ queue: [1, 'text'], group: [2, 'text'], id: [3, 'text'] });
+
 // biome-ignore format: the fields share lines.
 const RECEIVED = new Table({
   ...CONTENT, ...STORED,
   id: [12, 'text'], sent_at: [13, 'text'], receipt: [14, 'text'], attempt: [15, 'uint'], isolate: [40, 'bool'],
   keep_results: [41, 'bool'], origin: [42, ORIGIN], buffer_type: [43, 'uint'], last_attempt: [44, 'bool'],
+  steps: [45, STEP, 'list'], parent: [46, PARENT],
 }, ['headers']);
 
 // biome-ignore format: the fields share lines.
@@ -101,6 +105,20 @@ const SETTLE: Payloads = {
   reply: RESULTS,
 };
 
+// biome-ignore format: the fields share lines.
+const JOURNAL: Payloads = {
+  call: new Table({
+    receipt: [1, 'text'], name: [2, 'text'], value: [3, 'text'], for: [4, 'text'], timeout_ms: [5, 'uint'],
+  }),
+  reply: new Table({ value: [1, 'text'], suspended: [2, 'bool'], count: [3, 'uint'] }),
+};
+
+// biome-ignore format: the fields share lines.
+const SPAWN_CALL = new Table({
+  receipt: [1, 'text'], name: [2, 'text'], queue: [3, 'text'], group: [4, 'text'], first_index: [5, 'uint'],
+  messages: [6, NEW_MESSAGE, 'list'], done: [7, 'bool'],
+}, ['messages']);
+
 /** The payloads of each kind of call. */
 export const PAYLOADS: Readonly<Record<number, Payloads>> = {
   [FrameKind.SEND]: SEND,
@@ -110,6 +128,9 @@ export const PAYLOADS: Readonly<Record<number, Payloads>> = {
   [FrameKind.NACK]: SETTLE,
   [FrameKind.EXTEND]: SETTLE,
   [FrameKind.RELEASE]: SETTLE,
+  [FrameKind.STEP]: JOURNAL,
+  [FrameKind.SUSPEND]: JOURNAL,
+  [FrameKind.SPAWN]: { call: SPAWN_CALL, reply: JOURNAL.reply },
   [FrameKind.WATCH]: {
     call: SETTLE.call,
     reply: new Table({ revoked: [1, 'uint', 'list'], aborted: [2, 'uint', 'list'] }),

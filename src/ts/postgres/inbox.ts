@@ -150,18 +150,22 @@ function unlessAborted<Result>(work: Promise<Result>, signal: AbortSignal): Prom
   });
 }
 
-/** Calls the handler, which must neither acknowledge its message nor end the transaction before the commit. */
+/** Calls the handler, which must not acknowledge or suspend its message, or end the transaction before the commit. */
 async function callHandler<Body, Result>(
   handler: InboxHandler<Body, Result>,
   message: Message<Body>,
   tx: PoolClient,
 ): Promise<Result> {
   Object.defineProperty(message, 'ack', { value: refuseAck, configurable: true });
+  const lease = Message.leaseOf(message);
+  // A step refuses waits by itself, and the handler may wait beside it.
+  if (lease.execution?.calling_step === undefined) lease.cannot_wait_in ??= 'inbox.once';
   const stopNesting = nestTransactions(tx);
   try {
     return await handler(message, tx);
   } finally {
     stopNesting();
+    if (lease.cannot_wait_in === 'inbox.once') lease.cannot_wait_in = undefined;
     Reflect.deleteProperty(message, 'ack');
   }
 }
@@ -204,11 +208,13 @@ async function transact<Body, Result>(
     await query('rollback');
     return { result };
   }
-  const sends = lease.sends && (await Promise.all(lease.sends));
+  // The value of a step must survive a crash after the commit. The sends are then the workflow's, and wait for its ack.
+  const is_step = lease.execution?.calling_step !== undefined;
+  const sends = is_step ? undefined : lease.sends && (await Promise.all(lease.sends));
   const follow_ups = sends && (await sender.store({ query }, row, sends, keep_ms).catch(explainCaught));
   if (follow_ups !== undefined) lease.sends = undefined;
   const stored = follow_ups === undefined ? { sends } : { follow_ups };
-  const ack = JSON.stringify({ ...stored, ...(lease.json.keep_results && resultFields(result)) });
+  const ack = JSON.stringify({ ...stored, ...((is_step || lease.json.keep_results) && resultFields(result)) });
   const finished = await query(FINISH, [...row, ack]).catch(explainCaught);
   if (finished.rowCount === 0) throw new PhxQueueError('rolled_back', 'the handler has rolled its transaction back');
   // PostgreSQL answers the commit of a failed transaction with a rollback, and no error.
@@ -220,9 +226,10 @@ function explainCaught(error: unknown): never {
   throw error instanceof Error && 'code' in error && error.code === IN_FAILED_TRANSACTION ? caughtError() : error;
 }
 
-/** The primary key of a message's row in the inbox. */
+/** The primary key of a message's row in the inbox. Each step of a workflow has its own row. */
 function rowOf<Body>(message: Message<Body>): string[] {
-  return [identityOf(message), message.queue, message.group];
+  const step = Message.leaseOf(message).execution?.calling_step;
+  return [identityOf(message) + (step === undefined ? '' : `/${step}`), message.queue, message.group];
 }
 
 function caughtError(): PhxQueueError {

@@ -22,7 +22,10 @@ export interface HandleEvent {
   /** The URL of the server that the client uses at this moment. A failover may still change it. */
   readonly url?: string | undefined;
   readonly message: Message;
-  /** Calls the handler. A subscriber may wrap this function, for example to set an asynchronous context. */
+  /**
+   * Calls the handler. A subscriber may wrap this function, for example to set an asynchronous context. Its promise
+   * also resolves when a workflow is suspended.
+   */
   run: () => unknown;
 }
 

@@ -41,6 +41,7 @@ import {
   toGroupStatus,
 } from './status.js';
 import { formatInstant, type MessageJson, pathOf, type StatusJson, toCamelCase, toSnakeCase } from './wire.js';
+import { checkName, encodeValue } from './workflows/values.js';
 import { BatchWorker } from './working/batch_worker.js';
 import { Message, StoredMessage } from './working/message.js';
 import { QueueWorker, work_listeners } from './working/worker.js';
@@ -113,9 +114,14 @@ export class Queue<Input = unknown, Body = Input, Result = unknown> {
 
   /** @internal */
   prepareAckSend(session: Session, body: Input, options: MessageOptions): object | Promise<object> {
+    return toAckSend(this.forwardingFrom(session, 'sendOnAck'), body, options);
+  }
+
+  /** @internal */
+  forwardingFrom(session: Session, call: string): Omit<SendDestination<Input>, 'sender'> {
     // Another client may belong to another cluster, or have another API key.
-    if (session !== this.#session) throw argumentError('sendOnAck needs a queue of the same client as the message');
-    return toAckSend({ queue: this.name, url: session.url, encode: this.#encode }, body, options);
+    if (session !== this.#session) throw argumentError(`${call} needs a queue of the same client as the message`);
+    return { queue: this.name, url: session.url, encode: this.#encode };
   }
 
   /**
@@ -226,7 +232,22 @@ export class Queue<Input = unknown, Body = Input, Result = unknown> {
     return awaitResult(this.#session, this.name, message, options);
   }
 
-  /** Moves the time of a delayed or retrying message. `{ delayMs: 0 }` runs it now. Other messages give `conflict`. */
+  /**
+   * Stores a value, by default null, for the `step.waitFor` with this name, in each group that has not finished the
+   * message. The first value wins, and a later one is a `duplicate`. It rejects with `message_finished` if it is too late.
+   */
+  async signal(message: string | DedupSelector, name: string, value?: unknown): Promise<{ duplicate: boolean }> {
+    checkName('signal', name);
+    const text = encodeValue(`signal "${name}"`, value);
+    const [path, selector] = locateMessage(this.name, await requireId(this.#session, message));
+    const options = { body: { value: text, ...selector }, repeatable: true };
+    return this.#session.request('POST', `${path}/signals/${encodeURIComponent(name)}`, options);
+  }
+
+  /**
+   * Moves the time of a delayed or retrying message, or the end of a workflow's wait. `{ delayMs: 0 }` runs it now. Other
+   * messages give `conflict`.
+   */
   async reschedule(id: string, options: RescheduleOptions): Promise<void> {
     const { deliverAt, ...rest }: { deliverAt?: Date | number; group?: string | undefined } = options ?? {};
     const body = {

@@ -9,7 +9,7 @@ import { OUTBOX_ID, translateId } from './outbox_ids.js';
 import type { Session } from './session.js';
 import type { PeekOptions } from './settings.js';
 import { onAbort, pause } from './waiting.js';
-import { type MessageJson, type Outcome, pathOf, type StatusJson } from './wire.js';
+import { type MessageJson, type Outcome, pathOf, type StatusJson, type StepJson, toCamelCase } from './wire.js';
 import type { StoredMessage } from './working/message.js';
 
 /** The default of `ResultOptions.timeoutMs`. */
@@ -27,6 +27,27 @@ export interface FailedAttempt {
   readonly at: Date;
   /** The error, with its causes and its stack. */
   readonly reason: string;
+}
+
+/** A finished step of a workflow. */
+export interface RecordedStep {
+  readonly name: string;
+  /** The kind `signal` stands for `waitFor`. */
+  readonly kind: 'run' | 'sleep' | 'signal' | 'spawn' | 'join';
+  /** What the step has resolved to. */
+  readonly value?: unknown;
+  readonly at: Date;
+}
+
+/** The workflow that has spawned a message. */
+export type MessageParent = Readonly<{ queue: string; group: string; id: string }>;
+
+/** The progress of a workflow's children. */
+export interface ChildCounts {
+  readonly total: number;
+  readonly acknowledged: number;
+  /** The children with any other outcome. */
+  readonly failed: number;
 }
 
 /** The parts of a status that a message has only if they apply. */
@@ -53,7 +74,16 @@ export interface StatusDetails {
     | 'sleep'
     | 'signal'
     | 'children';
-  /** The end of the delay, the backoff or the lease. */
+  /** The name of the step at which a workflow waits. Listings lack it. */
+  readonly waitingStep?: string;
+  /** A workflow's finished steps, oldest first. Listings lack them. */
+  readonly steps?: readonly RecordedStep[];
+  /** Set if the reply had no space for the steps. */
+  readonly stepsOmitted?: boolean;
+  /** The signals that no `waitFor` has read yet. Listings lack them. */
+  readonly signals?: readonly { readonly name: string; readonly at: Date }[];
+  readonly children?: ChildCounts;
+  /** The end of the delay, the backoff, the lease or a workflow's wait. */
   readonly dueAt?: Date;
   /** The last five failed attempts, oldest first. */
   readonly errors?: readonly FailedAttempt[];
@@ -70,6 +100,8 @@ export interface GroupStatus<Result = unknown> extends StatusDetails {
   readonly group: string;
   readonly state: 'ready' | 'in_flight' | 'delayed' | 'dead' | 'settled';
   readonly attempts: number;
+  /** Set if a workflow has spawned the message. */
+  readonly parent?: MessageParent | undefined;
   /** The last error of a dead letter, without its stack, or the reason of an abort. */
   readonly reason?: string;
   /** The handler's return value. A result that is not JSON, from a worker without this SDK, is a string or a Buffer. */
@@ -85,6 +117,7 @@ export interface MessageStatus<Body = unknown, Result = unknown> extends StoredM
 
 /** A message that a group has finished with, and its status in that group. */
 export interface FinishedMessage<Body = unknown, Result = unknown> extends StoredMessage<Body>, GroupStatus<Result> {
+  readonly parent: MessageParent | undefined;
   readonly outcome: Outcome;
 }
 
@@ -163,8 +196,9 @@ export function locateMessage(
 
 /** Converts a status. */
 export function toGroupStatus<Result>(json: StatusJson): GroupStatus<Result> {
-  const { group, state, attempts, reason, outcome, waiting_for, due_at, errors, worker, progress, result } = json;
-  const { errors_omitted, result_base64, result_omitted, abort_requested, replaced_by, started_at, finished_at } = json;
+  const { group, state, attempts, reason, outcome, waiting_for, due_at, errors, worker, progress } = json;
+  const { errors_omitted, abort_requested, replaced_by, started_at, finished_at } = json;
+  const { waiting_step, steps, steps_omitted, signals, parent, children } = json;
   return {
     group,
     state,
@@ -181,6 +215,27 @@ export function toGroupStatus<Result>(json: StatusJson): GroupStatus<Result> {
     ...(errors_omitted === true && { errorsOmitted: true }),
     ...(worker !== undefined && { worker }),
     ...(progress !== undefined && { progress: parseOrKeep(progress) }),
+    ...(waiting_step !== undefined && { waitingStep: waiting_step }),
+    ...(steps !== undefined && { steps: steps.map(toRecordedStep) }),
+    ...(steps_omitted === true && { stepsOmitted: true }),
+    ...(signals !== undefined && { signals: signals.map(({ name, at }) => ({ name, at: new Date(at) })) }),
+    ...(parent !== undefined && { parent }),
+    ...(children !== undefined && { children }),
+    ...toResult<Result>(json),
+  };
+}
+
+function toRecordedStep({ name, kind, value: text, at }: StepJson): RecordedStep {
+  if (text === undefined) return { name, kind, at: new Date(at) };
+  return { name, kind, value: kind === 'join' ? toCamelCase(JSON.parse(text)) : parseOrKeep(text), at: new Date(at) };
+}
+
+/** Converts the result in a status, or in the outcome of a child. */
+export function toResult<Result>(
+  json: Pick<StatusJson, 'result' | 'result_base64' | 'result_omitted'>,
+): Pick<GroupStatus<Result>, 'result' | 'resultOmitted'> {
+  const { result, result_base64, result_omitted } = json;
+  return {
     ...(result !== undefined && { result: parseOrKeep(result) as Result }),
     ...(result_base64 !== undefined && { result: Buffer.from(result_base64, 'base64') as Result }),
     ...(result_omitted !== undefined && { resultOmitted: result_omitted }),

@@ -16,6 +16,15 @@ export interface ReceivedJson extends MessageJson {
   readonly isolate: boolean;
   readonly last_attempt?: boolean;
   readonly keep_results?: boolean;
+  readonly steps?: readonly StepJson[];
+}
+
+/** An entry of a message's journal. Its value is JSON text. */
+export interface StepJson {
+  readonly name: string;
+  readonly kind: 'run' | 'sleep' | 'signal' | 'spawn' | 'join';
+  readonly value?: string;
+  readonly at: string;
 }
 
 /** How a group has finished with a message. It is `unknown` if the message was settled below feature level 3. */
@@ -51,6 +60,12 @@ export interface StatusJson {
     | 'sleep'
     | 'signal'
     | 'children';
+  readonly waiting_step?: string;
+  readonly steps?: readonly StepJson[];
+  readonly steps_omitted?: boolean;
+  readonly signals?: readonly { readonly name: string; readonly at: string }[];
+  readonly parent?: MessageJson['parent'];
+  readonly children?: Readonly<Record<'total' | 'acknowledged' | 'failed', number>>;
   readonly due_at?: string;
   readonly errors?: readonly { readonly attempt: number; readonly at: string; readonly reason: string }[];
   readonly errors_omitted?: boolean;

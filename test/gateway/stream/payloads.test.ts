@@ -20,6 +20,9 @@ const TABLES: Record<string, Table> = {
   Delivery: tablesOf(FrameKind.RECEIVE).reply,
   Notices: tablesOf(FrameKind.WATCH).reply,
   SettleCall: tablesOf(FrameKind.ACK).call,
+  StepCall: tablesOf(FrameKind.STEP).call,
+  SpawnCall: tablesOf(FrameKind.SPAWN).call,
+  StepReply: tablesOf(FrameKind.SUSPEND).reply,
 };
 const bytes = fc.uint8Array({ maxLength: 200 }).map((each) => Buffer.from(each));
 const text = fc.oneof(fc.string({ unit: 'grapheme', maxLength: 60 }), fc.constantFrom('\ufffd', '€'.repeat(43)));

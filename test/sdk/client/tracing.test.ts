@@ -83,3 +83,24 @@ test.serial('each message of a batch has a span in its own trace', async (t) => 
     spansNamed(`send ${queue.name}`).map((span) => [span.spanContext().spanId, 'RangeError: 1']),
   );
 });
+
+test.serial("a workflow's span ends at a suspension, and its children continue its trace", async (t) => {
+  t.teardown(instrument());
+  const client = await open(t, url);
+  const [parents, children] = [await client.createQueue(newName()), await client.createQueue(newName())];
+  const { id } = await parents.send(1);
+  parents.work(async ({ step }) => {
+    await step.spawn('child', children, [{ body: 2 }]);
+    await step.join('done');
+  });
+  await until('the first run has ended', () => spansNamed(`process ${parents.name}`).length === 1);
+  children.work(() => undefined);
+  await until('the second run has ended', () => spansNamed(`process ${parents.name}`).length === 2);
+  const names = [parents, children].flatMap(({ name }) => [`send ${name}`, `process ${name}`]);
+  const [send, first, second, spawn, child] = names.flatMap(spansNamed);
+  t.deepEqual(
+    [first, second, spawn, child].map((span) => [span?.parentSpanContext?.spanId, span?.status.code]),
+    [send, send, first, spawn].map((span) => [span?.spanContext().spanId, SpanStatusCode.UNSET]),
+  );
+  t.is(child?.attributes['messaging.phxqueue.parent.id'], id);
+});

@@ -1,9 +1,9 @@
-/** Prepares a message that an ack will send. */
+/** Prepares a message that the server forwards to its queue, after an ack or a spawn. */
 
 import { NameCheck } from '../../common/option_check.js';
 import type { EncodedBody } from '../body.js';
 import { queue_events } from '../events.js';
-import { MESSAGE_NAMES, type MessageOptions, toOutgoing } from './outgoing.js';
+import { MESSAGE_NAMES, type MessageOptions, type Outgoing, toOutgoing } from './outgoing.js';
 import type { SendDestination } from './send_calls.js';
 
 const OPTIONS_CHECK = new NameCheck('sendOnAck option', MESSAGE_NAMES);
@@ -12,11 +12,26 @@ const OUTCOME = Promise.resolve({ id: '', duplicate: false });
 
 /** Returns an element of `send` for the HTTP API, or a promise of it if the queue's schema is asynchronous. */
 export function toAckSend<Input>(
-  { queue, url, encode }: Omit<SendDestination<Input>, 'sender'>,
+  to: Omit<SendDestination<Input>, 'sender'>,
   body: Input,
   given: MessageOptions,
 ): object | Promise<object> {
   OPTIONS_CHECK.check(given);
+  const finish = ({ json }: Outgoing): object => ({ queue: to.queue, ...json });
+  const outgoing = toForwarded(to, body, given);
+  if (!(outgoing instanceof Promise)) return finish(outgoing);
+  const finishing = outgoing.then(finish);
+  // The ack reports the failure. There may be no ack.
+  finishing.catch(() => undefined);
+  return finishing;
+}
+
+/** Encodes and checks a message, and lets the subscribers of the send channel add their headers. */
+export function toForwarded<Input>(
+  { queue, url, encode }: Omit<SendDestination<Input>, 'sender'>,
+  body: Input,
+  given: MessageOptions,
+): Outgoing | Promise<Outgoing> {
   // The copy keeps later changes of the options out of a message whose schema is still running.
   const options = { ...given };
   if (queue_events.send.active) {
@@ -24,11 +39,7 @@ export function toAckSend<Input>(
     queue_events.send.publish({ queue, url, key: given.key, headers, outcome: OUTCOME });
     options.headers = headers;
   }
-  const finish = (encoded: EncodedBody): object => ({ queue, ...toOutgoing(encoded, options).json });
+  const finish = (encoded: EncodedBody): Outgoing => toOutgoing(encoded, options);
   const encoded = encode(body);
-  if (!(encoded instanceof Promise)) return finish(encoded);
-  const finishing = encoded.then(finish);
-  // The ack reports the failure. There may be no ack.
-  finishing.catch(() => undefined);
-  return finishing;
+  return encoded instanceof Promise ? encoded.then(finish) : finish(encoded);
 }

@@ -44,10 +44,15 @@ export async function runBatch<Body>(
   let settle = (delivery: Delivery<Body>, { isWanted }: KeyRun<Body>): Promise<unknown> | undefined =>
     runner.acknowledge(delivery, undefined, isWanted)?.catch((error) => runner.fail(delivery, error, false));
   try {
-    for (const { held } of batch) runner.keeper.start(held, now_ms);
+    for (const { held } of batch) {
+      held.lease.cannot_wait_in = 'workBatch';
+      runner.keeper.start(held, now_ms);
+    }
     const messages = batch.map(({ message }) => message);
     await untilInterrupted(batch, () => scope.runInAsyncScope(call, undefined, handler, messages, runner.url));
+    await endSteps(batch, 'returned');
   } catch (error) {
+    await endSteps(batch, 'threw')?.catch(() => undefined);
     // An error does not say which message is at fault, so it ends the attempts of a single message at most.
     const is_dead = batch.length === 1 && isNonRetryable(error);
     settle = (delivery) => void runner.fail(delivery, error, is_dead, delivery === batch[0]);
@@ -70,6 +75,13 @@ export async function runBatch<Body>(
     }
   }
   await Promise.all(sending);
+}
+
+/** Waits for the steps that the handler has left running, if there are any. */
+function endSteps<Body>(batch: readonly Delivery<Body>[], ending: 'returned' | 'threw'): Promise<unknown> | undefined {
+  const stepping = batch.filter(({ held: { lease } }) => lease.execution && lease.abort_reason === undefined);
+  if (stepping.length === 0) return undefined;
+  return untilInterrupted(batch, () => Promise.all(stepping.map(({ held }) => held.lease.execution?.end(ending))));
 }
 
 function isDecoded<Body>(delivery: Delivery<Body> | Promise<Delivery<Body>>): delivery is Delivery<Body> {

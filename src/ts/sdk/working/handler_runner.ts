@@ -9,7 +9,7 @@ import { queue_events } from '../events.js';
 import type { Session } from '../session.js';
 import { endOfTurn } from '../waiting.js';
 import type { MessageJson } from '../wire.js';
-import { expiryError } from './lease.js';
+import { expiryError, type Lease } from './lease.js';
 import type { Held, LeaseKeeper } from './lease_keeper.js';
 import { Message } from './message.js';
 import { resultFields, toReason } from './outcome.js';
@@ -137,11 +137,16 @@ export class HandlerRunner<Body> {
       // A handler that has already returned needs no promises, which are a large part of a message's cost.
       if (result !== undefined) {
         this.#is_async ||= typeof result === 'object';
-        result = await untilInterrupted(held, result);
+        result = await untilInterrupted(held, result, true);
       }
+      if (lease.execution !== undefined) await untilInterrupted(held, lease.execution.end('returned'));
       const sending = this.acknowledge(delivery, result, isWanted);
       if (sending !== undefined) await sending;
     } catch (error) {
+      // The retry must not repeat the steps that are still running.
+      if (lease.execution !== undefined && lease.abort_reason === undefined) {
+        await untilInterrupted(held, lease.execution.end('threw')).catch(() => undefined);
+      }
       this.fail(delivery, error, body_error !== undefined || isNonRetryable(error));
     }
     return delivery;
@@ -166,7 +171,8 @@ export class HandlerRunner<Body> {
     const handler = this.#handler;
     if (!queue_events.handle.active) return handler(message);
     const { queue, group } = message;
-    const event = { queue, group, url: this.url, message, run: () => handler(message) };
+    const run = (): unknown => untilSuspended(Message.leaseOf(message), handler(message));
+    const event = { queue, group, url: this.url, message, run };
     queue_events.handle.publish(event);
     return event.run();
   }
@@ -184,9 +190,19 @@ export function renew(held: Held): Promise<boolean> {
   );
 }
 
-/** Waits for a result, unless `held.interrupt` ends the wait first. */
-function untilInterrupted(held: Held, result: unknown): Promise<unknown> {
+/** Lets a subscriber that awaits the handler, such as a tracer, see its suspension as a return. */
+function untilSuspended(lease: Lease, result: unknown): unknown {
+  if (typeof Object(result).then !== 'function') return result;
   return new Promise((resolve, reject) => {
+    lease.onSuspended = resolve;
+    Promise.resolve(result).then(resolve, reject);
+  });
+}
+
+/** Waits for a result, unless `held.interrupt` or the suspension of a handler ends the wait first. */
+function untilInterrupted(held: Held, result: unknown, is_handler = false): Promise<unknown> {
+  return new Promise((resolve, reject) => {
+    if (is_handler) held.lease.onSuspended ??= resolve;
     held.interrupt = (reason) => {
       reject(reason);
       held.lease.abort(reason);

@@ -3,6 +3,7 @@ import { now } from '../clock.js';
 import { argumentError, isTransient, PhxQueueError } from '../errors.js';
 import { LEASE_MS_MAX } from '../limits.js';
 import type { ReceivedJson, ResultJson } from '../wire.js';
+import type { Execution } from '../workflows/execution.js';
 import type { Settler } from './settler.js';
 
 /** A handler starts only if at least this share of its lease is left. */
@@ -35,6 +36,14 @@ export class Lease {
   is_kept = false;
   /** The messages that the ack sends, as the HTTP API takes them. A promise stands for one whose schema still runs. */
   sends: (object | Promise<object>)[] | undefined;
+  /** Set once the application has used `message.step`. */
+  execution: Execution | undefined;
+  /** Names the running call that a suspension would leave unfinished. */
+  cannot_wait_in: 'inbox.once' | 'workBatch' | undefined;
+  /** Whether a request to suspend is in progress. If the lease ends meanwhile, that is probably no loss. */
+  is_suspending = false;
+  /** Ends a worker's wait for a handler that will never continue. */
+  onSuspended: ((result: undefined) => void) | undefined;
   readonly #settlers: Settlers;
   /** The latest extension. Concurrent ones could reach the store in either order. */
   #extension: Promise<void> | undefined;
@@ -100,7 +109,7 @@ export class Lease {
   notify(notice: 'abort_requested' | 'revoked'): void {
     if (this.settlement !== undefined || this.abort_reason !== undefined) return;
     if (notice === 'revoked') {
-      this.abort(new PhxQueueError('lease_lost', 'the server has revoked the lease'));
+      this.#noteLoss(new PhxQueueError('lease_lost', 'the server has revoked the lease'));
     } else {
       this.abort_request ??= new PhxQueueError('abort_requested', 'an abort of the message was requested');
       this.#controller?.abort(this.abort_request);
@@ -132,6 +141,11 @@ export class Lease {
     this.#settled =
       sends === undefined ? add(fields) : afterEncoding(sends, (send) => add({ ...fields, send }), onFailure);
     return this.#settled;
+  }
+
+  /** Records that the server has suspended the message, which ends the lease like a release. */
+  noteSuspended(): void {
+    if (this.settlement === undefined) [this.settlement, this.#settled] = ['release', Promise.resolve()];
   }
 
   /** Remembers a settlement that has failed or was refused, so that `finish` repeats it. */
@@ -175,7 +189,7 @@ export class Lease {
       const lease_ms = Math.min(LEASE_MS_MAX, Math.max(this.lease_ms, Math.ceil(this.until_ms - now())));
       await this.#setDeadline(lease_ms, progress).catch((error: unknown) => {
         // A report that crosses the message's own settlement is no longer needed.
-        if (this.settlement === undefined) throw error;
+        if (this.settlement === undefined && !this.is_suspending) throw error;
       });
     };
     this.#progress ??= { text, sent: this.#afterExtensions(send) };
@@ -210,7 +224,7 @@ export class Lease {
 
   /** An extension that crosses the message's own ack also fails with `lease_lost`, which is no loss. */
   #noteLoss(error: PhxQueueError): void {
-    if (error.code === 'lease_lost' && this.settlement === undefined) this.abort(error);
+    if (error.code === 'lease_lost' && this.settlement === undefined && !this.is_suspending) this.abort(error);
   }
 }
 

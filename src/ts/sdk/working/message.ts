@@ -7,7 +7,10 @@ import { ACK_SENDS_MAX, checkRange, DELAY_MS_MAX, LEASE_MS_MAX } from '../limits
 import type { Queue } from '../queue.js';
 import type { MessageOptions } from '../sending/outgoing.js';
 import type { Session } from '../session.js';
+import type { MessageParent } from '../status.js';
 import { type MessageJson, toCamelCase } from '../wire.js';
+import { Execution } from '../workflows/execution.js';
+import { newStep, type Step } from '../workflows/step.js';
 import type { Lease } from './lease.js';
 import { resultFields, toProgress, toReason } from './outcome.js';
 
@@ -56,7 +59,7 @@ export class StoredMessage<Body = unknown> {
   readonly #json: MessageJson;
 
   static {
-    allowOwnValues(StoredMessage.prototype, ['priority', 'tenant', 'binaryHeaders']);
+    allowOwnValues(StoredMessage.prototype, ['priority', 'tenant', 'binaryHeaders', 'parent']);
   }
 
   /** @internal */
@@ -95,6 +98,11 @@ export class StoredMessage<Body = unknown> {
     return new Date(this.#json.sent_at);
   }
 
+  /** Set if a workflow has spawned the message. */
+  get parent(): MessageParent | undefined {
+    return this.#json.parent;
+  }
+
   /** Set if the message has moved here because this is another queue's `deadLetterQueue`. */
   get origin(): MessageOrigin | undefined {
     return this.#json.origin && toCamelCase(this.#json.origin);
@@ -114,9 +122,10 @@ export class Message<Body = unknown> extends StoredMessage<Body> {
   readonly #lease: Lease;
   readonly #session: Session;
   readonly #onFailure: ((error: unknown) => void) | undefined;
+  #step: Step | undefined;
 
   static {
-    allowOwnValues(Message.prototype, ['lastAttempt']);
+    allowOwnValues(Message.prototype, ['lastAttempt', 'step']);
   }
 
   /** @internal */
@@ -148,7 +157,17 @@ export class Message<Body = unknown> extends StoredMessage<Body> {
 
   /** Whether a failure now makes the message a dead letter. Servers before release 0.4.0 never say so. */
   get lastAttempt(): boolean {
-    return this.#lease.json.last_attempt === true;
+    const { json, execution } = this.#lease;
+    // A new step makes this the first attempt again.
+    return json.last_attempt === true && (json.attempt === 1 || !execution?.has_recorded);
+  }
+
+  /** The calls that make a handler a workflow: durable steps, waits and children. They need feature level 4. */
+  get step(): Step {
+    const [lease, { queue, group, id }] = [this.#lease, this];
+    lease.execution ??= new Execution({ session: this.#session, queue, group, id }, lease);
+    this.#step ??= newStep(lease.execution);
+    return this.#step;
   }
 
   /**
@@ -176,6 +195,9 @@ export class Message<Body = unknown> extends StoredMessage<Body> {
     }
     if (lease.settlement !== undefined || !lease.may_ack) {
       throw new PhxQueueError('lease_lost', 'call sendOnAck before the message is acknowledged or given back');
+    }
+    if (lease.execution?.calling_step !== undefined) {
+      throw argumentError('call sendOnAck outside of steps: a later run skips the step, and would lose the message');
     }
     const sends = lease.sends ?? [];
     if (sends.length === ACK_SENDS_MAX) throw argumentError(`an ack may send at most ${ACK_SENDS_MAX} messages`);

@@ -1,0 +1,109 @@
+/** Spawns the children of a workflow, and lists their outcomes. */
+import { describeValue } from '../../common/describe.js';
+import { NameCheck } from '../../common/option_check.js';
+import { argumentError } from '../errors.js';
+import { BATCH_MESSAGES_MAX } from '../limits.js';
+import type { Queue } from '../queue.js';
+import { toForwarded } from '../sending/ack_send.js';
+import { MESSAGE_NAMES } from '../sending/outgoing.js';
+import type { BatchMessage } from '../sending/send_calls.js';
+import { type ChildCounts, type GroupStatus, toResult } from '../status.js';
+import { pathOf, type StatusJson } from '../wire.js';
+import type { Execution, StepSource } from './execution.js';
+import { decodeValue } from './values.js';
+
+/** The size of a part of a spawn that has several messages. It is below the default limit of nginx. */
+const PART_BYTES_MAX = 512 * 1024;
+const CHILD_CHECK = new NameCheck('field of a child', { body: true, ...MESSAGE_NAMES });
+
+/** One message of `Step.spawn`. */
+export type ChildMessage<Body = unknown> = Omit<BatchMessage<Body>, 'dedupId' | 'dedupMode' | 'maxDelayMs'>;
+
+/** The end of a child. Its result and reason are absent if the spawning API key may not read its queue and group. */
+export interface ChildOutcome<Result = unknown>
+  extends Pick<GroupStatus<Result>, 'result' | 'resultOmitted' | 'reason'> {
+  /** The child's position among all children of its parent, from 0. */
+  readonly index: number;
+  readonly queue: string;
+  /** Absent if the child is lost. */
+  readonly id?: string;
+  /** A child is `lost` if it has disappeared, for example with its queue. */
+  readonly outcome: 'acknowledged' | 'dead_lettered' | 'expired' | 'purged' | 'aborted' | 'lost';
+}
+
+/** The state of a workflow's children when `Step.join` ended. */
+export interface JoinResult<Result = unknown> extends ChildCounts {
+  readonly timedOut: boolean;
+  /** Lists, by index, the children that had failed or had a result. It needs the right `read`. */
+  children(): AsyncGenerator<ChildOutcome<Result>, void>;
+}
+
+interface ChildrenPage {
+  readonly children: (ChildOutcome<string> & Pick<StatusJson, 'result_base64' | 'result_omitted'>)[];
+  readonly next: string | number | null;
+}
+
+/** Records a spawn in parts, and resolves to the value of its entry. It holds one part in memory. */
+export async function spawnChildren<Input, Body>(
+  execution: Execution,
+  name: string,
+  queue: Queue<Input, Body>,
+  children: Iterable<BatchMessage<Input>> | AsyncIterable<BatchMessage<Input>>,
+  group: string | undefined,
+): Promise<string> {
+  if (typeof queue?.forwardingFrom !== 'function') {
+    throw argumentError(`spawn needs a queue, such as client.queue(name), not ${describeValue(queue)}`);
+  }
+  if (!(Symbol.iterator in Object(children) || Symbol.asyncIterator in Object(children))) {
+    throw argumentError(`spawn needs an array or another iterable of messages, not ${describeValue(children)}`);
+  }
+  const destination = queue.forwardingFrom(execution.source.session, 'spawn');
+  let messages: object[] = [];
+  let [seen, stored, bytes] = [0, 0, 0];
+  const store = async (done: boolean): Promise<void> => {
+    const part = { name, queue: queue.name, group, first_index: stored, messages, done };
+    stored = (await execution.request('spawn', part)).count ?? 0;
+    [messages, bytes] = [[], 0];
+  };
+  for await (const child of children) {
+    seen += 1;
+    if (seen <= stored) continue;
+    if (typeof child !== 'object' || child === null || !('body' in child)) {
+      throw argumentError(`each child must be an object such as { body }, not ${describeValue(child)}`);
+    }
+    if (child.dedupId !== undefined) throw argumentError('a child cannot have a dedupId: spawn stores it once anyway');
+    CHILD_CHECK.check(child);
+    const outgoing = await toForwarded(destination, child.body, child);
+    const is_full = messages.length === BATCH_MESSAGES_MAX || (bytes > 0 && bytes + outgoing.bytes > PART_BYTES_MAX);
+    if (is_full) await store(false);
+    // The reply may show that an earlier attempt has stored this child too.
+    if (seen <= stored) continue;
+    messages.push(outgoing.json);
+    bytes += outgoing.bytes;
+  }
+  await store(true);
+  return String(stored);
+}
+
+/** Converts the value of a join's entry. */
+export function toJoinResult<Result>(source: StepSource, text: string | undefined): JoinResult<Result> {
+  const { total, acknowledged, failed, timed_out } = decodeValue<ChildCounts & { timed_out: boolean }>(text);
+  const children = () => listChildren<Result>(source, acknowledged + failed);
+  const joined = { total, acknowledged, failed, timedOut: timed_out, children };
+  return Object.defineProperty(joined, 'children', { enumerable: false });
+}
+
+async function* listChildren<Result>(source: StepSource, finished: number): AsyncGenerator<ChildOutcome<Result>, void> {
+  if (finished === 0) return;
+  const { session, queue, group, id } = source;
+  let after: string | number | undefined;
+  do {
+    const query = { group, finished, after, limit: BATCH_MESSAGES_MAX };
+    const page: ChildrenPage = await session.request('GET', pathOf(queue, 'messages', id, 'children'), { query });
+    for (const json of page.children) {
+      const { result, result_base64, result_omitted, ...child } = json;
+      yield { ...child, ...toResult<Result>(json) };
+    }
+    after = page.next ?? undefined;
+  } while (after !== undefined);
+}

@@ -1,0 +1,270 @@
+// Runs handlers against a scripted server, to check which requests their steps make, and in which order.
+import { setTimeout as delay } from 'node:timers/promises';
+import { setFlagsFromString } from 'node:v8';
+import { runInNewContext } from 'node:vm';
+import test, { type ExecutionContext } from 'ava';
+import type { Message, Queue, WorkOptions } from '../../../src/ts/index.js';
+import { assertEventually, until } from '../../support/waiting.js';
+import { type Answer, fakeServer, problem, type Seen } from '../client/fake_server.js';
+import { all, gate, open, range, SETTINGS } from '../client/fixture.js';
+
+setFlagsFromString('--expose-gc');
+const collectGarbage: () => void = runInNewContext('gc');
+
+type Handler = (message: Message, queue: Queue) => unknown;
+interface Script {
+  /** May delay or replace the answer to a request, which it gets as "route name". */
+  readonly answer?: (call: string, request: Seen) => Answer | undefined | Promise<Answer | undefined>;
+  readonly message?: object;
+  readonly options?: WorkOptions;
+  readonly is_batch?: boolean;
+}
+
+const FULL = problem(429, 'queue_full', { retryable: true });
+const ONE = [{ body: 1 }];
+const slow = () => delay(50, 1);
+const fail = () => Promise.reject(new Error('declined'));
+const never = () => new Promise(() => undefined);
+
+/** Delivers one message to a worker, and resolves once the handler has started. */
+async function start(t: ExecutionContext, handler: Handler, script: Script = {}) {
+  const [calls, errors, started] = [[] as string[], [] as string[], gate()];
+  const messages = [{ id: 'id', receipt: 'r', body: '1', headers: {}, attempt: 1, ...script.message }];
+  const { url, seen } = await fakeServer(t, async (request) => {
+    const { path, body } = request;
+    const route = path.split('/')[4];
+    if (route === undefined) return { body: { queues: [] } };
+    if (route === 'receive') return { body: { messages: messages.splice(0), lease_ms: SETTINGS.leaseMs } };
+    const call = `${route} ${body?.name ?? ''}`.trim();
+    if (calls.at(-1) !== call) calls.push(call);
+    const count = body?.first_index + body?.messages?.length;
+    const usual = { results: [{ ok: true }], value: body?.value, suspended: true, count };
+    return (await script.answer?.(call, request)) ?? { body: usual };
+  });
+  const queue = (await open(t, url)).queue('any');
+  const options = { onError: (error: unknown) => errors.push(String(error)), ...script.options };
+  const handle = (message?: Message): unknown => {
+    started.open();
+    return message && handler(message, queue);
+  };
+  const worker = script.is_batch ? queue.workBatch(([one]) => handle(one), options) : queue.work(handle, options);
+  await started.opened;
+  const bodies = (route: string) => seen.filter(({ path }) => path.endsWith(route)).map(({ body }) => body);
+  return { calls, errors, worker, bodies };
+}
+
+/** Like `start`, but also waits until the worker has finished with the message. */
+async function handle(t: ExecutionContext, handler: Handler, script?: Script) {
+  const run = await start(t, handler, script);
+  await run.worker.close();
+  return run;
+}
+
+/** Declares a test of the requests that a handler causes, and of the error that its worker reports. */
+function check(title: string, calls: string, error: RegExp | null, handler: Handler, script?: Script): void {
+  test(title, async (t) => {
+    const run = await handle(t, handler, script);
+    t.is(run.calls.join(', '), calls);
+    t.regex(run.errors.join(), error ?? /^$/);
+  });
+}
+
+check('no catch or finally sees a suspension', 'suspend nap', null, (message) =>
+  message.step.sleep('nap', 1).finally(() => message.nack()),
+);
+check('a wait lets a chain of concurrent steps finish first', 'steps a, steps b, suspend nap', null, ({ step }) =>
+  Promise.all([step.sleep('nap', 1), step.run('a', slow).then(() => step.run('b', slow))]),
+);
+check('spawns run in turn, and a join follows them', 'spawn a, spawn b, suspend all', null, ({ step }, queue) => {
+  async function* slowly() {
+    yield { body: await slow() };
+  }
+  return Promise.all([step.join('all'), step.spawn('a', queue, slowly()), step.spawn('b', queue, ONE)]);
+});
+check('a suspension does not hide the failure of a concurrent step', 'nack', /declined/, ({ step }) =>
+  Promise.all([step.waitFor('reply'), step.run('ask', fail)]).finally(slow),
+);
+check('a handler may wait after it has caught a failed step', 'suspend nap', null, async ({ step }) => {
+  await step.run('a', fail).catch(slow);
+  await step.sleep('nap', 1);
+});
+check(
+  'a second concurrent wait is an error, and neither holds the message',
+  'nack',
+  /one thing at a time/,
+  ({ step }) => Promise.race([step.waitFor('a'), step.sleep('b', 1)]).finally(slow),
+);
+check('a wait that has lost a race does not hold the message', 'steps a, ack', null, ({ step }) =>
+  Promise.race([step.run('a', slow), step.sleep('limit', 1)]),
+);
+check('a wait without await still suspends', 'suspend nap', null, ({ step }) => void step.sleep('nap', 1));
+check('a wait without await does not hide the error of its handler', 'nack', /declined/, ({ step }) => {
+  void step.sleep('nap', 1);
+  return fail();
+});
+check('a wait does not hide an earlier failure of a step without await', 'nack', /declined/, async ({ step }) => {
+  void step.run('a', fail);
+  await slow();
+  await step.sleep('nap', 1);
+});
+for (const is_batch of [false, true]) {
+  const within = (title: string, calls: string, error: RegExp | null, handler: Handler) =>
+    check(`${title}, in ${is_batch ? 'workBatch' : 'work'}`, calls, error, handler, { is_batch });
+  within('the ack waits for a step without await', 'steps a, ack', null, ({ step }) => void step.run('a', slow));
+  within('a failed step without await fails the attempt', 'nack', /declined/, ({ step }) => void step.run('a', fail));
+  within('the nack waits for the other steps', 'steps a, nack', /declined/, ({ step }) =>
+    Promise.all([step.run('a', slow), step.run('b', fail)]),
+  );
+}
+check('a batch cannot wait', 'nack', /inside workBatch/, ({ step }) => step.join('all'), { is_batch: true });
+check('a step cannot wait', 'nack', /cannot wait inside another step/, ({ step }) =>
+  step.run('a', () => slow().then(() => step.sleep('nap', 1))),
+);
+check('a step may run another one', 'steps inner, steps outer, ack', null, ({ step }) =>
+  step.run('outer', () => step.run('inner', slow)),
+);
+check('a step cannot call sendOnAck', 'nack', /outside of steps/, (message, queue) =>
+  message.step.run('a', () => message.sendOnAck(queue, 1)),
+);
+check('a name cannot be used twice', 'steps a, nack', /"a" twice/, ({ step }) =>
+  step.run('a', slow).then(() => step.run('a', slow)),
+);
+check('a recorded name cannot change its kind', 'nack', /recorded as a sleep/, ({ step }) => step.run('a', slow), {
+  message: { steps: [{ name: 'a', kind: 'sleep' }] },
+});
+check('no step starts after the ack', 'ack', /already ended the lease/, (message) =>
+  message.ack().then(() => message.step.run('a', fail)),
+);
+check(
+  'no step starts after the lease is lost',
+  'steps a, nack',
+  /lease_lost/,
+  ({ step }) => step.run('a', slow).catch(() => step.run('refund', fail)),
+  { answer: (call) => (call === 'steps a' ? problem(409, 'lease_lost') : undefined) },
+);
+check('a step that hangs ends at the timeout', 'nack', /did not finish/, ({ step }) => step.run('a', never), {
+  options: { timeoutMs: 20 },
+});
+check('an old server is named as the cause', 'steps a, nack', /too old/, ({ step }) => step.run('a', slow), {
+  answer: (call) => (call === 'steps a' ? problem(404, 'route_not_found') : undefined),
+});
+check(
+  'a nested step without space postpones the message',
+  'steps b, release',
+  null,
+  ({ step }) => step.run('a', () => step.run('b', slow)),
+  { answer: (call) => (call === 'steps b' ? FULL : undefined) },
+);
+check('a step without space ends its batch', 'steps a, release', /postponed/, ({ step }) => step.run('a', slow), {
+  is_batch: true,
+  answer: (call) => (call === 'steps a' ? FULL : undefined),
+});
+
+test('a spawn into a full queue postpones the parent, before its later spawns and its join', async (t) => {
+  const { calls, errors, bodies } = await handle(
+    t,
+    ({ step }, queue) => Promise.all([step.spawn('a', queue, ONE), step.spawn('b', queue, ONE), step.join('all')]),
+    { answer: (call) => (call === 'spawn a' ? FULL : undefined) },
+  );
+  t.deepEqual([calls, errors], [['spawn a', 'release'], []]);
+  t.true(bodies('release')[0].delay_ms >= 1_000);
+});
+
+test('a close with a time limit releases a message whose step hangs', async (t) => {
+  const { calls, worker } = await start(t, ({ step }) => Promise.all([step.run('a', never), step.sleep('nap', 1)]));
+  await worker.close({ timeoutMs: 0 });
+  t.deepEqual(calls, ['release']);
+});
+
+for (const suspended of [true, false]) {
+  test(`calls that cross a request to suspend respect its answer ${suspended}`, async (t) => {
+    const [arrived, crossed] = [gate(), gate()];
+    let has_run = false;
+    const answer: Script['answer'] = async (call) => {
+      if (call === 'extend' && suspended) return problem(409, 'lease_lost');
+      if (call !== 'suspend nap') return undefined;
+      arrived.open();
+      await crossed.opened;
+      return { body: { suspended } };
+    };
+    const handler: Handler = async (message) => {
+      message.signal.addEventListener('abort', () => t.fail('a suspension is no loss'));
+      const nap = message.step.sleep('nap', 1);
+      await arrived.opened;
+      const late = message.step.run('late', () => {
+        has_run = true;
+      });
+      await Promise.all([nap, late, message.progress(1).finally(crossed.open)]);
+    };
+    const { errors } = await handle(t, handler, { answer });
+    t.deepEqual([has_run, errors], [!suspended, []]);
+  });
+}
+
+test('a suspended handler is garbage collected while its worker runs', async (t) => {
+  const objects: WeakRef<object>[] = [];
+  const { calls } = await start(t, async (message) => {
+    objects.push(new WeakRef(message), new WeakRef(message.signal));
+    await message.step.run('a', slow);
+    await message.step.sleep('nap', 1);
+    await message.ack();
+  });
+  await until('the handler waits', () => calls.includes('suspend nap'));
+  const kept = (): number => {
+    collectGarbage();
+    return objects.filter((object) => object.deref() !== undefined).length;
+  };
+  await assertEventually(t, kept, 0);
+});
+
+test('a spawn sends bounded parts, and continues after those that the server has', async (t) => {
+  const children = range(2_503).map((n) => ({ body: n > 2_500 ? 'x'.repeat(400_000) : n }));
+  const { bodies } = await handle(t, ({ step }, queue) => step.spawn('a', queue, children), {
+    answer: (_, { body }) => (body.first_index === 0 ? { body: { count: 2_500 } } : undefined),
+  });
+  t.deepEqual(
+    bodies('spawn').map((part) => `${part.first_index} ${part.messages.length} ${part.done}`),
+    ['0 1000 false', '2500 2 false', '2502 1 true'],
+  );
+  t.is(bodies('spawn')[1].messages[0].body, '2500');
+});
+
+test('the list of children continues after an empty page', async (t) => {
+  const steps = [{ name: 'all', kind: 'join', value: '{"total":3,"acknowledged":1,"failed":1,"timed_out":true}' }];
+  const last = { children: [{ index: 2, result_omitted: 'no_space' }], next: null };
+  const handler: Handler = async ({ step }) =>
+    t.like(await all((await step.join('all')).children()), [{ index: 2, resultOmitted: 'no_space' }]);
+  await handle(t, handler, {
+    message: { steps },
+    answer: (call, { path }) =>
+      call === 'ack' ? undefined : { body: path.includes('after=1') ? last : { children: [], next: '1' } },
+  });
+});
+
+test('invalid arguments are explained, and reach no server', async (t) => {
+  const other = (await open(t, (await fakeServer(t, () => ({ body: { queues: [] } }))).url)).queue('other');
+  const { calls, errors } = await handle(t, async ({ step }, queue) => {
+    const mistakes: [RegExp, () => Promise<unknown>][] = [
+      [/1 to 256 bytes/, () => step.run('', fail)],
+      [/1 to 256 bytes/, () => step.run('\ud800', fail)],
+      [/1 to 256 bytes/, () => queue.signal('id', 'é'.repeat(129))],
+      [/needs a function/, () => step.run('a', slow() as never)],
+      [/step "b" cannot be encoded/, () => step.run('b', () => new Map())],
+      [/65536 bytes/, () => step.run('c', () => 'x'.repeat(65_535))],
+      [/durationMs/, () => step.sleep('d', undefined as never)],
+      [/must be an object/, () => step.waitFor('e', 5 as never)],
+      [/timeoutMs/, () => step.join('f', { timeoutMs: -1 })],
+      [/needs a queue/, () => step.spawn('g', 'name' as never, ONE)],
+      [/same client/, () => step.spawn('h', other, ONE)],
+      [/needs an array/, () => step.spawn('i', queue, { body: 1 } as never)],
+      [/such as { body }/, () => step.spawn('j', queue, [1] as never)],
+      [/dedupId/, () => step.spawn('k', queue, [{ body: 1, dedupId: 'x' }] as never)],
+    ];
+    for (const [message, call] of mistakes) await t.throwsAsync(call, { message });
+  });
+  t.deepEqual([calls, errors], [['ack'], []]);
+});
+
+test('a program may assign its own step and parent', async (t) => {
+  await handle(t, (message) => t.like({ ...Object.assign(message, { step: 2, parent: 3 }) }, { step: 2, parent: 3 }));
+});
