@@ -29,6 +29,5 @@ export const client = await connect(PHXQUEUE_URL, { apiKey: PHXQUEUE_API_KEY });
 const settings = { maxAttempts: 30, ifExists: 'keep' } as const;
 // No customer has more than two orders with the workers, so a large customer cannot hold up the others.
 export const orders = await client.createQueue<Order>('orders', { schema: Order, tenantConcurrency: 2, ...settings });
-export const emails = await client.createQueue<{ to: string; text: string }>('emails', settings);
 export const shipments = await client.createQueue<Order>('shipments', settings);
 export const reports = await client.createQueue<null>('reports', settings);

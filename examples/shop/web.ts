@@ -45,17 +45,13 @@ async function showStatus(id: string): Promise<Reply> {
   return [200, `not paid: ${status?.reason ?? status?.waitingFor ?? status?.state ?? 'no status'}`];
 }
 
-async function ship(request: IncomingMessage): Promise<Reply> {
-  const order = new Webhook(WEBHOOK_SECRET).verify(await text(request), request.headers as Record<string, string>);
-  // A webhook can arrive twice, so the update must be harmless the second time.
-  await pool.query('update orders set shipped_at = coalesce(shipped_at, now()) where id = $1', [Order.parse(order).id]);
-  return [200, 'shipped'];
-}
-
 async function route(request: IncomingMessage): Promise<Reply> {
   const call = `${request.method} ${request.url}`;
   if (call === 'POST /orders') return placeOrder(request);
-  if (call === 'POST /warehouse') return ship(request);
+  if (call === 'POST /warehouse') {
+    new Webhook(WEBHOOK_SECRET).verify(await text(request), request.headers as Record<string, string>);
+    return [200, 'shipped'];
+  }
   return call.startsWith('GET /orders/') ? showStatus(call.slice('GET /orders/'.length)) : [404, 'no such page'];
 }
 

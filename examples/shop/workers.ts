@@ -1,34 +1,37 @@
-/** The shop's background work: charges, e-mails and the nightly report. Any number of these programs may run. */
+/** The shop's background work: each order's workflow and the nightly report. Any number of these programs may run. */
 import { once } from 'node:events';
-import { NonRetryableError } from 'phxqueue/client';
+import { type Message, NonRetryableError } from 'phxqueue/client';
 import { inbox } from 'phxqueue/postgres';
-import { client, emails, orders, pool, reports, shipments } from './shop.js';
+import { client, type Order, orders, pool, reports, shipments } from './shop.js';
 
 const CARD_LIMIT_CENTS = 100_000;
+const sendEmail = (to: string, text: string): void => console.log(`e-mail to ${to}: ${text}`);
 
-// The booking commits once, and the two follow-up messages are stored once, wherever this program crashes.
-orders.work(
-  inbox.once(pool, async (message, tx) => {
-    const order = message.body;
-    const book =
-      'insert into bookings (order_id, cents) select $1, cents from products where name = $2 returning cents';
-    const [{ cents }] = (await tx.query(book, [order.id, order.product])).rows;
-    // Any error rolls the booking back. This one also skips the retries.
-    if (cents > CARD_LIMIT_CENTS) throw new NonRetryableError('the card was declined');
-    message.sendOnAck(emails, { to: order.customer, text: `We have charged ${cents} cents for order ${order.id}.` });
-    message.sendOnAck(shipments, order);
-  }),
-  { concurrency: 10 },
-);
+// The booking commits once, wherever this program crashes.
+const charge = inbox.once<Order, number>(pool, async ({ body: order }, tx) => {
+  const book = 'insert into bookings (order_id, cents) select $1, cents from products where name = $2 returning cents';
+  const [{ cents }] = (await tx.query(book, [order.id, order.product])).rows;
+  // Any error rolls the booking back. This one also skips the retries.
+  if (cents > CARD_LIMIT_CENTS) throw new NonRetryableError('the card was declined');
+  return cents;
+});
 
-// An e-mail is outside every transaction, so a crash before the ack can repeat it.
-emails.work(({ body }) => console.log(`e-mail to ${body.to}: ${body.text}`), { concurrency: 100 });
+// After a crash or a wait, the handler starts again and skips its finished steps.
+async function fulfil(message: Message<Order>): Promise<void> {
+  const { body: order, step } = message;
+  const cents = await step.run('charge', () => charge(message));
+  await step.run('e-mail', () => sendEmail(order.customer, `We have charged ${cents} cents for order ${order.id}.`));
+  await step.spawn('shipment', shipments, [{ body: order }]);
+  if ((await step.join('shipped')).failed > 0) throw new NonRetryableError('the warehouse has not taken the order');
+  await pool.query('update orders set shipped_at = coalesce(shipped_at, now()) where id = $1', [order.id]);
+}
+orders.work(fulfil, { concurrency: 10 });
 
 await reports.schedule('nightly', { cron: '0 3 * * *', timezone: 'Europe/Berlin', body: null });
-reports.work(async (message) => {
+reports.work(async () => {
   const sum = "select coalesce(sum(cents), 0) as cents from bookings where booked_at > now() - interval '1 day'";
   const [{ cents }] = (await pool.query(sum)).rows;
-  message.sendOnAck(emails, { to: 'accounting', text: `The shop has booked ${cents} cents in the last day.` });
+  sendEmail('accounting', `The shop has booked ${cents} cents in the last day.`);
 });
 
 await Promise.race([once(process, 'SIGINT'), once(process, 'SIGTERM')]);

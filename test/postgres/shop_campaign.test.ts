@@ -28,7 +28,6 @@ fullPostgresTest(`${ORDERS} orders are booked exactly once, whichever process is
   const settings = { dedupWindowMs: DEDUP_WINDOW_MS, leaseMs: 5_000, maxAttempts: 100, backoffMaxMs: 2_000 };
   const queues = [
     await client.createQueue('orders', { partitions: 3, tenantConcurrency: 2, ...settings }),
-    await client.createQueue('emails', settings),
     await client.createQueue('shipments', settings),
   ];
   const [port = 0] = await freePorts(1);
@@ -126,5 +125,5 @@ fullPostgresTest(`${ORDERS} orders are booked exactly once, whichever process is
   t.is(await countRows(pool, 'orders where id not in (select order_id from bookings)'), 0);
   t.deepEqual(await outbox.failed(pool), []);
   // The inbox would hide a repetition by the relay, but the queues' counters do not.
-  t.deepEqual(await Promise.all(queues.map(async (queue) => (await queue.info()).sent)), [ORDERS, ORDERS, ORDERS]);
+  t.deepEqual(await Promise.all(queues.map(async (queue) => (await queue.info()).sent)), [ORDERS, ORDERS]);
 });

@@ -41,6 +41,7 @@ test('every code block of the guides runs', async (t) => {
   t.regex(outputOf('Receiving without a worker'), /to reader@example.com/);
   t.regex(outputOf('Handle messages in batches'), /to reader@example.com/);
   t.is(outputOf('Unique jobs and debouncing'), '2\n');
+  t.is(outputOf('Workflows'), 'to ada@example.com\n8\n');
   t.is(outputOf('Stop a job'), 'aborted\n');
   t.is(outputOf('Coming from BullMQ or Celery'), '400\nacknowledged 2\n');
   t.regex(outputOf('Groups'), /^audit [\da-f-]{36}$/m);
