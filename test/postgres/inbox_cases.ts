@@ -80,6 +80,10 @@ export function inboxCases(url: string): void {
     await queue.send(1);
     const first = await receiveOne(queue);
     await t.throwsAsync(waiting(first), { message: /cannot wait inside inbox.once/ });
+    const stepping = inbox.once(pool, (message: Message<number>, tx) =>
+      message.step.run('in', () => book(message, tx)),
+    );
+    await t.throwsAsync(stepping(first), { message: /call inbox.once inside the step/ });
     await first.step.sleep('outside', 0).catch((error) => t.is(error.code, 'suspended'));
     await first.release();
     let has_crashed = false;

@@ -158,9 +158,13 @@ async function callHandler<Body, Result>(
 ): Promise<Result> {
   Object.defineProperty(message, 'ack', { value: refuseAck, configurable: true });
   const lease = Message.leaseOf(message);
+  const step = lease.execution?.calling_step;
   // A step refuses waits by itself, and the handler may wait beside it.
-  if (lease.execution?.calling_step === undefined) lease.cannot_wait_in ??= 'inbox.once';
-  const stopNesting = nestTransactions(tx);
+  if (step === undefined) lease.cannot_wait_in ??= 'inbox.once';
+  const stopNesting = nestTransactions(tx, () => {
+    if ((lease.execution?.calling_step ?? step) === step) return;
+    throw argumentError('a step that uses tx would stay recorded after a rollback: call inbox.once inside the step');
+  });
   try {
     return await handler(message, tx);
   } finally {

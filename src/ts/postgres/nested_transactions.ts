@@ -7,7 +7,7 @@ const ROLLBACK = /^\s*(?:rollback|abort)(?:\s+(?:work|transaction))?\s*(?:;\s*)?
 const SAVEPOINT = 'savepoint phxqueue_handler';
 
 /** Turns the statements BEGIN, COMMIT and ROLLBACK on `tx` into savepoints, until the returned function is called. */
-export function nestTransactions(tx: PoolClient): () => void {
+export function nestTransactions(tx: PoolClient, beforeQuery: () => void): () => void {
   let depth = 0;
   let has_committed = false;
   const translate = (text: string): string => {
@@ -25,6 +25,7 @@ export function nestTransactions(tx: PoolClient): () => void {
     return is_commit ? `release ${SAVEPOINT}` : `rollback to ${SAVEPOINT}; release ${SAVEPOINT}`;
   };
   const translateQuery = (query: unknown): unknown => {
+    beforeQuery();
     if (typeof query === 'string') return translate(query);
     if (typeof query !== 'object' || query === null || 'submit' in query) return query;
     if (!('text' in query) || typeof query.text !== 'string') return query;

@@ -225,7 +225,8 @@ export function toGroupStatus<Result>(json: StatusJson): GroupStatus<Result> {
   };
 }
 
-function toRecordedStep({ name, kind, value: text, at }: StepJson): RecordedStep {
+/** Converts an entry of a journal. */
+export function toRecordedStep({ name, kind, value: text, at }: StepJson): RecordedStep {
   if (text === undefined) return { name, kind, at: new Date(at) };
   return { name, kind, value: kind === 'join' ? toCamelCase(JSON.parse(text)) : parseOrKeep(text), at: new Date(at) };
 }

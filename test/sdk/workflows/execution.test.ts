@@ -3,6 +3,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 import test, { type ExecutionContext } from 'ava';
+import { SILENT_LOGGER } from '../../../src/ts/common/logger.js';
 import type { Message, Queue, WorkOptions } from '../../../src/ts/index.js';
 import { assertEventually, until } from '../../support/waiting.js';
 import { type Answer, fakeServer, problem, type Seen } from '../client/fake_server.js';
@@ -41,7 +42,9 @@ async function start(t: ExecutionContext, handler: Handler, script: Script = {})
     const usual = { results: [{ ok: true }], value: body?.value, suspended: true, count };
     return (await script.answer?.(call, request)) ?? { body: usual };
   });
-  const queue = (await open(t, url)).queue('any');
+  const warnings: unknown[] = [];
+  const logger = { ...SILENT_LOGGER, warn: (...parts: unknown[]) => void warnings.push(parts.at(-1)) };
+  const queue = (await open(t, url, { logger })).queue('any');
   const options = { onError: (error: unknown) => errors.push(String(error)), ...script.options };
   const handle = (message?: Message): unknown => {
     started.open();
@@ -50,7 +53,7 @@ async function start(t: ExecutionContext, handler: Handler, script: Script = {})
   const worker = script.is_batch ? queue.workBatch(([one]) => handle(one), options) : queue.work(handle, options);
   await started.opened;
   const bodies = (route: string) => seen.filter(({ path }) => path.endsWith(route)).map(({ body }) => body);
-  return { calls, errors, worker, bodies };
+  return { calls, errors, warnings, worker, bodies };
 }
 
 /** Like `start`, but also waits until the worker has finished with the message. */
@@ -155,7 +158,7 @@ check(
   ({ step }) => step.run('a', () => step.run('b', slow)),
   { answer: (call) => (call === 'steps b' ? FULL : undefined) },
 );
-check('a step without space ends its batch', 'steps a, release', /postponed/, ({ step }) => step.run('a', slow), {
+check('a step without space releases its batch', 'steps a, release', null, ({ step }) => step.run('a', slow), {
   is_batch: true,
   answer: (call) => (call === 'steps a' ? FULL : undefined),
 });
@@ -170,6 +173,15 @@ test('a spawn into a full queue postpones the parent, before its later spawns an
   t.true(bodies('release')[0].delay_ms >= 1_000);
 });
 
+test('a handler that ends after its suspension causes a warning', async (t) => {
+  const winner = gate();
+  const { warnings } = await handle(t, ({ step }) => Promise.race([winner.opened, step.waitFor('cancel')]));
+  t.is(warnings.length, 0);
+  winner.open();
+  await slow();
+  t.regex(warnings.join(), /do not race/);
+});
+
 test('a close with a time limit releases a message whose step hangs', async (t) => {
   const { calls, worker } = await start(t, ({ step }) => Promise.all([step.run('a', never), step.sleep('nap', 1)]));
   await worker.close({ timeoutMs: 0 });
@@ -179,7 +191,7 @@ test('a close with a time limit releases a message whose step hangs', async (t) 
 for (const suspended of [true, false]) {
   test(`calls that cross a request to suspend respect its answer ${suspended}`, async (t) => {
     const [arrived, crossed] = [gate(), gate()];
-    let has_run = false;
+    let [has_run, has_fired] = [false, false];
     const answer: Script['answer'] = async (call) => {
       if (call === 'extend' && suspended) return problem(409, 'lease_lost');
       if (call !== 'suspend nap') return undefined;
@@ -188,7 +200,9 @@ for (const suspended of [true, false]) {
       return { body: { suspended } };
     };
     const handler: Handler = async (message) => {
-      message.signal.addEventListener('abort', () => t.fail('a suspension is no loss'));
+      message.signal.addEventListener('abort', () => {
+        has_fired = true;
+      });
       const nap = message.step.sleep('nap', 1);
       await arrived.opened;
       const late = message.step.run('late', () => {
@@ -197,7 +211,7 @@ for (const suspended of [true, false]) {
       await Promise.all([nap, late, message.progress(1).finally(crossed.open)]);
     };
     const { errors } = await handle(t, handler, { answer });
-    t.deepEqual([has_run, errors], [!suspended, []]);
+    t.deepEqual([has_run, has_fired, errors], [!suspended, false, []]);
   });
 }
 
@@ -266,5 +280,6 @@ test('invalid arguments are explained, and reach no server', async (t) => {
 });
 
 test('a program may assign its own step and parent', async (t) => {
-  await handle(t, (message) => t.like({ ...Object.assign(message, { step: 2, parent: 3 }) }, { step: 2, parent: 3 }));
+  const own = { step: 1, steps: 2, parent: 3 };
+  await handle(t, (message) => t.like({ ...Object.assign(message, own) }, own));
 });

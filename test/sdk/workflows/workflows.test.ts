@@ -119,7 +119,9 @@ test('a worker without its lease records nothing, and a wait outside a worker re
   await t.throwsAsync(fresh.step.sleep('nap', DAY_MS), { code: 'suspended' });
   await t.throwsAsync(fresh.ack(), { code: 'lease_lost' });
   await wake('nap');
-  t.is(await (await receiveOne(queue)).step.run('a', () => 'again'), 'fresh');
+  const woken = await receiveOne(queue);
+  t.like(woken.steps, [{ name: 'a', value: 'fresh' }]);
+  t.is(await woken.step.run('a', () => 'again'), 'fresh');
 });
 
 test('with perKey, a waiting workflow blocks only its key, and sends its follow-up once', async (t) => {
@@ -300,7 +302,8 @@ test('a workflow is the same if the first reply to each of its requests is lost'
 
 fullTest('the largest journal arrives on the stream and over HTTP, and a further step names the limit', async (t) => {
   const { queue } = await setUp(t);
-  const value = 'x'.repeat(Math.floor(JOURNAL_BYTES_MAX / JOURNAL_ENTRIES_MAX) - 6);
+  // The name, the quotes and the encoding of an entry count too.
+  const value = 'x'.repeat(Math.floor(JOURNAL_BYTES_MAX / JOURNAL_ENTRIES_MAX) - 24);
   let calls = 0;
   for (const transport of ['stream', 'stream', 'http'] as const) {
     const message = await receiveOne((await open(t, url, { transport })).queue(queue.name));

@@ -32,7 +32,7 @@ type StepReply = Readonly<{ value?: string; count?: number; suspended?: boolean 
 /** Does the work of a step that is not recorded yet, and resolves to the value of its new entry. */
 type Perform = () => Promise<string | undefined>;
 
-/** A promise that knows whether anything awaits it. That tells a handled failure from one that nobody has seen. */
+/** A promise that knows whether anything awaits it. That tells a handled failure from one that the handler missed. */
 class StepPromise<Value> extends Promise<Value> {
   static override readonly [Symbol.species] = Promise;
   is_awaited = false;
@@ -128,13 +128,17 @@ export class Execution {
       const [call] = [...this.#open].find(([, each]) => each === name) ?? [];
       if (call !== undefined && (this.#ending === 'threw' || (this.#ending === 'returned' && call.is_awaited))) {
         this.#open.delete(call);
-        // A rejection could reach a promise that nobody awaits any longer.
+        // A rejection could reach a promise that the handler no longer awaits.
         return new Promise(() => undefined);
       }
       this.#lease.is_suspending = true;
       const { suspended, value } = await this.request('suspend', { name, for: what, timeout_ms });
       if (!suspended) return value;
       this.#lease.noteSuspended();
+      const { session, queue, id } = this.source;
+      const line = 'handler ended while its message waits: await each wait, and do not race it';
+      const warn = (): void => session.logger.warn({ queue, id, step: name }, line);
+      if (this.#lease.is_kept) Promise.resolve(this.#lease.handling).then(warn, warn);
       this.#stop = new PhxQueueError('suspended', `the message waits at step "${name}", and will be delivered again`);
       throw this.#stop;
     } finally {

@@ -1,5 +1,6 @@
 /** Takes one batch through its handler: decode, check the leases, call, settle. */
 import { now } from '../clock.js';
+import { PhxQueueError } from '../errors.js';
 import { queue_events } from '../events.js';
 import { type Delivery, type HandlerRunner, isNonRetryable, renew } from './handler_runner.js';
 import { expiryError } from './lease.js';
@@ -56,6 +57,10 @@ export async function runBatch<Body>(
     // An error does not say which message is at fault, so it ends the attempts of a single message at most.
     const is_dead = batch.length === 1 && isNonRetryable(error);
     settle = (delivery) => void runner.fail(delivery, error, is_dead, delivery === batch[0]);
+    // A step without space has postponed one message, which is no failure of the others.
+    if (error instanceof PhxQueueError && error.code === 'suspended') {
+      settle = ({ held }) => void held.lease.finish('release');
+    }
   }
   const sending: Promise<void>[] = [];
   const settleInOrder = async (run: KeyRun<Body>, started: readonly Delivery<Body>[]): Promise<void> => {

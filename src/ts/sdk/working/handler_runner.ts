@@ -137,6 +137,7 @@ export class HandlerRunner<Body> {
       // A handler that has already returned needs no promises, which are a large part of a message's cost.
       if (result !== undefined) {
         this.#is_async ||= typeof result === 'object';
+        lease.handling ??= result;
         result = await untilInterrupted(held, result, true);
       }
       if (lease.execution !== undefined) await untilInterrupted(held, lease.execution.end('returned'));
@@ -195,6 +196,7 @@ function untilSuspended(lease: Lease, result: unknown): unknown {
   if (typeof Object(result).then !== 'function') return result;
   return new Promise((resolve, reject) => {
     lease.onSuspended = resolve;
+    lease.handling = result;
     Promise.resolve(result).then(resolve, reject);
   });
 }

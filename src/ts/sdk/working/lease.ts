@@ -44,6 +44,8 @@ export class Lease {
   is_suspending = false;
   /** Ends a worker's wait for a handler that will never continue. */
   onSuspended: ((result: undefined) => void) | undefined;
+  /** The promise of that handler. */
+  handling: unknown;
   readonly #settlers: Settlers;
   /** The latest extension. Concurrent ones could reach the store in either order. */
   #extension: Promise<void> | undefined;

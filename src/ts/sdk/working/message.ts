@@ -7,7 +7,7 @@ import { ACK_SENDS_MAX, checkRange, DELAY_MS_MAX, LEASE_MS_MAX } from '../limits
 import type { Queue } from '../queue.js';
 import type { MessageOptions } from '../sending/outgoing.js';
 import type { Session } from '../session.js';
-import type { MessageParent } from '../status.js';
+import { type MessageParent, type RecordedStep, toRecordedStep } from '../status.js';
 import { type MessageJson, toCamelCase } from '../wire.js';
 import { Execution } from '../workflows/execution.js';
 import { newStep, type Step } from '../workflows/step.js';
@@ -125,7 +125,7 @@ export class Message<Body = unknown> extends StoredMessage<Body> {
   #step: Step | undefined;
 
   static {
-    allowOwnValues(Message.prototype, ['lastAttempt', 'step']);
+    allowOwnValues(Message.prototype, ['lastAttempt', 'step', 'steps']);
   }
 
   /** @internal */
@@ -160,6 +160,11 @@ export class Message<Body = unknown> extends StoredMessage<Body> {
     const { json, execution } = this.#lease;
     // A new step makes this the first attempt again.
     return json.last_attempt === true && (json.attempt === 1 || !execution?.has_recorded);
+  }
+
+  /** The steps that were recorded before this delivery, if there are any. */
+  get steps(): readonly RecordedStep[] | undefined {
+    return this.#lease.json.steps?.map(toRecordedStep);
   }
 
   /** The calls that make a handler a workflow: durable steps, waits and children. They need feature level 4. */
