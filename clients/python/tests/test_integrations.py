@@ -99,6 +99,23 @@ def test_a_trace_leads_from_the_sender_through_each_attempt_to_the_follow_up(cli
     assert emails.receive(wait_ms=60_000)[0].headers == {}
 
 
+def test_a_trace_leads_from_a_parent_to_its_child_and_a_suspension_is_no_error(queue, spans):
+    def handle(message):
+        if message.parent is None:
+            message.step.spawn("child", queue, [{"body": 2}])
+            message.step.join("all")
+
+    sent = queue.send(1)
+    queue.work(handle)
+    queue.result(sent.id, timeout_ms=TIMEOUT_MS)
+    (send, spawn), (suspended, child, resumed) = spans.named("send"), spans.named("process")
+    assert [span.parent.span_id for span in (suspended, spawn, child, resumed)] == [
+        span.context.span_id for span in (send, suspended, spawn, send)
+    ]
+    assert child.attributes["messaging.phxqueue.parent.id"] == sent.id
+    assert all(span.status.is_ok for span in spans.ended)
+
+
 def test_the_span_of_an_async_batch_covers_its_awaits_and_links_to_each_send(url, queue, spans):
     async def handle(_):
         await asyncio.sleep(0)

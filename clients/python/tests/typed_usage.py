@@ -40,3 +40,25 @@ async def awaiting() -> None:
             await message.nack("no")
         async for letter in photos.dead_letters():
             assert_type(await photos.redrive_dead_letters(ids=[letter["id"]]), int)
+
+
+def workflow(message: phxqueue.Message[Order], parcels: phxqueue.Queue[str]) -> None:
+    assert_type(message.step.run("charge", lambda context: context.idempotency_key), str)
+    assert_type(message.step.run("price", lambda: message.body.cents), int)
+    message.step.run("price", message.body.cents)  # type: ignore[call-overload]
+    assert_type(message.step.spawn("parcels", parcels, ({"body": item, "key": item} for item in "ab")), int)
+    message.step.spawn("parcels", parcels, ["a"])  # type: ignore[list-item]
+    assert_type(next(message.step.join("shipped").children()).outcome, str)
+    parcels.signal(name="approved", value=True, dedup_id="order-1")
+
+
+async def async_workflow(message: phxqueue.AsyncMessage[Order]) -> None:
+    async def charge(context: phxqueue.StepContext) -> int:
+        return len(context.idempotency_key)
+
+    assert_type(await message.step.run("charge", charge), int)
+    assert_type(await message.step.run("key", lambda context: context.idempotency_key), str)
+    assert_type(await message.step.run("price", lambda: message.body.cents), int)
+    message.step.sleep("cool-off", 1_000)  # type: ignore[unused-coroutine]
+    async for child in (await message.step.join("shipped", timeout_ms=1_000)).children():
+        assert_type(child, phxqueue.Child)

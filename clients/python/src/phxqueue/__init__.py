@@ -2,11 +2,12 @@
 
 from ._bodies import BYTES, JSON, TEXT, BatchMessage, Codec, MessageOptions, RetryOptions
 from ._client import AsyncClient, Client, ConnectOptions, connect, connect_async
-from ._errors import NonRetryableError, PhxQueueError
+from ._errors import NonRetryableError, PhxQueueError, Suspended
 from ._group import AsyncGroup, Group
 from ._message import AsyncMessage, Message
 from ._queue import AsyncQueue, AsyncWorker, Queue, Worker
 from ._sender import SendBatchError, SentMessage
+from ._steps import AsyncJoined, AsyncStep, Child, Joined, Step, StepContext
 
 __all__ = [
     "BYTES",
@@ -14,14 +15,18 @@ __all__ = [
     "TEXT",
     "AsyncClient",
     "AsyncGroup",
+    "AsyncJoined",
     "AsyncMessage",
     "AsyncQueue",
+    "AsyncStep",
     "AsyncWorker",
     "BatchMessage",
+    "Child",
     "Client",
     "Codec",
     "ConnectOptions",
     "Group",
+    "Joined",
     "Message",
     "MessageOptions",
     "NonRetryableError",
@@ -30,6 +35,9 @@ __all__ = [
     "RetryOptions",
     "SendBatchError",
     "SentMessage",
+    "Step",
+    "StepContext",
+    "Suspended",
     "Worker",
     "connect",
     "connect_async",

@@ -121,7 +121,7 @@ class MessageOptions(TypedDict, total=False):
 
 
 class BatchMessage(MessageOptions):
-    """One message of `send_batch`."""
+    """One message of `send_batch` or `step.spawn`."""
 
     body: Any
 
@@ -144,6 +144,24 @@ def encode_message(codec: Codec[Body], body: Body, options: Mapping[str, Any]) -
     if "max_delay_ms" in message and message.get("dedup_mode") != "replace":
         raise argument_error("max_delay_ms needs the dedup_mode 'replace'")
     return message
+
+
+def split_message(message: BatchMessage) -> tuple[Any, Mapping[str, Any]]:
+    """Returns the body and the options of a message of a batch."""
+    if not isinstance(message, Mapping) or "body" not in message:
+        raise argument_error('each message of a batch must be a dictionary such as {"body": ..., "key": ...}')
+    return message["body"], {name: value for name, value in message.items() if name != "body"}
+
+
+def decode_result(status: Json) -> Any:
+    """Returns the result in the status of a message or a child, or None."""
+    if "result_base64" in status:
+        return base64.b64decode(status["result_base64"])
+    try:
+        return json.loads(status.get("result", "null"))
+    except ValueError:
+        # A worker that uses the HTTP API may store any text.
+        return status["result"]
 
 
 def to_instant(name: str, value: object) -> str:

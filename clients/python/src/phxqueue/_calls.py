@@ -117,7 +117,7 @@ class listing(Generic[Params]):
         @functools.wraps(start)
         def iterate(instance: object, /, *args: Any, **kwargs: Any) -> object:
             read = start(instance, *args, **kwargs)
-            return _await_pages(read) if isinstance(instance, Awaiting) else _block_on_pages(read)
+            return await_pages(read) if isinstance(instance, Awaiting) else block_on_pages(read)
 
         self._iterate: Any = iterate
 
@@ -131,20 +131,22 @@ class listing(Generic[Params]):
         return self._iterate.__get__(instance, owner)
 
 
-def _block_on_pages(read: ReadPage) -> Iterator[dict[str, Any]]:
+def block_on_pages(read: ReadPage, field: str = "messages") -> Iterator[dict[str, Any]]:
+    """Yields the elements of a list in each page."""
     after = None
     while True:
         page = block_on(read(after))
-        yield from page["messages"]
+        yield from page[field]
         if (after := page["next"]) is None:
             return
 
 
-async def _await_pages(read: ReadPage) -> AsyncIterator[dict[str, Any]]:
+async def await_pages(read: ReadPage, field: str = "messages") -> AsyncIterator[dict[str, Any]]:
+    """Yields the elements of a list in each page."""
     after = None
     while True:
         page = await wait_on(read(after))
-        for message in page["messages"]:
+        for message in page[field]:
             yield message
         if (after := page["next"]) is None:
             return

@@ -50,6 +50,19 @@ class NonRetryableError(Exception):
     """A handler raises this error to make its message a dead letter at once, without the remaining attempts."""
 
 
+class Suspended(BaseException):
+    """Ends a handler whose message has begun to wait. The handler runs again from its start when the wait is over.
+
+    `except Exception` does not catch it, but `finally` and `with` see it. Catch it only for a message from `receive`.
+    """
+
+
+def is_suspension(error: BaseException | None) -> bool:
+    """Whether this is `Suspended`, or a group that has nothing else, as a TaskGroup raises it."""
+    members = () if isinstance(error, Exception) else getattr(error, "exceptions", ())
+    return all(map(is_suspension, members)) if members else isinstance(error, Suspended)
+
+
 def from_problem(problem: dict[str, Any]) -> PhxQueueError:
     """Converts a problem document of the HTTP API."""
     details = {name: problem[name] for name in ("retryable", "outcome_unknown", "status", "field") if name in problem}

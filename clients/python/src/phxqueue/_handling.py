@@ -8,11 +8,12 @@ import functools
 import math
 from collections import deque
 from collections.abc import Callable
+from concurrent.futures import Future
 from dataclasses import dataclass
 from typing import Any
 
 from . import _tracing as tracing
-from ._errors import FULL_CODES, NonRetryableError, PhxQueueError, closed_error, logger
+from ._errors import FULL_CODES, NonRetryableError, PhxQueueError, closed_error, is_suspension, logger
 from ._io import backoff, spawn, wake
 from ._lease import Lease, keep_all
 from ._message import BaseMessage, result_fields, to_reason
@@ -82,6 +83,7 @@ class Handling:
     def hold(self, lease: Lease) -> Held:
         """Takes charge of a message, which must then be passed to `handle`."""
         held = Held(lease, self._job.wrap(lease))
+        lease.is_in_batch = self._job.batching is not None
         lease.on_abort.append(lambda: self._report_loss(held))
         self.running.add(held)
         self.unsettled += 1
@@ -183,12 +185,17 @@ class Handling:
             return job.handler(messages if job.batching else messages[0])
 
         def done(result: object, error: BaseException | None) -> None:
+            workflows = [held.message._workflow for held in started if held.message._workflow is not None]
             try:
-                self._conclude(started or call, result, error)
+                for workflow in workflows:
+                    error = workflow.check_return() if error is None else error
+                has_suspended = is_suspension(error) and any(held.lease.is_suspended for held in started)
+                self._conclude(started or call, result, Abandoned() if has_suspended else error)
                 if end_span is not None:
-                    end_span(error)
+                    end_span(None if has_suspended else error)
             finally:
-                self._session.io.post(wake, finished)
+                # A step that outlives a failed handler is recorded first, so that the next attempt does not repeat it.
+                self._session.io.post(self._wake_after, [end for each in workflows for end in each.running()], finished)
 
         cancel = self._runner.start(run, done, self._context.copy())
         if cancel is not None and len(call) > 1:
@@ -202,6 +209,12 @@ class Handling:
         timer = loop.call_later(job.timeout_s, lambda: None if finished.done() else self._time_out(started or call))
         await finished
         timer.cancel()
+
+    def _wake_after(self, steps: list[Future[None]], finished: asyncio.Future[None]) -> None:
+        if steps:
+            steps.pop().add_done_callback(lambda _: self._session.io.post(self._wake_after, steps, finished))
+        else:
+            wake(finished)
 
     def _select(self, call: list[Held]) -> list[Held]:
         """Decodes the bodies, and returns the messages that the handler gets. A blocked event loop may delay this."""
@@ -235,7 +248,8 @@ class Handling:
         else:
             # The error of a batch does not say which message is at fault.
             fields = {"reason": to_reason(error), "dead": len(call) == 1 and isinstance(error, NonRetryableError)}
-            if failed := [held.message for held in call if held.lease.abort_request is not error]:
+            # A step raises the reason for which the worker has given up its message, which is no further failure.
+            if failed := [held.message for held in call if not _is_own_abort(held, error)]:
                 self._session.io.post(self.report, error, *failed)
         for held in call:
             held.lease.choose(action, fields)
@@ -284,6 +298,11 @@ class Handling:
                     lease.choose("nack", {"reason": to_reason(error.with_traceback(None))})
                 elif not await self._changes.until(lambda: self._is_closing() or lease.abort_reason, pause_s):
                     lease.choose(*choice)
+
+
+def _is_own_abort(held: Held, error: BaseException) -> bool:
+    lease = held.lease
+    return error is lease.abort_request or (error is lease.abort_reason and held.message._workflow is not None)
 
 
 def _once_all_have_ended(call: list[Held], cancel: Callable[[], object]) -> Callable[[], None]:

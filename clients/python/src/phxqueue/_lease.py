@@ -37,6 +37,10 @@ class Lease:
         self.abort_request: PhxQueueError | None = None
         # These functions tell the handler of either.
         self.on_signal: list[Callable[[], object]] = []
+        self.is_in_batch = False
+        # Whether a step is asking the server to suspend the message, and whether a step has ended the lease.
+        self.is_suspending = False
+        self.is_suspended = False
         self._settler = settler
         self._path = path
         self._lock = threading.Lock()
@@ -66,8 +70,14 @@ class Lease:
     def withdraw(self) -> None:
         """Replaces the choice with a release, unless its request has begun."""
         with self._lock:
-            if self._settling is None:
+            if self._settling is None and not self.is_suspended:
                 self.choice = ("release", {})
+
+    def end_by_suspension(self) -> None:
+        """Notes that the server has suspended the message, which leaves nothing to settle."""
+        with self._lock:
+            self.is_suspended = True
+            self.choice = ("suspend", {})
 
     def add_send(self, message: Json) -> None:
         """Adds a message to the ack."""
@@ -81,6 +91,8 @@ class Lease:
     async def settle(self) -> None:
         """Carries out the choice, or repeats it after a failure. Nobody may cancel this."""
         action, fields = self.choice or (self.choose("release"), {})
+        if action == "suspend":
+            return
         if self._settling is None:
             self._settling = self._settler.add(f"{self._path}/{action}", self.json["receipt"], fields)
         settling = self._settling
@@ -178,8 +190,8 @@ class Lease:
                 for notify in list(self.on_signal):
                     notify()
             return int(result.get("deadline", 0))
-        # An extension that crosses the message's own ack also fails with `lease_lost`, which is no loss.
-        if error.code == "lease_lost" and self.choice is None:
+        # An extension that crosses the message's own ack or suspension also fails with `lease_lost`, which is no loss.
+        if error.code == "lease_lost" and self.choice is None and not self.is_suspending:
             self.abort(error)
         raise error
 

@@ -1,5 +1,6 @@
 """The limits of the HTTP API that the client checks itself."""
 
+import contextlib
 import math
 import re
 
@@ -21,6 +22,8 @@ ACK_SENDS_MAX = 100
 ERROR_BYTES_MAX = 8 * 1024
 RESULT_BYTES_MAX = 64 * 1024
 PROGRESS_BYTES_MAX = 1024
+STEP_NAME_BYTES_MAX = 256
+STEP_VALUE_BYTES_MAX = 64 * 1024
 
 # URLs resolve dots, so deleting the schedule ".." would delete its queue.
 _NAME = re.compile(r"[\w-][\w.-]*", re.ASCII)
@@ -38,6 +41,21 @@ def check_name(name: object) -> str:
         return match.group()
     rule = 'use A-Z, a-z, 0-9, ".", "_" and "-", and do not begin with a dot'
     raise argument_error(f"{name!r} is not a valid name or id: {rule}")
+
+
+def check_step_name(name: object) -> str:
+    """Returns the name of a step, or raises `invalid_argument`."""
+    with contextlib.suppress(UnicodeEncodeError):
+        if isinstance(name, str) and 1 <= len(name.encode()) <= STEP_NAME_BYTES_MAX:
+            return name
+    raise argument_error(f"the name of a step or signal must be 1 to {STEP_NAME_BYTES_MAX} bytes of text, not {name!r}")
+
+
+def check_signal_name(name: object) -> str:
+    """Returns the name of a signal, or raises `invalid_argument`."""
+    if name in (".", ".."):
+        raise argument_error(f"{name!r} cannot name a signal, because it cannot be part of a URL")
+    return check_step_name(name)
 
 
 def to_seconds(name: str, limit_ms: float | None, *, may_be_zero: bool = False) -> float:

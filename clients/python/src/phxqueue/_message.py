@@ -8,6 +8,7 @@ import traceback
 from collections.abc import Callable
 from concurrent.futures import Future
 from datetime import datetime
+from functools import cached_property
 from typing import TYPE_CHECKING, Generic, TypeVar
 
 from . import _limits as limits
@@ -17,7 +18,9 @@ from ._errors import PhxQueueError, argument_error, logger
 from ._io import complete
 from ._lease import Lease
 from ._session import Session
+from ._steps import AsyncStep, Step
 from ._tracing import SendSpans
+from ._workflow import Workflow
 
 if TYPE_CHECKING:
     from typing_extensions import Unpack
@@ -32,6 +35,9 @@ STACK_HEADING = "\n\nStack trace:\n"
 
 class BaseMessage(Generic[Body]):
     """One delivery of a message. Its methods end once the server has stored the action, or raise `lease_lost`."""
+
+    # It exists once the application has used `step`.
+    _workflow: Workflow | None = None
 
     def __init__(self, queue: BaseQueue[Body], session: Session, group: str, lease: Lease) -> None:
         json = lease.json
@@ -90,6 +96,16 @@ class BaseMessage(Generic[Body]):
         """Where the message failed, if it has moved here because this is another queue's `dead_letter_queue`."""
         return self._lease.json.get("origin")
 
+    @cached_property
+    def parent(self) -> Json | None:
+        """The `queue`, `group` and `id` of the message whose `step.spawn` has sent this one."""
+        return self._lease.json.get("parent")
+
+    @cached_property
+    def steps(self) -> list[Json]:
+        """The steps that were recorded before this delivery, in the form of the HTTP API."""
+        return list(self._lease.json.get("steps", []))
+
     @property
     def aborted(self) -> threading.Event:
         """Is set when the handler should stop. `abort_reason` says why."""
@@ -112,6 +128,8 @@ class BaseMessage(Generic[Body]):
         # Another client may belong to another cluster, or have another API key.
         if getattr(queue, "_client", None) is not self._client:
             raise argument_error(f"send_on_ack needs a queue of the same client as the message, not {queue!r}")
+        if self._workflow is not None and self._workflow.enclosing():
+            raise argument_error("call send_on_ack outside of steps: a later run skips them, and would lose the send")
         self._session.check_process()
         with SendSpans(queue.name, self._session.transport.url) as spans:
             self._lease.add_send({"queue": queue.name, **encode_message(queue._codec, body, spans.start(options))})
@@ -157,6 +175,11 @@ class BaseMessage(Generic[Body]):
             raise argument_error(f"the progress may have {limits.PROGRESS_BYTES_MAX} bytes, but has {len(text)}")
         return self._session.call(lambda: self._lease.report(text.decode()))
 
+    def _begin_workflow(self) -> Workflow:
+        # Two threads may get here at once.
+        workflow: Workflow = vars(self).setdefault("_workflow", Workflow(self))
+        return workflow
+
     def _watch_abort(self, notify: Callable[[], object]) -> None:
         self._lease.on_signal.append(notify)
         if self.abort_reason is not None:
@@ -172,9 +195,19 @@ class BaseMessage(Generic[Body]):
 class Message(BaseMessage[Body], Blocking):
     """One delivery of a message. Its methods block until the server has stored the action."""
 
+    @cached_property
+    def step(self) -> Step:
+        """Makes the handler a workflow, whose steps are recorded and can wait without a worker."""
+        return Step(self._begin_workflow())
+
 
 class AsyncMessage(BaseMessage[Body], Awaiting):
     """One delivery of a message. Await its methods, except `send_on_ack`."""
+
+    @cached_property
+    def step(self) -> AsyncStep:
+        """Makes the handler a workflow, whose steps are recorded and can wait without a worker."""
+        return AsyncStep(self._begin_workflow())
 
     async def wait_aborted(self) -> None:
         """Returns once `aborted` is set. The worker does not cancel a handler because of `Queue.abort`."""

@@ -3,18 +3,26 @@
 from __future__ import annotations
 
 import asyncio
-import base64
 import contextlib
 import inspect
-import json
 from collections.abc import Callable, Generator, Iterable, Mapping
 from concurrent.futures import Future
 from datetime import datetime
 from typing import TYPE_CHECKING, Any, Generic, Literal, TypedDict, TypeVar
-from urllib.parse import urlencode
+from urllib.parse import quote, urlencode
 
 from . import _limits as limits
-from ._bodies import BatchMessage, Body, Codec, Json, MessageOptions, encode_message, to_instant
+from ._bodies import (
+    BatchMessage,
+    Body,
+    Codec,
+    Json,
+    MessageOptions,
+    decode_result,
+    encode_message,
+    split_message,
+    to_instant,
+)
 from ._calls import Awaiting, Blocking, ReadPage, block_on, listing, operation, wait_on
 from ._errors import PhxQueueError, argument_error, closed_error
 from ._group import AsyncGroup, Group
@@ -29,6 +37,7 @@ from ._session import POLL_MS, POLL_S_MIN, release_all
 from ._tracing import SendSpans
 from ._transport import Transport
 from ._worker import WorkerLoop, current_worker
+from ._workflow import encode_value
 
 if TYPE_CHECKING:
     from typing_extensions import Unpack
@@ -134,7 +143,7 @@ class BaseQueue(Generic[Body]):
 
         The batch is not a transaction: if only some messages fail, a `SendBatchError` has the outcome of each.
         """
-        return self._send(map(_split_message, messages), is_batch=True)
+        return self._send(map(split_message, messages), is_batch=True)
 
     @operation
     def get(
@@ -182,6 +191,29 @@ class BaseQueue(Generic[Body]):
         """
         request = _given(group=group, reason=reason)
         return self._client._session.request("POST", f"{self._path}/messages/{check_name(id)}/abort", request)
+
+    @operation
+    def signal(
+        self,
+        id: str | None = None,
+        name: str | None = None,
+        value: object = None,
+        *,
+        dedup_id: str | None = None,
+        key: str | None = None,
+        tenant: str | None = None,
+    ) -> Future[Json]:
+        """Gives `value` to the message's `step.wait_for(name)`, even if that comes later. `get` has the other options.
+
+        The first value of a name wins, and a later one returns `{"duplicate": True}`. The call raises
+        `message_finished` if every group has finished the message.
+        """
+        path = self._locate(id, dedup_id, key, tenant).partition("?")[0]
+        path += f"/signals/{quote(limits.check_signal_name(name), safe='')}"
+        request = _given(dedup_id=dedup_id, key=key, tenant=tenant) if id is None else {}
+        return self._client._session.request(
+            "POST", path, {**request, "value": encode_value(f'signal "{name}"', value)}
+        )
 
     @operation
     def cancel(self, id: str) -> Future[Json]:
@@ -445,12 +477,6 @@ def _given(**fields: object) -> Json:
     return {name: value for name, value in fields.items() if value is not None}
 
 
-def _split_message(message: BatchMessage) -> tuple[Any, Mapping[str, Any]]:
-    if not isinstance(message, Mapping) or "body" not in message:
-        raise argument_error('each message of a batch must be a dictionary such as {"body": ..., "key": ...}')
-    return message["body"], {name: value for name, value in message.items() if name != "body"}
-
-
 def _check_selection(selection: Mapping[str, Any]) -> Json:
     # A variable that is None by mistake must not widen the selection.
     if None in selection.values() or isinstance(selection.get("ids"), str):
@@ -503,10 +529,4 @@ def _result_of(status: Json) -> Any:
         if outcome == "aborted":
             problem = f"was aborted: {status['reason']}" if status.get("reason") else "was aborted"
         raise PhxQueueError("message_failed", f'in group "{group}", the message {problem}')
-    if "result_base64" in status:
-        return base64.b64decode(status["result_base64"])
-    try:
-        return json.loads(status.get("result", "null"))
-    except ValueError:
-        # A worker that uses the HTTP API may store any text.
-        return status["result"]
+    return decode_result(status)

@@ -62,9 +62,7 @@ class ThreadRunner:
             call, done = job
             result, failure = None, None
             try:
-                result = call()
-                if inspect.isawaitable(result) or inspect.isgenerator(result) or inspect.isasyncgen(result):
-                    raise TypeError(NOT_BLOCKING)
+                result = block_on_call(call)
             except BaseException as error:
                 failure = error
             self._idle.append(None)
@@ -90,7 +88,7 @@ class LoopRunner:
             if self._sentinel.done():
                 done(None, Abandoned())
                 return
-            tasks.append(context.run(self._loop.create_task, _await(call)))
+            tasks.append(context.run(self._loop.create_task, await_call(call)))
             self._tasks.add(tasks[0])
             tasks[0].add_done_callback(finish)
 
@@ -110,7 +108,16 @@ class LoopRunner:
         self._post(self._sentinel.cancel)
 
 
-async def _await(call: Call) -> Any:
+def block_on_call(call: Call) -> Any:
+    """Calls an application's function in the blocking form, and refuses one whose code has not run."""
+    result = call()
+    if inspect.isawaitable(result) or inspect.isgenerator(result) or inspect.isasyncgen(result):
+        raise TypeError(NOT_BLOCKING)
+    return result
+
+
+async def await_call(call: Call) -> Any:
+    """Calls an application's function, which may be async."""
     result = call()
     while inspect.isawaitable(result):
         result = await result

@@ -56,6 +56,8 @@ class _Tracer:
             attributes["messaging.batch.message_count"] = len(messages)
         else:
             attributes |= {"messaging.message.id": first.id, "messaging.phxqueue.attempt": first.attempt}
+            if spawner := first._lease.json.get("parent"):
+                attributes["messaging.phxqueue.parent.id"] = spawner["id"]
         parent = context.Context() if is_batch else parents[0]
         links = [trace.Link(send) for send in sends if send.is_valid]
         span = self._tracer.start_span(f"process {first.queue}", parent, trace.SpanKind.CONSUMER, attributes, links)

@@ -1,0 +1,289 @@
+"""The steps of one delivery: skips those in its journal, records the others, and suspends the handler.
+
+The logic is written once, as coroutines that run where the handler does. In the blocking form they never yield.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import contextvars
+import inspect
+import json
+import threading
+from collections.abc import Awaitable, Callable, Coroutine
+from concurrent.futures import Future
+from typing import TYPE_CHECKING, Any
+
+from . import _limits as limits
+from ._bodies import Json, to_json
+from ._calls import Awaiting, block_on, wait_on
+from ._errors import FULL_CODES, PhxQueueError, Suspended, argument_error, logger
+from ._io import backoff, complete, now
+
+if TYPE_CHECKING:
+    from ._message import BaseMessage
+
+# The most requests of one message at a time. Each needs a connection, and a handler may gather thousands of steps.
+_REQUESTS_MAX = 16
+# How long a step that finds no room keeps trying, and how long its message then waits without a worker.
+_ROOM_S = 2
+# Before a suspension, the other tasks of a handler get this many turns of the event loop to begin their next steps.
+_TURNS = 10
+# How long a suspension waits after a concurrent step has failed, so that the failure can end the attempt first.
+_FAILURE_GRACE_S = 1
+# The server's name for what each kind of step waits for.
+_WAITS = {"sleep": "time", "signal": "signal", "join": "children"}
+
+_enclosing: contextvars.ContextVar[tuple[StepCall, ...]] = contextvars.ContextVar("phxqueue_steps", default=())
+
+
+class StepCall:
+    """One call of a method of `message.step`."""
+
+    def __init__(self, name: str, kind: str, earlier_failures: int) -> None:
+        self.name = name
+        self.kind = kind
+        self.earlier_failures = earlier_failures
+        # The last thing that the call has waited for. A request continues after its caller has been cancelled.
+        self.pending: Future[Any] | None = None
+        self.ended: Future[None] = Future()
+
+
+Perform = Callable[[StepCall], Awaitable[str | None]]
+"""Carries out a step that the journal lacks, and returns its value as JSON text."""
+
+
+class Workflow:
+    """Any thread or task of the handler may call the methods."""
+
+    def __init__(self, message: BaseMessage[Any]) -> None:
+        self.message = message
+        self.is_async = isinstance(message, Awaiting)
+        self._lease = message._lease
+        self._session = message._session
+        self._journal: dict[str, Json] = {entry["name"]: entry for entry in self._lease.json.get("steps", [])}
+        self._lock = threading.Lock()
+        self._requests = asyncio.Semaphore(_REQUESTS_MAX)
+        self._names: set[str] = set()
+        self._coroutines: dict[StepCall, Coroutine[Any, Any, Any]] = {}
+        self._failures: list[StepCall] = []
+        # The calls that need the lease. A wait is among them only while it asks the server, and is then alone.
+        self._running: set[StepCall] = set()
+        self._wait: StepCall | None = None
+        self._last_spawn: StepCall | None = None
+
+    def step(
+        self, name: str, kind: str, perform: Perform, read: Callable[[str | None], Any]
+    ) -> Coroutine[Any, Any, Any]:
+        """Returns the coroutine of a step. `read` converts the step's value, whether that is new or recorded."""
+        self._session.check_process()
+        call = StepCall(limits.check_step_name(name), kind, len(self._failures))
+        coroutine = self._step(call, perform, read)
+        # Python shows this name when it warns of a missing await.
+        coroutine.__qualname__ = f"step {name}"  # type: ignore[attr-defined]
+        if name not in self._journal:
+            self._coroutines[call] = coroutine
+        return coroutine
+
+    def enclosing(self) -> list[StepCall]:
+        """The steps whose function or iterable is the caller."""
+        return [call for call in _enclosing.get() if call in self._running]
+
+    async def record(self, call: StepCall, route: str, fields: Json) -> Json:
+        """Makes a request that adds to the journal. It suspends the handler if the server has no room."""
+        body = to_json({"receipt": self._lease.json["receipt"], "name": call.name, **fields})
+        call.pending = self._session.call(lambda: self._post(route, body))
+        reply: Json = await self._await(call.pending)
+        if not reply.get("suspended"):
+            return reply
+        raise Suspended
+
+    async def suspend(self, call: StepCall, timeout_ms: int | None) -> str | None:
+        """Returns the value of a wait that is over, and otherwise suspends the handler."""
+        timeout = {} if timeout_ms is None else {"timeout_ms": timeout_ms}
+        return (await self.record(call, "suspend", {"for": _WAITS[call.kind], **timeout})).get("value")
+
+    def check_lease(self) -> None:
+        """Raises if no further step could be recorded."""
+        if self._lease.is_suspended:
+            raise Suspended
+        if self._lease.abort_reason is not None:
+            raise self._lease.abort_reason
+        if self._lease.choice is not None:
+            raise PhxQueueError("lease_lost", "a step cannot run after its message has been acknowledged or given back")
+
+    def check_return(self) -> PhxQueueError | None:
+        """Returns the error of a handler that has returned too early, because its ack would skip a step."""
+        if self._lease.is_suspended:
+            logger.warning("%r waits, but its handler has returned: let phxqueue.Suspended propagate", self.message)
+            return None
+        for call, coroutine in self._coroutines.copy().items():
+            if inspect.getcoroutinestate(coroutine) != inspect.CORO_CLOSED:
+                return argument_error(f'the handler has returned before its step "{call.name}" ended: await each step')
+        return None
+
+    def running(self) -> list[Future[None]]:
+        """Returns a future for the end of each step in progress."""
+        with self._lock:
+            return [call.ended for call in self._running]
+
+    async def _step(self, call: StepCall, perform: Perform, read: Callable[[str | None], Any]) -> Any:
+        try:
+            return read(await self._replay_or_perform(call, perform))
+        except Suspended:
+            # A TaskGroup cancels the other steps as soon as it sees the exception.
+            if self._lease.is_suspended and not self.enclosing():
+                for ended in self.running():
+                    await self._await(ended)
+                with contextlib.suppress(PhxQueueError):
+                    await self._await(self._session.call(self._lease.settle))
+            raise
+        finally:
+            self._coroutines.pop(call, None)
+
+    async def _replay_or_perform(self, call: StepCall, perform: Perform) -> str | None:
+        outer = _enclosing.get()
+        try:
+            self._claim(call)
+            if entry := self._journal.get(call.name):
+                return entry.get("value")
+            await (self._begin_wait(call) if call.kind in _WAITS else self._begin(call))
+            _enclosing.set((*outer, call))
+            value = await perform(call)
+            # A new entry resets the count of attempts.
+            self.message.last_attempt &= self.message.attempt == 1
+            return value
+        except (Exception, asyncio.CancelledError):
+            self._failures.append(call)
+            raise
+        finally:
+            _enclosing.set(outer)
+            if call.pending is None or call.pending.done():
+                self._end(call)
+            else:
+                call.pending.add_done_callback(lambda _: self._session.io.post(self._end, call))
+
+    def _claim(self, call: StepCall) -> None:
+        self.check_lease()
+        name, is_wait = call.name, call.kind in _WAITS
+        if is_wait and self._lease.is_in_batch:
+            raise argument_error(f'step "{name}" cannot wait in work_batch, which would stop the whole batch: use work')
+        if call.kind != "run" and (outer := self.enclosing()):
+            raise argument_error(f'step "{name}" cannot wait or spawn inside step "{outer[-1].name}": move it out')
+        if (kind := self._journal.get(name, {}).get("kind", call.kind)) != call.kind:
+            raise argument_error(f'step "{name}" is recorded as a {kind}, not as a {call.kind}: give it a new name')
+        with self._lock:
+            if name in self._names:
+                raise argument_error(f'the handler has used the step name "{name}" twice: give each step its own')
+            self._names.add(name)
+
+    async def _begin(self, call: StepCall) -> None:
+        """Waits for the answer to a suspension in progress. A spawn also waits for the earlier ones."""
+        while True:
+            with self._lock:
+                self.check_lease()
+                if (wait := self._wait) is None or wait not in self._running:
+                    self._running.add(call)
+                    if call.kind == "spawn":
+                        call.pending = self._last_spawn.ended if self._last_spawn else None
+                        self._last_spawn = call
+                    break
+            await self._await(wait.ended)
+        if call.pending is not None:
+            await self._await(call.pending)
+            self._check_spawns(call)
+
+    async def _begin_wait(self, call: StepCall) -> None:
+        """Waits until no other step needs the lease."""
+        with self._lock:
+            if self._wait is not None:
+                names = f'"{self._wait.name}" and "{call.name}"'
+                raise argument_error(f"a handler waits for one thing at a time, but the steps {names} wait together")
+            self._wait = call
+        seen = call.earlier_failures
+        while True:
+            for _ in range(_TURNS if self.is_async else 0):
+                await asyncio.sleep(0)
+            with self._lock:
+                self.check_lease()
+                failures = self._failures[seen:]
+                if not self._running and not failures:
+                    self._running.add(call)
+                    return
+            seen += len(failures)
+            if call.kind == "join":
+                self._check_spawns(call)
+            if failures:
+                await self._await(self._session.call(lambda: asyncio.sleep(_FAILURE_GRACE_S), is_poll=True))
+            for ended in self.running():
+                await self._await(ended)
+
+    def _check_spawns(self, call: StepCall) -> None:
+        """After a concurrent spawn has failed, a join would miss its children, and a spawn would take their indexes."""
+        for failed in self._failures[call.earlier_failures :]:
+            if failed.kind == "spawn":
+                raise argument_error(f'step "{call.name}" cannot {call.kind}, because step "{failed.name}" has failed')
+
+    def _end(self, call: StepCall) -> None:
+        with self._lock:
+            self._running.discard(call)
+            if self._wait is call:
+                self._wait = None
+        complete(call.ended, None)
+
+    async def _await(self, future: Future[Any]) -> Any:
+        """Waits for a future. A cancellation of the caller leaves the future alone."""
+        ended: Future[None] = Future()
+        future.add_done_callback(lambda _: complete(ended, None))
+        if self.is_async:
+            await wait_on(ended)
+        else:
+            block_on(ended)
+        return future.result()
+
+    async def _post(self, route: str, body: bytes) -> Json:
+        """Runs on the I/O thread, so that the lease learns of its end even if the step has been cancelled."""
+        lease, until, pauses = self._lease, now() + _ROOM_S, backoff(0.005, 0.2)
+        path = f"/v1/queues/{self.message.queue}/{route}"
+        while True:
+            lease.is_suspending = route == "suspend"
+            try:
+                async with self._requests:
+                    if lease.abort_reason is not None:
+                        raise lease.abort_reason
+                    reply = await self._session.transport.request("POST", path, body)
+            except PhxQueueError as error:
+                if error.code == "lease_lost" and lease.choice is None:
+                    lease.abort(error)
+                if error.code not in FULL_CODES:
+                    raise
+                if now() >= until:
+                    logger.warning("%r waits for room: %s", self.message, error)
+                    lease.is_suspended = True
+                    lease.choose("release", {"delay_ms": round(next(backoff(_ROOM_S)) * 1000)})
+                    return {"suspended": True}
+            else:
+                if reply.get("suspended"):
+                    lease.end_by_suspension()
+                return reply
+            finally:
+                lease.is_suspending = False
+            await self._session.transport.pause(next(pauses))
+
+
+def encode_value(owner: str, value: object) -> str:
+    """Converts the value of a step or a signal to JSON text."""
+    try:
+        text = to_json(value)
+    except Exception as cause:
+        raise argument_error(f"the value of {owner} cannot be encoded as JSON: {cause}") from cause
+    if len(text) > limits.STEP_VALUE_BYTES_MAX:
+        problem = f"the value of {owner} may have {limits.STEP_VALUE_BYTES_MAX} bytes (64 KiB), but has {len(text)}"
+        raise PhxQueueError("workflow_limit", problem)
+    return text.decode()
+
+
+def decode_value(text: str | None, default: object = None) -> Any:
+    """Parses the value of a step, which may have none."""
+    return default if text is None else json.loads(text)

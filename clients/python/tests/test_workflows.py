@@ -1,0 +1,428 @@
+"""`message.step` in the ways that Python allows. The conformance suite has the rules that all clients share."""
+
+import asyncio
+import contextlib
+import hashlib
+import inspect
+import sys
+import threading
+import time
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+from support import TIMEOUT_MS, TIMEOUT_S, run_async, status, until, until_state
+
+import phxqueue
+from phxqueue import PhxQueueError, _workflow
+from phxqueue._errors import is_suspension
+
+DAY_MS = 86_400_000
+
+
+@pytest.fixture
+def sent(queue):
+    """A message whose first failure is final."""
+    return queue.send("order", retry={"max_attempts": 1})
+
+
+@pytest.fixture
+def message(queue, sent):
+    return queue.receive(wait_ms=60_000)[0]
+
+
+@pytest.fixture
+def parcels(client, queue):
+    return client.create_queue(f"{queue.name}-parcels", lease_ms=10 * TIMEOUT_MS)
+
+
+@pytest.fixture
+def handle(url, queue, sent):
+    """Runs a plain or an async handler until `sent` waits or has ended. Returns its status and the worker's errors."""
+
+    def wait():
+        until(lambda: status(queue, sent)["state"] in ("delayed", "settled", "dead"))
+
+    def run(handler):
+        errors = []
+        options = {"on_error": lambda error, _: errors.append(error)}
+
+        async def work(queue):
+            queue.work(handler, **options)
+            await asyncio.to_thread(wait)
+
+        if inspect.iscoroutinefunction(handler):
+            run_async(url, queue, work)
+        else:
+            worker = queue.work(handler, **options)
+            wait()
+            worker.close()
+        return status(queue, sent), errors
+
+    return run
+
+
+def names(found):
+    return [step["name"] for step in found.get("steps", [])]
+
+
+def hold_reply(message, route):
+    """Keeps the server's replies on a route from the client. Returns the events `arrived` and `released`."""
+    transport, arrived, released = message._session.transport, threading.Event(), threading.Event()
+    request = transport.request
+
+    async def holding(method, path, *args, **options):
+        reply = await request(method, path, *args, **options)
+        if path.endswith(route):
+            arrived.set()
+            await asyncio.to_thread(released.wait, TIMEOUT_S)
+        return reply
+
+    transport.request = holding
+    return arrived, released
+
+
+async def in_task_group(*steps):
+    async with asyncio.TaskGroup() as group:
+        for step in steps:
+            group.create_task(step)
+
+
+has_task_groups = pytest.mark.skipif(sys.version_info < (3, 11), reason="TaskGroup needs Python 3.11")
+both_ways = pytest.mark.parametrize("together", [asyncio.gather, pytest.param(in_task_group, marks=has_task_groups)])
+
+
+def test_a_value_passes_through_json_and_a_function_gets_the_context_only_if_it_needs_it(message):
+    step = message.step
+    assert step.run("json", lambda: {1: ("\ud800", None)}) == {"1": ["\ud800", None]}
+    assert step.run("default", lambda item=7: item) == 7
+    assert step.run("built-in", time.time) > 0
+    key = hashlib.sha256(f"{message.id}\ndefault\nzählen".encode()).hexdigest()[:32]
+    assert step.run("zählen", lambda context: context.idempotency_key) == key
+
+
+def test_a_bad_step_records_nothing_and_keeps_the_lease(url, queue, sent, message):
+    step = message.step
+    with phxqueue.connect(url) as other:
+        for problem, call in [
+            ("1 to 256 bytes", lambda: step.run("ä" * 129, pytest.fail)),
+            ("1 to 256 bytes", lambda: step.sleep(1_000, 1_000)),
+            ("duration_ms", lambda: step.sleep("a", 1.5)),
+            ("timeout_ms", lambda: step.join("b", timeout_ms=-1)),
+            ("part of a URL", lambda: step.wait_for("..")),
+            ("needs a function", lambda: step.run("c", 7)),
+            ("connect_async", lambda: step.run("d", lambda: (yield))),
+            ('step "e" cannot be encoded', lambda: step.run("e", object)),
+            ('workflow_limit.*"f".*65536', lambda: step.run("f", lambda: "x" * 65_535)),
+            ("same client", lambda: step.spawn("g", other.queue(queue.name), [])),
+            ("must be a dictionary", lambda: step.spawn("h", queue, {"body": 1})),
+            ("cannot have a dedup_id", lambda: step.spawn("i", queue, [{"body": 1, "dedup_id": "d"}])),
+            ("move it out", lambda: step.run("j", lambda: step.sleep("k", 1))),
+            ("move it out", lambda: step.spawn("l", queue, (step.spawn("m", queue, []) for _ in "a"))),
+            ("outside of steps", lambda: step.run("n", lambda: message.send_on_ack(queue, 1))),
+        ]:
+            with pytest.raises((PhxQueueError, TypeError), match=problem):
+                call()
+    assert step.run("outer", lambda: step.run("inner", lambda: "x" * 65_534)[0]) == "x"
+    assert names(status(queue, sent)) == ["inner", "outer"]
+
+
+def test_an_application_may_keep_its_own_attributes_of_the_new_names(handle):
+    def handler(message):
+        message.step, message.steps, message.parent = 1, 2, 3
+        return message.step + message.steps + message.parent
+
+    assert handle(handler)[0]["result"] == "6"
+
+
+def test_a_signal_finds_a_dedup_id_and_a_timeout_differs_from_a_signal_without_a_value(queue):
+    where, name = {"dedup_id": "d", "key": "k", "tenant": "t"}, "a/b ?#%ä"
+    sent = queue.send(1, **where)
+    assert queue.signal(name=name, **where) == {"duplicate": False}
+    assert queue.signal(sent.id, name, 2) == {"duplicate": True}
+
+    def handler(message):
+        return [message.step.wait_for(each, timeout_ms=1, default="late") for each in (name, "other")]
+
+    queue.work(handler)
+    assert queue.result(sent.id, timeout_ms=TIMEOUT_MS) == [None, "late"]
+
+
+def test_a_new_step_makes_the_last_attempt_the_first(queue):
+    queue.send(1, retry={"max_attempts": 2})
+    queue.receive(wait_ms=60_000)[0].nack()
+    [message] = queue.receive(wait_ms=60_000)
+    assert (message.last_attempt, message.step.run("a", int), message.last_attempt) == (True, 0, False)
+
+
+def test_a_suspension_passes_except_exception_and_runs_finally(handle, caplog):
+    seen = []
+
+    def handler(message):
+        try:
+            message.step.sleep("nap", DAY_MS)
+        except Exception:
+            seen.append("except")
+        finally:
+            seen.append("finally")
+
+    found, errors = handle(handler)
+    assert (found["waiting_for"], seen, errors, caplog.text) == ("sleep", ["finally"], [], "")
+
+
+def test_a_swallowed_suspension_runs_no_further_step_and_acknowledges_nothing(handle, caplog):
+    paid = []
+
+    def handler(message):
+        for call in (lambda: message.step.wait_for("approved"), lambda: message.step.run("pay", paid.append)):
+            with contextlib.suppress(BaseException):
+                call()
+
+    found, errors = handle(handler)
+    assert (found["waiting_for"], paid, errors) == ("signal", [], [])
+    assert "let phxqueue.Suspended propagate" in caplog.text
+
+
+def test_an_error_after_a_suspension_is_reported_and_leaves_the_message_waiting(handle):
+    async def handler(message):
+        await asyncio.gather(message.step.sleep("nap", DAY_MS), return_exceptions=True)
+        await message.ack()
+
+    found, [error] = handle(handler)
+    assert (found["waiting_for"], error.code) == ("sleep", "lease_lost")
+
+
+def test_the_suspension_of_another_message_fails_a_handler(handle, parcels):
+    parcels.send(1)
+    found, [error] = handle(lambda _: parcels.receive(wait_ms=60_000)[0].step.sleep("nap", DAY_MS))
+    assert (found["state"], type(error)) == ("dead", phxqueue.Suspended)
+
+
+@both_ways
+def test_a_suspension_lets_a_concurrent_series_of_steps_finish(handle, together):
+    async def handler(message):
+        async def series():
+            for name in "abc":
+                await asyncio.wait_for(message.step.run(name, lambda: asyncio.sleep(0.01)), TIMEOUT_S)
+
+        await together(message.step.wait_for("approved"), series())
+
+    found, errors = handle(handler)
+    assert (found["waiting_for"], names(found), errors) == ("signal", ["a", "b", "c"], [])
+
+
+@both_ways
+def test_a_failed_step_wins_over_a_concurrent_wait(handle, together, monkeypatch):
+    monkeypatch.setattr(_workflow, "_FAILURE_GRACE_S", TIMEOUT_S)
+
+    async def handler(message):
+        try:
+            await together(message.step.wait_for("approved"), message.step.run("ask", lambda: 1 / 0))
+        finally:
+            await asyncio.sleep(0.05)
+
+    assert "ZeroDivisionError" in handle(handler)[0]["errors"][0]["reason"]
+
+
+def test_a_failed_handler_is_retried_only_after_its_other_steps_are_recorded(handle):
+    async def handler(message):
+        await asyncio.gather(message.step.run("slow", lambda: asyncio.sleep(0.2)), message.step.run("bad", object))
+
+    found, _ = handle(handler)
+    assert (found["state"], names(found)) == ("dead", ["slow"])
+
+
+def test_a_suspension_waits_for_the_step_of_another_thread(queue, sent, message):
+    started = threading.Event()
+    with ThreadPoolExecutor() as pool:
+        pool.submit(message.step.run, "slow", lambda: (started.set(), time.sleep(0.2)))
+        started.wait()
+        with pytest.raises(phxqueue.Suspended):
+            message.step.sleep("nap", DAY_MS)
+    assert names(status(queue, sent)) == ["slow"]
+
+
+def test_a_suspension_in_flight_holds_back_new_steps_and_is_no_lost_lease(message):
+    arrived, released = hold_reply(message, "/suspend")
+    with ThreadPoolExecutor() as pool:
+        steps = [pool.submit(message.step.sleep, "nap", DAY_MS)]
+        arrived.wait()
+        steps.append(pool.submit(message.step.run, "late", lambda: 1 / 0))
+        with pytest.raises(PhxQueueError, match="lease_lost"):
+            message.extend()
+        released.set()
+    assert [type(step.exception()) for step in steps] == [phxqueue.Suspended] * 2
+    assert message.abort_reason is None
+
+
+def test_cancelled_steps_record_nothing_and_block_no_later_step(handle):
+    async def handler(message):
+        step = message.step
+        asyncio.create_task(step.run("never started", int)).cancel()
+        with pytest.raises(asyncio.TimeoutError):
+            await asyncio.wait_for(asyncio.gather(step.run("hangs", asyncio.Future), step.wait_for("a")), 0.05)
+        await step.join("none")
+
+    found, errors = handle(handler)
+    assert (found["outcome"], names(found), errors) == ("acknowledged", ["none"], [])
+
+
+def test_a_wait_that_is_cancelled_after_the_server_has_suspended_stays_suspended(handle):
+    async def handler(message):
+        arrived, released = hold_reply(message, "/suspend")
+        waiting = asyncio.create_task(message.step.sleep("nap", DAY_MS))
+        await asyncio.to_thread(arrived.wait)
+        waiting.cancel()
+        await asyncio.wait([waiting])
+        asyncio.get_running_loop().call_later(0.1, released.set)
+
+    found, errors = handle(handler)
+    assert (found["waiting_for"], errors) == ("sleep", [])
+
+
+def test_a_missing_await_fails_the_attempt(handle):
+    forgotten = []
+
+    async def handler(message):
+        forgotten.append(message.step.run("charge", int))
+
+    found, _ = handle(handler)
+    forgotten[0].close()
+    assert 'returned before its step "charge" ended' in found["reason"]
+
+
+def test_a_batch_may_run_steps_but_not_wait(queue, sent):
+    def handler(messages):
+        messages[0].step.run("a", int)
+        messages[0].step.sleep("nap", DAY_MS)
+
+    queue.work_batch(handler, on_error=lambda *_: None)
+    found = until_state(queue, sent, "dead")
+    assert (names(found), "cannot wait in work_batch" in found["reason"]) == (["a"], True)
+
+
+def test_a_lost_lease_stops_all_further_steps_and_is_reported_once(queue, sent):
+    paid, errors = [], []
+
+    def handler(message):
+        with contextlib.suppress(PhxQueueError):
+            message.step.run("a", lambda: queue.cancel(sent.id))
+        message.step.run("pay", paid.append)
+
+    worker = queue.work(handler, on_error=lambda error, _: errors.append(error.code))
+    until(lambda: errors)
+    worker.close()
+    assert (errors, paid) == (["lease_lost"], [])
+
+
+def test_no_step_runs_after_an_ack(message):
+    message.ack()
+    with pytest.raises(PhxQueueError, match="lease_lost"):
+        message.step.run("late", lambda: 1 / 0)
+
+
+def test_a_spawn_continues_after_its_last_recorded_part_and_children_come_in_pages(queue, parcels, monkeypatch):
+    monkeypatch.setattr("phxqueue._steps._PART_BYTES", 4_000)
+    sent, failures = queue.send(1), [OSError()]
+
+    def items():
+        for number in range(1_050):
+            if number == 900 and failures:
+                raise failures.pop()
+            yield {"body": number}
+
+    def handler(message):
+        count = message.step.spawn("parcels", parcels, items())
+        return count, [child.result for child in message.step.join("all").children()]
+
+    queue.work(handler, on_error=lambda *_: None)
+    parcels.work(lambda child: child.parent["id"] == sent.id and child.body, concurrency=100)
+    assert queue.result(sent.id, timeout_ms=TIMEOUT_MS) == [1_050, list(range(1_050))]
+    assert parcels.info()["sent"] == 1_050
+
+
+async def slowly(*bodies):
+    for body in bodies:
+        await asyncio.sleep(0.02)
+        yield {"body": body}
+
+
+def test_concurrent_spawns_keep_their_order_and_a_join_waits_for_them(url, queue, sent, parcels):
+    async def work(queue):
+        async def handler(message):
+            step, target = message.step, queue._client.queue(parcels.name)
+            spawns = step.spawn("slow", target, slowly("a", "b")), step.spawn("fast", target, [{"body": "c"}])
+            joined, *_ = await asyncio.gather(step.join("all"), *spawns)
+            return [child.result async for child in joined.children()]
+
+        queue.work(handler)
+        return await queue.result(sent.id, timeout_ms=TIMEOUT_MS)
+
+    parcels.work(lambda child: child.body)
+    assert run_async(url, queue, work) == ["a", "b", "c"]
+
+
+def test_a_failed_spawn_fails_the_concurrent_spawn_and_join(handle, parcels):
+    async def handler(message):
+        step, target = message.step, message._client.queue(parcels.name)
+        steps = step.spawn("bad", target, slowly(object())), step.spawn("next", target, []), step.join("all")
+        return [error.code for error in await asyncio.gather(*steps, return_exceptions=True)]
+
+    assert handle(handler)[0]["result"] == '["invalid_body","invalid_argument","invalid_argument"]'
+
+
+@both_ways
+def test_a_spawn_without_room_lets_other_steps_finish_and_stops_the_join(
+    url, queue, sent, parcels, together, monkeypatch
+):
+    monkeypatch.setattr(_workflow, "_ROOM_S", 0.05)
+    parcels.update(max_bytes=100)
+
+    async def work(queue):
+        [message] = await queue.receive(wait_ms=60_000)
+        step, target = message.step, queue._client.queue(parcels.name)
+        slow = step.run("slow", lambda: asyncio.to_thread(until, lambda: message._lease.is_suspended))
+        steps = together(step.spawn("parcels", target, [{"body": 1}] * 20_000), slow, step.join("all"))
+        assert is_suspension(*await asyncio.gather(steps, return_exceptions=True))
+
+    run_async(url, queue, work)
+    found = status(queue, sent)
+    queue.delete()
+    assert (found["state"] != "in_flight", found["attempts"], names(found)) == (True, 0, ["slow"])
+
+
+def test_a_spawn_without_room_costs_the_other_messages_of_a_batch_no_attempt(queue, sent, parcels, monkeypatch):
+    monkeypatch.setattr(_workflow, "_ROOM_S", 0.05)
+    parcels.update(max_bytes=100)
+    other, batches, errors = queue.send("other"), [], []
+
+    def handler(messages):
+        batches.append(len(messages))
+        if len(batches) == 1:
+            messages[0].step.spawn("parcels", parcels, [{"body": 1}] * 20_000)
+
+    worker = queue.work_batch(handler, on_error=lambda error, _: errors.append(error))
+    found = until_state(queue, other, "settled")
+    worker.close()
+    queue.delete()
+    assert (batches[0], len(batches) > 1, found.get("errors"), errors) == (2, True, None, [])
+
+
+def test_many_concurrent_steps_share_a_few_connections(handle):
+    async def handler(message):
+        transport, active, counts = message._session.transport, set(), []
+        request = transport.request
+
+        async def counting(*args, **options):
+            active.add(args)
+            counts.append(len(active))
+            try:
+                return await request(*args, **options)
+            finally:
+                active.remove(args)
+
+        transport.request = counting
+        await asyncio.gather(*(message.step.run(f"step-{number}", int) for number in range(100)))
+        return max(counts)
+
+    found, _ = handle(handler)
+    assert (len(found["steps"]), int(found["result"]) <= 16) == (100, True)
