@@ -1,5 +1,5 @@
 /** Runs the cases in cases/ against a driver. docs/internals/client-conformance.md describes their steps. */
-import { randomUUID } from 'node:crypto';
+import { createHash, randomUUID } from 'node:crypto';
 import { readdirSync, readFileSync } from 'node:fs';
 import { setTimeout as delay } from 'node:timers/promises';
 import { inspect, isDeepStrictEqual } from 'node:util';
@@ -139,6 +139,12 @@ class CaseRun {
       }
       case 'received':
         return check(events.find(({ start }) => start !== undefined)?.start, value);
+      case 'idempotency_keys':
+        for (const { name, idempotency_key } of events.flatMap(({ run }) => run ?? [])) {
+          const hash = createHash('sha256').update(`${this.#ids.get(value)}\ndefault\n${name}`);
+          check(idempotency_key, hash.digest('hex').slice(0, 32));
+        }
+        return;
       case 'sleep':
         return delay(value);
       default:
@@ -202,9 +208,11 @@ class CaseRun {
   }
 }
 
-/** Names an event as the cases do: `start BODY ATTEMPT`, `end BODY`, `abort BODY` or `error CODE`. */
+/** Names an event as the cases do, such as `start BODY ATTEMPT`, `end BODY`, `step NAME VALUE` or `error CODE`. */
 function describeEvent(event: Json): string {
   if (event.start !== undefined) return `start ${event.start.body} ${event.start.attempt}`;
+  if (event.run !== undefined) return `run ${event.run.name}`;
+  if (event.step !== undefined) return `step ${event.step.name} ${JSON.stringify(event.step.value)}`;
   return Object.entries(event).flat().join(' ');
 }
 

@@ -7,6 +7,7 @@ import { toCamelCase, toSnakeCase } from '../../../src/ts/sdk/wire.js';
 import type { Json } from '../driver.js';
 
 const CODECS: Json = { bytes: sdk.bytesCodec, text: sdk.textCodec };
+const STEPS = ['run', 'sleep', 'wait_for', 'spawn', 'join', 'together'];
 const clients = new Map<string, sdk.Client>();
 const gates = new Map<string, AbortController>();
 
@@ -22,6 +23,45 @@ function gateOf(client: string, name: string): AbortController {
   const gate = gates.get(client + name) ?? new AbortController();
   gates.set(client + name, gate);
   return gate;
+}
+
+/** Takes a step of a workflow, or several together, and reports its value. */
+async function takeStep(client: sdk.Client, owner: string, message: sdk.Message<Json>, action: Json): Promise<unknown> {
+  const [kind, options]: [string, Json] = Object.entries(action)[0] ?? ['', undefined];
+  if (kind === 'together') {
+    return Promise.all(options.map((each: Json) => takeStep(client, owner, message, each))).catch((error) => {
+      if (error.code) write({ client: owner, refused: error.code });
+      throw error;
+    });
+  }
+  const { step } = message;
+  const { name, timeout_ms: timeoutMs } = options;
+  const steps: Json = {
+    run: () =>
+      step.run(name, async ({ idempotencyKey }) => {
+        write({ client: owner, run: { name, idempotency_key: idempotencyKey } });
+        if (options.fail) throw new Error(options.fail);
+        if (options.gate) await untilFired(gateOf(owner, options.gate).signal);
+        return options.value;
+      }),
+    sleep: () => step.sleep(name, options.ms),
+    wait_for: () => step.waitFor(name, { timeoutMs }),
+    spawn: () =>
+      step.spawn(
+        name,
+        client.queue(options.queue),
+        options.bodies.map((body: Json) => ({ body })),
+      ),
+    async join() {
+      const joined = await step.join(name, { timeoutMs });
+      const listed = [];
+      for await (const { index, outcome, result, reason } of joined.children()) {
+        listed.push([index, outcome, result, Boolean(reason)]);
+      }
+      return [joined.total, joined.acknowledged, joined.failed, joined.timedOut, listed];
+    },
+  };
+  return write({ client: owner, step: { name, value: (await steps[kind]()) ?? null } });
 }
 
 /** Runs the actions that the case has for this attempt of the message. */
@@ -42,6 +82,7 @@ async function handle(client: sdk.Client, { client: name, codec, scripts }: Json
       write({ client: name, notice: message.signal.reason.code });
     }
     if (kind === 'wait') await untilFired(gateOf(name, value).signal);
+    if (STEPS.includes(kind)) await takeStep(client, name, message, action);
     if (kind === 'fail') throw new Error(value);
     if (kind === 'reject') throw new sdk.NonRetryableError(value);
     if (kind === 'return') result = value;
@@ -92,6 +133,10 @@ async function run(command: Json): Promise<unknown> {
       return (await queue.receive(camel(options))).map((message) => message.body);
     case 'abort':
       return void (await queue.abort(command.message, options));
+    case 'signal':
+      return queue.signal(command.message, command.name, command.value);
+    case 'reschedule':
+      return queue.reschedule(command.message, camel(options));
     case 'result':
       return queue.result(command.message, camel(options));
     case 'schedule':

@@ -5,7 +5,19 @@ import inspect
 import json
 import sys
 
-from python_common import act, begin_handler, call, limits_of, write, write_failure, write_success
+from python_common import (
+    STEPS,
+    act,
+    begin_handler,
+    call,
+    limits_of,
+    reporting_refusal,
+    start_step,
+    write,
+    write_failure,
+    write_step,
+    write_success,
+)
 
 import phxqueue
 
@@ -20,6 +32,19 @@ def gate_of(command, name):
 
 async def finish(started):
     return await started if inspect.isawaitable(started) else started
+
+
+async def take_step(command, message, kind, options):
+    async def after_gate(name, value):
+        await gate_of(command, name).wait()
+        return value
+
+    if kind == "together":
+        steps = [take_step(command, message, *step) for each in options for step in each.items()]
+        with reporting_refusal(command):
+            return await asyncio.gather(*steps)
+    value = await start_step(clients[command["client"]], command, message, kind, options, after_gate)
+    write_step(command, options["name"], value, [child async for child in value.children()] if kind == "join" else None)
 
 
 async def handle(command, message):
@@ -38,6 +63,8 @@ async def handle(command, message):
             write(client=command["client"], notice=message.abort_reason.code)
         elif kind == "wait":
             await gate_of(command, value).wait()
+        elif kind in STEPS:
+            await take_step(command, message, kind, value)
         elif kind == "return":
             result = value
         else:

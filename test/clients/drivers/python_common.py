@@ -1,6 +1,7 @@
 """What the two drivers of the Python client share."""
 
 import base64
+import contextlib
 import dataclasses
 import functools
 import json
@@ -11,6 +12,7 @@ import threading
 import phxqueue
 
 CODECS = {None: phxqueue.JSON, "bytes": phxqueue.BYTES, "text": phxqueue.TEXT}
+STEPS = ("run", "sleep", "wait_for", "spawn", "join", "together")
 output_lock = threading.Lock()
 logging.getLogger("phxqueue").setLevel(logging.ERROR)
 
@@ -57,6 +59,42 @@ def act(client, message, kind, value):
     raise ValueError(f"unknown action {kind}")
 
 
+def start_step(client, command, message, kind, options, after_gate):
+    """Starts a step. `after_gate(name, value)` returns the value once the gate is open."""
+    step, name = message.step, options["name"]
+
+    def run(context):
+        write(client=command["client"], run={"name": name, "idempotency_key": context.idempotency_key})
+        if "fail" in options:
+            raise RuntimeError(options["fail"])
+        return after_gate(options["gate"], options.get("value")) if "gate" in options else options.get("value")
+
+    match kind:
+        case "run":
+            return step.run(name, run)
+        case "sleep":
+            return step.sleep(name, options["ms"])
+        case "spawn":
+            return step.spawn(name, client.queue(options["queue"]), ({"body": body} for body in options["bodies"]))
+    return getattr(step, kind)(**options)
+
+
+@contextlib.contextmanager
+def reporting_refusal(command):
+    try:
+        yield
+    except phxqueue.PhxQueueError as error:
+        write(client=command["client"], refused=error.code)
+        raise
+
+
+def write_step(command, name, value, children):
+    if children is not None:
+        listed = [[child.index, child.outcome, child.result, bool(child.reason)] for child in children]
+        value = [value.total, value.acknowledged, value.failed, value.timed_out, listed]
+    write(client=command["client"], step={"name": name, "value": value})
+
+
 def call(client, command, handle, handle_batch):
     """Starts a call of a connected client. The asyncio driver awaits what this returns."""
     if command["call"] == "close":
@@ -85,6 +123,10 @@ def call(client, command, handle, handle_batch):
             return queue.receive(**options)
         case "abort":
             return queue.abort(command["message"], **options)
+        case "signal":
+            return queue.signal(command["message"], command["name"], command.get("value"))
+        case "reschedule":
+            return queue.reschedule(command["message"], **options)
         case "result":
             return queue.result(command["message"], **options)
         case "schedule":

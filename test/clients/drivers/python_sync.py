@@ -3,8 +3,21 @@
 import json
 import sys
 import threading
+from concurrent.futures import ThreadPoolExecutor, as_completed
 
-from python_common import act, begin_handler, call, limits_of, write, write_failure, write_success
+from python_common import (
+    STEPS,
+    act,
+    begin_handler,
+    call,
+    limits_of,
+    reporting_refusal,
+    start_step,
+    write,
+    write_failure,
+    write_step,
+    write_success,
+)
 
 import phxqueue
 from phxqueue import _calls
@@ -26,6 +39,32 @@ def gate_of(command, name):
     return gates.setdefault((command["client"], name), threading.Event())
 
 
+def take_step(command, message, kind, options, at_gate=None):
+    def after_gate(name, value):
+        if at_gate is not None:
+            at_gate.release()
+        gate_of(command, name).wait()
+        return value
+
+    if kind == "together":
+        with reporting_refusal(command):
+            return take_together(command, message, [step for each in options for step in each.items()])
+    value = start_step(clients[command["client"]], command, message, kind, options, after_gate)
+    write_step(command, options["name"], value, value.children() if kind == "join" else None)
+
+
+def take_together(command, message, steps):
+    """Threads start in any order, so a step with a gate reaches it before the next step starts."""
+    pool, at_gate, futures = ThreadPoolExecutor(len(steps)), threading.Semaphore(0), []
+    for kind, options in steps:
+        futures.append(pool.submit(take_step, command, message, kind, options, at_gate))
+        if "gate" in options:
+            at_gate.acquire()
+    pool.shutdown(wait=False)
+    for future in as_completed(futures):
+        future.result()
+
+
 def handle(command, message):
     body, actions = begin_handler(command, message)
     result = None
@@ -39,6 +78,8 @@ def handle(command, message):
             write(client=command["client"], notice=message.abort_reason.code)
         elif kind == "wait":
             gate_of(command, value).wait()
+        elif kind in STEPS:
+            take_step(command, message, kind, value)
         elif kind == "return":
             result = value
         else:
