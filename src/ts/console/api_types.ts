@@ -8,6 +8,7 @@ import type * as queues from '#gateway/api/queue_json.js';
 import type * as schedules from '#gateway/api/schedule_json.js';
 import type { Static } from '#gateway/api/schema.js';
 import type { Status } from '#gateway/api/status_json.js';
+import type { ChildrenPage } from '#gateway/api/workflow_routes.js';
 import type { Key } from '#gateway/auth/key_routes.js';
 
 export type { Store as ListedStore } from '#gateway/api/store_routes.js';
@@ -49,6 +50,9 @@ export type MessagePage = Static<typeof Page>;
 
 /** A message in a listing. */
 export type ListedMessage = MessagePage['messages'][number];
+
+/** A page of the children of a workflow. */
+export type ChildPage = Static<typeof ChildrenPage>;
 
 /** A schedule. It has either `cron` and `timezone`, or `every_ms`. */
 export type Schedule = Static<typeof schedules.Schedule>;

@@ -5,6 +5,8 @@ import { join } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
 import { withPreloads } from '../../../harness/server_process.js';
 import { shareGateway } from '../../gateway/fixture.js';
+import { open } from '../../sdk/client/fixture.js';
+import { assertEventually } from '../../support/waiting.js';
 import { failNextMessage, PHXQUEUE, Run, type RunOptions, scratchFolder } from './fixture.js';
 
 const api = shareGateway();
@@ -167,4 +169,41 @@ test.serial('dead letters are shown, redriven and dropped by id', async (t) => {
   t.is((await start(`dead-letters drop ${queue} ${a.id}`).ended()).status, 1);
   t.is((await cli(`dead-letters drop ${queue} ${b.id}`)).stdout, 'Dropped 1 dead letter.\n');
   t.like(await counts(queue), { ready: 1, dead: 0 });
+});
+
+test.serial('an operator signals a workflow, and sees its steps, its children and their parent', async (t) => {
+  const client = await open(t, api.url);
+  const run = (line: string): Promise<Run> => start(line).ended();
+  const purchases = await client.createQueue('purchases', { leaseMs: 3_600_000 });
+  const parcels = await client.createQueue('parcels', { leaseMs: 3_600_000 });
+  const { id } = await purchases.send('order', { dedupId: 'order-17', dedupMode: 'pending' });
+  purchases.work(async ({ step }) => {
+    await step.run('two\nlines', () => 'x'.repeat(100));
+    await step.waitFor('approved');
+    await step.spawn('parcels', parcels, [{ body: 1 }]);
+    await step.join('soon', { timeoutMs: 1 });
+    await step.join('shipped');
+  });
+  t.regex((await run(`message signal purchases ${id} approved yes`)).stderr, /the value must be JSON/);
+  t.regex((await run(`message signal purchases ${id} approved 1 --dedup-id order-17`)).stderr, /give either the id/);
+  t.is((await run('message signal purchases --dedup-id order-17 approved {"by":"me"}')).stdout, 'Sent the signal.\n');
+  t.is((await run(`message signal purchases ${id} approved --json`)).stdout, '{"duplicate":true}\n');
+  await assertEventually(t, async () => (await purchases.get(id)).groups[0]?.waitingStep, 'shipped');
+  await purchases.signal(id, 'rated');
+
+  const { stdout } = await run(`message show purchases ${id}`);
+  t.deepEqual(
+    stdout.match(/^ {2}.*/gm)?.map((line) => line.trim().replace(/ {2,}(\d{4}-\S+ )?/, ' | ')),
+    [
+      'waits for | children, in step shipped',
+      'children | 0 of 1 acknowledged, 0 failed, 1 unfinished',
+      `step | two\\nlines: ran, "${'x'.repeat(59)}…`,
+      'step | approved: received its signal, {"by":"me"}',
+      'step | parcels: spawned 1 child',
+      'step | soon: timed out with 0 of 1 acknowledged, 0 failed, 1 unfinished',
+      'signal | rated: unread',
+    ],
+  );
+  const [child] = await parcels.receive({ waitMs: 60_000 });
+  t.true((await run(`message show parcels ${child?.id}`)).stdout.includes(`${id} in queue purchases, group default`));
 });

@@ -4,6 +4,7 @@ import { isUtf8 } from 'node:buffer';
 import type { Command } from 'commander';
 import { BATCH_MESSAGES_MAX, DEFAULT_PRIORITY } from '../../common/api_limits.js';
 import type { MessageJson } from '../../common/message_fields.js';
+import { describeChildren, describeStep } from '../../common/step_text.js';
 import type { StatusJson } from '../../sdk/wire.js';
 import { type Api, queuePath } from './api.js';
 import type { ClientOptions } from './command.js';
@@ -110,7 +111,7 @@ export async function showMessage(api: Api, queue: string, id: string, options: 
 
 /** Prints one message in full, with its status in every group. */
 export function printMessage(message: MessageWithStatus, options: ClientOptions): void {
-  const { key, sent_at, headers, headers_base64 = {}, origin, groups } = message;
+  const { key, sent_at, headers, headers_base64 = {}, origin, parent, groups } = message;
   printResult(options, message, () => {
     const fields: [string, Cell][] = [
       ['id', message.id],
@@ -123,6 +124,7 @@ export function printMessage(message: MessageWithStatus, options: ClientOptions)
     for (const [name, value] of Object.entries(headers_base64)) fields.push(['header', `${name}=base64:${value}`]);
     if (origin !== undefined)
       fields.push(['origin', `queue ${origin.queue}, group ${origin.group}, ${failures(origin)}`]);
+    if (parent !== undefined) fields.push(['parent', `${parent.id} in queue ${parent.queue}, group ${parent.group}`]);
     for (const each of groups) {
       fields.push(['group', `${each.group}: ${each.state}, ${failures(each)}`], ...statusFields(each));
     }
@@ -139,21 +141,42 @@ function failures({ attempts, reason }: Pick<Progress, 'attempts' | 'reason'>): 
   return `attempts: ${attempts}${reason ? `, reason: ${reason}` : ''}`;
 }
 
+/** The recorded steps, the failed attempts and the unread signals, in the order of their times. */
+function timeline({ steps = [], errors = [], signals = [] }: Progress): [string, string][] {
+  const events = [
+    ...steps.map((step) => {
+      const { text, value } = describeStep(step);
+      return {
+        label: 'step',
+        at: step.at,
+        text: printable(`${step.name}: ${text}${value ? `, ${preview(value)}` : ''}`),
+      };
+    }),
+    ...errors.map(({ attempt, at, reason }) => ({ label: `attempt ${attempt}`, at, text: reason })),
+    ...signals.map(({ name, at }) => ({ label: 'signal', at, text: `${printable(name)}: unread` })),
+  ];
+  return events
+    .sort((a, b) => Date.parse(a.at) - Date.parse(b.at))
+    .map(({ label, at, text }) => [label, `${at} ${text}`]);
+}
+
 /** The indented lines below a group. Each line of an error or a result gets a line of its own. */
 function statusFields(status: Progress): [string, Cell][] {
-  const { errors = [], result, result_base64, result_omitted } = status;
+  const { waiting_for, waiting_step, children, result, result_base64, result_omitted } = status;
   const fields: [string, string | undefined][] = [
     ['outcome', status.outcome?.replace('_', ' ')],
     ['abort', status.abort_requested ? 'requested' : undefined],
     ['replaced by', status.replaced_by],
     ['started', status.started_at],
     ['finished', status.finished_at],
-    ['waits for', status.waiting_for],
+    ['waits for', waiting_step === undefined ? waiting_for : `${waiting_for}, in step ${printable(waiting_step)}`],
+    ['children', children && describeChildren(children)],
     [status.state === 'in_flight' ? 'lease ends' : 'due', status.due_at],
     ['worker', status.worker],
     ['progress', status.progress],
     ['errors', status.errors_omitted ? 'some were not stored, because the store had no space' : undefined],
-    ...errors.map(({ attempt, at, reason }): [string, string] => [`attempt ${attempt}`, `${at} ${reason}`]),
+    ['steps', status.steps_omitted ? 'those of other groups have filled the reply' : undefined],
+    ...timeline(status),
     ['result', result ?? (result_base64 && `base64:${result_base64}`)],
     ['no result', result_omitted?.replace('_', ' ')],
   ];

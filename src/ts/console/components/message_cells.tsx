@@ -4,6 +4,7 @@ import { queuePath } from '../api.js';
 import type { Message } from '../api_types.js';
 import { formatDistance, formatTime } from '../format.js';
 import { linkTo } from '../router.js';
+import { mayReadSome } from '../session.js';
 
 const PREVIEW_CHARACTERS_MAX = 300;
 
@@ -16,6 +17,11 @@ export function MessageSummary({ queue, message }: { queue: string; message: Mes
       <BodyPreview message={message} />
     </div>
   );
+}
+
+/** The id of a message, as a link if the API key may read its queue. */
+export function MessageLink({ queue, id }: { queue: string; id: string }): JSX.Element {
+  return mayReadSome(queue) ? <a href={linkTo(queuePath(queue, 'messages', id))}>{id}</a> : <code>{id}</code>;
 }
 
 /** The beginning of a message's body. */

@@ -1,5 +1,5 @@
 /** One message: its properties, its timeline in each group, and its body. */
-import type { JSX } from 'preact';
+import { Fragment, type JSX } from 'preact';
 import { queuePath, request } from '../api.js';
 import type { Message, MessageStatus, Queue } from '../api_types.js';
 import { DialogButton, FormDialog } from '../components/dialog.js';
@@ -7,7 +7,7 @@ import { act, Loaded } from '../components/feedback.js';
 import { Field, type FieldReader, TimeField } from '../components/fields.js';
 import { Card, type Fact, Facts } from '../components/layout.js';
 import { MessageBody } from '../components/message_body.js';
-import { Time } from '../components/message_cells.js';
+import { MessageLink, Time } from '../components/message_cells.js';
 import { StatusBadge } from '../components/status.js';
 import { Timeline } from '../components/timeline.js';
 import { NONE, plural } from '../format.js';
@@ -15,6 +15,7 @@ import { useGet } from '../resource.js';
 import { go, linkTo } from '../router.js';
 import { may, mayReadSome } from '../session.js';
 import { DeadLetterActions, mayRedrive } from './dead_letter_actions.js';
+import { Children, SendSignal } from './workflow.js';
 
 /** The view of a message. It polls, so the user can watch a redriven message being handled. */
 export function MessageView({ queue, id }: { queue: Queue; id: string }): JSX.Element {
@@ -24,7 +25,10 @@ export function MessageView({ queue, id }: { queue: Queue; id: string }): JSX.El
   const actions = may('admin', name) && groups.some(({ state }) => state !== 'settled') && (
     <div class="actions">
       {groups.some(({ outcome, abort_requested }) => outcome === undefined && !abort_requested) && (
-        <DialogButton class="small" dialog={<AbortMessage queue={name} id={id} />}>
+        <DialogButton
+          class="small"
+          dialog={<AbortMessage queue={name} id={id} is_parent={groups.some(({ children }) => children)} />}
+        >
           Abort
         </DialogButton>
       )}
@@ -33,22 +37,29 @@ export function MessageView({ queue, id }: { queue: Queue; id: string }): JSX.El
       </DialogButton>
     </div>
   );
+  const signal = may('send', name) && groups.some(({ outcome }) => outcome === undefined) && (
+    <DialogButton class="small" dialog={<SendSignal queue={name} id={id} groups={groups} />}>
+      Send a signal
+    </DialogButton>
+  );
   return (
     <Loaded resource={resource}>
       {(message) => (
         <>
-          <Card title="Message" actions={actions}>
+          <Card title="Message" actions={[signal, actions]}>
             <Facts facts={factsOf(name, message)} />
           </Card>
           {message.groups.map((status) => (
-            <Card
-              key={status.group}
-              title={status.group === '' ? 'No group' : `Group ${status.group}`}
-              badge={<StatusBadge status={status} />}
-              actions={may('admin', name) && <StatusActions queue={queue} id={id} status={status} />}
-            >
-              <Timeline sent_at={message.sent_at} status={status} />
-            </Card>
+            <Fragment key={status.group}>
+              <Card
+                title={status.group === '' ? 'No group' : `Group ${status.group}`}
+                badge={<StatusBadge status={status} />}
+                actions={may('admin', name) && <StatusActions queue={queue} id={id} status={status} />}
+              >
+                <Timeline sent_at={message.sent_at} status={status} />
+              </Card>
+              <Children queue={name} id={id} status={status} />
+            </Fragment>
           ))}
           <MessageBody message={message} />
           <HeaderList message={message} />
@@ -59,7 +70,7 @@ export function MessageView({ queue, id }: { queue: Queue; id: string }): JSX.El
 }
 
 function StatusActions({ queue, id, status }: { queue: Queue; id: string; status: MessageStatus }): JSX.Element | null {
-  const { state, outcome, group, due_at } = status;
+  const { state, outcome, group, due_at, waiting_step } = status;
   const has_moved = outcome === 'dead_lettered' && queue.dead_letter_queue !== null;
   if (state === 'dead' || (has_moved && mayRedrive(queue))) {
     return <DeadLetterActions queue={queue.name} letters={[{ id, group }]} can_drop={state === 'dead'} />;
@@ -73,14 +84,14 @@ function StatusActions({ queue, id, status }: { queue: Queue; id: string; status
     reschedule({ deliver_at: new Date(field('time')).toISOString() }, 'Moved the time of the message.');
   const dialog = (
     <FormDialog title="Move the time of the message" verb="Move" submit={move}>
-      <p>A retry moves for this group only. The delay with which a message was sent moves for all groups.</p>
+      <p>A retry or a wait moves for this group only. The delay with which a message was sent moves for all groups.</p>
       <TimeField label="New time" name="time" initial={due_at ?? Date.now()} />
     </FormDialog>
   );
   return (
     <>
       <button type="button" class="small" onClick={act(() => reschedule({ delay_ms: 0 }, 'The message is due now.'))}>
-        Run now
+        {waiting_step === undefined ? 'Run now' : 'End the wait'}
       </button>
       <DialogButton class="small" dialog={dialog}>
         Move the time
@@ -90,7 +101,7 @@ function StatusActions({ queue, id, status }: { queue: Queue; id: string; status
 }
 
 function factsOf(queue: string, message: Message & { groups: MessageStatus[] }): (Fact | false)[] {
-  const { id, key, tenant, priority, sent_at, dedup_id, origin, groups } = message;
+  const { id, key, tenant, priority, sent_at, dedup_id, origin, parent, groups } = message;
   const successor = groups.find(({ replaced_by }) => replaced_by)?.replaced_by;
   const shown_dedup_id = dedup_id ?? origin?.dedup_id;
   const list = queuePath(queue, 'messages');
@@ -101,6 +112,12 @@ function factsOf(queue: string, message: Message & { groups: MessageStatus[] }):
     ['Priority', priority ?? NONE],
     ['Sent', <Time instant={sent_at} />],
     shown_dedup_id !== undefined && ['Deduplication ID', <code>{shown_dedup_id}</code>],
+    parent !== undefined && [
+      'Parent',
+      <>
+        <MessageLink queue={parent.queue} id={parent.id} /> in queue {parent.queue}, group {parent.group}
+      </>,
+    ],
     successor !== undefined && [
       'Replaced by',
       <a href={linkTo(queuePath(queue, 'messages', successor))}>{successor}</a>,
@@ -137,7 +154,7 @@ function HeaderList({ message: { headers, headers_base64 = {} } }: { message: Me
   );
 }
 
-function AbortMessage({ queue, id }: { queue: string; id: string }): JSX.Element {
+function AbortMessage({ queue, id, is_parent }: { queue: string; id: string; is_parent: boolean }): JSX.Element {
   const submit = async (field: FieldReader): Promise<string> => {
     const [path, body] = [queuePath(queue, 'messages', id, 'abort'), { reason: field('reason') || undefined }];
     const { groups } = await request<{ groups: MessageStatus[] }>('POST', path, body);
@@ -150,6 +167,7 @@ function AbortMessage({ queue, id }: { queue: string; id: string }): JSX.Element
         This ends the message in every group that has not finished it. A running handler is asked to stop, and may still
         succeed.
       </p>
+      {is_parent && <p>Aborting the message also aborts its unfinished children, and theirs.</p>}
       <Field label="Reason" name="reason" placeholder="None" />
     </FormDialog>
   );

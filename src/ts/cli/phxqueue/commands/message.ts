@@ -1,11 +1,11 @@
-/** `phxqueue message`: shows what has happened to one message, waits for its outcome, moves its time or ends it. */
+/** `phxqueue message`: shows one message, waits for its outcome, signals it, moves its time or ends it. */
 import { type Command, Option } from 'commander';
 import { UsageError } from '../../../common/command_line.js';
 import { withoutStack } from '../../../common/error_text.js';
 import { type Api, queuePath, withApi } from '../api.js';
 import { addClientCommand, addCommand, type ClientOptions, type CommandHelp } from '../command.js';
 import { type ConfirmOptions, confirm, yesOption } from '../confirm.js';
-import { type MessageWithStatus, printMessage } from '../messages.js';
+import { type MessageWithStatus, preview, printMessage } from '../messages.js';
 import { print, printError, printResult, write } from '../output.js';
 import { parseDurationOption, parseTime } from '../values.js';
 
@@ -38,7 +38,7 @@ interface AbortOptions extends Selection {
 /** Adds `message` and its subcommands. */
 export function register(program: Command): void {
   const parent = addCommand(program, 'message', {
-    summary: 'Show the status of one message, wait for its result, move its time, or end it.',
+    summary: 'Show the status of one message, wait for its result, signal it, move its time, or end it.',
     examples: ['phxqueue message show refunds --dedup-id refund-17', 'phxqueue message wait reports "$id"'],
   });
   const add = (name: string, help: CommandHelp): Command =>
@@ -51,6 +51,8 @@ export function register(program: Command): void {
 
   add('show', {
     summary: 'Show a message with its status, errors and result in each group.',
+    details:
+      'A workflow also shows its steps, the progress of its children and its parent. --json has the full values.',
     examples: ['phxqueue message show refunds "$id"', 'phxqueue message show refunds --dedup-id refund-17 --json'],
   }).action((queue: string, id: string | undefined, options: Selection) =>
     withApi(options, async (api) => printMessage(await find(api, queue, id, options), options)),
@@ -71,6 +73,20 @@ export function register(program: Command): void {
       withApi(options, (api) => wait(api, queue, id, options)),
     );
 
+  add('signal', {
+    summary: 'Send a signal to a workflow.',
+    details: 'The message keeps the signal until its handler waits for it. The first value of a name wins.',
+    examples: [
+      `phxqueue message signal orders "$id" approved '{"by":"finance"}'`,
+      'phxqueue message signal orders --dedup-id order-17 approved',
+    ],
+  })
+    .argument('[name]', 'The name of the signal. It is required.')
+    .argument('[value]', 'Its value, as JSON. (default: null)')
+    .action((queue: string, _id, _name, _value, options: Selection, { args }: Command) =>
+      signal(queue, args.slice(1), options),
+    );
+
   add('reschedule', {
     summary: 'Run a delayed or retrying message now, or move its time.',
     examples: [
@@ -88,7 +104,8 @@ export function register(program: Command): void {
 
   add('abort', {
     summary: 'End a waiting message, or ask the handler of a running one to stop.',
-    details: 'A running handler decides: its ack still counts, and any other end is not retried.',
+    details: `A running handler decides: its ack still counts, and any other end is not retried.
+      Once a workflow is aborted, so are its unfinished children, and theirs.`,
     examples: ['phxqueue message abort exports "$id" --reason "the customer left"'],
   })
     .option('--group <group>', 'Abort the message in this group instead of in all.')
@@ -158,6 +175,26 @@ async function wait(api: Api, queue: string, id: string | undefined, options: Wa
     throw new Error(`the message has failed: ${withoutStack(errors?.at(-1)?.reason ?? '')}`);
   if (outcome !== 'acknowledged')
     throw new Error(`the outcome of the message is "${outcome}"${reason ? `: ${reason}` : ''}`);
+}
+
+/** `words` are the id, unless --dedup-id takes its place, then the name, and then the value. */
+async function signal(queue: string, words: readonly string[], options: Selection): Promise<void> {
+  const { dedupId: dedup_id, key, tenant } = options;
+  const [id, name, value = 'null', extra] = dedup_id === undefined ? words : [undefined, ...words];
+  checkSelection(id ?? extra, options);
+  if (name === undefined) throw new UsageError('give the id of a message or --dedup-id, and the name of the signal');
+  try {
+    JSON.parse(value);
+  } catch {
+    throw new UsageError(`the value must be JSON, such as '"yes"' or '{"by":"finance"}', not ${preview(value)}`);
+  }
+  // Looking the id up first would need the right to read, which a sender may lack.
+  const path = queuePath(queue, 'messages', id ?? 'by-dedup-id', 'signals', name);
+  const request = { body: { dedup_id, key, tenant, value }, repeatable: true };
+  const reply = await withApi(options, (api) => api.request<{ duplicate: boolean }>('POST', path, request));
+  printResult(options, reply, () =>
+    print(reply.duplicate ? 'The message already has this signal, and keeps its first value.' : 'Sent the signal.'),
+  );
 }
 
 async function reschedule(queue: string, id: string | undefined, options: RescheduleOptions): Promise<void> {

@@ -1,0 +1,124 @@
+/** The children of a workflow, and the form that sends it a signal. Its steps are part of the message's timeline. */
+import type { JSX } from 'preact';
+import { useState } from 'preact/hooks';
+import { withoutStack } from '../../common/error_text.js';
+import { describeChildren } from '../../common/step_text.js';
+import { queuePath, request, withQuery } from '../api.js';
+import type { ChildPage, MessageStatus } from '../api_types.js';
+import { FormDialog } from '../components/dialog.js';
+import { Badge, Loaded } from '../components/feedback.js';
+import { Field, type FieldReader, TextArea } from '../components/fields.js';
+import { Card } from '../components/layout.js';
+import { MessageLink } from '../components/message_cells.js';
+import { OUTCOMES } from '../components/status.js';
+import { type Column, Table } from '../components/table.js';
+import { formatNumber, NONE } from '../format.js';
+import { useGet } from '../resource.js';
+
+const PAGE_CHILDREN = 20;
+
+type Child = ChildPage['children'][number];
+
+const COLUMNS: readonly Column<Child>[] = [
+  { label: 'Child', kind: 'title', cell: ({ queue, id }) => (id ? <MessageLink queue={queue} id={id} /> : NONE) },
+  { label: 'Index', cell: ({ index }) => formatNumber(index) },
+  { label: 'Queue', cell: ({ queue }) => queue },
+  { label: 'Status', cell: (child) => <ChildBadge child={child} /> },
+  { label: 'Result', kind: 'wide', cell: (child) => <ChildResult child={child} /> },
+];
+
+/** The progress of a message's children in one group, with links to them. It shows nothing if there are none. */
+export function Children(props: { queue: string; id: string; status: MessageStatus }): JSX.Element | null {
+  const { group, children: counts = { total: 0, acknowledged: 0, failed: 0 } } = props.status;
+  const { total, acknowledged, failed } = counts;
+  const open = total - acknowledged - failed;
+  const [prefers_open, setPrefersOpen] = useState(true);
+  const [positions, setPositions] = useState<readonly string[]>([]);
+  const shows_open = prefers_open && open > 0;
+  const query = { group, limit: PAGE_CHILDREN, ...(shows_open ? { unfinished: true } : { after: positions.at(-1) }) };
+  const path = withQuery(queuePath(props.queue, 'messages', props.id, 'children'), query);
+  const resource = useGet<ChildPage>(total > 0 ? path : null);
+  if (total === 0) return null;
+  const next = resource.data?.next ?? null;
+  const choice = open > 0 && (
+    <div class="segments">
+      {[true, false].map((each) => (
+        <button
+          key={each}
+          type="button"
+          class="small"
+          aria-pressed={each === shows_open}
+          onClick={() => setPrefersOpen(each)}
+        >
+          {each ? 'Unfinished' : 'Finished'}
+        </button>
+      ))}
+    </div>
+  );
+  return (
+    <Card title={`Children in group ${group}`} actions={choice}>
+      <div class="pager">
+        <span>{describeChildren(counts)}</span>
+        <progress aria-label="Finished children" max={total} value={total - open} />
+      </div>
+      <Loaded resource={resource}>
+        {({ children }) =>
+          children.length > 0 && (
+            <Table label="Children" columns={COLUMNS} rows={children} keyOf={({ index }) => String(index)} />
+          )
+        }
+      </Loaded>
+      {shows_open && open > PAGE_CHILDREN && <div class="pager">The list has at most {PAGE_CHILDREN} of them.</div>}
+      {!shows_open && (
+        <div class="pager">
+          <span>The list has the children that have failed or have a result.</span>
+          <div class="actions">
+            {positions.length > 0 && (
+              <button type="button" class="small" onClick={() => setPositions(positions.slice(0, -1))}>
+                Previous
+              </button>
+            )}
+            {next !== null && (
+              <button type="button" class="small" onClick={() => setPositions([...positions, next])}>
+                Next
+              </button>
+            )}
+          </div>
+        </div>
+      )}
+    </Card>
+  );
+}
+
+function ChildBadge({ child: { outcome } }: { child: Child }): JSX.Element {
+  if (outcome === undefined) return <Badge tone="info">Unfinished</Badge>;
+  if (outcome === 'lost') return <Badge tone="bad">Lost</Badge>;
+  const [label, tone] = OUTCOMES[outcome];
+  return <Badge tone={tone}>{label}</Badge>;
+}
+
+function ChildResult({ child: { result, result_base64, result_omitted, reason } }: { child: Child }): JSX.Element {
+  if (reason) return <div class="reason brief">{withoutStack(reason)}</div>;
+  const placeholder = result_base64 !== undefined ? '(binary)' : result_omitted ? '(not stored)' : NONE;
+  return <div class="reason neutral brief">{result ?? placeholder}</div>;
+}
+
+/** Sends a signal to a message. The form proposes the name for which one of its groups waits. */
+export function SendSignal(props: { queue: string; id: string; groups: readonly MessageStatus[] }): JSX.Element {
+  const awaited = props.groups.find(({ waiting_for }) => waiting_for === 'signal')?.waiting_step;
+  const submit = async (field: FieldReader): Promise<string> => {
+    const path = queuePath(props.queue, 'messages', props.id, 'signals', field('name'));
+    const { duplicate } = await request<{ duplicate: boolean }>('POST', path, {
+      value: field('value').trim() || undefined,
+    });
+    if (duplicate) throw new Error('The message already has a signal of this name, and keeps its first value.');
+    return 'Sent the signal.';
+  };
+  return (
+    <FormDialog title="Send a signal" verb="Send" submit={submit}>
+      <p>Every group that has not finished the message keeps the signal until its handler waits for that name.</p>
+      <Field label="Name" name="name" defaultValue={awaited} required />
+      <TextArea label="Value" name="value" placeholder="null" hint='JSON, such as {"by": "finance"} or "yes".' />
+    </FormDialog>
+  );
+}
