@@ -275,3 +275,64 @@ test('a restore and a recovery keep the outcomes and signals that came after the
     t.true(group?.unsettled.get(1)?.is_suspended);
   }
 });
+
+test('the children of an acknowledged parent keep running', async (t) => {
+  const { begin, poll, clock } = await startWorkflows(t);
+  const order = await begin();
+  await order.spawn('parts', 1);
+  await order.ack();
+  await clock.advance(15_000);
+  t.is((await poll('parts')).length, 1);
+});
+
+test('a send that a restore has repeated leaves the first copy as the child', async (t) => {
+  const world = await startWorkflows(t);
+  const { next, store, child_store, clock } = world;
+  store.log.refuse('forwarded');
+  const id = await waitingParent(world, 1);
+  const first = await next('parts');
+  // A restore makes a partition forget what its senders have forwarded.
+  child_store.partition('parts').sources.clear();
+  await (await next('parts')).ack('second');
+  store.log.refuse(null);
+  await clock.advance(1_000);
+  await first.ack('first');
+  t.deepEqual([await join(world), await world.children(id)], [joined(1, 1, 0), ['0 acknowledged first']]);
+});
+
+test('a child is not lost because one reply of the catalog lacks its queue', async (t) => {
+  const world = await startWorkflows(t);
+  const id = await waitingParent(world, 1);
+  await world.next('parts');
+  const { handlers } = world.store.queues;
+  const { GetQueue } = handlers;
+  Object.assign(handlers, { GetQueue: () => Object.assign(handlers, { GetQueue }) && {} });
+  await world.clock.advance(40_000);
+  t.is(handlers.GetQueue, GetQueue);
+  t.like(await world.details(id), { children: { failed: 0 } });
+});
+
+test('a child waits for a group that is still being created', async (t) => {
+  const world = await startWorkflows(t);
+  const { client, child_store, clock, run, next } = world;
+  child_store.log.refuse('install');
+  const creating = client.catalog.putGroup('parts', 'late');
+  await clock.advance(100);
+  await waitingParent(world, 1, { group: 'late' });
+  await clock.advance(1_000);
+  child_store.log.refuse(null);
+  await run(creating);
+  await (await next('parts', { group: 'late' })).ack();
+  t.deepEqual(await join(world), joined(1, 1, 0));
+});
+
+test('a full disk counts the outcomes of children without their results', async (t) => {
+  const world = await startWorkflows(t);
+  const { store, client, run, next } = world;
+  const id = await waitingParent(world, 1);
+  store.reserve_bytes = 0;
+  store.floors = { work: 0, carry: store.log.chosen_bytes + MIB };
+  await (await next('parts')).ack('1');
+  t.deepEqual(await join(world), joined(1, 1, 0));
+  t.like((await run(client.workflows.listChildren('orders', id, {}))).children, [{ result_note: ResultNote.NO_SPACE }]);
+});

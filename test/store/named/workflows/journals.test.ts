@@ -337,3 +337,14 @@ test('workflows with small steps drain a full disk, which refuses large steps an
   }
   t.is(store.partition('orders').group(1).ledger.open_count, 0);
 });
+
+test('a status leaves out journals once those of several groups have filled it', async (t) => {
+  const { send, signal, client, run } = await startWorkflows(t, { groups: ['a', 'b', 'c'] });
+  const id = await send();
+  for (let at = 0; at < 32; at += 1) await signal(id, `${at}`, LARGEST);
+  const { groups } = await run(client.status.find('orders', id));
+  t.deepEqual(
+    groups.map(({ details }) => details?.journal?.is_omitted),
+    [false, false, true],
+  );
+});
