@@ -1,4 +1,5 @@
 import { testMutants } from '../support/mutants.js';
 import { MUTANTS } from './mutants.js';
+import { WORKFLOW_MUTANTS } from './workflows/mutants.js';
 
-testMutants('sim_queues', MUTANTS, 200);
+testMutants('sim_queues', [...MUTANTS, ...WORKFLOW_MUTANTS], 200);

@@ -56,7 +56,8 @@ export function adjustPlan(drawn: Plan, random: Random): Plan {
       command_bytes_max: 96 * KIB,
       accepted_ahead_bytes_max: 256 * KIB,
     },
-    segment_bytes: 128 * KIB,
+    // A snapshot of up to 1 MiB is one record, which must fit into a segment too.
+    segment_bytes: 512 * KIB,
     limits: { ...drawn.limits, part_bytes_max: random.pick([KIB, 16 * KIB]) },
     scrub: { ...drawn.scrub, pause_ms_max: 1_000 },
     faults,

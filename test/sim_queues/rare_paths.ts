@@ -1,3 +1,5 @@
+import { WORKFLOW_PATHS } from './workflows/simulated.js';
+
 /** Labels of rare code paths and faults, as passed to `World.sometimes`. A large campaign must reach every one. */
 const RARE_PATHS: readonly string[] = [
   'a bit flips in: an entry',
@@ -88,6 +90,7 @@ const RARE_PATHS: readonly string[] = [
   'the machine of a master sleeps',
   'the send of an ack is received',
   'waiting sends are dropped',
+  ...WORKFLOW_PATHS,
 ];
 
 /** Returns the rare paths that a campaign did not reach. */

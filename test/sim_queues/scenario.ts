@@ -30,6 +30,7 @@ import { produce } from './senders.js';
 import { drawServerSettings, Server, type ServerSettings } from './server.js';
 import { Statuses } from './statuses.js';
 import { StreamWorker } from './subscribers.js';
+import { SimulatedWorkflows } from './workflows/simulated.js';
 
 /** The default length of the phase with faults. */
 export const FAULTS_S = 6;
@@ -59,6 +60,7 @@ class QueueApplication implements Application {
   readonly #scheduled: ScheduledQueue;
   readonly #returning: ReturningQueue;
   readonly #controlled: ControlledQueue;
+  readonly #workflows: SimulatedWorkflows;
   readonly #statuses: Statuses;
   readonly #drain = new Drain();
   #is_prepared: boolean;
@@ -74,6 +76,7 @@ class QueueApplication implements Application {
     this.#scheduled = new ScheduledQueue(this.#history);
     this.#returning = new ReturningQueue(this.#history);
     this.#controlled = new ControlledQueue(this.#history);
+    this.#workflows = new SimulatedWorkflows(this.#history);
     this.#statuses = new Statuses(this.#history);
     this.#is_prepared = world.random.chance(EARLY_FAULTS_CHANCE);
   }
@@ -84,6 +87,7 @@ class QueueApplication implements Application {
     this.#scheduled.start(clients);
     this.#returning.start(clients);
     this.#controlled.start(clients);
+    this.#workflows.startIn(clients);
     clients.run('setup', async (client) => {
       await createQueues(client);
       this.#is_prepared = true;
@@ -137,11 +141,12 @@ class QueueApplication implements Application {
     });
     this.#clients.run('returns drain', (client) => this.#returning.drain(client));
     this.#clients.run('controls drain', (client) => this.#controlled.drain(client));
+    this.#clients.run('workflows drain', (client) => this.#workflows.drain(client));
     this.#clients.run('schedule drain', (client) => this.#scheduled.drain(client));
   }
 
   unfinished(): string | null {
-    const parts = [this.#drain, this.#statuses, this.#scheduled, this.#returning, this.#controlled];
+    const parts = [this.#drain, this.#statuses, this.#scheduled, this.#returning, this.#controlled, this.#workflows];
     return parts.find(({ unfinished }) => unfinished !== null)?.unfinished ?? this.#replicas.unfinished();
   }
 
@@ -150,6 +155,7 @@ class QueueApplication implements Application {
     this.#scheduled.finish();
     this.#returning.finish();
     this.#controlled.rules.finish();
+    this.#workflows.rules.finish();
     this.#statuses.finish();
     const broken = brokenRules(this.#history, this.#drain.unfinished === null ? this.#drain.survivors : null);
     if (broken.length > 0) throw new Violation(this.#world.timeline.now_ms, broken.join('; '));
