@@ -49,7 +49,7 @@ export async function buildProto({ declarations = true } = {}) {
   const scripts = ['build_proto.mjs', 'build_codecs.mjs'].map((name) => join(root, 'scripts', name));
   const inputs = [
     ...sources,
-    ...['comm', 'queues', 'keys', 'status', 'schedules', 'workflows'].map(inFolder),
+    ...['comm', 'queues', 'keys', 'moves', 'status', 'schedules', 'workflows'].map(inFolder),
     ...scripts,
   ];
   const changed_ms = Math.max(...(await Promise.all(inputs.map(changedAt))));

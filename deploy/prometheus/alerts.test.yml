@@ -200,6 +200,8 @@ tests:
         values: 0x10 1x10 0x30
       - series: 'phxqueue_queue_schedule_missed_runs_total{job="phxqueue", instance="db1", queue="a"}'
         values: 3x15 4x35
+      - series: 'phxqueue_moves_stalled_seconds{job="phxqueue", instance="db1"}'
+        values: 1x10 90x10 0x30
       - series: 'phxqueue_outbox_lag_seconds{job="relay", instance="app1", queue="a"}'
         values: 1x10 90x10 1x30
       - series: 'phxqueue_outbox_failed_rows{job="relay", instance="app1", queue="a"}'
@@ -215,6 +217,7 @@ tests:
         exp_samples:
           - { labels: '{alertname="PhxQueuePushReceiverDown"}', value: 1 }
           - { labels: '{alertname="PhxQueueScheduleMissedRuns"}', value: 1 }
+          - { labels: '{alertname="PhxQueueMoveStuck"}', value: 1 }
           - { labels: '{alertname="PhxQueueOutboxLags"}', value: 1 }
           - { labels: '{alertname="PhxQueueOutboxRowsFailed"}', value: 1 }
           - { labels: '{alertname="PhxQueueOutboxUnreadable"}', value: 1 }

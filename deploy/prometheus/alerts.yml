@@ -172,6 +172,13 @@ groups:
         annotations:
           summary: "A schedule of {{ $labels.queue }} has missed runs."
           runbook: docs/guide/schedules.md#missed-runs
+      - alert: PhxQueueMoveStuck
+        expr: max by (job) (phxqueue_moves_stalled_seconds) > 60
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "The move of a partition to another store does not advance."
+          runbook: docs/operations/stores.md#a-move-is-stuck
 
   # These metrics come from `phxqueue relay --metrics-listen` or from your application, which need a scrape job too.
   - name: phxqueue-outbox

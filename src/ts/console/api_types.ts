@@ -11,6 +11,7 @@ import type { Status } from '#gateway/api/status_json.js';
 import type { ChildrenPage } from '#gateway/api/workflow_routes.js';
 import type { Key } from '#gateway/auth/key_routes.js';
 
+export type { MoveJson } from '#gateway/api/move_routes.js';
 export type { Store as ListedStore } from '#gateway/api/store_routes.js';
 export type { Identity, Key } from '#gateway/auth/key_routes.js';
 export type {

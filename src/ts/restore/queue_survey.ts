@@ -138,11 +138,13 @@ export class QueueSurvey {
     const partitions = [];
     for (let index = 0; index < count; index += 1) {
       const queue_id = numbers.get(index);
-      const known = queue_id === undefined ? listed?.partitions[index] : { store_id: this.#store_id, queue_id };
+      // The catalog learns newer placements once the cluster runs.
+      const found = queue_id === undefined ? undefined : { store_id: this.#store_id, queue_id };
+      const known = is_pub ? (found ?? listed?.partitions[index]) : (listed?.partitions[index] ?? found);
       if (known === undefined && is_pub) return null;
       if (known === undefined) this.#last_number += 1;
       partitions.push(known ?? { store_id: this.#store_id, queue_id: this.#last_number });
     }
-    return { ...entry, settings, partitions };
+    return { ...entry, settings, partitions, moved: listed?.moved ?? [] };
   }
 }

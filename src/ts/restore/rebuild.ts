@@ -126,7 +126,8 @@ export class Rebuilder {
       table.skipVersions(this.#raise(table.counter));
       this.#count('lock_keys', [...table.records()].length);
     } else {
-      this.#renewal.renew(machine.group(group));
+      const list = this.#target.node_record?.list;
+      this.#renewal.renew(machine.group(group), list !== undefined && replicaSetOf(list).generation !== '');
       this.#countStore(machine.group(group));
     }
   }

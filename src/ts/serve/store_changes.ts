@@ -120,7 +120,9 @@ function remove(list: StoreList, store: ListedStore, queues: readonly string[]):
   if (queues.length === 0) return withStore(list, store, null);
   const more = queues.length > NAMED_QUEUES_MAX ? ` and ${queues.length - NAMED_QUEUES_MAX} more` : '';
   const names = queues.toSorted().slice(0, NAMED_QUEUES_MAX).join(', ');
-  return refused(`store ${store.id} still has partitions of ${names}${more}: delete those queues first`);
+  return refused(
+    `store ${store.id} still has partitions of ${names}${more}: drain the store, or delete those queues first`,
+  );
 }
 
 /** The refusal of an address that another store has. */

@@ -130,7 +130,17 @@ export class Stores {
 /** The deletion of a queue cannot finish while one of its stores is lost, so it must not keep that store listed. */
 function queuesIn(catalog: Catalog, store: number): string[] {
   const live = catalog.entries().filter(({ state }) => state !== EntryState.DELETING);
-  return live.filter(({ partitions }) => partitions.some(({ store_id }) => store_id === store)).map(({ name }) => name);
+  // A move needs both of its stores, unless it is forced. Its source still has a copy that can replace a lost target.
+  const moves = [...catalog.moves.by_id.values()].filter(({ from_store, to_store }) =>
+    [from_store, to_store].includes(store),
+  );
+  const isInStore = ({ partitions, queue_uid }: QueueEntry): boolean =>
+    partitions.some(({ store_id }, index) => {
+      const move = moves.find((each) => each.queue_uid === queue_uid && each.index === index);
+      if (move === undefined) return store_id === store;
+      return !move.is_forced || (store_id === store && move.phase !== 'switched');
+    });
+  return live.filter(isInStore).map(({ name }) => name);
 }
 
 function isMaster({ node }: Store): boolean {

@@ -106,6 +106,7 @@ export class StoreServing implements Serving {
     };
     this.#key_requests = serveKeyRequests(options.data_dir, this.named_queues.connection, logger);
     observeNamedQueues(options.metrics.replica, this.named_queues);
+    observeMoves(options.metrics.replica, this.named_queues.moves.driver);
   }
 
   #createReplication(budget: DiskBudget): Replication {
@@ -151,6 +152,7 @@ export class StoreServing implements Serving {
       hasFullFollower: (group) => node.router.hasFullFollower(group),
       isNearlyFull: () => this.#resources.is_disk_short,
       memoryLimits: () => this.#resources.limits,
+      measureFreeDisk: () => this.#resources.spareDiskBytes(this.#peers(), diskSpace(this.#options.data_dir)),
       admitReserve: (group, bytes) => budget.admitsCarry(group, bytes),
       readPart: (group, instance, offset, bytes) => readValuePart(log, group, instance, offset, bytes),
       compact: (group) => node.compact(group),
@@ -224,7 +226,12 @@ export class StoreServing implements Serving {
       groups: node.groups,
       sizesOf: (group) => {
         const { timeline, features } = machine.group(group);
-        const state_bytes = features.partitions.state_bytes + features.delayed.bytes + features.dead_letters.bytes;
+        const { partitions } = features;
+        const state_bytes =
+          partitions.state_bytes +
+          partitions.placements.arriving_bytes +
+          features.delayed.bytes +
+          features.dead_letters.bytes;
         return { state_bytes, timeline, firstNeeded: () => machine.firstNeeded(group) };
       },
       hasSpace: this.#hasSpace,
@@ -252,12 +259,16 @@ export class StoreServing implements Serving {
   #pollResources(): void {
     if (performance.now() < this.#next_poll_ms) return;
     this.#next_poll_ms = performance.now() + RESOURCES_POLL_MS;
+    this.#resources.poll(this.#peers()).catch(this.#running.fail);
+  }
+
+  /** The other replicas of this store. */
+  #peers(): StoreTarget {
     const { configuration, server } = this.#options;
     const { topic_id, store_id, stores } = configuration.queue_view;
-    if (store_id === null) return;
     const listed = stores.find((store) => store.store_id === store_id)?.addrs ?? [];
     const addresses = listed.filter(({ ip, port }) => ip !== server.bind_ip || port !== server.port);
-    this.#resources.poll({ client: this.#rpc, ids: { topic_id, store_id }, addresses }).catch(this.#running.fail);
+    return { client: this.#rpc, ids: { topic_id, store_id: store_id ?? 0 }, addresses };
   }
 
   /** Returns null with the portable log engine, because starting a garbage collection needs the native addon. */

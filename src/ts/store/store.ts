@@ -133,7 +133,11 @@ export class Store {
             return configuration.topic.store_paxos_propose_timeout_ms;
           },
           body_bytes_max: addBodyBytesMax(configuration.topic.items_byte_size_limit),
-          body_bytes_max_by_method: { Send: SEND_BODY_BYTES_MAX, Settle: SEND_BODY_BYTES_MAX },
+          body_bytes_max_by_method: {
+            Send: SEND_BODY_BYTES_MAX,
+            Settle: SEND_BODY_BYTES_MAX,
+            MoveStep: SEND_BODY_BYTES_MAX,
+          },
           methods: {
             ...this.#service.methods,
             ...this.#queues.methods,

@@ -30,6 +30,7 @@ const SECTIONS: Readonly<Record<string, readonly { register(program: Command): v
     await import('./commands/cluster_status.js'),
     await import('./commands/members.js'),
     await import('./commands/stores.js'),
+    await import('./commands/moves.js'),
     await import('./commands/recover.js'),
     await import('./commands/bench.js'),
     await import('./commands/backup.js'),

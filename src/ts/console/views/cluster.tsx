@@ -8,6 +8,7 @@ import { Health, Verdict } from '../components/verdict.js';
 import { formatBytes, NONE, nodeName, plural, sentence } from '../format.js';
 import { useGet } from '../resource.js';
 import { Memory } from './memory.js';
+import { Moves } from './moves.js';
 import { Stores } from './stores.js';
 
 /** Each request asks every node for its report, which changes slowly. */
@@ -42,6 +43,7 @@ export function ClusterView(): JSX.Element {
               </Notice>
             ))}
             {(stores.length > 1 || nodes.some(({ site }) => site)) && <Stores />}
+            {stores.length > 1 && <Moves />}
             <Card title="Nodes">
               <Table label="Nodes" columns={nodeColumns(stores.length > 1)} rows={nodes} keyOf={keyOf} />
               <Notes notes={nodes.flatMap(({ address, reason }) => (reason === null ? [] : [[address, reason]]))} />

@@ -30,15 +30,18 @@ export const BACKUP_ROUTE = route({
   }),
   replies: { 200: Type.String({ format: 'binary' }) },
   reply_type: CONTENT_TYPE,
-  async handle({ topology, peer_tls, body, exchange }) {
+  async handle({ client, topology, peer_tls, body, exchange }) {
     const began_with = topology();
     const { topic_id, stores } = began_with;
     if (stores.length === 0) throw new ApiError('unavailable', 'the gateway knows no store yet');
     const sets = stores.map(({ store_id, addrs }) => ({ service: 'store', topic_id, id: store_id, addrs }) as const);
     const { bytes_per_s = RATE_DEFAULT_BYTES_PER_S } = body;
-    const rpc = new RpcClient({ tls: peer_tls });
-    const checkSets = (): Promise<void> => checkStores(rpc, began_with, topology);
     const { signal } = exchange;
+    // A partition that switches between the cuts could be in neither store's part of the backup.
+    const can_move = began_with.catalog_store !== undefined && stores.length > 1;
+    const checkSwitches = can_move ? await client.moves.holdSwitches({ signal }) : undefined;
+    const rpc = new RpcClient({ tls: peer_tls });
+    const checkSets = (): Promise<void> => checkStores(rpc, began_with, topology).then(checkSwitches);
     try {
       await exchange.replyInParts(CONTENT_TYPE, createBackup({ sets, rpc, bytes_per_s, checkSets, signal }));
     } catch (error) {

@@ -12,6 +12,8 @@ const QUEUE_STATUS: Readonly<Record<QueueErrorReason, number>> = {
   group_not_found: 404,
   message_not_found: 404,
   schedule_not_found: 404,
+  move_not_found: 404,
+  no_room: 409,
   queue_exists: 409,
   queue_in_use: 409,
   group_pushes: 409,

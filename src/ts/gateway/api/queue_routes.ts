@@ -177,7 +177,7 @@ async function confirmQueue({ client, caller }: Call, name: string, wanted: NewQ
       ([field, value]) => !isDeepStrictEqual(unordered(value), unordered(actual.get(field))),
     ) ?? [];
   const has_groups = groups.every((group) => queue.groups.some((each) => each.name === group));
-  const is_placed = queue.partitions.every(({ store_id }) => stores?.includes(store_id) ?? true);
+  const is_placed = stores === undefined || placedOutside(queue, stores) === undefined;
   const field = different ?? (has_groups ? undefined : 'groups') ?? (is_placed ? undefined : 'stores');
   if (field === undefined) return queue;
   throw new ApiError('queue_exists', `queue "${name}" exists with another value of ${field}`, field);

@@ -28,5 +28,6 @@ export const ROUTES: readonly Route[] = [
   SCHEDULE_PREVIEW_ROUTE,
   ...MEMBER_ROUTES,
   ...STORE_ROUTES,
+  ...MOVE_ROUTES,
   BACKUP_ROUTE,
 ];

@@ -56,16 +56,19 @@ export class Counts {
     const before = this.#reports.get(key)?.counters;
     const counters = new Map<string, number>();
     const { total, queues } = this.#traffic;
+    let has_arrived = false;
     const count = (queue: string, id: string, field: keyof Traffic, value: number): void => {
-      const growth = before === undefined ? 0 : value - (before.get(id) ?? 0);
+      const growth = before === undefined || has_arrived ? 0 : value - (before.get(id) ?? 0);
       if (growth > 0) {
         entryOf(queues, queue, noTraffic)[field] += growth;
         if (!counters.has(id)) total[field] += growth;
       }
       counters.set(id, value);
     };
-    for (const { queue, queue_uid, queue_id, sent, groups } of partitions) {
+    for (const { queue, queue_uid, queue_id, sent, groups, has_moved } of partitions) {
       const id = `${queue_uid} ${queue_id}`;
+      // The counts that a partition brings from another store are no new traffic.
+      has_arrived = has_moved && before?.has(id) !== true;
       count(queue, id, 'sent', sent);
       for (const { stats } of groups) {
         count(queue, `${id} ${stats?.group_id}`, 'acknowledged', stats?.acknowledged ?? 0);

@@ -35,6 +35,8 @@ const RETRYABLE = {
   upgrade_required: false,
   wrong_store: false,
   no_catalog: false,
+  move_not_found: false,
+  no_room: false,
   queue_full: true,
   dedup_table_full: true,
   store_full: true,

@@ -51,7 +51,7 @@ export class AfterGapMachine extends StoreStateMachine {
     const now = beginCommand(stamped, this.group(group), instance, command.offset);
     const content = decode('PartitionCommand', stamped.body);
     const { queue_uid, queue_id, install, close, send } = content;
-    if (install !== undefined || close || (content.children_ended ?? content.signal))
+    if (install !== undefined || close || resumesService(content.move) || (content.children_ended ?? content.signal))
       super.apply(group, instance, [command]);
     const state = this.features(group).partitions;
     const partition = state.find(queue_uid, queue_id);

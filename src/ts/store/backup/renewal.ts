@@ -2,8 +2,6 @@ import { hash } from 'node:crypto';
 import { EntryState } from '../../protocol/queues/methods.js';
 import { CATALOG_GROUP } from '../named/replicated/catalog/feature.js';
 import { type Catalog, installedEntry } from '../named/replicated/catalog/state.js';
-import { DeliveryState } from '../named/replicated/leases/delivery.js';
-import type { LeaseGroup } from '../named/replicated/leases/lease_group.js';
 import { groupOfQueue } from '../shared/paxos_group.js';
 import type { GroupState } from '../state/group_state.js';
 
@@ -62,9 +60,17 @@ export class StoreRenewal {
     }
   }
 
-  /** Renews a Paxos group of this store. The catalog's group must come before the others. */
-  renew(group: GroupState): void {
-    const { catalog, partitions, member_list, counter_floor } = group.features;
+  /**
+   * Renews a Paxos group of this store. The catalog's group must come before the others. A store that `rejoins` a
+   * running cluster may have partitions that have moved away since.
+   */
+  renew(group: GroupState, rejoins = false): void {
+    const { catalog, partitions, member_list, counter_floor, store_list } = group.features;
+    const { placements } = partitions;
+    // No move survives a restore. The stores ask the catalog about the copies that are left.
+    for (const { id } of placements.arrivals()) placements.removeArrival(id);
+    catalog.moves.by_id.clear();
+    catalog.moves.is_restored = catalog.cluster_id !== 0 && (rejoins || store_list.list.stores.length > 1);
     counter_floor.floor = this.#raise(counter_floor.floor);
     this.adoptCatalog(group);
     if (this.#catalog === catalog) this.#renewCatalog(catalog);
@@ -73,11 +79,11 @@ export class StoreRenewal {
     if (this.#catalog !== null) this.#matchCatalog(group, this.#catalog);
     for (const partition of partitions.values()) {
       partitions.change(partition, () => {
-        partition.skipPositions(this.#raise(partition.end_position));
+        skipCounters(partition, this.#raise);
         // A source may have a dead letter again that it had redriven, and that lies below the highest forwarded one.
         partition.sources.clear();
-        for (const each of partition.groups.values()) endLeases(each, this.#raise(each.leases.last));
       });
+      if (rejoins) placements.ensure({ ...partition.queue, queue_id: partition.queue_id }).is_unconfirmed = true;
     }
   }
 
@@ -95,7 +101,16 @@ export class StoreRenewal {
       for (const [index, { store_id, queue_id }] of entry.partitions.entries()) {
         if (store_id !== this.#store_id || groupOfQueue(queue_id, this.#groups) !== id) continue;
         const last_cursor = queues.find((queue) => queue.queue_id === queue_id)?.index.lastCursor ?? 0;
-        partitions.install(queue_id, { queue: installedEntry(entry), index }, last_cursor);
+        const copy = { queue_uid: entry.queue_uid, queue_id };
+        const { epoch } = placementOf(entry, index);
+        const existing = partitions.find(entry.queue_uid, queue_id);
+        const queue = installedEntry(entry);
+        if (existing !== undefined && partitions.placements.isSuspended(existing)) {
+          if (queue.version > existing.queue.version) partitions.change(existing, () => existing.configure(queue));
+        } else if (existing === undefined && epoch > 0 && !partitions.isClosed(entry.queue_uid)) {
+          Object.assign(partitions.placements.ensure(copy), { epoch, is_missing: true });
+        } else if (partitions.placements.refusalOf(copy) === null)
+          partitions.install(queue_id, { queue, index }, last_cursor);
         // A snapshot omits the partitions while this time is 0.
         partitions.wall_ms ||= 1;
       }
@@ -108,14 +123,4 @@ export function skipCursors(group: GroupState, raise: (counter: number) => numbe
   const after = group.last_cursor;
   group.last_cursor = raise(after);
   group.features.cursor_gaps.push({ after, through: group.last_cursor });
-}
-
-/** Makes the messages in flight ready again, unless they were aborted, and all receipts void. Attempts stay counted. */
-function endLeases({ unsettled, leases, control }: LeaseGroup, last_lease: number): void {
-  for (const delivery of unsettled.values()) {
-    if (delivery.state === DeliveryState.IN_FLIGHT) unsettled.setState(delivery, DeliveryState.WAITING);
-    delivery.lease = 0;
-    control?.endIfAborted(delivery.id);
-  }
-  leases.skipThrough(last_lease);
 }

@@ -55,7 +55,7 @@ export class TwoCutMachine extends StoreStateMachine {
     const now = beginCommand(stamped, this.group(group), instance, command.offset);
     const content = decode('PartitionCommand', stamped.body);
     const { queue_uid, queue_id, install, close, send } = content;
-    if (install !== undefined || close) super.apply(group, instance, [command]);
+    if (install !== undefined || close || resumesService(content.move)) super.apply(group, instance, [command]);
     if (result instanceof QueueError) return;
     // The child's partition may have forgotten an outcome by its first cut.
     if (content.children_ended ?? content.signal) super.apply(group, instance, [command]);

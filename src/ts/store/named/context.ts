@@ -46,6 +46,16 @@ export interface NamedQueuesOptions {
    * @default 8 MiB
    */
   readonly garbage_bytes_min?: number;
+  /**
+   * The size of the commands in which a partition moves.
+   * @default 1 MiB
+   */
+  readonly move_command_bytes?: number;
+  /**
+   * Resolves to the least disk space that a replica of the store can spare, and updates `memoryLimits`.
+   * @default no limit
+   */
+  readonly measureFreeDisk?: () => Promise<number>;
   /** Whether the disks of a Paxos group have space for new messages. */
   readonly hasSpace: (paxos_group: number) => boolean;
   /** Whether a follower of a Paxos group has a full disk, even if a majority has space. */
@@ -131,6 +141,11 @@ export class QueueContext {
   /** The current state of a partition, or undefined if it does not exist. */
   find(target: CommandTarget): Partition | undefined {
     return this.state(this.paxosGroupOf(target)).find(target.queue_uid, target.queue_id);
+  }
+
+  /** The error with which a move or a restore keeps a partition from serving here, or null. */
+  refusalOf(target: CommandTarget): QueueError | null {
+    return this.state(this.paxosGroupOf(target)).placements.refusalOf(target);
   }
 
   leads(paxos_group: number): boolean {

@@ -53,6 +53,7 @@ export class NamedQueues implements PartitionListener {
   readonly connection: QueueConnection;
   readonly status: StatusMethods;
   readonly reconciler: Reconciler;
+  readonly moves: MoveService;
   readonly #lease_watches: LeaseWatches;
   readonly #keys: KeyMethods;
   readonly #rates: RateLimits;
@@ -95,6 +96,7 @@ export class NamedQueues implements PartitionListener {
     this.#rates = rates;
     this.#catalog = new CatalogMaster(context, connection);
     this.reconciler = new Reconciler(context, connection, this.#catalog);
+    this.moves = new MoveService(context, connection, this.#catalog, reader);
     this.#keys = new KeyMethods(context, this.#catalog);
     this.#ticker = new Ticker(context);
     this.#compactor = new Compactor(context, reader);
@@ -116,6 +118,7 @@ export class NamedQueues implements PartitionListener {
       },
       ...catalogMethods(context, this.#catalog),
       ...this.#keys.handlers,
+      ...this.moves.handlers,
       ...new PushMethods(context, this.#catalog).handlers,
       ...this.status.handlers,
       ...this.#workflows.handlers,
@@ -206,7 +209,8 @@ export class NamedQueues implements PartitionListener {
     for (const partition of partitions) {
       this.#unreconciled.add(partition);
       const paxos_group = this.context.paxosGroupOf(partition);
-      if (!this.context.leads(paxos_group)) continue;
+      if (!this.context.leads(paxos_group) || this.context.state(paxos_group).placements.isSuspended(partition))
+        continue;
       this.#ticker.changed(paxos_group, partition);
       this.#forwarder.check(partition);
       this.#copier.check(partition);
@@ -235,6 +239,8 @@ export class NamedQueues implements PartitionListener {
       if (is_sweep || changed.length > 0) this.watches.recheck();
       if (changed.length > 0) this.#lease_watches.recheck();
       this.status.waits.sweep();
+      // A frozen partition waits for its move, so a failed step is repeated sooner than other work.
+      this.moves.driver.sweep();
       if (!is_sweep) return;
       this.context.holders.sweep();
       this.#catalog.sweep();
@@ -270,7 +276,8 @@ export class NamedQueues implements PartitionListener {
     for (const paxos_group of due) this.#compactor.sweep(paxos_group);
     this.#ticker.sweep(due.filter((paxos_group) => this.#led.has(paxos_group)));
     const led = paxos_groups.filter((paxos_group) => this.#led.has(paxos_group));
-    for (const partition of led.flatMap((paxos_group) => [...this.context.state(paxos_group).values()])) {
+    for (const paxos_group of led) this.moves.resolver.sweep(paxos_group);
+    for (const partition of led.flatMap((paxos_group) => this.context.state(paxos_group).serving())) {
       this.#forwarder.sweep(partition);
       this.#workflows.sweep(partition);
       this.#copier.check(partition);

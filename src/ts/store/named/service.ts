@@ -197,5 +197,7 @@ function failureReply(error: unknown): RpcAnswer {
   if (!(error instanceof QueueError)) throw error;
   const { reason, message: detail, outcome_unknown, field } = error;
   const now_ms = error instanceof LateAttemptError ? error.now_ms : undefined;
-  return { result: RetCode.QUEUE, body: [encode('QueueFailure', { reason, detail, outcome_unknown, now_ms, field })] };
+  const moved_to = error instanceof MovedError ? error.moved_to : undefined;
+  const failure = { reason, detail, outcome_unknown, now_ms, field, moved_to };
+  return { result: RetCode.QUEUE, body: [encode('QueueFailure', failure)] };
 }

@@ -158,6 +158,34 @@ export class GroupSequences {
     return (sequence) => (state === undefined ? undefined : knownCursor(state, sequence));
   }
 
+  /** Returns the producers of a partition that moves to another Paxos group. Encode the result at once. */
+  select(queue_id: number, owner: number): GroupSequences {
+    const selected = new GroupSequences(this.#limits);
+    selected.#time_ms = this.#time_ms;
+    for (const [key, state] of this.#producers) if (state.queue_id === queue_id) selected.#producers.set(key, state);
+    selected.#shares = selected.#firstShares();
+    selected.#shares.noteForgotten(owner, this.#shares?.forgottenMs(owner) ?? 0);
+    return selected;
+  }
+
+  /** Takes over the result of another Paxos group's `select`, under the partition's new number. */
+  merge(other: GroupSequences, queue_id: number, owner: number): void {
+    this.#shares ??= this.#firstShares();
+    this.#time_ms = Math.max(this.#time_ms, other.#time_ms);
+    const forgotten_ms = other.#shares?.forgottenMs(owner) ?? 0;
+    if (forgotten_ms > 0) this.#shares.noteForgotten(owner, forgotten_ms);
+    for (const moved of other.#producers.values()) {
+      const [key, state] = [keyOf(queue_id, moved.producer), { ...moved, queue_id, owner }];
+      // After a restore of the catalog, a deleted queue may have had this number.
+      const stale = this.#producers.get(key);
+      if (stale !== undefined) this.#shares.remove(stale);
+      this.#producers.delete(key);
+      this.#producers.set(key, state);
+      this.#open_total += state.open.size - (stale?.open.size ?? 0);
+      this.#evictByShare(this.#shares, state);
+    }
+  }
+
   encode(): Uint8Array {
     if (this.#shares !== null) return this.#encodeShares(this.#shares);
     if (this.#time_ms === 0) return new Uint8Array(0);

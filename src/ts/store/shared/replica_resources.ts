@@ -1,8 +1,13 @@
 /** Tells a master how much memory and disk the replicas of its store have, because each must hold all that it admits. */
+import { setTimeout as delay } from 'node:timers/promises';
 import { isNearlyFull } from '../../common/disk.js';
 import { PhxError } from '../../errors.js';
 import { formatAddress } from '../../store_client/operator/replica_call.js';
 import { fetchStatus, type ReplicaStatus, type StoreTarget } from '../../store_client/operator/status.js';
+
+/** How long a measurement waits for a replica, and the part of the free space that a move may take. */
+const ANSWER_MS = 1_000;
+const SPARE_SHARE = 0.8;
 
 /** How much state of named queues a replica can hold. */
 export interface MemoryLimits {
@@ -47,14 +52,30 @@ export class ReplicaResources {
     this.#is_polling = true;
     // Each reply counts as soon as it arrives, so that a frozen replica does not hide the others.
     const ask = async (addr: StoreTarget['addresses'][number]): Promise<boolean> => {
-      const [status] = (await fetchStatus({ ...peers, addresses: [addr] }).catch(ignoreMalformed))?.replicas ?? [];
-      if (status?.memory) this.#peer_limits.set(status.address, status.memory);
-      this.#updateLimits(peers);
+      const status = await this.#ask(peers, addr);
       return status !== undefined && isShort(status);
     };
     this.#updateLimits(peers);
     this.#is_peer_disk_short = (await Promise.all(peers.addresses.map(ask))).includes(true);
     this.#is_polling = false;
+  }
+
+  /** Asks the other replicas now, and resolves to the least free disk space among those that answer in time. */
+  async spareDiskBytes(peers: StoreTarget, own: Pick<DiskSizes, 'free_bytes'> | null): Promise<number> {
+    let free_bytes = own?.free_bytes ?? Number.POSITIVE_INFINITY;
+    const asking = peers.addresses.map(async (addr) => {
+      const status = await this.#ask(peers, addr);
+      free_bytes = Math.min(free_bytes, status?.free_bytes ?? free_bytes);
+    });
+    await Promise.race([Promise.all(asking), delay(ANSWER_MS, undefined, { ref: false })]);
+    return free_bytes * SPARE_SHARE;
+  }
+
+  async #ask(peers: StoreTarget, addr: StoreTarget['addresses'][number]): Promise<ReplicaStatus | undefined> {
+    const [status] = (await fetchStatus({ ...peers, addresses: [addr] }).catch(ignoreMalformed))?.replicas ?? [];
+    if (status?.memory) this.#peer_limits.set(status.address, status.memory);
+    this.#updateLimits(peers);
+    return status;
   }
 
   #updateLimits({ addresses }: StoreTarget): void {

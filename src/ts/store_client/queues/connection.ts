@@ -107,6 +107,7 @@ const RETRY_BACKOFF = { first_ms: 10, longest_ms: 200 };
 export class QueueConnection {
   readonly environment: Environment;
   readonly topology: () => Topology;
+  readonly placements: KnownPlacements;
   readonly #masters: MasterClient;
   readonly #direct: DirectCalls | undefined;
   /** The store that holds the catalog, once it is known. A catalog never moves. */
@@ -121,6 +122,10 @@ export class QueueConnection {
     this.environment = environment;
     this.topology = topology;
     this.#masters = new MasterClient(rpc, { now_ms: () => environment.monotonic_ms(), random: () => this.#random() });
+    this.placements = new KnownPlacements(
+      environment,
+      async (name) => (await this.callCatalog('GetQueue', { name }, { timeout_ms: ATTEMPT_MS })).queue,
+    );
     this.#outages = new StoreOutages(environment, (store_id) => this.#hasOutageEnded(store_id));
   }
 
@@ -143,8 +148,8 @@ export class QueueConnection {
 
   /** The `target` field of a request for a partition. */
   targetOf({ queue, index, group_id = 0 }: PartitionTarget): QueueTarget {
-    const { queue_uid, cluster_id, partitions } = queue;
-    const { store_id = 0, queue_id = 0 } = partitions[index] ?? {};
+    const { queue_uid, cluster_id } = queue;
+    const { store_id, queue_id } = this.placements.addressOf(queue, index);
     return { topic_id: this.topology().topic_id, store_id, queue_id, queue_uid, cluster_id, group_id };
   }
 
@@ -164,7 +169,25 @@ export class QueueConnection {
     const { is_unrepeatable }: MethodEntry = QUEUE_METHODS[method];
     const usual_ms = is_unrepeatable ? LONG_ATTEMPT_MS : ATTEMPT_MS;
     const attempt_ms = options.is_long_poll === true ? Number.POSITIVE_INFINITY : usual_ms;
-    return this.#call(method, this.targetOf(partition), fields, options, attempt_ms, partition.queue);
+    return this.#call(method, this.targetOf(partition), fields, options, attempt_ms, partition);
+  }
+
+  /** Calls the master of one copy of a partition, and follows no move. */
+  callAddress<Method extends QueueMethod>(
+    method: Method,
+    { store_id, queue_id, queue_uid, cluster_id }: Omit<QueueTarget, 'topic_id' | 'group_id'>,
+    fields: ArgumentsOf<Method>,
+    options: CallOptions,
+  ): Promise<ResponseOf<Method>> {
+    const target = { ...this.#catalogTarget(store_id), queue_id, queue_uid, cluster_id };
+    return this.#call(method, target, fields, options, ATTEMPT_MS);
+  }
+
+  /** Asks the catalog in the background whether a queue has left a store that does not answer. */
+  lookForMoves(queue: QueueEntry): void {
+    const { stores, catalog_store, removed_stores = [] } = this.topology();
+    if (catalog_store === undefined || stores.length + removed_stores.length < 2 || queue.queue_uid === 0) return;
+    this.placements.refresh(queue).catch(() => undefined);
   }
 
   /** Calls the master of the catalog. `expected` makes the call fail if the queue or group has been replaced. */
@@ -246,9 +269,29 @@ export class QueueConnection {
     throw new QueueError('upgrade_required', `${feature} needs feature level 3: ${remedy}`);
   }
 
-  /** A store's partitions are adjacent. In a deployment from files, calls keep waiting for a store that is down. */
-  #spansStores({ partitions }: QueueEntry): boolean {
-    return partitions[0]?.store_id !== partitions.at(-1)?.store_id && this.topology().catalog_store !== undefined;
+  /** In a deployment from files, calls keep waiting for a store that is down. */
+  #spansStores(queue: QueueEntry): boolean {
+    const { partitions } = queue;
+    if (this.topology().catalog_store === undefined) return false;
+    // A store's partitions are adjacent until one moves.
+    if (!this.placements.hasMoved(queue)) return partitions[0]?.store_id !== partitions.at(-1)?.store_id;
+    const { store_id } = this.placements.addressOf(queue, 0);
+    return partitions.some((_, index) => this.placements.addressOf(queue, index).store_id !== store_id);
+  }
+
+  /** Learns what a failure says about a move. It turns a failure that a move explains into one that is retried. */
+  async #afterMove({ queue, index }: PartitionTarget, target: QueueTarget, failure: QueueError): Promise<QueueError> {
+    const retry = new QueueError('unavailable', failure.message);
+    if (failure instanceof MovedError) {
+      this.placements.learn(queue, failure.moved_to);
+      return retry;
+    }
+    try {
+      await this.placements.refresh(queue);
+    } catch (error) {
+      return hasReason(error, 'queue_not_found') ? failure : retry;
+    }
+    return isSameAddress(this.placements.addressOf(queue, index), target) ? failure : retry;
   }
 
   async #hasOutageEnded(store_id: number): Promise<boolean> {
@@ -284,12 +327,14 @@ export class QueueConnection {
 
   async #call<Method extends QueueMethod>(
     method: Method,
-    target: QueueTarget,
+    first_target: QueueTarget,
     fields: ArgumentsOf<Method>,
     options: PartitionCallOptions,
     first_attempt_ms: number,
-    queue?: QueueEntry,
+    partition?: PartitionTarget,
   ): Promise<ResponseOf<Method>> {
+    const queue = partition?.queue;
+    let target = first_target;
     const { timeout_ms = TIMEOUT_MS, signal, needs_outcome = false, patience_ms = timeout_ms } = options;
     checkArgument(timeout_ms >= 0, 'timeout_ms must be a number of at least 0');
     const {
@@ -299,7 +344,7 @@ export class QueueConnection {
       is_unrepeatable,
     }: MethodEntry = QUEUE_METHODS[method];
     const change = kind === 'change' ? (options.change ?? this.#newChange()) : undefined;
-    const request: { target: QueueTarget; age_ms?: number } = { target, ...(fields as object) };
+    let request: { target: QueueTarget; age_ms?: number } = { target, ...(fields as object) };
     const outages = queue !== undefined && this.#spansStores(queue) ? this.#outages : undefined;
     const attempt_signal = needs_outcome ? undefined : signal;
     const first_ms = this.environment.monotonic_ms();
@@ -320,7 +365,10 @@ export class QueueConnection {
       if (signal?.aborted === true && !(needs_outcome && outcome_unknown)) {
         throw new PhxError('ABORTED', `the ${method} call was aborted`);
       }
-      if (outages?.isDown(target.store_id)) throw new StoreDownError(target.store_id, outcome_unknown);
+      if (queue !== undefined && outages?.isDown(target.store_id)) {
+        this.lookForMoves(queue);
+        throw new StoreDownError(target.store_id, outcome_unknown);
+      }
       const began_ms = this.environment.monotonic_ms();
       const limit_ms = Math.min(attempt_ms, Math.max(1, Math.ceil(until_ms - began_ms)));
       if (change !== undefined && began_ms > change.until_ms) {
@@ -346,6 +394,15 @@ export class QueueConnection {
       outages?.note(target.store_id, !hasReason(outcome, 'unavailable'));
       if (!(outcome instanceof QueueError)) return outcome;
       outcome_unknown ||= outcome.outcome_unknown && kind !== 'read';
+      if (partition !== undefined) {
+        const is_removed = this.topology().removed_stores?.includes(target.store_id);
+        if (outcome instanceof MovedError || is_removed) outcome = await this.#afterMove(partition, target, outcome);
+        else if (outcome.reason === 'unavailable') this.lookForMoves(partition.queue);
+        const current = this.targetOf(partition);
+        if (outcome.reason === 'unavailable' && !isSameAddress(current, target)) {
+          [target, request, first_body, backoff] = [current, { ...request, target: current }, undefined, undefined];
+        }
+      }
       if (outcome instanceof LateAttemptError) offset_ms = outcome.now_ms - this.environment.wall_ms();
       const now_ms = this.environment.monotonic_ms();
       // A timer may fire one millisecond early.
@@ -422,14 +479,15 @@ function routeOf(store_id: number, queue_id: number): string {
 function unlistedStore({ removed_stores }: Topology, store_id: number): QueueError {
   if (removed_stores === undefined)
     return new QueueError('wrong_store', `the configuration lists no store ${store_id}`);
-  // A store is removed only after all of its queues have been deleted.
+  // A store is removed only after all of its queues have been deleted or have moved.
   if (removed_stores.includes(store_id)) return new QueueError('queue_not_found', `store ${store_id} has been removed`);
   return new QueueError('unavailable', `no node of store ${store_id} is known yet`);
 }
 
 function failureOf({ result, body }: RpcReply, store_id: number): QueueError {
   if (result === RetCode.QUEUE) {
-    const { reason, detail, outcome_unknown, field, now_ms } = decode('QueueFailure', body);
+    const { reason, detail, outcome_unknown, field, now_ms, moved_to } = decode('QueueFailure', body);
+    if (moved_to !== undefined) return new MovedError(moved_to);
     if (now_ms !== 0) return new LateAttemptError(now_ms);
     return new QueueError(
       isKnownReason(reason) ? reason : 'invalid_argument',

@@ -18,7 +18,8 @@ export async function hasControlLevel(
   const known = KNOWN_STORES.get(connection) ?? new Set<number>();
   KNOWN_STORES.set(connection, known);
   for (const { store_id } of stores) {
-    if (known.has(store_id)) continue;
+    // An outdated entry may name a store that its partitions have left, which they can do only at that level.
+    if (known.has(store_id) || connection.topology().removed_stores?.includes(store_id)) continue;
     // Every store answers this method, whether or not it holds the catalog.
     const target = { queue_uid: 0, store_id };
     if (!(await connection.callCatalog('ListQueues', { limit: 0 }, options, target)).has_control_level) return false;

@@ -56,6 +56,8 @@ export interface QueueClientOptions {
 export class QueueClient {
   /** Creates, changes and deletes queues and groups. */
   readonly catalog: CatalogClient;
+  /** Moves partitions between stores. */
+  readonly moves: MoveClient;
   /** Acknowledges, rejects, extends and releases received messages. */
   readonly leases: Settler;
   /** Counts, lists, replays and removes messages and dead letters. */
@@ -101,6 +103,7 @@ export class QueueClient {
     const connection = new QueueConnection({ rpc: connect(), direct, topology, environment });
     this.#connection = connection;
     this.catalog = new CatalogClient(connection);
+    this.moves = new MoveClient(connection);
     this.leases = new Settler(connection, this.catalog);
     const watch_rpc = connect(WATCH_CONNECTIONS_MAX);
     this.#waiting = new QueueConnection({ rpc: watch_rpc, direct, topology, environment });
@@ -142,8 +145,8 @@ export class QueueClient {
   /** The name of the node that last led a queue with one partition, if that is not the node of `own_replica`. */
   leaderElsewhere(name: string): string | undefined {
     const own = this.#own_replica;
-    const partitions = own && this.catalog.cached(name)?.partitions;
-    const partition = partitions?.length === 1 ? partitions[0] : undefined;
+    const queue = own && this.catalog.cached(name);
+    const partition = queue?.partitions.length === 1 ? this.#connection.placements.addressOf(queue, 0) : undefined;
     const master = partition === undefined ? null : this.#connection.knownMaster(partition);
     return master === null || (master.ip === own?.ip && master.port === own.port) ? undefined : nodeNameOf(master);
   }

@@ -54,13 +54,15 @@ export class Readiness {
   /** The messages that each partition is believed to have, by index. The partition whose turn is next comes first. */
   readonly #available = new Map<number, Ready>();
   readonly #waiters: Waiter[] = [];
-  /** The replicas that hold a watch, as "ip:port". */
+  /** The replicas that hold a watch, as "ip:port", and '' while `#reportSoon` waits. */
   readonly #watching = new Set<string>();
   /** Ends the watches in progress. */
   #ending = newEnding();
   /** A partition that watches in progress leave out, because a subscription waited there when they began. */
   #omitted: number | undefined;
   #refresh_at_ms = 0;
+  /** The addresses of the partitions when the watches in progress began. */
+  #addresses: readonly PartitionAddress[] = [];
   /** The partition of the last delivery, and whether the delivery before it came from there too. */
   #latest: { readonly index: number; readonly is_repeated: boolean } | undefined;
 
@@ -144,9 +146,13 @@ export class Readiness {
   #watchAll(): void {
     if (this.#connection.is_closed) return;
     this.#refresh_at_ms = this.#connection.environment.monotonic_ms() + REFRESH_MS;
-    const { partitions } = this.#target.queue;
+    const { queue } = this.#target;
+    const { placements } = this.#connection;
+    const partitions = queue.partitions.map((_, index) => placements.addressOf(queue, index));
+    const has_moved = this.#addresses.some((address, index) => !isSameAddress(address, partitions[index] ?? address));
+    this.#addresses = partitions;
     const subscribed_at = this.#waiters[0]?.subscribed_at;
-    if (this.#omitted !== undefined && this.#omitted !== subscribed_at) {
+    if (has_moved || (this.#omitted !== undefined && this.#omitted !== subscribed_at)) {
       this.#ending.abort();
       this.#ending = newEnding();
       this.#watching.clear();
@@ -160,6 +166,18 @@ export class Readiness {
       const indexes = [...partitions.keys()].filter((index) => watched(store_id, index));
       if (indexes.length > 0) for (const addr of unwatched) void this.#watch(addr, indexes);
     }
+    // No replica can report a partition whose store is removed or not listed yet. A Lease call finds it.
+    const { stores, removed_stores } = this.#connection.topology();
+    const unlisted = partitions.findIndex((address) => stores.every(({ store_id }) => store_id !== address.store_id));
+    if (removed_stores !== undefined && unlisted >= 0) void this.#reportSoon(unlisted);
+  }
+
+  async #reportSoon(index: number): Promise<void> {
+    if (this.#watching.has('')) return;
+    this.#watching.add('');
+    await sleep(this.#connection.environment, REFRESH_MS);
+    this.#watching.delete('');
+    this.report(index, { available: 1, next_priority: DEFAULT_PRIORITY });
   }
 
   async #watch(addr: Addr, indexes: readonly number[]): Promise<void> {
@@ -167,7 +185,10 @@ export class Readiness {
     this.#watching.add(key);
     const { signal } = this.#ending;
     const reply = await this.#call(addr, indexes, signal);
-    if (reply === null && !signal.aborted) await sleep(this.#connection.environment, RETRY_MS);
+    if (reply === null && !signal.aborted) {
+      this.#connection.lookForMoves(this.#target.queue);
+      await sleep(this.#connection.environment, RETRY_MS);
+    }
     if (signal.aborted) return;
     this.#watching.delete(key);
     for (const [at, index] of indexes.entries()) {
@@ -183,7 +204,7 @@ export class Readiness {
     const now_ms = this.#connection.environment.monotonic_ms();
     const request = encode('WatchRequest', {
       target: this.#connection.targetOf({ queue, index: indexes[0] ?? 0, group_id }),
-      queue_ids: indexes.map((index) => queue.partitions[index]?.queue_id ?? 0),
+      queue_ids: indexes.map((index) => this.#addresses[index]?.queue_id ?? 0),
       wait_ms: WATCH_MS,
       waited_ms: Math.floor(now_ms - (this.#waiters[0]?.since_ms ?? now_ms)),
     });

@@ -132,7 +132,7 @@ export class PartitionSender {
       const age_ms = producer.repeated ? ASSUMED_AGE_MS : undefined;
       return call({ sequences, settled_below: producer.settled_below, age_ms }, options);
     }
-    const key = `${queue.partitions[index]?.store_id}:${queue.partitions[index]?.queue_id}`;
+    const key = `${queue.queue_uid}:${index}`;
     const window = this.#windows.get(key) ?? new SendWindow(this.#connection.environment, this.#unused_sequence);
     this.#windows.set(key, window);
     this.#unused_sequence += messages.length;

@@ -42,7 +42,8 @@ export function register(program: Command): void {
 
   const add = addClientCommand(stores, 'add', {
     summary: 'Add a store. Then start its nodes with "phxqueue serve --join".',
-    details: 'The store gets new partitions once all of its nodes have been ready. Existing partitions do not move.',
+    details:
+      'The store gets new partitions once all of its nodes have been ready. Existing partitions stay where they are.',
     examples: ['phxqueue cluster stores add d:7401,e:7401,f:7401 --wait'],
   }).argument('<addresses>', 'The --self addresses of one, three or five new nodes, separated by commas.');
   const timeout = new Option('--timeout <duration>', 'How long to wait.').argParser(parseDurationOption);

@@ -74,6 +74,8 @@ const RULES: Rules = {
     const oldest = target && partition().control?.workflows?.children.from(target)?.notices.refs.first;
     return oldest !== undefined && oldest.position <= through ? 'always' : { result: 0 };
   },
+  // A partition must be able to leave a full store. Only the steps that bring one need space.
+  move: ({ step }) => (['open', 'records', 'state'].includes(step) ? 'no' : 'carry'),
   forwarded({ target, through }, { partition }) {
     const oldest = target && partition().waiting_sends.to(target)?.refs.first;
     return oldest !== undefined && oldest.position <= through ? 'always' : { result: 0 };

@@ -34,3 +34,19 @@ export function startAtFloor(partition: Partition | undefined, { floor }: Counte
   if (partition.end_position === 1) partition.skipPositions(floor);
   for (const { leases } of partition.groups.values()) if (leases.last === 0) leases.skipThrough(floor);
 }
+
+/** Continues the ids and lease numbers of a partition that has gone back in time at the values that `raise` returns. */
+export function skipCounters(partition: Partition, raise: (counter: number) => number): void {
+  partition.skipPositions(raise(partition.end_position));
+  for (const group of partition.groups.values()) endLeases(group, raise(group.leases.last));
+}
+
+/** Makes the messages in flight ready again, unless they were aborted, and all receipts void. Attempts stay counted. */
+function endLeases({ unsettled, leases, control }: LeaseGroup, last_lease: number): void {
+  for (const delivery of unsettled.values()) {
+    if (delivery.state === DeliveryState.IN_FLIGHT) unsettled.setState(delivery, DeliveryState.WAITING);
+    delivery.lease = 0;
+    control?.endIfAborted(delivery.id);
+  }
+  leases.skipThrough(last_lease);
+}

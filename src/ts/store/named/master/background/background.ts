@@ -46,8 +46,9 @@ export class BackgroundTasks {
   }
 }
 
-/** Whether a task failed because leadership moved, or because its queue or group was deleted. */
+/** Whether a task failed because leadership or its partition moved, or because its queue or group was deleted. */
 export function isRoutine(error: PhxError): boolean {
   if (error instanceof RefusalError) return isWrongReplica(error.refusal.code);
+  if (error instanceof SuspendedError || error instanceof MovedError) return true;
   return hasReason(error, 'queue_not_found', 'group_not_found');
 }

@@ -33,6 +33,9 @@ export interface Change {
   readonly created: boolean;
 }
 
+/** A change of the moves, with the entry if a partition gets another placement. Null changes nothing. */
+export type MovesDecision = { readonly moves: Init<MovesChange>; readonly queue?: QueueEntry } | null;
+
 /** Refuses an update of an outdated version. It gets no record, because the caller continues the same change. */
 export class VersionError extends QueueError {
   constructor(name: string) {
@@ -111,6 +114,22 @@ export class CatalogMaster {
       const key_change = { key, cluster_id, revision: environment.random() + 1 };
       await this.#write({ based_on, key_change, change: record && { ...record, count: 1 } });
       return true;
+    });
+  }
+
+  /** Records what `decide` returns. It works on a full disk too, because a move is a way to free that disk. */
+  changeMoves(decide: (directory: Directory) => MovesDecision, step = UNSTAMPED): Promise<void> {
+    this.#checkLoad();
+    return this.#serially(async () => {
+      const directory = this.directory();
+      const based_on = directory.catalog.version;
+      const { earlier, record } = admit(this.#context, CATALOG_GROUP, step);
+      if (earlier !== undefined) return void countOf(earlier);
+      const decided = await this.#decide(step, record, () => decide(directory));
+      if (decided === null) return this.#writeRecord(step, record, based_on);
+      if (step !== UNSTAMPED) this.#allowance.require();
+      const queue = decided.queue && { ...decided.queue, version: based_on + 1 };
+      await this.#write({ based_on, queue, moves: decided.moves, change: record });
     });
   }
 
@@ -216,10 +235,10 @@ export class CatalogMaster {
     const work = async (): Promise<void> => {
       for (const index of indexes) {
         if (isRemoved(index)) continue;
-        const config = { queue: summary, index };
+        const install = { config: { queue: summary, index }, placement: placementOf(queue, index) };
         const call = is_deleting
           ? this.#connection.callPartition('ClosePartition', { queue, index }, {}, INSTALL_OPTIONS)
-          : this.#connection.callPartition('InstallPartition', { queue, index }, { config }, INSTALL_OPTIONS);
+          : this.#connection.callPartition('InstallPartition', { queue, index }, install, INSTALL_OPTIONS);
         await call.catch((error: unknown) => (isRemoved(index) ? undefined : Promise.reject(error)));
       }
     };

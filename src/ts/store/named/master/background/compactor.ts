@@ -66,6 +66,9 @@ export class Compactor {
     timeline.forgetBefore(first_needed);
     if (this.#needsCheckpoint(timeline, timeline.bytesFrom(first_needed))) compact(paxos_group);
     if (!this.#context.leads(paxos_group)) return;
+    // The records of a copy that does not serve cannot be carried forward, so carrying the others would free nothing.
+    const state = this.#context.state(paxos_group);
+    if (state.placements.arrivals().length > 0 || state.serving().length < state.count) return;
     // Items of pubs are not carried forward, so nothing after the oldest of them can be freed.
     const before = Math.min(first_item, this.#carryBefore(paxos_group, timeline, first_record));
     if (before > first_record) this.#tasks.start(paxos_group, () => this.#carryForward(paxos_group, before));

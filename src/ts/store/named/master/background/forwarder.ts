@@ -53,7 +53,7 @@ export class Forwarder {
   readonly tools: BacklogTools;
   readonly #warnings: ThrottledLogger;
   readonly #memory = new FairBudget<string>(MEMORY_LIMITS);
-  /** By queue id. The partitions of a queue never move. */
+  /** By queue id. The connection follows the partitions that move. */
   readonly #queues = new Map<number, QueueEntry>();
   /**
    * The running tasks. One serves each target partition, so a full target is probed once for all its senders. A backlog
@@ -183,7 +183,7 @@ export class Forwarder {
   }
 
   #leads({ from }: Backlog): boolean {
-    return this.#context.leads(this.#context.paxosGroupOf(from));
+    return this.#context.leads(this.#context.paxosGroupOf(from)) && this.#context.refusalOf(from) === null;
   }
 
   #warn({ id, kind }: Backlog, error: PhxError): void {

@@ -10,6 +10,8 @@ import { BackgroundTasks } from './background.js';
 import { type CatalogMaster, requireQueue } from './catalog_master.js';
 
 const LIST_OPTIONS = { timeout_ms: 5_000 };
+/** A restored catalog that knows no other store waits this long for one that was added after its backup. */
+const DISCOVERY_MS = 5_000;
 
 /** A store, and its last restore. `generation` is empty if it has never been restored alone. */
 interface StoreAge {
@@ -48,8 +50,10 @@ export class Reconciler {
     const stores = this.#storesToCompare();
     if (stores.length === 0) return;
     this.#tasks.start('stores', async () => {
-      await this.#reconcile(stores).catch((error: unknown) => {
+      await this.#reconcile(stores).catch(async (error: unknown) => {
         this.#failure = error;
+        // A cluster with a store of release 0.3.0 has moved no partition.
+        if (hasReason(error, 'upgrade_required')) await this.#trustPlacements(stores);
         throw error;
       });
       this.#failure = undefined;
@@ -81,6 +85,7 @@ export class Reconciler {
     const [known, last_uid] = [new Set(uids()), catalog().last_queue_uid];
     const holdings = new Holdings();
     for (const { id } of stores) holdings.add(id, await this.#list(id));
+    await this.#followMoves(holdings);
     // A queue that was created or deleted during the listing is not lost.
     const last_new_uid = catalog().last_queue_uid;
     const lost = [...holdings.held].filter(([uid]) => !known.has(uid) && (uid <= last_uid || uid > last_new_uid));
@@ -110,7 +115,39 @@ export class Reconciler {
       await this.#master.change(name, (directory) => holdings.revive(requireQueue(directory, name, queue_uid)));
       logger.warn({ queue: name }, 'replaced the deleted partitions of a restored queue by empty ones');
     }
+    await this.#trustPlacements(stores);
     if (refusal !== undefined) throw refusal;
+  }
+
+  /** Adopts the placements that are newer than the catalog's, and stops the copies that they have replaced. */
+  async #followMoves(holdings: Holdings): Promise<void> {
+    for (const listed of this.#master.directory().catalog.entries()) {
+      const { name, queue_uid, cluster_id } = listed;
+      if (holdings.follow(listed) !== listed) {
+        await this.#master.changeMoves(({ catalog }) => {
+          const entry = catalog.get(name);
+          return entry === undefined ? null : { queue: holdings.follow(entry), moves: { switches: true } };
+        });
+        this.#context.options.logger.warn(
+          { queue: name },
+          'listing the moves of a queue that the catalog lacked after a restore',
+        );
+      }
+      for (const { address } of holdings.outdated(holdings.follow(listed))) {
+        await callCopy(this.#connection, { queue_uid, cluster_id, ...address }, { step: 'suspend' });
+      }
+    }
+  }
+
+  /** Lets a restored catalog confirm partitions, provided that these are all the stores. */
+  async #trustPlacements(stores: readonly StoreAge[]): Promise<void> {
+    const { view, environment } = this.#context.options;
+    if (!this.#master.directory().catalog.moves.is_restored) return;
+    if (stores.length === 1) await sleep(environment, DISCOVERY_MS);
+    const unheard = view().stores.find(({ store_id }) => stores.every(({ id }) => id !== store_id));
+    if (unheard !== undefined)
+      throw new QueueError('unavailable', `store ${unheard.store_id} is newer than the catalog`);
+    await this.#master.changeMoves(() => ({ moves: { is_reconciled: true } }));
   }
 
   /** Asks the master of each Paxos group of a store. */

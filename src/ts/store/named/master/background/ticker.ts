@@ -92,7 +92,7 @@ export class Ticker {
       if (historyShare !== undefined) sweep = this.#planSweep(paxos_group, historyShare);
       this.#sweeps.delete(paxos_group);
       const now = context.now(paxos_group);
-      const partitions = [...context.state(paxos_group).values()];
+      const partitions = context.state(paxos_group).serving();
       const waits = partitions.map((each) => timeToNextTimer(each, now));
       const stale = sweep?.stale ?? new Set();
       const due = partitions.filter((each, index) => (waits[index] ?? 0) <= 0 || stale.has(each));
@@ -110,7 +110,7 @@ export class Ticker {
   #planSweep(paxos_group: number, historyShare: Sweep['historyShare']): Sweep {
     const now = this.#context.now(paxos_group);
     const state = this.#context.state(paxos_group);
-    const partitions = [...state.values()];
+    const partitions = state.serving();
     const stale = partitions.filter((each) => historyBytes(each) > historyShare(each) || hasExpiredData(each, now));
     // A tick of any one partition replicates the clock of the whole Paxos group.
     if (now.clock_ms - state.clock_ms >= CLOCK_REPLICATION_MS) stale.push(...partitions.filter(usesClock).slice(0, 1));
@@ -135,9 +135,9 @@ export class Ticker {
   }
 }
 
-/** The deletion of one queue must not end the round, because other queues wait for its timer. */
+/** The deletion or freeze of one queue must not end the round, because other queues wait for its timer. */
 function ignoreDeletion(error: unknown): Expired {
-  if (!hasReason(error, 'queue_not_found')) throw error;
+  if (!hasReason(error, 'queue_not_found') && !(error instanceof SuspendedError)) throw error;
   return new Map();
 }
 

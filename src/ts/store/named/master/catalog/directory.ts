@@ -93,6 +93,7 @@ export function blankEntry(name: string): QueueEntry {
     groups: [],
     last_group_id: 0,
     partitions: [],
+    moved: [],
     pub_id: 0,
     nonce: 0,
     cluster_id: 0,

@@ -37,11 +37,11 @@ export function storesForQueue(
 }
 
 /** Throws `queue_exists` if stores are named, and an existing queue has a partition in another one. */
-export function checkPlacement({ name, partitions }: QueueEntry, named: readonly number[]): void {
-  const other = partitions.find(({ store_id }) => !named.includes(store_id));
+export function checkPlacement(entry: QueueEntry, named: readonly number[]): void {
+  const other = placedOutside(entry, named);
   if (named.length === 0 || other === undefined) return;
-  const problem = `queue "${name}" exists with a partition in store ${other.store_id}`;
-  throw new QueueError('queue_exists', `${problem}: partitions do not move, so use another name`, false, 'stores');
+  const problem = `queue "${entry.name}" exists with a partition in store ${other.store_id}`;
+  throw new QueueError('queue_exists', `${problem}: move it, or use another name`, false, 'stores');
 }
 
 /**

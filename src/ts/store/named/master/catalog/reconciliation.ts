@@ -20,6 +20,8 @@ export interface HeldPartition {
 export class Holdings {
   /** The partitions of named queues, by queue uid. */
   readonly held = new Map<number, HeldPartition[]>();
+  /** By queue uid and index: the completed placement with the highest epoch. */
+  readonly #newest = new Map<number, Map<number, Placement>>();
   /** By store id and Paxos group: the uids of deleted queues. */
   readonly #closed = new Map<number, ReadonlySet<number>[]>();
 
@@ -29,6 +31,11 @@ export class Holdings {
       store_id,
       replies.map(({ closed_uids }) => new Set(closed_uids)),
     );
+    for (const { queue_uid, placement } of replies.flatMap(({ placements }) => placements)) {
+      const newest = this.#newest.get(queue_uid) ?? new Map<number, Placement>();
+      if (placement === undefined || placement.epoch <= (newest.get(placement.index)?.epoch ?? 0)) continue;
+      this.#newest.set(queue_uid, newest.set(placement.index, placement));
+    }
     for (const { queue_id, config } of replies.flatMap(({ partitions }) => partitions)) {
       if (config?.queue?.pub_id !== 0) continue;
       const { queue, index } = config;
@@ -37,13 +44,34 @@ export class Holdings {
     }
   }
 
+  /** Returns the entry with the placements that the stores know to be newer, or `entry` if there are none. */
+  follow(entry: QueueEntry): QueueEntry {
+    const known = [...(this.#newest.get(entry.queue_uid)?.values() ?? [])];
+    const newer = known.filter(({ index, epoch }) => epoch > placementOf(entry, index).epoch);
+    if (newer.length === 0) return entry;
+    const state = entry.state === EntryState.DELETING ? entry.state : EntryState.UPDATING;
+    return { ...newer.reduce(withPlacement, entry), state };
+  }
+
+  /** The copies that the stores hold of partitions that have moved elsewhere. */
+  outdated(entry: QueueEntry): HeldPartition[] {
+    return (this.held.get(entry.queue_uid) ?? []).filter(({ index, address }) => {
+      const placement = placementOf(entry, index);
+      return placement.epoch > 0 && !isSameAddress(placement, address);
+    });
+  }
+
   /** Returns the entry that replaces the deleted partitions of a queue by empty ones, or `entry` if it has none. */
   revive(entry: QueueEntry): QueueEntry {
     const open = entry.partitions.map((address) => (this.#isClosed(entry, address) ? undefined : address));
     if (entry.pub_id !== 0 || entry.state === EntryState.DELETING || !open.includes(undefined)) return entry;
     // A Paxos group never accepts a deleted uid again. With 0, the master assigns a new one.
-    const change = this.#isGone(entry) ? { queue_uid: 0 } : { partitions: this.#fill(entry, open) };
-    return { ...entry, ...change, state: EntryState.UPDATING };
+    if (this.#isGone(entry)) return { ...entry, queue_uid: 0, moved: [], state: EntryState.UPDATING };
+    const partitions = this.#fill(entry, open);
+    const moved = entry.moved.map((each) =>
+      open[each.index] === undefined ? { ...each, ...partitions[each.index], starts_empty: true } : each,
+    );
+    return { ...entry, partitions, moved, state: EntryState.UPDATING };
   }
 
   /** The name for a queue that the catalog lacks. It keeps its own if that is free, and the catalog is the older part. */
@@ -61,14 +89,18 @@ export class Holdings {
   adopt(directory: Directory, name: string, queue: QueueEntry, is_catalog_older: boolean): QueueEntry {
     const settings = settingsOf(queue);
     const held = this.held.get(queue.queue_uid) ?? [];
+    // A queue may have been deleted after it moved. Its restored copies are then the ones to keep.
+    const newest = [...(this.#newest.get(queue.queue_uid)?.values() ?? [])];
+    const moved = newest.filter((placement) => !this.#isClosed(queue, placement));
     const found = Array.from(
       { length: settings.partitions },
-      (_, at) => held.find(({ index }) => index === at)?.address,
+      (_, at) => moved.find(({ index }) => index === at) ?? held.find(({ index }) => index === at)?.address,
     );
     const target = settings.dead_letter_queue;
     // The catalog may lack the target too, and list it after this queue.
     const is_coming = is_catalog_older && [...this.held.values()].some(([first]) => first?.queue.name === target);
     const has_target = (is_coming || directory.find(target) !== undefined) && !leadsTo(directory, target, name);
+    const partitions = this.#fill(queue, found);
     return {
       ...queue,
       name,
@@ -76,7 +108,10 @@ export class Holdings {
       settings: has_target ? settings : { ...settings, dead_letter_queue: '' },
       // Partitions do not have the credentials of push.
       groups: queue.groups.map((group) => ({ ...group, push: undefined })),
-      partitions: this.#fill(queue, found),
+      partitions,
+      moved: newest.map((each) =>
+        moved.includes(each) ? each : { ...each, ...partitions[each.index], starts_empty: true },
+      ),
     };
   }
 

@@ -36,6 +36,7 @@ type AdminMethod = Exclude<
   keyof Handlers,
   | CatalogMethod
   | KeyMethod
+  | MoveMethod
   | PushMethod
   | StatusMethod
   | ScheduleMethod
@@ -57,11 +58,12 @@ type AdminMethod = Exclude<
 /** Builds the handlers of these methods. */
 export function adminMethods(context: QueueContext, reader: RecordReader): Pick<Handlers, AdminMethod> {
   return {
-    async InstallPartition(target, { config }) {
+    async InstallPartition(target, request) {
+      const { config } = request;
       checkConfig(target, config);
       context.checkMaster(context.paxosGroupOf(target));
       if (config?.queue !== undefined) checkLevelOfSettings(context, context.paxosGroupOf(target), config.queue);
-      await context.apply(target, 'install', config);
+      await installPlaced(context, target, request);
       return {};
     },
     ListPartitions(target) {
@@ -71,7 +73,8 @@ export function adminMethods(context: QueueContext, reader: RecordReader): Pick<
         queue_id,
         config: { queue, index },
       }));
-      return { paxos_groups: context.options.log.groups, partitions, closed_uids: [...state.closed_uids] };
+      const placements = completedPlacements(state, target.store_id);
+      return { paxos_groups: context.options.log.groups, partitions, placements, closed_uids: [...state.closed_uids] };
     },
     async ClosePartition(target) {
       context.checkMaster(context.paxosGroupOf(target));

@@ -26,6 +26,7 @@ const ACK_SEND_TAG = 72 * 8 + WireType.BYTES;
  */
 export function checkRequestSize(method: QueueMethod, body: Uint8Array): number {
   if (body.length <= REQUEST_BYTES_MAX) return body.length;
+  if (method === 'MoveStep') return body.length;
   if (!METHOD_ENTRIES.get(method)?.carries_messages) throw tooLarge();
   const reader = new WireReader(body);
   let [messages, headers, results, other_bytes] = [0, 0, 0, 0];

@@ -49,7 +49,16 @@ function leaseTotals(
     const deliverable = stats.ready > 0 && watches.available(targetOf(partition, group_id)) > 0;
     return { name, paused, deliverable, stats };
   });
-  return { queue, queue_uid, queue_id: partition.queue_id, pub_id, sent: pub_id === 0 ? partition.sent : 0, groups };
+  const has_moved = Boolean(context.state(context.paxosGroupOf(partition)).placements.find(targetOf(partition))?.epoch);
+  return {
+    queue,
+    queue_uid,
+    queue_id: partition.queue_id,
+    has_moved,
+    pub_id,
+    sent: pub_id === 0 ? partition.sent : 0,
+    groups,
+  };
 }
 
 function cursorTotals(context: QueueContext, pub: PubView, queue_id: number): Init<PartitionTotals> {

@@ -132,6 +132,7 @@ export class Watches {
     const partition = this.#context.find(target);
     const group = partition?.groups.get(target.group_id);
     if (partition === undefined || group === undefined || this.#rates.throttledMs(group) > 0) return 0;
+    if (this.#context.state(this.#context.paxosGroupOf(target)).placements.isSuspended(partition)) return 0;
     return this.#context.memory.available(partition, group);
   }
 
@@ -283,9 +284,10 @@ export class Watches {
     const paxos_group = this.#context.paxosGroupOf(target);
     const is_deleted =
       partition === undefined
-        ? this.#context.state(paxos_group).isClosed(target.queue_uid)
+        ? this.#context.state(paxos_group).isClosed(target.queue_uid) ||
+          this.#context.refusalOf(target) instanceof MovedError
         : !partition.groups.has(target.group_id) && target.group_id <= partition.queue.last_group_id;
-    // The watch of a deleted queue or group is woken, so that a Lease request tells its client the reason.
+    // The watch of what was deleted or has moved is woken, so that a Lease request tells its client the reason.
     const count = is_deleted ? 1 : this.available(target);
     return count > 0 && this.#context.leads(paxos_group) ? count : 0;
   }

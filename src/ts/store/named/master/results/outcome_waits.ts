@@ -79,7 +79,10 @@ export class OutcomeWaits {
       const { target, group, messages, settled } = watched;
       const partition = this.#context.find(target);
       if (partition === undefined)
-        this.#endAll(watched, new QueueError('queue_not_found', 'the queue has been deleted'));
+        this.#endAll(
+          watched,
+          this.#context.refusalOf(target) ?? new QueueError('queue_not_found', 'the queue has been deleted'),
+        );
       else if (partition.groups.get(target.group_id) !== group) {
         this.#endAll(watched, new QueueError('group_not_found', `the group "${group.entry.name}" has been deleted`));
       } else if (settled.size > 0) {

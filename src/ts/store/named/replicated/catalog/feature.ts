@@ -37,8 +37,9 @@ export const CATALOG_FEATURE: Feature<Catalog, EncodedCatalogCommand> = {
   sections: {
     catalog: ({ features }) => features.catalog.encode(),
     keys: ({ features }) => features.catalog.keys.encode(),
+    moves: ({ features }) => features.catalog.moves.encode(),
   },
-  decode: (sections) => Catalog.decode(sections.get('catalog'), sections.get('keys')),
+  decode: (sections) => Catalog.decode(sections.get('catalog'), sections.get('keys'), sections.get('moves')),
 };
 
 function applyCommand(command: CatalogCommand, { catalog, changes }: GroupState['features']): boolean {

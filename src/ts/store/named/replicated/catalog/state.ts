@@ -12,6 +12,8 @@ import { settingsOf } from '../../../../protocol/queues/settings.js';
 import { SectionReader, SectionWriter } from '../../../shared/sections.js';
 import { KeyTable } from './key_table.js';
 
+type CatalogChange = Omit<CatalogCommand, 'change' | 'moves'> & Partial<Pick<CatalogCommand, 'moves'>>;
+
 /**
  * The replicated list of queues, their groups and the API keys. It only stores entries: the master decides on each
  * change (changes.ts, key_changes.ts), and a command takes effect only if the catalog has not changed since then.
@@ -30,6 +32,8 @@ export class Catalog {
   readonly pending = new Set<string>();
   /** Saved in a snapshot section of its own. */
   keys = new KeyTable();
+  /** Saved in a snapshot section of its own. */
+  readonly moves = new MoveList();
   /** By name. Each entry is kept with its encoding, so that a snapshot need not encode thousands of them. */
   readonly #entries = new Map<string, { readonly entry: QueueEntry; readonly bytes: Uint8Array }>();
 
@@ -47,16 +51,17 @@ export class Catalog {
   }
 
   /** Returns whether the command took effect. */
-  apply({ based_on, queue, remove, key_change }: Omit<CatalogCommand, 'change'>): boolean {
+  apply({ based_on, queue, remove, key_change, moves }: CatalogChange): boolean {
     if (based_on !== this.version) return false;
+    if (moves !== undefined) this.#changeMoves(moves);
     if (key_change?.key !== undefined) {
       this.version += 1;
       this.cluster_id = key_change.cluster_id;
       this.keys.put(key_change.key, key_change.revision);
       return true;
     }
-    if (queue === undefined) return false;
-    this.version += 1;
+    if (queue === undefined) return moves !== undefined;
+    if (moves === undefined) this.version += 1;
     this.cluster_id = queue.cluster_id;
     this.last_queue_uid = Math.max(this.last_queue_uid, queue.queue_uid);
     for (const { store_id, queue_id } of queue.pub_id === 0 ? queue.partitions : []) {
@@ -79,9 +84,10 @@ export class Catalog {
     return writer.parts();
   }
 
-  /** Decodes the sections "catalog" and "keys", which may be absent. Throws LOG_CORRUPT. */
-  static decode(section: Uint8Array | undefined, keys_section?: Uint8Array): Catalog {
+  /** Decodes the sections "catalog", "keys" and "moves", which may be absent. Throws LOG_CORRUPT. */
+  static decode(section: Uint8Array | undefined, keys_section?: Uint8Array, moves_section?: Uint8Array): Catalog {
     const catalog = new Catalog();
+    catalog.moves.decode(moves_section);
     catalog.keys = KeyTable.decode(keys_section);
     if (section === undefined) return catalog;
     const reader = new SectionReader(section, 'snapshot');
@@ -97,6 +103,15 @@ export class Catalog {
     return catalog;
   }
 
+  /** Epochs are versions of the catalog, so they keep rising after a restore. */
+  #changeMoves(change: MovesChange): void {
+    this.moves.apply(change);
+    this.version = Math.max(this.version + 1, ...change.put.map(({ epoch }) => epoch));
+    for (const { to_store, to_number } of change.put) {
+      this.last_partitions.set(to_store, Math.max(this.last_partitions.get(to_store) ?? 0, to_number));
+    }
+  }
+
   #add(entry: QueueEntry, bytes: Uint8Array): void {
     // The copy lets go of the larger buffer that `bytes` is a view of.
     this.#entries.set(entry.name, { entry, bytes: Uint8Array.from(bytes) });
@@ -108,5 +123,6 @@ export class Catalog {
 /** The entry as its partitions get it. Each keeps it in its replicated state, so it holds only what they need. */
 export function installedEntry(queue: QueueEntry): QueueEntry {
   const settings = { ...settingsOf(queue), tags: [] };
-  return { ...withoutCredentials(queue), state: EntryState.READY, settings, partitions: queue.partitions.slice(0, 1) };
+  const first = { partitions: queue.partitions.slice(0, 1), moved: queue.moved.filter(({ index }) => index === 0) };
+  return { ...withoutCredentials(queue), state: EntryState.READY, settings, ...first };
 }

@@ -50,8 +50,31 @@ export class ChangeRecords {
     return countOf(done);
   }
 
+  /** Returns some of the records, for a partition that moves to another Paxos group. */
+  select(isWanted: (record: ChangeRecord) => boolean): ChangeRecords {
+    const selected = new ChangeRecords();
+    selected.forgotten_ms = this.forgotten_ms;
+    for (const [key, bytes] of this.#records)
+      if (isWanted(decode('ChangeRecord', bytes))) selected.#records.set(key, bytes);
+    return selected;
+  }
+
+  /** Adds the result of another Paxos group's `select`. */
+  merge(other: ChangeRecords): void {
+    if (other.count === 0 && other.forgotten_ms <= this.forgotten_ms) return;
+    const all = Array.from(new Map([...other.#records, ...this.#records]).values(), (bytes) =>
+      decode('ChangeRecord', bytes),
+    );
+    this.forgotten_ms = Math.max(this.forgotten_ms, other.forgotten_ms);
+    this.#records.clear();
+    // Dropping a record sets `forgotten_ms` to its time, which must not be an earlier one.
+    for (const record of all.sort((one, next) => one.time_ms - next.time_ms)) {
+      this.add({ ...record, time_ms: Math.max(record.time_ms, this.forgotten_ms) });
+    }
+  }
+
   encode(): Uint8Array[] {
-    if (this.count === 0) return [];
+    if (this.count === 0 && this.forgotten_ms === 0) return [];
     const writer = new SectionWriter(12).u64(this.forgotten_ms).u32(this.count);
     for (const bytes of this.#records.values()) writer.sized(bytes);
     return writer.parts();

@@ -39,6 +39,7 @@ import { type Expired, tick } from './tick.js';
 export interface PartitionResults {
   readonly install: null;
   readonly close: null;
+  readonly move: null;
   readonly carry: null;
   readonly send: SendResponse;
   readonly lease: readonly LeaseGrant[];
@@ -85,11 +86,13 @@ export const PARTITIONS_FEATURE: Feature<GroupPartitions, StampedCommand> = {
   sections: {
     partitions: ({ features: { partitions } }) => (partitions.has_lanes ? [] : partitions.encode()),
     lane_partitions: ({ features: { partitions } }) => (partitions.has_lanes ? partitions.encode() : []),
+    placements: ({ features: { partitions } }) => partitions.placements.encode(),
   },
   decode: (sections) =>
     GroupPartitions.decode(
       sections.get('lane_partitions') ?? sections.get('partitions'),
       sections.has('lane_partitions'),
+      sections.get('placements'),
     ),
   restored: ({ id }, machine) => machine.partition_listener?.restored(id),
 };
@@ -139,6 +142,7 @@ function applyStamped(
   const { queue_uid, queue_id, install } = command;
   try {
     if (command.close) state.close(queue_uid);
+    else if (command.move !== undefined) applyMoveStep(paxos_group.features, command, command.move, now);
     else if (install !== undefined) {
       state.install(queue_id, install, machine.queue(queue_id)?.index.lastCursor ?? 0);
       const partition = state.find(queue_uid, queue_id);

@@ -40,8 +40,8 @@ export interface Relocatable {
   readonly sum: MessageSum;
   /** The lowest instance that holds a referenced record, or Infinity if there is none. */
   firstInstance(): number;
-  /** The references to records in instances below `instance`. */
-  olderThan(instance: number): Iterable<MessageRef>;
+  /** The references to records in instances below `instance`. Those below `from` may be left out. */
+  olderThan(instance: number, from?: number): Iterable<MessageRef>;
   /** Points the reference with the position, id and checksum of `copy` to the location of `copy`, if it exists. */
   relocate(copy: RecordCopy): void;
 }
@@ -354,11 +354,12 @@ export class MessageTable implements Relocatable {
     return this.#chunks.reduce((lowest, chunk) => Math.min(lowest, chunk.first_instance), Number.POSITIVE_INFINITY);
   }
 
-  *olderThan(instance: number): Generator<MessageRef> {
+  *olderThan(instance: number, from = 0): Generator<MessageRef> {
     for (const chunk of this.#chunks) {
       if (chunk.first_instance >= instance) continue;
       for (let index = 0; index < chunk.count; index += 1) {
-        if (chunk.field(index, RefField.instance) < instance) yield chunk.at(index);
+        const own = chunk.field(index, RefField.instance);
+        if (own < instance && own >= from) yield chunk.at(index);
       }
     }
   }

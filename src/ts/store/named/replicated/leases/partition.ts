@@ -347,9 +347,10 @@ export class Partition implements MessageSource {
     this.control?.encode(writer);
   }
 
-  /** Throws LOG_CORRUPT. */
-  static decode(reader: SectionReader, has_lanes: boolean): Partition {
-    const partition = new Partition(reader.i32(), decode('PartitionConfig', reader.sized()), has_lanes);
+  /** `new_number` replaces the `queue_id` of a partition that has moved. Throws LOG_CORRUPT. */
+  static decode(reader: SectionReader, has_lanes: boolean, new_number?: number): Partition {
+    const queue_id = reader.i32();
+    const partition = new Partition(new_number ?? queue_id, decode('PartitionConfig', reader.sized()), has_lanes);
     partition.#last_position = reader.u64();
     partition.copied_through = reader.u64();
     partition.sent = reader.u64();

@@ -30,6 +30,8 @@ export class GroupPartitions implements Times, SendState {
   /** The feature level of the command that is being applied. No snapshot has it. */
   level = 0;
   readonly budget = new InstanceBudget();
+  /** Saved in a snapshot section of its own. */
+  readonly placements = new Placements();
   /** By `keyOf`. */
   readonly #partitions = new Map<string, Partition>();
   /** The partitions that copy the items of pubs. */
@@ -68,8 +70,15 @@ export class GroupPartitions implements Times, SendState {
     return this.#closed.has(queue_uid);
   }
 
-  /** Returns a partition. Throws QueueError if it has been deleted or has not been installed yet. */
+  /** The partitions that are neither frozen nor unconfirmed. */
+  serving(): Partition[] {
+    return [...this.values()].filter((partition) => !this.placements.isSuspended(partition));
+  }
+
+  /** Returns a partition for a request or a command. Throws QueueError unless it exists here and may serve. */
   get(queue_uid: number, queue_id: number): Partition {
+    const refusal = this.placements.refusalOf({ queue_uid, queue_id });
+    if (refusal !== null) throw refusal;
     const partition = this.find(queue_uid, queue_id);
     if (partition !== undefined) return partition;
     if (this.isClosed(queue_uid)) throw new QueueError('queue_not_found', 'the queue has been deleted');
@@ -90,6 +99,10 @@ export class GroupPartitions implements Times, SendState {
     const { queue } = config;
     if (queue === undefined || this.isClosed(queue.queue_uid)) return;
     this.checkCluster(queue.cluster_id);
+    const id = { queue_uid: queue.queue_uid, queue_id };
+    const refusal = this.placements.refusalOf(id);
+    // A restored catalog installs its queues before it confirms their partitions.
+    if (refusal !== null && !this.placements.find(id)?.is_unconfirmed) throw refusal;
     this.cluster_id = queue.cluster_id;
     const existing = this.find(queue.queue_uid, queue_id);
     if (existing !== undefined) {
@@ -99,7 +112,7 @@ export class GroupPartitions implements Times, SendState {
     const partition = new Partition(queue_id, config, this.has_lanes);
     if (queue.groups.every(({ starts_at_latest }) => starts_at_latest)) partition.copied_after = last_cursor;
     partition.copied_through = partition.copied_after;
-    this.#add(partition);
+    this.add(partition);
   }
 
   /** Converts all partitions to feature level 3. */
@@ -111,6 +124,7 @@ export class GroupPartitions implements Times, SendState {
   /** Deletes the partitions of a queue for good. */
   close(queue_uid: number): void {
     this.#closed.add(queue_uid);
+    this.placements.close(queue_uid);
     for (const [key, partition] of this.#partitions) {
       if (partition.queue.queue_uid !== queue_uid) continue;
       this.#partitions.delete(key);
@@ -140,7 +154,7 @@ export class GroupPartitions implements Times, SendState {
 
   /** The lowest instance that holds a record of a partition, or Infinity if there is none. */
   firstNeeded(): number {
-    let lowest = Number.POSITIVE_INFINITY;
+    let lowest = Math.min(...this.placements.arrivals().map(({ records }) => records.first_instance));
     for (const partition of this.values()) {
       for (const { refs } of partition.tables()) lowest = Math.min(lowest, refs.firstInstance());
     }
@@ -161,8 +175,9 @@ export class GroupPartitions implements Times, SendState {
   }
 
   /** Decodes the section, which may be absent. Throws LOG_CORRUPT. */
-  static decode(section: Uint8Array | undefined, has_lanes = false): GroupPartitions {
+  static decode(section: Uint8Array | undefined, has_lanes = false, placements?: Uint8Array): GroupPartitions {
     const state = new GroupPartitions();
+    state.placements.decode(placements);
     if (section === undefined) return state;
     state.has_lanes = has_lanes;
     const reader = new SectionReader(section, 'snapshot');
@@ -171,12 +186,18 @@ export class GroupPartitions implements Times, SendState {
     state.cluster_id = reader.u64();
     state.sequences = GroupSequences.decode(reader.sized());
     for (let left = reader.u32(); left > 0; left -= 1) state.#closed.add(reader.u32());
-    for (let left = reader.u32(); left > 0; left -= 1) state.#add(Partition.decode(reader, has_lanes));
+    for (let left = reader.u32(); left > 0; left -= 1) state.add(Partition.decode(reader, has_lanes));
     reader.end();
     return state;
   }
 
-  #add(partition: Partition): void {
+  /** Removes a partition that has moved away. Unlike after `close`, its queue may come back. */
+  remove(partition: Partition): void {
+    this.#partitions.delete(keyOf(partition.queue.queue_uid, partition.queue_id));
+    this.state_bytes -= partition.state_bytes;
+  }
+
+  add(partition: Partition): void {
     this.#partitions.set(keyOf(partition.queue.queue_uid, partition.queue_id), partition);
     if (partition.queue.pub_id !== 0) this.#of_pubs.add(partition);
     this.state_bytes += partition.state_bytes;

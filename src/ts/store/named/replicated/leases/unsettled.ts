@@ -148,6 +148,13 @@ export class Unsettled implements Relocatable {
     return members.sort((one, other) => one.lease - other.lease);
   }
 
+  /** Moves the end of every lease and backoff by the same time, which keeps their order. */
+  shiftDeadlines(by_ms: number): void {
+    for (const heap of [this.in_flight, this.backoff]) {
+      for (const { row, due_ms } of heap.values()) this.#rows.setFloat(row, RowField.due_ms, due_ms + by_ms);
+    }
+  }
+
   firstInstance(): number {
     let lowest = Number.POSITIVE_INFINITY;
     for (let row = this.#earliest; row !== 0; row = this.#rows.uint(row, RowField.later)) {

@@ -121,6 +121,12 @@ export class Scheduler {
     }
   }
 
+  /** Continues at `clock_ms` on a clock that is `by_ms` ahead of the one so far. */
+  shiftClock(by_ms: number, clock_ms: number): void {
+    this.#clock_ms = clock_ms;
+    for (const tenant of this.#tenants.values()) this.#change(tenant).paced_ms += by_ms;
+  }
+
   /** Whether more than `TENANT_HEAD_START` tenants are idle, and `advance` would forget some of them. */
   hasTooManyIdle(clock_ms: number): boolean {
     return this.#hasForgettable(clock_ms) && this.#idle.size > TENANT_HEAD_START;

@@ -1,0 +1,149 @@
+/** The commands that move partitions: `queue move`, `cluster stores drain`, `cluster rebalance` and `cluster moves`. */
+import { setTimeout as delay } from 'node:timers/promises';
+import type { Command } from 'commander';
+
+const PATH = '/v1/cluster/moves';
+const POLL_MS = 200;
+
+interface MoveOptions extends ClientOptions, ConfirmOptions {
+  readonly rate?: number;
+  readonly dryRun?: boolean;
+  readonly wait?: boolean;
+}
+
+/** Adds the commands. */
+export function register(program: Command): void {
+  const cluster = findCommand(program, 'cluster');
+  const move = addClientCommand(findCommand(program, 'queue'), 'move', {
+    summary: "Spread a queue's partitions over other stores while it runs.",
+    examples: ['phxqueue queue move orders --stores 2,3 --wait'],
+  })
+    .argument('<queue>', 'The queue.')
+    .requiredOption('--stores <ids>', 'The stores, separated by commas.', (text) =>
+      splitList(text).map(integerParser(1)),
+    )
+    .option('--accept-loss', 'Start the partitions empty whose data a restore has lost.');
+  addMoveOptions(move).action((queue: string, options: MoveOptions & { stores: number[]; acceptLoss?: boolean }) =>
+    withApi(options, (api) =>
+      start(api, queuePath(queue, 'move'), options, { stores: options.stores, accept_loss: options.acceptLoss }),
+    ),
+  );
+
+  const drain = addClientCommand(findCommand(cluster, 'stores'), 'drain', {
+    summary: 'Give a store the weight 0, and move its partitions to the other stores.',
+    examples: ['phxqueue cluster stores drain 2 --wait'],
+  }).argument('<id>', 'The store.', integerParser(1));
+  addMoveOptions(drain).action((id: number, options: MoveOptions) =>
+    withApi(options, async (api) => {
+      const store = `/v1/cluster/stores/${id}`;
+      if (!options.dryRun) {
+        // A drain that is refused must leave the weight alone.
+        await plan(api, `${store}/drain`, options);
+        await api.request('PATCH', store, { body: { weight: 0 } });
+      }
+      await start(api, `${store}/drain`, options);
+    }),
+  );
+
+  const rebalance = addClientCommand(cluster, 'rebalance', {
+    summary: 'Make the fewest moves after which the partitions match the weights of the stores.',
+    details: 'The command shows its plan first. It counts partitions, and leaves the stores with the weight 0 alone.',
+    examples: ['phxqueue cluster rebalance --dry-run', 'phxqueue cluster rebalance --wait'],
+  }).addOption(yesOption());
+  addMoveOptions(rebalance).action((options: MoveOptions) =>
+    withApi(options, async (api) => {
+      const path = '/v1/cluster/rebalance';
+      const planned = options.dryRun || options.json ? { moves: [] } : await plan(api, path, options);
+      if (planned.moves.length > 0) {
+        printMoves(planned);
+        await confirm(options, 'Start these moves?');
+        print();
+      }
+      await start(api, path, options);
+    }),
+  );
+
+  const moves = addCommand(cluster, 'moves', {
+    summary: 'List or cancel the moves of partitions.',
+    examples: ['phxqueue cluster moves', 'phxqueue cluster moves cancel 17'],
+  });
+  const list = addClientCommand(moves, 'list', {
+    summary: 'List the unfinished moves. This is the default.',
+    examples: ['phxqueue cluster moves list --json'],
+  }).action(async (options: ClientOptions) => {
+    const result = await withApi(options, (api) => api.request<MovesJson>('GET', PATH));
+    printResult(options, result, () => printMoves(result));
+  });
+  makeDefault(moves, list);
+  addClientCommand(moves, 'cancel', {
+    summary: 'Cancel a move that has not switched yet.',
+    examples: ['phxqueue cluster moves cancel 17', 'phxqueue cluster moves cancel 17 --force'],
+  })
+    .argument('<id>', 'The move.', integerParser(1))
+    .option('--force', 'End the move although one of its stores is lost. The surviving copy serves if it is complete.')
+    .action(async (id: number, options: ClientOptions & { force?: boolean }) => {
+      await withApi(options, (api) => api.request('DELETE', `${PATH}/${id}${options.force ? '?force=true' : ''}`));
+      printResult(options, { id, cancelled: true }, () => print(`Move ${id} is ending.`));
+    });
+}
+
+function addMoveOptions(command: Command): Command {
+  return command
+    .option('--rate <bytes>', 'The most bytes of a backlog to copy per second. (default: 16MiB)', parseBytes)
+    .option('--dry-run', 'Only plan and check the moves.')
+    .option('--wait', 'Show the progress until the moves have ended.');
+}
+
+function plan(api: Api, path: string, { rate }: MoveOptions): Promise<MovesJson> {
+  return api.request('POST', path, { body: { dry_run: true, bytes_per_s: rate } });
+}
+
+async function start(api: Api, path: string, options: MoveOptions, fields: object = {}): Promise<void> {
+  const body = { ...fields, dry_run: options.dryRun, bytes_per_s: options.rate };
+  const started = await api.request<MovesJson>('POST', path, { body });
+  printResult(options, started, () => printMoves(started));
+  if (!options.wait || options.dryRun) return;
+  const moves = started.moves.filter(({ phase }) => phase !== 'cancelling');
+  await untilEnded(api, moves);
+  for (const queue of new Set(moves.map((move) => move.queue))) {
+    const { placement } = await api.request<{ placement: number[] }>('GET', queuePath(queue));
+    const failed = moves.find((move) => move.queue === queue && placement[move.partition] !== move.to);
+    if (failed !== undefined)
+      throw new Error(`move ${failed.id} was cancelled, by an operator or as the log of store 1 explains`);
+  }
+  if (started.left_out) throw new Error('some partitions have not moved yet: run the command again');
+  if (!options.json && moves.length > 0) print('All partitions have moved.');
+}
+
+function untilEnded(api: Api, moves: readonly MoveJson[]): Promise<void> {
+  const ids = new Set(moves.map(({ id }) => id));
+  return withProgress(async (report) => {
+    for (let open = moves; open[0] !== undefined; ) {
+      const { queue, partition, phase, problem } = open[0];
+      const current = `${queue}/${partition} ${phase}, ${problem ?? copiedOf(open[0])}`;
+      report(printable(`${moves.length - open.length} of ${moves.length} moved; ${current}`));
+      await delay(POLL_MS);
+      open = (await api.request<MovesJson>('GET', PATH)).moves.filter(({ id }) => ids.has(id));
+    }
+  });
+}
+
+function printMoves({ moves, left_out }: MovesJson): void {
+  const rows = moves.map((move) => [
+    move.id || null,
+    move.queue,
+    move.partition,
+    move.from,
+    move.to,
+    move.phase,
+    copiedOf(move),
+  ]);
+  if (rows.length === 0) print('No moves.');
+  else printTable(['MOVE', 'QUEUE', 'PARTITION', 'FROM', 'TO', 'PHASE', 'COPIED'], rows);
+  for (const { id, problem } of moves) if (problem !== undefined) print(printable(`Move ${id} is held up: ${problem}`));
+  if (left_out) print(`${left_out} further moves are beyond the limit. Run the command again afterwards.`);
+}
+
+function copiedOf({ copied_bytes, total_bytes }: MoveJson): string {
+  return `${[copied_bytes, total_bytes].map((bytes) => (bytes / 2 ** 20).toFixed(1)).join(' of ')} MiB`;
+}

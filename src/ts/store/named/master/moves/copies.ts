@@ -1,0 +1,107 @@
+/** Reads and changes the copies of partitions: those of this store directly, and those of other stores by RPC. */
+
+/** Keeps a failed call short, because the work starts again anyway. */
+export const STEP_OPTIONS = { timeout_ms: 5_000 };
+/** The steps that another store may ask for. */
+const REMOTE_STEPS = ['thaw', 'drop', 'open', 'records', 'state', 'complete', 'activate', 'discard', 'suspend'];
+
+/** A copy of a partition in any store. */
+export type CopyAddress = PartitionAddress & Pick<QueueTarget, 'queue_uid' | 'cluster_id'>;
+
+/** Asks the master of a copy for its status, after it has applied the step, if one is given. */
+export function callCopy(connection: QueueConnection, copy: CopyAddress, command?: MoveStep): Promise<CopyStatus> {
+  return connection.callAddress('MoveStep', copy, { command }, STEP_OPTIONS);
+}
+
+/** Whether a store has been removed from the cluster. */
+export function isRemovedStore({ options }: QueueContext, store_id: number): boolean {
+  return options.view().removed_stores?.includes(store_id) === true;
+}
+
+/** Throws unless this replica may act on a copy. */
+export function checkCopy(context: QueueContext, target: QueueTarget): void {
+  const paxos_group = context.paxosGroupOf(target);
+  context.checkMaster(paxos_group);
+  checkControlLevel(context, paxos_group, 'moving a partition');
+  context.state(paxos_group).checkCluster(target.cluster_id);
+}
+
+/** Handles a MoveStep request. */
+export async function moveStep(
+  context: QueueContext,
+  target: QueueTarget,
+  { command, wants_room }: MoveStepRequest,
+): Promise<Init<CopyStatus>> {
+  const room = wants_room ? await roomOf(context, context.paxosGroupOf(target)) : undefined;
+  checkCopy(context, target);
+  if (command !== undefined) {
+    checkStep(target, command);
+    await context.apply(target, 'move', command);
+  }
+  return { room, ...statusOfCopy(context, target) };
+}
+
+/** Applies an install. A partition that has moved is never created by it, unless an operator has accepted the loss. */
+export async function installPlaced(
+  context: QueueContext,
+  target: QueueTarget,
+  { config, placement }: InstallRequest,
+): Promise<void> {
+  // The request has followed a redirect, so its placement says nothing about this copy.
+  if (placement !== undefined && !isSameAddress(placement, target)) context.partition(target);
+  else if (placement?.epoch && context.find(target) === undefined) {
+    const { epoch, starts_empty } = placement;
+    checkInteger('epoch', epoch, 1);
+    checkCopy(context, target);
+    await context.apply(target, 'move', { step: 'create', epoch, config: starts_empty ? config : undefined });
+    if (context.find(target) === undefined) return;
+  }
+  await context.apply(target, 'install', config);
+}
+
+/** The status of a copy in this store. */
+export function statusOfCopy(context: QueueContext, id: CopyId): Init<CopyStatus> {
+  const state = context.state(context.paxosGroupOf(id));
+  const [partition, placement, arrival] = [context.find(id), state.placements.find(id), state.placements.arrival(id)];
+  if (arrival !== undefined) {
+    const { count, record_bytes, last } = arrival.records;
+    const progress = {
+      records: count,
+      copied_bytes: record_bytes,
+      last_instance: last.instance,
+      last_offset: last.offset,
+    };
+    return { state: arrival.complete === null ? 'arriving' : 'complete', epoch: arrival.move.epoch, ...progress };
+  }
+  if (state.isClosed(id.queue_uid)) return { state: 'deleted' };
+  if (partition === undefined) return { state: placement?.moved_to === undefined ? 'absent' : 'moved' };
+  const [epoch, size] = [placement?.frozen_for ?? 0, sizeOfPartition(partition)];
+  if (placement?.is_unconfirmed) return { state: 'unconfirmed', epoch, size };
+  return { state: epoch === 0 ? 'serving' : 'frozen', epoch, size };
+}
+
+/** The placements that a Paxos group knows to have been completed: its own moved partitions, and its markers. */
+export function completedPlacements(state: GroupPartitions, store_id: number): CompletedPlacement[] {
+  return [...state.placements.values()].flatMap(({ queue_uid, queue_id, epoch, moved_to }) => {
+    const own = epoch === 0 ? undefined : state.find(queue_uid, queue_id);
+    const placement = moved_to ?? (own && placementAt({ store_id, queue_id }, own.index, epoch));
+    return placement === undefined ? [] : { queue_uid, placement };
+  });
+}
+
+function checkStep(
+  target: QueueTarget,
+  { step, epoch, move, moved_to, records, instances, offsets }: MoveCommand,
+): void {
+  checkArgument(REMOTE_STEPS.includes(step), 'the step is unknown');
+  for (const each of [epoch, moved_to?.epoch, move?.epoch, move?.id, move?.bytes_per_s])
+    checkInteger('each number of a move', each ?? 0, 0);
+  if (step === 'open') {
+    const is_for_target = move?.queue_uid === target.queue_uid && move.to_number === target.queue_id;
+    checkArgument(is_for_target && target.queue_id >= FIRST_PARTITION_NUMBER, 'the move must match the target');
+  }
+  if (step !== 'records') return;
+  const has_places = instances.length === records.length && offsets.length === records.length;
+  checkArgument(records.length > 0 && has_places, 'the step needs records, and a place for each');
+  for (const instance of instances) checkInteger('each instance', instance, 1);
+}

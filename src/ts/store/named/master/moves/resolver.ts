@@ -1,0 +1,85 @@
+/** Settles the copies that no move is driving: those that a restore, a forced end or a late request has left behind. */
+import { hasControlLevel } from '../../../../store_client/queues/control_level.js';
+
+/** Asks the catalog about each copy that does not serve, in the Paxos groups that this replica leads. */
+export class CopyResolver {
+  readonly #context: QueueContext;
+  readonly #connection: QueueConnection;
+  readonly #tasks: BackgroundTasks;
+
+  constructor(context: QueueContext, connection: QueueConnection) {
+    this.#context = context;
+    this.#connection = connection;
+    this.#tasks = new BackgroundTasks(context, 'cannot confirm a partition with the catalog; will retry');
+  }
+
+  sweep(paxos_group: number): void {
+    const { placements } = this.#context.state(paxos_group);
+    const suspended = [...placements.values()].filter((each) => each.frozen_for !== 0 || each.is_unconfirmed);
+    const work = [
+      ...placements.arrivals().map(
+        ({ id, move }) =>
+          () =>
+            this.#resolveArrival(id, move),
+      ),
+      ...suspended.map((placement) => () => this.#resolveSuspended({ ...placement })),
+    ];
+    if (work.length === 0) return;
+    this.#tasks.start(paxos_group, async () => {
+      const failures: unknown[] = [];
+      // One copy that waits for a store must not keep the others from serving.
+      for (const resolve of work)
+        if (this.#context.leads(paxos_group)) await resolve().catch((error: unknown) => failures.push(error));
+      if (failures.length > 0) throw failures.find((error) => !(error instanceof PhxError)) ?? failures[0];
+    });
+  }
+
+  async #resolveArrival(id: CopyId, { queue, index, epoch }: Move): Promise<void> {
+    const { placement, is_moving } = await this.#locate(id, { queue, index });
+    if (is_moving) return;
+    if (placement?.epoch === epoch) await this.#apply(id, { step: 'activate', epoch });
+    await this.#apply(id, { step: 'discard', epoch });
+  }
+
+  /** `own` was read before the question, so the answer covers the move for which it is frozen. */
+  async #resolveSuspended(own: LocalPlacement): Promise<void> {
+    const partition = this.#context.find(own);
+    if (partition === undefined) return;
+    const [{ name: queue, queue_uid, cluster_id }, { index }] = [partition.queue, partition];
+    const catalog = await this.#connection.findCatalog(STEP_OPTIONS);
+    // A catalog below that level has never moved a partition, and may not know the method.
+    if (own.frozen_for === 0 && !(await hasControlLevel(this.#connection, [catalog], STEP_OPTIONS))) {
+      return this.#apply(own, { step: 'confirm' });
+    }
+    const { placement, is_moving } = await this.#locate(own, { queue, index });
+    if (is_moving) return;
+    if (placement === undefined) {
+      // The reconciler lists a restored queue again.
+      if (!own.is_unconfirmed) await this.#context.apply(own, 'close', true);
+      return;
+    }
+    const here = { store_id: this.#context.options.view().store_id ?? 0, queue_id: own.queue_id };
+    if (isSameAddress(placement, here)) {
+      await this.#apply(own, { step: 'confirm', epoch: placement.epoch });
+      if (own.frozen_for !== 0) await this.#apply(own, { step: 'thaw', epoch: own.frozen_for });
+      return;
+    }
+    const is_removed = isRemovedStore(this.#context, placement.store_id);
+    const state = is_removed
+      ? 'absent'
+      : (await callCopy(this.#connection, { ...placement, queue_uid, cluster_id })).state;
+    if (state === 'serving') await this.#apply(own, { step: 'drop', moved_to: placement });
+    if (state !== 'absent' || placement.starts_empty) return;
+    await this.#locate(own, { queue, index, survivor: placementAt(here, index, placement.epoch) });
+    const fields = { queue, partition: index, lost_store: placement.store_id };
+    this.#context.options.logger.warn(fields, 'the newest copy of a partition is lost: offering an older one');
+  }
+
+  #locate({ queue_uid }: CopyId, request: ArgumentsOf<'LocatePartition'>): Promise<LocateResponse> {
+    return this.#connection.callCatalog('LocatePartition', request, STEP_OPTIONS, { queue_uid });
+  }
+
+  async #apply(id: CopyId, step: MoveStep): Promise<void> {
+    await this.#context.apply(id, 'move', step);
+  }
+}

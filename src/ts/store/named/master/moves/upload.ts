@@ -1,0 +1,228 @@
+/** The work of a move on the master of its source: it sends the records, freezes the partition, and sends the state. */
+
+/** The limits of one command. It always has space for one record. */
+const COMMAND_BYTES_MAX = 1024 * 1024;
+const COMMAND_RECORDS_MAX = 4_096;
+/** One search of the partition collects at most this many records, unless a single Paxos instance has more. */
+const SEARCH_RECORDS_MAX = 32_768;
+/** The source freezes once no more than this many commands are left, or after it has tried this often to get there. */
+const FROZEN_COMMANDS_MAX = 2;
+const CATCH_UP_ROUNDS_MAX = 20;
+/** How long one request of the catalog's master keeps the upload running. */
+const TURN_MS = 500;
+
+/** One attempt to copy a partition. After a failure, a new one continues from the target's replicated progress. */
+export class Upload {
+  readonly move: Move;
+  readonly #context: QueueContext;
+  readonly #connection: QueueConnection;
+  readonly #reader: RecordReader;
+  readonly #source: QueueTarget;
+  readonly #paxos_group: number;
+  readonly #command_bytes: number;
+  /** The throttle spares the records after this instance, or a busy partition would never finish its move. */
+  readonly #backlog_through: number;
+  readonly #steps = this.#run();
+  /** The target's last reply. */
+  #status: CopyStatus = decode('CopyStatus', new Uint8Array(0));
+  #may_freeze = false;
+  #paused_until_ms = 0;
+  /** The number of instances that the next search covers. */
+  #span: number;
+  #turn: Promise<CopyStatus> | null = null;
+
+  constructor(
+    context: QueueContext,
+    connection: QueueConnection,
+    reader: RecordReader,
+    source: QueueTarget,
+    move: Move,
+  ) {
+    this.move = move;
+    this.#context = context;
+    this.#connection = connection;
+    this.#reader = reader;
+    this.#source = source;
+    this.#paxos_group = context.paxosGroupOf(source);
+    this.#command_bytes = context.options.move_command_bytes ?? COMMAND_BYTES_MAX;
+    this.#backlog_through = context.options.log.appliedThrough(this.#paxos_group);
+    this.#span = this.#backlog_through;
+  }
+
+  /** Works for a while, and resolves to the status of the target. A repeated request joins the turn in progress. */
+  advance(may_freeze: boolean): Promise<CopyStatus> {
+    this.#may_freeze = may_freeze;
+    this.#turn ??= this.#takeTurn().finally(() => {
+      this.#turn = null;
+    });
+    return this.#turn;
+  }
+
+  async #takeTurn(): Promise<CopyStatus> {
+    const { environment } = this.#context.options;
+    const until_ms = environment.monotonic_ms() + TURN_MS;
+    for (let now_ms = environment.monotonic_ms(); now_ms < until_ms; now_ms = environment.monotonic_ms()) {
+      if (now_ms < this.#paused_until_ms)
+        await sleep(environment, Math.ceil(Math.min(this.#paused_until_ms, until_ms) - now_ms));
+      else if ((await this.#steps.next()).done) break;
+    }
+    return this.#status;
+  }
+
+  /** Yields after each command. */
+  async *#run(): AsyncGenerator<void> {
+    const { move } = this;
+    await this.#call({ step: 'open', move });
+    if (this.#status.state === 'complete') return;
+    for (let rounds = 0; this.#freeze() === undefined; ) {
+      const { records, is_all } = this.#search();
+      const bytes = records.reduce((sum, { length }) => sum + length, 0);
+      yield* this.#sendRecords(records, true);
+      if (!is_all) continue;
+      rounds += 1;
+      if (bytes > FROZEN_COMMANDS_MAX * this.#command_bytes && rounds < CATCH_UP_ROUNDS_MAX) continue;
+      if (this.#may_freeze) await this.#context.apply(this.#source, 'move', { step: 'freeze', epoch: move.epoch });
+      else yield this.#pause(TURN_MS);
+    }
+    for (let is_done = false; !is_done; ) {
+      const { records, is_all } = this.#search();
+      yield* this.#sendRecords(records, false);
+      is_done = is_all;
+    }
+    let [offset, checksum] = [0, 0];
+for (const state of inPieces(this.#encodeState(), this.#command_bytes)) {
+checksum = stateChecksum(checksum, state);
+      yield await this.#call({ step: 'state', offset, state, checksum });
+      offset += state.length;
+    }
+    await this.#call({ step: 'complete', offset, checksum });
+  }
+
+  /**
+   * Finds the next records in the order of the log. A command only adds references to its own instance, or copies
+   * existing ones, so a search never has to look at an instance again.
+   */
+  #search(): { records: RecordLocation[]; is_all: boolean } {
+    const partition = this.#partition();
+    const last = { instance: this.#status.last_instance, offset: this.#status.last_offset };
+    const applied = this.#context.options.log.appliedThrough(this.#paxos_group);
+    for (let from = last.instance; ; ) {
+      const is_all = from + this.#span > applied;
+      const end = is_all ? Number.POSITIVE_INFINITY : from + this.#span;
+      const records = recordsIn(
+        partition,
+        last,
+        from,
+        end,
+        this.#span > 1 ? SEARCH_RECORDS_MAX : Number.POSITIVE_INFINITY,
+      );
+      if (records === null) this.#span = Math.ceil(Math.min(this.#span, applied + 1 - from) / 4) || 1;
+      else {
+        if (!is_all && records.length < SEARCH_RECORDS_MAX / 4) this.#span *= 2;
+        if (is_all || records.length > 0) return { records, is_all };
+        from = end;
+      }
+    }
+  }
+
+  async *#sendRecords(locations: readonly RecordLocation[], is_throttled: boolean): AsyncGenerator<void> {
+    const { bytes_per_s } = this.move;
+    const isBacklog = ({ instance }: LogPlace): boolean => is_throttled && instance <= this.#backlog_through;
+    for (let start = 0; start < locations.length; ) {
+      const batch: RecordLocation[] = [];
+      let [bytes, backlog_bytes] = [0, 0];
+      for (const location of locations.slice(start, start + COMMAND_RECORDS_MAX)) {
+        bytes += location.length;
+        if (batch.length > 0 && (bytes > this.#command_bytes || backlog_bytes >= bytes_per_s)) break;
+        if (isBacklog(location)) backlog_bytes += location.length;
+        batch.push(location);
+      }
+      start += batch.length;
+      this.#pause((1_000 * backlog_bytes) / bytes_per_s);
+      const records = await this.#reader.read(this.#source.queue_id, batch);
+      const [instances, offsets] = [batch.map(({ instance }) => instance), batch.map(({ offset }) => offset)];
+      const offset = this.#status.records;
+      await this.#call({ step: 'records', offset, records, instances, offsets });
+      // An earlier master may have added records too. The rest of this search would then be out of date.
+      if (this.#status.records !== offset + batch.length) throw outOfStep();
+      yield;
+    }
+  }
+
+  #encodeState(): Uint8Array[] {
+    const [partition, freeze] = [this.#partition(), this.#freeze()];
+    if (freeze === undefined) throw outOfStep();
+    const { partitions, changes, counter_floor } = this.#context.options.machine.features(this.#paxos_group);
+    const { queue_uid, queue_id } = this.#source;
+    const state = {
+      clock_ms: freeze.frozen_at_ms,
+      wall_ms: partitions.wall_ms,
+      floor: counter_floor.floor,
+      sequences: partitions.sequences.select(queue_id, queue_uid),
+      // The record of a refusal does not name its queue.
+      changes: changes.select((record) => record.reason !== '' || notesOf(record).queue_uid === queue_uid),
+      partition,
+    };
+    const writer = new SectionWriter(0);
+    encodeMovedState(state, writer);
+    return writer.parts();
+  }
+
+  /** The placement of the partition, if it is frozen for this attempt. */
+  #freeze(): LocalPlacement | undefined {
+    const placement = this.#context.state(this.#paxos_group).placements.find(this.#source);
+    return placement?.frozen_for === this.move.epoch && !placement.is_unconfirmed ? placement : undefined;
+  }
+
+  #partition(): Partition {
+    this.#context.checkMaster(this.#paxos_group);
+    return (this.#freeze() && this.#context.find(this.#source)) ?? this.#context.partition(this.#source);
+  }
+
+  #pause(duration_ms: number): void {
+    this.#paused_until_ms = this.#context.options.environment.monotonic_ms() + duration_ms;
+  }
+
+  async #call(step: MoveStep): Promise<void> {
+    const { epoch } = this.move;
+    this.#status = await callCopy(
+      this.#connection,
+      { ...this.#source, ...destinationOf(this.move) },
+      { epoch, ...step },
+    );
+    if (this.#status.epoch !== epoch) throw outOfStep();
+  }
+}
+
+/** The distinct records after `last` in the instances from `from` to below `end`, in order. Null if there are too many. */
+function recordsIn(
+  partition: Partition,
+  last: LogPlace,
+  from: number,
+  end: number,
+  count_max: number,
+): RecordLocation[] | null {
+  const found: RecordLocation[] = [];
+  for (const { refs } of partition.tables()) {
+    for (const ref of refs.olderThan(end, from)) {
+      if (comparePlaces(ref, last) > 0 && found.push(ref) > count_max) return null;
+    }
+  }
+  return found.sort(comparePlaces).filter((each, index) => comparePlaces(each, found[index - 1] ?? last) > 0);
+}
+
+function* inPieces(parts: readonly Uint8Array[], piece_bytes: number): Generator<Uint8Array> {
+  let [piece, filled] = [new Uint8Array(piece_bytes), 0];
+  for (const part of parts) {
+    for (let at = 0; at < part.length; ) {
+      const slice = part.subarray(at, at + piece_bytes - filled);
+      piece.set(slice, filled);
+      at += slice.length;
+      filled += slice.length;
+      if (filled < piece_bytes) continue;
+      yield piece;
+      [piece, filled] = [new Uint8Array(piece_bytes), 0];
+    }
+  }
+  if (filled > 0) yield piece.subarray(0, filled);
+}

@@ -1,0 +1,121 @@
+/**
+ * This folder holds the replicated state of moves in their sources and targets (docs/internals/moves.md). This file
+ * applies the steps. Each names an epoch, so that a late or repeated step cannot affect a later attempt.
+ */
+
+/** A copy that replaces a lost newer one skips this many ids and lease numbers, which the lost one may have issued. */
+const COUNTER_GAP = 2 ** 32;
+
+/** What a step applies to. */
+interface Subject {
+  readonly id: CopyId;
+  readonly features: FeatureStates;
+  readonly state: GroupPartitions;
+  readonly placements: Placements;
+  readonly partition: Partition | undefined;
+  readonly now: CommandContext;
+}
+
+type Step = (command: MoveCommand, subject: Subject) => void;
+
+const SOURCE_STEPS = {
+  /** From here on, the partition refuses every other command. */
+  freeze({ epoch }, { id, state, placements, now }) {
+    if (placements.find(id)?.frozen_for === epoch) return;
+    state.get(id.queue_uid, id.queue_id);
+    const placement = placements.ensure(id);
+    if (epoch <= placement.abandoned_epoch) throw outOfStep();
+    placement.frozen_for = epoch;
+    placement.frozen_at_ms = now.clock_ms;
+  },
+  /** The catalog has given up the moves up to this epoch. */
+  thaw({ epoch }, { id, placements, partition, now }) {
+    if (partition === undefined) return;
+    const placement = placements.ensure(id);
+    placement.abandoned_epoch = Math.max(placement.abandoned_epoch, epoch);
+    if (placement.frozen_for === 0 || placement.frozen_for > epoch) return;
+    placement.frozen_for = 0;
+    resumeClock(partition, placement.frozen_at_ms, now.clock_ms);
+  },
+  /** Replaces the partition by a marker, because a newer copy serves. */
+  drop({ moved_to }, { id, state, placements, partition }) {
+    if (partition === undefined || moved_to === undefined) return;
+    if (!placements.isSuspended(partition) || moved_to.epoch <= placements.ensure(id).epoch) throw outOfStep();
+    Object.assign(placements.ensure(id), { moved_to, frozen_for: 0, is_unconfirmed: false });
+    state.remove(partition);
+  },
+} satisfies Record<string, Step>;
+
+const TARGET_STEPS = {
+  open({ move }, { id, state, placements, partition }) {
+    const arrival = placements.arrival(id);
+    const is_free = partition === undefined && placements.find(id) === undefined && !state.isClosed(id.queue_uid);
+    checkArgument(move !== undefined && is_free, 'the target has used this partition number before');
+    if (arrival === undefined || move.id > arrival.move.id) placements.addArrival(new Arrival(move));
+    else if (move.epoch > arrival.move.epoch) arrival.restart(move);
+    else if (move.epoch < arrival.move.epoch) throw outOfStep();
+  },
+  records: (command, subject) => arrivalOf(command, subject).addRecords(command, subject.now),
+  state: (command, subject) => arrivalOf(command, subject).addState(command),
+  complete: (command, subject) => arrivalOf(command, subject).finish(command),
+  /** The catalog has switched to this copy. */
+  activate({ epoch }, { id, features, placements }) {
+    const arrival = placements.arrival(id);
+    if (arrival?.move.epoch !== epoch || arrival.complete === null) return;
+    placements.removeArrival(id);
+    placements.ensure(id).epoch = epoch;
+    adoptMovedState(features, arrival.complete);
+  },
+  discard({ epoch }, { id, placements }) {
+    if ((placements.arrival(id)?.move.epoch ?? 0) <= epoch) placements.removeArrival(id);
+  },
+} satisfies Record<string, Step>;
+
+const RESTORE_STEPS = {
+  /** Stops a copy that the catalog does not list. */
+  suspend(_, { id, placements, partition }) {
+    if (partition !== undefined) placements.ensure(id).is_unconfirmed = true;
+  },
+  /** The catalog lists this copy with this epoch. */
+  confirm({ epoch }, { id, state, placements, partition }) {
+    if (partition === undefined) return;
+    const placement = placements.ensure(id);
+    placement.is_unconfirmed = false;
+    if (epoch <= placement.epoch) return;
+    placement.epoch = epoch;
+    state.change(partition, () => skipCounters(partition, (counter) => counter + COUNTER_GAP));
+  },
+  /** The catalog lists a moved partition here. Only with `config` may it start empty. */
+  create({ epoch, config }, { id, state, placements, partition }) {
+    if (partition !== undefined || state.isClosed(id.queue_uid)) return;
+    if (placements.arrival(id) ?? placements.find(id)?.moved_to) throw placements.refusalOf(id);
+    if (config?.queue !== undefined) state.checkCluster(config.queue.cluster_id);
+    Object.assign(placements.ensure(id), { epoch, is_missing: config === undefined });
+    if (config !== undefined) state.install(id.queue_id, config, 0);
+  },
+} satisfies Record<string, Step>;
+
+const STEPS = { ...SOURCE_STEPS, ...TARGET_STEPS, ...RESTORE_STEPS };
+const STEP_BY_NAME: ReadonlyMap<string, Step> = new Map(Object.entries(STEPS));
+
+/** The fields of a `MoveCommand`, with the name of a known step. */
+export type MoveStep = Init<MoveCommand> & { readonly step: keyof typeof STEPS };
+
+/** Applies a step. Throws QueueError if the state refuses it. */
+export function applyMoveStep(features: FeatureStates, id: CopyId, command: MoveCommand, now: CommandContext): void {
+  const [step, state] = [STEP_BY_NAME.get(command.step), features.partitions];
+  assert(step !== undefined, 'the step of a move is known');
+  const partition = state.find(id.queue_uid, id.queue_id);
+  step(command, { id, features, state, placements: state.placements, partition, now });
+}
+
+/** Whether a step lets a partition take sends again. A restore that keeps later sends must apply it too. */
+export function resumesService(command: MoveCommand | undefined): boolean {
+  return command !== undefined && ['thaw', 'confirm', 'create'].includes(command.step);
+}
+
+function arrivalOf({ epoch }: MoveCommand, { id, placements }: Subject): Arrival {
+  const arrival = placements.arrival(id);
+  if (arrival?.move.epoch !== epoch) throw outOfStep();
+  return arrival;
+}
