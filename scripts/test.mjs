@@ -34,6 +34,7 @@ const PARTS = {
   'sim-queues': /^sim_queues\/(?!mutants)/,
   mutants: /^sim(_core)?\//,
   'mutants-queues': /^sim_queues\//,
+  'sim-moves': /^sim_moves\//,
   cluster: /^cluster\//,
   serve: /^(serve|backup|restore|security|tls|deploy)\//,
   compat: /^compat\//,

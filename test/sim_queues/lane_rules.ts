@@ -47,7 +47,7 @@ export class LaneRules {
       if (granted.length === 0) continue;
       const name = `${partition.queue.name}/${group.entry.name}`;
       for (const { lease, lane } of granted) {
-        const key = `${name} ${partition.queue.queue_uid} ${partition.index} ${group.entry.group_id} ${tenantOf(lane)}`;
+        const key = `${name} ${partition.queue.queue_uid} ${partition.queue_id} ${group.entry.group_id} ${tenantOf(lane)}`;
         const leases = this.#leases.get(key) ?? new Map<number, Paced>();
         const rate_per_s = tenantOf(lane) === 0 ? 0 : group.settings.tenant_rate_per_s;
         this.#leases.set(key, leases.set(lease, { clock_ms, rate_per_s }));

@@ -52,9 +52,11 @@ export class ReplicaCheck {
     for (const replica of this.#replicas()) {
       for (const group of groups) this.#compare(replica, group);
       const partitions = groups.flatMap((group) => [...replica.store.features(group).partitions.values()]);
-      const found = partitions.map(({ queue, queue_id }) => `${queue.name} v${queue.version} #${queue_id}`);
+      // A move raises the version of an entry without installing it.
+      const field = replica.store.features(CATALOG_GROUP).catalog.moves.switch_count > 0 ? 'updated_at_ms' : 'version';
+      const found = partitions.map(({ queue, queue_id }) => `${queue.name} v${queue[field]} #${queue_id}`);
       const entries = replica.store.features(CATALOG_GROUP).catalog.entries();
-      const listed = entries.flatMap(({ name, version, partitions: addresses }) =>
+      const listed = entries.flatMap(({ name, [field]: version, partitions: addresses }) =>
         addresses.map(({ queue_id }) => `${name} v${version} #${queue_id}`),
       );
       if (found.sort().join() !== listed.sort().join()) {

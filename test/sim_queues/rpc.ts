@@ -70,7 +70,7 @@ class Call implements RpcCaller {
 
 /** Carries the calls of clients and replicas. A call between two replicas also obeys the partitions of the nemesis. */
 export class SimRpc {
-  /** One store, whose replica N listens on port N. */
+  /** One replica set, whose replica N listens on port N. Further stores are other names for it. */
   readonly topology: Topology;
   readonly #world: World;
   readonly #nemesis: Nemesis;
@@ -79,14 +79,21 @@ export class SimRpc {
   /** The calls that a server is working on. */
   readonly #serving = new Map<Call, Listener>();
 
-  constructor(world: World, nemesis: Nemesis) {
+  constructor(world: World, nemesis: Nemesis, store_ids: readonly number[]) {
     const { random, machines } = world;
     const rate = (high: number): number => (random.chance(0.6) ? random.between(0, high) : 0);
     this.#world = world;
     this.#nemesis = nemesis;
     this.#faults = { loss: rate(0.06), duplicate: rate(0.1), delay: rate(0.05), delay_mean_ms: random.pick([30, 400]) };
-    const addrs = machines.map(({ id }) => ({ ip: 'store', port: id, paxos_port: 1 }));
-    this.topology = { topic_id: 1, stores: [{ store_id: 1, addrs, scale: 100 }] };
+    const stores = store_ids.map((store_id) => {
+      const addrs = machines.map(({ id }) => ({
+        ip: store_id === 1 ? 'store' : `store${store_id}`,
+        port: id,
+        paxos_port: 1,
+      }));
+      return { store_id, addrs, scale: store_id === 1 ? 100 : 0 };
+    });
+    this.topology = { topic_id: 1, stores, catalog_store: stores.length > 1 ? 1 : undefined };
   }
 
   listen(listener: Listener): void {

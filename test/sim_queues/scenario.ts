@@ -10,7 +10,7 @@ import { Violation } from '../sim/checker.js';
 import { WALL_START_MS } from '../sim/faults.js';
 import type { Nemesis } from '../sim/nemesis.js';
 import type { Replica } from '../sim/replica.js';
-import type { Application, Counts, Scenario, Service } from '../sim/scenario.js';
+import type { Application, Counts, Scenario } from '../sim/scenario.js';
 import type { World } from '../sim/world.js';
 import { administer, createQueues } from './administrator.js';
 import { brokenRules } from './checker.js';
@@ -49,7 +49,8 @@ const STREAM_WORKERS = 2;
 /** Probability that the faults also strike the bootstrap and the creation of the queues, which often leaves no load. */
 const EARLY_FAULTS_CHANCE = 0.1;
 
-class QueueApplication implements Application {
+/** The clients, servers and rules of one run. */
+export class QueueApplication implements Application {
   readonly #world: World;
   readonly #rpc: SimRpc;
   readonly #history: History;
@@ -65,9 +66,9 @@ class QueueApplication implements Application {
   readonly #drain = new Drain();
   #is_prepared: boolean;
 
-  constructor(world: World, nemesis: Nemesis) {
+  constructor(world: World, nemesis: Nemesis, store_ids: readonly number[] = [1]) {
     this.#world = world;
-    this.#rpc = new SimRpc(world, nemesis);
+    this.#rpc = new SimRpc(world, nemesis, store_ids);
     this.#history = new History(world, drawQueues(world.random));
     this.#clients = new Clients(world, this.#rpc, this.#history);
     this.#settings = drawServerSettings(world.random);
@@ -79,6 +80,10 @@ class QueueApplication implements Application {
     this.#workflows = new SimulatedWorkflows(this.#history);
     this.#statuses = new Statuses(this.#history);
     this.#is_prepared = world.random.chance(EARLY_FAULTS_CHANCE);
+  }
+
+  protected get clients(): Clients {
+    return this.#clients;
   }
 
   start(): void {
@@ -104,7 +109,7 @@ class QueueApplication implements Application {
     return this.#is_prepared;
   }
 
-  serve(replica: Replica, node: PaxosNode, environment: Environment): Service {
+  serve(replica: Replica, node: PaxosNode, environment: Environment): Server {
     const server = new Server(this.#world, this.#rpc, this.#settings, { replica, node, environment });
     const { store } = replica;
     const listener = store.partition_listener;

@@ -73,6 +73,7 @@ export class Server implements Service, Listener {
       gate: new ProposeGate({ groups: node.groups, now_ms: () => environment.monotonic_ms() }),
       wait_limits: settings.wait_limits,
       garbage_bytes_min: settings.garbage_bytes_min,
+      move_command_bytes: 4_096,
       hasSpace: (group) =>
         node.router.hasSpace(group) || (replica.log?.low_on_space !== true && !replica.isMaster(group)),
       // The replicas have different limits, so their snapshots would differ if applying a command read them.
@@ -97,6 +98,10 @@ export class Server implements Service, Listener {
     service.serve(this.#queues);
     this.methods = checkRepeatedChanges(world, service.methods);
     rpc.listen(this);
+  }
+
+  get queues(): NamedQueues {
+    return this.#queues;
   }
 
   get alive(): boolean {

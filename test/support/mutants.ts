@@ -18,7 +18,7 @@ export interface Change {
 }
 
 /** The simulators, by their folder in test/. */
-export type SimulatorName = 'sim' | 'sim_core' | 'sim_queues';
+export type SimulatorName = 'sim' | 'sim_core' | 'sim_queues' | 'sim_moves';
 
 /** A deliberate bug. */
 export interface Mutant {

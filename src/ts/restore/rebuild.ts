@@ -4,6 +4,7 @@ import { LockStateMachine } from '../lock/state_machine.js';
 import type { NewCheckpoint } from '../paxos/checkpoint/store.js';
 import { commandsIn } from '../paxos/driver/recovery.js';
 import { encodeLevelRecord, FEATURE_LEVEL_MAX, LeveledStateMachine } from '../paxos/features/levels.js';
+import { replicaSetOf } from '../protocol/cluster_map.js';
 import { AfterGapMachine } from '../store/backup/after_gap.js';
 import { StoreRenewal } from '../store/backup/renewal.js';
 import { TwoCutMachine } from '../store/backup/two_cuts.js';

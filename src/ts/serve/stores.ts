@@ -3,6 +3,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { isDeepStrictEqual } from 'node:util';
 import { PhxError } from '../errors.js';
 import type { ChangeRefusal } from '../protocol/member_list.js';
+import type { QueueEntry } from '../protocol/messages.js';
 import { EntryState } from '../protocol/queues/methods.js';
 import type { CurrentStores, StoresReply, StoresRequest } from '../protocol/store_list.js';
 import type { Running } from '../replica/replica_server.js';

@@ -56,9 +56,13 @@ export const CLUSTER_CASES: Readonly<Record<string, ClusterCase>> = {
   addStore: { request: ADD_STORE, reversal: [`DELETE ${STORES}/2`], refusal: 'not_found' },
   removeStore: { before: ADD_STORE, request: [`DELETE ${STORES}/3`], reversal: ADD_STORE },
   updateStore: { request: [`PATCH ${STORES}/1`, { weight: 7 }], reversal: [`PATCH ${STORES}/1`, { weight: 8 }] },
+  rebalance: { request: ['POST /v1/cluster/rebalance', {}] },
   upgradeCluster: { request: ['POST /v1/cluster/upgrade', {}] },
   createBackup: { request: ['POST /v1/backup', {}] },
 };
+
+/** These routes need two running stores, so test/store/named/moves repeats their calls. */
+export const MOVE_CASES = ['moveQueue', 'drainStore', 'cancelMove'];
 
 const SCHEDULE = { every_ms: 24 * HOUR_MS, message: { body: 'run' } };
 const GRANTS = [{ right: 'send', queues: '*' }];

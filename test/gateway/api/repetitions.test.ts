@@ -11,7 +11,7 @@ import { startCluster } from '../../serve/fixture.js';
 import { until } from '../../support/waiting.js';
 import { ADMIN, addKeyedGateway, KEYS_ON, type KeyedApi, type Reply, send, startStore } from '../auth/fixture.js';
 import { HOUR_MS } from '../fixture.js';
-import { CASES, type Case, CLUSTER_CASES, type Request, type Subject } from './repetition_cases.js';
+import { CASES, type Case, CLUSTER_CASES, MOVE_CASES, type Request, type Subject } from './repetition_cases.js';
 
 /** The refusals that may answer a repetition once its queue has been replaced. */
 const NEW_QUEUE_REFUSALS = ['queue_in_use', 'group_not_found', 'message_not_found', 'lease_lost', 'invalid_receipt'];
@@ -161,7 +161,11 @@ test('every changing request, when it is repeated, changes nothing and gets its 
   const operations = Object.values(paths).flatMap((methods) => Object.entries(methods));
   const changing = operations.flatMap(([method, { operationId }]) => (method === 'get' ? [] : [operationId]));
   const tested = new Set(Object.keys(CASES).map((title) => title.split(' ')[0]));
-  t.deepEqual([...tested, ...Object.keys(CLUSTER_CASES)].sort(), changing.sort(), 'each route has a case');
+  t.deepEqual(
+    [...tested, ...Object.keys(CLUSTER_CASES), ...MOVE_CASES].sort(),
+    changing.sort(),
+    'each route has a case',
+  );
 
   const trials = Object.entries(CASES).map(([title, example]) => new Trial(t, api, push_url, title, example));
   const inEach = (run: (trial: Trial) => Promise<void>): Promise<unknown> => {

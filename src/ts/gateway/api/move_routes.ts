@@ -1,4 +1,11 @@
 /** The routes that move partitions between the stores of a cluster that `phxqueue serve` runs. */
+
+import type { MovesResponse } from '../../protocol/messages.js';
+import { checkInteger, QueueError } from '../../protocol/queues/errors.js';
+import type { ArgumentsOf } from '../../protocol/queues/methods.js';
+import { MOVE_BYTES_PER_S, MOVE_PHASES } from '../../protocol/queues/placement.js';
+import { STORES_MAX } from '../../protocol/store_list.js';
+import { QueueParams } from './fields.js';
 import { type Call, type Route, route } from './route.js';
 import { type Static, Type } from './schema.js';
 

@@ -3,6 +3,7 @@ import { isDeepStrictEqual } from 'node:util';
 import type { QueueEntry } from '../../protocol/messages.js';
 import { hasReason } from '../../protocol/queues/errors.js';
 import { BATCH_MESSAGES_MAX, GROUPS_MAX, PARTITIONS_MAX } from '../../protocol/queues/limits.js';
+import { placedOutside } from '../../protocol/queues/placement.js';
 import { settingsOf } from '../../protocol/queues/settings.js';
 import type { NewQueueSettings } from '../../store_client/queues/catalog_client.js';
 import type { QueueClient } from '../../store_client/queues/queue_client.js';

@@ -4,6 +4,7 @@ import { GROUP_ROUTES } from './group_routes.js';
 import { LEASE_ROUTES } from './lease_routes.js';
 import { MEMBER_ROUTES } from './member_routes.js';
 import { MESSAGE_ROUTES } from './message_routes.js';
+import { MOVE_ROUTES } from './move_routes.js';
 import { QUEUE_ROUTES } from './queue_routes.js';
 import type { Route } from './route.js';
 import { SCHEDULE_PREVIEW_ROUTE } from './schedule_preview_route.js';

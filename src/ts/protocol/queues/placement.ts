@@ -1,4 +1,6 @@
 /** Placements: the address of a partition together with its epoch, which is 0 until the partition first moves. */
+import type { Move, PartitionAddress, Placement, QueueEntry } from '../messages.js';
+import { QueueError } from './errors.js';
 
 /** The phases of a move, as operators see them. */
 export const MOVE_PHASES = ['planned', 'waiting', 'copying', 'frozen', 'switched', 'cancelling'] as const;

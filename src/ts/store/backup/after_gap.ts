@@ -7,6 +7,7 @@ import { appendMessages } from '../named/replicated/leases/append.js';
 import type { StampedCommand } from '../named/replicated/leases/command.js';
 import { beginCommand } from '../named/replicated/leases/feature.js';
 import type { Partition } from '../named/replicated/leases/partition.js';
+import { resumesService } from '../named/replicated/moves/apply.js';
 import { CommandKind, decodeCommand } from '../state/command.js';
 import { StoreStateMachine } from '../state/state_machine.js';
 import { skipCursors } from './renewal.js';

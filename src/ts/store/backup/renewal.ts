@@ -1,7 +1,9 @@
 import { hash } from 'node:crypto';
 import { EntryState } from '../../protocol/queues/methods.js';
+import { placementOf } from '../../protocol/queues/placement.js';
 import { CATALOG_GROUP } from '../named/replicated/catalog/feature.js';
 import { type Catalog, installedEntry } from '../named/replicated/catalog/state.js';
+import { skipCounters } from '../named/replicated/counter_floor.js';
 import { groupOfQueue } from '../shared/paxos_group.js';
 import type { GroupState } from '../state/group_state.js';
 

@@ -8,6 +8,7 @@ import { QueueError } from '../../protocol/queues/errors.js';
 import { repeatSend } from '../named/replicated/leases/append.js';
 import type { StampedCommand } from '../named/replicated/leases/command.js';
 import { beginCommand } from '../named/replicated/leases/feature.js';
+import { resumesService } from '../named/replicated/moves/apply.js';
 import { CommandKind, decodeCommand } from '../state/command.js';
 import { StoreStateMachine } from '../state/state_machine.js';
 import { repeatScheduleCommand } from './schedules.js';

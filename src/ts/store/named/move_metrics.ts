@@ -1,5 +1,8 @@
 /** The metrics of moves. Only the catalog's master reports values above 0. */
 
+import type { ReplicaMetrics } from '../../replica/metrics.js';
+import type { MoveDriver } from './master/moves/driver.js';
+
 /** Registers the metrics. */
 export function observeMoves(metrics: ReplicaMetrics, driver: MoveDriver): void {
   metrics.gauge('phxqueue_moves', "Unfinished moves of partitions, on the catalog's master.", [], (set) =>

@@ -23,6 +23,7 @@ import { sendMethod } from './master/methods/send.js';
 import { sourceMethods } from './master/methods/source_methods.js';
 import { ledTotals } from './master/methods/totals.js';
 import { Watches } from './master/methods/watches.js';
+import { MoveService } from './master/moves/service.js';
 import { PushMethods } from './master/push/push_methods.js';
 import { sendReturned } from './master/results/returner.js';
 import { StatusMethods } from './master/results/status_methods.js';

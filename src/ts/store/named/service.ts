@@ -19,6 +19,7 @@ import {
   type RequestOf,
   type ResponseOf,
 } from '../../protocol/queues/methods.js';
+import { MovedError } from '../../protocol/queues/placement.js';
 import { RetCode, TransportResult } from '../../protocol/ret_code.js';
 import { refusal } from '../../replica/leadership/mastership.js';
 import type { RpcCaller } from '../../rpc/server/connection.js';

@@ -12,12 +12,14 @@ import {
   type RequestOf,
   type ResponseOf,
 } from '../../protocol/queues/methods.js';
+import { isSameAddress, MovedError } from '../../protocol/queues/placement.js';
 import { RetCode, retCodeName, TransportResult } from '../../protocol/ret_code.js';
 import type { RpcReply } from '../../rpc/client/call.js';
 import type { RpcClient } from '../../rpc/client/client.js';
 import { isWrongReplica, MasterClient } from '../../rpc/client/master_client.js';
 import { type Change, stampOf } from './change.js';
 import type { DirectAnswer, DirectCalls } from './direct_calls.js';
+import { KnownPlacements } from './known_placements.js';
 import { StoreDownError, StoreOutages } from './store_outages.js';
 
 /** A store of the topic. */
@@ -187,7 +189,7 @@ export class QueueConnection {
   lookForMoves(queue: QueueEntry): void {
     const { stores, catalog_store, removed_stores = [] } = this.topology();
     if (catalog_store === undefined || stores.length + removed_stores.length < 2 || queue.queue_uid === 0) return;
-    this.placements.refresh(queue).catch(() => undefined);
+    void this.placements.refresh(queue);
   }
 
   /** Calls the master of the catalog. `expected` makes the call fail if the queue or group has been replaced. */
@@ -279,19 +281,11 @@ export class QueueConnection {
     return partitions.some((_, index) => this.placements.addressOf(queue, index).store_id !== store_id);
   }
 
-  /** Learns what a failure says about a move. It turns a failure that a move explains into one that is retried. */
-  async #afterMove({ queue, index }: PartitionTarget, target: QueueTarget, failure: QueueError): Promise<QueueError> {
-    const retry = new QueueError('unavailable', failure.message);
-    if (failure instanceof MovedError) {
-      this.placements.learn(queue, failure.moved_to);
-      return retry;
-    }
-    try {
-      await this.placements.refresh(queue);
-    } catch (error) {
-      return hasReason(error, 'queue_not_found') ? failure : retry;
-    }
-    return isSameAddress(this.placements.addressOf(queue, index), target) ? failure : retry;
+  /** Finds a partition that has left its store, and makes the failure one that is retried unless the queue is gone. */
+  async #afterMove(queue: QueueEntry, failure: QueueError): Promise<QueueError> {
+    if (failure instanceof MovedError) this.placements.learn(queue, failure.moved_to);
+    else if (!(await this.placements.refresh(queue))) return failure;
+    return new QueueError('unavailable', failure.message);
   }
 
   async #hasOutageEnded(store_id: number): Promise<boolean> {
@@ -396,7 +390,7 @@ export class QueueConnection {
       outcome_unknown ||= outcome.outcome_unknown && kind !== 'read';
       if (partition !== undefined) {
         const is_removed = this.topology().removed_stores?.includes(target.store_id);
-        if (outcome instanceof MovedError || is_removed) outcome = await this.#afterMove(partition, target, outcome);
+        if (outcome instanceof MovedError || is_removed) outcome = await this.#afterMove(partition.queue, outcome);
         else if (outcome.reason === 'unavailable') this.lookForMoves(partition.queue);
         const current = this.targetOf(partition);
         if (outcome.reason === 'unavailable' && !isSameAddress(current, target)) {

@@ -1,4 +1,7 @@
 /** Remembers where partitions have moved, so that a call with an outdated entry of its queue still arrives. */
+import type { Environment } from '../../common/environment.js';
+import type { PartitionAddress, Placement, QueueEntry } from '../../protocol/messages.js';
+import { hasReason } from '../../protocol/queues/errors.js';
 
 /** Beyond this many queues, the oldest is forgotten. Its next call is then redirected again. */
 const QUEUES_MAX = 10_000;
@@ -12,7 +15,7 @@ export class KnownPlacements {
   readonly #read: (name: string) => Promise<QueueEntry | undefined>;
   /** By the nonce of the queue, and then by index. */
   readonly #queues = new Map<number, Map<number, Placement>>();
-  readonly #refreshes = new Map<number, Promise<void>>();
+  readonly #refreshes = new Map<number, Promise<boolean>>();
   /** The entries whose placements are in `#queues`. */
   #learnt = new WeakSet<QueueEntry>();
 
@@ -47,12 +50,19 @@ export class KnownPlacements {
     this.#learnt = new WeakSet();
   }
 
-  /** Asks the catalog about a queue, because a store that is down or removed cannot redirect. Rejects with PhxError. */
-  refresh(queue: QueueEntry): Promise<void> {
-    const ask = async (): Promise<void> => {
+  /**
+   * Asks the catalog about a queue, because a store that is down or removed cannot redirect. Resolves to false if the
+   * queue has been deleted.
+   */
+  refresh(queue: QueueEntry): Promise<boolean> {
+    const ask = async (): Promise<boolean> => {
       try {
         const current = await this.#read(queue.name);
-        if (current?.nonce === queue.nonce) for (const placement of current.moved) this.learn(queue, placement);
+        if (current?.nonce !== queue.nonce) return false;
+        for (const placement of current.moved) this.learn(queue, placement);
+        return true;
+      } catch (error) {
+        return !hasReason(error, 'queue_not_found');
       } finally {
         this.#environment.after(REFRESH_MS, () => this.#refreshes.delete(queue.nonce));
       }

@@ -1,5 +1,12 @@
 /** The client's side of moving partitions between stores. */
 
+import { sleep } from '../../common/environment.js';
+import type { MovesResponse } from '../../protocol/messages.js';
+import { QueueError } from '../../protocol/queues/errors.js';
+import type { ArgumentsOf } from '../../protocol/queues/methods.js';
+import type { CallOptions, QueueConnection } from './connection.js';
+import { checkControlLevel, hasControlLevel } from './control_level.js';
+
 const FEATURE = 'moving a partition';
 /** How long one request keeps the catalog's master from starting a freeze. */
 const HOLD_MS = 10_000;

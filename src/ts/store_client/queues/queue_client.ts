@@ -15,6 +15,7 @@ import { CatalogClient } from './catalog_client.js';
 import { QueueConnection, type Topology } from './connection.js';
 import { DirectCalls, type OwnStore } from './direct_calls.js';
 import { type LeaseNotices, watchLeases } from './lease_watcher.js';
+import { MoveClient } from './move_client.js';
 import { type ReceivedMessage, type ReceiveOptions, Receiver } from './receiver.js';
 import { ScheduleClient } from './schedule_client.js';
 import { type OutgoingMessage, PartitionSender, type SendOptions, type SendResult } from './sender.js';

@@ -1,8 +1,9 @@
 import { setMaxListeners } from 'node:events';
 import { sleep } from '../../common/environment.js';
 import { PhxError } from '../../errors.js';
-import { type Addr, decode, encode, type WatchResponse } from '../../protocol/messages.js';
+import { type Addr, decode, encode, type PartitionAddress, type WatchResponse } from '../../protocol/messages.js';
 import { DEFAULT_PRIORITY } from '../../protocol/queues/limits.js';
+import { isSameAddress } from '../../protocol/queues/placement.js';
 import { RetCode } from '../../protocol/ret_code.js';
 import type { RpcClient } from '../../rpc/client/client.js';
 import type { GroupOfQueue } from './catalog_client.js';

@@ -102,6 +102,7 @@ test('after every command has been repeated on a full disk, a drain, a purge and
       ['store_full', (round) => ({ queue: { ...queue, version: queue.version + round }, index: 0 })],
     ],
     close: [['no write', () => true]],
+    move: ['open', 'records', 'state'].map((step) => ['store_full', () => ({ step })]),
     purge: [['no write', () => ({ change: change() })]],
     purge_matching: [['store_full', () => ({ tenant_hash: 1, from: 1, before: 2 })]],
     cancel: [['store_full', () => UNKNOWN_ID]],

@@ -1,6 +1,14 @@
 /** The commands that move partitions: `queue move`, `cluster stores drain`, `cluster rebalance` and `cluster moves`. */
 import { setTimeout as delay } from 'node:timers/promises';
 import type { Command } from 'commander';
+import { printable } from '../../../common/printable.js';
+import { splitList } from '../../../common/typed_values.js';
+import type { MoveJson, MovesJson } from '../../../gateway/api/move_routes.js';
+import { type Api, queuePath, withApi } from '../api.js';
+import { addClientCommand, addCommand, type ClientOptions, findCommand, makeDefault } from '../command.js';
+import { type ConfirmOptions, confirm, yesOption } from '../confirm.js';
+import { print, printResult, printTable, withProgress } from '../output.js';
+import { integerParser, parseBytes } from '../values.js';
 
 const PATH = '/v1/cluster/moves';
 const POLL_MS = 200;

@@ -7,6 +7,8 @@
 import { JOBS_LEVEL } from '../../../paxos/features/levels.js';
 import { SectionReader, SectionWriter } from '../../shared/sections.js';
 import type { Feature } from '../../state/feature.js';
+import { DeliveryState } from './leases/delivery.js';
+import type { LeaseGroup } from './leases/lease_group.js';
 import type { Partition } from './leases/partition.js';
 
 /** `floor` is 0 in a cluster that was not restored. */

@@ -181,7 +181,7 @@ export class VirtualStore {
       view: () => {
         const { stores, pubs, history_bytes_max } = this.#cluster;
         const own = { store_id: this.store_id, addressOf: () => null, propose_wait_threshold_ms: 800 };
-        return { topic_id: TOPIC_ID, stores, pubs, history_bytes_max, ...own };
+        return { topic_id: TOPIC_ID, stores, pubs, history_bytes_max, ...this.#cluster.serve_topology, ...own };
       },
       environment: clock,
       rpc,
@@ -224,6 +224,8 @@ export class VirtualCluster {
   readonly fatal: unknown[] = [];
   pubs: PubView[] = [];
   history_bytes_max = 0;
+  /** Set to the fields that the topology of `phxqueue serve` has. */
+  serve_topology: { catalog_store: number; removed_stores: number[] } | undefined;
   readonly rpc: Pick<RpcClient, 'call'> = {
     call: async ({ port }, _service, method, body) => {
       await sleep(this.clock, 1);
@@ -242,9 +244,14 @@ export class VirtualCluster {
     return store;
   }
 
+  removeStore(store: VirtualStore) {
+    this.stores.splice(this.stores.indexOf(store), 1);
+    this.serve_topology?.removed_stores.push(store.store_id);
+  }
+
   /** Creates a client whose configuration lists these stores. */
   connect(stores = this.stores) {
-    const topology = () => ({ topic_id: TOPIC_ID, stores });
+    const topology = () => ({ topic_id: TOPIC_ID, stores, ...this.serve_topology });
     return new QueueClient({ topology, rpc: this.rpc, environment: this.clock });
   }
 }

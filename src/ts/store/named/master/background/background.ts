@@ -2,8 +2,10 @@ import { sleep } from '../../../../common/environment.js';
 import { ThrottledLogger } from '../../../../common/throttled_logger.js';
 import { PhxError } from '../../../../errors.js';
 import { hasReason } from '../../../../protocol/queues/errors.js';
+import { MovedError } from '../../../../protocol/queues/placement.js';
 import { isWrongReplica } from '../../../../rpc/client/master_client.js';
 import { type QueueContext, RefusalError } from '../../context.js';
+import { SuspendedError } from '../../replicated/moves/placements.js';
 
 /** After a task has failed, it cannot start again for this long. */
 export const RETRY_PAUSE_MS = 250;

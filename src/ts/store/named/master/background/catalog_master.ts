@@ -1,8 +1,16 @@
 import { PhxError } from '../../../../errors.js';
-import type { CatalogCommand, ChangeRecord, Init, KeyEntry, QueueEntry } from '../../../../protocol/messages.js';
+import type {
+  CatalogCommand,
+  ChangeRecord,
+  Init,
+  KeyEntry,
+  MovesChange,
+  QueueEntry,
+} from '../../../../protocol/messages.js';
 import { checkAwaited } from '../../../../protocol/queues/change_stamp.js';
 import { QueueError } from '../../../../protocol/queues/errors.js';
 import { EntryState } from '../../../../protocol/queues/methods.js';
+import { placementOf } from '../../../../protocol/queues/placement.js';
 import type { QueueConnection } from '../../../../store_client/queues/connection.js';
 import type { QueueContext } from '../../context.js';
 import { CATALOG_GROUP, encodeCatalogCommand } from '../../replicated/catalog/feature.js';

@@ -1,3 +1,4 @@
+import { sleep } from '../../../../common/environment.js';
 import { errorMessage } from '../../../../errors.js';
 import type { PartitionsResponse, QueueEntry } from '../../../../protocol/messages.js';
 import { hasReason, QueueError } from '../../../../protocol/queues/errors.js';
@@ -6,6 +7,7 @@ import type { QueueContext } from '../../context.js';
 import { CATALOG_GROUP } from '../../replicated/catalog/feature.js';
 import { blankEntry } from '../catalog/directory.js';
 import { Holdings } from '../catalog/reconciliation.js';
+import { callCopy } from '../moves/copies.js';
 import { BackgroundTasks } from './background.js';
 import { type CatalogMaster, requireQueue } from './catalog_master.js';
 

@@ -5,6 +5,7 @@ import type { Times } from '../../replicated/leases/command.js';
 import { historyBytes } from '../../replicated/leases/history.js';
 import type { Partition } from '../../replicated/leases/partition.js';
 import { type Expired, hasExpiredData, timeToNextTimer } from '../../replicated/leases/tick.js';
+import { SuspendedError } from '../../replicated/moves/placements.js';
 import { hasJobsLevel } from '../jobs_level.js';
 import { BackgroundTasks } from './background.js';
 

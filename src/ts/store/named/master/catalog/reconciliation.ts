@@ -1,9 +1,10 @@
 /** Finds the entries with which the catalog agrees with its stores again after a restore. None of them drops a message. */
 import { NAME_LENGTH_MAX } from '../../../../common/api_limits.js';
-import type { PartitionAddress, PartitionsResponse, QueueEntry } from '../../../../protocol/messages.js';
+import type { PartitionAddress, PartitionsResponse, Placement, QueueEntry } from '../../../../protocol/messages.js';
 import { QueueError } from '../../../../protocol/queues/errors.js';
 import { FIRST_PARTITION_NUMBER } from '../../../../protocol/queues/limits.js';
 import { EntryState } from '../../../../protocol/queues/methods.js';
+import { isSameAddress, placementOf, withPlacement } from '../../../../protocol/queues/placement.js';
 import { settingsOf } from '../../../../protocol/queues/settings.js';
 import { groupOfQueue } from '../../../shared/paxos_group.js';
 import { leadsTo } from './changes.js';

@@ -22,6 +22,8 @@ import type { Handlers } from '../../service.js';
 import { admitForGroup, refused } from '../change_admission.js';
 import type { WaitingSendMethod } from '../forwarding/waiting_send_methods.js';
 import { checkLevelOfSettings } from '../jobs_level.js';
+import { completedPlacements, installPlaced } from '../moves/copies.js';
+import type { MoveMethod } from '../moves/service.js';
 import type { PushMethod } from '../push/push_methods.js';
 import { messageNotFound } from '../results/reports.js';
 import type { StatusMethod } from '../results/status_methods.js';

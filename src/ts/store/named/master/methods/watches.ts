@@ -1,6 +1,7 @@
 import type { Init, QueueTarget, WatchRequest, WatchResponse } from '../../../../protocol/messages.js';
 import { checkArgument, checkInteger, QueueError } from '../../../../protocol/queues/errors.js';
 import { DEFAULT_PRIORITY, PUB_PARTITIONS_MAX, RECEIVE_WAIT_MS_MAX } from '../../../../protocol/queues/limits.js';
+import { MovedError } from '../../../../protocol/queues/placement.js';
 import type { RpcCaller } from '../../../../rpc/server/connection.js';
 import type { CommandTarget, QueueContext } from '../../context.js';
 import { LaneGroup } from '../../replicated/leases/lanes/lane_group.js';

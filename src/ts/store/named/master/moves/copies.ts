@@ -1,4 +1,25 @@
 /** Reads and changes the copies of partitions: those of this store directly, and those of other stores by RPC. */
+import type {
+  CompletedPlacement,
+  CopyStatus,
+  Init,
+  InstallRequest,
+  Move,
+  MoveCommand,
+  MoveStepRequest,
+  PartitionAddress,
+  QueueTarget,
+} from '../../../../protocol/messages.js';
+import { checkArgument, checkInteger } from '../../../../protocol/queues/errors.js';
+import { FIRST_PARTITION_NUMBER } from '../../../../protocol/queues/limits.js';
+import { isSameAddress, placementAt } from '../../../../protocol/queues/placement.js';
+import type { QueueConnection } from '../../../../store_client/queues/connection.js';
+import type { QueueContext } from '../../context.js';
+import type { GroupPartitions } from '../../replicated/leases/state.js';
+import type { MoveStep } from '../../replicated/moves/apply.js';
+import type { CopyId } from '../../replicated/moves/placements.js';
+import { checkControlLevel } from '../jobs_level.js';
+import { checkFit, roomOf, sizeOfPartition } from './room.js';
 
 /** Keeps a failed call short, because the work starts again anyway. */
 export const STEP_OPTIONS = { timeout_ms: 5_000 };
@@ -11,6 +32,16 @@ export type CopyAddress = PartitionAddress & Pick<QueueTarget, 'queue_uid' | 'cl
 /** Asks the master of a copy for its status, after it has applied the step, if one is given. */
 export function callCopy(connection: QueueConnection, copy: CopyAddress, command?: MoveStep): Promise<CopyStatus> {
   return connection.callAddress('MoveStep', copy, { command }, STEP_OPTIONS);
+}
+
+/** Rejects with `no_room` unless the store of `target` can take partitions of these sizes. */
+export async function checkRoom(
+  connection: QueueConnection,
+  target: CopyAddress,
+  sizes: readonly Move['size'][],
+): Promise<void> {
+  const { room } = await connection.callAddress('MoveStep', target, { wants_room: true }, STEP_OPTIONS);
+  checkFit(target.store_id, sizes, room);
 }
 
 /** Whether a store has been removed from the cluster. */

@@ -1,5 +1,25 @@
 /** Drives the recorded moves on the catalog's master. Every step may be repeated, so the next master continues them. */
 
+import { errorMessage } from '../../../../errors.js';
+import type { CopyStatus, Move, MoveReport, QueueEntry } from '../../../../protocol/messages.js';
+import { hasReason, QueueError } from '../../../../protocol/queues/errors.js';
+import { EntryState } from '../../../../protocol/queues/methods.js';
+import {
+  destinationOf,
+  isSameAddress,
+  placementOf,
+  sourceOf,
+  withPlacement,
+} from '../../../../protocol/queues/placement.js';
+import type { QueueConnection } from '../../../../store_client/queues/connection.js';
+import type { QueueContext } from '../../context.js';
+import { CATALOG_GROUP } from '../../replicated/catalog/feature.js';
+import type { Catalog } from '../../replicated/catalog/state.js';
+import type { MoveStep } from '../../replicated/moves/apply.js';
+import { BackgroundTasks } from '../background/background.js';
+import type { CatalogMaster, MovesDecision } from '../background/catalog_master.js';
+import { type CopyAddress, callCopy, checkRoom, isRemovedStore, STEP_OPTIONS } from './copies.js';
+
 /** If a move keeps failing for this long while its partition is frozen, the partition serves again. */
 const FROZEN_STALL_MS = 4_000;
 

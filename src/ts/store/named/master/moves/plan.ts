@@ -1,5 +1,13 @@
 /** Chooses the fewest moves that give each store its share of some partitions. */
 
+import type { Move, QueueEntry, StartMovesRequest } from '../../../../protocol/messages.js';
+import { checkArgument, QueueError } from '../../../../protocol/queues/errors.js';
+import { EntryState } from '../../../../protocol/queues/methods.js';
+import type { Catalog } from '../../replicated/catalog/state.js';
+import { requireQueue } from '../background/catalog_master.js';
+import type { Directory } from '../catalog/directory.js';
+import type { StoreShare } from '../catalog/placement.js';
+
 /** A partition, and the store that it is in or is moving to. */
 interface Located {
   readonly entry: QueueEntry;

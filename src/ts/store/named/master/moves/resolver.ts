@@ -1,5 +1,16 @@
 /** Settles the copies that no move is driving: those that a restore, a forced end or a late request has left behind. */
+
+import { PhxError } from '../../../../errors.js';
+import type { LocalPlacement, LocateResponse, Move } from '../../../../protocol/messages.js';
+import type { ArgumentsOf } from '../../../../protocol/queues/methods.js';
+import { isSameAddress, placementAt } from '../../../../protocol/queues/placement.js';
+import type { QueueConnection } from '../../../../store_client/queues/connection.js';
 import { hasControlLevel } from '../../../../store_client/queues/control_level.js';
+import type { QueueContext } from '../../context.js';
+import type { MoveStep } from '../../replicated/moves/apply.js';
+import type { CopyId } from '../../replicated/moves/placements.js';
+import { BackgroundTasks } from '../background/background.js';
+import { callCopy, isRemovedStore, STEP_OPTIONS } from './copies.js';
 
 /** Asks the catalog about each copy that does not serve, in the Paxos groups that this replica leads. */
 export class CopyResolver {

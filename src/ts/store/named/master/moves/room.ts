@@ -1,5 +1,13 @@
 /** Decides whether a store has the disk and the memory for partitions that are to move there. */
 
+import type { PartitionSize } from '../../../../protocol/messages.js';
+import { QueueError } from '../../../../protocol/queues/errors.js';
+import type { QueueContext } from '../../context.js';
+import { HISTORY_SHARE } from '../../memory/memory_budget.js';
+import { usageOf } from '../../memory/usage.js';
+import { SEND_STATE_BYTES_MAX } from '../../replicated/leases/limits.js';
+import type { Partition } from '../../replicated/leases/partition.js';
+
 const MIB = 1024 * 1024;
 /** While a target decodes a state, it also holds the encoded parts, their concatenation and the map of the records. */
 const DECODING_FACTOR = 2.5;
@@ -29,13 +37,8 @@ export async function roomOf(context: QueueContext, paxos_group: number): Promis
   };
 }
 
-/** Rejects with `no_room` unless the store of `target` can take partitions of these sizes, one after the other. */
-export async function checkRoom(
-  connection: QueueConnection,
-  target: CopyAddress,
-  sizes: readonly (PartitionSize | undefined)[],
-): Promise<void> {
-  const { room = NO_SIZE } = await connection.callAddress('MoveStep', target, { wants_room: true }, STEP_OPTIONS);
+/** Throws `no_room` unless a store with this room can take partitions of these sizes, one after the other. */
+export function checkFit(store_id: number, sizes: readonly (PartitionSize | undefined)[], room = NO_SIZE): void {
   const sum = (field: keyof PartitionSize): number => sizes.reduce((total, size) => total + (size?.[field] ?? 0), 0);
   const largest_bytes = Math.max(...sizes.map((size) => size?.state_bytes ?? 0));
   const needs = [
@@ -48,7 +51,7 @@ export async function checkRoom(
   for (const [resource, needed, free] of needs) {
     if (needed <= free) continue;
     const [needs_mib, has_mib] = [needed, Math.max(0, free)].map((bytes) => (bytes / MIB).toFixed(1));
-    const problem = `store ${target.store_id} needs ${needs_mib} MiB of ${resource} for the move, but has ${has_mib} MiB`;
+    const problem = `store ${store_id} needs ${needs_mib} MiB of ${resource} for the move, but has ${has_mib} MiB`;
     throw new QueueError('no_room', `${problem}: choose another store, or let workers shrink the backlog`);
   }
 }

@@ -2,8 +2,54 @@
  * This folder moves partitions between stores (docs/internals/moves.md). This file has the RPC methods. The catalog's
  * master runs driver.ts, and the master of a move's source runs upload.ts.
  */
+
+import type {
+  CancelMoveRequest,
+  CopyRequest,
+  CopyStatus,
+  CountResponse,
+  Init,
+  LocateRequest,
+  LocateResponse,
+  Move,
+  MoveReport,
+  MovesResponse,
+  Placement,
+  QueueTarget,
+  StartMovesRequest,
+} from '../../../../protocol/messages.js';
+import { checkArgument, checkInteger, QueueError } from '../../../../protocol/queues/errors.js';
+import { FIRST_PARTITION_NUMBER } from '../../../../protocol/queues/limits.js';
+import { EntryState } from '../../../../protocol/queues/methods.js';
+import {
+  destinationOf,
+  isSameAddress,
+  MOVE_BYTES_PER_S,
+  placementAt,
+  placementOf,
+  sourceOf,
+  withPlacement,
+} from '../../../../protocol/queues/placement.js';
+import type { QueueConnection } from '../../../../store_client/queues/connection.js';
 import { checkControlLevel } from '../../../../store_client/queues/control_level.js';
+import type { QueueContext } from '../../context.js';
+import type { RecordReader } from '../../record_reader.js';
+import { CATALOG_GROUP } from '../../replicated/catalog/feature.js';
+import type { Catalog } from '../../replicated/catalog/state.js';
+import type { Partition } from '../../replicated/leases/partition.js';
+import { outOfStep } from '../../replicated/moves/arrival.js';
+import type { Handlers } from '../../service.js';
+import { type CatalogMaster, type MovesDecision, requireQueue } from '../background/catalog_master.js';
+import type { Directory } from '../catalog/directory.js';
+import type { StoreShare } from '../catalog/placement.js';
+import { admit } from '../change_admission.js';
 import { checkControlLevel as checkOwnLevel } from '../jobs_level.js';
+import { callCopy, checkCopy, checkRoom, moveStep, STEP_OPTIONS } from './copies.js';
+import { MoveDriver } from './driver.js';
+import { planMoves } from './plan.js';
+import { CopyResolver } from './resolver.js';
+
+import { Upload } from './upload.js';
 
 /** The most unfinished moves of a cluster. */
 export const MOVES_MAX = 1_000;

@@ -1,5 +1,27 @@
 /** The work of a move on the master of its source: it sends the records, freezes the partition, and sends the state. */
 
+import { sleep } from '../../../../common/environment.js';
+import {
+  type CopyStatus,
+  decode,
+  type LocalPlacement,
+  type Move,
+  type QueueTarget,
+} from '../../../../protocol/messages.js';
+import { destinationOf } from '../../../../protocol/queues/placement.js';
+import type { QueueConnection } from '../../../../store_client/queues/connection.js';
+import { SectionWriter } from '../../../shared/sections.js';
+import type { QueueContext } from '../../context.js';
+import type { RecordReader } from '../../record_reader.js';
+import type { RecordLocation } from '../../replicated/leases/message_ref.js';
+import type { Partition } from '../../replicated/leases/partition.js';
+import type { MoveStep } from '../../replicated/moves/apply.js';
+import { outOfStep, stateChecksum } from '../../replicated/moves/arrival.js';
+import { encodeMovedState } from '../../replicated/moves/moved_state.js';
+import { comparePlaces, type LogPlace } from '../../replicated/moves/record_map.js';
+import { notesOf } from '../change_admission.js';
+import { callCopy } from './copies.js';
+
 /** The limits of one command. It always has space for one record. */
 const COMMAND_BYTES_MAX = 1024 * 1024;
 const COMMAND_RECORDS_MAX = 4_096;
@@ -90,8 +112,8 @@ export class Upload {
       is_done = is_all;
     }
     let [offset, checksum] = [0, 0];
-for (const state of inPieces(this.#encodeState(), this.#command_bytes)) {
-checksum = stateChecksum(checksum, state);
+    for (const state of inPieces(this.#encodeState(), this.#command_bytes)) {
+      checksum = stateChecksum(checksum, state);
       yield await this.#call({ step: 'state', offset, state, checksum });
       offset += state.length;
     }

@@ -1,4 +1,5 @@
 /** The snapshot section "moves" is a MovesSection of proto/moves.proto. */
+import { decode, encode, type Move, type MovesChange } from '../../../../protocol/messages.js';
 
 /** The catalog's record of the unfinished moves. */
 export class MoveList {

@@ -5,12 +5,19 @@
  *   stores x (store id i32, last partition number i32) |
  *   queues u32 | queues x (bytes u32, a QueueEntry of proto/queues.proto)
  */
-import { type CatalogCommand, decode, encode, type QueueEntry } from '../../../../protocol/messages.js';
+import {
+  type CatalogCommand,
+  decode,
+  encode,
+  type MovesChange,
+  type QueueEntry,
+} from '../../../../protocol/messages.js';
 import { EntryState } from '../../../../protocol/queues/methods.js';
 import { withoutCredentials } from '../../../../protocol/queues/push.js';
 import { settingsOf } from '../../../../protocol/queues/settings.js';
 import { SectionReader, SectionWriter } from '../../../shared/sections.js';
 import { KeyTable } from './key_table.js';
+import { MoveList } from './move_list.js';
 
 type CatalogChange = Omit<CatalogCommand, 'change' | 'moves'> & Partial<Pick<CatalogCommand, 'moves'>>;
 

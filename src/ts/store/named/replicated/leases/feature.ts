@@ -20,6 +20,7 @@ import type { GroupState } from '../../../state/group_state.js';
 import type { StoreStateMachine } from '../../../state/state_machine.js';
 import { startAtFloor } from '../counter_floor.js';
 import { type AckOutcomes, ackWithSends } from '../forwarding/ack_with_sends.js';
+import { applyMoveStep } from '../moves/apply.js';
 import { applyScheduleCommand, applyScheduledSend } from '../schedules/apply.js';
 import { abortChildren, applySignal, applyStep, countChildren, type StepResult } from '../workflows/apply.js';
 import { appendMessages } from './append.js';

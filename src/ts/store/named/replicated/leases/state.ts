@@ -9,6 +9,7 @@ import type { PartitionConfig } from '../../../../protocol/messages.js';
 import { QueueError } from '../../../../protocol/queues/errors.js';
 import { GroupSequences } from '../../../shared/producer_sequences.js';
 import { SectionReader, SectionWriter } from '../../../shared/sections.js';
+import { Placements } from '../moves/placements.js';
 import type { SendState } from './append.js';
 import type { Times } from './command.js';
 import { STATE_BYTES_MAX } from './limits.js';

@@ -3,6 +3,18 @@
  * applies the steps. Each names an epoch, so that a late or repeated step cannot affect a later attempt.
  */
 
+import { assert } from '../../../../errors.js';
+import type { Init, MoveCommand } from '../../../../protocol/messages.js';
+import { checkArgument } from '../../../../protocol/queues/errors.js';
+import type { FeatureStates } from '../../../state/features.js';
+import { skipCounters } from '../counter_floor.js';
+import type { CommandContext } from '../leases/command.js';
+import type { Partition } from '../leases/partition.js';
+import type { GroupPartitions } from '../leases/state.js';
+import { Arrival, outOfStep } from './arrival.js';
+import { adoptMovedState, resumeClock } from './moved_state.js';
+import type { CopyId, Placements } from './placements.js';
+
 /** A copy that replaces a lost newer one skips this many ids and lease numbers, which the lost one may have issued. */
 const COUNTER_GAP = 2 ** 32;
 

@@ -1,3 +1,12 @@
+import { PhxError } from '../../../../errors.js';
+import { decode, encode, type Move, type MoveCommand } from '../../../../protocol/messages.js';
+import { checkArgument, QueueError } from '../../../../protocol/queues/errors.js';
+import { itemChecksum, viewOf } from '../../../shared/item_checksum.js';
+import { SectionReader, type SectionWriter } from '../../../shared/sections.js';
+import type { CommandContext } from '../leases/command.js';
+import { decodeMovedState, encodeMovedState, type MovedState } from './moved_state.js';
+import type { CopyId } from './placements.js';
+import { comparePlaces, RecordMap } from './record_map.js';
 /** The copy of a partition that a move builds in its target. No request can see it. */
 export class Arrival {
   move: Move;
@@ -42,8 +51,8 @@ export class Arrival {
   addState({ offset, state, checksum }: MoveCommand): void {
     if (this.complete !== null) return;
     if (offset === 0) [this.#parts, this.#checksum] = [[], 0];
-if (offset !== this.#part_bytes || checksum !== stateChecksum(this.#checksum, state)) throw outOfStep();
-this.#checksum = checksum;
+    if (offset !== this.#part_bytes || checksum !== stateChecksum(this.#checksum, state)) throw outOfStep();
+    this.#checksum = checksum;
     this.#parts.push(new Uint8Array(state));
   }
 
@@ -51,7 +60,7 @@ this.#checksum = checksum;
   finish({ offset, checksum }: MoveCommand): void {
     if (this.complete !== null) return;
     if (offset !== this.#part_bytes || checksum !== this.#checksum) throw outOfStep();
-const moved = this.#decodeState(Buffer.concat(this.#parts));
+    const moved = this.#decodeState(Buffer.concat(this.#parts));
     const { partition } = moved;
     checkArgument(
       partition.queue.queue_uid === this.move.queue_uid && partition.index === this.move.index,
@@ -104,7 +113,7 @@ const moved = this.#decodeState(Buffer.concat(this.#parts));
 
 /** Continues the checksum of a state with its next part. It starts at 0. */
 export function stateChecksum(before: number, part: Uint8Array): number {
-return (Math.imul(before, 0x0100_0193) ^ itemChecksum(viewOf(part), 0, part.length)) >>> 0;
+  return (Math.imul(before, 0x0100_0193) ^ itemChecksum(viewOf(part), 0, part.length)) >>> 0;
 }
 
 /** The refusal of a step of a move that is late, repeated or early. The sender reads the status again. */

@@ -4,6 +4,13 @@
  *   clock_ms u64 | wall_ms u64 | counter floor u64 | bytes u32, producer sequences | bytes u32, change records | partition
  */
 
+import { GroupSequences } from '../../../shared/producer_sequences.js';
+import type { SectionReader, SectionWriter } from '../../../shared/sections.js';
+import type { FeatureStates } from '../../../state/features.js';
+import { ChangeRecords } from '../changes/records.js';
+import type { Times } from '../leases/command.js';
+import { Partition } from '../leases/partition.js';
+
 /** A frozen partition. `clock_ms` is the time of the freeze on the clock of its source. */
 export interface MovedState extends Times {
   readonly floor: number;

@@ -4,6 +4,13 @@
  *   count u32 | count x (bytes u32, a LocalPlacement of proto/moves.proto) | arrivals u32 | arrivals x Arrival
  */
 
+import { decode, encode, type LocalPlacement } from '../../../../protocol/messages.js';
+import { QueueError } from '../../../../protocol/queues/errors.js';
+import { MovedError } from '../../../../protocol/queues/placement.js';
+import { SectionReader, SectionWriter } from '../../../shared/sections.js';
+import type { Partition } from '../leases/partition.js';
+import { Arrival } from './arrival.js';
+
 /** Identifies a copy of a partition within its store. */
 export type CopyId = Pick<LocalPlacement, 'queue_uid' | 'queue_id'>;
 

@@ -1,5 +1,11 @@
 /** Maps the places of records in the log of a move's source to those of their copies in the log of its target. */
 
+import type { MoveCommand } from '../../../../protocol/messages.js';
+import type { SectionReader, SectionWriter } from '../../../shared/sections.js';
+import type { CommandContext } from '../leases/command.js';
+import type { MessageRef, RecordLocation } from '../leases/message_ref.js';
+import type { RecordCopy } from '../leases/message_table.js';
+
 /** The byte offset of each field of a row. The instance is an f64, and the rest have 32 bits. */
 const Field = { source_instance: 0, source_offset: 8, offset: 12, checksum: 16 } as const;
 const ROW_BYTES = 20;
