@@ -47,7 +47,9 @@ async function sizesOf({ url }: ServeProcess): Promise<string> {
       (sum, [, value]) => sum + Number(value),
       0,
     );
-  return ['LOGMETRIC', 'MEMMETRIC'].map((name) => fixed(total(name) / MIB, 1)).join(', ');
+  return ['phxqueue_log_disk_bytes', 'phxqueue_queue_memory_bytes']
+    .map((name) => fixed(total(name) / MIB, 1))
+    .join(', ');
 }
 
 async function measure(cluster: ServeCluster): Promise<string[][]> {

@@ -9,7 +9,6 @@ import { QueueParams } from './fields.js';
 import { type Call, type Route, route } from './route.js';
 import { type Static, Type } from './schema.js';
 
-/** A move takes disk, memory and bandwidth from the other queues of its stores. */
 const ADMIN = { right: 'admin', on_queue: false } as const;
 const OPTIONS = Type.AllOptional({
   bytes_per_s: Type.Integer({
@@ -54,7 +53,7 @@ export const MOVE_ROUTES: readonly Route[] = [
     url: '/v1/queues/:queue/move',
     name: 'moveQueue',
     summary: "Spread a queue's partitions evenly over some stores",
-    access: ADMIN,
+    access: { right: 'admin', on_queue: true },
     params: QueueParams,
     body: Type.Object({
       stores: Type.Array(Type.Integer({ minimum: 1, maximum: 2 ** 31 - 1 }), { minItems: 1, maxItems: STORES_MAX }),
