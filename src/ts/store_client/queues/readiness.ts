@@ -149,8 +149,12 @@ export class Readiness {
     this.#refresh_at_ms = this.#connection.environment.monotonic_ms() + REFRESH_MS;
     const { queue } = this.#target;
     const { placements } = this.#connection;
-    const partitions = queue.partitions.map((_, index) => placements.addressOf(queue, index));
-    const has_moved = this.#addresses.some((address, index) => !isSameAddress(address, partitions[index] ?? address));
+    const is_original = queue.moved.length === 0 && !placements.hasMoved(queue);
+    const partitions = is_original
+      ? queue.partitions
+      : queue.partitions.map((_, index) => placements.addressOf(queue, index));
+    const has_moved =
+      !is_original && this.#addresses.some((address, index) => !isSameAddress(address, partitions[index] ?? address));
     this.#addresses = partitions;
     const subscribed_at = this.#waiters[0]?.subscribed_at;
     if (has_moved || (this.#omitted !== undefined && this.#omitted !== subscribed_at)) {
@@ -169,8 +173,9 @@ export class Readiness {
     }
     // No replica can report a partition whose store is removed or not listed yet. A Lease call finds it.
     const { stores, removed_stores } = this.#connection.topology();
+    if (removed_stores === undefined || (is_original && removed_stores.length === 0)) return;
     const unlisted = partitions.findIndex((address) => stores.every(({ store_id }) => store_id !== address.store_id));
-    if (removed_stores !== undefined && unlisted >= 0) void this.#reportSoon(unlisted);
+    if (unlisted >= 0) void this.#reportSoon(unlisted);
   }
 
   async #reportSoon(index: number): Promise<void> {

@@ -137,3 +137,20 @@ test('a backup keeps the sends to a partition that was frozen at its first cut',
   }
   t.is(machine.features(0).partitions.serving()[0]?.messages.count, 2);
 });
+
+test('a complete target gets the changes that its restored source has accepted', async (t) => {
+  const { client, run, first, source, target, backUp, stopAt, unblock, ended, clock } = await startMoves(t);
+  const restore = backUp(source);
+  await stopAt('complete');
+  first.queues.stop();
+  unblock();
+  await clock.advance(1_000);
+  restore();
+  target.is_reachable = false;
+  first.restart();
+  await run(client.catalog.putGroup('jobs', 'audit'));
+  target.is_reachable = true;
+  await ended();
+  await clock.advance(3_000);
+  t.is(target.partition('jobs').groups.size, 2);
+});

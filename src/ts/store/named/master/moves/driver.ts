@@ -22,6 +22,8 @@ import { type CopyAddress, callCopy, checkRoom, isRemovedStore, STEP_OPTIONS } f
 
 /** If a move keeps failing for this long while its partition is frozen, the partition serves again. */
 const FROZEN_STALL_MS = 4_000;
+/** A target does not answer while it decodes a state. A slow machine manages this much of it in a millisecond. */
+const DECODED_BYTES_PER_MS = 10_000;
 
 /** What only this master knows about a move that has had its turn. */
 interface Progress {
@@ -105,7 +107,7 @@ export class MoveDriver {
         progress.problem = errorMessage(error);
         if (move.phase !== 'copying' || !(error instanceof QueueError)) throw error;
         if (error.reason === 'invalid_argument') await this.#cancel(move, error.message);
-        else if (this.#now() - progress.advanced_ms < FROZEN_STALL_MS || !(await this.#giveUpFreeze(move))) throw error;
+        else if (!(await this.#giveUpFreeze(move, this.#now() - progress.advanced_ms))) throw error;
       }
     }
     this.sweep();
@@ -117,7 +119,8 @@ export class MoveDriver {
     const source = await this.#call(move, from);
     if (source?.state !== 'serving' && source?.state !== 'frozen') {
       const target = await this.#call(move, to);
-      if (target?.state === 'complete' && target.epoch === move.epoch) return this.#switch(move);
+      // A restored source may have accepted settings that the target lacks.
+      if (target?.state === 'complete' && target.epoch === move.epoch) return this.#switch(move, EntryState.UPDATING);
       return this.#cancel(move, 'its source is lost or has been restored');
     }
     if (move.is_forced) return this.#cancel(move, 'an operator has ended it');
@@ -136,18 +139,23 @@ export class MoveDriver {
   }
 
   /** Raises the move's epoch if its source is frozen. No switch can then rely on that freeze, so the source may thaw. */
-  async #giveUpFreeze(move: Move): Promise<boolean> {
+  async #giveUpFreeze(move: Move, stalled_ms: number): Promise<boolean> {
+    if (stalled_ms < FROZEN_STALL_MS) return false;
     const [from] = this.#copiesOf(move);
-    if ((await this.#call(move, from))?.epoch !== move.epoch) return false;
+    const source = await this.#call(move, from);
+    const decoding_ms = (source?.size?.state_bytes ?? 0) / DECODED_BYTES_PER_MS;
+    if (source?.epoch !== move.epoch || stalled_ms < FROZEN_STALL_MS + decoding_ms) return false;
     await this.#change(move, ({ version }) => ({ moves: { put: [{ ...move, epoch: version + 1 }] } }));
     return true;
   }
 
-  #switch(move: Move): Promise<void> {
+  #switch(move: Move, state?: number): Promise<void> {
     return this.#change(move, () => {
       const entry = this.#entryOf(move);
       const moves = { put: [{ ...move, phase: 'switched' }], switches: true };
-      return entry === undefined ? null : { queue: withPlacement(entry, destinationOf(move)), moves };
+      return entry === undefined
+        ? null
+        : { queue: withPlacement({ ...entry, state: state ?? entry.state }, destinationOf(move)), moves };
     });
   }
 
