@@ -11,13 +11,16 @@ import { withCleanup } from './common/cleanup.js';
 import { endProgress, fixed, printTable, progress } from './common/output.js';
 import { usageOf } from './common/usage.js';
 
-const USAGE = `usage: npm run bench -- moves [--messages N] [--nodes N] [--seconds N]
+const USAGE = `usage: npm run bench -- moves [--messages N] [--nodes N] [--seconds N] [--idle]
 
   --messages N   the backlog, in messages of 1 KiB (100000)
   --nodes N      the nodes of each of the two stores: 1, 3 or 5 (3)
-  --seconds N    the length of the measurements before and after the move (10)`;
+  --seconds N    the length of the measurements before and after the move (10)
+  --idle         measure only the CPU use of a store without queues`;
 const TIMEOUT_MS = 120_000;
 const MOVE_MS_MAX = 1_800_000;
+/** After this time, a new store has balanced its masters, and a source has written a checkpoint. */
+const SETTLE_MS = 45_000;
 const MIB = 2 ** 20;
 
 const { values } = parseArgs({
@@ -25,6 +28,7 @@ const { values } = parseArgs({
     messages: { type: 'string', default: '100000' },
     nodes: { type: 'string', default: '3' },
     seconds: { type: 'string', default: '10' },
+    idle: { type: 'boolean', default: false },
     help: { type: 'boolean', default: false },
   },
 });
@@ -47,7 +51,7 @@ async function sizesOf({ url }: ServeProcess): Promise<string> {
       (sum, [, value]) => sum + Number(value),
       0,
     );
-  return ['phxqueue_log_disk_bytes', 'phxqueue_queue_memory_bytes']
+  return ['phxqueue_log_disk_bytes', 'phxqueue_log_live_bytes', 'phxqueue_queue_memory_bytes']
     .map((name) => fixed(total(name) / MIB, 1))
     .join(', ');
 }
@@ -55,9 +59,10 @@ async function sizesOf({ url }: ServeProcess): Promise<string> {
 async function measure(cluster: ServeCluster): Promise<string[][]> {
   if (nodes === 1) await startFirstNode(cluster);
   const added = await addStore(cluster, nodes);
-  progress('idle');
-  await delay(period_ms);
-  const idle_percent = await cpuPercent(added);
+  if (values.idle) {
+    await delay(SETTLE_MS);
+    return [['% of a core for each node of an idle store', fixed(await cpuPercent(added), 2)]];
+  }
   const client = await connect(cluster.urls, { timeoutMs: TIMEOUT_MS });
   const prober = await connect(cluster.urls, { timeoutMs: TIMEOUT_MS });
   const transport = new Transport(cluster.urls, { timeoutMs: TIMEOUT_MS });
@@ -112,7 +117,7 @@ async function measure(cluster: ServeCluster): Promise<string[][]> {
   const after = await during('after', delay(period_ms));
   is_running = false;
   await load;
-  await Promise.all([client.close(), prober.close(), transport.close(), delay(2 * period_ms)]);
+  await Promise.all([client.close(), prober.close(), transport.close(), delay(SETTLE_MS)]);
   return [
     ['seconds of the move', fixed(moving.seconds, 1)],
     // The send that the freeze holds up may end just after the move.
@@ -124,9 +129,8 @@ async function measure(cluster: ServeCluster): Promise<string[][]> {
       'rate of other queues: of that before, of that after',
       [before, after].map(({ rate }) => fixed(moving.rate / rate, 2)).join(', '),
     ],
-    ['MiB of log and state on a source node, before', sizes_before],
+    ['MiB of log files, live log and state on a source node, before', sizes_before],
     ['the same afterwards', await sizesOf(cluster.node(0))],
-    ['% of a core for each node of an idle store', fixed(idle_percent, 2)],
   ];
 }
 

@@ -73,7 +73,7 @@ export class Server implements Service, Listener {
       gate: new ProposeGate({ groups: node.groups, now_ms: () => environment.monotonic_ms() }),
       wait_limits: settings.wait_limits,
       garbage_bytes_min: settings.garbage_bytes_min,
-      move_command_bytes: 4_096,
+      move_command_bytes: 1_500,
       hasSpace: (group) =>
         node.router.hasSpace(group) || (replica.log?.low_on_space !== true && !replica.isMaster(group)),
       // The replicas have different limits, so their snapshots would differ if applying a command read them.

@@ -25,6 +25,8 @@ import { callCopy } from './copies.js';
 /** The limits of one command. It always has space for one record. */
 const COMMAND_BYTES_MAX = 1024 * 1024;
 const COMMAND_RECORDS_MAX = 4_096;
+/** The commands with the state are this many times larger, because requests wait for each of their commits. */
+const STATE_FACTOR = 3;
 /** One search of the partition collects at most this many records, unless a single Paxos instance has more. */
 const SEARCH_RECORDS_MAX = 32_768;
 /** The source freezes once no more than this many commands are left, or after it has tried this often to get there. */
@@ -112,7 +114,7 @@ export class Upload {
       is_done = is_all;
     }
     let [offset, checksum] = [0, 0];
-    for (const state of inPieces(this.#encodeState(), this.#command_bytes)) {
+    for (const state of inPieces(this.#encodeState(), STATE_FACTOR * this.#command_bytes)) {
       checksum = stateChecksum(checksum, state);
       yield await this.#call({ step: 'state', offset, state, checksum });
       offset += state.length;

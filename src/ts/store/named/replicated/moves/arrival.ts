@@ -42,8 +42,11 @@ export class Arrival {
 
   /** Adds the next records. Throws QueueError for any others, such as those of a repeated command. */
   addRecords(command: MoveCommand, now: CommandContext): void {
-    const first = { instance: command.instances[0] ?? 0, offset: command.offsets[0] ?? 0 };
-    if (command.offset !== this.records.count || comparePlaces(first, this.records.last) <= 0) throw outOfStep();
+    const places = command.instances.map((instance, index) => ({ instance, offset: command.offsets[index] ?? 0 }));
+    const is_ascending = places.every(
+      (place, index) => comparePlaces(place, places[index - 1] ?? this.records.last) > 0,
+    );
+    if (command.offset !== this.records.count || !is_ascending) throw outOfStep();
     this.records.add(command, now);
   }
 

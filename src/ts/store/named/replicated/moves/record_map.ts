@@ -29,6 +29,9 @@ export class RecordMap {
   count = 0;
   record_bytes = 0;
   readonly #pages: Page[] = [];
+  /** Where the last search ended. The next reference usually has the following row. */
+  #page: Page | undefined;
+  #at = 0;
 
   get state_bytes(): number {
     return this.count * ROW_BYTES;
@@ -64,16 +67,13 @@ export class RecordMap {
 
   /** Returns the copy of a reference's record, or undefined if it is missing or has another checksum. */
   copyOf(ref: MessageRef): RecordCopy | undefined {
-    const pages = this.#pages;
-    const isReached = (rows: DataView | undefined, row: number): boolean =>
-      rows !== undefined && comparePlaces(sourceAt(rows, row * ROW_BYTES), ref) <= 0;
-    const page = pages[lastWhere(pages.length, (index) => isReached(pages[index]?.rows, 0))];
-    if (page === undefined) return undefined;
-    const { rows, instance } = page;
-    const at = ROW_BYTES * lastWhere(rows.byteLength / ROW_BYTES, (row) => isReached(rows, row));
+    this.#at += ROW_BYTES;
+    if (!this.#isAt(ref)) this.#seek(ref);
+    if (this.#page === undefined || !this.#isAt(ref)) return undefined;
+    const { rows, instance } = this.#page;
     const { position, id, checksum } = ref;
-    if (comparePlaces(sourceAt(rows, at), ref) !== 0 || rows.getInt32(at + Field.checksum, true) !== checksum)
-      return undefined;
+    const at = this.#at;
+    if (rows.getInt32(at + Field.checksum, true) !== checksum) return undefined;
     return { position, id, instance, offset: rows.getUint32(at + Field.offset, true), checksum };
   }
 
@@ -93,6 +93,19 @@ export class RecordMap {
       this.#pages.push({ instance, rows });
       this.count += rows.byteLength / ROW_BYTES;
     }
+  }
+
+  #isAt(place: LogPlace): boolean {
+    const rows = this.#page?.rows;
+    return rows !== undefined && this.#at < rows.byteLength && comparePlaces(sourceAt(rows, this.#at), place) === 0;
+  }
+
+  #seek(place: LogPlace): void {
+    const isReached = (page: Page | undefined, row: number): boolean =>
+      page !== undefined && comparePlaces(sourceAt(page.rows, row * ROW_BYTES), place) <= 0;
+    const page = this.#pages[lastWhere(this.#pages.length, (index) => isReached(this.#pages[index], 0))];
+    this.#page = page;
+    this.#at = ROW_BYTES * lastWhere((page?.rows.byteLength ?? 0) / ROW_BYTES, (row) => isReached(page, row));
   }
 }
 
