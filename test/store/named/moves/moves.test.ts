@@ -253,9 +253,11 @@ test('a forced move ends without a lost store, which drops its copy if it return
     const id = await stopAt(step);
     world[lost].is_reachable = false;
     // The new master never hears the source's report.
+    first.log.refuse('catalog');
     first.restart();
     unblock();
     await clock.advance(1_000);
+    first.log.refuse(null);
     world[lost].queues.stop();
     await run(admin.moves.cancel(id, true));
     await ended();

@@ -142,11 +142,13 @@ test('a complete target gets the changes that its restored source has accepted',
   const { client, run, first, source, target, backUp, stopAt, unblock, ended, clock } = await startMoves(t);
   const restore = backUp(source);
   await stopAt('complete');
+  first.log.refuse('catalog');
   first.queues.stop();
   unblock();
   await clock.advance(1_000);
   restore();
   target.is_reachable = false;
+  first.log.refuse(null);
   first.restart();
   await run(client.catalog.putGroup('jobs', 'audit'));
   target.is_reachable = true;
