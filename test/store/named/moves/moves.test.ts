@@ -177,11 +177,10 @@ test('a move can be cancelled until its switch, and its late requests do not dis
     await ended();
     await assertRefused(t, run(admin.moves.cancel(id, false)), 'move_not_found', /no move/);
     const late = [...requests];
-    const repeatAll = async () => {
-      for (const request of late) await run(cluster.rpc.call(...request));
-    };
-    await repeatAll();
-    t.is(source.state.serving().length, Number(!has_switched), step);
+    for (const request of late) {
+      await run(cluster.rpc.call(...request));
+      t.is(source.state.serving().length, Number(!has_switched), step);
+    }
     await send('b');
     await stopAt('drop', [1]);
     unblock();
