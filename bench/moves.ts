@@ -20,7 +20,7 @@ const USAGE = `usage: npm run bench -- moves [--messages N] [--nodes N] [--secon
 const TIMEOUT_MS = 120_000;
 const MOVE_MS_MAX = 1_800_000;
 /** After this time, a new store has balanced its masters, and a source has written a checkpoint. */
-const SETTLE_MS = 45_000;
+const SETTLE_MS = 75_000;
 const MIB = 2 ** 20;
 
 const { values } = parseArgs({
