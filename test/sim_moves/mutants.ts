@@ -42,11 +42,13 @@ export const MUTANTS: readonly Mutant[] = [
   {
     name: 'a frozen partition applies commands',
     violation: /frozen copy changed:|two copies serve:/,
+    seeds: { sim_moves: 1 },
     changes: [{ file: `${REPLICATED}placements.js`, from: 'placement?.frozen_for ||', to: '' }],
   },
   {
     name: 'the source thaws after the switch',
     violation: /two copies serve:/,
+    seeds: { sim_moves: 1 },
     changes: [{ file: DRIVER, from: "step: 'drop',", to: "step: 'thaw', epoch: move.epoch," }],
   },
   ...OF_MOVES.map((bug) => caughtBy('moves', bug)),

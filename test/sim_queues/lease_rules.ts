@@ -3,6 +3,7 @@
  * message without a key.
  */
 import { type Delivery, describe, type History, NEVER, type Settlement, scopedKey } from './history.js';
+import { EXTRA_GROUP } from './queues.js';
 
 /** The group's clock counts whole milliseconds. */
 const ROUNDING_MS = 2;
@@ -78,6 +79,9 @@ function checkOrder(history: History, lane: readonly Delivery[], first: Delivery
   if (!is_overtaken) return;
   const by_ms = Math.max(first.received_ms, second.received_ms);
   if ([one, other].some((each) => history.isAffected(each, first.receive.group, by_ms, 'replay', 'redrive'))) return;
+  // A new group gets a message that another group has redriven at its new place, if the original has left the history.
+  const isRedrivenIn = (group: string): boolean => history.isAffected(other, group, by_ms, 'redrive');
+  if (first.receive.group === EXTRA_GROUP && other.queue.groups.some(isRedrivenIn)) return;
   history.violate('key out of order', `${describe(first)} overtook ${describe(second)}`);
 }
 
