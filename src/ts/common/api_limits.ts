@@ -45,7 +45,7 @@ export const WAITING_SEND_LIMITS = {
 export const STEP_VALUE_BYTES_MAX = 64 * KIB;
 /** Maximum number of entries of a journal. Replicas apply this limit and the next three too. */
 export const JOURNAL_ENTRIES_MAX = 10_000;
-/** Maximum size of the names and values of a journal. */
+/** Maximum size of the names and values of a journal, with a few bytes of encoding for each. */
 export const JOURNAL_BYTES_MAX = 4 * MIB;
 /** Maximum number of a message's signals that no wait has taken. */
 export const UNREAD_SIGNALS_MAX = 100;

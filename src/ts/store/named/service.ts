@@ -1,5 +1,6 @@
 import { BATCH_BYTES_MAX } from '../../common/api_limits.js';
 import { FairBudget } from '../../common/fair_budget.js';
+import { PhxError } from '../../errors.js';
 import { complete } from '../../protocol/complete.js';
 import {
   type Addr,
@@ -102,7 +103,8 @@ export class QueueService {
         };
         this.#callDirect(method, request, caller).then(
           (response) => end(RetCode.OK, response),
-          (error: unknown) => {
+          (thrown: unknown) => {
+            const error = retryableIfClosed(thrown);
             if (error instanceof QueueError) return end(RetCode.QUEUE, error);
             const result = error instanceof RefusalError ? error.refusal.code : server.failDirect(method, error);
             end(result, result);
@@ -190,7 +192,14 @@ function withoutLargeParent(bytes: Uint8Array): Uint8Array {
   return bytes.buffer.byteLength - bytes.length > RETAINED_BYTES_MAX ? Buffer.from(bytes) : bytes;
 }
 
-function failureReply(error: unknown): RpcAnswer {
+/** A stopping store closes the client with which its handlers call other partitions. Their callers should try again. */
+function retryableIfClosed(error: unknown): unknown {
+  const is_closed = error instanceof PhxError && error.code === 'CLOSED';
+  return is_closed ? new QueueError('unavailable', 'the store is stopping', true) : error;
+}
+
+function failureReply(thrown: unknown): RpcAnswer {
+  const error = retryableIfClosed(thrown);
   if (error instanceof RefusalError) {
     const { code, redirect } = error.refusal;
     return { result: code, body: [encode('QueueFailure', { redirect_addr: redirect ?? undefined })] };

@@ -82,6 +82,7 @@ export class PubCopier {
         attempt: undefined,
         durable_source: undefined,
         returned: undefined,
+        is_awaited: false,
         schedule: undefined,
       };
       await proposeSend(this.#context, partition, command);

@@ -336,3 +336,54 @@ test('a full disk counts the outcomes of children without their results', async 
   t.deepEqual(await join(world), joined(1, 1, 0));
   t.like((await run(client.workflows.listChildren('orders', id, {}))).children, [{ result_note: ResultNote.NO_SPACE }]);
 });
+
+test('children that wait for a deleted queue are lost, and their sends are dropped', async (t) => {
+  const world = await startWorkflows(t);
+  world.child_store.log.refuse('send');
+  await waitingParent(world, 5);
+  await world.run(world.client.catalog.deleteQueue('parts'));
+  t.deepEqual(await join(world), joined(5, 0, 5));
+  t.is(world.store.partition('orders').waiting_sends.count, 0);
+});
+
+test('a parent that may read the reason of a child learns that its last lease expired', async (t) => {
+  const { begin, poll, clock, children } = await startWorkflows(t, {}, { max_attempts: 1, lease_ms: 1_000 });
+  const order = await begin();
+  for (const shares_details of [true, false]) await order.spawn(`${shares_details}`, 1, { shares_details });
+  await clock.advance(500);
+  await poll('parts');
+  await clock.advance(3_000);
+  t.deepEqual(await children(order.id), ['0 dead_lettered the lease expired', '1 dead_lettered']);
+});
+
+test('an abort does not make the master ask for the children of other parents', async (t) => {
+  const world = await startWorkflows(t);
+  await waitingParent(world, 50);
+  const id = await waitingParent(world, 1);
+  await world.clock.advance(500);
+  const { handlers } = world.child_store.queues;
+  const [check, asked] = [handlers.CheckChildren, [] as number[]];
+  const CheckChildren: typeof check = (target, request, caller) => {
+    asked.push(request.numbers.length);
+    return check(target, request, caller);
+  };
+  Object.assign(handlers, { CheckChildren });
+  await world.run(world.client.status.abort('orders', id, {}));
+  await world.clock.advance(3_000);
+  t.deepEqual(asked, [1]);
+});
+
+test('a restore keeps the result of a child whose parent was replayed between the cuts', async (t) => {
+  const world = await startWorkflows(t);
+  const { log } = world.store;
+  await waitingParent(world, 1);
+  const machine = new TwoCutMachine(1, log.appliedThrough(0));
+  await world.run(world.client.admin.replay('orders', 'default', 0));
+  await world.next();
+  await (await world.next('parts')).ack('1');
+  await world.clock.advance(100);
+  for (let at = 1; at <= log.appliedThrough(0); at += 1)
+    machine.apply(0, at, commandsIn(log.value(0, at) as Uint8Array));
+  const [partition] = machine.features(0).partitions.values();
+  t.is(partition?.control?.workflows?.journals.rows.count, 3, 'the spawn, the join and the result');
+});

@@ -63,10 +63,15 @@ export async function startWorkflows(
     /** Each listed child as its index, its outcome and its result or reason. */
     async children(id: string, selection: ChildSelection = {}) {
       const { children } = await run(workflows.listChildren('orders', id, selection));
-      return children.map(({ index, outcome, result, reason }) => `${index} ${outcome} ${Buffer.from(result)}${reason}`.trim());
+      return children.map(({ index, outcome, result, reason }) =>
+        `${index} ${outcome} ${Buffer.from(result)}${reason}`.trim(),
+      );
     },
     /** The size of the workflows' state in both stores. */
-    stateBytes: () => cluster.stores.flatMap(({ state }) => [...state.values()]).reduce((sum, { control }) => sum + (control?.workflows?.state_bytes ?? 0), 0),
+    stateBytes: () =>
+      cluster.stores
+        .flatMap(({ state }) => [...state.values()])
+        .reduce((sum, { control }) => sum + (control?.workflows?.state_bytes ?? 0), 0),
     /** Restarts both stores from new checkpoints. */
     restart() {
       for (const each of cluster.stores) {

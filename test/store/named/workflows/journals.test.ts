@@ -1,5 +1,6 @@
 /** Steps, sleeps and signals, together with everything else that can happen to a message. */
 import test from 'ava';
+import { PhxError } from '../../../../src/ts/errors.js';
 import {
   JOURNAL_ENTRIES_MAX,
   STEP_VALUE_BYTES_MAX,
@@ -148,7 +149,7 @@ test('a suspension takes back the later messages of its key', async (t) => {
 });
 
 for (const dead_letter_queue of ['', 'parts']) {
-  test(`a redrive keeps the journal after the history has gone, ${dead_letter_queue ? 'with' : 'without'} a dead-letter queue`, async (t) => {
+  test(`a redrive keeps the journal without history, if dead_letter_queue is "${dead_letter_queue}"`, async (t) => {
     const { begin, next, clock, client, run, restart, stateBytes } = await startWorkflows(
       t,
       { history_ms: 0, dead_letter_queue },
@@ -347,4 +348,56 @@ test('a status leaves out journals once those of several groups have filled it',
     groups.map(({ details }) => details?.journal?.is_omitted),
     [false, false, true],
   );
+});
+
+test('a signal counts for a message that still waits for it after an outage', async (t) => {
+  const { begin, next, signal, clock, restart } = await startWorkflows(t);
+  const { id, wait } = await begin();
+  await wait('go', 'signal', HOUR_MS);
+  clock.wall_offset_ms += 2 * HOUR_MS;
+  restart();
+  await signal(id, 'go');
+  t.deepEqual(await (await next()).wait('go', 'signal'), { suspended: false, value: '1' });
+});
+
+test('a message is not delivered without its journal if one instance leases and cancels it', async (t) => {
+  const { begin, client, run, clock, store } = await startWorkflows(t);
+  const order = await begin();
+  await order.record('charge');
+  await order.nack();
+  const { log } = store;
+  // The virtual log gives each command its own instance, but its base class joins those of one turn.
+  const { propose } = Object.getPrototypeOf(Object.getPrototypeOf(log));
+  const held: (() => void)[] = [];
+  log.propose = (...args) => new Promise((resolve) => held.push(() => resolve(clock.hold(propose.apply(log, args)))));
+  const receiving = client.receive('orders', {});
+  await clock.advance(10);
+  const cancelling = client.admin.cancelMessage('orders', order.id);
+  await clock.advance(10);
+  Reflect.deleteProperty(log, 'propose');
+  for (const release of held) release();
+  await run(cancelling);
+  t.deepEqual([held.length, await run(receiving)], [2, []]);
+});
+
+test('a workflow keeps the time of its first delivery when its worker releases it', async (t) => {
+  const { begin, next, client, run, clock } = await startWorkflows(t);
+  const { record, receipt, first_received_at_ms } = await begin();
+  await record('charge');
+  await run(client.leases.release('orders', [receipt]));
+  await clock.advance(1_000);
+  t.like(await next(), { first_received_at_ms });
+});
+
+test('a client repeats a call whose handler was interrupted because its store stops', async (t) => {
+  const { begin, children, store } = await startWorkflows(t);
+  const { id } = await begin();
+  const { handlers } = store.queues;
+  const { ListChildren } = handlers;
+  const failOnce = () => {
+    Object.assign(handlers, { ListChildren });
+    throw new PhxError('CLOSED', 'the queue client is closed');
+  };
+  Object.assign(handlers, { ListChildren: failOnce });
+  t.deepEqual(await children(id), []);
 });

@@ -13,13 +13,14 @@ import type { Partition } from '../replicated/leases/partition.js';
 import { awaitsLateAck, isAcknowledgeable } from '../replicated/leases/settle.js';
 import type { GroupPartitions } from '../replicated/leases/state.js';
 import { hasExpiredData } from '../replicated/leases/tick.js';
+import { endsWait } from '../replicated/workflows/apply.js';
 import { FullDiskAllowance, fullDiskError, helpsToDrain } from './catalog/allowance.js';
 
 /** Commands that are paced may write this much in a group before they have to show a result. */
 const UNPACED_BYTES_MAX = 64 * 1024;
 /** After that, one command of each operation is admitted in this time. */
 const PACE_MS = 1_000;
-/** A step with a record up to this size is treated like a lease. */
+/** A step or an awaited signal with a record up to this size is treated like a lease. */
 const SMALL_STEP_BYTES_MAX = 1_024;
 
 /** The name of an operation of a partition command. */
@@ -66,7 +67,8 @@ const RULES: Rules = {
   carry: () => 'carry',
   // A workflow needs its steps to finish, but their values must not use up the space for leases.
   step: ({ sends, record }) => (sends.length > 0 ? 'no' : record.length > SMALL_STEP_BYTES_MAX ? 'work' : 'paced'),
-  signal: () => 'change',
+  signal: (signal, { partition }) =>
+    signal.record.length <= SMALL_STEP_BYTES_MAX && endsWait(partition(), signal) ? 'paced' : 'work',
   release_journals: () => 'change',
   abort_children: () => 'paced',
   children_ended: () => 'paced',

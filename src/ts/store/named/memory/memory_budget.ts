@@ -5,11 +5,10 @@
  * A queue may grow while it holds less than a multiple of the memory that is still free. The largest queue therefore
  * stops first, and always leaves room for the smaller ones.
  */
-import type { Init, PartitionCommand, QueueEntry, SentMessage } from '../../../protocol/messages.js';
+import type { Init, PartitionCommand, QueueEntry, SendCommand } from '../../../protocol/messages.js';
 import { QueueError } from '../../../protocol/queues/errors.js';
 import type { MemoryLimits } from '../../shared/replica_resources.js';
 import type { QueueContext } from '../context.js';
-import { areOwnChildren } from '../replicated/leases/append.js';
 import { LaneGroup } from '../replicated/leases/lanes/lane_group.js';
 import type { LeaseGroup } from '../replicated/leases/lease_group.js';
 import { DRAINING_LEASES_MAX, SEND_STATE_BYTES_MAX, STATE_WEIGHTS } from '../replicated/leases/limits.js';
@@ -114,10 +113,10 @@ export class MemoryBudget {
   }
 
   /** Like `checkRoom`, and counts the messages until `endSend` is called with the result. */
-  beginSend(partition: Partition, messages: readonly SentMessage[]): number {
+  beginSend(partition: Partition, { messages, is_awaited }: SendCommand): number {
     let bytes = messages.length * MESSAGE_BYTES;
     for (const { dedup_digest } of messages) if (dedup_digest.length > 0) bytes += STATE_WEIGHTS.dedup_id;
-    if (areOwnChildren(partition, messages)) this.checkRoomForChildren(partition, bytes);
+    if (is_awaited) this.checkRoomForChildren(partition, bytes);
     else this.checkRoom(partition, bytes);
     this.#addPending(partition, bytes);
     return bytes;
@@ -231,7 +230,7 @@ export class MemoryBudget {
     const allowance = Math.min(DRAINING_LEASES_MAX, is_exhausted ? Math.max(DRAINING_LEASES_MIN, share) : Infinity);
     if (is_exhausted && dead.count >= allowance && total.dead_bytes > (EXHAUSTED - 1) * bytes_max) return 0;
     // A message of higher priority or of another tenant may take the place of a retry.
-    const busy = unsettled.in_flight.size + (is_exhausted ? unsettled.backoff.size : 0);
+    const busy = unsettled.in_flight.size + (is_exhausted ? unsettled.retry_count : 0);
     return Math.max(0, allowance - unsettled.count, Math.min(unsettled.ready.size, allowance - busy));
   }
 

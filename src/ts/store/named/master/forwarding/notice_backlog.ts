@@ -2,10 +2,12 @@
 import type { ChildOutcome, Init } from '../../../../protocol/messages.js';
 import { messageIdFormatter } from '../../../../protocol/queues/ids.js';
 import { BATCH_MESSAGES_MAX } from '../../../../protocol/queues/limits.js';
+import { ResultNote } from '../../../../protocol/queues/methods.js';
 import { CHILD_OUTCOMES } from '../../../../protocol/queues/workflows.js';
 import { targetOf } from '../../context.js';
 import type { Partition } from '../../replicated/leases/partition.js';
 import type { ChildSender } from '../../replicated/workflows/children.js';
+import { LEASE_EXPIRED } from '../results/reports.js';
 import { reasonOf } from '../results/settlement.js';
 import { type Backlog, type BacklogKind, type BacklogTools, partitionKey } from './backlog.js';
 
@@ -44,7 +46,7 @@ export function noticeBacklog(tools: BacklogTools, holder: Partition, to: ChildS
         const details: Init<ChildOutcome> =
           outcome === 'acknowledged'
             ? { result_note: note, result: record }
-            : { reason: reasonOf(Buffer.from(record ?? []).toString()) };
+            : { reason: reasonOf(Buffer.from(record ?? (note === ResultNote.STORED ? LEASE_EXPIRED : '')).toString()) };
         return { number, child: { queue: partition.queue.name, id: idOf(id), outcome, ...details } };
       });
       const request = { queue_uid: from.queue_uid, partition: partition.index, outcomes };

@@ -25,13 +25,15 @@ export function waitingSendBacklog(tools: BacklogTools, holder: Partition, to: F
     queue: to.queue,
     target,
     refsIn: ({ waiting_sends }) => waiting_sends.to(to)?.refs,
-    async read({ queue_id }, refs) {
+    async read({ queue_id, control }, refs) {
       const [records, queue] = await Promise.all([
         tools.reader.read(queue_id, refs),
         tools.knownQueue(to.queue, to.queue_uid),
       ]);
       const messages = records.map((record) => decode('QueueMessage', record));
-      const request = { waiting_source, messages, sequences: refs.map(({ position }) => position) };
+      const sequences = refs.map(({ position }) => position);
+      const is_awaited = control?.workflows?.spawned.isAwaited(to, sequences[0] ?? 0);
+      const request = { waiting_source, messages, sequences, is_awaited };
       return {
         sends: [{ queue, index: to.partition, request }],
         removeThrough: (through) => tools.context.apply(from, 'forwarded', { target: to, through }),

@@ -71,17 +71,19 @@ export class Leasing {
     checkInteger('wait_ms', request.wait_ms, 0, wait_ms_max);
     checkInteger('waited_ms', request.waited_ms, 0);
     checkKey('subscription_id', request.subscription_id);
-    const { grants, waited_ms } = await this.#serve(target, request, caller);
+    const { grants: granted, waited_ms } = await this.#serve(target, request, caller);
     const group = this.#context.find(target)?.groups.get(target.group_id);
+    const workflows = group?.workflows;
+    // A later command may have removed a message with its journal, and a handler would then repeat its finished steps.
+    const grants = workflows ? granted.filter(({ id, lease }) => group.unsettled.get(id)?.lease === lease) : granted;
     this.#context.holders.granted(group, grants, request.worker);
     if (group !== undefined && grants.length > 0) this.#timingsOf(group).granted(grants, this.#wallMs(target));
     const lease_ms = request.lease_ms || group?.settings.lease_ms;
     // A worker that has not waited was alive a moment ago.
     const may_have_vanished = request.confirms && request.waited_ms + waited_ms >= 1;
     const needs_confirmation = may_have_vanished && this.#context.unconfirmed.add(target, grants, lease_ms ?? 0);
-    // Without the journal, a handler would repeat its finished steps.
+    // The journals of a group that has been deleted or moved are out of reach.
     if (group === undefined && grants.length > 0) this.#context.partition(target).group(target.group_id);
-    const workflows = group?.workflows;
     const journals = group && workflows && grants.map(({ id }) => entriesOf(group, id).filter(isFinished));
     const bytes = (journals ? [...grants, ...journals.flat()] : grants).reduce((sum, { length }) => sum + length, 0);
     const reading = reserveReply(caller, target, bytes).then(() => this.#reader.read(target.queue_id, grants));

@@ -74,6 +74,8 @@ async function send(
   });
   if (messages.some(usesLevel4)) checkControlLevel(context, context.paxosGroupOf(target), LEVEL_4_FIELDS);
   if (needsLevel3(messages)) checkJobsLevel(context, context.paxosGroupOf(target), LEVEL_3_FIELDS);
+  const is_awaited = request.is_awaited && waiting_source !== '';
+  if (is_awaited) checkControlLevel(context, context.paxosGroupOf(target), 'a child of a workflow');
   const has_shares = producer_id !== 0n && hasJobsLevel(context, context.paxosGroupOf(target));
   const attempt = has_shares ? { age_ms: request.age_ms } : undefined;
   const command = {
@@ -86,6 +88,7 @@ async function send(
     durable_source,
     schedule: undefined,
     returned: undefined,
+    is_awaited,
   };
   try {
     const onProposed = (): void => {
@@ -171,7 +174,7 @@ async function proposeNow(
     throw new RefusalError(refusal(RetCode.PROPOSE_FAST_REJECT));
   }
   // A repeated send must learn that its messages are stored, also if the queue has become full since.
-  const held_bytes = originals.includes(undefined) ? context.memory.beginSend(partition, command.messages) : 0;
+  const held_bytes = originals.includes(undefined) ? context.memory.beginSend(partition, command) : 0;
   const proposal = gate.begin(paxos_group);
   try {
     const stored = context.apply(targetOf(partition), 'send', command);
@@ -209,7 +212,8 @@ export function prepareNew(
   if (isDedupMode(dedup_mode)) prepared.dedup_mode = DedupMode[dedup_mode];
   prepared.max_delay_ms = message.max_delay_ms;
   prepared.retry = message.retry;
-  if (message.parent !== undefined) prepared.parent = { ...message.parent, group: '', id: '', blocked_keys: [] };
+  if (message.parent !== undefined)
+    prepared.parent = { ...message.parent, group: '', id: '', blocked_keys: [], ancestor_queues: [] };
   if (message.origin !== undefined && partition.shared !== null) {
     checkKey('schedule', message.origin.schedule);
     prepared.schedule = message.origin.schedule;

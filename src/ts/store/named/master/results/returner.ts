@@ -95,7 +95,7 @@ function proposeReturned(context: QueueContext, target: QueueTarget, request: Se
     const copy = forwardedCopy(message, undefined, origin.sent_at_ms, origin.dedup_id || undefined);
     return prepare(partition, copy, sequence);
   });
-  const unused = { attempt: undefined, durable_source: undefined, schedule: undefined };
+  const unused = { attempt: undefined, durable_source: undefined, schedule: undefined, is_awaited: false };
   return proposeSend(context, partition, {
     ...unused,
     messages,

@@ -30,7 +30,7 @@ export function detailsOf(context: QueueContext, target: QueueTarget, settlement
   if (action === SettleAction.NACK) {
     if (!hasJobsLevel(context, paxos_group))
       return { reason: reason.length === 0 ? DEFAULT_REASON : shortened(reason) };
-    if (!hasRoomForDetails(context, target))
+    if (!hasRoomForDetails(context, target, ids))
       return { reason: OMITTED_REASON, notes: ids.map(() => ResultNote.NO_SPACE) };
     return { reason: reason.length === 0 ? DEFAULT_REASON : reason };
   }
@@ -43,7 +43,7 @@ export function detailsOf(context: QueueContext, target: QueueTarget, settlement
     results.reduce((sum, { length }) => sum + length, 0),
   );
   checkJobsLevel(context, paxos_group, 'a result');
-  if (hasRoomForDetails(context, target)) return { notes, results };
+  if (hasRoomForDetails(context, target, ids)) return { notes, results };
   return { notes: notes.map((note) => (note === ResultNote.STORED ? ResultNote.NO_SPACE : note)) };
 }
 
@@ -53,10 +53,14 @@ export function reasonOf(error: string): string {
 }
 
 /** Whether errors and results may be stored. A settlement applies without them too, so that workers can drain a queue. */
-export function hasRoomForDetails(context: QueueContext, target: QueueTarget): boolean {
+export function hasRoomForDetails(context: QueueContext, target: QueueTarget, ids: readonly number[] = []): boolean {
   const paxos_group = context.paxosGroupOf(target);
   const has_space = context.options.hasSpace(paxos_group) && context.state(paxos_group).has_space;
-  return has_space && context.memory.hasRoom(context.partition(target));
+  const partition = context.partition(target);
+  // A large spawn keeps its children's queue at the memory limit, and their parent must still get their results.
+  const goesToParent = (id: number): boolean =>
+    partition.control?.workflows?.children.sharesResult(id, target.group_id) === true;
+  return has_space && (context.memory.hasRoom(partition) || ids.some(goesToParent));
 }
 
 function shortened(error: Uint8Array): Uint8Array {

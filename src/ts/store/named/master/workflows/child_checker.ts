@@ -115,6 +115,7 @@ export class ChildChecker {
     progress.missing_since_ms = queue ? Number.POSITIVE_INFINITY : Math.min(progress.missing_since_ms, this.#now());
     // A restored catalog lacks the newer queues until it has compared itself with the stores.
     const is_certain = queue !== undefined || this.#now() >= progress.missing_since_ms + CHECK_INTERVAL_MS;
+    const is_due = this.#now() >= progress.next_ms;
     const last = spawned.parts.refs.last_position;
     for (let next = to.unfinished.first; is_certain && next <= last; next = to.unfinished.firstFrom(next)) {
       if (context.find(from) !== partition || !context.leads(context.paxosGroupOf(from))) return;
@@ -125,6 +126,8 @@ export class ChildChecker {
         if (numbers.length === PAGE_SIZE) break;
         next = number + 1;
         if (number > owner.part.key) owner = spawned.ownerOf(number);
+        // An abort concerns only the children of aborted parents.
+        if (!is_due && owner.parent.is_aborted === 0) continue;
         if (waiting?.has(number)) {
           // The child is on its way, so the next sweep must try to abort it again.
           if (owner.parent.is_aborted === 1) abort_count = -1;
@@ -141,7 +144,7 @@ export class ChildChecker {
         numbers.filter((number, at) => !ids[at] && to.unfinished.has(number)),
       );
     }
-    Object.assign(progress, { abort_count, next_ms: this.#now() + CHECK_INTERVAL_MS });
+    Object.assign(progress, { abort_count, next_ms: is_due ? this.#now() + CHECK_INTERVAL_MS : progress.next_ms });
   }
 
   async #ask(
@@ -164,7 +167,11 @@ export class ChildChecker {
   ): Promise<void> {
     const record = encode('ChildOutcome', { queue, outcome: 'lost' });
     for (let at = 0; at < numbers.length; at += BATCH_MESSAGES_MAX) {
-      const children = numbers.slice(at, at + BATCH_MESSAGES_MAX).map((number) => ({ number, failed: true, record }));
+      const batch = numbers.slice(at, at + BATCH_MESSAGES_MAX);
+      // The sends for a deleted queue would wait for ever.
+      const waiting = batch.filter((number) => holder.waiting_sends.to({ queue_uid, partition })?.refs.has(number));
+      if (waiting.length > 0) await this.#context.apply(targetOf(holder), 'drop_sends', { queue, numbers: waiting });
+      const children = batch.map((number) => ({ number, failed: true, record }));
       const count = await this.#context.apply(targetOf(holder), 'children_ended', { queue_uid, partition, children });
       const fields = { queue: holder.queue.name, target: queue, children: count };
       if (count > 0) this.#context.options.logger.warn(fields, 'children of workflows are lost');

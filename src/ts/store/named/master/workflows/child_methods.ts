@@ -51,7 +51,8 @@ export async function reportChildren(
     const { parent } = spawned.ownerOf(number);
     const { queue, id, outcome } = child;
     const failed = outcome !== 'acknowledged';
-    if (parent.journal === 0 || (!failed && child.result_note === ResultNote.NONE)) {
+    // The command has the record even if the parent's journal is gone, because a restore may bring that back.
+    if (!failed && child.result_note === ResultNote.NONE) {
       children.push({ number, failed });
       continue;
     }

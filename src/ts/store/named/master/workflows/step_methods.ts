@@ -2,11 +2,11 @@
 import {
   decode,
   encode,
-  type ForwardedMessage,
   type Init,
   type QueueMessage,
   type QueueTarget,
   type SignalRequest,
+  type StepCommand,
   type StepRequest,
   type StepResponse,
 } from '../../../../protocol/messages.js';
@@ -20,7 +20,7 @@ import { countOf } from '../../replicated/changes/records.js';
 import { digestOf } from '../../replicated/leases/digests.js';
 import type { MessageRef } from '../../replicated/leases/message_ref.js';
 import { statusesOf } from '../../replicated/leases/status.js';
-import { checkSignal, checkStep, type StepResult } from '../../replicated/workflows/apply.js';
+import { checkSignal, checkStep, endsWait, type StepResult } from '../../replicated/workflows/apply.js';
 import { admitInPartition } from '../change_admission.js';
 import { checkWaitingSend } from '../forwarding/waiting_send_methods.js';
 import { checkControlLevel } from '../jobs_level.js';
@@ -28,8 +28,8 @@ import { messageNotFound } from '../results/reports.js';
 import { idOfRequest } from '../results/status_methods.js';
 import { computedValue, readEntries } from './journal_reader.js';
 
-/** A child carries the keys of this many of its nearest ancestors that have one. */
-const BLOCKED_KEYS_MAX = 64;
+/** A child carries this many of the keys, and of the queues, of its nearest ancestors. */
+const ANCESTORS_MAX = 64;
 
 /** Handles a RecordStep request, with at most one command. */
 export async function recordStep(
@@ -49,7 +49,8 @@ export async function recordStep(
   const partition = context.partition(target);
   checkControlLevel(context, context.paxosGroupOf(target), 'a step of a workflow');
   const record = encode('JournalEntry', { name, value });
-  const command = { id, lease, kind, name_hash: hashOf(name), record, timeout_ms, first_index, done, sends };
+  const name_hash = hashOf(name);
+  const command = { id, lease, kind, name_hash, record, timeout_ms, first_index, done, sends, is_recursive: false };
   // The replicas check again. This check keeps refused and repeated steps out of the log.
   const step = checkStep(partition, partition.group(target.group_id), command);
   context.unconfirmed.confirm(target, [lease]);
@@ -58,7 +59,7 @@ export async function recordStep(
   else {
     if (step.sends.length > 0) context.memory.checkRoomForChildren(partition);
     else if (step.earlier === undefined) context.memory.checkRoomForStep(partition);
-    if (sends.length > 0) command.sends = await withParent(context, reader, target, request, step.delivery.ref);
+    if (sends.length > 0) Object.assign(command, await withParent(context, reader, target, request, step.delivery.ref));
     result = await context.apply(target, 'step', command);
   }
   if (result === null) return { suspended: true };
@@ -87,7 +88,8 @@ export async function signalMessage(
   if (statusesOf(partition, id, context.now(paxos_group)).length === 0) throw messageNotFound(partition);
   if (partition.shared === null) throw new QueueError('unavailable', 'the partition is being upgraded');
   const command = { id, name_hash: hashOf(name), record: encode('JournalEntry', { name, value }), change };
-  if (checkSignal(partition, command).length > 0) context.memory.checkRoomForStep(partition);
+  if (checkSignal(partition, command).length > 0 && !endsWait(partition, command))
+    context.memory.checkRoomForStep(partition);
   return context.apply(target, 'signal', command);
 }
 
@@ -98,7 +100,7 @@ async function withParent(
   target: QueueTarget,
   { sends, child_group_id, shares_details }: StepRequest,
   ref: MessageRef,
-): Promise<ForwardedMessage[]> {
+): Promise<Pick<StepCommand, 'sends' | 'is_recursive'>> {
   const partition = context.partition(target);
   const { queue, index } = partition;
   const group = partition.group(target.group_id).entry;
@@ -110,13 +112,14 @@ async function withParent(
   const [record = new Uint8Array(0)] = await reader.read(target.queue_id, [ref]);
   const own = decode('QueueMessage', record);
   const own_keys = own.key === '' ? [] : [blockedKey(queue.queue_uid, group.group_id, own)];
-  const blocked_keys = [...(own.parent?.blocked_keys ?? []), ...own_keys].slice(-BLOCKED_KEYS_MAX);
+  const blocked_keys = [...(own.parent?.blocked_keys ?? []), ...own_keys].slice(-ANCESTORS_MAX);
+  const ancestor_queues = [...new Set(own.parent?.ancestor_queues).add(queue.queue_uid)].slice(-ANCESTORS_MAX);
   // biome-ignore format: the fields share lines.
   const parent = {
     queue: queue.name, queue_uid: queue.queue_uid, partition: index, group: group.name,
-    id: formatMessageId(queue, { index, id: ref.id }), child_group_id, shares_details, blocked_keys,
+    id: formatMessageId(queue, { index, id: ref.id }), child_group_id, shares_details, blocked_keys, ancestor_queues,
   };
-  return sends.map((send, at) => {
+  const children = sends.map((send, at) => {
     const child = decode('QueueMessage', send.record);
     // A duplicate would never be stored, and its parent would count it as lost.
     checkArgument(child.dedup_id === '', 'a child must not have a dedup_id', `messages[${at}].dedup_id`);
@@ -127,6 +130,7 @@ async function withParent(
     child.parent = parent;
     return { ...send, record: encode('QueueMessage', child) };
   });
+  return { sends: children, is_recursive: sends.every(({ queue_uid }) => ancestor_queues.includes(queue_uid)) };
 }
 
 function blockedKey(queue_uid: number, group_id: number, { tenant, key }: QueueMessage): number {

@@ -174,7 +174,7 @@ export function checkSend(
   if (
     settings.max_bytes > 0 &&
     send.returned === undefined &&
-    !areOwnChildren(partition, send.messages) &&
+    !send.is_awaited &&
     partition.unconsumed_bytes + (is_oversized ? 1 : new_bytes) > share
   ) {
     const remedy = 'consume or purge messages, or raise max_bytes';
@@ -193,11 +193,6 @@ export function checkSend(
     throw new QueueError('store_full', `${problem}: consume messages, or drop dead letters`);
   }
   return originals;
-}
-
-/** Whether messages are children of their own queue's workflows, which could never finish if they had filled it. */
-export function areOwnChildren({ queue }: Partition, messages: readonly SentMessage[]): boolean {
-  return messages.every(({ parent }) => parent?.queue_uid === queue.queue_uid);
 }
 
 /** The ids of the newest message of each mode that was sent with a `dedup_id`, in descending order. */

@@ -293,10 +293,10 @@ export class Partition implements MessageSource {
       const { is_postponed, is_suspended } = delivery;
       if (is_suspended) group.workflows?.journals.moveDeadline(group, id, Math.max(due_ms, now.wall_ms));
       if (due_ms <= now.wall_ms) unsettled.setState(delivery, DeliveryState.WAITING);
+      else if (is_suspended) unsettled.suspend(delivery, now.clock_ms + due_ms - now.wall_ms);
       else {
         unsettled.setState(delivery, DeliveryState.BACKOFF, now.clock_ms + due_ms - now.wall_ms);
-        if (is_suspended) delivery.is_suspended = true;
-        else delivery.is_postponed = is_postponed;
+        delivery.is_postponed = is_postponed;
       }
       count += 1;
     }

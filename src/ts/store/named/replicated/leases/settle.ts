@@ -97,8 +97,7 @@ export function suspend(group: LeaseGroup, delivery: Delivery, due_ms: number): 
   revokeSuccessors(group, delivery, SettleAction.RELEASE);
   delivery.attempts -= 1;
   delivery.expiries = 0;
-  group.unsettled.setState(delivery, DeliveryState.BACKOFF, due_ms);
-  delivery.is_suspended = true;
+  group.unsettled.suspend(delivery, due_ms);
   endAborted(group, aborted);
 }
 
@@ -178,6 +177,8 @@ function withdrawSuccessors(group: LeaseGroup, delivery: Delivery): void {
 /** Takes a message back from its worker without counting the attempt. */
 function withdraw(group: LeaseGroup, delivery: Delivery): void {
   delivery.attempts -= 1;
-  if (delivery.attempts === 0) delivery.first_received_ms = 0;
+  // A workflow's steps reset its attempts, although it has run before.
+  if (delivery.attempts === 0 && !group.workflows?.journals.get(group, delivery.id)?.entries)
+    delivery.first_received_ms = 0;
   group.unsettled.setState(delivery, DeliveryState.WAITING);
 }

@@ -38,9 +38,15 @@ export class Unsettled implements Relocatable {
   /** The ends of the list of all rows, which is in the order in which the messages were taken. */
   #earliest = 0;
   #latest = 0;
+  #suspended_count = 0;
 
   get count(): number {
     return this.sum.count;
+  }
+
+  /** The number of messages in backoff, without the workflows that wait. */
+  get retry_count(): number {
+    return this.backoff.size - this.#suspended_count;
   }
 
   /** The number of receives that have messages in flight. */
@@ -91,6 +97,7 @@ export class Unsettled implements Relocatable {
     const { row, ref } = delivery;
     const place = this.#placeOf(row);
     this[place].remove(row);
+    if (delivery.is_suspended) this.#suspended_count -= 1;
     this.#leaveBatch(row);
     this.#row_of_id.set(ref.id, 0);
     this.sum.add(ref, -1);
@@ -109,9 +116,17 @@ export class Unsettled implements Relocatable {
     if (delivery.state === state && delivery.due_ms === due_ms) return;
     const from = this.#placeOf(row);
     if (state !== DeliveryState.IN_FLIGHT) this.#leaveBatch(row);
+    if (delivery.is_suspended) this.#suspended_count -= 1;
     this.#rows.setState(row, state);
     this.#rows.setFloat(row, RowField.due_ms, due_ms);
     this.#move(row, from);
+  }
+
+  /** Puts a message into backoff because its workflow waits. */
+  suspend(delivery: Delivery, due_ms: number): void {
+    this.setState(delivery, DeliveryState.BACKOFF, due_ms);
+    if (!delivery.is_suspended) this.#suspended_count += 1;
+    delivery.is_suspended = true;
   }
 
   /** The position of the backlog's first message of a key, if unsettled messages block it. Otherwise 0. */
@@ -190,6 +205,7 @@ export class Unsettled implements Relocatable {
   /** Fills an empty collection, and does not tell the listener. Throws LOG_CORRUPT. */
   decode(reader: SectionReader): void {
     for (const row of this.#rows.decode(reader)) this.#index(row, this.#rows.ref(row));
+    for (const { is_suspended } of this.backoff.values()) this.#suspended_count += Number(is_suspended);
     for (let batches = reader.u32(); batches > 0; batches -= 1) {
       const [request, is_repeated] = [digestText(reader.sized()), reader.u32() !== 0];
       for (let left = reader.u32(); left > 0; left -= 1) {

@@ -39,7 +39,7 @@ interface AdmittedStep {
   readonly earlier: Entry | undefined;
   readonly signal: Entry | undefined;
   /** The children of a spawn that no earlier command has stored. */
-  readonly sends: readonly ForwardedMessage[];
+  readonly sends: ForwardedMessage[];
 }
 
 /**
@@ -107,7 +107,7 @@ export function applyStep(
   const deadline_ms = earlier?.time_ms ?? (timeout_ms < 0 ? Number.POSITIVE_INFINITY : now.wall_ms + timeout_ms);
   let [counts, is_open] = [NO_CHILDREN, WAITS.has(kind) && now.wall_ms < deadline_ms];
   if (kind === StepKind.spawn) {
-    addChildren(partition, workflows, group, journal, sends, now);
+    addChildren(partition, workflows, group, journal, { ...command, sends }, now);
     [counts, is_open] = [{ ...counts, total: (earlier?.total ?? 0) + sends.length }, !command.done];
   } else if (kind === StepKind.join) {
     counts = workflows.spawned.parents.get(journal.parent) ?? counts;
@@ -144,7 +144,7 @@ function addChildren(
   { spawned }: Workflows,
   { entry: { group_id } }: LeaseGroup,
   journal: Journal,
-  sends: readonly ForwardedMessage[],
+  { sends, is_recursive }: StepCommand,
   now: CommandContext,
 ): void {
   const [first_number] = sends.map((message) => waiting_sends.add(message, now));
@@ -160,11 +160,12 @@ function addChildren(
     is_aborted: 0,
     ...NO_CHILDREN,
   };
-  spawned.add(parent, first_number, sends);
+  spawned.add(parent, first_number, sends, is_recursive);
 }
 
 /** Returns the groups that lack a signal and have yet to finish its message. Throws QueueError, and changes nothing. */
-export function checkSignal(partition: Partition, { id, name_hash }: SignalCommand): LeaseGroup[] {
+export function checkSignal(partition: Partition, command: SignalCommand): LeaseGroup[] {
+  const { id, name_hash } = command;
   const lacking: LeaseGroup[] = [];
   let is_duplicate = false;
   for (const group of partition.shared?.groups ?? []) {
@@ -179,7 +180,7 @@ export function checkSignal(partition: Partition, { id, name_hash }: SignalComma
     if (entries.some((each) => each.name_hash === name_hash && isSignal(each))) is_duplicate = true;
     else if (is_unfinished) {
       // A signal that ends a wait always fits, or unwanted signals could keep the workflow from ever waking.
-      const unread = isAwaited(group, id, name_hash) ? 0 : entries.length - (journal?.entries ?? 0);
+      const unread = waitForSignal(group, command) ? 0 : entries.length - (journal?.entries ?? 0);
       checkLimit(unread + 1, UNREAD_SIGNALS_MAX, 'a message', 'unread signals');
       lacking.push(group);
     }
@@ -192,21 +193,18 @@ export function checkSignal(partition: Partition, { id, name_hash }: SignalComma
 export function applySignal(partition: Partition, command: SignalCommand, now: CommandContext): number {
   const { id, name_hash } = command;
   const groups = checkSignal(partition, command);
-  const signal = {
-    kind: UNREAD_SIGNAL,
-    name_hash,
-    is_open: false,
-    time_ms: now.wall_ms,
-    ...now.locate(command.record),
-  };
+  const signal = { kind: UNREAD_SIGNAL, name_hash, is_open: false, ...now.locate(command.record) };
   for (const group of groups) {
     const { journals } = partition.useControl().useWorkflows();
     const journal = journals.get(group, id) ?? journals.create(id);
-    journals.put({ position: journals.nextPosition(journal), ...NO_CHILDREN, ...signal });
+    const wait = waitForSignal(group, command);
+    // A backoff stands still while the cluster is down, so a message can still wait after its deadline.
+    const time_ms = Math.min(now.wall_ms, wait?.time_ms ?? now.wall_ms);
+    journals.put({ position: journals.nextPosition(journal), time_ms, ...NO_CHILDREN, ...signal });
     // A message that was both redriven and replayed has ended once, and waits again.
     if (journal.phase >= Phase.ended) journal.phase = Phase.queued;
     journals.save(group, journal);
-    if (isAwaited(group, id, name_hash)) wake(group, id);
+    if (wait !== undefined) wake(group, id);
   }
   return groups.length;
 }
@@ -260,9 +258,14 @@ export function abortChildren(
   return count;
 }
 
-function isAwaited(group: LeaseGroup, id: number, name_hash: number): boolean {
+/** Whether a signal would wake its message in some group. */
+export function endsWait({ groups }: Partition, command: SignalCommand): boolean {
+  return [...groups.values()].some((group) => waitForSignal(group, command) !== undefined);
+}
+
+function waitForSignal(group: LeaseGroup, { id, name_hash }: SignalCommand): Entry | undefined {
   const wait = group.workflows?.journals.waitOf(group, id);
-  return wait?.kind === StepKind.signal && wait.name_hash === name_hash;
+  return wait?.kind === StepKind.signal && wait.name_hash === name_hash ? wait : undefined;
 }
 
 function wake({ unsettled }: LeaseGroup, id: number): void {

@@ -35,6 +35,8 @@ export type PartitionName = Pick<ForwardingTarget, 'queue_uid' | 'partition'>;
 /** A partition to which children were sent, with the numbers of those whose outcome is unknown. */
 export interface ChildTarget extends Readonly<ForwardingTarget> {
   readonly unfinished: PositionSet;
+  /** The number of the last child that has an ancestor in this partition's queue, or 0. */
+  last_recursive: number;
 }
 
 /** A number that differs for every partition of a cluster. */
@@ -64,8 +66,12 @@ export class Spawned {
   }
 
   /** Adds children whose sends have the numbers from `first_number` on. */
-  add(parent: Parent, first_number: number, sends: readonly ForwardingTarget[]): void {
-    for (const [at, to] of sends.entries()) this.#target(to).unfinished.add(first_number + at);
+  add(parent: Parent, first_number: number, sends: readonly ForwardingTarget[], is_recursive: boolean): void {
+    for (const [at, to] of sends.entries()) {
+      const target = this.#target(to);
+      target.unfinished.add(first_number + at);
+      if (is_recursive) target.last_recursive = first_number + at;
+    }
     const key = first_number + sends.length - 1;
     this.parts.put({ key, first_number, first_index: parent.total, parent: parent.key, unfinished: sends.length });
     parent.total += sends.length;
@@ -75,6 +81,11 @@ export class Spawned {
   /** Whether a child that was sent to a partition has no outcome yet. */
   isUnfinished(to: PartitionName, number: number): boolean {
     return this.targets.get(numberOfPartition(to))?.unfinished.has(number) === true;
+  }
+
+  /** Whether a workflow in the target's own queue may wait for this send, or for one that cannot overtake it. */
+  isAwaited(to: PartitionName, number: number): boolean {
+    return number <= (this.targets.get(numberOfPartition(to))?.last_recursive ?? 0);
   }
 
   /** The parent of an unfinished child, and the part of a spawn that has the child. */
@@ -103,12 +114,14 @@ export class Spawned {
     else this.parents.put(parent);
   }
 
-  /** Writes `abort_count u64 | targets u32 | targets x (ForwardingTarget, set)`, the parents and the parts. */
+  /** Writes `abort_count u64 | targets u32 | targets x (ForwardingTarget, last_recursive u64, set)` and both tables. */
   encode(writer: SectionWriter): void {
     writer.reserve(12);
     writer.u64(this.abort_count).u32(this.targets.size);
-    for (const { unfinished, ...to } of this.targets.values())
-      unfinished.encode(writer.sized(encode('ForwardingTarget', to)));
+    for (const { unfinished, last_recursive, ...to } of this.targets.values()) {
+      writer.sized(encode('ForwardingTarget', to)).reserve(8);
+      unfinished.encode(writer.u64(last_recursive));
+    }
     for (const { refs } of [this.parents, this.parts]) refs.encode(writer);
   }
 
@@ -116,14 +129,22 @@ export class Spawned {
   decode(reader: SectionReader): void {
     this.abort_count = reader.u64();
     for (let left = reader.u32(); left > 0; left -= 1) {
-      this.#target(decode('ForwardingTarget', reader.sized())).unfinished.decode(reader);
+      const target = this.#target(decode('ForwardingTarget', reader.sized()));
+      target.last_recursive = reader.u64();
+      target.unfinished.decode(reader);
     }
     for (const { refs } of [this.parents, this.parts]) refs.decode(reader);
   }
 
   #target({ queue_uid, queue, partition }: ForwardingTarget): ChildTarget {
     const key = numberOfPartition({ queue_uid, partition });
-    const target = this.targets.get(key) ?? { queue_uid, queue, partition, unfinished: new PositionSet() };
+    const target = this.targets.get(key) ?? {
+      queue_uid,
+      queue,
+      partition,
+      unfinished: new PositionSet(),
+      last_recursive: 0,
+    };
     this.targets.set(key, target);
     return target;
   }

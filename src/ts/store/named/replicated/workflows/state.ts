@@ -169,5 +169,6 @@ export function isUnfinished(partition: Partition, group: LeaseGroup, id: number
 function detailsOf({ control, dead, reasons }: LeaseGroup, id: number, ending: ChildEnding, result: Details): Details {
   if (ending === 'acknowledged') return result;
   const reason = ending === 'dead_lettered' ? reasons.get(dead.last_position) : control?.aborts.get(id);
-  return { location: reason ?? null, note: ResultNote.NONE };
+  // The note tells an expired lease, which has no record, from a reason that the parent must not see.
+  return { location: reason ?? null, note: ending === 'dead_lettered' ? ResultNote.STORED : ResultNote.NONE };
 }

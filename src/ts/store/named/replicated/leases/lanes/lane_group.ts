@@ -392,11 +392,11 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
   }
 
   #canLease(has_space: boolean): boolean {
-    const { in_flight, backoff } = this.unsettled;
+    const { in_flight, retry_count } = this.unsettled;
     if (this.#free_slots <= 0) return false;
     // Wait for `catchUp`: an unscheduled message may have a higher priority, or belong to the tenant that is next.
     if (this.#unscheduled_taken.count > 0 || (this.is_behind && this.source.messages.lane_count > 0)) return false;
-    return has_space ? in_flight.size < UNSETTLED_MAX : in_flight.size + backoff.size < DRAINING_LEASES_MAX;
+    return has_space ? in_flight.size < UNSETTLED_MAX : in_flight.size + retry_count < DRAINING_LEASES_MAX;
   }
 
   /** Returns `control`, and creates it if the group keeps times. */
