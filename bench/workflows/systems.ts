@@ -45,7 +45,7 @@ export function phxqueue(nodes: number): Starter {
         const newQueue = () => client.createQueue<number>(randomUUID(), { keepResults: true });
         const [flows, parents, children] = [await newQueue(), await newQueue(), await newQueue()];
         const steps: Run = async (count, concurrency) => {
-          const ended = new EventEmitter();
+          const ended = new EventEmitter().setMaxListeners(0);
           const worker = flows.work(
             async ({ body, step }) => {
               const sum = await sumOfSteps((name) => step.run(name, () => 1));

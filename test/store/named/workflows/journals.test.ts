@@ -401,3 +401,16 @@ test('a client repeats a call whose handler was interrupted because its store st
   Object.assign(handlers, { ListChildren: failOnce });
   t.deepEqual(await children(id), []);
 });
+
+test('a journal stays while its message is a dead letter of the dead-letter queue', async (t) => {
+  const world = await startWorkflows(t, { history_ms: 0, dead_letter_queue: 'parts' }, { history_ms: 0 });
+  const { begin, next, clock, client, run } = world;
+  const order = await begin();
+  await order.record('charge');
+  await order.nack({ dead: true });
+  await (await next('parts')).nack({ dead: true });
+  clock.wall_offset_ms += 2 * HOUR_MS;
+  await clock.advance(HOUR_MS / 5);
+  await run(client.status.returnDeadLetters(await run(client.catalog.getQueue('orders')), ['default'], {}));
+  t.deepEqual((await next()).journal, { charge: '1' });
+});
