@@ -186,7 +186,7 @@ export function checkSignal(partition: Partition, command: SignalCommand): Lease
     }
   }
   if (lacking.length > 0 || is_duplicate) return lacking;
-  throw new QueueError('message_finished', 'no group has yet to finish this message, so nothing would read the signal');
+  throw new QueueError('message_finished', 'every group has finished this message, so nothing would read the signal');
 }
 
 /** Stores a signal, and returns the number of groups that did not have it. Throws QueueError. */
