@@ -3,6 +3,7 @@
 import asyncio
 import multiprocessing
 import os
+import sqlite3
 import subprocess
 import sys
 import time
@@ -39,6 +40,19 @@ def wait_with_child(message):
     """The child holds standard output open, so the output ends only when the child has."""
     subprocess.Popen([sys.executable, "-c", "import time; time.sleep(600)"])
     return wait(message)
+
+
+def book(message):
+    """Waits between a write and its commit. Like some frameworks, it also commits if an exception interrupts it."""
+    database = sqlite3.connect("bookings")
+    database.execute("create table if not exists bookings (side)")
+    try:
+        database.execute("insert into bookings values ('debit')")
+        wait(message)
+        database.execute("insert into bookings values ('credit')")
+    finally:
+        database.commit()
+    return database.execute("select side from bookings").fetchall()
 
 
 def use_processes(message):

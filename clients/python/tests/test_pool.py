@@ -92,13 +92,16 @@ def test_a_killed_pool_leaves_no_processes_and_releases_its_messages(start, queu
     assert state_of(queue, sent) == ("ready", 0)
 
 
-def test_a_second_signal_releases_the_messages(start, queue):
-    sent = queue.send("never")
-    pool = start("pool_app:wait")
+def test_a_second_signal_releases_the_messages_and_commits_no_half_of_a_transaction(start, queue, tmp_path):
+    sent = queue.send("gate")
+    pool = start("pool_app:book")
     pool.stdout.readline()
     until(lambda: pool.send_signal(signal.SIGINT) or pool.poll() is not None)
     assert finish(pool) == 1
     assert state_of(queue, sent) == ("ready", 0)
+    (tmp_path / "gate").touch()
+    start("pool_app:book")
+    assert queue.result(sent.id, timeout_ms=TIMEOUT_MS) == [["debit"], ["credit"]]
 
 
 @full_tier
