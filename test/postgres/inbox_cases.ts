@@ -103,6 +103,33 @@ export function inboxCases(url: string): void {
     t.is(await countRows(pool, 'bookings'), 2);
   });
 
+  postgresTest('a transaction before the first step keeps its value through a wait', async (t) => {
+    const { pool, client } = await setUp(t);
+    const queue = await client.createQueue<number>(newName(), SETTINGS);
+    const booking = inbox.once(pool, (message: Message<number>, tx) => book(message, tx).then(() => 7));
+    const { id } = await queue.send(1);
+    const first = await receiveOne(queue);
+    await booking(first);
+    await t.throwsAsync(first.step.waitFor('go'), { code: 'suspended' });
+    await queue.signal(id, 'go');
+    t.deepEqual([await booking(await receiveOne(queue)), await countRows(pool, 'bookings')], [7, 1]);
+  });
+
+  postgresTest('a workflow neither skips a second transaction nor loses a value silently', async (t) => {
+    const { pool, queue } = await setUp(t);
+    await queue.send(1);
+    const message = await receiveOne(queue);
+    const booking = (value?: unknown) => inbox.once(pool, (_, tx) => book(message, tx).then(() => value))(message);
+    await t.throwsAsync(
+      message.step.run('large', () => booking('x'.repeat(70_000))),
+      { code: 'workflow_limit' },
+    );
+    t.is(await countRows(pool, 'bookings'), 0);
+    const twice = () => booking().then(booking);
+    await t.throwsAsync(twice, { message: /a step of its own/ });
+    await t.throwsAsync(message.step.run('both', twice), { message: /a step of its own/ });
+  });
+
   postgresTest('a handler that fails in any way commits nothing, and is called again', async (t) => {
     const { pool, queue } = await setUp(t);
     const [late_write, errors] = [gate<() => Promise<void>>(), [] as unknown[]];
