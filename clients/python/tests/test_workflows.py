@@ -106,8 +106,8 @@ def test_a_bad_step_records_nothing_and_keeps_the_lease(url, queue, sent, messag
         for problem, call in [
             ("1 to 256 bytes", lambda: step.run("ä" * 129, pytest.fail)),
             ("1 to 256 bytes", lambda: step.sleep(1_000, 1_000)),
-            ("duration_ms", lambda: step.sleep("a", 1.5)),
-            ("timeout_ms", lambda: step.join("b", timeout_ms=-1)),
+            ("duration_ms", lambda: step.sleep("a", None)),
+            ("timeout_ms", lambda: step.join("b", timeout_ms=float("nan"))),
             ("part of a URL", lambda: step.wait_for("..")),
             ("needs a function", lambda: step.run("c", 7)),
             ("connect_async", lambda: step.run("d", lambda: (yield))),
@@ -169,7 +169,7 @@ def test_a_suspension_passes_except_exception_and_runs_finally(handle, caplog):
     assert (found["waiting_for"], seen, errors, caplog.text) == ("sleep", ["finally"], [], "")
 
 
-def test_a_swallowed_suspension_runs_no_further_step_and_acknowledges_nothing(handle, caplog):
+def test_a_swallowed_suspension_runs_no_further_step_and_acknowledges_nothing(handle):
     paid = []
 
     def handler(message):
@@ -178,8 +178,8 @@ def test_a_swallowed_suspension_runs_no_further_step_and_acknowledges_nothing(ha
                 call()
 
     found, errors = handle(handler)
-    assert (found["waiting_for"], paid, errors) == ("signal", [], [])
-    assert "let phxqueue.Suspended propagate" in caplog.text
+    assert (found["waiting_for"], paid, len(errors)) == ("signal", [], 1)
+    assert "let phxqueue.Suspended propagate" in str(errors[0])
 
 
 def test_an_error_after_a_suspension_is_reported_and_leaves_the_message_waiting(handle):
@@ -288,6 +288,38 @@ def test_a_missing_await_fails_the_attempt(handle):
     found, _ = handle(handler)
     forgotten[0].close()
     assert 'returned before its step "charge" ended' in found["reason"]
+
+
+@pytest.mark.filterwarnings("ignore:coroutine 'step approved' was never awaited")
+def test_no_step_passes_a_wait_without_await_even_if_the_handler_catches_the_error(handle):
+    async def handler(message):
+        message.step.wait_for("approved")
+        for name in ("pay", "ship"):
+            with contextlib.suppress(Exception):
+                await message.step.run(name, int)
+
+    found, _ = handle(handler)
+    assert (names(found), 'step "approved" lacks its await' in found["reason"]) == ([], True)
+
+
+def test_a_wait_continues_beside_a_failed_step_whose_error_is_caught(handle, monkeypatch):
+    monkeypatch.setattr(_workflow, "_FAILURE_GRACE_S", 0.01)
+
+    async def handler(message):
+        caught = asyncio.gather(message.step.run("mail", object), return_exceptions=True)
+        await asyncio.gather(message.step.wait_for("approved"), caught)
+
+    found, errors = handle(handler)
+    assert (found["waiting_for"], errors) == ("signal", [])
+
+
+def test_a_spawn_passes_a_proxy_that_takes_each_of_its_children(message, parcels):
+    transport, sizes = message._session.transport, []
+    request = transport.request
+    transport.request = lambda method, path, body: sizes.append(len(body)) or request(method, path, body)
+    assert message.step.spawn("large", parcels, [{"body": "x" * size} for size in (1, 500_000, 600_000, 1)]) == 4
+    transport.request = request
+    assert [size // 100_000 for size in sizes] == [5, 6, 0]
 
 
 def test_a_batch_may_run_steps_but_not_wait(queue, sent):

@@ -25,6 +25,17 @@
     - { call: reschedule, message: a, options: { delay_ms: 0 } }
     - { events: [start a 1, start c 1, end c, start a 1, step nap null, end a, start b 1, end b] }
 
+- title: a duration that a handler computes from a date may be negative or have a fraction
+  steps:
+    - { put: [a] }
+    - call: work
+      scripts:
+        a 1:
+          [{ sleep: { name: x, ms: -7 } }, { wait_for: { name: y, timeout_ms: -7.5 } }, { sleep: { name: z, ms: 0.5 } }]
+    - { status: a, until: { outcome: acknowledged } }
+    - { events: [], only: error }
+    - { status: a, until: { steps: [{ name: x }, { name: y }, { name: z }] } }
+
 - title: a suspension gives back the later messages of its key, and close does not wait for it
   steps:
     - { put: [{ body: a, key: k }, { body: b, key: k }] }
@@ -174,5 +185,4 @@
     - { http: POST /v1/queues/$q/groups/default/purge }
     - { call: open, gate: gate }
     - { call: close }
-    - { events: [start a 1, run x, error lease_lost], at_least: true }
-    - { events: [run x], only: run }
+    - { events: [start a 1, run x, error lease_lost] }

@@ -3,7 +3,6 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 import test, { type ExecutionContext } from 'ava';
-import { SILENT_LOGGER } from '../../../src/ts/common/logger.js';
 import type { Message, Queue, WorkOptions } from '../../../src/ts/index.js';
 import { assertEventually, until } from '../../support/waiting.js';
 import { type Answer, fakeServer, problem, type Seen } from '../client/fake_server.js';
@@ -42,9 +41,7 @@ async function start(t: ExecutionContext, handler: Handler, script: Script = {})
     const usual = { results: [{ ok: true }], value: body?.value, suspended: true, count };
     return (await script.answer?.(call, request)) ?? { body: usual };
   });
-  const warnings: unknown[] = [];
-  const logger = { ...SILENT_LOGGER, warn: (...parts: unknown[]) => void warnings.push(parts.at(-1)) };
-  const queue = (await open(t, url, { logger })).queue('any');
+  const queue = (await open(t, url)).queue('any');
   const options = { onError: (error: unknown) => errors.push(String(error)), ...script.options };
   const handle = (message?: Message): unknown => {
     started.open();
@@ -53,7 +50,7 @@ async function start(t: ExecutionContext, handler: Handler, script: Script = {})
   const worker = script.is_batch ? queue.workBatch(([one]) => handle(one), options) : queue.work(handle, options);
   await started.opened;
   const bodies = (route: string) => seen.filter(({ path }) => path.endsWith(route)).map(({ body }) => body);
-  return { calls, errors, warnings, worker, bodies };
+  return { calls, errors, worker, bodies };
 }
 
 /** Like `start`, but also waits until the worker has finished with the message. */
@@ -97,10 +94,22 @@ check(
   /one thing at a time/,
   ({ step }) => Promise.race([step.waitFor('a'), step.sleep('b', 1)]).finally(slow),
 );
-check('a wait that has lost a race does not hold the message', 'steps a, ack', null, ({ step }) =>
-  Promise.race([step.run('a', slow), step.sleep('limit', 1)]),
+check('a wait continues beside a failed step whose error is caught', 'steps b, suspend nap', null, ({ step }) =>
+  Promise.all([step.sleep('nap', 1), step.run('a', fail).catch(() => step.run('b', slow))]),
 );
-check('a wait without await still suspends', 'suspend nap', null, ({ step }) => void step.sleep('nap', 1));
+check('a join fails with a concurrent spawn, even if that error is caught', 'nack', /each child/, ({ step }, queue) =>
+  Promise.all([step.join('all'), step.spawn('a', queue, [1] as never).catch(slow)]),
+);
+check('Promise.race cannot take a wait', 'steps a, nack', /cannot wait in a race/, ({ step }) =>
+  Promise.race([step.run('a', slow), step.waitFor('cancel')]).then(slow),
+);
+check('a wait in Promise.any does not hold the message', 'ack', null, ({ step }) =>
+  Promise.any([slow(), step.waitFor('cancel')]),
+);
+check('a wrapped wait that has lost a race does not hold the message', 'steps a, ack', null, ({ step }) =>
+  Promise.race([step.run('a', slow), step.sleep('limit', 1).then(fail)]),
+);
+check('a wait without await still suspends', 'suspend nap', /await it/, ({ step }) => void step.sleep('nap', 1));
 check('a wait without await does not hide the error of its handler', 'nack', /declined/, ({ step }) => {
   void step.sleep('nap', 1);
   return fail();
@@ -173,13 +182,19 @@ test('a spawn into a full queue postpones the parent, before its later spawns an
   t.true(bodies('release')[0].delay_ms >= 1_000);
 });
 
-test('a handler that ends after its suspension causes a warning', async (t) => {
+test('a handler that ends after its suspension is reported', async (t) => {
   const winner = gate();
-  const { warnings } = await handle(t, ({ step }) => Promise.race([winner.opened, step.waitFor('cancel')]));
-  t.is(warnings.length, 0);
+  const { errors } = await handle(t, ({ step }) => Promise.race([winner.opened, step.waitFor('cancel').then(fail)]));
+  t.is(errors.length, 0);
   winner.open();
   await slow();
-  t.regex(warnings.join(), /do not race/);
+  t.regex(errors.join(), /waits at step "cancel".*do not race/);
+});
+
+test('many concurrent steps share a few connections, and stop asking once the lease is lost', async (t) => {
+  const handler: Handler = ({ step }) => Promise.allSettled(range(100).map((n) => step.run(`${n}`, () => n)));
+  t.is((await handle(t, handler)).bodies('steps').length, 100);
+  t.is((await handle(t, handler, { answer: () => problem(409, 'lease_lost') })).bodies('steps').length, 64);
 });
 
 test('a close with a time limit releases a message whose step hangs', async (t) => {
@@ -267,7 +282,9 @@ test('invalid arguments are explained, and reach no server', async (t) => {
       [/65536 bytes/, () => step.run('c', () => 'x'.repeat(65_535))],
       [/durationMs/, () => step.sleep('d', undefined as never)],
       [/must be an object/, () => step.waitFor('e', 5 as never)],
-      [/timeoutMs/, () => step.join('f', { timeoutMs: -1 })],
+      [/timeoutMs/, () => step.join('f', { timeoutMs: Number.NaN })],
+      [/part of a URL/, () => step.waitFor('.')],
+      [/part of a URL/, () => queue.signal('id', '..')],
       [/needs a queue/, () => step.spawn('g', 'name' as never, ONE)],
       [/same client/, () => step.spawn('h', other, ONE)],
       [/needs an array/, () => step.spawn('i', queue, { body: 1 } as never)],

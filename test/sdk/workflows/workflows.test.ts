@@ -84,13 +84,13 @@ test('a signal may come early, the first value wins, and a timeout is final', as
     early: await step.waitFor(early),
     late: await step.waitFor('late', { timeoutMs: DAY_MS }),
     absent: await step.waitFor('absent', { timeoutMs: 0 }),
-    bare: await step.waitFor('..'),
+    bare: await step.waitFor('bare'),
   }));
   await wake('late');
-  await waitsAt('..');
+  await waitsAt('bare');
   t.like(await status(), { state: 'delayed', waitingFor: 'signal', dueAt: undefined });
   await queue.signal(id, 'late', 3);
-  await queue.signal(id, '..');
+  await queue.signal(id, 'bare');
   t.deepEqual(await result(), { early: { by: 1 }, bare: null });
   await t.throwsAsync(queue.signal(id, 'after'), { code: 'message_finished' });
 });

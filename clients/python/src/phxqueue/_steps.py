@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import hashlib
 import inspect
+import math
 from collections.abc import AsyncIterable, AsyncIterator, Awaitable, Callable, Coroutine, Iterable, Iterator
 from concurrent.futures import Future
 from dataclasses import InitVar, dataclass
@@ -25,7 +26,7 @@ if TYPE_CHECKING:
 Value = TypeVar("Value")
 Join = TypeVar("Join", bound="BaseJoined")
 
-# The size from which a request of a spawn takes no further child. It is below the default limit of nginx.
+# The size of a request of a spawn that has several children. It is below the default limit of nginx.
 _PART_BYTES = 512 * 1024
 _END: Any = object()
 
@@ -115,16 +116,15 @@ class BaseStep:
 
         return workflow.step(name, "run", perform, decode_value)
 
-    def _sleep(self, name: str, duration_ms: int) -> Coroutine[Any, Any, None]:
-        limits.check_range("duration_ms", duration_ms, 0, limits.DELAY_MS_MAX)
-        return self._wait(name, "sleep", duration_ms, lambda _: None)
+    def _sleep(self, name: str, duration_ms: float) -> Coroutine[Any, Any, None]:
+        return self._wait(name, "sleep", _to_duration("duration_ms", duration_ms), lambda _: None)
 
-    def _wait_for(self, name: str, timeout_ms: int | None, default: object) -> Coroutine[Any, Any, Any]:
+    def _wait_for(self, name: str, timeout_ms: float | None, default: object) -> Coroutine[Any, Any, Any]:
         return self._wait(
             limits.check_signal_name(name), "signal", timeout_ms, lambda text: decode_value(text, default)
         )
 
-    def _join(self, name: str, timeout_ms: int | None, kind: type[Join]) -> Coroutine[Any, Any, Join]:
+    def _join(self, name: str, timeout_ms: float | None, kind: type[Join]) -> Coroutine[Any, Any, Join]:
         def read(text: str | None) -> Join:
             counts, parent = decode_value(text), self._workflow.message
             return kind(counts["total"], counts["acknowledged"], counts["failed"], counts["timed_out"], parent)
@@ -132,11 +132,10 @@ class BaseStep:
         return self._wait(name, "join", timeout_ms, read)
 
     def _wait(
-        self, name: str, kind: str, timeout_ms: int | None, read: Callable[[str | None], Value]
+        self, name: str, kind: str, timeout_ms: float | None, read: Callable[[str | None], Value]
     ) -> Coroutine[Any, Any, Value]:
-        if timeout_ms is not None:
-            limits.check_range("timeout_ms", timeout_ms, 0, limits.DELAY_MS_MAX)
-        return self._workflow.step(name, kind, lambda call: self._workflow.suspend(call, timeout_ms), read)
+        limit_ms = None if timeout_ms is None else _to_duration("timeout_ms", timeout_ms)
+        return self._workflow.step(name, kind, lambda call: self._workflow.suspend(call, limit_ms), read)
 
     def _spawn(self, name: str, queue: BaseQueue[Any], messages: Any, group: str) -> Coroutine[Any, Any, int]:
         workflow = self._workflow
@@ -153,16 +152,21 @@ class BaseStep:
                 return await anext(source, _END) if is_async else next(source, _END)
 
             following, index, count = await take(), 0, 0
+            # The encoded form of `following`, if the previous part had no space for it.
+            child: Json | None = None
             while True:
                 part: list[Json] = []
                 size = 0
                 with SendSpans(queue.name, workflow.message._session.transport.url) as spans:
-                    while following is not _END and len(part) < limits.BATCH_MESSAGES_MAX and size < _PART_BYTES:
+                    while following is not _END and len(part) < limits.BATCH_MESSAGES_MAX:
                         # An earlier attempt may have recorded more than this one has sent.
                         if index >= count:
-                            part.append(_encode_child(queue, following, spans))
-                            size += len(to_json(part[-1]))
-                        following, index = await take(), index + 1
+                            child = child or _encode_child(queue, following, spans)
+                            size += len(to_json(child))
+                            if part and size > _PART_BYTES:
+                                break
+                            part.append(child)
+                        following, index, child = await take(), index + 1, None
                     workflow.check_lease()
                     fields = {**target, "first_index": count, "messages": part, "done": following is _END}
                     reply = await workflow.record(call, "spawn", fields)
@@ -193,11 +197,11 @@ class Step(BaseStep):
         """
         return _finish(self._run(name, function))
 
-    def sleep(self, name: str, duration_ms: int) -> None:
+    def sleep(self, name: str, duration_ms: float) -> None:
         """Waits for up to 366 days, without a lease or a worker. `Queue.reschedule` ends any wait early."""
         _finish(self._sleep(name, duration_ms))
 
-    def wait_for(self, name: str, *, timeout_ms: int | None = None, default: object = None) -> Any:
+    def wait_for(self, name: str, *, timeout_ms: float | None = None, default: object = None) -> Any:
         """Returns the value of the signal `name`, which may have come earlier, or `default` after `timeout_ms`."""
         return _finish(self._wait_for(name, timeout_ms, default))
 
@@ -210,7 +214,7 @@ class Step(BaseStep):
         """
         return _finish(self._spawn(name, queue, messages, group))
 
-    def join(self, name: str, *, timeout_ms: int | None = None) -> Joined:
+    def join(self, name: str, *, timeout_ms: float | None = None) -> Joined:
         """Waits until all children so far have an outcome, or until `timeout_ms` has passed."""
         return _finish(self._join(name, timeout_ms, Joined))
 
@@ -230,11 +234,13 @@ class AsyncStep(BaseStep):
         """See `Step.run`. The function may be async."""
         return self._run(name, function)
 
-    def sleep(self, name: str, duration_ms: int) -> Coroutine[Any, Any, None]:
+    def sleep(self, name: str, duration_ms: float) -> Coroutine[Any, Any, None]:
         """See `Step.sleep`."""
         return self._sleep(name, duration_ms)
 
-    def wait_for(self, name: str, *, timeout_ms: int | None = None, default: object = None) -> Coroutine[Any, Any, Any]:
+    def wait_for(
+        self, name: str, *, timeout_ms: float | None = None, default: object = None
+    ) -> Coroutine[Any, Any, Any]:
         """See `Step.wait_for`."""
         return self._wait_for(name, timeout_ms, default)
 
@@ -249,7 +255,7 @@ class AsyncStep(BaseStep):
         """See `Step.spawn`. The iterable may be async."""
         return self._spawn(name, queue, messages, group)
 
-    def join(self, name: str, *, timeout_ms: int | None = None) -> Coroutine[Any, Any, AsyncJoined]:
+    def join(self, name: str, *, timeout_ms: float | None = None) -> Coroutine[Any, Any, AsyncJoined]:
         """See `Step.join`."""
         return self._join(name, timeout_ms, AsyncJoined)
 
@@ -262,6 +268,14 @@ def _finish(coroutine: Coroutine[Any, Any, Value]) -> Value:
         value: Value = end.value
         return value
     raise AssertionError("a blocking step has yielded")
+
+
+def _to_duration(name: str, given_ms: Any) -> int:
+    """A handler that waits until a date computes a negative duration when it wakes."""
+    is_number = type(given_ms) is int or (isinstance(given_ms, float) and math.isfinite(given_ms))
+    rounded_ms: int = max(0, math.ceil(given_ms)) if is_number else given_ms
+    limits.check_range(name, rounded_ms, 0, limits.DELAY_MS_MAX)
+    return rounded_ms
 
 
 def _needs_argument(function: Callable[..., object]) -> bool:

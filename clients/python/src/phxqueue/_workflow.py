@@ -11,6 +11,7 @@ import contextvars
 import inspect
 import json
 import threading
+import weakref
 from collections.abc import Awaitable, Callable, Coroutine
 from concurrent.futures import Future
 from typing import TYPE_CHECKING, Any
@@ -31,7 +32,7 @@ _ROOM_S = 2
 # Before a suspension, the other tasks of a handler get this many turns of the event loop to begin their next steps.
 _TURNS = 10
 # How long a suspension waits after a concurrent step has failed, so that the failure can end the attempt first.
-_FAILURE_GRACE_S = 1
+_FAILURE_GRACE_S = 5
 # The server's name for what each kind of step waits for.
 _WAITS = {"sleep": "time", "signal": "signal", "join": "children"}
 
@@ -68,6 +69,8 @@ class Workflow:
         self._names: set[str] = set()
         self._coroutines: dict[StepCall, Coroutine[Any, Any, Any]] = {}
         self._failures: list[StepCall] = []
+        # A call whose coroutine the handler has dropped without awaiting it.
+        self._forgotten: StepCall | None = None
         # The calls that need the lease. A wait is among them only while it asks the server, and is then alone.
         self._running: set[StepCall] = set()
         self._wait: StepCall | None = None
@@ -78,6 +81,8 @@ class Workflow:
     ) -> Coroutine[Any, Any, Any]:
         """Returns the coroutine of a step. `read` converts the step's value, whether that is new or recorded."""
         self._session.check_process()
+        if error := self._find_missing_await():
+            raise error
         call = StepCall(limits.check_step_name(name), kind, len(self._failures))
         coroutine = self._step(call, perform, read)
         # Python shows this name when it warns of a missing await.
@@ -116,17 +121,30 @@ class Workflow:
     def check_return(self) -> PhxQueueError | None:
         """Returns the error of a handler that has returned too early, because its ack would skip a step."""
         if self._lease.is_suspended:
-            logger.warning("%r waits, but its handler has returned: let phxqueue.Suspended propagate", self.message)
-            return None
+            problem = "the handler has returned while its message waits: let phxqueue.Suspended propagate"
+            # The error would fail the other messages of a batch.
+            return None if self._lease.is_in_batch else argument_error(f"{problem}, and do not race a wait")
         for call, coroutine in self._coroutines.copy().items():
             if inspect.getcoroutinestate(coroutine) != inspect.CORO_CLOSED:
                 return argument_error(f'the handler has returned before its step "{call.name}" ended: await each step')
-        return None
+        return self._find_missing_await()
 
     def running(self) -> list[Future[None]]:
         """Returns a future for the end of each step in progress."""
         with self._lock:
             return [call.ended for call in self._running]
+
+    def _find_missing_await(self) -> PhxQueueError | None:
+        """Notices if the handler has dropped its latest step. A payment must not pass the wait for its approval."""
+        call = next(reversed(self._coroutines), None) if self.is_async else None
+        if call and inspect.getcoroutinestate(self._coroutines[call]) == inspect.CORO_CREATED:
+            # The coroutine survives this only if the handler can still await it.
+            reference = weakref.ref(self._coroutines.pop(call))
+            if coroutine := reference():
+                self._coroutines[call] = coroutine
+            else:
+                self._forgotten = call
+        return argument_error(f'step "{self._forgotten.name}" lacks its await') if self._forgotten else None
 
     async def _step(self, call: StepCall, perform: Perform, read: Callable[[str | None], Any]) -> Any:
         try:

@@ -14,6 +14,10 @@ const FULL_BACKOFF: BackoffLimits = { first_ms: 5, longest_ms: 200 };
 const FULL_MS_MAX = 2_000;
 /** The message is then postponed for one to three times this long. */
 const FULL_DELAY_MS = 1_000;
+/** After a concurrent step has failed, a wait gives the error this long to end the handler. */
+const FAILURE_GRACE_MS = 5_000;
+/** The most requests of one message at a time. Over HTTP, each needs a connection. */
+const REQUESTS_MAX = 64;
 
 /** Identifies the `run` or `spawn` from whose code a call comes. It is a symbol, because timers and sockets retain it. */
 const current_step = new AsyncLocalStorage<symbol>();
@@ -24,6 +28,8 @@ export interface StepSource {
   readonly queue: string;
   readonly group: string;
   readonly id: string;
+  /** Reports an error to the worker, if the message has one. */
+  readonly onFailure: ((error: unknown) => void) | undefined;
 }
 
 /** The fields of the replies of the routes `steps`, `spawn` and `suspend`. */
@@ -36,6 +42,18 @@ type Perform = () => Promise<string | undefined>;
 class StepPromise<Value> extends Promise<Value> {
   static override readonly [Symbol.species] = Promise;
   is_awaited = false;
+  /** Whether `Promise.race` or `Promise.any` has got this promise. It is defined only for a wait that may suspend. */
+  is_raced: boolean | undefined;
+
+  static {
+    // Both read this property at once. Only the stack tells them from `Promise.all`.
+    Object.defineProperty(StepPromise.prototype, 'constructor', {
+      get(this: StepPromise<unknown>) {
+        if (this.is_raced === false) this.is_raced = /\.(race|any) \(<anonymous>\)/.test(`${new Error().stack}`);
+        return StepPromise;
+      },
+    });
+  }
 
   // biome-ignore lint/suspicious/noThenProperty: `await`, `catch` and `Promise.all` all call this method
   override then<A = Value, B = never>(
@@ -60,12 +78,16 @@ export class Execution {
   readonly #running = new Set<symbol>();
   /** The calls of any kind that have not ended, and those that have failed. */
   readonly #open = new Map<StepPromise<unknown>, string>();
-  readonly #failed: { readonly call: StepPromise<unknown>; readonly error: unknown }[] = [];
+  readonly #failed: { readonly call: StepPromise<unknown>; readonly kind: string; readonly error: unknown }[] = [];
+  /** The requests in progress, and the functions that start the further ones. */
+  #requests = 0;
+  readonly #queued_requests: (() => void)[] = [];
   /** The last of the spawns in progress. They run one after another, so that every attempt gives the same indexes. */
   #last_spawn: Promise<unknown> | undefined;
   /** The name of the wait in progress. */
   #waiting: string | undefined;
   #ending: 'returned' | 'threw' | undefined;
+  #endGrace: (() => void) | undefined;
   /** Set once the message is suspended, or is to be postponed for lack of space. No further step starts. */
   #stop: PhxQueueError | undefined;
 
@@ -92,7 +114,7 @@ export class Execution {
         // The outer step gets the error of a nested one.
         if (is_nested && (call.is_awaited || is_stopped)) return reject(error);
         if (is_stopped) await this.#giveBack(error);
-        else this.#failed.push({ call, error });
+        else this.#failed.push({ call, kind, error });
         // A transaction, a batch and a caller of `receive` cannot be left waiting for ever.
         if (!is_stopped || !this.#lease.is_kept || this.#lease.cannot_wait_in !== undefined) reject(error);
         else this.#lease.onSuspended?.(undefined);
@@ -106,6 +128,7 @@ export class Execution {
         });
     });
     this.#open.set(call, name);
+    if (this.#waiting === name) call.is_raced = false;
     return call;
   }
 
@@ -119,13 +142,18 @@ export class Execution {
     const earlier_failures = this.#failed.length;
     try {
       await endOfTurn();
-      await this.#untilEmpty(this.#running);
-      this.#checkMayStart();
-      // The signal or the children may depend on the failed step, so a suspension could hide its error for ever.
-      const failure = this.#failed.find(({ call }, at) => at >= earlier_failures || !call.is_awaited);
-      if (failure !== undefined) throw failure.error;
-      // A wait that has lost a race must not hold the message. One that merely lacks its `await` still applies.
       const [call] = [...this.#open].find(([, each]) => each === name) ?? [];
+      if (call?.is_raced) throw argumentError(`step "${name}" cannot wait in a race: limit the wait with timeoutMs`);
+      // The signal or the children may depend on a failed step, so a suspension could hide its error for ever.
+      for (let seen = earlier_failures; ; await this.#letHandlerFail()) {
+        await this.#untilEmpty(this.#running);
+        this.#checkMayStart();
+        const failure = this.#failed.find((each, at) => !each.call.is_awaited || (at >= seen && each.kind !== 'run'));
+        if (failure !== undefined) throw failure.error;
+        if (seen === this.#failed.length) break;
+        seen = this.#failed.length;
+      }
+      // A wait that the handler has abandoned must not hold the message. One that merely lacks its `await` still applies.
       if (call !== undefined && (this.#ending === 'threw' || (this.#ending === 'returned' && call.is_awaited))) {
         this.#open.delete(call);
         // A rejection could reach a promise that the handler no longer awaits.
@@ -135,10 +163,9 @@ export class Execution {
       const { suspended, value } = await this.request('suspend', { name, for: what, timeout_ms });
       if (!suspended) return value;
       this.#lease.noteSuspended();
-      const { session, queue, id } = this.source;
-      const line = 'handler ended while its message waits: await each wait, and do not race it';
-      const warn = (): void => session.logger.warn({ queue, id, step: name }, line);
-      if (this.#lease.is_kept) Promise.resolve(this.#lease.handling).then(warn, warn);
+      const problem = `the handler has ended while its message waits at step "${name}": await it, and do not race it`;
+      const report = (cause?: unknown): void => this.source.onFailure?.(argumentError(problem, cause));
+      Promise.resolve(this.#lease.handling).then(() => report(), report);
       this.#stop = new PhxQueueError('suspended', `the message waits at step "${name}", and will be delivered again`);
       throw this.#stop;
     } finally {
@@ -150,6 +177,18 @@ export class Execution {
 
   /** Calls a route that adds to the journal. */
   async request(route: 'steps' | 'spawn' | 'suspend', fields: object): Promise<StepReply> {
+    const is_queued = ++this.#requests > REQUESTS_MAX;
+    try {
+      if (is_queued) await new Promise<void>((start) => this.#queued_requests.push(start));
+      if (is_queued && this.#lease.abort_reason !== undefined) throw this.#lease.abort_reason;
+      return await this.#post(route, fields);
+    } finally {
+      this.#requests -= 1;
+      this.#queued_requests.shift()?.();
+    }
+  }
+
+  async #post(route: string, fields: object): Promise<StepReply> {
     const { session, queue } = this.source;
     const options = { body: { receipt: this.#lease.json.receipt, ...fields }, repeatable: true };
     const [backoff, until_ms] = [new Backoff(FULL_BACKOFF), now() + FULL_MS_MAX];
@@ -164,7 +203,7 @@ export class Execution {
           throw new PhxQueueError(error.code, 'the server is too old for workflows: upgrade it', error);
         }
         if (error.code !== 'queue_full' && error.code !== 'store_full') throw error;
-        if (now() >= until_ms) {
+        if (now() >= until_ms || this.#stop !== undefined) {
           this.#stop ??= new PhxQueueError('suspended', `the message is postponed: ${error.message}`, { cause: error });
           throw this.#stop;
         }
@@ -176,13 +215,14 @@ export class Execution {
   /** Lets the steps finish that a handler has left behind. If it has returned, a failure that it never saw is thrown. */
   async end(ending: 'returned' | 'threw'): Promise<void> {
     this.#ending = ending;
+    this.#endGrace?.();
     await this.#untilEmpty(this.#open);
     const unseen = this.#failed.find(({ call }) => !call.is_awaited);
     if (ending === 'returned' && unseen !== undefined) throw unseen.error;
   }
 
   async #valueOf(name: string, kind: StepJson['kind'], perform: Perform, is_nested: boolean): ReturnType<Perform> {
-    checkName('step', name);
+    checkName(kind === 'signal' ? kind : 'step', name);
     const is_wait = kind !== 'run' && kind !== 'spawn';
     const place = is_nested && kind !== 'run' ? 'another step' : is_wait ? this.#lease.cannot_wait_in : undefined;
     if (place !== undefined) throw argumentError(`step "${name}" cannot ${is_wait ? 'wait' : 'spawn'} inside ${place}`);
@@ -228,6 +268,14 @@ export class Execution {
     const delay_ms = Math.round(FULL_DELAY_MS * (1 + 2 * Math.random()));
     // A worker repeats and reports a failed release. Otherwise the lease expires.
     await this.#lease.finish('release', { delay_ms }).catch(() => undefined);
+  }
+
+  /** A handler that has caught an error looks like one that is still in a `finally` block, so only time can tell. */
+  async #letHandlerFail(): Promise<void> {
+    if (this.#ending !== undefined) return;
+    const over = new AbortController();
+    this.#endGrace = () => over.abort();
+    await pause(FAILURE_GRACE_MS, over.signal, this.#lease.loss_signal);
   }
 
   /** The end of one step often starts the next one in the same turn of the event loop. */

@@ -28,7 +28,7 @@ export interface StepContext {
 /** Options of `Step.waitFor` and `Step.join`. */
 export interface WaitOptions {
   /**
-   * How long to wait, up to 366 days from the first time that the handler reaches the wait. 0 does not wait.
+   * How long to wait, up to 366 days from the first time that the handler reaches the wait. 0 or less does not wait.
    * @default no limit
    */
   readonly timeoutMs?: number | undefined;
@@ -55,7 +55,7 @@ export interface Step {
    * is not recorded. The action runs again if its worker dies before the value is recorded.
    */
   run<Value>(name: string, action: (context: StepContext) => Value): Promise<AsJson<Awaited<Value>>>;
-  /** Waits for up to 366 days. `Queue.reschedule` moves the end. */
+  /** Waits for up to 366 days. A negative duration counts as 0. `Queue.reschedule` moves the end. */
   sleep(name: string, durationMs: number): Promise<void>;
   /** Resolves to the value of the `Queue.signal` with this name, which may come first, or to undefined after a timeout. */
   waitFor<Value = unknown>(name: string, options?: WaitOptions): Promise<Value | undefined>;
@@ -104,13 +104,18 @@ async function runAction(execution: Execution, name: string, action: unknown): P
 }
 
 function sleep(execution: Execution, name: string, duration_ms: number): Promise<string | undefined> {
-  checkRange('durationMs', duration_ms ?? Number.NaN, 0, DELAY_MS_MAX);
-  return execution.wait(name, 'time', duration_ms);
+  return execution.wait(name, 'time', toDuration('durationMs', duration_ms ?? Number.NaN));
 }
 
 function timeoutOf(options: WaitOptions): number | undefined {
-  checkRange('timeoutMs', checked(WAIT_CHECK, options).timeoutMs, 0, DELAY_MS_MAX);
-  return options.timeoutMs;
+  return toDuration('timeoutMs', checked(WAIT_CHECK, options).timeoutMs);
+}
+
+/** A handler that waits until a date computes a negative duration when it wakes. */
+function toDuration(name: string, given_ms: number | undefined): number | undefined {
+  const duration_ms = typeof given_ms === 'number' ? Math.max(0, Math.ceil(given_ms)) : given_ms;
+  checkRange(name, duration_ms, 0, DELAY_MS_MAX);
+  return duration_ms;
 }
 
 /** A number in the place of `{ timeoutMs }` must not become a wait without a limit. */

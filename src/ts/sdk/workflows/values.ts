@@ -7,6 +7,9 @@ import { KEY_BYTES_MAX, STEP_VALUE_BYTES_MAX } from '../limits.js';
 
 /** Throws `invalid_argument` unless the journal can store the name unchanged. */
 export function checkName(kind: 'step' | 'signal', name: string): void {
+  if (kind === 'signal' && (name === '.' || name === '..')) {
+    throw argumentError(`"${name}" cannot name a signal, because it cannot be part of a URL`);
+  }
   const bytes = typeof name === 'string' && name.isWellFormed() ? Buffer.byteLength(name) : 0;
   if (bytes > 0 && bytes <= KEY_BYTES_MAX) return;
   throw argumentError(`a ${kind} name must have 1 to ${KEY_BYTES_MAX} bytes of text, not ${describeValue(name)}`);

@@ -4,7 +4,7 @@ import { AsyncResource } from 'node:async_hooks';
 import { describeError } from '../../common/describe.js';
 import type { DecodedBody } from '../body.js';
 import { now } from '../clock.js';
-import { NonRetryableError } from '../errors.js';
+import { NonRetryableError, PhxQueueError } from '../errors.js';
 import { queue_events } from '../events.js';
 import type { Session } from '../session.js';
 import { endOfTurn } from '../waiting.js';
@@ -155,8 +155,10 @@ export class HandlerRunner<Body> {
 
   /** Passes the failure of a message, or without `delivery` of a receive, to `onError` or else to the logger. */
   report(error: unknown, delivery?: Delivery<Body>): void {
-    if (delivery?.reported?.has(error)) return;
-    if (delivery !== undefined) delivery.reported = (delivery.reported ?? new Set()).add(error);
+    // Each call on a lost lease fails with an error of its own.
+    const identity = error instanceof PhxQueueError && error.code === 'lease_lost' ? error.code : error;
+    if (delivery?.reported?.has(identity)) return;
+    if (delivery !== undefined) delivery.reported = (delivery.reported ?? new Set()).add(identity);
     const { session, queue } = this.#source;
     const { message, scope = this.newScope() } = delivery ?? {};
     const log = (cause: unknown, line: string): void =>

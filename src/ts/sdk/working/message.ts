@@ -115,7 +115,7 @@ export class Message<Body = unknown> extends StoredMessage<Body> {
   readonly queue: string;
   /** The name of the group that this delivery is for. */
   readonly group: string;
-  /** 1 for the first delivery. */
+  /** 1 for the first delivery. A new step resets the count, which only the next delivery and `lastAttempt` show. */
   readonly attempt: number;
   /** Whether the last two leases expired, so that the message may be one that crashes its worker. */
   readonly isolate: boolean;
@@ -170,7 +170,7 @@ export class Message<Body = unknown> extends StoredMessage<Body> {
   /** The calls that make a handler a workflow: durable steps, waits and children. They need feature level 4. */
   get step(): Step {
     const [lease, { queue, group, id }] = [this.#lease, this];
-    lease.execution ??= new Execution({ session: this.#session, queue, group, id }, lease);
+    lease.execution ??= new Execution({ session: this.#session, queue, group, id, onFailure: this.#onFailure }, lease);
     this.#step ??= newStep(lease.execution);
     return this.#step;
   }
