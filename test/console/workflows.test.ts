@@ -6,7 +6,11 @@ import { browserTest, HOUR_MS, PHONE, sharedNode, Tab } from './fixture.js';
 const { url, api, fill } = sharedNode();
 
 browserTest('a workflow shows its steps and children, takes a signal, and is aborted with its tree', async (t) => {
-  const [id] = await fill('orders', [{ body: '{"items":23}' }], { backoff_min_ms: 5, backoff_max_ms: 5 });
+  const [id] = await fill('orders', [{ body: '{"items":23}' }], {
+    backoff_min_ms: 5,
+    backoff_max_ms: 5,
+    keep_results: true,
+  });
   const client = await connect(url(), { logger: SILENT_LOGGER });
   t.teardown(() => client.close());
   const parcels = await client.createQueue<number>('parcels', { leaseMs: HOUR_MS, maxAttempts: 1 });
@@ -65,6 +69,7 @@ browserTest('a workflow shows its steps and children, takes a signal, and is abo
   await tab.submit('Abort');
   await tab.seesStatus('Aborted');
   t.false((await tab.buttons()).includes('Send a signal'));
+  t.notRegex(`${await tab.page.getByText('It finished at').textContent()}`, /ran for/);
   await tab.page.goto(child_url);
   await tab.card('Message').getByText('Parent').waitFor();
   await tab.seesStatus('Aborted');
@@ -73,3 +78,34 @@ browserTest('a workflow shows its steps and children, takes a signal, and is abo
     [],
   );
 });
+
+browserTest(
+  'a long journal unfolds, a useless signal is explained, and ending a wait needs a confirmation',
+  async (t) => {
+    const [id] = await fill('long', [{ body: '1' }], { keep_results: true });
+    const client = await connect(url(), { logger: SILENT_LOGGER });
+    t.teardown(() => client.close());
+    client.queue('long').work(async ({ step }) => {
+      await step.run('first\u202e', () => `${'x'.repeat(200)} the end`);
+      await Promise.all(Array.from({ length: 50 }, (_, n) => step.run(`${n}`.padEnd(200, 'n'), () => n)));
+      return (await step.waitFor('w'.repeat(200))) ?? 'not approved';
+    });
+    await api('POST', `queues/long/messages/${id}/signals/rated`, {});
+    const tab = await Tab.open(t, url(), `queues/long/messages/${id}`, PHONE);
+    await tab.sees('Its step is www');
+    await tab.press('Show all');
+    await tab.page.getByText('Value', { exact: true }).click();
+    await tab.sees('x the end');
+    t.false((await tab.page.locator('.timeline').textContent())?.includes('\u202e'));
+    t.false(await tab.page.evaluate('document.documentElement.scrollWidth > innerWidth'));
+    await tab.press('Send a signal');
+    await tab.submit('Send', { Name: '..' });
+    await tab.sees('part of a URL');
+    await tab.submit('Send', { Name: 'rated' });
+    await tab.sees('keeps its first value');
+    await tab.submit('Cancel');
+    await tab.press('End the wait');
+    await tab.submit('End');
+    await tab.sees('not approved');
+  },
+);

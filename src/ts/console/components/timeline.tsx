@@ -123,7 +123,9 @@ function Present({ sent_at, status }: { sent_at: string; status: MessageStatus }
       {finished_at !== undefined && (
         <p>
           It finished at <Time instant={finished_at} />, {formatElapsed(sent_at, finished_at)} after its send.
-          {started_at !== undefined && ` The last attempt ran for ${formatElapsed(started_at, finished_at)}.`}
+          {started_at !== undefined &&
+            !(isAborted(status) && attempts === 0) &&
+            ` The last attempt ran for ${formatElapsed(started_at, finished_at)}.`}
         </p>
       )}
       {due_at !== undefined && (

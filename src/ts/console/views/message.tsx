@@ -88,11 +88,23 @@ function StatusActions({ queue, id, status }: { queue: Queue; id: string; status
       <TimeField label="New time" name="time" initial={due_at ?? Date.now()} />
     </FormDialog>
   );
+  const runNow = (): Promise<string> => reschedule({ delay_ms: 0 }, 'The message is due now.');
+  const end_dialog = (
+    <FormDialog title="End the wait" verb="End" submit={runNow}>
+      <p>The workflow continues as if the time were up, even without its signal or children. You cannot undo this.</p>
+    </FormDialog>
+  );
   return (
     <>
-      <button type="button" class="small" onClick={act(() => reschedule({ delay_ms: 0 }, 'The message is due now.'))}>
-        {waiting_step === undefined ? 'Run now' : 'End the wait'}
-      </button>
+      {waiting_step === undefined ? (
+        <button type="button" class="small" onClick={act(runNow)}>
+          Run now
+        </button>
+      ) : (
+        <DialogButton class="small" dialog={end_dialog}>
+          End the wait
+        </DialogButton>
+      )}
       <DialogButton class="small" dialog={dialog}>
         Move the time
       </DialogButton>

@@ -107,6 +107,7 @@ function ChildResult({ child: { result, result_base64, result_omitted, reason } 
 export function SendSignal(props: { queue: string; id: string; groups: readonly MessageStatus[] }): JSX.Element {
   const awaited = props.groups.find(({ waiting_for }) => waiting_for === 'signal')?.waiting_step;
   const submit = async (field: FieldReader): Promise<string> => {
+    if (/^\.\.?$/.test(field('name'))) throw new Error('This name cannot be part of a URL, so no signal can have it.');
     const path = queuePath(props.queue, 'messages', props.id, 'signals', field('name'));
     const { duplicate } = await request<{ duplicate: boolean }>('POST', path, {
       value: field('value').trim() || undefined,

@@ -89,6 +89,7 @@ export function register(program: Command): void {
 
   add('reschedule', {
     summary: 'Run a delayed or retrying message now, or move its time.',
+    details: 'A waiting workflow then continues as if its time were up, even without its signal or children.',
     examples: [
       'phxqueue message reschedule refunds "$id" --now',
       'phxqueue message reschedule refunds "$id" --delay 2h',
