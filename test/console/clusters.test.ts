@@ -10,7 +10,7 @@ const LONG = { is_long: true };
 const BATCHES_MAX = 200;
 
 browserTest(
-  'two stores are shown with their sites and risks, and a queue with its placement',
+  'two stores are shown with their sites and risks, a queue with its placement, and a move',
   async (t) => {
     const cluster = await serve(t, { nodes: 0 });
     const first = await startFirstNode(cluster, '--site', 'east');
@@ -29,6 +29,16 @@ browserTest(
     await tab.submit('Create', { Name: 'placed', Partitions: '2', Stores: '2' });
     await tab.follow('Settings');
     await tab.sees('Store 2 has partitions 0, 1');
+
+    const api = apiAt(cluster.url);
+    await api('PUT', 'queues/slow', { stores: [1] });
+    await api('POST', 'queues/slow/messages', { messages: Array(3).fill({ body: 'x'.repeat(200_000) }) });
+    const { moves } = await api('POST', 'queues/slow/move', { stores: [2], bytes_per_s: 1_024 });
+    await tab.visit('cluster');
+    await tab.row('Moves', /slow\/01 to 2copying195.* of 586/).waitFor();
+    t.deepEqual(await tab.audit(), []);
+    await api('DELETE', `cluster/moves/${moves[0].id}`);
+    await tab.card('Moves').waitFor({ state: 'detached' });
     t.deepEqual(tab.problems, []);
   },
   LONG,

@@ -68,6 +68,11 @@ const listMoves = async (nodes: readonly ServeProcess[]): Promise<MovesJson['mov
 const untilMoved = (nodes: readonly ServeProcess[]): Promise<unknown> =>
   until('the moves have ended', async () => (await listMoves(nodes)).length === 0, POLL_MS);
 
+function untilUnconfirmed(node: ServeProcess): Promise<unknown> {
+  const status = async (): Promise<string> => JSON.stringify(await request([node], 'GET', '/v1/cluster'));
+  return until('the catalog waits', async () => /no other store.*stores confirm/.test(await status()), POLL_MS);
+}
+
 /** Starts a move that takes minutes, and resolves to its id. */
 async function startSlowMove(node: ServeProcess, from: number, to: number): Promise<number> {
   await place(node, 'slow', { stores: [from] });
@@ -149,11 +154,29 @@ fullTest('the first store is restored from before a store was added and a queue 
   await first.kill();
   const restored = await cluster.newNode();
   await writeFolder(restored, 'backup', 'restore', backup, '--rejoin');
+  await cluster.node(1).kill();
   await startJoining(restored, cluster.node(1)).ready();
+  await untilUnconfirmed(restored);
+  await cluster.node(1).start().ready();
   const { groups } = await request<{ groups: object[] }>([restored], 'GET', '/v1/queues/moved');
   t.like(groups, [{ ready: 8 }]);
   for (const orders of [moved, kept]) t.deepEqual(await orders.drain(), orders.sent);
   t.deepEqual(await place(restored, 'moved', {}), [2, 2, 2, 2]);
+});
+
+fullTest('a first store that rejoins no other store serves once an operator confirms it', async (t) => {
+  const cluster = await startCluster(t, { nodes: 0 });
+  const first = await startFirstNode(cluster);
+  const orders = await Orders.create(cluster);
+  const backup = join(cluster.folder, 'backup');
+  await cli(first, 'backup', 'create', backup).succeeded();
+  await first.kill();
+  const restored = await cluster.newNode();
+  await writeFolder(restored, 'backup', 'restore', backup, '--rejoin');
+  await restored.start(['--self', restored.address]).ready();
+  await untilUnconfirmed(restored);
+  await cli(restored, 'cluster', 'stores', 'confirm').succeeded();
+  t.deepEqual(await orders.drain(), orders.sent);
 });
 
 fullTest('a backup during a move restores whole, and a move to a lost store can be ended', async (t) => {
@@ -168,6 +191,9 @@ fullTest('a backup during a move restores whole, and a move to a lost store can 
   await cli(first, 'backup', 'create', backup).succeeded();
   await cluster.node(1).kill();
   t.regex((await cli(first, 'cluster', 'moves').succeeded()).stdout, /slow +0 +1 +2 +copying +0.2 of 0.6 MiB/);
+  const blamesTarget = async () =>
+    (await listMoves([first]))[0]?.problem?.startsWith('store 2 is unavailable') === true;
+  await until('the move names the lost store', blamesTarget, POLL_MS);
   await cli(first, 'cluster', 'moves', 'cancel', String(id), '--force').succeeded();
   await untilMoved([first]);
   await first.kill();
@@ -179,4 +205,8 @@ fullTest('a backup during a move restores whole, and a move to a lost store can 
   t.deepEqual(await orders.drain(), orders.sent);
   await cli(one, 'queue', 'move', 'slow', '--stores', '2', '--wait').succeeded();
   t.like(await request([one], 'GET', '/v1/queues/slow'), { placement: [2], groups: [{ ready: 3 }] });
+  const draining = cli(one, 'cluster', 'stores', 'drain', '2', '--rate', '1KiB', '--wait');
+  await until('the drain has begun', async () => (await listMoves([one])).length > 0, POLL_MS);
+  await request([one], 'DELETE', '/v1/queues/slow');
+  await draining.succeeded();
 });

@@ -23,6 +23,8 @@ export function neverReached(reached: ReadonlyMap<string, number>): string[] {
 export class MoveRules {
   readonly #world: World;
   readonly #crash_chance: number;
+  /** One step is certain to be followed by a crash, so that a campaign also reaches the rare ones. */
+  #aimed_step: string | null;
   /** By Paxos group: its newest instance, and the partitions that served after it. */
   readonly #newest = new Map<number, { instance: number; serving: string[] }>();
   /** The hash of each frozen partition, by the epoch of its freeze. */
@@ -31,6 +33,7 @@ export class MoveRules {
   constructor(world: World) {
     this.#world = world;
     this.#crash_chance = world.random.pick([0, 0.02, 0.08]);
+    this.#aimed_step = world.random.pick(STEPS);
   }
 
   applied(replica: Replica, group: number, instance: number, commands: readonly Command[]): void {
@@ -92,7 +95,8 @@ export class MoveRules {
     }
     const moves = [...store.features(0).catalog.moves.by_id.values()];
     const move = recorded ?? moves.find((each) => [each.from_number, each.to_number].includes(content?.queue_id ?? 0));
-    if (move === undefined || !world.strikes(this.#crash_chance)) return;
+    if (move === undefined || !world.strikes(step === this.#aimed_step ? 1 : this.#crash_chance)) return;
+    if (step === this.#aimed_step) this.#aimed_step = null;
     const role = world.random.pick(ROLES);
     const victim = { source: move.from_number, target: move.to_number, catalog: 0 }[role] % world.plan.groups;
     world.timeline.after(world.random.wait(1), () => {

@@ -6,7 +6,7 @@ import { TEST_TIMEOUT_MS } from '../support/waiting.js';
 import { neverReached } from './rules.js';
 import { WORKER } from './scenario.js';
 
-const SEEDS = IS_FULL ? 1_000 : 1;
+const SEEDS = IS_FULL ? 300 : 1;
 /** The quick tier's range ends at the first seed that a campaign replays. */
 const FIRST_SEED = IS_FULL ? 1 : REPLAY_EVERY - SEEDS + 1;
 

@@ -16,14 +16,8 @@ import type { NodeRecord } from '../serve/data_folder.js';
 import { refuse, settingsOf } from '../serve/options.js';
 import { GROUPS, identityOf } from '../serve/store_config.js';
 import { resolveReplica } from '../store/config/identity.js';
+import { END_MS, EPOCH_MS, raisedCounter } from '../store/named/replicated/counter_floor.js';
 
-/** Raised counters count from this time, which keeps them below 2^53 until the year 2300. */
-const EPOCH_MS = Date.UTC(2024, 0, 1);
-const END_MS = Date.UTC(2300, 0, 1);
-/** No counter advances this often per millisecond, so a later restore starts above all that an earlier one issued. */
-const COUNTS_PER_MS = 1024;
-/** The least amount by which a counter is raised, even if the clock is wrong. */
-const COUNTER_GAP_MIN = 2 ** 32;
 const TIME_DIGITS = 12;
 
 /** One replica of a new cluster. */
@@ -55,7 +49,7 @@ export function counterRaiser(cluster_id: string): (counter: number) => number {
   if (!/^[0-9a-f]{20}$/.test(cluster_id) || time_ms < EPOCH_MS || time_ms >= END_MS) {
     refuse(`"${cluster_id}" is not a cluster id: pass the one that the restore of the first replica printed`);
   }
-  return (counter) => Math.max(counter + COUNTER_GAP_MIN, (time_ms - EPOCH_MS) * COUNTS_PER_MS);
+  return (counter) => raisedCounter(counter, time_ms);
 }
 
 /** Options of {@link serveTarget}. `peers` and `self` are those that `phxqueue serve` will get. */

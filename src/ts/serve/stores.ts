@@ -74,9 +74,9 @@ export class Stores {
       // A new cluster raises its level by itself, shortly after its first election.
       return node.initial_level >= STORE_LIST_FEATURE.level ? NOT_MASTER : UPGRADE_REQUIRED;
     }
-    const { map } = this.#exchange;
+    const { map, down_stores } = this.#exchange;
     const list = applyOnce(map.store_list, request, { now_ms: Date.now(), may_record: true }, () =>
-      applyStoreChange(map, request, (store_id) => queuesIn(catalog, store_id)),
+      applyStoreChange(map, request, (store_id) => queuesIn(catalog, store_id, down_stores.includes(store_id))),
     );
     if ('code' in list) return list;
     const is_made = list === map.store_list || (await this.#propose(running, { list, restored_store: 0 }));
@@ -128,8 +128,9 @@ export class Stores {
   }
 }
 
-/** The deletion of a queue cannot finish while one of its stores is lost, so it must not keep that store listed. */
-function queuesIn(catalog: Catalog, store: number): string[] {
+/** Returns the names of the queues that keep a store from being removed. */
+export function queuesIn(catalog: Catalog, store: number, is_down: boolean): string[] {
+  // The deletion of a queue cannot finish while one of its stores is lost, so it must not keep that store listed.
   const live = catalog.entries().filter(({ state }) => state !== EntryState.DELETING);
   // A move needs both of its stores, unless it is forced. Its source still has a copy that can replace a lost target.
   const moves = [...catalog.moves.by_id.values()].filter(({ from_store, to_store }) =>
@@ -139,7 +140,7 @@ function queuesIn(catalog: Catalog, store: number): string[] {
     partitions.some(({ store_id }, index) => {
       const move = moves.find((each) => each.queue_uid === queue_uid && each.index === index);
       if (move === undefined) return store_id === store;
-      return !move.is_forced || (store_id === store && move.phase !== 'switched');
+      return !move.is_forced || (store_id === store && !(move.phase === 'switched' && is_down));
     });
   return live.filter(isInStore).map(({ name }) => name);
 }

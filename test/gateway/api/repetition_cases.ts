@@ -33,6 +33,7 @@ export interface Case {
 
 /** A request for the whole cluster, and the requests before and after it. `:a` and `:b` are nodes that never start. */
 export interface ClusterCase {
+  /** `:move` stands for the first move that it starts. */
   readonly before?: Request;
   readonly request: Request;
   /** Makes a second effect visible. Without it, the request has no effect that the lists show. */
@@ -44,8 +45,9 @@ const [MEMBERS, STORES] = ['/v1/cluster/members', '/v1/cluster/stores'];
 const ADD_MEMBER: Request = [`POST ${MEMBERS}`, { address: ':a' }];
 const REMOVE_MEMBER: Request = [`DELETE ${MEMBERS}/:a`];
 const ADD_STORE: Request = [`POST ${STORES}`, { addresses: [':b'] }];
+const moveTo = (store: number, fields = {}): Request => ['POST /v1/queues/moved/move', { stores: [store], ...fields }];
 
-/** The cases that need `phxqueue serve`, by route. They run in this order on one cluster. */
+/** The cases that need `phxqueue serve`, by route. They run in this order on one cluster with two stores. */
 export const CLUSTER_CASES: Readonly<Record<string, ClusterCase>> = {
   addMember: { request: ADD_MEMBER, reversal: REMOVE_MEMBER },
   removeMember: { before: ADD_MEMBER, request: REMOVE_MEMBER, reversal: ADD_MEMBER },
@@ -53,16 +55,17 @@ export const CLUSTER_CASES: Readonly<Record<string, ClusterCase>> = {
     request: [`POST ${MEMBERS}/:a/replace`, { address: ':b' }],
     reversal: [`POST ${MEMBERS}/:b/replace`, { address: ':a' }],
   },
-  addStore: { request: ADD_STORE, reversal: [`DELETE ${STORES}/2`], refusal: 'not_found' },
-  removeStore: { before: ADD_STORE, request: [`DELETE ${STORES}/3`], reversal: ADD_STORE },
+  addStore: { request: ADD_STORE, reversal: [`DELETE ${STORES}/3`], refusal: 'not_found' },
+  removeStore: { before: ADD_STORE, request: [`DELETE ${STORES}/4`], reversal: ADD_STORE },
   updateStore: { request: [`PATCH ${STORES}/1`, { weight: 7 }], reversal: [`PATCH ${STORES}/1`, { weight: 8 }] },
+  moveQueue: { request: moveTo(2), reversal: moveTo(1) },
+  drainStore: { request: [`POST ${STORES}/1/drain`, {}], reversal: moveTo(1) },
   rebalance: { request: ['POST /v1/cluster/rebalance', {}] },
+  cancelMove: { before: moveTo(2, { bytes_per_s: 1_024 }), request: ['DELETE /v1/cluster/moves/:move'] },
+  confirmStores: { request: [`POST ${STORES}/confirm`] },
   upgradeCluster: { request: ['POST /v1/cluster/upgrade', {}] },
   createBackup: { request: ['POST /v1/backup', {}] },
 };
-
-/** These routes need two running stores, so test/store/named/moves repeats their calls. */
-export const MOVE_CASES = ['moveQueue', 'drainStore', 'cancelMove'];
 
 const SCHEDULE = { every_ms: 24 * HOUR_MS, message: { body: 'run' } };
 const GRANTS = [{ right: 'send', queues: '*' }];

@@ -5,13 +5,13 @@ import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
 import test, { type ExecutionContext } from 'ava';
-import { startFirstNode } from '../../../harness/serve_stores.js';
+import { addStore, startFirstNode } from '../../../harness/serve_stores.js';
 import { LENIENT_PROPOSE_LIMITS } from '../../cluster/fixture.js';
 import { startCluster } from '../../serve/fixture.js';
 import { until } from '../../support/waiting.js';
 import { ADMIN, addKeyedGateway, KEYS_ON, type KeyedApi, type Reply, send, startStore } from '../auth/fixture.js';
 import { HOUR_MS } from '../fixture.js';
-import { CASES, type Case, CLUSTER_CASES, MOVE_CASES, type Request, type Subject } from './repetition_cases.js';
+import { CASES, type Case, CLUSTER_CASES, type Request, type Subject } from './repetition_cases.js';
 
 /** The refusals that may answer a repetition once its queue has been replaced. */
 const NEW_QUEUE_REFUSALS = ['queue_in_use', 'group_not_found', 'message_not_found', 'lease_lost', 'invalid_receipt'];
@@ -161,11 +161,9 @@ test('every changing request, when it is repeated, changes nothing and gets its 
   const operations = Object.values(paths).flatMap((methods) => Object.entries(methods));
   const changing = operations.flatMap(([method, { operationId }]) => (method === 'get' ? [] : [operationId]));
   const tested = new Set(Object.keys(CASES).map((title) => title.split(' ')[0]));
-  t.deepEqual(
-    [...tested, ...Object.keys(CLUSTER_CASES), ...MOVE_CASES].sort(),
-    changing.sort(),
-    'each route has a case',
-  );
+  t.deepEqual([...tested, ...Object.keys(CLUSTER_CASES)].sort(), changing.sort(), 'each route has a case');
+
+  t.is(refusalOf(await api.call(ADMIN, 'POST /v1/cluster/rebalance', {})), 'defined_in_files');
 
   const trials = Object.entries(CASES).map(([title, example]) => new Trial(t, api, push_url, title, example));
   const inEach = (run: (trial: Trial) => Promise<void>): Promise<unknown> => {
@@ -202,18 +200,27 @@ test('every changing request, when it is repeated, changes nothing and gets its 
 test('a repeated request for the whole cluster changes nothing, and succeeds or gets a refusal', async (t) => {
   const cluster = await startCluster(t, { nodes: 0 });
   const node = await startFirstNode(cluster);
+  await addStore(cluster);
+  let move = '';
   const [a, b] = [(await cluster.newNode()).address, (await cluster.newNode()).address];
   const call = (request: Request, headers = {}): Promise<Reply> => {
     const [line, json]: Request = JSON.parse(JSON.stringify(request).replaceAll(':a', a).replaceAll(':b', b));
-    return whenAvailable(() => send(node.url, line, headers, json));
+    return whenAvailable(() => send(node.url, line.replace(':move', move), headers, json));
   };
+  await call(['PUT /v1/queues/moved', { stores: [1] }]);
+  await call(['POST /v1/queues/moved/messages', { messages: Array(2).fill({ body: 'x'.repeat(200_000) }) }]);
   const readState = async (): Promise<unknown> => {
+    await until('the moves have ended', async () => (await call(['GET /v1/cluster/moves'])).body.moves.length === 0);
     const [members, stores] = await Promise.all([call(['GET /v1/cluster/members']), call(['GET /v1/cluster/stores'])]);
-    return [members.body.version, stores.body.version];
+    return [members.body.version, stores.body.version, (await call(['GET /v1/queues/moved'])).body.placement];
   };
   const repetitions: ((when: string) => Promise<void>)[] = [];
   for (const [name, { before, request, reversal, refusal }] of Object.entries(CLUSTER_CASES)) {
-    if (before !== undefined) t.true((await call(before)).status < 300, name);
+    if (before !== undefined) {
+      const { status, body } = await call(before);
+      t.true(status < 300, name);
+      move = String(body.moves?.[0].id);
+    }
     const [id, first_ms] = [randomUUID(), Date.now()];
     const first = await call(request, stampOf(id, first_ms, false));
     t.true(first.status < 300, `${name}: ${first.text}`);

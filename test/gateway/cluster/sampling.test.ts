@@ -121,3 +121,10 @@ test('the most serious problem of a member decides the health verdict', (t) => {
   t.is(verdict([null], down, down), 'unavailable: There is no majority: 2 of 3 nodes cannot be reached (a, b).');
   t.is(verdict([], down, down, down), 'unavailable: No node answers.');
 });
+
+test('the counts that a partition brings from another store are no traffic', (t) => {
+  const counts = new Counts();
+  counts.update(2, 0, []);
+  for (const sent of [500, 503]) counts.update(2, 0, [{ ...partition('jobs', 1, sent), has_moved: true }]);
+  t.is(counts.takeTraffic().total.sent, 3);
+});

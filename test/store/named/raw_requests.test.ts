@@ -126,6 +126,7 @@ async function validRequests() {
     StartMoves: { target, queue: name, stores: [1] },
     CancelMove: { target, id: 1 },
     ListMoves: { target },
+    ConfirmStores: { target },
     LocatePartition: { target, queue: name },
     MoveStep: { target, command: { step: 'thaw', epoch: 1 } },
     CopyPartition: { target, move: { queue_uid: queue.queue_uid, epoch: 1, bytes_per_s: 1_024 } },

@@ -42,3 +42,9 @@ test('the nearly full disk of a peer counts if a shorter log could relieve it', 
   t.false(await isShortWith(600, 300));
   t.false(await isShortWith(100, 300));
 });
+
+test('a move may take a part of the least free disk space among the replicas that answer', async (t) => {
+  const others = peers(null, { disk: { free_bytes: 500, total_bytes: MIB } });
+  const spareWith = (free_bytes: number) => new ReplicaResources(limits(1, 1)).spareDiskBytes(others, { free_bytes });
+  t.deepEqual([await spareWith(100), await spareWith(900)], [80, 400]);
+});

@@ -87,6 +87,15 @@ export const MOVE_ROUTES: readonly Route[] = [
     handle: ({ body, ...call }) => start(call, body),
   }),
   route({
+    method: 'POST',
+    url: '/v1/cluster/stores/confirm',
+    name: 'confirmStores',
+    summary: 'Let a restored store 1 serve without the stores that do not answer',
+    access: ADMIN,
+    replies: { 204: null },
+    handle: async ({ client, exchange }) => client.moves.confirmStores(await exchange.beginChange()),
+  }),
+  route({
     method: 'GET',
     url: '/v1/cluster/moves',
     name: 'listMoves',

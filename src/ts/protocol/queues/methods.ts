@@ -107,6 +107,7 @@ export const QUEUE_METHODS = {
   StartMoves: { kind: 'change', request: 'StartMovesRequest', response: 'MovesResponse' },
   CancelMove: { kind: 'change', request: 'CancelMoveRequest', response: 'CountResponse' },
   ListMoves: { kind: 'read', request: 'ListMovesRequest', response: 'MovesResponse' },
+  ConfirmStores: { kind: 'write', request: 'TargetRequest', response: 'CountResponse' },
   LocatePartition: { kind: 'write', request: 'LocateRequest', response: 'LocateResponse' },
   MoveStep: { kind: 'write', request: 'MoveStepRequest', response: 'CopyStatus' },
   CopyPartition: { kind: 'write', request: 'CopyRequest', response: 'CopyStatus', waits: true },

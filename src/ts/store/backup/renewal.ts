@@ -67,12 +67,12 @@ export class StoreRenewal {
    * running cluster may have partitions that have moved away since.
    */
   renew(group: GroupState, rejoins = false): void {
-    const { catalog, partitions, member_list, counter_floor, store_list } = group.features;
+    const { catalog, partitions, member_list, counter_floor } = group.features;
     const { placements } = partitions;
     // No move survives a restore. The stores ask the catalog about the copies that are left.
     for (const { id } of placements.arrivals()) placements.removeArrival(id);
     catalog.moves.by_id.clear();
-    catalog.moves.is_restored = catalog.cluster_id !== 0 && (rejoins || store_list.list.stores.length > 1);
+    catalog.moves.is_restored = catalog.cluster_id !== 0 && rejoins;
     counter_floor.floor = this.#raise(counter_floor.floor);
     this.adoptCatalog(group);
     if (this.#catalog === catalog) this.#renewCatalog(catalog);

@@ -97,7 +97,7 @@ export class NamedQueues implements PartitionListener {
     this.#rates = rates;
     this.#catalog = new CatalogMaster(context, connection);
     this.reconciler = new Reconciler(context, connection, this.#catalog);
-    this.moves = new MoveService(context, connection, this.#catalog, reader);
+    this.moves = new MoveService(context, connection, this.#catalog, this.reconciler, reader);
     this.#keys = new KeyMethods(context, this.#catalog);
     this.#ticker = new Ticker(context);
     this.#compactor = new Compactor(context, reader);

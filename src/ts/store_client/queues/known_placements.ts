@@ -2,6 +2,7 @@
 import type { Environment } from '../../common/environment.js';
 import type { PartitionAddress, Placement, QueueEntry } from '../../protocol/messages.js';
 import { hasReason } from '../../protocol/queues/errors.js';
+import { placementOf } from '../../protocol/queues/placement.js';
 
 /** Beyond this many queues, the oldest is forgotten. Its next call is then redirected again. */
 const QUEUES_MAX = 10_000;
@@ -57,8 +58,12 @@ export class KnownPlacements {
   refresh(queue: QueueEntry): Promise<boolean> {
     const ask = async (): Promise<boolean> => {
       try {
+        const earlier = new Set(this.#queues.get(queue.nonce)?.values());
         const current = await this.#read(queue.name);
         if (current?.nonce !== queue.nonce) return false;
+        // A restore can take an epoch back, so the catalog's answer replaces all that was known before the question.
+        const known = this.#queues.get(queue.nonce);
+        for (const [index, each] of known ?? []) if (earlier.has(each)) known?.set(index, placementOf(current, index));
         for (const placement of current.moved) this.learn(queue, placement);
         return true;
       } catch (error) {

@@ -54,6 +54,13 @@ export class MoveClient {
     throw switching;
   }
 
+  /** Lets a restored catalog confirm partitions without the stores that do not answer. */
+  async confirmStores(options: CallOptions = {}): Promise<void> {
+    // A restore raises the level, so a catalog below it waits for nothing.
+    if (await hasControlLevel(this.#connection, [await this.#connection.findCatalog(options)], options))
+      await this.#connection.callCatalog('ConfirmStores', {}, options);
+  }
+
   /** Cancels a move. With `force`, the move ends even if one of its stores does not answer. */
   async cancel(id: number, force: boolean, options: CallOptions = {}): Promise<void> {
     await checkControlLevel(this.#connection, FEATURE, [await this.#connection.findCatalog(options)], options);

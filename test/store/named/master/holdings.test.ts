@@ -21,7 +21,7 @@ function directoryOf(...entries: QueueEntry[]): Directory {
 function holdingsOf(...entries: QueueEntry[]): Holdings {
   const holdings = new Holdings();
   const partitions = entries.map((queue) => ({ queue_id: queue.queue_uid, config: { queue, index: 0 } }));
-  holdings.add(2, [{ paxos_groups: 1, partitions, closed_uids: [], placements: [] }]);
+  holdings.add(2, [{ paxos_groups: 1, partitions, closed_uids: [], placements: [], known_stores: [] }]);
   return holdings;
 }
 

@@ -1,6 +1,13 @@
 /** What a partition keeps when it moves, and how a move copes with failures. */
 import test from 'ava';
 import { decode } from '../../../../src/ts/protocol/messages.js';
+import { destinationOf, sourceOf } from '../../../../src/ts/protocol/queues/placement.js';
+import { queuesIn } from '../../../../src/ts/serve/stores.js';
+import { callCopy } from '../../../../src/ts/store/named/master/moves/copies.js';
+import { MOVES_MAX } from '../../../../src/ts/store/named/master/moves/service.js';
+import { SEND_STATE_BYTES_MAX } from '../../../../src/ts/store/named/replicated/leases/limits.js';
+import type { MoveStep } from '../../../../src/ts/store/named/replicated/moves/apply.js';
+import { GroupSequences, SEQUENCE_LIMITS } from '../../../../src/ts/store/shared/producer_sequences.js';
 import { message, receiptsOf, sendAll } from '../fixture.js';
 import { KIB, MIB } from '../master/background/virtual_store.js';
 import { assertRefused } from '../shared_store.js';
@@ -222,7 +229,7 @@ test('a frozen partition serves again while its target is down, and moves when t
   unblock();
   await send('b');
   await clock.advance(10_000);
-  t.regex((await run(admin.moves.list())).moves[0]?.problem ?? '', /refused/);
+  t.regex((await run(admin.moves.list())).moves[0]?.problem ?? '', /^store 3 is unavailable.*refused/);
   t.true(first.queues.moves.driver.stalled_ms > 10_000);
   target.is_reachable = true;
   // The abandoned attempt completes after all, without the second message.
@@ -340,6 +347,15 @@ test('a move is refused without room or the feature level, but may leave a full 
   target.reserve_bytes = MIB;
   await assertRefused(t, start(), 'no_room', /disk space/);
   target.reserve_bytes = null;
+  target.free_disk_bytes = KIB;
+  await assertRefused(t, start(), 'no_room', /disk space/);
+  target.free_disk_bytes = MIB;
+  target.memory_limits.heap_bytes_max = KIB;
+  await assertRefused(t, start(), 'no_room', /heap memory/);
+  target.memory_limits.heap_bytes_max = MIB;
+  target.state.state_bytes = SEND_STATE_BYTES_MAX;
+  await assertRefused(t, start(), 'no_room', /one Paxos group/);
+  target.state.state_bytes = 0;
   target.memory_limits.state_bytes_max = KIB;
   await assertRefused(t, start(), 'no_room', /memory/);
   t.is(catalog().moves.by_id.size, 0);
@@ -378,4 +394,109 @@ test('a rebalancing and a drain make the fewest moves', async (t) => {
   t.deepEqual(await count({ queue: 'jobs', stores: [2, 3] }), [4, [0, 4, 3]]);
   t.is(await stopAt('open'), await start());
   await assertRefused(t, start([1]), 'queue_in_use', /still part of move/);
+});
+
+test('a partition serves most of the time although its target fails after every freeze', async (t) => {
+  const { source, first, stopAt, clock, unblock, ended } = await startMoves(t);
+  await stopAt('state');
+  let serving_s = 0;
+  for (let second = 0; second < 60; second += 1) {
+    await clock.advance(1_000);
+    serving_s += source.state.serving().length;
+  }
+  t.true(serving_s > 40, `${serving_s} of 60 virtual seconds`);
+  t.not(first.queues.moves.driver.reports()[0]?.problem, '');
+  unblock();
+  await ended();
+});
+
+test('a freeze ends although the disks have filled up, so that a purge can free them', async (t) => {
+  for (const step of ['state', 'activate']) {
+    const { admin, run, source, target, send, stopAt, unblock, ended } = await startMoves(t);
+    await send('a');
+    const id = await stopAt(step);
+    for (const store of [source, target]) Object.assign(store, { reserve_bytes: 0, floors: { work: 0, carry: 0 } });
+    if (step === 'state') await run(admin.moves.cancel(id, false));
+    unblock();
+    await ended();
+    t.is(await run(admin.admin.purge('jobs', 'default')), 1);
+  }
+});
+
+test('a move waits before its freeze if the target has run out of memory during the copy', async (t) => {
+  const { first, source, target, send, stopAt, unblock, clock } = await startMoves(t);
+  await send('a');
+  await stopAt('records');
+  target.memory_limits.state_bytes_max = KIB;
+  unblock();
+  await clock.advance(3_000);
+  t.is(source.state.serving().length, 1);
+  t.regex(first.queues.moves.driver.reports()[0]?.problem ?? '', /of memory/);
+});
+
+test("a target takes over the source's wall clock, counter floor and knowledge of what it has forgotten", async (t) => {
+  const { cluster, run, source, target, move, clock } = await startMoves(t);
+  source.state.sequences = new GroupSequences({ ...SEQUENCE_LIMITS, producers_max: 1 });
+  for (const body of ['a', 'b']) await run(sendAll(cluster.connect(), 'jobs', message(body)));
+  const [from, to] = [source.machine.features(0), target.machine.features(0)];
+  const ahead_ms = clock.wall_ms() + HOUR_MS;
+  from.partitions.wall_ms = ahead_ms;
+  from.counter_floor.floor = 500;
+  from.changes.forgotten_ms = 600;
+  await move();
+  t.true(to.partitions.wall_ms >= ahead_ms);
+  t.deepEqual([to.counter_floor.floor, to.changes.forgotten_ms], [500, 600]);
+  const { queue_id, queue } = target.partition('jobs');
+  const repetition = { producer: 'unknown', runs: [{ first: 1, items: 1 }] };
+  t.true(to.partitions.sequences.isForgotten(queue_id, repetition, queue.queue_uid, 1));
+});
+
+test("a tenant's rate limit continues on the target's clock", async (t) => {
+  const { client, run, target, move, receive, clock } = await startMoves(t, { tenant_rate_per_s: 1 });
+  await clock.advance(20_000);
+  target.restart();
+  await run(sendAll(client, 'jobs', ...Array(5).fill(message('', { tenant: 'acme' }))));
+  await receive();
+  await move();
+  t.is((await receive({ wait_ms: 2_000 })).length, 1);
+});
+
+test('a step of an earlier epoch changes no copy, and a serving copy is never dropped', async (t) => {
+  const { run, first, stopAt, unblock, ended, catalog, copies } = await startMoves(t);
+  const move = catalog().moves.by_id.get(await stopAt('complete'));
+  if (move === undefined) throw new Error('the move has ended');
+  const [from, to, epoch] = [sourceOf(move), destinationOf(move), move.epoch - 1];
+  const apply = (address: typeof from, step: MoveStep) =>
+    run(callCopy(first.queues.connection, { ...move, ...address, cluster_id: catalog().cluster_id }, step));
+  const refuses = (address: typeof from, step: MoveStep) =>
+    assertRefused(t, apply(address, step), 'queue_in_use', /does not match/);
+  await refuses(to, { step: 'open', move: { ...move, epoch } });
+  await refuses(from, { step: 'drop', moved_to: { ...to, epoch: 0 } });
+  t.like(await apply(to, { step: 'discard', epoch }), { state: 'arriving' });
+  unblock();
+  await ended();
+  await refuses(to, { step: 'drop', moved_to: { ...from, epoch: epoch + 9 } });
+  t.deepEqual(copies(), [0, 0, 1]);
+});
+
+test('the store that has the valid copy of a forced move can be removed only after the switch, if it is down', async (t) => {
+  for (const [step, if_running, if_down] of [
+    ['state', [2], [2]],
+    ['activate', [3], []],
+  ] as const) {
+    const { admin, run, stopAt, catalog } = await startMoves(t);
+    const needed = (is_down: boolean) => [2, 3].filter((store) => queuesIn(catalog(), store, is_down).length > 0);
+    const id = await stopAt(step);
+    t.deepEqual(needed(true), [2, 3]);
+    await run(admin.moves.cancel(id, true));
+    t.deepEqual([needed(false), needed(true)], [if_running, if_down]);
+  }
+});
+
+test('a plan leaves out the moves beyond the limit, and says how many', async (t) => {
+  const { admin, run } = await startMoves(t);
+  for (let at = 0; at < MOVES_MAX / 50; at += 1)
+    await run(admin.catalog.createQueue(`more-${at}`, { partitions: 50, stores: [2] }));
+  const { moves, left_out } = await run(admin.moves.start({ drained_store: 2, dry_run: true }));
+  t.deepEqual([moves.length, left_out], [MOVES_MAX, 1]);
 });

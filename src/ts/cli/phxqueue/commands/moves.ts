@@ -4,6 +4,7 @@ import type { Command } from 'commander';
 import { printable } from '../../../common/printable.js';
 import { splitList } from '../../../common/typed_values.js';
 import type { MoveJson, MovesJson } from '../../../gateway/api/move_routes.js';
+import { PhxQueueError } from '../../../sdk/errors.js';
 import { type Api, queuePath, withApi } from '../api.js';
 import { addClientCommand, addCommand, type ClientOptions, findCommand, makeDefault } from '../command.js';
 import { type ConfirmOptions, confirm, yesOption } from '../confirm.js';
@@ -52,6 +53,19 @@ export function register(program: Command): void {
       await start(api, `${store}/drain`, options);
     }),
   );
+
+  addClientCommand(findCommand(cluster, 'stores'), 'confirm', {
+    summary: 'Let a restored store 1 serve without the stores that do not answer.',
+    details: `If a partition has moved to such a store since the backup, its restored copy serves until that store
+      returns, and is then dropped with all that it has accepted.`,
+    examples: ['phxqueue cluster stores confirm'],
+  })
+    .addOption(yesOption())
+    .action(async (options: ClientOptions & ConfirmOptions) => {
+      await confirm(options, 'This can lose messages if a partition has moved to a silent store. Continue?');
+      await withApi(options, (api) => api.request('POST', '/v1/cluster/stores/confirm'));
+      printResult(options, { confirmed: true }, () => print('The catalog waits for no store.'));
+    });
 
   const rebalance = addClientCommand(cluster, 'rebalance', {
     summary: 'Make the fewest moves after which the partitions match the weights of the stores.',
@@ -114,13 +128,24 @@ async function start(api: Api, path: string, options: MoveOptions, fields: objec
   const moves = started.moves.filter(({ phase }) => phase !== 'cancelling');
   await untilEnded(api, moves);
   for (const queue of new Set(moves.map((move) => move.queue))) {
-    const { placement } = await api.request<{ placement: number[] }>('GET', queuePath(queue));
+    const placement = await placementOf(api, queue);
+    if (placement === null) continue;
     const failed = moves.find((move) => move.queue === queue && placement[move.partition] !== move.to);
     if (failed !== undefined)
       throw new Error(`move ${failed.id} was cancelled, by an operator or as the log of store 1 explains`);
   }
   if (started.left_out) throw new Error('some partitions have not moved yet: run the command again');
   if (!options.json && moves.length > 0) print('All partitions have moved.');
+}
+
+/** Resolves to the store of each partition, or to null if the queue has been deleted. */
+async function placementOf(api: Api, queue: string): Promise<number[] | null> {
+  try {
+    return (await api.request<{ placement: number[] }>('GET', queuePath(queue))).placement;
+  } catch (error) {
+    if (error instanceof PhxQueueError && error.code === 'queue_not_found') return null;
+    throw error;
+  }
 }
 
 function untilEnded(api: Api, moves: readonly MoveJson[]): Promise<void> {

@@ -13,6 +13,7 @@ import type { Partition } from '../replicated/leases/partition.js';
 import { awaitsLateAck, isAcknowledgeable } from '../replicated/leases/settle.js';
 import type { GroupPartitions } from '../replicated/leases/state.js';
 import { hasExpiredData } from '../replicated/leases/tick.js';
+import { SuspendedError } from '../replicated/moves/placements.js';
 import { endsWait } from '../replicated/workflows/apply.js';
 import { FullDiskAllowance, fullDiskError, helpsToDrain } from './catalog/allowance.js';
 
@@ -77,7 +78,12 @@ const RULES: Rules = {
     return oldest !== undefined && oldest.position <= through ? 'always' : { result: 0 };
   },
   // A partition must be able to leave a full store. Only the steps that bring one need space.
-  move: ({ step }) => (['open', 'records', 'state'].includes(step) ? 'no' : 'carry'),
+  move({ step }, { state, command }) {
+    if (['open', 'records', 'state'].includes(step)) return 'no';
+    // A suspended copy refuses the acks and purges that would free space, so the end of that state cannot wait for it.
+    const is_suspended = state.placements.refusalOf(command) instanceof SuspendedError;
+    return is_suspended && ['thaw', 'drop', 'activate', 'discard', 'confirm'].includes(step) ? 'always' : 'carry';
+  },
   forwarded({ target, through }, { partition }) {
     const oldest = target && partition().waiting_sends.to(target)?.refs.first;
     return oldest !== undefined && oldest.position <= through ? 'always' : { result: 0 };

@@ -11,6 +11,15 @@ import { DeliveryState } from './leases/delivery.js';
 import type { LeaseGroup } from './leases/lease_group.js';
 import type { Partition } from './leases/partition.js';
 
+/** Raised counters count from the start of the year 2024. */
+export const EPOCH_MS = 1_704_067_200_000;
+/** Until the year 2300, raised counters stay below 2^53. */
+export const END_MS = 10_413_792_000_000;
+/** No counter advances this often per millisecond, so a later restore starts above all that an earlier one issued. */
+const COUNTS_PER_MS = 1024;
+/** The least amount by which a counter is raised, even if the clock is wrong. */
+const COUNTER_GAP_MIN = 2 ** 32;
+
 /** `floor` is 0 in a cluster that was not restored. */
 export interface CounterFloor {
   floor: number;
@@ -35,6 +44,11 @@ export function startAtFloor(partition: Partition | undefined, { floor }: Counte
   if (partition === undefined || floor === 0) return;
   if (partition.end_position === 1) partition.skipPositions(floor);
   for (const { leases } of partition.groups.values()) if (leases.last === 0) leases.skipThrough(floor);
+}
+
+/** Returns a value above all that a lost, newer state of a counter can have reached by a time. */
+export function raisedCounter(counter: number, time_ms: number): number {
+  return Math.max(counter + COUNTER_GAP_MIN, (Math.min(time_ms, END_MS) - EPOCH_MS) * COUNTS_PER_MS);
 }
 
 /** Continues the ids and lease numbers of a partition that has gone back in time at the values that `raise` returns. */

@@ -105,6 +105,9 @@ export class VirtualStore {
   has_full_follower = false;
   is_nearly_full = false;
   memory_limits = { state_bytes_max: Number.POSITIVE_INFINITY, heap_bytes_max: Number.POSITIVE_INFINITY };
+  free_disk_bytes = Number.POSITIVE_INFINITY;
+  /** If set, the store has not heard of any others. */
+  known_stores: VirtualStore[] | null = null;
   compactions = 0;
   transfers = 0;
   readonly #cluster: VirtualCluster;
@@ -179,7 +182,8 @@ export class VirtualStore {
       log: this.log,
       machine: this.machine,
       view: () => {
-        const { stores, pubs, history_bytes_max } = this.#cluster;
+        const { pubs, history_bytes_max } = this.#cluster;
+        const stores = this.known_stores ?? this.#cluster.stores;
         const own = { store_id: this.store_id, addressOf: () => null, propose_wait_threshold_ms: 800 };
         return { topic_id: TOPIC_ID, stores, pubs, history_bytes_max, ...this.#cluster.serve_topology, ...own };
       },
@@ -194,6 +198,7 @@ export class VirtualStore {
       hasFullFollower: () => this.has_full_follower,
       isNearlyFull: () => this.is_nearly_full,
       memoryLimits: () => this.memory_limits,
+      measureFreeDisk: async () => this.free_disk_bytes,
       admitWork: (_group, bytes) => this.floors === null || this.log.chosen_bytes + bytes <= this.floors.work,
       admitReserve: (_group, bytes) => {
         if (this.floors !== null) return this.log.chosen_bytes + bytes <= this.floors.carry;

@@ -1,4 +1,3 @@
-import { sleep } from '../../../../common/environment.js';
 import { errorMessage } from '../../../../errors.js';
 import type { PartitionsResponse, QueueEntry } from '../../../../protocol/messages.js';
 import { hasReason, QueueError } from '../../../../protocol/queues/errors.js';
@@ -12,8 +11,9 @@ import { BackgroundTasks } from './background.js';
 import { type CatalogMaster, requireQueue } from './catalog_master.js';
 
 const LIST_OPTIONS = { timeout_ms: 5_000 };
-/** A restored catalog that knows no other store waits this long for one that was added after its backup. */
-const DISCOVERY_MS = 5_000;
+const UNCONFIRMED =
+  ' Restored partitions serve once the other stores have answered. If there are none, or if no partition has moved to' +
+  ' the silent ones, run "phxqueue cluster stores confirm".';
 
 /** A store, and its last restore. `generation` is empty if it has never been restored alone. */
 interface StoreAge {
@@ -38,6 +38,11 @@ export class Reconciler {
     this.#tasks = new BackgroundTasks(context, 'cannot reconcile the catalog with the stores; will retry');
   }
 
+  /** Whether the catalog is known to list every queue that a store has. */
+  get is_done(): boolean {
+    return this.#storesToCompare().length === 0;
+  }
+
   /** A sentence for the cluster's status while the catalog may disagree with a store, and otherwise ''. */
   problem(): string {
     const stores = this.#storesToCompare();
@@ -45,22 +50,33 @@ export class Reconciler {
     if (stores.length === 0 || hasReason(this.#failure, 'upgrade_required')) return '';
     if (stores.length === 1 && this.#failure === undefined) return '';
     const cause = this.#failure === undefined ? '' : `: ${errorMessage(this.#failure)}`;
-    return `The catalog has not been reconciled with the stores since a restore${cause}.`;
+    return `The catalog has not been reconciled with the stores since a restore${cause}.${this.#is_restored ? UNCONFIRMED : ''}`;
   }
 
   sweep(): void {
     const stores = this.#storesToCompare();
     if (stores.length === 0) return;
     this.#tasks.start('stores', async () => {
-      await this.#reconcile(stores).catch(async (error: unknown) => {
+      await this.#reconcile(stores).catch((error: unknown) => {
         this.#failure = error;
-        // A cluster with a store of release 0.3.0 has moved no partition.
-        if (hasReason(error, 'upgrade_required')) await this.#trustPlacements(stores);
         throw error;
       });
       this.#failure = undefined;
       this.#agreed = JSON.stringify(stores);
     });
+  }
+
+  /** Carries out an operator's decision that a restored catalog need not wait for the stores that do not answer. */
+  async confirm(): Promise<void> {
+    const { logger, view } = this.#context.options;
+    if (!this.#master.directory().catalog.moves.is_restored) return;
+    await this.#followMoves((await this.#survey(view().stores.map(({ store_id }) => store_id))).holdings);
+    await this.#trustPlacements();
+    logger.warn('an operator has confirmed the partitions of the restored catalog');
+  }
+
+  get #is_restored(): boolean {
+    return this.#context.options.machine.features(CATALOG_GROUP).catalog.moves.is_restored;
   }
 
   /** Returns the stores, the one that was restored last first, or none if there is nothing to do. */
@@ -85,9 +101,16 @@ export class Reconciler {
     const catalog = () => this.#master.directory().catalog;
     const uids = (): number[] => Array.from(catalog().entries(), ({ queue_uid }) => queue_uid);
     const [known, last_uid] = [new Set(uids()), catalog().last_queue_uid];
-    const holdings = new Holdings();
-    for (const { id } of stores) holdings.add(id, await this.#list(id));
+    const ids = stores.map(({ id }) => id);
+    const { holdings, failures } = await this.#survey(ids);
+    for (const failure of failures) if (!hasReason(failure, 'upgrade_required')) throw failure;
+    if (this.#is_restored) this.#checkAllHeard(ids, holdings);
     await this.#followMoves(holdings);
+    if (failures.length > 0) {
+      // A store of release 0.3.0 cannot list its partitions, but none has moved there.
+      await this.#trustPlacements();
+      throw failures[0];
+    }
     // A queue that was created or deleted during the listing is not lost.
     const last_new_uid = catalog().last_queue_uid;
     const lost = [...holdings.held].filter(([uid]) => !known.has(uid) && (uid <= last_uid || uid > last_new_uid));
@@ -117,7 +140,7 @@ export class Reconciler {
       await this.#master.change(name, (directory) => holdings.revive(requireQueue(directory, name, queue_uid)));
       logger.warn({ queue: name }, 'replaced the deleted partitions of a restored queue by empty ones');
     }
-    await this.#trustPlacements(stores);
+    await this.#trustPlacements();
     if (refusal !== undefined) throw refusal;
   }
 
@@ -141,15 +164,25 @@ export class Reconciler {
     }
   }
 
-  /** Lets a restored catalog confirm partitions, provided that these are all the stores. */
-  async #trustPlacements(stores: readonly StoreAge[]): Promise<void> {
-    const { view, environment } = this.#context.options;
-    if (!this.#master.directory().catalog.moves.is_restored) return;
-    if (stores.length === 1) await sleep(environment, DISCOVERY_MS);
-    const unheard = view().stores.find(({ store_id }) => stores.every(({ id }) => id !== store_id));
-    if (unheard !== undefined)
-      throw new QueueError('unavailable', `store ${unheard.store_id} is newer than the catalog`);
-    await this.#master.changeMoves(() => ({ moves: { is_reconciled: true } }));
+  /** Throws unless these are all the stores. Only another store can tell which ones were added after a backup. */
+  #checkAllHeard(ids: readonly number[], { known_stores }: Holdings): void {
+    const { removed_stores = [] } = this.#context.options.view();
+    const unheard = [...known_stores].find((id) => !ids.includes(id) && !removed_stores.includes(id));
+    if (unheard !== undefined) throw new QueueError('unavailable', `store ${unheard} is newer than the catalog`);
+    if (ids.length === 1) throw new QueueError('unavailable', 'no other store has answered');
+  }
+
+  /** Lets a restored catalog confirm partitions. */
+  async #trustPlacements(): Promise<void> {
+    if (this.#is_restored) await this.#master.changeMoves(() => ({ moves: { is_reconciled: true } }));
+  }
+
+  /** Collects the partitions of the stores that answer, and the errors of the others. */
+  async #survey(ids: readonly number[]): Promise<{ holdings: Holdings; failures: unknown[] }> {
+    const holdings = new Holdings();
+    const results = await Promise.allSettled(ids.map(async (id) => [id, await this.#list(id)] as const));
+    for (const result of results) if (result.status === 'fulfilled') holdings.add(...result.value);
+    return { holdings, failures: results.flatMap((result) => (result.status === 'rejected' ? result.reason : [])) };
   }
 
   /** Asks the master of each Paxos group of a store. */

@@ -21,6 +21,8 @@ export interface HeldPartition {
 export class Holdings {
   /** The partitions of named queues, by queue uid. */
   readonly held = new Map<number, HeldPartition[]>();
+  /** The stores that any of the answering stores takes for active. */
+  readonly known_stores = new Set<number>();
   /** By queue uid and index: the completed placement with the highest epoch. */
   readonly #newest = new Map<number, Map<number, Placement>>();
   /** By store id and Paxos group: the uids of deleted queues. */
@@ -32,6 +34,7 @@ export class Holdings {
       store_id,
       replies.map(({ closed_uids }) => new Set(closed_uids)),
     );
+    for (const id of replies.flatMap(({ known_stores }) => known_stores)) this.known_stores.add(id);
     for (const { queue_uid, placement } of replies.flatMap(({ placements }) => placements)) {
       const newest = this.#newest.get(queue_uid) ?? new Map<number, Placement>();
       if (placement === undefined || placement.epoch <= (newest.get(placement.index)?.epoch ?? 0)) continue;

@@ -76,7 +76,9 @@ export function adminMethods(context: QueueContext, reader: RecordReader): Pick<
         config: { queue, index },
       }));
       const placements = completedPlacements(state, target.store_id);
-      return { paxos_groups: context.options.log.groups, partitions, placements, closed_uids: [...state.closed_uids] };
+      const { log, view } = context.options;
+      const known_stores = view().stores.map(({ store_id }) => store_id);
+      return { paxos_groups: log.groups, partitions, placements, known_stores, closed_uids: [...state.closed_uids] };
     },
     async ClosePartition(target) {
       context.checkMaster(context.paxosGroupOf(target));

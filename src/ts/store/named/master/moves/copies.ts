@@ -1,4 +1,5 @@
 /** Reads and changes the copies of partitions: those of this store directly, and those of other stores by RPC. */
+import { errorMessage } from '../../../../errors.js';
 import type {
   CompletedPlacement,
   CopyStatus,
@@ -10,7 +11,7 @@ import type {
   PartitionAddress,
   QueueTarget,
 } from '../../../../protocol/messages.js';
-import { checkArgument, checkInteger } from '../../../../protocol/queues/errors.js';
+import { checkArgument, checkInteger, hasReason, QueueError } from '../../../../protocol/queues/errors.js';
 import { FIRST_PARTITION_NUMBER } from '../../../../protocol/queues/limits.js';
 import { isSameAddress, placementAt } from '../../../../protocol/queues/placement.js';
 import type { QueueConnection } from '../../../../store_client/queues/connection.js';
@@ -31,7 +32,10 @@ export type CopyAddress = PartitionAddress & Pick<QueueTarget, 'queue_uid' | 'cl
 
 /** Asks the master of a copy for its status, after it has applied the step, if one is given. */
 export function callCopy(connection: QueueConnection, copy: CopyAddress, command?: MoveStep): Promise<CopyStatus> {
-  return connection.callAddress('MoveStep', copy, { command }, STEP_OPTIONS);
+  return connection.callAddress('MoveStep', copy, { command }, STEP_OPTIONS).catch((error: unknown) => {
+    if (!hasReason(error, 'unavailable')) throw error;
+    throw new QueueError('unavailable', `store ${copy.store_id} is unavailable: ${errorMessage(error)}`);
+  });
 }
 
 /** Rejects with `no_room` unless the store of `target` can take partitions of these sizes. */
@@ -122,9 +126,9 @@ export function completedPlacements(state: GroupPartitions, store_id: number): C
 
 function checkStep(
   target: QueueTarget,
-  { step, epoch, move, moved_to, records, instances, offsets }: MoveCommand,
+  { step, epoch, move, moved_to, records, instances, offsets, config }: MoveCommand,
 ): void {
-  checkArgument(REMOTE_STEPS.includes(step), 'the step is unknown');
+  checkArgument(REMOTE_STEPS.includes(step) || (step === 'create' && config === undefined), 'the step is unknown');
   for (const each of [epoch, moved_to?.epoch, move?.epoch, move?.id, move?.bytes_per_s])
     checkInteger('each number of a move', each ?? 0, 0);
   if (step === 'open') {

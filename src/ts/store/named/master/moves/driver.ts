@@ -22,6 +22,8 @@ import { type CopyAddress, callCopy, checkRoom, isRemovedStore, STEP_OPTIONS } f
 
 /** If a move keeps failing for this long while its partition is frozen, the partition serves again. */
 const FROZEN_STALL_MS = 4_000;
+/** The partition then serves for this long, or a target that fails only after each freeze would keep it frozen. */
+const THAWED_MS = 30_000;
 /** A target does not answer while it decodes a state. A slow machine manages this much of it in a millisecond. */
 const DECODED_BYTES_PER_MS = 10_000;
 
@@ -33,6 +35,8 @@ interface Progress {
   problem: string;
   /** By the local monotonic clock: when the move last advanced. */
   advanced_ms: number;
+  /** By the same clock: no freeze may start before this time. */
+  thawed_until_ms: number;
 }
 
 /** Runs the moves in the order of their ids. A store takes part in one copy at a time, which bounds its load. */
@@ -90,6 +94,7 @@ export class MoveDriver {
         is_frozen: false,
         problem: '',
         advanced_ms: this.#now(),
+        thawed_until_ms: 0,
       };
       this.#progress.set(id, progress);
       this.#tasks.start(id, () => this.#drive(id, progress));
@@ -102,12 +107,12 @@ export class MoveDriver {
         if (move.phase === 'copying') await this.#copy(move, progress);
         else if (move.phase === 'switched') await this.#finish(move);
         else await this.#undo(move);
-        progress.problem = '';
+        if (this.#now() >= progress.thawed_until_ms) progress.problem = '';
       } catch (error) {
         progress.problem = errorMessage(error);
         if (move.phase !== 'copying' || !(error instanceof QueueError)) throw error;
         if (error.reason === 'invalid_argument') await this.#cancel(move, error.message);
-        else if (!(await this.#giveUpFreeze(move, this.#now() - progress.advanced_ms))) throw error;
+        else if (!(await this.#giveUpFreeze(move, progress))) throw error;
       }
     }
     this.sweep();
@@ -119,18 +124,23 @@ export class MoveDriver {
     const source = await this.#call(move, from);
     if (source?.state !== 'serving' && source?.state !== 'frozen') {
       const target = await this.#call(move, to);
+      if (target?.state !== 'complete' || target.epoch !== move.epoch)
+        return this.#cancel(move, 'its source is lost or has been restored');
+      // Unless the source is marked as missing, an install could create an empty copy that serves beside the target.
+      if (source?.state === 'absent' && (await this.#call(move, from, { step: 'create' }))?.state !== 'absent') return;
       // A restored source may have accepted settings that the target lacks.
-      if (target?.state === 'complete' && target.epoch === move.epoch) return this.#switch(move, EntryState.UPDATING);
-      return this.#cancel(move, 'its source is lost or has been restored');
+      return this.#switch(move, EntryState.UPDATING);
     }
     if (move.is_forced) return this.#cancel(move, 'an operator has ended it');
     if (isRemovedStore(this.#context, move.to_store)) return this.#cancel(move, 'its target has been removed');
     progress.is_frozen = source.epoch === move.epoch;
     if (source.state === 'frozen' && !progress.is_frozen)
       await this.#call(move, from, { step: 'thaw', epoch: move.epoch - 1 });
-    if (progress.copied_bytes === 0 && (await this.#call(move, to))?.state === 'absent')
+    // A silent target also delays the source's reply, so only a direct call shows which of them has failed.
+    const asks_target = !progress.is_frozen && (progress.copied_bytes === 0 || progress.problem !== '');
+    if (asks_target && (await this.#call(move, to))?.state === 'absent')
       await checkRoom(this.#connection, to, [source.size]);
-    const request = { move, may_freeze: this.#now() >= this.#held_until_ms };
+    const request = { move, may_freeze: this.#now() >= Math.max(this.#held_until_ms, progress.thawed_until_ms) };
     const { state, copied_bytes } = await this.#connection.callAddress('CopyPartition', from, request, STEP_OPTIONS);
     if (progress.is_frozen || copied_bytes !== progress.copied_bytes) progress.advanced_ms = this.#now();
     progress.copied_bytes = copied_bytes;
@@ -139,12 +149,14 @@ export class MoveDriver {
   }
 
   /** Raises the move's epoch if its source is frozen. No switch can then rely on that freeze, so the source may thaw. */
-  async #giveUpFreeze(move: Move, stalled_ms: number): Promise<boolean> {
+  async #giveUpFreeze(move: Move, progress: Progress): Promise<boolean> {
+    const stalled_ms = this.#now() - progress.advanced_ms;
     if (stalled_ms < FROZEN_STALL_MS) return false;
     const [from] = this.#copiesOf(move);
     const source = await this.#call(move, from);
     const decoding_ms = (source?.size?.state_bytes ?? 0) / DECODED_BYTES_PER_MS;
     if (source?.epoch !== move.epoch || stalled_ms < FROZEN_STALL_MS + decoding_ms) return false;
+    progress.thawed_until_ms = this.#now() + THAWED_MS;
     await this.#change(move, ({ version }) => ({ moves: { put: [{ ...move, epoch: version + 1 }] } }));
     return true;
   }

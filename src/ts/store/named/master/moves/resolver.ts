@@ -79,11 +79,15 @@ export class CopyResolver {
     const state = is_removed
       ? 'absent'
       : (await callCopy(this.#connection, { ...placement, queue_uid, cluster_id })).state;
-    if (state === 'serving') await this.#apply(own, { step: 'drop', moved_to: placement });
+    const { logger } = this.#context.options;
+    const fields = { queue, partition: index, newer_store: placement.store_id };
+    if (state === 'serving') {
+      await this.#apply(own, { step: 'drop', moved_to: placement });
+      logger.warn({ ...fields, messages: partition.messages.count }, 'dropped an outdated copy of a partition');
+    }
     if (state !== 'absent' || placement.starts_empty) return;
     await this.#locate(own, { queue, index, survivor: placementAt(here, index, placement.epoch) });
-    const fields = { queue, partition: index, lost_store: placement.store_id };
-    this.#context.options.logger.warn(fields, 'the newest copy of a partition is lost: offering an older one');
+    logger.warn(fields, 'the newest copy of a partition is lost: offering an older one');
   }
 
   #locate({ queue_uid }: CopyId, request: ArgumentsOf<'LocatePartition'>): Promise<LocateResponse> {

@@ -40,15 +40,15 @@ import type { Partition } from '../../replicated/leases/partition.js';
 import { outOfStep } from '../../replicated/moves/arrival.js';
 import type { Handlers } from '../../service.js';
 import { type CatalogMaster, type MovesDecision, requireQueue } from '../background/catalog_master.js';
+import type { Reconciler } from '../background/reconciler.js';
 import type { Directory } from '../catalog/directory.js';
 import type { StoreShare } from '../catalog/placement.js';
 import { admit } from '../change_admission.js';
 import { checkControlLevel as checkOwnLevel } from '../jobs_level.js';
-import { callCopy, checkCopy, checkRoom, moveStep, STEP_OPTIONS } from './copies.js';
+import { type CopyAddress, callCopy, checkCopy, checkRoom, isRemovedStore, moveStep, STEP_OPTIONS } from './copies.js';
 import { MoveDriver } from './driver.js';
 import { planMoves } from './plan.js';
 import { CopyResolver } from './resolver.js';
-
 import { Upload } from './upload.js';
 
 /** The most unfinished moves of a cluster. */
@@ -58,7 +58,14 @@ const HOLD_MS_MAX = 60_000;
 const MEASURES_MAX = 32;
 
 /** The methods of moves. */
-export type MoveMethod = 'StartMoves' | 'CancelMove' | 'ListMoves' | 'LocatePartition' | 'MoveStep' | 'CopyPartition';
+export type MoveMethod =
+  | 'StartMoves'
+  | 'CancelMove'
+  | 'ListMoves'
+  | 'ConfirmStores'
+  | 'LocatePartition'
+  | 'MoveStep'
+  | 'CopyPartition';
 
 /** The part of one replica in moving partitions. */
 export class MoveService {
@@ -73,6 +80,7 @@ export class MoveService {
       this.driver.hold(hold_ms);
       return { moves: this.driver.reports(), switch_count };
     },
+    ConfirmStores: () => this.#reconciler.confirm().then(() => ({})),
     LocatePartition: ({ queue_uid }, request) => this.#locate(queue_uid, request),
     MoveStep: (target, request) => {
       const thawed = request.command?.step === 'thaw' ? this.#context.find(target) : undefined;
@@ -84,13 +92,21 @@ export class MoveService {
   readonly #context: QueueContext;
   readonly #connection: QueueConnection;
   readonly #master: CatalogMaster;
+  readonly #reconciler: Reconciler;
   readonly #reader: RecordReader;
   readonly #uploads = new WeakMap<Partition, Upload>();
 
-  constructor(context: QueueContext, connection: QueueConnection, master: CatalogMaster, reader: RecordReader) {
+  constructor(
+    context: QueueContext,
+    connection: QueueConnection,
+    master: CatalogMaster,
+    reconciler: Reconciler,
+    reader: RecordReader,
+  ) {
     this.#context = context;
     this.#connection = connection;
     this.#master = master;
+    this.#reconciler = reconciler;
     this.#reader = reader;
     this.driver = new MoveDriver(context, connection, master);
     this.resolver = new CopyResolver(context, connection);
@@ -125,8 +141,11 @@ export class MoveService {
 
   /** Plans and measures the moves of a request, and checks that their targets have room. They have no ids yet. */
   async #prepare(request: StartMovesRequest): Promise<{ moves: Move[]; left_out: number }> {
-    const planned = planMoves(this.#directory(), this.#stores(), request);
-    if (request.accept_loss && !request.dry_run) await this.#startMissingEmpty(request.queue);
+    let planned = planMoves(this.#directory(), this.#stores(), request);
+    if (request.accept_loss && !request.dry_run) {
+      await this.#startMissingEmpty(request);
+      planned = planMoves(this.#directory(), this.#stores(), request);
+    }
     const { catalog } = this.#directory();
     const { cluster_id } = catalog;
     const first_number = nextNumber(catalog);
@@ -142,7 +161,7 @@ export class MoveService {
     const stores = moves.flatMap((move) => [sourceOf(move), destinationOf(move)]);
     await checkControlLevel(this.#connection, 'moving a partition', stores, STEP_OPTIONS);
     const measure = async (move: Move): Promise<void> => {
-      const { state, size } = await callCopy(this.#connection, { cluster_id, ...move, ...sourceOf(move) });
+      const { state, size } = await this.#statusOf({ cluster_id, ...move, ...sourceOf(move) });
       const partition = `partition ${move.index} of queue "${move.queue}"`;
       checkArgument(state !== 'absent', `the data of ${partition} is missing: restore it, or accept its loss`);
       if (state !== 'serving') throw new QueueError('unavailable', `${partition} is ${state}`);
@@ -177,12 +196,21 @@ export class MoveService {
     });
   }
 
-  async #startMissingEmpty(name: string): Promise<void> {
-    const { moved, queue_uid, cluster_id } = requireQueue(this.#directory(), name, 0);
-    for (const placement of moved) {
-      if ((await callCopy(this.#connection, { ...placement, queue_uid, cluster_id })).state !== 'absent') continue;
-      await this.#replace(name, queue_uid, { ...placement, starts_empty: true });
-      this.#context.options.logger.warn({ queue: name, partition: placement.index }, 'starting a lost partition empty');
+  async #statusOf(copy: CopyAddress): Promise<Pick<CopyStatus, 'state' | 'size'>> {
+    if (isRemovedStore(this.#context, copy.store_id)) return { state: 'absent', size: undefined };
+    return callCopy(this.#connection, copy);
+  }
+
+  async #startMissingEmpty({ queue: name, stores: [store_id = 0] }: StartMovesRequest): Promise<void> {
+    const entry = requireQueue(this.#directory(), name, 0);
+    const { queue_uid, cluster_id } = entry;
+    for (const index of entry.partitions.keys()) {
+      const placement = placementOf(entry, index);
+      if ((await this.#statusOf({ ...placement, queue_uid, cluster_id })).state !== 'absent') continue;
+      const is_removed = isRemovedStore(this.#context, placement.store_id);
+      const address = is_removed ? { store_id, queue_id: nextNumber(this.#directory().catalog) } : placement;
+      await this.#replace(name, queue_uid, { ...placement, ...address, starts_empty: true });
+      this.#context.options.logger.warn({ queue: name, partition: index }, 'starting a lost partition empty');
       await this.#master.change(name, (directory) => ({
         ...requireQueue(directory, name, queue_uid),
         state: EntryState.UPDATING,
@@ -226,6 +254,9 @@ export class MoveService {
     const entry =
       named?.queue_uid === queue_uid ? named : catalog.entries().find((each) => each.queue_uid === queue_uid);
     const is_moving = catalog.moves.of(queue_uid, index) !== undefined;
+    // The caller deletes the frozen copy of a queue that is not listed.
+    if (entry === undefined && (catalog.cluster_id === 0 || !this.#reconciler.is_done))
+      throw new QueueError('unavailable', `the restored catalog does not list queue "${queue}" yet`);
     if (entry === undefined || entry.state === EntryState.DELETING) return { is_moving };
     checkInteger('index', index, 0, entry.partitions.length - 1);
     if (survivor === undefined) return { is_moving, placement: placementOf(entry, index) };

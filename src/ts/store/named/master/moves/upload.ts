@@ -8,6 +8,7 @@ import {
   type Move,
   type QueueTarget,
 } from '../../../../protocol/messages.js';
+import { checkArgument } from '../../../../protocol/queues/errors.js';
 import { destinationOf } from '../../../../protocol/queues/placement.js';
 import type { QueueConnection } from '../../../../store_client/queues/connection.js';
 import { SectionWriter } from '../../../shared/sections.js';
@@ -20,7 +21,8 @@ import { outOfStep, stateChecksum } from '../../replicated/moves/arrival.js';
 import { encodeMovedState } from '../../replicated/moves/moved_state.js';
 import { comparePlaces, type LogPlace } from '../../replicated/moves/record_map.js';
 import { notesOf } from '../change_admission.js';
-import { callCopy } from './copies.js';
+import { callCopy, checkRoom } from './copies.js';
+import { sizeOfPartition } from './room.js';
 
 /** The limits of one command. It always has space for one record. */
 const COMMAND_BYTES_MAX = 1024 * 1024;
@@ -97,13 +99,23 @@ export class Upload {
   async *#run(): AsyncGenerator<void> {
     const { move } = this;
     await this.#call({ step: 'open', move });
-    if (this.#status.state === 'complete') return;
+    if (this.#status.state === 'complete') {
+      this.#context.checkMaster(this.#paxos_group);
+      // After a restore that lost the frozen partition, an install may have created an empty one, which serves.
+      return checkArgument(this.#freeze() !== undefined, 'its source has been restored');
+    }
     for (let rounds = 0; this.#freeze() === undefined; ) {
       const { records, is_all } = this.#search();
       const bytes = records.reduce((sum, { length }) => sum + length, 0);
       yield* this.#sendRecords(records, true);
       if (!is_all) continue;
       rounds += 1;
+      if (rounds === 1) {
+        // The partition and the target's own queues may have grown during the copy. The records are there already.
+        const size = { ...sizeOfPartition(this.#partition()), disk_bytes: 0 };
+        await checkRoom(this.#connection, { ...this.#source, ...destinationOf(move) }, [size]);
+        continue;
+      }
       if (bytes > FROZEN_COMMANDS_MAX * this.#command_bytes && rounds < CATCH_UP_ROUNDS_MAX) continue;
       if (this.#may_freeze) await this.#context.apply(this.#source, 'move', { step: 'freeze', epoch: move.epoch });
       else yield this.#pause(TURN_MS);

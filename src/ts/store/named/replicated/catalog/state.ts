@@ -115,7 +115,9 @@ export class Catalog {
     this.moves.apply(change);
     this.version = Math.max(this.version + 1, ...change.put.map(({ epoch }) => epoch));
     for (const { to_store, to_number } of change.put) {
-      this.last_partitions.set(to_store, Math.max(this.last_partitions.get(to_store) ?? 0, to_number));
+      // No store gives the number to a later queue, so the simulator can keep all stores in one replica set.
+      for (const store of [to_store, ...this.last_partitions.keys()])
+        this.last_partitions.set(store, Math.max(this.last_partitions.get(store) ?? 0, to_number));
     }
   }
 

@@ -7,16 +7,13 @@ import { assert } from '../../../../errors.js';
 import type { Init, MoveCommand } from '../../../../protocol/messages.js';
 import { checkArgument } from '../../../../protocol/queues/errors.js';
 import type { FeatureStates } from '../../../state/features.js';
-import { skipCounters } from '../counter_floor.js';
+import { raisedCounter, skipCounters } from '../counter_floor.js';
 import type { CommandContext } from '../leases/command.js';
 import type { Partition } from '../leases/partition.js';
 import type { GroupPartitions } from '../leases/state.js';
 import { Arrival, outOfStep } from './arrival.js';
 import { adoptMovedState, resumeClock } from './moved_state.js';
 import type { CopyId, Placements } from './placements.js';
-
-/** A copy that replaces a lost newer one skips this many ids and lease numbers, which the lost one may have issued. */
-const COUNTER_GAP = 2 ** 32;
 
 /** What a step applies to. */
 interface Subject {
@@ -95,7 +92,7 @@ const RESTORE_STEPS = {
     placement.is_unconfirmed = false;
     if (epoch <= placement.epoch) return;
     placement.epoch = epoch;
-    state.change(partition, () => skipCounters(partition, (counter) => counter + COUNTER_GAP));
+    skipLostNumbers(state, id);
   },
   /** The catalog lists a moved partition here. Only with `config` may it start empty. */
   create({ epoch, config }, { id, state, placements, partition }) {
@@ -104,6 +101,7 @@ const RESTORE_STEPS = {
     if (config?.queue !== undefined) state.checkCluster(config.queue.cluster_id);
     Object.assign(placements.ensure(id), { epoch, is_missing: config === undefined });
     if (config !== undefined) state.install(id.queue_id, config, 0);
+    skipLostNumbers(state, id);
   },
 } satisfies Record<string, Step>;
 
@@ -123,7 +121,14 @@ export function applyMoveStep(features: FeatureStates, id: CopyId, command: Move
 
 /** Whether a step lets a partition take sends again. A restore that keeps later sends must apply it too. */
 export function resumesService(command: MoveCommand | undefined): boolean {
-  return command !== undefined && ['thaw', 'confirm', 'create'].includes(command.step);
+  return command !== undefined && ['thaw', 'activate', 'confirm', 'create'].includes(command.step);
+}
+
+/** A copy that replaces a lost one must not repeat its ids, lease numbers and numbers of forwarded messages. */
+function skipLostNumbers(state: GroupPartitions, { queue_uid, queue_id }: CopyId): void {
+  const partition = state.find(queue_uid, queue_id);
+  if (partition === undefined) return;
+  state.change(partition, () => skipCounters(partition, (counter) => raisedCounter(counter, state.wall_ms)));
 }
 
 function arrivalOf({ epoch }: MoveCommand, { id, placements }: Subject): Arrival {
