@@ -5,7 +5,7 @@ import { QueueError } from './errors.js';
 /** The phases of a move, as operators see them. */
 export const MOVE_PHASES = ['planned', 'waiting', 'copying', 'frozen', 'switched', 'cancelling'] as const;
 /** The default and the lowest rate at which a move copies a backlog. */
-export const MOVE_BYTES_PER_S = { usual: 16 * 1024 * 1024, min: 1024 } as const;
+export const MOVE_BYTES_PER_S = { usual: 8 * 1024 * 1024, min: 1024 } as const;
 
 /** The answer of a store that a partition has left. */
 export class MovedError extends QueueError {

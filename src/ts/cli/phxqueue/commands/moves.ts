@@ -111,7 +111,7 @@ export function register(program: Command): void {
 
 function addMoveOptions(command: Command): Command {
   return command
-    .option('--rate <bytes>', 'The most bytes of a backlog to copy per second. (default: 16MiB)', parseBytes)
+    .option('--rate <bytes>', 'The most bytes of a backlog to copy per second. (default: 8MiB)', parseBytes)
     .option('--dry-run', 'Only plan and check the moves.')
     .option('--wait', 'Show the progress until the moves have ended.');
 }

@@ -193,3 +193,16 @@ test.serial('a purge ends many leases at once, refuses their acks and keeps thei
   const later = queue.receive();
   t.deepEqual([queue.ack(later), queue.ack(later)], [[true], [true]]);
 });
+
+test('a range of positions is added exactly, also across words and pages', (t) => {
+  for (const [first, length] of [
+    [1, 1],
+    [31, 2],
+    [4_090, 9_000],
+    [2 ** 40 - 1, 4_097],
+  ] as const) {
+    const set = new PositionSet();
+    set.addRange(first, first + length - 1);
+    t.deepEqual([set.count, set.first, [...set.from(0)].at(-1)], [length, first, first + length - 1]);
+  }
+});

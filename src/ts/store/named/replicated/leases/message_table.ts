@@ -216,9 +216,10 @@ export class MessageTable implements Relocatable {
     }
   }
 
-  /** Calls a function with the position, key hash and lane of each reference. It creates no objects. */
+  /** Calls a function with the position, key hash and lane of each reference. It may skip those that have neither. */
   scan(visit: (position: number, key_hash: number, lane: number) => void): void {
     for (const chunk of this.#chunks) {
+      if (!chunk.has_keys_or_lanes) continue;
       for (let index = 0; index < chunk.count; index += 1) {
         visit(chunk.field(index, RefField.position), chunk.field(index, RefField.key_hash), chunk.lane(index));
       }
@@ -228,7 +229,10 @@ export class MessageTable implements Relocatable {
   /** Keeps a bitmap of the positions from now on. A replay copies that instead of reading every reference. */
   indexPositions(): PositionSet {
     const positions = new PositionSet();
-    this.scan((position) => positions.add(position));
+    for (const chunk of this.#chunks) {
+      if (isDense(chunk)) positions.addRange(chunk.field(0, RefField.position), lastOf(chunk, RefField.position));
+      else for (let index = 0; index < chunk.count; index += 1) positions.add(chunk.field(index, RefField.position));
+    }
     this.#positions = positions;
     return positions;
   }
@@ -362,6 +366,11 @@ export class MessageTable implements Relocatable {
         if (own < instance && own >= from) yield chunk.at(index);
       }
     }
+  }
+
+  /** Returns runs of encoded references to a caller that changes their instances and offsets at once. */
+  editLocations(): DataView[] {
+    return this.#chunks.map((chunk) => chunk.editLocations());
   }
 
   relocate({ position, instance, offset, checksum }: RecordCopy): void {

@@ -172,6 +172,21 @@ export class RefChunk {
     this.#first_instance = null;
   }
 
+  /** Returns the encoded references to a caller that changes their instances and offsets at once. */
+  editLocations(): DataView {
+    if (this.#is_shared) this.#reallocate(this.count);
+    this.#first_instance = null;
+    return new DataView(this.#refs.buffer, this.#start * REF_BYTES, this.count * REF_BYTES);
+  }
+
+  /** Whether a reference may have a key or a lane. */
+  get has_keys_or_lanes(): boolean {
+    const [refs, end] = [this.#refs, (this.#start + this.count) * REF_BYTES];
+    for (let at = this.#start * REF_BYTES + RefField.key_hash; at < end; at += REF_BYTES)
+      if (refs.getFloat64(at, true) !== 0) return true;
+    return this.#lanes !== null;
+  }
+
   /** Returns the encoded references without copying them. Later changes to the chunk do not affect the result. */
   shareRefs(): Uint8Array {
     this.#is_shared = true;

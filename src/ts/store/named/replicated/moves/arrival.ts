@@ -69,11 +69,12 @@ export class Arrival {
       partition.queue.queue_uid === this.move.queue_uid && partition.index === this.move.index,
       'the copied state belongs to another partition',
     );
-    for (const table of partition.tables()) {
-      for (const ref of table.refs.olderThan(Number.POSITIVE_INFINITY)) {
-        const copy = this.records.copyOf(ref);
-        checkArgument(copy !== undefined, 'a copied record is missing or differs from its original');
-        partition.relocate(table, copy);
+    for (const { refs } of partition.tables()) this.records.redirect(refs);
+    // A group has its own copy of the reference to each message that it has taken.
+    for (const { unsettled, taken } of partition.shared?.groups ?? []) {
+      for (const position of taken.from(0)) {
+        const ref = partition.messages.get(position);
+        if (ref !== undefined) unsettled.relocate(ref);
       }
     }
     this.complete = moved;

@@ -1,10 +1,11 @@
 /** Maps the places of records in the log of a move's source to those of their copies in the log of its target. */
 
 import type { MoveCommand } from '../../../../protocol/messages.js';
+import { checkArgument, QueueError } from '../../../../protocol/queues/errors.js';
 import type { SectionReader, SectionWriter } from '../../../shared/sections.js';
 import type { CommandContext } from '../leases/command.js';
-import type { MessageRef, RecordLocation } from '../leases/message_ref.js';
-import type { RecordCopy } from '../leases/message_table.js';
+import { REF_BYTES, type RecordLocation, RefField, readRef, writeRef } from '../leases/message_ref.js';
+import { MessageTable, type Relocatable } from '../leases/message_table.js';
 
 /** The byte offset of each field of a row. The instance is an f64, and the rest have 32 bits. */
 const Field = { source_instance: 0, source_offset: 8, offset: 12, checksum: 16 } as const;
@@ -19,6 +20,8 @@ interface Page {
   readonly rows: DataView;
 }
 
+const NO_PAGE: Page = { instance: 0, rows: new DataView(new ArrayBuffer(0)) };
+
 /** Orders the records of a log. */
 export function comparePlaces(one: LogPlace, other: LogPlace): number {
   return one.instance - other.instance || one.offset - other.offset;
@@ -29,9 +32,6 @@ export class RecordMap {
   count = 0;
   record_bytes = 0;
   readonly #pages: Page[] = [];
-  /** Where the last search ended. The next reference usually has the following row. */
-  #page: Page | undefined;
-  #at = 0;
 
   get state_bytes(): number {
     return this.count * ROW_BYTES;
@@ -65,16 +65,18 @@ export class RecordMap {
     this.#pages.push({ instance, rows });
   }
 
-  /** Returns the copy of a reference's record, or undefined if it is missing or has another checksum. */
-  copyOf(ref: MessageRef): RecordCopy | undefined {
-    this.#at += ROW_BYTES;
-    if (!this.#isAt(ref)) this.#seek(ref);
-    if (this.#page === undefined || !this.#isAt(ref)) return undefined;
-    const { rows, instance } = this.#page;
-    const { position, id, checksum } = ref;
-    const at = this.#at;
-    if (rows.getInt32(at + Field.checksum, true) !== checksum) return undefined;
-    return { position, id, instance, offset: rows.getUint32(at + Field.offset, true), checksum };
+  /** Points all references of a table to the copies. Throws QueueError if one is missing or has another checksum. */
+  redirect(table: Relocatable): void {
+    // Requests wait meanwhile, and an object for each reference of a backlog would take several times as long.
+    if (table instanceof MessageTable) for (const refs of table.editLocations()) this.#redirectEncoded(refs);
+    else {
+      const encoded = new DataView(new ArrayBuffer(REF_BYTES));
+      for (const ref of table.olderThan(Number.POSITIVE_INFINITY)) {
+        writeRef(encoded, 0, ref);
+        this.#redirectEncoded(encoded);
+        table.relocate(readRef(encoded, 0, 0));
+      }
+    }
   }
 
   /** Writes `record_bytes u64 | pages u32 | pages x (instance u64 | bytes u32 | rows)`. */
@@ -95,18 +97,40 @@ export class RecordMap {
     }
   }
 
-  #isAt(place: LogPlace): boolean {
-    const rows = this.#page?.rows;
-    return rows !== undefined && this.#at < rows.byteLength && comparePlaces(sourceAt(rows, this.#at), place) === 0;
+  #redirectEncoded(refs: DataView): void {
+    let [page, row, end] = [NO_PAGE, 0, 0];
+    for (let at = 0, size = refs.byteLength; at < size; at += REF_BYTES) {
+      const instance = refs.getFloat64(at + RefField.instance, true);
+      const offset = refs.getUint32(at + RefField.offset, true);
+      if (instance === Number.POSITIVE_INFINITY) continue;
+      // The next reference usually has the following row.
+      row += ROW_BYTES;
+      if (row >= end || !isAt(page.rows, row, instance, offset)) {
+        [page, row] = this.#seek({ instance, offset });
+        end = page.rows.byteLength;
+        checkArgument(row < end && isAt(page.rows, row, instance, offset), 'a copied record is missing');
+      }
+      if (page.rows.getInt32(row + Field.checksum, true) !== refs.getInt32(at + RefField.checksum, true))
+        throw new QueueError('invalid_argument', 'a copied record differs from its original');
+      refs.setFloat64(at + RefField.instance, page.instance, true);
+      refs.setUint32(at + RefField.offset, page.rows.getUint32(row + Field.offset, true), true);
+    }
   }
 
-  #seek(place: LogPlace): void {
+  /** Finds the last row that is not after a place, as its page and its byte offset there. */
+  #seek(place: LogPlace): [Page, number] {
     const isReached = (page: Page | undefined, row: number): boolean =>
       page !== undefined && comparePlaces(sourceAt(page.rows, row * ROW_BYTES), place) <= 0;
-    const page = this.#pages[lastWhere(this.#pages.length, (index) => isReached(this.#pages[index], 0))];
-    this.#page = page;
-    this.#at = ROW_BYTES * lastWhere((page?.rows.byteLength ?? 0) / ROW_BYTES, (row) => isReached(page, row));
+    const page = this.#pages[lastWhere(this.#pages.length, (index) => isReached(this.#pages[index], 0))] ?? NO_PAGE;
+    return [page, ROW_BYTES * lastWhere(page.rows.byteLength / ROW_BYTES, (row) => isReached(page, row))];
   }
+}
+
+function isAt(rows: DataView, at: number, instance: number, offset: number): boolean {
+  return (
+    rows.getUint32(at + Field.source_offset, true) === offset &&
+    rows.getFloat64(at + Field.source_instance, true) === instance
+  );
 }
 
 function sourceAt(rows: DataView, at: number): LogPlace {

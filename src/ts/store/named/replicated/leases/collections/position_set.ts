@@ -109,6 +109,16 @@ export class PositionSet {
     return this;
   }
 
+  /** Adds the positions from `first` to `last`. */
+  addRange(first: number, last: number): void {
+    for (let next = first; next <= last; ) {
+      const page = this.#ensurePage(next);
+      const [low, high] = [next - page.start, Math.min(PAGE_BITS - 1, last - page.start)];
+      for (let at = low >>> 5; at <= high >>> 5; at += 1) this.#setBits(page, at, maskOf(at, low, high));
+      next = page.start + PAGE_BITS;
+    }
+  }
+
   addAll(other: PositionSet): this {
     for (const { start, words } of other.#pages) {
       const page = this.#ensurePage(start);
