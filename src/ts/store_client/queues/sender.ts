@@ -57,7 +57,7 @@ export class PartitionSender {
   #count = 0;
   /** No window has used this sequence number or a higher one, so a new window can start here. */
   #unused_sequence = 1;
-  /** The windows of the partitions with sends in progress, by "store id:partition number". */
+  /** The windows of the partitions with sends in progress, by "queue uid:index". */
   readonly #windows = new Map<string, SendWindow>();
 
   constructor(connection: QueueConnection, catalog: CatalogClient) {

@@ -500,3 +500,13 @@ test('a plan leaves out the moves beyond the limit, and says how many', async (t
   const { moves, left_out } = await run(admin.moves.start({ drained_store: 2, dry_run: true }));
   t.deepEqual([moves.length, left_out], [MOVES_MAX, 1]);
 });
+
+test("a running message refers to the target's log after a move", async (t) => {
+  const { target, send, receive, move } = await startMoves(t);
+  await send('a', 'b');
+  await receive();
+  await move();
+  const partition = target.partition('jobs');
+  const { instance, offset } = partition.messages.get(2) ?? {};
+  t.like(partition.group(1).unsettled.get(2)?.ref, { instance, offset });
+});
