@@ -120,7 +120,8 @@ function figure(key: string, value: number): string {
 /** Turns `p50_of_best_peer` into "best peer (p50)". */
 function ratioWords(key: string): string {
   const [metric = '', base = ''] = key.split(/_?of_/);
-  return base.replaceAll('_', ' ') + (metric === '' ? '' : ` (${metric})`);
+  const name = base.replace('rabbitmq', 'RabbitMQ').replace('queue_client', '`QueueClient`');
+  return name.replaceAll('_', ' ') + (metric === '' ? '' : ` (${metric})`);
 }
 
 function words(key: string, unit: string): string {
