@@ -10,19 +10,22 @@ interface Faults {
   readonly cut: readonly string[];
   /** The cut links are only slow, and a call over one takes this long. */
   readonly slow_ms?: number;
+  /** Late replies to heartbeats still cross the cut links. */
+  readonly has_late_replies?: boolean;
   readonly full?: number;
   /** A replica whose release lacks the method `Reach`. */
   readonly old?: number;
 }
 
-function network(size: number, { cut, slow_ms = Number.POSITIVE_INFINITY, full, old }: Faults) {
+function network(size: number, { cut, slow_ms = Number.POSITIVE_INFINITY, has_late_replies, full, old }: Faults) {
   const replicas = Array.from({ length: size }, (_, index) => ({ id: index + 1, host: '', paxos_port: 0 }));
   const state = { leaders: replicas.map(({ id }) => id), calls: 0, transfers: 0, now_ms: 0 };
+  const heartbeat_replies = new Map<number, number>();
   const isUp = (a: number, b: number): boolean => !cut.includes([a, b].sort().join(''));
   const watches: LinkWatch[] = replicas.map(
     ({ id: self }) =>
       new LinkWatch({
-        log: { self, replicas, groups: size, router: { isDiskFull: (replica) => replica === full } },
+        log: { self, replicas, groups: size, router: { heartbeat_replies, isDiskFull: (replica) => replica === full } },
         leader_transfers: {
           successors: (group) =>
             replicas
@@ -36,6 +39,7 @@ function network(size: number, { cut, slow_ms = Number.POSITIVE_INFINITY, full, 
         },
         async call({ id }, method, timeout_ms) {
           state.calls += 1;
+          if (has_late_replies) heartbeat_replies.set(id, state.calls);
           if (!isUp(self, id) && timeout_ms < slow_ms) throw new PhxError('RPC_TIMEOUT', 'no reply');
           const answer = method === 'Reach' && id !== old ? await watches[id - 1]?.answer() : undefined;
           return { result: answer?.result ?? RetCode.SYS, body: Buffer.concat(answer?.body ?? []) };
@@ -61,6 +65,10 @@ test('both ends of a cut link transfer their groups to the replica that reaches 
 
 test('transfers nothing if a busy peer takes a second to answer', async (t) => {
   t.is((await network(3, { cut: ['12'], slow_ms: 1_000 }).settle()).transfers, 0);
+});
+
+test('transfers nothing if a peer is too busy for any call, but still answers heartbeats', async (t) => {
+  t.is((await network(3, { cut: ['12'], has_late_replies: true }).settle()).transfers, 0);
 });
 
 test('makes no call while all voters respond', async (t) => {

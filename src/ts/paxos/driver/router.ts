@@ -51,6 +51,8 @@ export class PeerRouter {
   /** The replicas whose latest message reported a full disk: their member ids, by replica number. */
   readonly #full_replicas = new Map<number, number>();
   readonly #spares: SpareFollowers;
+  /** The number of heartbeats that each replica has answered, however late, by replica number. */
+  readonly heartbeat_replies = new Map<number, number>();
   /** Null until the node listens for peers. */
   connections: Connections | null = null;
 
@@ -128,6 +130,8 @@ export class PeerRouter {
     if (message.type === 'pre_vote' && !isConfigured(replica)) return;
     // Dropping is safe: the sender retries, as it does after a lost message.
     if (waiting_bytes() > WRITES_WAITING_BYTES_MAX && causesWrites(message)) return;
+    if (message.type === 'heartbeat_reply')
+      this.heartbeat_replies.set(replica, (this.heartbeat_replies.get(replica) ?? 0) + 1);
     if (message.type === 'accepted') this.#spares.onAccepted(core, from, message.instances.at(-1) ?? 0);
     const problem = validateMessage(from, message);
     if (problem === null) deliver(group, from, message);

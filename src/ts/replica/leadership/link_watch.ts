@@ -20,7 +20,7 @@ const RETRY_MS = 5_000;
 /** Options of {@link LinkWatch}. */
 export interface LinkWatchOptions {
   readonly log: Pick<ReplicatedLog, 'self' | 'groups' | 'replicas'> & {
-    readonly router: Pick<PeerRouter, 'isDiskFull'>;
+    readonly router: Pick<PeerRouter, 'isDiskFull' | 'heartbeat_replies'>;
   };
   readonly leader_transfers: Pick<LeaderTransfers, 'successors' | 'transfer'>;
   /** Calls a method of a peer without arguments. Rejects with a PhxError if there is no reply. */
@@ -85,7 +85,11 @@ export class LinkWatch {
   async #findBetter(candidates: readonly number[], suspects: ReadonlySet<number>): Promise<Better | null> {
     const reaches = await Promise.all(candidates.map((replica) => this.#reachOf(replica)));
     if (!reaches.some((reach) => reach?.some((id) => suspects.has(id)))) return null;
+    const { heartbeat_replies } = this.#options.log.router;
+    const before = new Map(heartbeat_replies);
     const own = await this.#ownReach(LAST_ECHO_MS);
+    // An echo waits behind the requests of an overloaded peer, but a heartbeat does not.
+    own.push(...[...suspects].filter((id) => heartbeat_replies.get(id) !== before.get(id)));
     for (const [index, replica] of candidates.entries()) {
       const reach = reaches[index] ?? [];
       const unreachable = reach.filter((id) => suspects.has(id) && !own.includes(id));
