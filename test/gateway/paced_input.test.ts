@@ -18,7 +18,7 @@ function countSteps(t: ExecutionContext) {
   };
   let immediate = setImmediate(onTurn);
   t.teardown(() => clearImmediate(immediate));
-  return { counts, budget: new TurnBudget(() => counts.steps) };
+  return { counts, budget: new TurnBudget(4, () => counts.steps) };
 }
 
 test.serial('waiting tasks start in order, and the promises that they settle count as their time', async (t) => {

@@ -22,7 +22,7 @@ function newConnection(...codes: number[]) {
     },
   };
   // Each call takes 0.1 ms.
-  const direct = new DirectCalls(() => store, new TurnBudget(() => counts.direct / 10));
+  const direct = new DirectCalls(() => store, new TurnBudget(4, () => counts.direct / 10));
   const call = async () => {
     counts.remote += 1;
     return { result: RetCode.OK, body: encode('CountResponse', { count: 7 }) };

@@ -1,5 +1,7 @@
 /** The time per turn of the event loop in which one budget starts work. The shortest Paxos lease is 300 ms. */
 const TURN_MS_MAX = 4;
+/** The same for requests. Those of one turn share a commit, so a shorter time would make each of them cost more. */
+export const REQUESTS_MS_MAX = 20;
 /** The most waiting tasks that one turn starts. */
 const TASKS_MAX = 256;
 
@@ -9,6 +11,7 @@ const TASKS_MAX = 256;
  * time too. A task is never interrupted, and at least one starts in each turn.
  */
 export class TurnBudget {
+  readonly #turn_ms_max: number;
   readonly #now_ms: () => number;
   #waiting: (() => void)[] = [];
   /** The number of tasks at the front of `#waiting` that have started. */
@@ -17,7 +20,8 @@ export class TurnBudget {
   #began_ms: number | undefined;
   #is_in_turn = false;
 
-  constructor(now_ms: () => number = () => performance.now()) {
+  constructor(turn_ms_max: number = TURN_MS_MAX, now_ms: () => number = () => performance.now()) {
+    this.#turn_ms_max = turn_ms_max;
     this.#now_ms = now_ms;
   }
 
@@ -31,7 +35,7 @@ export class TurnBudget {
     this.#beginTurn();
     const now_ms = this.#now_ms();
     this.#began_ms ??= now_ms;
-    return now_ms - this.#began_ms < TURN_MS_MAX;
+    return now_ms - this.#began_ms < this.#turn_ms_max;
   }
 
   /** Runs a task in a later turn. */

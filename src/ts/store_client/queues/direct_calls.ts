@@ -1,6 +1,6 @@
 /** Calls the store of the same process as functions, with the time limits and the cancellation of an RPC call. */
 import { startTimer } from '../../common/timers.js';
-import { TurnBudget } from '../../common/turn_budget.js';
+import { REQUESTS_MS_MAX, TurnBudget } from '../../common/turn_budget.js';
 import { assert, PhxError } from '../../errors.js';
 import type { Addr, Init, QueueTarget } from '../../protocol/messages.js';
 import { QueueError } from '../../protocol/queues/errors.js';
@@ -54,7 +54,7 @@ export class DirectCalls {
   #timer_at_ms = Number.POSITIVE_INFINITY;
   #is_closed = false;
 
-  constructor(ownStore: () => OwnStore | undefined, budget: TurnBudget = new TurnBudget()) {
+  constructor(ownStore: () => OwnStore | undefined, budget: TurnBudget = new TurnBudget(REQUESTS_MS_MAX)) {
     this.#ownStore = ownStore;
     this.#budget = budget;
   }
