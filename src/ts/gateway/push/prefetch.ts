@@ -2,7 +2,7 @@
 const WEIGHT = 0.2;
 /** Lease enough ahead to keep the receiver busy for the duration of this many commits, within the limits below. */
 const COMMITS = 4;
-const WORK_MS = { min: 10, max: 250 };
+const WORK_MS = { min: 50, max: 250 };
 
 /**
  * Estimates how many messages to lease before a request is free for them. A lease takes a commit, in which a fast
