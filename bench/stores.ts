@@ -3,6 +3,7 @@
  * load on 16 queues. The figures are CPU times of threads, so they mean something even if the stores share cores.
  */
 import { readFile, writeFile } from 'node:fs/promises';
+import { setTimeout as delay } from 'node:timers/promises';
 import { parseArgs } from 'node:util';
 import { ServeCluster, type ServeProcess } from '../harness/serve_cluster.js';
 import { addStore, startFirstNode } from '../harness/serve_stores.js';
@@ -29,6 +30,7 @@ const USAGE = `usage: npm run bench -- stores [--stores N,N,...] [--nodes N] [--
 
 const QUEUES = Array.from({ length: 16 }, (_, index) => `bench-${index}`);
 const TIMEOUT_MS = 120_000;
+const IDLE_MS = 3_000;
 const BODY = 'x'.repeat(100);
 
 /** The costs of one message, from its send to its ack. */
@@ -40,7 +42,11 @@ export interface StoresRow {
   readonly of_first: number;
   /** The CPU time of all store threads together. */
   readonly store_threads_us: number;
-  /** The CPU time of all other threads of the nodes: gateways, log writers, compilers and garbage collectors. */
+  /** The part of it that the same stores would have used without load. */
+  readonly idle_us: number;
+  /** The messages that share one sync of a log. */
+  readonly messages_per_sync: number;
+  /** The CPU time of all other threads of the nodes: log writers, compilers and garbage collectors. */
   readonly other_threads_us: number;
   /** The bytes that one node of the message's store appends to its log. */
   readonly log_bytes: number;
@@ -63,15 +69,20 @@ const { values } = parseArgs({
 });
 const [nodes, messages, batch] = [Number(values.nodes), Number(values.messages), Number(values.batch)];
 
-type Counter = 'thread_us' | 'process_us' | 'log_bytes';
+type Counter = 'thread_us' | 'process_us' | 'log_bytes' | 'syncs';
 
 /** The store runs on a node's main thread. */
+async function threadUs({ pid }: Pick<ServeProcess, 'pid'>): Promise<number> {
+  return Number.parseInt(await readFile(`/proc/${pid}/task/${pid}/schedstat`, 'utf8'), 10) / 1e3;
+}
+
 async function sample({ pid, url }: ServeProcess): Promise<Record<Counter | 'rss_bytes', number>> {
-  const [running_ns] = (await readFile(`/proc/${pid}/task/${pid}/schedstat`, 'utf8')).split(' ');
+  const thread_us = await threadUs({ pid });
   const { cpu_s = 0, rss_bytes = 0 } = (await usageOf(pid)) ?? {};
   const metrics = await (await fetch(`${url}/metrics`)).text();
   const [, appended] = /^phxqueue_log_appended_bytes_total\S* (\d+)$/m.exec(metrics) ?? [];
-  return { thread_us: Number(running_ns) / 1e3, process_us: cpu_s * 1e6, log_bytes: Number(appended), rss_bytes };
+  const syncs = Number(/^phxqueue_log_syncs_total\S* (\d+)$/m.exec(metrics)?.[1]);
+  return { thread_us, process_us: cpu_s * 1e6, log_bytes: Number(appended), syncs, rss_bytes };
 }
 
 /** A client of the cluster. `cycle` sends one message on each key, and then receives and acknowledges them all. */
@@ -151,8 +162,15 @@ async function measure(stores: number): Promise<Omit<StoresRow, 'of_first'>> {
     const used = (field: Counter): number[] =>
       after.map((node, index) => (node[field] - (before[index]?.[field] ?? 0)) / messages);
     const sum = (list: readonly number[]): number => list.reduce((total, each) => total + each, 0);
+    const readLater = async (): Promise<number> => {
+      await delay(IDLE_MS);
+      return sum(await Promise.all(cluster.nodes.map(threadUs)));
+    };
+    const [settled_us, later_us] = [await readLater(), await readLater()];
     return {
       stores,
+      idle_us: ((later_us - settled_us) * (ended_ms - began_ms)) / IDLE_MS / messages,
+      messages_per_sync: nodes / sum(used('syncs')),
       busiest_thread_us: Math.max(...used('thread_us')),
       store_threads_us: sum(used('thread_us')),
       other_threads_us: sum(used('process_us')) - sum(used('thread_us')),
@@ -180,6 +198,8 @@ else {
       'of the first row',
       'all store threads',
       'other threads',
+      'idle part of the store threads',
+      'messages per sync',
       'log bytes',
       'RSS MiB',
       'seconds',
@@ -189,6 +209,8 @@ else {
       ...[row.busiest_thread_us, row.of_first, row.store_threads_us, row.other_threads_us].map((each) =>
         fixed(each, 2),
       ),
+      fixed(row.idle_us, 2),
+      fixed(row.messages_per_sync, 0),
       fixed(row.log_bytes, 0),
       fixed(row.largest_rss_mib, 0),
       fixed(row.seconds, 0),
