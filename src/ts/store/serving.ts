@@ -5,6 +5,7 @@ import { PROCESS_ENVIRONMENT } from '../common/environment.js';
 import type { Logger } from '../common/logger.js';
 import type { ServerSettings } from '../config/server/server_conf.js';
 import { assert } from '../errors.js';
+import { EarlyOptimization, OPTIMIZATION_POLL_MS } from '../ops/early_optimization.js';
 import { PeriodicGc } from '../ops/periodic_gc.js';
 import { every } from '../ops/repeat.js';
 import { readValuePart } from '../paxos/storage/records.js';
@@ -95,8 +96,10 @@ export class StoreServing implements Serving {
     members.serve(node);
     numbered.start();
     const periodic_gc = this.#createPeriodicGc();
+    const optimization = new EarlyOptimization();
     this.#timers = [
       ...(periodic_gc === null ? [] : [periodic_gc.start()]),
+      every(OPTIMIZATION_POLL_MS, () => optimization.poll(running.log.stats())),
       every(MEMBERS_WATCH_MS, () => members.watch(logger)),
       every(SPACE_WATCH_MS, () => this.#watchSpace(budget)),
     ];

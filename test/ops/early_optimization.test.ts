@@ -1,0 +1,33 @@
+import { execFileSync } from 'node:child_process';
+import test from 'ava';
+import { EarlyOptimization, optimizationOption } from '../../src/ts/ops/early_optimization.js';
+
+test('the running V8 has the option that it gets, with that default, and an unknown version gets none', (t) => {
+  const option = optimizationOption(process.versions.v8);
+  const known = execFileSync(process.execPath, ['--v8-options'], { encoding: 'utf8' });
+  t.true(option === undefined || known.includes(`default: ${option.name}=${option.usual}\n`));
+  t.is(optimizationOption('99.1.2-node.3'), undefined);
+});
+
+/** Returns the values that the option gets during some intervals. */
+function valuesAfter(...intervals: [records: number, bytes_each: number][]): number[] {
+  const values: number[] = [];
+  const optimization = new EarlyOptimization('12.4', (flag) => values.push(Number(flag.split('=')[1])));
+  const totals = { appended_records: 0, appended_bytes: 0 };
+  for (const [records, bytes_each] of intervals) {
+    totals.appended_records += records;
+    totals.appended_bytes += records * bytes_each;
+    optimization.poll(totals);
+  }
+  return values;
+}
+
+test('many small commits switch the option on, until batches follow or the store falls idle', (t) => {
+  t.deepEqual(valuesAfter([100, 200], [100, 200], [0, 0]), [120]);
+  t.deepEqual(valuesAfter([100, 200], [100, 200], [5, 50_000]), [120, 3_000]);
+  t.deepEqual(valuesAfter([100, 200], [100, 200], ...Array(20).fill([0, 0])), [120, 3_000]);
+});
+
+test('batches, rare commits and a single burst leave the option alone', (t) => {
+  t.deepEqual(valuesAfter([100, 50_000], [100, 50_000], [100, 200], [5, 200], [5, 200]), []);
+});
