@@ -7,7 +7,7 @@ import { setFlagsFromString } from 'node:v8';
 
 /** The interval at which `poll` must be called. */
 export const OPTIMIZATION_POLL_MS = 500;
-/** The option goes on after two intervals with this many log records, unless their mean size shows batches. */
+/** The option is set after two intervals with this many log records, unless their mean size shows batches. */
 const RECORDS_MIN = 25;
 const RECORD_BYTES_MAX = 2_048;
 /** Each busy interval keeps it on for this many quiet ones, up to a limit, so that it lasts from burst to burst. */
