@@ -1,8 +1,8 @@
 /** Builds earlier releases from the git history. */
 import { execFile } from 'node:child_process';
 import { existsSync } from 'node:fs';
-import { mkdir, rm, writeFile } from 'node:fs/promises';
-import { join, resolve } from 'node:path';
+import { mkdir, mkdtemp, rename, rm } from 'node:fs/promises';
+import { dirname, join, resolve } from 'node:path';
 import { promisify } from 'node:util';
 import { CURRENT } from './deployment.js';
 
@@ -18,9 +18,7 @@ async function run(cwd: string, command: string, ...args: string[]): Promise<voi
   await promisify(execFile)(command, args, { cwd, maxBuffer: OUTPUT_BYTES_MAX });
 }
 
-/**
- * The folder of a built release. The first call builds it under node_modules/.cache, and later calls reuse it.
- */
+/** The folder of a built release. The first call builds it under target/releases, and later calls reuse it. */
 export async function releaseBuild(version: keyof typeof RELEASES): Promise<string> {
   const { commit, variable } = RELEASES[version];
   const given = process.env[variable];
@@ -28,19 +26,25 @@ export async function releaseBuild(version: keyof typeof RELEASES): Promise<stri
     if (existsSync(join(given, 'dist', 'src', 'ts', 'index.js'))) return resolve(given);
     throw new Error(`${variable}=${given} is not a built checkout; run "npm ci && npm run build" there`);
   }
-  const folder = join(CURRENT, 'node_modules', '.cache', `release-${commit}`);
-  const marker = join(folder, 'built');
-  if (existsSync(marker)) return folder;
+  // Inside node_modules, the compiler could not write the release's type declarations.
+  const folder = join(CURRENT, 'target', 'releases', commit);
+  if (existsSync(folder)) return folder;
   await run(CURRENT, 'git', 'cat-file', '-e', `${commit}^{commit}`).catch((cause: unknown) => {
     const advice = `run "git fetch --unshallow", or set ${variable} to a built checkout of that commit`;
     throw new Error(`commit ${commit} (release ${version}) is not in this clone's history; ${advice}`, { cause });
   });
-  await rm(folder, { recursive: true, force: true });
-  await mkdir(folder, { recursive: true });
-  await run(CURRENT, 'git', 'archive', '--output', join(folder, 'source.tar'), commit);
-  await run(folder, 'tar', '-xf', 'source.tar');
-  // The release's build script installs its own locked dependencies.
-  await run(folder, process.execPath, join('scripts', 'build.mjs'));
-  await writeFile(marker, '');
+  await mkdir(dirname(folder), { recursive: true });
+  // Several test files may build the same release at once. The first one that finishes provides it.
+  const own = await mkdtemp(`${folder}-`);
+  try {
+    await run(CURRENT, 'git', 'archive', '--output', join(own, 'source.tar'), commit);
+    await run(own, 'tar', '-xf', 'source.tar');
+    // The release's build script installs its own locked dependencies.
+    await run(own, process.execPath, join('scripts', 'build.mjs'));
+    await rename(own, folder);
+  } catch (error) {
+    await rm(own, { recursive: true, force: true });
+    if (!existsSync(folder)) throw error;
+  }
   return folder;
 }
