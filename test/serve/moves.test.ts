@@ -191,6 +191,8 @@ fullTest('a backup during a move restores whole, and a move to a lost store can 
   await cli(first, 'backup', 'create', backup).succeeded();
   await cluster.node(1).kill();
   t.regex((await cli(first, 'cluster', 'moves').succeeded()).stdout, /slow +0 +1 +2 +copying +0.2 of 0.6 MiB/);
+  // The throttle keeps the source from calling the target for minutes, but a cancellation calls it at once.
+  await request([first], 'DELETE', `/v1/cluster/moves/${id}`);
   const blamesTarget = async () =>
     (await listMoves([first]))[0]?.problem?.startsWith('store 2 is unavailable') === true;
   await until('the move names the lost store', blamesTarget, POLL_MS);
