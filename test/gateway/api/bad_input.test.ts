@@ -108,7 +108,7 @@ test('a value of the wrong type gets a problem that names both types', async (t)
 
 test('every route refuses an unknown field or query parameter, and suggests the nearest known name', async (t) => {
   for (const { method, url, name, body, query, has_raw_body } of [...ROUTES, OPENAPI_ROUTE]) {
-    const path = url.replace('/stores/:id', '/stores/9').replace(/:\w+/g, 'absent');
+    const path = url.replace(/(stores|moves)\/:id/, '$1/9').replace(/:\w+/g, 'absent');
     for (const known of [...Object.keys(query?.properties ?? {}), undefined]) {
       const field = `${known ?? 'unheard_of'}x`;
       const problem = (await api.call(method, `${path}?${field}=1`)).body;

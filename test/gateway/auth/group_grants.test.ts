@@ -71,8 +71,9 @@ test('a grant for one group opens only the routes that show or settle messages, 
   const of_any_key = 'getHealth getReadiness getOpenApi whoami listQueues createQueue getQueue getGroup'.split(' ');
   // Any key may open a stream, because each call on it is checked like its route.
   of_any_key.push('openStream');
-  const reads = ['listMessages', 'getMessage', 'getMessageByDedupId', 'listDeadLetters'];
-  const opened = { read: reads, receive: [...reads, 'receive', 'ack', 'nack', 'extend', 'release'] };
+  const reads = ['listMessages', 'getMessage', 'getMessageByDedupId', 'listDeadLetters', 'listChildren'];
+  const work = ['receive', 'ack', 'nack', 'extend', 'release', 'recordStep', 'suspend', 'spawn'];
+  const opened = { read: reads, receive: [...reads, ...work] };
   for (const [right, names] of Object.entries(opened)) {
     const key = await api.admin('POST /v1/keys', { name: right, grants: [{ right, queues: '*', group: 'billing' }] });
     const admitted: string[] = [];
