@@ -12,6 +12,7 @@ import { readValuePart } from '../paxos/storage/records.js';
 import type { Running, Serving } from '../replica/replica_server.js';
 import { RpcClient } from '../rpc/client/client.js';
 import type { StoreTarget } from '../store_client/operator/status.js';
+import type { OwnStore } from '../store_client/queues/direct_calls.js';
 import { loadNative } from '../wal/native_binding.js';
 import type { MembersService } from './admin/members.js';
 import type { StoreConfiguration } from './config/configuration.js';
@@ -52,6 +53,7 @@ export interface ServingOptions {
   readonly metrics: StoreMetrics;
   readonly members: MembersService;
   readonly retention: RetentionWatch;
+  readonly ownStore: () => OwnStore | undefined;
   readonly logger: Logger;
 }
 
@@ -147,6 +149,7 @@ export class StoreServing implements Serving {
       view: () => configuration.queue_view,
       environment: PROCESS_ENVIRONMENT,
       rpc: this.#rpc,
+      ownStore: this.#options.ownStore,
       logger,
       findings: reconciler.findings,
       gate,

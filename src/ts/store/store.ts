@@ -227,6 +227,7 @@ export class Store {
       metrics: this.#metrics,
       members: this.#members,
       retention: this.#retention,
+      ownStore: () => this.#direct,
       logger: this.#options.logger,
     });
     this.#serving = serving;

@@ -9,6 +9,7 @@ import { RetCode } from '../../protocol/ret_code.js';
 import { GroupClock } from '../../replica/group_clock.js';
 import { checkMaster, proposalRefusal, type Refusal, refusal } from '../../replica/leadership/mastership.js';
 import type { RpcClient } from '../../rpc/client/client.js';
+import type { OwnStore } from '../../store_client/queues/direct_calls.js';
 import type { QueueView } from '../config/queue_view.js';
 import type { Findings } from '../shared/findings.js';
 import { groupOfQueue } from '../shared/paxos_group.js';
@@ -36,6 +37,8 @@ export interface NamedQueuesOptions {
   readonly environment: Environment;
   /** Calls other stores, and other replicas of this one. */
   readonly rpc: Pick<RpcClient, 'call'>;
+  /** This replica as a set of functions, once it serves. */
+  readonly ownStore?: () => OwnStore | undefined;
   readonly logger: Logger;
   readonly findings: Pick<Findings, 'add'>;
   readonly gate: ProposeGate;

@@ -4,6 +4,7 @@
  */
 import { LEASE_WAIT_MS_MAX, RECEIVE_WAIT_MS_MAX } from '../../protocol/queues/limits.js';
 import { QueueConnection } from '../../store_client/queues/connection.js';
+import { DirectCalls } from '../../store_client/queues/direct_calls.js';
 import { KeyMethods } from '../keys/key_methods.js';
 import { PubCopier } from '../pub_bridge/pub_copier.js';
 import type { Digest } from '../shared/digest.js';
@@ -55,6 +56,9 @@ export class NamedQueues implements PartitionListener {
   readonly status: StatusMethods;
   readonly reconciler: Reconciler;
   readonly moves: MoveService;
+  /** Only the forwarder calls this replica directly. Its calls are frequent, and no buffer of theirs is reused. */
+  readonly #direct: DirectCalls | undefined;
+  readonly #forwarding: QueueConnection;
   readonly #lease_watches: LeaseWatches;
   readonly #keys: KeyMethods;
   readonly #rates: RateLimits;
@@ -78,7 +82,7 @@ export class NamedQueues implements PartitionListener {
   #cancelPoll: () => void = () => undefined;
 
   constructor(options: NamedQueuesOptions) {
-    const { rpc, view, environment, machine } = options;
+    const { rpc, view, environment, machine, ownStore } = options;
     const context = new QueueContext(options);
     const connection = new QueueConnection({ rpc, topology: view, environment });
     const reader = new RecordReader(context);
@@ -90,7 +94,9 @@ export class NamedQueues implements PartitionListener {
     this.context = context;
     this.watches = watches;
     this.connection = connection;
-    this.#forwarder = new Forwarder(context, connection, reader);
+    this.#direct = ownStore && new DirectCalls(ownStore);
+    this.#forwarding = new QueueConnection({ rpc, direct: this.#direct, topology: view, environment });
+    this.#forwarder = new Forwarder(context, this.#forwarding, reader);
     this.#workflows = new WorkflowService(this.#forwarder.tools, connection);
     this.status = new StatusMethods(context, this.#forwarder, reader, rates);
     this.#lease_watches = new LeaseWatches(context);
@@ -189,7 +195,7 @@ export class NamedQueues implements PartitionListener {
     this.#ticker.stop();
     this.#schedules.stop();
     this.endWatches();
-    this.connection.close();
+    for (const calls of [this.connection, this.#forwarding, this.#direct]) calls?.close();
   }
 
   /** The reaction is deferred, because the Paxos node must not be called while it applies a command. */
