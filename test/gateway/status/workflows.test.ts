@@ -1,11 +1,47 @@
 /** Workflows through the HTTP API. The rules of the replicated state have their own tests. */
+import { mock } from 'node:test';
 import test from 'ava';
+import { PhxError } from '../../../src/ts/errors.js';
+import { RetCode } from '../../../src/ts/protocol/ret_code.js';
+import { RpcClient } from '../../../src/ts/rpc/client/client.js';
+import { RpcServer } from '../../../src/ts/rpc/server/server.js';
+import { QueueContext } from '../../../src/ts/store/named/context.js';
 import { checkReplies } from '../api/requests.js';
 import { addKeyedGateway, startStore } from '../auth/fixture.js';
 import { HOUR_MS, shareGateway } from '../fixture.js';
 import { newQueue } from './fixture.js';
 
 const api = shareGateway({}, { plugins: [checkReplies] });
+
+test.serial('a store moves children and their outcomes between its own partitions without RPC', async (t) => {
+  const queue = await newQueue(api);
+  await queue.send('a');
+  const [{ receipt }] = await queue.receive();
+  const calls = mock.method(RpcClient.prototype, 'call');
+  t.teardown(() => mock.restoreAll());
+  await queue.ok('POST', 'spawn', { receipt, name: 'a', queue: queue.name, messages: [{ body: 'b' }] });
+  await queue.ok('POST', 'suspend', { receipt, name: 'all', for: 'children' });
+  await queue.settle('ack', await queue.receive());
+  t.like(await queue.receive(), [{ body: 'a' }]);
+  const methods = calls.mock.calls.map((call) => call.arguments[2]);
+  t.false(methods.includes('Send') || methods.includes('ReportChildren'));
+});
+
+test.serial('a gateway repeats a direct call whose handler was interrupted because its store stops', async (t) => {
+  const queue = await newQueue(api);
+  const [id] = await queue.send('a');
+  t.teardown(() => mock.restoreAll());
+  mock.method(QueueContext.prototype, 'partition').mock.mockImplementationOnce(() => {
+    throw new PhxError('CLOSED', 'the queue client is closed');
+  });
+  const answers = mock.method(RpcServer.prototype, 'endDirect');
+  t.like(await queue.call('GET', `messages/${id}/children`), { status: 200 });
+  const listings = answers.mock.calls.filter((call) => call.arguments[0] === 'ListChildren');
+  t.deepEqual(
+    listings.map((call) => call.arguments[2]),
+    [RetCode.QUEUE, RetCode.OK],
+  );
+});
 
 test('a workflow records a step, waits for a signal and joins its children', async (t) => {
   const [orders, parts] = [await newQueue(api), await newQueue(api)];
@@ -54,6 +90,8 @@ test('an invalid step names its field, and records nothing', async (t) => {
     ['steps', { ...step, name: 'é'.repeat(200) }, 'name'],
     ['steps', { ...step, receipt: 'none' }, 'receipt'],
     ['suspend', { ...step, for: 'time' }, 'timeout_ms'],
+    ['suspend', { ...step, for: 'signal', name: '.' }, 'name'],
+    ['suspend', { ...step, for: 'signal', name: '..' }, 'name'],
     ['spawn', { ...step, queue: queue.name, messages: [{ body: '', parent: {} }] }, 'messages[0].parent'],
     [`messages/${id}/signals/a`, { value: '' }, 'value'],
   ] as const) {

@@ -62,6 +62,8 @@ const suspend = route({
   async handle(call) {
     if (call.body.for === 'time' && call.body.timeout_ms === undefined)
       throw invalidField('timeout_ms', 'is required in a wait for time');
+    if (call.body.for === 'signal' && /^\.\.?$/.test(call.body.name))
+      throw invalidField('name', 'must not be "." or "..", which the URL of a signal cannot contain');
     await requireLease(call);
     const { suspended, value } = await call.client.workflows.suspend(call.params.queue, call.body);
     return { suspended, value: value || undefined };

@@ -209,8 +209,12 @@ export class SectionReader {
     return this.u32() * 2 ** 32 + low;
   }
 
+  get left(): number {
+    return this.#view.byteLength - this.#at;
+  }
+
   end(): void {
-    if (this.#at !== this.#view.byteLength) throw corrupt(this.#part, 'has trailing bytes');
+    if (this.left > 0) throw corrupt(this.#part, 'has trailing bytes');
   }
 
   #advance(bytes: number): number {

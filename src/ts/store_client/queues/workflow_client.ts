@@ -1,5 +1,5 @@
 import type { ChildOutcome, QueueEntry, StepResponse } from '../../protocol/messages.js';
-import { QueueError } from '../../protocol/queues/errors.js';
+import { hasReason, QueueError } from '../../protocol/queues/errors.js';
 import { parseReceipt, type Receipt } from '../../protocol/queues/ids.js';
 import { checkBatch } from '../../protocol/queues/limits.js';
 import { checkMessage } from '../../protocol/queues/message.js';
@@ -94,13 +94,23 @@ export class WorkflowClient {
     );
     const lease = await this.#leaseOf(queue, part.receipt, options);
     const target = await lookUpTarget(this.#catalog, part.queue, options, 'a workflow');
-    if (target instanceof QueueError) throw target;
+    const store = async (fields: ArgumentsOf<'RecordStep'>): Promise<number> =>
+      Number((await this.#step(lease, { kind: StepKind.spawn, name, done, ...fields }, options)).value);
+    let child_group_id: number;
+    try {
+      if (target instanceof QueueError) throw target;
+      child_group_id = leaseGroup(target, group).group_id;
+    } catch (error) {
+      if (!hasReason(error, 'queue_not_found', 'group_not_found')) throw error;
+      // The store takes an empty part at the end of this one only if an earlier attempt has stored these children.
+      return store({ first_index: Math.max(1, first_index + messages.length) }).catch((refusal: unknown) => {
+        throw hasReason(refusal, 'invalid_argument') ? error : refusal;
+      });
+    }
     await checkControlLevel(this.#connection, FEATURE, target.partitions, options);
-    const child_group_id = leaseGroup(target, group).group_id;
     const seed = BigInt(this.#connection.environment.random());
     const sends = messages.map((each, at) => toForwarded(target, partitionOf(target, each, seed, at), each));
-    const fields = { kind: StepKind.spawn, name, first_index, done, child_group_id, shares_details, sends };
-    return Number((await this.#step(lease, fields, options)).value);
+    return store({ first_index, child_group_id, shares_details, sends });
   }
 
   /** Stores a signal for a message. Resolves to true if the message had a signal of this name already. */

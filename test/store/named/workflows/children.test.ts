@@ -177,7 +177,7 @@ test('the children of a replayed or deleted parent keep running, and count for n
   t.deepEqual([await poll(), await children(id)], [[], []]);
   await run(client.catalog.deleteQueue('orders'));
   await (await next('parts')).ack('new');
-  await clock.advance(5_000);
+  await clock.advance(15_000);
   t.is(stateBytes(), 0);
 });
 
@@ -304,11 +304,9 @@ test('a child is not lost because one reply of the catalog lacks its queue', asy
   const world = await startWorkflows(t);
   const id = await waitingParent(world, 1);
   await world.next('parts');
-  const { handlers } = world.store.queues;
-  const { GetQueue } = handlers;
-  Object.assign(handlers, { GetQueue: () => Object.assign(handlers, { GetQueue }) && {} });
+  const misses = world.missLookups(1);
   await world.clock.advance(40_000);
-  t.is(handlers.GetQueue, GetQueue);
+  t.true(misses.left < 0);
   t.like(await world.details(id), { children: { failed: 0 } });
 });
 
@@ -387,3 +385,28 @@ test('a restore keeps the result of a child whose parent was replayed between th
   const [partition] = machine.features(0).partitions.values();
   t.is(partition?.control?.workflows?.journals.rows.count, 3, 'the spawn, the join and the result');
 });
+
+test("an outcome is not discarded because the catalog briefly lacks the parent's queue", async (t) => {
+  const world = await startWorkflows(t);
+  const id = await waitingParent(world, 1);
+  const child = await world.next('parts');
+  const misses = world.missLookups(3);
+  await child.ack('7');
+  t.deepEqual([await join(world), await world.children(id)], [joined(1, 1, 0), ['0 acknowledged 7']]);
+  t.true(misses.left < 0);
+});
+
+for (const reason of ['queue_not_found', 'group_not_found'] as const) {
+  test(`only a repeated part of a spawn is spared ${reason}`, async (t) => {
+    const { begin, client, run, details } = await startWorkflows(t);
+    const { id, spawn } = await begin();
+    const repeatable = async () => [await spawn('a', 2), await spawn('b', 0), await spawn('c', 2, { done: false })];
+    const counts = await repeatable();
+    const { catalog } = client;
+    await run(reason === 'queue_not_found' ? catalog.deleteQueue('parts') : catalog.deleteGroup('parts', 'default'));
+    t.deepEqual(await repeatable(), counts);
+    for (const call of [() => spawn('c', 1, { first_index: 2 }), () => spawn('d', 1), () => spawn('d', 0)])
+      await assertRefused(t, call(), reason);
+    t.like(await details(id), { children: { total: 4 } });
+  });
+}

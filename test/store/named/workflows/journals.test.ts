@@ -6,6 +6,7 @@ import {
   STEP_VALUE_BYTES_MAX,
   UNREAD_SIGNALS_MAX,
 } from '../../../../src/ts/protocol/queues/limits.js';
+import { fullTest } from '../../../support/tiers.js';
 import { message, receiptsOf, sendAll } from '../fixture.js';
 import { KIB, MIB } from '../master/background/virtual_store.js';
 import { assertRefused } from '../shared_store.js';
@@ -413,4 +414,85 @@ test('a journal stays while its message is a dead letter of the dead-letter queu
   await clock.advance(HOUR_MS / 5);
   await run(client.status.returnDeadLetters(await run(client.catalog.getQueue('orders')), ['default'], {}));
   t.deepEqual((await next()).journal, { charge: '1' });
+});
+
+fullTest('a journal stays although one reply of the catalog lacks the dead-letter queue', async (t) => {
+  const world = await startWorkflows(t, { history_ms: 0, dead_letter_queue: 'parts' });
+  const { begin, next, clock, client, run } = world;
+  const order = await begin();
+  await order.record('charge');
+  await order.nack({ dead: true });
+  await clock.advance(5_000);
+  clock.wall_offset_ms += 2 * HOUR_MS;
+  const misses = world.missLookups(1);
+  await clock.advance(HOUR_MS / 5);
+  t.is(misses.left, 0);
+  await run(client.status.returnDeadLetters(await run(client.catalog.getQueue('orders')), ['default'], {}));
+  t.deepEqual((await next()).journal, { charge: '1' });
+});
+
+test('a dead letter that is dropped or cancelled before it reaches the dead-letter queue leaves no journal', async (t) => {
+  const world = await startWorkflows(t, { history_ms: 0, dead_letter_queue: 'parts' });
+  const { begin, clock, client, run, child_store, stateBytes } = world;
+  child_store.log.refuse('send');
+  for (const remove of [
+    () => client.admin.drop('orders', 'default', { all: true }),
+    (id: string) => client.admin.cancelMessage('orders', id),
+  ]) {
+    const order = await begin();
+    await order.record('charge');
+    await order.nack({ dead: true });
+    await run<unknown>(remove(order.id));
+    await clock.advance(5_000);
+    t.is(stateBytes(), 0);
+  }
+});
+
+test('a journal counts as history only while no group needs its message', async (t) => {
+  const { begin, next, client, run, store, clock } = await startWorkflows(t, { groups: ['default', 'audit'] });
+  const order = await begin();
+  await order.record('a', LARGEST);
+  const audit = () => next('orders', { group: 'audit' });
+  const replay = () => client.admin.replay('orders', 'audit', 0);
+  for (const [is_history, act] of [
+    [false, () => order.ack()],
+    [true, async () => (await audit()).nack({ dead: true })],
+    [false, () => run(client.admin.redrive('orders', 'audit', { all: true }))],
+    [true, async () => (await audit()).ack()],
+    [false, () => run(replay())],
+    [true, () => run(client.admin.purge('orders', 'audit'))],
+    [false, () => run(replay())],
+    [true, () => run(client.catalog.deleteGroup('orders', 'audit'))],
+  ] as const) {
+    await act();
+    await clock.advance(100);
+    const bytes = store.partition('orders').control?.workflows?.journals.ended_bytes ?? 0;
+    t.is(bytes > STEP_VALUE_BYTES_MAX, is_history, String(act));
+  }
+});
+
+test('the journal of a dead letter is no history', async (t) => {
+  const { begin, store } = await startWorkflows(t);
+  const order = await begin();
+  await order.record('a');
+  await order.nack({ dead: true });
+  t.is(store.partition('orders').control?.workflows?.journals.ended_bytes, 0);
+});
+
+test('a repeated signal gets its first answer after a restart and a move, and displaces no record of a change', async (t) => {
+  const { send, client, run, clock, cluster, store, restart } = await startWorkflows(t);
+  cluster.serve_topology = { catalog_store: 1, removed_stores: [] };
+  const id = await send();
+  const count = () => store.machine.features(0).changes.count;
+  const before = count();
+  const change = { id: 'go', began_ms: clock.monotonic_ms(), until_ms: Infinity, is_repeated: false };
+  const signal = () => run(client.workflows.signal('orders', id, 'go', '1', { change }));
+  t.false(await signal());
+  t.is(count(), before);
+  restart();
+  t.false(await signal());
+  await run(client.moves.start({ queue: 'orders', stores: [2] }));
+  await clock.until('the move has ended', () => store.machine.features(0).catalog.moves.by_id.size === 0);
+  restart();
+  t.false(await signal());
 });

@@ -1,11 +1,20 @@
 /** Workflows that have begun must be able to finish when a queue, the memory or the disk is full. */
 import test from 'ava';
-import { message, sendAll } from '../fixture.js';
-import { KIB, MIB } from '../master/background/virtual_store.js';
+import { hasReason } from '../../../../src/ts/protocol/queues/errors.js';
+import { fullTest } from '../../../support/tiers.js';
+import { message, receiptsOf, sendAll } from '../fixture.js';
+import { KIB, MIB, type VirtualStore } from '../master/background/virtual_store.js';
 import { assertRefused } from '../shared_store.js';
-import { startWorkflows } from './fixture.js';
+import { HOUR_MS, joined, startWorkflows } from './fixture.js';
 
 const sized = (bytes: number) => ({ body: Buffer.alloc(bytes) });
+
+/** Sets a store's limit so that its queues hold a tenth more than they may. */
+function exceedMemory({ queues, memory_limits }: VirtualStore) {
+  const { accounts } = queues.context.memory;
+  accounts.update();
+  memory_limits.state_bytes_max = (accounts.total.fixed_bytes + accounts.total.live_bytes) / 0.8 / 1.1;
+}
 
 test('a full queue takes the children of its own workflows and the sends ahead of them, but no later ones', async (t) => {
   const { begin, client, run, clock, poll } = await startWorkflows(t, { max_bytes: KIB });
@@ -90,3 +99,114 @@ test('a full disk takes the small signal for which a workflow waits, and no othe
   await signal(id, 'go');
   t.like(await (await next()).wait('go', 'signal'), { value: '1' });
 });
+
+test('a queue whose workflows have used up its memory runs their children ahead of its backlog', async (t) => {
+  const world = await startWorkflows(t, { groups: ['default', 'audit'], tenant_concurrency: 1 });
+  const { begin, poll, next, client, run, store, clock, restart } = world;
+  const parent = await begin({ priority: 9 });
+  const backlog = () => run(sendAll(client, 'orders', ...Array(1_000).fill(message('a', { priority: 9 }))));
+  await backlog();
+  await run(client.leases.release('orders', receiptsOf(await poll()), { delay_ms: HOUR_MS }));
+  await backlog();
+  // One search cannot pass all of these.
+  await parent.spawn('later', Array(600).fill(message('later', { delay_ms: HOUR_MS })), { queue: 'orders' });
+  await parent.spawn('audited', 1, { queue: 'orders', group: 'audit' });
+  await clock.advance(100);
+  exceedMemory(store);
+  t.deepEqual(await poll(), []);
+  const children = [{ key: 'k' }, { key: 'k' }, { tenant: 't' }, { tenant: 't' }].map((each) => message('c', each));
+  await parent.spawn('now', children, { queue: 'orders' });
+  for (const round of [0, 1]) {
+    const leased = await poll('orders', { wait_ms: 10_000 });
+    t.like(leased, [{ key: 'k' }, { tenant: 't' }, undefined], `round ${round}`);
+    await run(client.leases.ack('orders', receiptsOf(leased)));
+    restart();
+  }
+  t.deepEqual(await poll('orders', { wait_ms: 3_000 }), []);
+  await parent.wait('all', 'children', 1_000);
+  t.deepEqual(await (await next()).wait('all', 'children'), joined(605, 4, 0, true));
+});
+
+test('without memory, a queue starts no further children unless it has their parents', async (t) => {
+  const { begin, poll, client, run, child_store, clock } = await startWorkflows(t);
+  const { spawn } = await begin();
+  for (const name of ['a', 'b']) await spawn(name, 1_000);
+  await clock.advance(100);
+  await run(client.leases.nack('parts', receiptsOf(await poll('parts')), { delay_ms: HOUR_MS }));
+  exceedMemory(child_store);
+  t.deepEqual(await poll('parts'), []);
+});
+
+test('without memory, a queue takes the children of its workflows only as fast as they start', async (t) => {
+  const { begin, client, run, store, clock } = await startWorkflows(t);
+  const { spawn } = await begin();
+  for (let left = 20; left > 0; left -= 1) await run(sendAll(client, 'orders', ...Array(1_000).fill(message('a'))));
+  await spawn('a', 1_000, { queue: 'orders' });
+  await clock.advance(100);
+  exceedMemory(store);
+  for (const name of ['b', 'c']) {
+    await spawn(name, 10, { queue: 'orders' });
+    await clock.advance(2_000);
+  }
+  t.is(store.partition('orders').waiting_sends.count, 10);
+});
+
+test("two full queues take each other's children and the sends ahead of them, but no others", async (t) => {
+  const { begin, next, poll, client, run, clock } = await startWorkflows(t, { max_bytes: KIB }, { max_bytes: KIB });
+  const [early, late, order] = [await begin(), await begin(), await begin(sized(900))];
+  await run(sendAll(client, 'parts', sized(950)));
+  const part = await next('parts');
+  const follow = ({ receipt }: typeof early) =>
+    run(client.leases.ack('orders', [receipt], { sends: [[{ queue: 'parts', message: sized(200) }]] }));
+  const delivered = async () => {
+    await clock.advance(5_000);
+    return [(await poll('orders')).length, (await poll('parts')).length];
+  };
+  await follow(early);
+  await order.spawn('a', [sized(200)]);
+  await part.spawn('own', 1);
+  t.deepEqual(await delivered(), [0, 1]);
+  await part.spawn('a', [sized(200)], { queue: 'orders' });
+  t.deepEqual(await delivered(), [1, 2]);
+  await follow(late);
+  t.deepEqual(await delivered(), [0, 0]);
+  for (const name of ['b', 'c']) {
+    await order.spawn(name, 1_000);
+    await clock.advance(1_000);
+  }
+  t.deepEqual([await delivered(), await delivered()].flat(), [0, 1_000, 0, 1_000]);
+});
+
+for (const queue of ['orders', 'parts']) {
+  fullTest(`a queue that is full of parents drains, with their children in "${queue}"`, async (t) => {
+    t.timeout(600_000);
+    const { poll, client, run, store } = await startWorkflows(t, { history_ms: 0 }, { history_ms: 0 });
+    const { workflows, leases } = client;
+    store.memory_limits.state_bytes_max = 4 * MIB;
+    let unfinished = 0;
+    const fill = async () => {
+      for (; unfinished < 100_000; unfinished += 500)
+        await run(sendAll(client, 'orders', ...Array(500).fill(message('a'))));
+    };
+    await assertRefused(t, fill(), 'queue_full');
+    async function runParent(receipt: string) {
+      try {
+        const messages = [message('child')];
+        await workflows.spawn('orders', { receipt, name: 'a', queue, messages, shares_details: false });
+        if ((await workflows.suspend('orders', { receipt, name: 'all', for: 'children' })).suspended) return;
+        await leases.ack('orders', [receipt]);
+        unfinished -= 1;
+      } catch (error) {
+        if (!hasReason(error, 'queue_full')) throw error;
+        await leases.release('orders', [receipt], { delay_ms: 1_000 });
+      }
+    }
+    for (let left = unfinished / 50; left > 0 && unfinished > 0; left -= 1) {
+      const leased = await poll('orders', { max: 500 });
+      const children = queue === 'orders' ? leased.filter(({ parent }) => parent) : await poll(queue, { max: 100 });
+      if (children.length > 0) await run(leases.ack(queue, receiptsOf(children)));
+      await run(Promise.all(leased.flatMap(({ parent, receipt }) => (parent ? [] : runParent(receipt)))));
+    }
+    t.is(unfinished, 0);
+  });
+}

@@ -16,6 +16,7 @@ export interface ChangeStep {
   readonly stamp: ChangeStamp | undefined;
   /** Tells the steps of one change apart, such as the partitions of a purge. */
   readonly name: string;
+  readonly is_signal?: boolean;
 }
 
 /** What a master does with a step. With neither field, it proposes the step without a record. */
@@ -27,10 +28,10 @@ export interface Admission {
 }
 
 /** Looks for an earlier attempt of a step. Throws QueueError if the step must not be proposed. */
-export function admit(context: QueueContext, paxos_group: number, { stamp, name }: ChangeStep): Admission {
+export function admit(context: QueueContext, paxos_group: number, { stamp, name, is_signal }: ChangeStep): Admission {
   if (stamp === undefined) return {};
   const { machine, environment } = context.options;
-  const { changes } = machine.features(paxos_group);
+  const changes = machine.features(paxos_group).changes.of(is_signal);
   const key = keyOf(name, stamp);
   const earlier = changes.find(key) ?? context.full_disk.unwritten.find(key);
   if (earlier !== undefined) return { earlier };
@@ -55,7 +56,8 @@ export function admitInPartition(context: QueueContext, partition: Partition, st
   const admission = admit(context, paxos_group, step);
   const { earlier, record } = admission;
   const key = keyOf(name, stamp);
-  const isRecordedIn = (_: unknown, each: number): boolean => machine.features(each).changes.find(key) !== undefined;
+  const isRecordedIn = (_: unknown, each: number): boolean =>
+    machine.features(each).changes.of(step.is_signal).find(key) !== undefined;
   // The records of other stores are out of reach, so the times must decide for those.
   const is_for_older_queue =
     earlier === undefined

@@ -13,6 +13,7 @@ import { LaneGroup } from '../replicated/leases/lanes/lane_group.js';
 import type { LeaseGroup } from '../replicated/leases/lease_group.js';
 import { DRAINING_LEASES_MAX, SEND_STATE_BYTES_MAX, STATE_WEIGHTS } from '../replicated/leases/limits.js';
 import type { Partition } from '../replicated/leases/partition.js';
+import { Steps } from '../replicated/leases/steps.js';
 import { type Account, Accounts } from './accounts.js';
 import { tenantsOfCommand, tenantsOfEntry, unscheduledTenants } from './new_tenants.js';
 import { fixedBytes } from './usage.js';
@@ -30,8 +31,6 @@ interface Multiples {
 /** Leases stop later than sends, so that the workers of a full queue can still have many messages in flight. */
 const SEND: Multiples = { node: 4, paxos_group: 16 };
 const LEASE: Multiples = { node: 16, paxos_group: 32 };
-/** Children stop between the two, so that the workflows of a full queue can finish. */
-const CHILDREN: Multiples = { node: 8, paxos_group: 24 };
 /** Once full, a queue stays full until it falls below these lower limits, so that its state does not flap. */
 const RECOVERED: Multiples = { node: 3, paxos_group: 12 };
 /** Beyond each limit, this share of it is divided equally among the queues, so that a small queue always works. */
@@ -50,6 +49,7 @@ const MESSAGE_BYTES = 128;
 /** A group may have this many tenants without free memory, so that a replay or a redrive of few tenants always works. */
 const FEW_TENANTS = 2_000;
 const UNLIMITED: MemoryLimits = { state_bytes_max: Number.POSITIVE_INFINITY, heap_bytes_max: Number.POSITIVE_INFINITY };
+const CHILD_SEARCH_STEPS = 1_000;
 const LISTED_QUEUES_MAX = 10;
 
 /** What `/status` shows of the memory of named queues. */
@@ -68,6 +68,8 @@ export class MemoryBudget {
   /** The sends that this replica has admitted and not yet applied, by queue uid and in all. */
   readonly #pending = new Map<number, number>();
   #pending_bytes = 0;
+  /** Where the last search for a child of each group has stopped. */
+  readonly #children_from = new WeakMap<LeaseGroup, number>();
 
   constructor(context: QueueContext) {
     this.#context = context;
@@ -100,12 +102,7 @@ export class MemoryBudget {
     );
   }
 
-  /** Like `checkRoom`, with the higher limit for the children of a partition's workflows. */
-  checkRoomForChildren(partition: Partition, bytes = 0): void {
-    if (!this.#fits(partition, CHILDREN, bytes)) this.checkRoom(partition, bytes);
-  }
-
-  /** Like `checkRoom`, for a step or a signal. Those stop last, because a workflow frees its memory by finishing. */
+  /** Like `checkRoom`, for a step, a spawn or a signal. Those stop last, as a workflow frees memory by finishing. */
   checkRoomForStep(partition: Partition): void {
     if (this.#fits(partition, LEASE, 0)) return;
     if (this.#is_exhausted || !this.#context.state(this.#context.paxosGroupOf(partition)).has_space)
@@ -116,7 +113,7 @@ export class MemoryBudget {
   beginSend(partition: Partition, { messages, is_awaited }: SendCommand): number {
     let bytes = messages.length * MESSAGE_BYTES;
     for (const { dedup_digest } of messages) if (dedup_digest.length > 0) bytes += STATE_WEIGHTS.dedup_id;
-    if (is_awaited) this.checkRoomForChildren(partition, bytes);
+    if (is_awaited && partition.control?.workflows?.needs_children !== false) this.checkRoomForStep(partition);
     else this.checkRoom(partition, bytes);
     this.#addPending(partition, bytes);
     return bytes;
@@ -166,20 +163,21 @@ export class MemoryBudget {
       this.#checkTenants(partition.queue, tenants, 'queue_full');
   }
 
-  /** Returns the command, with a lower `max` if it is a lease that the budget does not allow in full. */
+  /** Returns the command, with lower limits if it is a lease that the budget does not allow in full. */
   limitLease(command: Init<PartitionCommand>): Init<PartitionCommand> {
     const { lease, queue_uid = 0, queue_id = 0, group_id = 0 } = command;
     const partition = lease && this.#context.find({ queue_uid, queue_id });
     const group = partition?.groups.get(group_id);
     if (partition === undefined || group === undefined) return command;
-    const max = this.#leasesMax(partition, group);
-    return max >= (lease?.max ?? 0) ? command : { ...command, lease: { ...lease, max } };
+    const { max, children_from } = this.#leaseLimits(partition, group);
+    if (max >= (lease?.max ?? 0) && children_from === undefined) return command;
+    return { ...command, lease: { ...lease, max: Math.min(max, lease?.max ?? 0), children_from } };
   }
 
   /** An upper bound on the messages that a group can lease now. */
   available(partition: Partition, group: LeaseGroup): number {
     const count = group.available(this.#context.state(this.#context.paxosGroupOf(partition)).has_space);
-    return count === 0 ? 0 : Math.min(count, this.#leasesMax(partition, group));
+    return count === 0 ? 0 : Math.min(count, this.#leaseLimits(partition, group).max);
   }
 
   /** Updates the accounts, and finds the queues that have become full or have recovered. Every replica calls it. */
@@ -218,20 +216,28 @@ export class MemoryBudget {
   }
 
   /**
-   * The most messages that a lease of a group may take. Without room, a group still gets its retries and a few new
+   * What a lease of a group may take. Without room, a group still gets its retries and a few new
    * messages, which is enough to drain it, but workers that fail cannot turn its whole backlog into retries.
    */
-  #leasesMax(partition: Partition, { unsettled, dead }: LeaseGroup): number {
-    if (this.#fits(partition, LEASE, 0)) return Number.POSITIVE_INFINITY;
+  #leaseLimits(partition: Partition, group: LeaseGroup): { max: number; children_from?: number } {
+    if (this.#fits(partition, LEASE, 0)) return { max: Number.POSITIVE_INFINITY };
+    const { unsettled, dead, workflows } = group;
     const { total } = this.accounts;
     const bytes_max = this.#live_bytes_max;
     const is_exhausted = this.#is_exhausted;
     const share = Math.floor((bytes_max * GUARANTEED_SHARE) / (total.groups * RETRY_BYTES));
     const allowance = Math.min(DRAINING_LEASES_MAX, is_exhausted ? Math.max(DRAINING_LEASES_MIN, share) : Infinity);
-    if (is_exhausted && dead.count >= allowance && total.dead_bytes > (EXHAUSTED - 1) * bytes_max) return 0;
+    if (is_exhausted && dead.count >= allowance && total.dead_bytes > (EXHAUSTED - 1) * bytes_max) return { max: 0 };
     // A message of higher priority or of another tenant may take the place of a retry.
     const busy = unsettled.in_flight.size + (is_exhausted ? unsettled.retry_count : 0);
-    return Math.max(0, allowance - unsettled.count, Math.min(unsettled.ready.size, allowance - busy));
+    if (workflows?.spawned.targets.size && unsettled.count >= allowance && busy < allowance) {
+      // Parents have used up the allowance, and only their children can end them.
+      const search = { from: this.#children_from.get(group) ?? 1, steps: new Steps(CHILD_SEARCH_STEPS) };
+      const child = partition.laneGroup(group.entry.group_id).nextChild(search);
+      this.#children_from.set(group, search.from);
+      if (child !== undefined) return { max: allowance - busy, children_from: child.id };
+    }
+    return { max: Math.max(0, allowance - unsettled.count, Math.min(unsettled.ready.size, allowance - busy)) };
   }
 
   #checkTenants({ queue_uid, name }: QueueEntry, count: number, reason: 'queue_full' | 'too_many_groups'): void {

@@ -403,6 +403,19 @@ test('with keep_results, a status has the times of the last attempt', (t) => {
   t.is(queue.status(id)?.finished_ms, undefined);
 });
 
+test('an abort keeps the start of a running attempt, but not that of an earlier one', (t) => {
+  const queue = new Jobs({ keep_results: true });
+  const waiting = queue.add('a');
+  queue.nack(queue.receive(), { delay_ms: DAY_MS });
+  const running = queue.add('b');
+  const leased = queue.receive();
+  queue.advance(5);
+  for (const id of [waiting, running]) queue.abort(id);
+  queue.nack(leased);
+  t.like(queue.status(waiting), { started_ms: 0, finished_ms: START_MS + 5 });
+  t.like(queue.status(running), { started_ms: START_MS, finished_ms: START_MS + 5 });
+});
+
 test('a restore ends a running message that was aborted', (t) => {
   const queue = new Jobs();
   const id = queue.add('a');

@@ -7,6 +7,8 @@ import type { MessageRef } from '../../replicated/leases/message_ref.js';
 import type { MessageTable } from '../../replicated/leases/message_table.js';
 import type { Partition } from '../../replicated/leases/partition.js';
 
+const ABSENCE_MS_MIN = 10_000;
+
 /** What the forwarder moves from one partition in order: dead letters, waiting sends, returned messages or notices. */
 export interface Backlog {
   readonly kind: BacklogKind;
@@ -56,6 +58,17 @@ export interface BacklogTools {
   findQueue(name: string): Promise<QueueEntry | undefined>;
   /** Resolves to the queue with this name and id, usually from a cache. Rejects if the queue has been deleted. */
   knownQueue(name: string, queue_uid: number): Promise<QueueEntry>;
+}
+
+/** Tells a deleted queue from one that a restored catalog lacks until it has compared itself with the stores. */
+export class Absence {
+  #since_ms = Number.POSITIVE_INFINITY;
+
+  /** Notes an answer of the catalog. Returns false if it lacks the queue, but has not done so for long enough. */
+  isCertain(queue: QueueEntry | undefined, now_ms: number): boolean {
+    this.#since_ms = queue ? Number.POSITIVE_INFINITY : Math.min(this.#since_ms, now_ms);
+    return queue !== undefined || now_ms >= this.#since_ms + ABSENCE_MS_MIN;
+  }
 }
 
 /** Identifies a target partition. */

@@ -28,8 +28,9 @@ export function deadLetterBacklog(tools: BacklogTools, holder: Partition, group_
   const source = `${holder.queue.queue_uid}/${holder.index}/${group_id}`;
   const removeThrough = async (position: number): Promise<void> => {
     const before = position + 1;
+    const command = context.find(from)?.control?.workflows ? { before, is_forwarded: true } : { before };
     // One command may run out of steps before it has removed them all.
-    do await context.apply(from, 'dead_letters', { before });
+    do await context.apply(from, 'dead_letters', command);
     while ((context.find(from)?.groups.get(group_id)?.dead.first?.position ?? before) < before);
   };
   return {

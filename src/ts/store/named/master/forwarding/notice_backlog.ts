@@ -1,5 +1,6 @@
 /** Prepares the outcomes of a partition's children for the partition of their parents. */
 import type { ChildOutcome, Init } from '../../../../protocol/messages.js';
+import { QueueError } from '../../../../protocol/queues/errors.js';
 import { messageIdFormatter } from '../../../../protocol/queues/ids.js';
 import { BATCH_MESSAGES_MAX } from '../../../../protocol/queues/limits.js';
 import { ResultNote } from '../../../../protocol/queues/methods.js';
@@ -9,7 +10,7 @@ import type { Partition } from '../../replicated/leases/partition.js';
 import type { ChildSender } from '../../replicated/workflows/children.js';
 import { LEASE_EXPIRED } from '../results/reports.js';
 import { reasonOf } from '../results/settlement.js';
-import { type Backlog, type BacklogKind, type BacklogTools, partitionKey } from './backlog.js';
+import { Absence, type Backlog, type BacklogKind, type BacklogTools, partitionKey } from './backlog.js';
 
 const NOTICES: BacklogKind = {
   first_batch_size: BATCH_MESSAGES_MAX,
@@ -23,6 +24,7 @@ export function noticeBacklog(tools: BacklogTools, holder: Partition, to: ChildS
   const { queue_uid, partition: index } = to;
   // Notices have their own task, because they must not wait behind the sends that a full queue refuses.
   const [from, target] = [targetOf(holder), `notices ${partitionKey(queue_uid, index)}`];
+  const absence = new Absence();
   let has_failed = false;
   return {
     kind: NOTICES,
@@ -38,7 +40,10 @@ export function noticeBacklog(tools: BacklogTools, holder: Partition, to: ChildS
         partition.queue_id,
         refs.filter(({ length }) => length > 0),
       );
-      const [queue, stored] = await Promise.all([finding, reading]);
+      const [named, stored] = await Promise.all([finding, reading]);
+      const queue = named?.queue_uid === queue_uid ? named : undefined;
+      if (!absence.isCertain(queue, tools.context.options.environment.monotonic_ms()))
+        throw new QueueError('queue_not_found', `the catalog lacks queue "${to.queue}"`);
       const [records, idOf] = [stored.values(), messageIdFormatter(partition.queue, partition.index)];
       const outcomes = refs.map((ref) => {
         const { id, number, note, outcome: code } = to.notices.rowOf(ref);
@@ -51,9 +56,9 @@ export function noticeBacklog(tools: BacklogTools, holder: Partition, to: ChildS
       });
       const request = { queue_uid: from.queue_uid, partition: partition.index, outcomes };
       return {
-        sends: queue?.queue_uid === queue_uid ? [{ method: 'ReportChildren', queue, index, request }] : [],
+        sends: queue ? [{ method: 'ReportChildren', queue, index, request }] : [],
         removeThrough(through) {
-          has_failed = false;
+          has_failed = queue === undefined;
           return tools.context.apply(from, 'notices_sent', { target: { queue_uid, partition: index }, through });
         },
       };

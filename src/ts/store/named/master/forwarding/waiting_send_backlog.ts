@@ -32,8 +32,8 @@ export function waitingSendBacklog(tools: BacklogTools, holder: Partition, to: F
       ]);
       const messages = records.map((record) => decode('QueueMessage', record));
       const sequences = refs.map(({ position }) => position);
-      const is_awaited = control?.workflows?.spawned.isAwaited(to, sequences[0] ?? 0);
-      const request = { waiting_source, messages, sequences, is_awaited };
+      const children = control?.workflows?.spawned.childrenFrom(to, sequences[0] ?? 0);
+      const request = { waiting_source, messages, sequences, ...children };
       return {
         sends: [{ queue, index: to.partition, request }],
         removeThrough: (through) => tools.context.apply(from, 'forwarded', { target: to, through }),

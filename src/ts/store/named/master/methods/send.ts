@@ -74,7 +74,7 @@ async function send(
   });
   if (messages.some(usesLevel4)) checkControlLevel(context, context.paxosGroupOf(target), LEVEL_4_FIELDS);
   if (needsLevel3(messages)) checkJobsLevel(context, context.paxosGroupOf(target), LEVEL_3_FIELDS);
-  const is_awaited = request.is_awaited && waiting_source !== '';
+  const is_awaited = waiting_source !== '' && (request.is_awaited || endsMutualWait(partition, request));
   if (is_awaited) checkControlLevel(context, context.paxosGroupOf(target), 'a child of a workflow');
   const has_shares = producer_id !== 0n && hasJobsLevel(context, context.paxosGroupOf(target));
   const attempt = has_shares ? { age_ms: request.age_ms } : undefined;
@@ -100,6 +100,12 @@ async function send(
     if (command.source === '' && hasReason(error, 'queue_full')) checkFitsEmptyPartition(partition, prepared);
     throw error;
   }
+}
+
+/** Two full queues whose workflows have children in each other must take those children, or neither would drain. */
+function endsMutualWait({ control }: Partition, { has_children, waiting_source }: SendRequest): boolean {
+  if (!has_children || control?.workflows?.needs_children !== true) return false;
+  return [...control.workflows.spawned.targets.values()].some((to) => waiting_source.startsWith(`${to.queue_uid}/`));
 }
 
 function checkChild(context: QueueContext, partition: Partition, parent: MessageParent, waiting_source: string): void {

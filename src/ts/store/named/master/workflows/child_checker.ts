@@ -7,7 +7,7 @@ import { type QueueContext, targetOf } from '../../context.js';
 import type { Partition } from '../../replicated/leases/partition.js';
 import type { ChildTarget, Spawned } from '../../replicated/workflows/spawned.js';
 import { BackgroundTasks } from '../background/background.js';
-import type { BacklogTools } from '../forwarding/backlog.js';
+import { Absence, type BacklogTools } from '../forwarding/backlog.js';
 
 /** The time between two checks of the children in one queue. */
 const CHECK_INTERVAL_MS = 10_000;
@@ -22,8 +22,7 @@ interface Progress {
   next_ms: number;
   /** The partition's `abort_count` at the start of the last check that left no abort to be repeated. */
   abort_count: number;
-  /** When the catalog first lacked the queue, or Infinity if it has the queue. */
-  missing_since_ms: number;
+  readonly absence: Absence;
 }
 
 /**
@@ -112,9 +111,7 @@ export class ChildChecker {
   async #check(partition: Partition, spawned: Spawned, queue: QueueEntry | undefined, to: ChildTarget): Promise<void> {
     const [context, progress, from] = [this.#context, this.#progressOf(to), targetOf(partition)];
     let { abort_count } = spawned;
-    progress.missing_since_ms = queue ? Number.POSITIVE_INFINITY : Math.min(progress.missing_since_ms, this.#now());
-    // A restored catalog lacks the newer queues until it has compared itself with the stores.
-    const is_certain = queue !== undefined || this.#now() >= progress.missing_since_ms + CHECK_INTERVAL_MS;
+    const is_certain = progress.absence.isCertain(queue, this.#now());
     const is_due = this.#now() >= progress.next_ms;
     const last = spawned.parts.refs.last_position;
     for (let next = to.unfinished.first; is_certain && next <= last; next = to.unfinished.firstFrom(next)) {
@@ -179,11 +176,7 @@ export class ChildChecker {
   }
 
   #progressOf(to: ChildTarget): Progress {
-    const first = {
-      next_ms: this.#now() + CHECK_INTERVAL_MS,
-      abort_count: 0,
-      missing_since_ms: Number.POSITIVE_INFINITY,
-    };
+    const first = { next_ms: this.#now() + CHECK_INTERVAL_MS, abort_count: 0, absence: new Absence() };
     const progress = this.#progress.get(to) ?? first;
     this.#progress.set(to, progress);
     return progress;

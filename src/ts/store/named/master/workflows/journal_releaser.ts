@@ -3,7 +3,7 @@ import { targetOf } from '../../context.js';
 import type { Partition } from '../../replicated/leases/partition.js';
 import type { Workflows } from '../../replicated/workflows/state.js';
 import { BackgroundTasks } from '../background/background.js';
-import type { BacklogTools } from '../forwarding/backlog.js';
+import { Absence, type BacklogTools } from '../forwarding/backlog.js';
 
 const CHECK_INTERVAL_MS = 10 * 60_000;
 /** A journal stays this much longer, because the clocks of two stores may differ. */
@@ -17,7 +17,7 @@ export class JournalReleaser {
   readonly #tools: BacklogTools;
   readonly #connection: QueueConnection;
   readonly #tasks: BackgroundTasks;
-  readonly #next_ms = new WeakMap<Workflows, number>();
+  readonly #checks = new WeakMap<Workflows, { readonly next_ms: number; readonly absence: Absence }>();
 
   constructor(tools: BacklogTools, connection: QueueConnection) {
     this.#tools = tools;
@@ -30,18 +30,18 @@ export class JournalReleaser {
     const workflows = partition.control?.workflows;
     if (!workflows || workflows.forwarded_ms <= workflows.released_ms) return;
     const now_ms = this.#tools.context.options.environment.monotonic_ms();
-    const next_ms = this.#next_ms.get(workflows);
-    if (next_ms !== undefined && now_ms < next_ms) return;
-    this.#next_ms.set(workflows, now_ms + CHECK_INTERVAL_MS);
-    // The first check waits too, because a catalog that has just been restored may lack the dead-letter queue.
-    if (next_ms === undefined) return;
-    this.#tasks.start(`${partition.queue.queue_uid}/${partition.index}`, () => this.#release(partition, workflows));
+    const { next_ms = now_ms, absence = new Absence() } = this.#checks.get(workflows) ?? {};
+    if (now_ms < next_ms) return;
+    this.#checks.set(workflows, { next_ms: now_ms + CHECK_INTERVAL_MS, absence });
+    const key = `${partition.queue.queue_uid}/${partition.index}`;
+    this.#tasks.start(key, () => this.#release(partition, workflows, absence));
   }
 
-  async #release(partition: Partition, workflows: Workflows): Promise<void> {
+  async #release(partition: Partition, workflows: Workflows, absence: Absence): Promise<void> {
     const { context } = this.#tools;
     const name = partition.settings.dead_letter_queue;
     const queue = name === '' ? undefined : await this.#tools.findQueue(name);
+    if (!absence.isCertain(queue, context.options.environment.monotonic_ms())) return;
     let oldest_ms = context.now(context.paxosGroupOf(partition)).wall_ms;
     for (let index = 0; queue !== undefined && index < queue.partitions.length; index += 1) {
       oldest_ms = Math.min(

@@ -57,8 +57,7 @@ export async function recordStep(
   let result: StepResult;
   if ('result' in step) result = step.result;
   else {
-    if (step.sends.length > 0) context.memory.checkRoomForChildren(partition);
-    else if (step.earlier === undefined) context.memory.checkRoomForStep(partition);
+    if (step.sends.length > 0 || step.earlier === undefined) context.memory.checkRoomForStep(partition);
     if (sends.length > 0) Object.assign(command, await withParent(context, reader, target, request, step.delivery.ref));
     result = await context.apply(target, 'step', command);
   }
@@ -81,7 +80,7 @@ export async function signalMessage(
   checkControlLevel(context, paxos_group, 'a signal');
   // The record comes first, because a `dedup_id` may name another message by the time a repetition arrives.
   const step = `signal ${partition.queue.name} ${request.id} ${hashOf(request.dedup_id)} ${name}`;
-  const { earlier, record: change } = admitInPartition(context, partition, { stamp, name: step });
+  const { earlier, record: change } = admitInPartition(context, partition, { stamp, name: step, is_signal: true });
   if (earlier !== undefined) return countOf(earlier);
   const id = idOfRequest(context, target, request);
   checkInteger('id', id, 1);

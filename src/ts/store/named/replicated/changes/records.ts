@@ -3,6 +3,7 @@
  * group's latest changes. The command that makes a change also stores its record.
  *
  *   section "changes"  forgotten_ms u64 | records u32 | records x (bytes u32, a ChangeRecord), oldest first
+ *                      | from feature level 4, if there are any: the same for signals
  */
 import { JOBS_LEVEL } from '../../../../paxos/features/levels.js';
 import { type ChangeRecord, decode, encode } from '../../../../protocol/messages.js';
@@ -20,6 +21,14 @@ export class ChangeRecords {
   forgotten_ms = 0;
   /** The encoded records by key, oldest first. */
   readonly #records = new Map<string, Uint8Array>();
+  #signals: ChangeRecords | undefined;
+
+  /** Signals have records of their own, because an application sends so many that they would displace all others. */
+  of(is_signal = false): ChangeRecords {
+    if (!is_signal) return this;
+    this.#signals ??= new ChangeRecords();
+    return this.#signals;
+  }
 
   get count(): number {
     return this.#records.size;
@@ -54,6 +63,7 @@ export class ChangeRecords {
   select(isWanted: (record: ChangeRecord) => boolean): ChangeRecords {
     const selected = new ChangeRecords();
     selected.forgotten_ms = this.forgotten_ms;
+    selected.#signals = this.#signals?.select(isWanted);
     for (const [key, bytes] of this.#records)
       if (isWanted(decode('ChangeRecord', bytes))) selected.#records.set(key, bytes);
     return selected;
@@ -61,6 +71,7 @@ export class ChangeRecords {
 
   /** Adds the result of another Paxos group's `select`. */
   merge(other: ChangeRecords): void {
+    if (other.#signals !== undefined) this.of(true).merge(other.#signals);
     if (other.count === 0 && other.forgotten_ms <= this.forgotten_ms) return;
     const all = Array.from(new Map([...other.#records, ...this.#records]).values(), (bytes) =>
       decode('ChangeRecord', bytes),
@@ -74,10 +85,11 @@ export class ChangeRecords {
   }
 
   encode(): Uint8Array[] {
-    if (this.count === 0 && this.forgotten_ms === 0) return [];
+    const signals = this.#signals?.encode() ?? [];
+    if (this.count === 0 && this.forgotten_ms === 0 && signals.length === 0) return [];
     const writer = new SectionWriter(12).u64(this.forgotten_ms).u32(this.count);
     for (const bytes of this.#records.values()) writer.sized(bytes);
-    return writer.parts();
+    return [...writer.parts(), ...signals];
   }
 
   /** Decodes the section, which may be absent. Throws LOG_CORRUPT. */
@@ -87,7 +99,7 @@ export class ChangeRecords {
     const reader = new SectionReader(section, 'snapshot');
     records.forgotten_ms = reader.u64();
     for (let left = reader.u32(); left > 0; left -= 1) records.add(decode('ChangeRecord', reader.sized()));
-    reader.end();
+    if (reader.left > 0) records.#signals = ChangeRecords.decode(reader.bytes(reader.left));
     return records;
   }
 }

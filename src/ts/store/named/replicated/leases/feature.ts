@@ -164,7 +164,7 @@ function applyStamped(
         command.forget_source ??
         command.drop_sends
       )?.change;
-      return change === undefined ? run() : features.changes.applyOnce(change, () => Number(run()));
+      return change ? features.changes.of(command.signal !== undefined).applyOnce(change, () => Number(run())) : run();
     }
     startAtFloor(state.find(queue_uid, queue_id), paxos_group.features.counter_floor);
     return null;
@@ -258,7 +258,7 @@ function relocate(partition: Partition, { records }: CarryCommand, now: CommandC
 
 function removeDeadLetters(
   group: LeaseGroup,
-  { redrive, ids, positions, before }: DeadLetterCommand,
+  { redrive, ids, positions, before, is_forwarded }: DeadLetterCommand,
   now: CommandContext,
 ): number {
   // The loop adds the dead letters below `before`, so they are left out here.
@@ -272,6 +272,7 @@ function removeDeadLetters(
   }
   // Redriven messages of one key keep the order in which they died.
   selected.sort((one, other) => one.position - other.position);
+  if (is_forwarded) for (const { id } of selected) group.workflows?.forwarded(group, id);
   for (const ref of selected) group.removeDeadLetter(ref, redrive, now.wall_ms);
   return selected.length;
 }

@@ -45,6 +45,7 @@ export class LeaseReply {
   readonly grants: LeaseGrant[] = [];
   readonly request: string;
   readonly deadline_ms: number;
+  readonly children_from: number;
   readonly #group: LeaseGroup;
   readonly #per_key: number;
   readonly #wall_ms: number;
@@ -55,6 +56,7 @@ export class LeaseReply {
   constructor(group: LeaseGroup, command: LeaseCommand, now: CommandContext) {
     this.request = digestText(command.request_digest);
     this.deadline_ms = now.clock_ms + (command.lease_ms || group.settings.lease_ms);
+    this.children_from = command.children_from;
     this.#group = group;
     this.#per_key = command.per_key;
     this.#wall_ms = now.wall_ms;

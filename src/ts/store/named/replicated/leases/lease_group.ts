@@ -189,7 +189,7 @@ export abstract class LeaseGroup {
     this.dead.remove(ref.position);
     this.reasons.remove(ref.position);
     if (redrive) this.enterAgain(ref, wall_ms);
-    else this.source.control?.deadLetterDropped(this, ref.id);
+    else this.source.control?.deadLetterDropped(ref.id);
   }
 
   /** Adds a message that this group has had before to the end of its backlog, with its id and no attempts. */

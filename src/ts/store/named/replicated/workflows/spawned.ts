@@ -83,9 +83,11 @@ export class Spawned {
     return this.targets.get(numberOfPartition(to))?.unfinished.has(number) === true;
   }
 
-  /** Whether a workflow in the target's own queue may wait for this send, or for one that cannot overtake it. */
-  isAwaited(to: PartitionName, number: number): boolean {
-    return number <= (this.targets.get(numberOfPartition(to))?.last_recursive ?? 0);
+  /** Describes a send and the later ones, which cannot overtake it, as in `SendRequest`. */
+  childrenFrom(to: PartitionName, number: number): { is_awaited: boolean; has_children: boolean } | undefined {
+    const target = this.targets.get(numberOfPartition(to));
+    if (target === undefined || !Number.isFinite(target.unfinished.firstFrom(number))) return undefined;
+    return { is_awaited: number <= target.last_recursive, has_children: true };
   }
 
   /** The parent of an unfinished child, and the part of a spawn that has the child. */

@@ -11,9 +11,12 @@ import { type MessageTable, TableId } from '../leases/message_table.js';
 import { type Details, NO_DETAILS } from '../leases/outcomes.js';
 import type { NamedTable, Partition } from '../leases/partition.js';
 import { Children } from './children.js';
-import { Journals, Phase } from './journals.js';
+import { type Journal, Journals, Phase } from './journals.js';
 import { KeptHistory } from './kept_history.js';
 import { type Parent, Spawned } from './spawned.js';
+
+/** A full partition that takes children stops while about this many have yet to start. */
+const NEW_CHILDREN_MAX = 1_000;
 
 /** The workflows of one partition. */
 export class Workflows {
@@ -39,6 +42,12 @@ export class Workflows {
     return this.journals.state_bytes + this.spawned.state_bytes + this.children.state_bytes + this.history.state_bytes;
   }
 
+  /** Whether few children wait for their first lease, so that more of them would soon run. */
+  get needs_children(): boolean {
+    const taken = [...this.#partition.groups.values()].reduce((sum, { unsettled }) => sum + unsettled.count, 0);
+    return this.children.unfinished.refs.count < taken + NEW_CHILDREN_MAX;
+  }
+
   /** The counts of a message's children, if it has any. */
   parentOf(group: LeaseGroup, id: number): Parent | undefined {
     return this.spawned.parents.get(this.journals.get(group, id)?.parent ?? 0);
@@ -51,24 +60,15 @@ export class Workflows {
     if (child?.group_id === group.entry.group_id)
       this.children.end(child, ending, detailsOf(group, id, ending, result));
     const journal = this.journals.get(group, id);
-    if (journal === undefined) return;
-    const parent = this.spawned.parents.get(journal.parent);
-    if (parent?.is_aborted === 0 && ending === 'aborted') {
-      this.spawned.save({ ...parent, is_aborted: 1 });
-      this.spawned.abort_count += 1;
-    }
-    const { wall_ms } = this.#partition;
-    // A shorter history would not free the journal of a dead letter.
-    const history_bytes = ending === 'dead_lettered' ? 0 : journal.bytes + (parent?.detail_bytes ?? 0);
-    this.journals.save(group, { ...journal, phase: Phase.ended, since_ms: wall_ms }, history_bytes);
-    const ref = this.#partition.copiesOf(id).at(-1);
-    if (ref !== undefined) this.history.keep(id, ref.position, wall_ms);
+    if (journal !== undefined) this.#endJournal(group, journal, ending);
+    this.countHistory(id);
   }
 
   /** Notes that a message of the backlog is scheduled again. If it has run before, a replay has put it there. */
   scheduled(group: LeaseGroup, id: number): void {
     const phase = this.journals.get(group, id)?.phase ?? Phase.queued;
     if (phase !== Phase.queued && group.unsettled.get(id) === undefined) this.dropJournal(group.entry.group_id, id);
+    this.countHistory(id);
   }
 
   /** Notes that a dead letter is about to join the backlog, with its journal. */
@@ -78,15 +78,12 @@ export class Workflows {
     this.journals.save(group, { ...journal, phase: Phase.queued });
   }
 
-  /** Notes that a dead letter is gone. Its journal stays while a dead-letter queue may send the message back. */
-  deadLetterDropped(group: LeaseGroup, id: number): void {
-    const { settings, wall_ms } = this.#partition;
+  /** Notes that a dead letter moves to the dead-letter queue. Its journal stays while the message may come back. */
+  forwarded(group: LeaseGroup, id: number): void {
     const journal = this.journals.get(group, id);
-    if (journal?.phase === Phase.ended && settings.dead_letter_queue !== '') {
-      this.journals.save(group, { ...journal, phase: Phase.forwarded, since_ms: wall_ms });
-      this.forwarded_ms = wall_ms;
-    }
-    this.review(id);
+    if (journal?.phase !== Phase.ended) return;
+    this.forwarded_ms = this.#partition.wall_ms;
+    this.journals.save(group, { ...journal, phase: Phase.forwarded, since_ms: this.forwarded_ms });
   }
 
   /** Lets ticks drop the journals whose messages moved to the dead-letter queue at or before a time. */
@@ -112,6 +109,7 @@ export class Workflows {
       const is_needed = group && (may_return || partition.messages.firstWithId(id) || group.dead.firstWithId(id));
       if (!is_needed) this.dropJournal(group_id, id);
     }
+    this.countHistory(id);
   }
 
   /** Removes the journal of a message. Its children keep running, and their outcomes are discarded. */
@@ -145,6 +143,32 @@ export class Workflows {
     [this.step_count, this.failed_child_count] = [reader.u64(), reader.u64()];
     [this.forwarded_ms, this.released_ms] = [reader.u64(), reader.u64()];
     for (const part of [this.journals, this.spawned, this.children, this.history]) part.decode(reader);
+  }
+
+  /** Counts the ended journals of a message as history if a shorter history would free them. */
+  countHistory(id: number): void {
+    const partition = this.#partition;
+    let is_held: boolean | undefined;
+    for (const group of partition.groups.values()) {
+      const journal = this.journals.get(group, id);
+      if (journal?.phase !== Phase.ended) continue;
+      is_held ??= [...partition.groups.values()].some((each) => isUnfinished(partition, each, id));
+      const bytes = journal.bytes + (this.spawned.parents.get(journal.parent)?.detail_bytes ?? 0);
+      this.journals.save(group, journal, is_held || group.dead.firstWithId(id) ? 0 : bytes);
+    }
+  }
+
+  #endJournal(group: LeaseGroup, journal: Journal, ending: ChildEnding): void {
+    const { key: id } = journal;
+    const parent = this.spawned.parents.get(journal.parent);
+    if (parent?.is_aborted === 0 && ending === 'aborted') {
+      this.spawned.save({ ...parent, is_aborted: 1 });
+      this.spawned.abort_count += 1;
+    }
+    const { wall_ms } = this.#partition;
+    this.journals.save(group, { ...journal, phase: Phase.ended, since_ms: wall_ms });
+    const ref = this.#partition.copiesOf(id).at(-1);
+    if (ref !== undefined) this.history.keep(id, ref.position, wall_ms);
   }
 
   #isLastEnd(id: number, position: number, ended_ms: number): boolean {

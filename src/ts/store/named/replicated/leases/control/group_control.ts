@@ -45,8 +45,11 @@ export class GroupControl {
     const delivery = this.#group.unsettled.get(id);
     this.aborts.put(rowFor(id, { attempts: delivery?.attempts ?? 0, ...reason }));
     this.abort_count += 1;
-    if (delivery?.state !== DeliveryState.IN_FLIGHT) this.endIfAborted(id);
-    else for (const ref of this.#partition.messages.withId(id)) this.#skip(ref);
+    if (delivery?.state !== DeliveryState.IN_FLIGHT) {
+      // The end of the last attempt is unknown, so its start would make the wait look like a part of it.
+      this.times.remove(id);
+      this.endIfAborted(id);
+    } else for (const ref of this.#partition.messages.withId(id)) this.#skip(ref);
   }
 
   /** The ids of the aborted ones among a message and the later messages of its key that are in flight with it. */

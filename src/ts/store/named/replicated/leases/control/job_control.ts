@@ -9,7 +9,6 @@ import type { SectionReader, SectionWriter } from '../../../../shared/sections.j
 import { Workflows } from '../../workflows/state.js';
 import { PositionSet } from '../collections/position_set.js';
 import type { LaneGroup } from '../lanes/lane_group.js';
-import type { LeaseGroup } from '../lease_group.js';
 import { type MessageRef, movedRef, type RecordLocation } from '../message_ref.js';
 import { MessageTable } from '../message_table.js';
 import type { Partition } from '../partition.js';
@@ -151,8 +150,8 @@ export class JobControl {
   }
 
   /** Forgets the retry settings and the journal of a dropped dead letter, unless the partition still has its message. */
-  deadLetterDropped(group: LeaseGroup, id: number): void {
-    this.workflows?.deadLetterDropped(group, id);
+  deadLetterDropped(id: number): void {
+    this.workflows?.review(id);
     if (this.#retries.has(id)) this.forgetIfGone(id);
   }
 

@@ -196,8 +196,9 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
     const { scheduler, unsettled } = this;
     this.catchUp(now.steps());
     scheduler.advance(now.clock_ms);
+    const search = reply.children_from === 0 ? null : { from: reply.children_from, steps: now.steps() };
     for (let last: MessageRef | undefined; !reply.is_full && this.#canLease(has_space); ) {
-      const ref = this.#follower(reply, last) ?? this.#next();
+      const ref = search ? this.nextChild(search) : (this.#follower(reply, last) ?? this.#next());
       if (ref === undefined) return;
       const is_new = this.waiting.has(ref.position);
       const earlier = unsettled.get(ref.id);
@@ -216,6 +217,22 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
       this.#timedControl()?.started(ref.id);
       last = ref;
     }
+  }
+
+  /**
+   * Finds a child that can get its first lease, wherever it is in the backlog. `search.from` is the id at which the
+   * search continues, and returns to 1 after the last child.
+   */
+  nextChild(search: { from: number; readonly steps: Steps }): MessageRef | undefined {
+    for (const { key: id, group_id } of this.workflows?.children.unfinished.range(search.from) ?? []) {
+      search.from = id;
+      const is_new = group_id === this.entry.group_id && this.unsettled.get(id) === undefined;
+      if (!search.steps.take(is_new ? SEARCH_COST : SCHEDULE_COST)) return undefined;
+      const ref = is_new ? this.source.messages.firstWithId(id) : undefined;
+      if (ref && this.scheduler.isEligible(ref.lane, ref.position) && this.scheduler.hasQuota(ref.lane)) return ref;
+    }
+    search.from = 1;
+    return undefined;
   }
 
   rewind(position: number): number {
@@ -365,6 +382,7 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
     this.#shared.append(ref, [this]);
     this.#shared.first_copies.added(ref);
     this.source.control?.redriven(ref);
+    this.workflows?.countHistory(ref.id);
   }
 
   protected withdraw(ref: MessageRef): void {

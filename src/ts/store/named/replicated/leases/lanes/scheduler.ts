@@ -95,9 +95,13 @@ export class Scheduler {
 
   /** Whether a message may be leased out of turn: its tenant is within its limits, and no higher priority competes. */
   allows(lane: number): boolean {
+    return this.hasQuota(lane) && priorityOf(lane) >= (this.next?.priority ?? 0);
+  }
+
+  /** Whether the tenant of a lane may get another lease now. */
+  hasQuota(lane: number): boolean {
     const tenant = this.tenantOf(lane);
-    if (tenant === undefined || this.isSaturated(tenant) || this.allowedAt(tenant) > this.#clock_ms) return false;
-    return priorityOf(lane) >= (this.next?.priority ?? 0);
+    return tenant !== undefined && !this.isSaturated(tenant) && this.allowedAt(tenant) <= this.#clock_ms;
   }
 
   isEligible(lane: number, position: number): boolean {
