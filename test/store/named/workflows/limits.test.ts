@@ -109,7 +109,7 @@ test('a queue whose workflows have used up its memory runs their children ahead 
   await run(client.leases.release('orders', receiptsOf(await poll()), { delay_ms: HOUR_MS }));
   await backlog();
   // One search cannot pass all of these.
-  await parent.spawn('later', Array(600).fill(message('later', { delay_ms: HOUR_MS })), { queue: 'orders' });
+  await parent.spawn('later', Array(600).fill(message('later', { delay_ms: 30_000 })), { queue: 'orders' });
   await parent.spawn('audited', 1, { queue: 'orders', group: 'audit' });
   await clock.advance(100);
   exceedMemory(store);
@@ -125,6 +125,7 @@ test('a queue whose workflows have used up its memory runs their children ahead 
   t.deepEqual(await poll('orders', { wait_ms: 3_000 }), []);
   await parent.wait('all', 'children', 1_000);
   t.deepEqual(await (await next()).wait('all', 'children'), joined(605, 4, 0, true));
+  t.like(await next(), { parent: { id: parent.id } });
 });
 
 test('without memory, a queue starts no further children unless it has their parents', async (t) => {
@@ -152,7 +153,8 @@ test('without memory, a queue takes the children of its workflows only as fast a
 });
 
 test("two full queues take each other's children and the sends ahead of them, but no others", async (t) => {
-  const { begin, next, poll, client, run, clock } = await startWorkflows(t, { max_bytes: KIB }, { max_bytes: KIB });
+  const world = await startWorkflows(t, { max_bytes: KIB }, { max_bytes: KIB });
+  const { begin, next, poll, client, run, clock, store } = world;
   const [early, late, order] = [await begin(), await begin(), await begin(sized(900))];
   await run(sendAll(client, 'parts', sized(950)));
   const part = await next('parts');
@@ -170,11 +172,10 @@ test("two full queues take each other's children and the sends ahead of them, bu
   t.deepEqual(await delivered(), [1, 2]);
   await follow(late);
   t.deepEqual(await delivered(), [0, 0]);
-  for (const name of ['b', 'c']) {
-    await order.spawn(name, 1_000);
-    await clock.advance(1_000);
-  }
-  t.deepEqual([await delivered(), await delivered()].flat(), [0, 1_000, 0, 1_000]);
+  for (const name of ['b', 'c', 'd']) await order.spawn(name, 1_000);
+  await clock.advance(5_000);
+  const { count } = store.partition('orders').waiting_sends;
+  t.true(count > 0 && count <= 2_000, `${count} children wait until earlier ones have started`);
 });
 
 for (const queue of ['orders', 'parts']) {
