@@ -266,7 +266,9 @@ export class WorkflowRules {
   finish(): void {
     for (const [first_step, run] of this.#runs) {
       const { message, waits, steps } = run;
-      for (const { name, index, spawned_ms } of run.children) {
+      // The children that have yet to leave their parent's queue are deleted with it.
+      const may_be_deleted = this.disruptions(message.queue).has('lost');
+      for (const { name, index, spawned_ms } of may_be_deleted ? [] : run.children) {
         const isExplained = (child: Child): boolean => child.copies.size > 0 || this.#outcomesOf(child).size > 0;
         if (spawned_ms !== NEVER && !childrenAt(run, index).some(isExplained))
           this.#reporter.violate('child never stored', `no worker has received ${name}`);
