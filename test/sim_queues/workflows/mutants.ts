@@ -20,7 +20,7 @@ export const WORKFLOW_MUTANTS: readonly Mutant[] = [
   {
     name: 'a spawn drops the send of its third child',
     violation: /child never stored:/,
-    seeds: { sim_queues: 1 },
+    seeds: { sim_queues: 2 },
     changes: [
       {
         file: APPLY,
