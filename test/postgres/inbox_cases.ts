@@ -103,16 +103,41 @@ export function inboxCases(url: string): void {
     t.is(await countRows(pool, 'bookings'), 2);
   });
 
-  postgresTest('a transaction before the first step keeps its value through a wait', async (t) => {
-    const { pool, client } = await setUp(t);
-    const queue = await client.createQueue<number>(newName(), SETTINGS);
-    const booking = inbox.once(pool, (message: Message<number>, tx) => book(message, tx).then(() => 7));
-    const { id } = await queue.send(1);
-    const first = await receiveOne(queue);
-    await booking(first);
-    await t.throwsAsync(first.step.waitFor('go'), { code: 'suspended' });
-    await queue.signal(id, 'go');
-    t.deepEqual([await booking(await receiveOne(queue)), await countRows(pool, 'bookings')], [7, 1]);
+  postgresTest('no step follows a transaction outside a step, whose value a later run would lack', async (t) => {
+    const { pool, queue } = await setUp(t);
+    const booking = inbox.once(pool, book);
+    await queue.send(1);
+    for (const attempt of ['commits', 'is skipped']) {
+      const message = await receiveOne(queue);
+      await booking(message);
+      await t.throwsAsync(message.step.waitFor('go'), { message: /call inbox.once inside step.run/ }, attempt);
+      await message.release();
+    }
+  });
+
+  postgresTest('without steps, the inbox reads no result, and skips a second handler with a warning', async (t) => {
+    const { pool, queue } = await setUp(t);
+    await queue.send(1);
+    const message = await receiveOne(queue);
+    const secret = { toJSON: () => t.fail('the result was encoded') };
+    const warnings: string[] = [];
+    const onWarning = ({ message }: Error): number => warnings.push(message);
+    process.on('warning', onWarning);
+    t.teardown(() => void process.off('warning', onWarning));
+    // A logger may read every getter.
+    void message.step;
+    t.is(await inbox.once(pool, () => secret)(message), secret);
+    t.is(await inbox.once(pool, book)(message), undefined);
+    t.deepEqual((await pool.query('select ack from phxqueue.inbox')).rows, [{ ack: null }]);
+    await until('the warning is emitted', () => warnings.some((line) => line.includes('skipped a second handler')));
+  });
+
+  postgresTest('one step may commit to two databases', async (t) => {
+    const [{ pool, queue }, other] = [await setUp(t), await installedPool(t)];
+    await queue.send(1);
+    const message = await receiveOne(queue);
+    const both = () => Promise.all([inbox.once(pool, () => 1)(message), inbox.once(other, () => 2)(message)]);
+    t.deepEqual(await message.step.run('both', both), [1, 2]);
   });
 
   postgresTest('a workflow neither skips a second transaction nor loses a value silently', async (t) => {
@@ -126,8 +151,8 @@ export function inboxCases(url: string): void {
     );
     t.is(await countRows(pool, 'bookings'), 0);
     const twice = () => booking().then(booking);
-    await t.throwsAsync(twice, { message: /a step of its own/ });
     await t.throwsAsync(message.step.run('both', twice), { message: /a step of its own/ });
+    await t.throwsAsync(twice, { message: /a step of its own/ });
   });
 
   postgresTest('a handler that fails in any way commits nothing, and is called again', async (t) => {

@@ -3,7 +3,7 @@ import { createHash } from 'node:crypto';
 import type { Pool, PoolClient } from 'pg';
 import { NameCheck, type NamesOf } from '../common/option_check.js';
 import { now } from '../sdk/clock.js';
-import { argumentError, PhxQueueError } from '../sdk/errors.js';
+import { argumentError, PhxQueueError, warnOnce } from '../sdk/errors.js';
 import { checkRange } from '../sdk/limits.js';
 import { onAbort } from '../sdk/waiting.js';
 import { encodeValue } from '../sdk/workflows/values.js';
@@ -92,8 +92,8 @@ interface Handled<Result> extends Pick<StoredAck, 'follow_ups'> {
   readonly is_repeated?: true;
 }
 
-/** For a message whose handler may be a workflow: the function that has used each of its rows in this delivery. */
-const ROW_USERS = new WeakMap<object, Map<string | undefined, unknown>>();
+/** The transactions that have ended in each delivery. */
+const ROW_USERS = new WeakMap<Lease, { pool: Pool; step: string | undefined; handler: unknown }[]>();
 
 const INBOX_NAMES: NamesOf<InboxOptions> = { keepMs: true };
 const INBOX_CHECK = new NameCheck('inbox option', INBOX_NAMES);
@@ -109,16 +109,13 @@ function once<Body, Result>(
   INBOX_CHECK.check(options);
   checkRange('keepMs', keepMs, 1, KEEP_MS_MAX);
   let cleanup_at_ms = 0;
-  let is_whole_handler = false;
   const handle = async (message: Message<Body>): Promise<Result> => {
     if (!(message instanceof Message)) {
       throw argumentError('inbox.once needs a message from a client of the same package, phxqueue or phxqueue-client');
     }
     const sender = FollowUps.of(pool, Message.sessionOf(message), message.queue);
     // `message.signal` also fires at a request to abort, after which the handler decides whether to commit.
-    const { loss_signal, execution } = Message.leaseOf(message);
-    // A function that calls this one may use its first step only afterwards.
-    const may_be_workflow = !is_whole_handler || execution !== undefined;
+    const { loss_signal } = Message.leaseOf(message);
     // The first use of the signal asks the server to report a revoked lease at once.
     void message.signal;
     const tx = await takeConnection(pool, true);
@@ -130,14 +127,14 @@ function once<Body, Result>(
         const { rowCount } = await queryInTime(pool, tx, DELETE_OLD).catch(rethrowWithRemedy);
         if (rowCount === CHUNK_ROWS_MAX) cleanup_at_ms = 0;
       }
-      handled = await unlessAborted(transact(pool, tx, message, handler, keepMs, sender, may_be_workflow), loss_signal);
+      handled = await unlessAborted(transact(pool, tx, message, handler, keepMs, sender), loss_signal);
       tx.off('error', ignoreError).release();
     } catch (error) {
       // Closing the connection rolls back. After a plain rollback, a handler that still runs would write without the inbox.
       discard(pool, tx);
       throw error;
     }
-    if (may_be_workflow) checkOnlyUser(message, handler);
+    noteRowUser(Message.leaseOf(message), pool, handler);
     if (handled.follow_ups !== undefined) {
       if (handled.is_repeated) await sender.takeBackLost(rowOf(message));
       await sender.send(handled.follow_ups);
@@ -145,21 +142,21 @@ function once<Body, Result>(
     return handled.result;
   };
   // A worker that has died may have left follow-ups of a message that never returns.
-  work_listeners.set(handle, (session, queue) => {
-    is_whole_handler = true;
-    FollowUps.of(pool, session, queue);
-  });
+  work_listeners.set(handle, (session, queue) => FollowUps.of(pool, session, queue));
   return handle;
 }
 
-/** Two transactions of a workflow that share a row would look like a repetition, and one would be skipped silently. */
-function checkOnlyUser<Body>(message: Message<Body>, handler: unknown): void {
-  const { execution } = Message.leaseOf(message);
-  const users = ROW_USERS.get(message) ?? new Map();
-  if (execution !== undefined && (users.get(execution.calling_step) ?? handler) !== handler) {
-    throw argumentError('inbox.once has skipped a second handler of this message: call each in a step of its own');
+/** A second handler that shares a row looks like a repetition. A program without steps may rely on that. */
+function noteRowUser(lease: Lease, pool: Pool, handler: unknown): void {
+  const [step, users] = [lease.execution?.calling_step, ROW_USERS.get(lease) ?? []];
+  if (step === undefined) lease.has_inbox_row = true;
+  if (users.some((user) => user.pool === pool && user.step === step && user.handler !== handler)) {
+    const problem = 'inbox.once has skipped a second handler of one message: call each in a step of its own';
+    if (lease.execution?.has_steps) throw argumentError(problem);
+    warnOnce('shared inbox row', problem);
   }
-  ROW_USERS.set(message, users.set(execution?.calling_step, handler));
+  users.push({ pool, step, handler });
+  ROW_USERS.set(lease, users);
 }
 
 /** A handler that hangs must not keep its locks, for which the next delivery would wait. */
@@ -208,7 +205,6 @@ async function transact<Body, Result>(
   handler: InboxHandler<Body, Result>,
   keep_ms: number,
   sender: FollowUps,
-  may_be_workflow: boolean,
 ): Promise<Handled<Result>> {
   const lease = Message.leaseOf(message);
   const row = rowOf(message);
@@ -242,7 +238,7 @@ async function transact<Body, Result>(
   const stored = follow_ups === undefined ? { sends } : { follow_ups };
   const kept = is_step
     ? { result: encodeValue('inbox.once in a step', result) }
-    : (may_be_workflow || lease.json.keep_results) && resultFields(result);
+    : lease.json.keep_results && resultFields(result);
   const ack = JSON.stringify({ ...stored, ...kept });
   const finished = await query(FINISH, [...row, ack]).catch(explainCaught);
   if (finished.rowCount === 0) throw new PhxQueueError('rolled_back', 'the handler has rolled its transaction back');

@@ -94,22 +94,34 @@ check(
   /one thing at a time/,
   ({ step }) => Promise.race([step.waitFor('a'), step.sleep('b', 1)]).finally(slow),
 );
-check('a wait continues beside a failed step whose error is caught', 'steps b, suspend nap', null, ({ step }) =>
-  Promise.all([step.sleep('nap', 1), step.run('a', fail).catch(() => step.run('b', slow))]),
+check(
+  'a wait fails beside a failed step, however long the handler takes to clean up',
+  'nack',
+  /cannot wait beside the failed step "ask".*declined/,
+  ({ step }) => Promise.all([step.run('ask', fail).catch(() => undefined), step.waitFor('reply')]),
+);
+check('a wait continues beside a step that catches an error inside', 'steps a, suspend nap', null, ({ step }) =>
+  Promise.all([step.sleep('nap', 1), step.run('a', () => step.run('inner', fail).catch(slow))]),
 );
 check('a join fails with a concurrent spawn, even if that error is caught', 'nack', /each child/, ({ step }, queue) =>
   Promise.all([step.join('all'), step.spawn('a', queue, [1] as never).catch(slow)]),
 );
-check('Promise.race cannot take a wait', 'steps a, nack', /cannot wait in a race/, ({ step }) =>
-  Promise.race([step.run('a', slow), step.waitFor('cancel')]).then(slow),
+check('a wait that has lost a race fails the attempt', 'steps a, nack', /instead of a race/, ({ step }) =>
+  Promise.race([step.run('a', slow), step.waitFor('cancel')]),
 );
-check('a wait in Promise.any does not hold the message', 'ack', null, ({ step }) =>
-  Promise.any([slow(), step.waitFor('cancel')]),
-);
-check('a wrapped wait that has lost a race does not hold the message', 'steps a, ack', null, ({ step }) =>
+check('so does a wrapped wait', 'steps a, nack', /instead of a race/, ({ step }) =>
   Promise.race([step.run('a', slow), step.sleep('limit', 1).then(fail)]),
 );
-check('a wait without await still suspends', 'suspend nap', /await it/, ({ step }) => void step.sleep('nap', 1));
+check('a wait without await fails the attempt', 'nack', /await it/, ({ step }) => void step.sleep('nap', 1));
+check(
+  'no step passes a wait without await, even if its error is caught',
+  'nack',
+  /lacks its await/,
+  async ({ step }) => {
+    void step.waitFor('approved');
+    for (const name of ['pay', 'ship']) await step.run(name, slow).catch(slow);
+  },
+);
 check('a wait without await does not hide the error of its handler', 'nack', /declined/, ({ step }) => {
   void step.sleep('nap', 1);
   return fail();
@@ -182,13 +194,18 @@ test('a spawn into a full queue postpones the parent, before its later spawns an
   t.true(bodies('release')[0].delay_ms >= 1_000);
 });
 
-test('a handler that ends after its suspension is reported', async (t) => {
-  const winner = gate();
-  const { errors } = await handle(t, ({ step }) => Promise.race([winner.opened, step.waitFor('cancel').then(fail)]));
-  t.is(errors.length, 0);
-  winner.open();
-  await slow();
-  t.regex(errors.join(), /waits at step "cancel".*do not race/);
+test('a handler that ends or calls a step after its suspension is reported once', async (t) => {
+  for (const next of [() => undefined, ({ step }) => step.run('a', slow)] satisfies Handler[]) {
+    const winner = gate();
+    const { errors } = await handle(t, (message) =>
+      Promise.race([winner.opened, message.step.waitFor('cancel')]).then(() => next(message)),
+    );
+    t.is(errors.length, 0);
+    winner.open();
+    await slow();
+    t.is(errors.length, 1);
+    t.regex(errors.join(), /waits at step "cancel".*do not race/);
+  }
 });
 
 test('many concurrent steps share a few connections, and stop asking once the lease is lost', async (t) => {

@@ -1,6 +1,7 @@
 /** One run of a workflow's handler: it skips the recorded steps, and ends the lease only while no step is running. */
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { Backoff, type BackoffLimits } from '../../common/backoff.js';
+import { errorMessage } from '../../errors.js';
 import { now } from '../clock.js';
 import { argumentError, asPhxQueueError, PhxQueueError } from '../errors.js';
 import type { Session } from '../session.js';
@@ -14,8 +15,6 @@ const FULL_BACKOFF: BackoffLimits = { first_ms: 5, longest_ms: 200 };
 const FULL_MS_MAX = 2_000;
 /** The message is then postponed for one to three times this long. */
 const FULL_DELAY_MS = 1_000;
-/** After a concurrent step has failed, a wait gives the error this long to end the handler. */
-const FAILURE_GRACE_MS = 5_000;
 /** The most requests of one message at a time. Over HTTP, each needs a connection. */
 const REQUESTS_MAX = 64;
 
@@ -42,18 +41,6 @@ type Perform = () => Promise<string | undefined>;
 class StepPromise<Value> extends Promise<Value> {
   static override readonly [Symbol.species] = Promise;
   is_awaited = false;
-  /** Whether `Promise.race` or `Promise.any` has got this promise. It is defined only for a wait that may suspend. */
-  is_raced: boolean | undefined;
-
-  static {
-    // Both read this property at once. Only the stack tells them from `Promise.all`.
-    Object.defineProperty(StepPromise.prototype, 'constructor', {
-      get(this: StepPromise<unknown>) {
-        if (this.is_raced === false) this.is_raced = /\.(race|any) \(<anonymous>\)/.test(`${new Error().stack}`);
-        return StepPromise;
-      },
-    });
-  }
 
   // biome-ignore lint/suspicious/noThenProperty: `await`, `catch` and `Promise.all` all call this method
   override then<A = Value, B = never>(
@@ -77,17 +64,21 @@ export class Execution {
   /** The calls of `run` and `spawn` in progress. */
   readonly #running = new Set<symbol>();
   /** The calls of any kind that have not ended, and those that have failed. */
-  readonly #open = new Map<StepPromise<unknown>, string>();
-  readonly #failed: { readonly call: StepPromise<unknown>; readonly kind: string; readonly error: unknown }[] = [];
+  readonly #open = new Set<StepPromise<unknown>>();
+  readonly #failed: { readonly call: StepPromise<unknown>; readonly name: string; readonly error: unknown }[] = [];
   /** The requests in progress, and the functions that start the further ones. */
   #requests = 0;
   readonly #queued_requests: (() => void)[] = [];
   /** The last of the spawns in progress. They run one after another, so that every attempt gives the same indexes. */
   #last_spawn: Promise<unknown> | undefined;
-  /** The name of the wait in progress. */
+  /** The name of the wait in progress, and the promise of the latest wait. */
   #waiting: string | undefined;
-  #ending: 'returned' | 'threw' | undefined;
-  #endGrace: (() => void) | undefined;
+  #wait_call: StepPromise<unknown> | undefined;
+  #has_ended = false;
+  /** Set once the handler has passed a wait without awaiting it. No further step starts. */
+  #missing_await: PhxQueueError | undefined;
+  /** Reports that the handler has continued after its suspension. */
+  #reportLate: ((cause?: unknown) => void) | undefined;
   /** Set once the message is suspended, or is to be postponed for lack of space. No further step starts. */
   #stop: PhxQueueError | undefined;
 
@@ -103,9 +94,14 @@ export class Execution {
     return step !== undefined && this.#running.has(step) ? step.description : undefined;
   }
 
+  /** Whether the handler has called a step. Merely reading `message.step` does not make it a workflow. */
+  get has_steps(): boolean {
+    return this.#used_names.size > 0;
+  }
+
   /** Starts a step, and returns the promise that the handler gets. */
   start<Value>(name: string, kind: StepJson['kind'], perform: Perform, read: (text?: string) => Value): Promise<Value> {
-    const is_nested = this.calling_step !== undefined;
+    const [is_nested, earlier_wait] = [this.calling_step !== undefined, this.#waiting];
     const call = new StepPromise<Value>((resolve, reject) => {
       const onError = async (error: unknown): Promise<void> => {
         const is_stopped = error instanceof PhxQueueError && error === this.#stop;
@@ -114,7 +110,7 @@ export class Execution {
         // The outer step gets the error of a nested one.
         if (is_nested && (call.is_awaited || is_stopped)) return reject(error);
         if (is_stopped) await this.#giveBack(error);
-        else this.#failed.push({ call, kind, error });
+        else this.#failed.push({ call, name, error });
         // A transaction, a batch and a caller of `receive` cannot be left waiting for ever.
         if (!is_stopped || !this.#lease.is_kept || this.#lease.cannot_wait_in !== undefined) reject(error);
         else this.#lease.onSuspended?.(undefined);
@@ -127,8 +123,8 @@ export class Execution {
           this.#changes.notify();
         });
     });
-    this.#open.set(call, name);
-    if (this.#waiting === name) call.is_raced = false;
+    this.#open.add(call);
+    if (this.#waiting !== earlier_wait) this.#wait_call = call;
     return call;
   }
 
@@ -142,29 +138,31 @@ export class Execution {
     const earlier_failures = this.#failed.length;
     try {
       await endOfTurn();
-      const [call] = [...this.#open].find(([, each]) => each === name) ?? [];
-      if (call?.is_raced) throw argumentError(`step "${name}" cannot wait in a race: limit the wait with timeoutMs`);
-      // The signal or the children may depend on a failed step, so a suspension could hide its error for ever.
-      for (let seen = earlier_failures; ; await this.#letHandlerFail()) {
-        await this.#untilEmpty(this.#running);
-        this.#checkMayStart();
-        const failure = this.#failed.find((each, at) => !each.call.is_awaited || (at >= seen && each.kind !== 'run'));
-        if (failure !== undefined) throw failure.error;
-        if (seen === this.#failed.length) break;
-        seen = this.#failed.length;
-      }
-      // A wait that the handler has abandoned must not hold the message. One that merely lacks its `await` still applies.
-      if (call !== undefined && (this.#ending === 'threw' || (this.#ending === 'returned' && call.is_awaited))) {
-        this.#open.delete(call);
-        // A rejection could reach a promise that the handler no longer awaits.
+      await this.#untilEmpty(this.#running);
+      if (this.#has_ended) {
+        if (this.#wait_call !== undefined) this.#open.delete(this.#wait_call);
+        // The wait must not hold the message, and a rejection could reach a promise that the handler no longer awaits.
         return new Promise(() => undefined);
+      }
+      this.#checkMayStart();
+      // The signal or the children may depend on a failed step, so a suspension could hide its error for ever. A handler
+      // that has caught the error looks like one that is still in a `finally` block.
+      const failure = this.#failed.find(({ call }, at) => !call.is_awaited || at >= earlier_failures);
+      if (failure?.call.is_awaited === false) throw failure.error;
+      if (failure !== undefined) {
+        const problem = `step "${name}" cannot wait beside the failed step "${failure.name}"`;
+        throw argumentError(`${problem} (${errorMessage(failure.error)}): catch errors inside a step`, failure.error);
       }
       this.#lease.is_suspending = true;
       const { suspended, value } = await this.request('suspend', { name, for: what, timeout_ms });
       if (!suspended) return value;
       this.#lease.noteSuspended();
-      const problem = `the handler has ended while its message waits at step "${name}": await it, and do not race it`;
-      const report = (cause?: unknown): void => this.source.onFailure?.(argumentError(problem, cause));
+      this.#reportLate = (cause) => {
+        this.#reportLate = undefined;
+        const problem = `the handler has continued while its message waits at step "${name}"`;
+        this.source.onFailure?.(argumentError(`${problem}: await the wait, and do not race it`, cause));
+      };
+      const report = (cause?: unknown): void => this.#reportLate?.(cause);
       Promise.resolve(this.#lease.handling).then(() => report(), report);
       this.#stop = new PhxQueueError('suspended', `the message waits at step "${name}", and will be delivered again`);
       throw this.#stop;
@@ -212,13 +210,17 @@ export class Execution {
     }
   }
 
-  /** Lets the steps finish that a handler has left behind. If it has returned, a failure that it never saw is thrown. */
+  /** Lets the steps finish that a handler has left behind. It throws if the ack would skip a failure or a wait. */
   async end(ending: 'returned' | 'threw'): Promise<void> {
-    this.#ending = ending;
-    this.#endGrace?.();
+    this.#has_ended = true;
+    const wait = this.#waiting;
     await this.#untilEmpty(this.#open);
+    if (ending === 'threw') return;
     const unseen = this.#failed.find(({ call }) => !call.is_awaited);
-    if (ending === 'returned' && unseen !== undefined) throw unseen.error;
+    if (unseen !== undefined) throw unseen.error;
+    if (wait === undefined || this.#stop !== undefined) return;
+    const remedy = 'await it, and limit it with timeoutMs instead of a race';
+    throw argumentError(`the handler has returned before its wait "${wait}" ended: ${remedy}`);
   }
 
   async #valueOf(name: string, kind: StepJson['kind'], perform: Perform, is_nested: boolean): ReturnType<Perform> {
@@ -226,6 +228,10 @@ export class Execution {
     const is_wait = kind !== 'run' && kind !== 'spawn';
     const place = is_nested && kind !== 'run' ? 'another step' : is_wait ? this.#lease.cannot_wait_in : undefined;
     if (place !== undefined) throw argumentError(`step "${name}" cannot ${is_wait ? 'wait' : 'spawn'} inside ${place}`);
+    if (this.#lease.has_inbox_row) {
+      throw argumentError(`step "${name}" cannot follow inbox.once outside a step: call inbox.once inside step.run`);
+    }
+    this.#reportLate?.();
     if (this.#used_names.has(name)) {
       throw argumentError(`the handler has used the step name "${name}" twice: in a loop, add the index to the name`);
     }
@@ -245,11 +251,24 @@ export class Execution {
     const step = Symbol(name);
     this.#running.add(step);
     try {
-      return await current_step.run(step, kind === 'spawn' ? () => this.#spawn(perform) : perform);
+      const begin = this.#waiting === undefined ? perform : this.#besideWait(this.#waiting, perform);
+      return await current_step.run(step, kind === 'spawn' ? () => this.#spawn(begin) : begin);
     } finally {
       this.#running.delete(step);
       this.#changes.notify();
     }
+  }
+
+  /** A payment must not pass the wait for its approval because that lacks its `await`. */
+  #besideWait(wait: string, perform: Perform): Perform {
+    return async () => {
+      await endOfTurn();
+      if (this.#wait_call?.is_awaited === false && this.#waiting === wait) {
+        this.#missing_await ??= argumentError(`step "${wait}" lacks its await: await it before the next step`);
+      }
+      this.#checkMayStart();
+      return perform();
+    };
   }
 
   #spawn(perform: Perform): ReturnType<Perform> {
@@ -270,14 +289,6 @@ export class Execution {
     await this.#lease.finish('release', { delay_ms }).catch(() => undefined);
   }
 
-  /** A handler that has caught an error looks like one that is still in a `finally` block, so only time can tell. */
-  async #letHandlerFail(): Promise<void> {
-    if (this.#ending !== undefined) return;
-    const over = new AbortController();
-    this.#endGrace = () => over.abort();
-    await pause(FAILURE_GRACE_MS, over.signal, this.#lease.loss_signal);
-  }
-
   /** The end of one step often starts the next one in the same turn of the event loop. */
   async #untilEmpty(steps: { readonly size: number }): Promise<void> {
     while (steps.size > 0) {
@@ -287,7 +298,7 @@ export class Execution {
   }
 
   #checkMayStart(): void {
-    const reason = this.#stop ?? this.#lease.abort_reason;
+    const reason = this.#stop ?? this.#lease.abort_reason ?? this.#missing_await;
     if (reason !== undefined) throw reason;
     this.#checkNotSettled();
   }
