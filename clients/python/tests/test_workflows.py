@@ -184,7 +184,8 @@ def test_a_swallowed_suspension_runs_no_further_step_and_acknowledges_nothing(ha
 
 def test_an_error_after_a_suspension_is_reported_and_leaves_the_message_waiting(handle):
     async def handler(message):
-        await asyncio.gather(message.step.sleep("nap", DAY_MS), return_exceptions=True)
+        with contextlib.suppress(phxqueue.Suspended):
+            await message.step.sleep("nap", DAY_MS)
         await message.ack()
 
     found, [error] = handle(handler)
@@ -211,9 +212,7 @@ def test_a_suspension_lets_a_concurrent_series_of_steps_finish(handle, together)
 
 
 @both_ways
-def test_a_failed_step_wins_over_a_concurrent_wait(handle, together, monkeypatch):
-    monkeypatch.setattr(_workflow, "_FAILURE_GRACE_S", TIMEOUT_S)
-
+def test_a_failed_step_wins_over_a_concurrent_wait(handle, together):
     async def handler(message):
         try:
             await together(message.step.wait_for("approved"), message.step.run("ask", lambda: 1 / 0))
@@ -302,15 +301,66 @@ def test_no_step_passes_a_wait_without_await_even_if_the_handler_catches_the_err
     assert (names(found), 'step "approved" lacks its await' in found["reason"]) == ([], True)
 
 
-def test_a_wait_continues_beside_a_failed_step_whose_error_is_caught(handle, monkeypatch):
-    monkeypatch.setattr(_workflow, "_FAILURE_GRACE_S", 0.01)
-
+def test_a_wait_fails_beside_a_failed_step_however_long_the_handler_takes_to_clean_up(handle):
     async def handler(message):
         caught = asyncio.gather(message.step.run("mail", object), return_exceptions=True)
         await asyncio.gather(message.step.wait_for("approved"), caught)
 
+    assert 'cannot wait beside the failed step "mail"' in handle(handler)[0].get("reason", "")
+
+
+def test_a_wait_continues_after_caught_failures_and_beside_a_step_that_catches_one(handle):
+    async def handler(message):
+        async def catch(name):
+            await asyncio.gather(message.step.run(name, object), return_exceptions=True)
+
+        await catch("earlier")
+        await asyncio.gather(message.step.wait_for("approved"), message.step.run("outer", lambda: catch("inner")))
+
     found, errors = handle(handler)
     assert (found["waiting_for"], errors) == ("signal", [])
+
+
+@pytest.mark.parametrize("waits", [False, True])
+def test_the_failure_of_a_task_without_await_fails_the_attempt(handle, waits):
+    async def handler(message):
+        task = asyncio.create_task(message.step.run("charge", lambda: 1 / 0))
+        while not task.done():
+            await asyncio.sleep(0)
+        if waits:
+            await message.step.wait_for("approved")
+
+    assert "ZeroDivisionError" in handle(handler)[0].get("reason", "")
+
+
+def test_a_handler_that_races_a_wait_stops_at_its_suspension_and_is_reported(handle):
+    seen = []
+
+    async def handler(message):
+        tasks = [asyncio.create_task(each) for each in (message.step.wait_for("approved"), asyncio.sleep(TIMEOUT_S))]
+        await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
+        seen.append("continued")
+
+    found, [error] = handle(handler)
+    assert (found["waiting_for"], seen, "instead of a race" in str(error)) == ("signal", [], True)
+
+
+@both_ways
+def test_a_suspension_ends_the_other_tasks_and_lets_its_own_clean_up(handle, together):
+    seen = []
+
+    async def handler(message):
+        async def wait():
+            try:
+                await message.step.wait_for("approved")
+            finally:
+                await asyncio.sleep(0)
+                seen.append("cleaned")
+
+        await together(asyncio.sleep(TIMEOUT_S), wait())
+
+    found, errors = handle(handler)
+    assert (found["waiting_for"], seen, errors) == ("signal", ["cleaned"], [])
 
 
 def test_a_spawn_passes_a_proxy_that_takes_each_of_its_children(message, parcels):

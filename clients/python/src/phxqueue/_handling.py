@@ -17,7 +17,7 @@ from ._errors import FULL_CODES, NonRetryableError, PhxQueueError, closed_error,
 from ._io import backoff, spawn, wake
 from ._lease import Lease, keep_all
 from ._message import BaseMessage, result_fields, to_reason
-from ._runners import Abandoned, Runner
+from ._runners import Abandoned, LoopRunner, Runner
 from ._session import Session
 
 # How many more calls of `on_error` than handlers may run at once. A batch must not get a thread for each message.
@@ -180,15 +180,18 @@ class Handling:
             if not started:
                 raise Abandoned
             messages = [held.message for held in started]
+            if job.batching is None and isinstance(self._runner, LoopRunner):
+                started[0].lease.task = asyncio.current_task()
             if tracing.tracer is not None:
                 end_span = tracing.tracer.process(messages, self._session.transport.url, job.batching is not None)
             return job.handler(messages if job.batching else messages[0])
 
         def done(result: object, error: BaseException | None) -> None:
+            call[0].lease.task = None
             workflows = [held.message._workflow for held in started if held.message._workflow is not None]
             try:
                 for workflow in workflows:
-                    error = workflow.check_return() if error is None else error
+                    error = workflow.check_return() if error is None else workflow.explain(error)
                 has_suspended = is_suspension(error) and any(held.lease.is_suspended for held in started)
                 self._conclude(started or call, result, Abandoned() if has_suspended else error)
                 if end_span is not None:

@@ -41,6 +41,8 @@ class Lease:
         # Whether a step is asking the server to suspend the message, and whether a step has ended the lease.
         self.is_suspending = False
         self.is_suspended = False
+        # The task of a worker's async handler, unless that handles a batch.
+        self.task: asyncio.Task[object] | None = None
         self._settler = settler
         self._path = path
         self._lock = threading.Lock()

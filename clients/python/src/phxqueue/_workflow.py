@@ -31,8 +31,6 @@ _REQUESTS_MAX = 16
 _ROOM_S = 2
 # Before a suspension, the other tasks of a handler get this many turns of the event loop to begin their next steps.
 _TURNS = 10
-# How long a suspension waits after a concurrent step has failed, so that the failure can end the attempt first.
-_FAILURE_GRACE_S = 5
 # The server's name for what each kind of step waits for.
 _WAITS = {"sleep": "time", "signal": "signal", "join": "children"}
 
@@ -49,6 +47,11 @@ class StepCall:
         # The last thing that the call has waited for. A request continues after its caller has been cancelled.
         self.pending: Future[Any] | None = None
         self.ended: Future[None] = Future()
+        # Whether the function of another step has made the call, and so gets its error.
+        self.is_nested = False
+        # Set once the call has failed. `task` is the one that has awaited it.
+        self.error: BaseException | None = None
+        self.task: asyncio.Task[Any] | None = None
 
 
 Perform = Callable[[StepCall], Awaitable[str | None]]
@@ -75,6 +78,8 @@ class Workflow:
         self._running: set[StepCall] = set()
         self._wait: StepCall | None = None
         self._last_spawn: StepCall | None = None
+        # What it means that the handler is cancelled, if a suspension has cancelled it.
+        self._cancellation: BaseException | None = None
 
     def step(
         self, name: str, kind: str, perform: Perform, read: Callable[[str | None], Any]
@@ -118,7 +123,7 @@ class Workflow:
         if self._lease.choice is not None:
             raise PhxQueueError("lease_lost", "a step cannot run after its message has been acknowledged or given back")
 
-    def check_return(self) -> PhxQueueError | None:
+    def check_return(self) -> BaseException | None:
         """Returns the error of a handler that has returned too early, because its ack would skip a step."""
         if self._lease.is_suspended:
             problem = "the handler has returned while its message waits: let phxqueue.Suspended propagate"
@@ -127,7 +132,11 @@ class Workflow:
         for call, coroutine in self._coroutines.copy().items():
             if inspect.getcoroutinestate(coroutine) != inspect.CORO_CLOSED:
                 return argument_error(f'the handler has returned before its step "{call.name}" ended: await each step')
-        return self._find_missing_await()
+        return self._find_missing_await() or self._find_unseen_failure()
+
+    def explain(self, error: BaseException) -> BaseException:
+        """Returns the error that counts for a handler that has raised `error`."""
+        return (self._cancellation or error) if isinstance(error, asyncio.CancelledError) else error
 
     def running(self) -> list[Future[None]]:
         """Returns a future for the end of each step in progress."""
@@ -146,6 +155,29 @@ class Workflow:
                 self._forgotten = call
         return argument_error(f'step "{self._forgotten.name}" lacks its await') if self._forgotten else None
 
+    def _find_unseen_failure(self) -> BaseException | None:
+        """Returns the error of a task whose step has failed, and that nobody has awaited."""
+        for call in self._failures:
+            # asyncio keeps this flag for its warning "exception was never retrieved", and has no public form of it.
+            if call.task is not None and getattr(call.task, "_log_traceback", False):
+                return call.task.exception()
+        return None
+
+    async def _stop_handler(self) -> None:
+        """Cancels a handler whose message another task has suspended, because it would continue without a lease."""
+        handler, self._lease.task = self._lease.task, None
+        if handler is None or handler is asyncio.current_task():
+            return
+        problem = "the handler does not await the wait that has suspended its message"
+        self._cancellation = argument_error(f"{problem}: limit a wait with timeout_ms instead of a race")
+        handler.cancel()
+        try:
+            for _ in range(_TURNS):
+                await asyncio.sleep(0)
+        except asyncio.CancelledError:
+            # `await`, `gather` and `TaskGroup` pass a cancellation on. `asyncio.wait` does not.
+            self._cancellation = Suspended()
+
     async def _step(self, call: StepCall, perform: Perform, read: Callable[[str | None], Any]) -> Any:
         try:
             return read(await self._replay_or_perform(call, perform))
@@ -156,12 +188,14 @@ class Workflow:
                     await self._await(ended)
                 with contextlib.suppress(PhxQueueError):
                     await self._await(self._session.call(self._lease.settle))
+                if self.is_async:
+                    await self._stop_handler()
             raise
         finally:
             self._coroutines.pop(call, None)
 
     async def _replay_or_perform(self, call: StepCall, perform: Perform) -> str | None:
-        outer = _enclosing.get()
+        outer, call.is_nested = _enclosing.get(), bool(self.enclosing())
         try:
             self._claim(call)
             if entry := self._journal.get(call.name):
@@ -172,7 +206,8 @@ class Workflow:
             # A new entry resets the count of attempts.
             self.message.last_attempt &= self.message.attempt == 1
             return value
-        except (Exception, asyncio.CancelledError):
+        except (Exception, asyncio.CancelledError) as error:
+            call.error, call.task = error, asyncio.current_task() if self.is_async else None
             self._failures.append(call)
             raise
         finally:
@@ -219,29 +254,33 @@ class Workflow:
                 names = f'"{self._wait.name}" and "{call.name}"'
                 raise argument_error(f"a handler waits for one thing at a time, but the steps {names} wait together")
             self._wait = call
-        seen = call.earlier_failures
         while True:
             for _ in range(_TURNS if self.is_async else 0):
                 await asyncio.sleep(0)
             with self._lock:
                 self.check_lease()
-                failures = self._failures[seen:]
-                if not self._running and not failures:
+                if not self._running:
+                    self._check_failures(call)
                     self._running.add(call)
                     return
-            seen += len(failures)
-            if call.kind == "join":
-                self._check_spawns(call)
-            if failures:
-                await self._await(self._session.call(lambda: asyncio.sleep(_FAILURE_GRACE_S), is_poll=True))
             for ended in self.running():
                 await self._await(ended)
 
+    def _check_failures(self, wait: StepCall) -> None:
+        """The signal or the children may depend on a failed step, so a suspension could hide its error for ever."""
+        # A handler that has caught the error looks like one that is still in a `finally` block.
+        for failed in self._failures[wait.earlier_failures :]:
+            if not failed.is_nested:
+                problem = f'step "{wait.name}" cannot wait beside the failed step "{failed.name}" ({failed.error!r})'
+                raise argument_error(f"{problem}: catch errors inside a step") from failed.error
+        if unseen := self._find_unseen_failure():
+            raise unseen
+
     def _check_spawns(self, call: StepCall) -> None:
-        """After a concurrent spawn has failed, a join would miss its children, and a spawn would take their indexes."""
+        """After a concurrent spawn has failed, a later one would take the indexes of its children."""
         for failed in self._failures[call.earlier_failures :]:
             if failed.kind == "spawn":
-                raise argument_error(f'step "{call.name}" cannot {call.kind}, because step "{failed.name}" has failed')
+                raise argument_error(f'step "{call.name}" cannot spawn, because step "{failed.name}" has failed')
 
     def _end(self, call: StepCall) -> None:
         with self._lock:
