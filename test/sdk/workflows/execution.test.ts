@@ -195,7 +195,8 @@ test('a spawn into a full queue postpones the parent, before its later spawns an
 });
 
 test('a handler that ends or calls a step after its suspension is reported once', async (t) => {
-  for (const next of [() => undefined, ({ step }) => step.run('a', slow)] satisfies Handler[]) {
+  const twoSteps = ({ step }: Message) => Promise.all([step.run('a', slow), step.run('b', slow)]);
+  for (const next of [() => undefined, twoSteps]) {
     const winner = gate();
     const { errors } = await handle(t, (message) =>
       Promise.race([winner.opened, message.step.waitFor('cancel')]).then(() => next(message)),
@@ -206,6 +207,14 @@ test('a handler that ends or calls a step after its suspension is reported once'
     t.is(errors.length, 1);
     t.regex(errors.join(), /waits at step "cancel".*do not race/);
   }
+});
+
+test('a handler that returns during its request to suspend is reported once', async (t) => {
+  const arrived = gate();
+  const { calls, errors } = await handle(t, ({ step }) => Promise.race([arrived.opened, step.waitFor('cancel')]), {
+    answer: () => void arrived.open(),
+  });
+  t.deepEqual([calls, errors.length], [['suspend cancel'], 1]);
 });
 
 test('many concurrent steps share a few connections, and stop asking once the lease is lost', async (t) => {
