@@ -1,9 +1,12 @@
 /** Runs nodes of each release in one cluster with nodes of this checkout, under traffic from that release's SDK. */
+import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import type { ExecutionContext } from 'ava';
 import { PHXQUEUE } from '../../../harness/serve_cluster.js';
+import { listNewStore, startJoining } from '../../../harness/serve_stores.js';
 import { FEATURE_LEVEL_MAX } from '../../../src/ts/paxos/features/levels.js';
-import { request, startCluster, untilMembers } from '../../serve/fixture.js';
+import { Orders, request, startCluster, untilMembers } from '../../serve/fixture.js';
+import { cli, untilStores, writeFolder } from '../../serve/stores_fixture.js';
 import { fullTest } from '../../support/tiers.js';
 import { assertEventually, until } from '../../support/waiting.js';
 import { loadRelease, type Released, SERVE_RELEASES } from './released_programs.js';
@@ -12,6 +15,8 @@ const KEYS = ['a', 'b', 'c', 'd', 'e', 'f', 'g', 'h'];
 const SEND_PAUSE_MS = 20;
 /** The further messages of each key that must be handled after each restart. */
 const STEP_MESSAGES = 5;
+/** On a slow machine, sends outpace the worker. Each restart would then take longer than the one before. */
+const BACKLOG_MESSAGES_MAX = 50;
 
 async function assertRolls(t: ExecutionContext, released: Released, released_level: number): Promise<void> {
   const cluster = await startCluster(t, { nodes: 0 });
@@ -40,8 +45,10 @@ async function assertRolls(t: ExecutionContext, released: Released, released_lev
   const sending = Promise.all(
     accounts.map(async (account) => {
       while (is_sending) {
-        await queue.send(account.sent + 1, { key: account.key });
-        account.sent += 1;
+        if (account.sent - account.handled < BACKLOG_MESSAGES_MAX) {
+          await queue.send(account.sent + 1, { key: account.key });
+          account.sent += 1;
+        }
         await delay(SEND_PAUSE_MS);
       }
     }),
@@ -86,5 +93,41 @@ async function assertRolls(t: ExecutionContext, released: Released, released_lev
 for (const { version, level } of SERVE_RELEASES) {
   fullTest(`a rolling upgrade from ${version}, a rollback and a second upgrade lose and reorder nothing`, async (t) => {
     await assertRolls(t, await loadRelease(t, version), level);
+  });
+}
+
+for (const is_upgraded of [false, true]) {
+  const other = is_upgraded ? 'this release at level 3' : 'release 0.3.0';
+  fullTest(`the restores of 0.3.0 need no confirmation, beside a store of ${other}`, async (t) => {
+    const { program } = await loadRelease(t, '0.3.0');
+    const cluster = await startCluster(t, { nodes: 0 });
+    let first = Object.assign(await cluster.newNode(), { program });
+    await first.start(['--self', first.address, '--peers', first.address]).ready();
+    const { sent } = await Orders.create(cluster);
+    const [of_one, of_two] = [join(cluster.folder, 'one'), join(cluster.folder, 'two')];
+    await cli(first, 'backup', 'create', of_one).succeeded();
+    await listNewStore(cluster);
+    const second = Object.assign(cluster.node(1), { program });
+    await startJoining(second, first).ready();
+    await untilStores([first], [1, 2]);
+    await cli(first, 'backup', 'create', of_two).succeeded();
+    if (is_upgraded) {
+      await second.stop();
+      await Object.assign(second, { program: PHXQUEUE }).start().ready();
+    }
+    for (const command of [
+      ['recover', first.data],
+      ['backup', 'restore', of_two, '--store', '1', '--rejoin'],
+      ['backup', 'restore', of_one, '--rejoin'],
+      ['backup', 'restore', of_one],
+    ]) {
+      await first.kill();
+      first = await cluster.newNode();
+      await writeFolder(first, ...command);
+      await (command.at(-1) === of_one ? first.start([]) : startJoining(first, second)).ready();
+      // A script sends one request as soon as the node is ready.
+      const reply = await fetch(`${first.url}/v1/queues/orders`);
+      t.like(await reply.json(), { groups: [{ ready: Object.keys(sent).length }] }, command.join(' '));
+    }
   });
 }
