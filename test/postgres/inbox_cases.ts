@@ -20,6 +20,10 @@ async function receiveOne(queue: Queue<number>, group?: string): Promise<Message
 
 /** Declares the tests. `url` is that of the PhxQueue server. */
 export function inboxCases(url: string): void {
+  // A process gets each warning once, from whichever test comes first.
+  const warnings: string[] = [];
+  process.on('warning', ({ message }) => warnings.push(message));
+
   async function setUp(t: ExecutionContext, groups = ['default']) {
     const [pool, client] = [await installedPool(t), await open(t, url)];
     await pool.query('create table bookings (number integer, group_name text)');
@@ -120,10 +124,6 @@ export function inboxCases(url: string): void {
     await queue.send(1);
     const message = await receiveOne(queue);
     const secret = { toJSON: () => t.fail('the result was encoded') };
-    const warnings: string[] = [];
-    const onWarning = ({ message }: Error): number => warnings.push(message);
-    process.on('warning', onWarning);
-    t.teardown(() => void process.off('warning', onWarning));
     // A logger may read every getter.
     void message.step;
     t.is(await inbox.once(pool, () => secret)(message), secret);
