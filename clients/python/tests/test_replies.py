@@ -49,6 +49,19 @@ def test_a_send_repeats_its_numbers_after_a_transient_failure_of_one_message(que
     ]
 
 
+def test_a_request_that_is_repeated_for_one_message_states_the_age_of_the_first(queue, monkeypatch):
+    stamps = []
+
+    async def handle(_, request):
+        stamps.append(request.headers["phxqueue-change"])
+        return results({"error": {**UNAVAILABLE, "outcome_unknown": True}} if len(stamps) == 1 else {"id": "id"})
+
+    with monkeypatch.context() as patch:
+        patch.setattr(httpx.AsyncHTTPTransport, "handle_async_request", handle)
+        queue.send(1)
+    assert [stamp.endswith("age=0") for stamp in stamps] == [True, False]
+
+
 def test_a_send_to_a_store_that_is_down_fails_at_once(queue, intercept):
     bodies = intercept("/messages", lambda *_: results({"error": {**UNAVAILABLE, "down_store": 2}}))
     with pytest.raises(PhxQueueError, match="unavailable"):

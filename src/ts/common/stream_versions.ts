@@ -29,6 +29,7 @@ export interface Part {
   readonly leader?: string | undefined;
   readonly limit?: number | undefined;
   readonly continues?: boolean | undefined;
+  readonly age_ms?: number | undefined;
 }
 
 /** One version of the stream. */
@@ -45,7 +46,7 @@ export interface StreamVersion {
 const PART = new Table({
   id: [1, 'uint'], kind: [2, 'uint'], queue: [3, 'text'], payload: [4, 'bytes'], status: [5, 'uint'],
   retry_after_ms: [6, 'uint'], confirm_id: [7, 'uint'], waited_ms: [8, 'uint'], leader: [9, 'text'],
-  limit: [10, 'uint'], continues: [11, 'bool'],
+  limit: [10, 'uint'], continues: [11, 'bool'], age_ms: [12, 'uint'],
 });
 
 /** The content of a WebSocket message of version 2. */

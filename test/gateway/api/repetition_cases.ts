@@ -27,8 +27,8 @@ export interface Case {
   readonly answer?: (body: Reply['body']) => unknown;
   /** The codes that may refuse a repetition while the queue is still the same. */
   readonly refusals?: readonly string[];
-  /** Why the request acts on a queue that was created again, as a first attempt would. */
-  readonly reaches_new_queue?: string;
+  /** Whether a new queue can refuse the request only by its time, because the deleted queue had the record of it. */
+  readonly is_timed?: boolean;
 }
 
 /** A request for the whole cluster, and the requests before and after it. `:a` and `:b` are nodes that never start. */
@@ -69,7 +69,6 @@ export const CLUSTER_CASES: Readonly<Record<string, ClusterCase>> = {
 
 const SCHEDULE = { every_ms: 24 * HOUR_MS, message: { body: 'run' } };
 const GRANTS = [{ right: 'send', queues: '*' }];
-const SENDS_TO_NEW_QUEUE = 'The identity of a send has no time, and the deleted queue had the record of it.';
 const count = (body: Reply['body']): unknown => body.count;
 const ids = ({ results }: Reply['body']): unknown => results.map(({ id }: { id: string }) => id);
 const nothing = (): unknown => null;
@@ -152,16 +151,16 @@ export const CASES: Readonly<Record<string, Case>> = {
   sendMessages: after(
     send,
     ['POST /messages', { messages: [{ body: 'a' }], producer: { id: 'sender', first_sequence: 1 } }],
-    { answer: ids, reaches_new_queue: SENDS_TO_NEW_QUEUE },
+    { answer: ids, is_timed: true },
   ),
   'sendMessages from a source': after(
     send,
     ['POST /messages', { messages: [{ body: 'a' }], source: { id: 'table', first_sequence: 1 } }],
-    { answer: ({ results }) => results[0].error, reaches_new_queue: SENDS_TO_NEW_QUEUE },
+    { answer: ({ results }) => results[0].error, is_timed: true },
   ),
   sendRaw: after(send, ['POST /send?dedup_id=a', {}], {
     answer: ({ id }) => id,
-    reaches_new_queue: SENDS_TO_NEW_QUEUE,
+    is_timed: true,
   }),
   deleteSource: reverses(
     ['POST /messages', { messages: [{ body: 'a' }], source: { id: 'table', first_sequence: 1 } }],
@@ -169,7 +168,7 @@ export const CASES: Readonly<Record<string, Case>> = {
   ),
 
   receive: after(send, ['POST /receive', { request_id: 'first', wait_ms: 30_000 }], {
-    reaches_new_queue: 'A request id has no time, and the deleted queue had the record of it.',
+    is_timed: true,
   }),
   ack: settles('ack', (receipt) => ({ receipts: [receipt] })),
   'ack with a result and a send': settles('ack', (receipt, { name }) => ({

@@ -6,6 +6,7 @@ import type { AddressInfo } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
 import test, { type ExecutionContext } from 'ava';
 import { addStore, startFirstNode } from '../../../harness/serve_stores.js';
+import { LATE_ATTEMPT } from '../../../src/ts/protocol/queues/change_stamp.js';
 import { LENIENT_PROPOSE_LIMITS } from '../../cluster/fixture.js';
 import { startCluster } from '../../serve/fixture.js';
 import { until } from '../../support/waiting.js';
@@ -18,6 +19,8 @@ const NEW_QUEUE_REFUSALS = ['queue_in_use', 'group_not_found', 'message_not_foun
 /** The fields that change by themselves, or that a failover loses. */
 const VOLATILE = ['oldest_ready_age_ms', 'oldest_waiting_send_age_ms', 'workers', 'worker', 'waiting_for'];
 const CONCURRENT_CASES = 6;
+/** Times can tell only that a queue is newer than a request by more than this. */
+const CLOCK_TOLERANCES_MS = 2_100;
 const LISTS = [
   ...['ready', 'in_flight', 'delayed'].map((state) => `/messages?state=${state}`),
   ...['/dead-letters', '/schedules', '/sources', '/groups/paused/push'],
@@ -73,14 +76,14 @@ class Trial implements Subject {
   /** Sends a copy of the first attempt, as a network may, and then a retry, as a client does. */
   async repeat(when: string, is_new_queue = false): Promise<void> {
     const refusals = [...(this.#case.refusals ?? []), ...(is_new_queue ? NEW_QUEUE_REFUSALS : [])];
-    if (is_new_queue && this.#case.reaches_new_queue !== undefined) {
-      this.#first_answer = this.#answerOf(await this.#send(false));
-    }
     const before = await this.#readState();
     for (const is_retry of [false, true]) {
       const what = `${this.#title}: a ${is_retry ? 'retry' : 'copy'} ${when}`;
       const reply = await this.#send(is_retry);
-      if (!refusals.includes(refusalOf(reply) ?? ''))
+      if (is_new_queue && this.#case.is_timed) {
+        const refusal = is_retry ? { code: 'queue_not_found', outcome_unknown: true } : { detail: LATE_ATTEMPT };
+        this.#t.like(reply.body, refusal, what);
+      } else if (!refusals.includes(refusalOf(reply) ?? ''))
         this.#t.deepEqual(this.#answerOf(reply), this.#first_answer, what);
       this.#t.deepEqual(await this.#readState(), before, what);
     }
@@ -139,7 +142,7 @@ function stampOf(id: string, first_ms: number, is_retry: boolean): Record<string
 async function whenAvailable(request: () => Promise<Reply>): Promise<Reply> {
   for (let left = 100; ; left -= 1) {
     const reply = await request();
-    if (reply.status !== 503 || left === 0) return reply;
+    if (reply.status !== 503 || reply.body.detail === LATE_ATTEMPT || left === 0) return reply;
     await sleep(200);
   }
 }
@@ -181,6 +184,7 @@ test('every changing request, when it is repeated, changes nothing and gets its 
     await trial.repeat('after later changes');
   });
 
+  const sent_ms = Date.now();
   // Each replica goes down in turn, so every Paxos group loses its master.
   for (const replica of store.addresses.keys()) {
     await store.store(replica).halt();
@@ -189,6 +193,7 @@ test('every changing request, when it is repeated, changes nothing and gets its 
   }
   await inEach((trial) => trial.repeat('after a failover'));
 
+  await sleep(Math.max(0, sent_ms + CLOCK_TOLERANCES_MS - Date.now()));
   await inEach(async (trial) => {
     await trial.ok('DELETE ');
     await trial.createQueue();

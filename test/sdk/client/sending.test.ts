@@ -2,6 +2,8 @@
 import test from 'ava';
 import { z } from 'zod';
 import { bytesCodec, connect, PhxQueueError, SendBatchError, textCodec } from '../../../src/ts/index.js';
+import { QueueSender } from '../../../src/ts/sdk/sending/sender.js';
+import { Transport } from '../../../src/ts/sdk/transport/transport.js';
 import { until } from '../../support/waiting.js';
 import { fakeServer, problem, proxy, refusingUrl } from './fake_server.js';
 import { all, gate, newName, open, range, readyBodies, SETTINGS, sharedServer } from './fixture.js';
@@ -288,4 +290,19 @@ test('a receive refuses messages that it could not settle', async (t) => {
   const server = await fakeServer(t, ({ method }) => ({ body: method === 'GET' ? { queues: [] } : replies.pop() }));
   const queue = (await open(t, server.url)).queue('any');
   for (const _ of range(replies.length)) await t.throwsAsync(queue.receive(), { code: 'bad_reply' });
+});
+
+test('a request that is repeated for one of its messages states the age of the first', async (t) => {
+  const failure = { error: { code: 'unavailable', retryable: true, outcome_unknown: true } };
+  const { url, seen } = await fakeServer(t, () => ({
+    body: { results: [seen.length === 1 ? failure : { id: 'id' }] },
+  }));
+  const transport = new Transport(url);
+  t.teardown(() => transport.close());
+  const json = { body: 'a', key: undefined, dedup_id: undefined, tenant: undefined };
+  await Promise.all(await new QueueSender(transport, '/').add([{ json, bytes: 1 }]));
+  t.deepEqual(
+    seen.map(({ headers }) => String(headers['phxqueue-change']).endsWith('age=0')),
+    [true, false],
+  );
 });

@@ -93,6 +93,24 @@ test.serial('an idle worker sends only heartbeats', async (t) => {
   t.deepEqual([proxy.opcodes.filter((opcode) => opcode < PING), proxy.requests], [[], []]);
 });
 
+test.serial('a send and a receive that are repeated on a stream spare a newer queue of the same name', async (t) => {
+  const proxy = await tcpProxy(t, api.url);
+  const queue = await (await open(t, proxy.url, { failoverMs: 60_000, ...STREAM })).createQueue(newName(), SETTINGS);
+  const direct = await open(t, api.url);
+  await queue.receive({ waitMs: 0 });
+  proxy.blackhole();
+  const failures = Promise.all([t.throwsAsync(queue.send('old')), t.throwsAsync(queue.receive({ waitMs: 0 }))]);
+  // The clocks of two nodes may differ by nearly this much.
+  await delay(2_500);
+  await direct.queue(queue.name).delete();
+  const created = await direct.createQueue(queue.name, SETTINGS);
+  await created.send('new');
+  proxy.cut();
+  t.like(await failures, Array(2).fill({ code: 'queue_not_found', outcomeUnknown: true }));
+  t.deepEqual(await readyBodies(created), ['new']);
+  await queue.send('again');
+});
+
 for (const fault of ['cut', 'blackhole'] as const) {
   test.serial(`a stream that suffers a ${fault} costs no attempt and repeats no running job`, async (t) => {
     const proxy = await tcpProxy(t, api.url);

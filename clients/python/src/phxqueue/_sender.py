@@ -129,7 +129,7 @@ class Sender:
     async def run(self) -> None:
         """Sends the backlog until it is empty."""
         while sends := self._take():
-            await self._store(sends, self._settled_below)
+            await self._store(sends, self._settled_below, now())
             self._settled_below += len(sends)
             for send in sends:
                 self._finish(send)
@@ -157,11 +157,11 @@ class Sender:
             self._gave_up_at = now()
         send.call.finish_one()
 
-    async def _store(self, sends: list[_Send], first: int) -> None:
+    async def _store(self, sends: list[_Send], first: int, began: float) -> None:
         """Repeats a request until each of its messages is stored or has failed for good."""
         until = sends[-1].call.until
         for pause_s in backoff():
-            should_retry = await self._attempt(sends, first, until)
+            should_retry = await self._attempt(sends, first, began, until)
             errors = [send.error for send in sends if send.error is not None]
             if not should_retry:
                 break
@@ -178,18 +178,19 @@ class Sender:
         middle = len(sends) // 2
         head, tail = sends[:middle], sends[middle:]
         if any(send.error for send in head):
-            await self._store(head, first)
+            await self._store(head, first, began)
         # The tail must not pass a message that its caller may send again.
         blocking = [send.error for send in head if send.error and (send.error.retryable or send.error.outcome_unknown)]
         if blocking:
             for send in tail:
                 send.fail(blocking[0], False)
         elif any(send.error for send in tail):
-            await self._store(tail, first + middle)
+            await self._store(tail, first + middle, began)
 
-    async def _attempt(self, sends: list[_Send], first: int, until: float) -> bool:
+    async def _attempt(self, sends: list[_Send], first: int, began: float, until: float) -> bool:
         """Returns whether some messages deserve another attempt. The transport retries a request that fails whole."""
         was_repeated = False
+        repeats = any(send.sent or (send.error and send.error.outcome_unknown) for send in sends)
 
         @functools.cache
         def body(is_unknown: bool) -> bytes:
@@ -197,12 +198,12 @@ class Sender:
             was_repeated = is_unknown
             producer = {"id": self._producer_id, "first_sequence": first, "settled_below": self._settled_below}
             # A deployment from files ignores the numbers, and refuses such a request instead of storing duplicates.
-            if is_unknown or any(send.sent or (send.error and send.error.outcome_unknown) for send in sends):
+            if is_unknown or repeats:
                 producer["repeated"] = True
             return b'{"producer":%b,"messages":[%b]}' % (to_json(producer), b",".join(send.json for send in sends))
 
         try:
-            results = await self._transport.results(self._path, body, len(sends), until)
+            results = await self._transport.results(self._path, body, len(sends), until, began if repeats else None)
         except PhxQueueError as error:
             for send in sends:
                 send.fail(error, error.outcome_unknown)

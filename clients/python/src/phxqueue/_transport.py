@@ -169,11 +169,13 @@ class Transport:
         wait_s: float = 0,
         repeatable: bool = True,
         fail_fast: bool = False,
+        earlier: float | None = None,
     ) -> Json:
         """Returns the reply, or raises a PhxQueueError.
 
         A function as `body` learns whether an earlier attempt may have been applied. `wait_s` is how long the server
         may hold a long poll. With `fail_fast`, the request gives up as soon as every connection has failed.
+        `earlier` is when an earlier request began that this one repeats, and that may have been applied.
         """
         began, change_id, pauses = now(), uuid.uuid4(), backoff()
         until = began + wait_s + self.timeout_s if until is None else until
@@ -188,7 +190,7 @@ class Transport:
             if method != "GET":
                 # With this header, a server applies a change at most once, and only while the client awaits it.
                 sent = f"sent={round(now() * 1000 + server.clock_offset_ms)}, timeout={math.ceil(limit_s * 1000)}"
-                age_ms = math.ceil((now() - began) * 1000) if is_unknown else 0
+                age_ms = math.ceil((now() - (earlier or began)) * 1000) if is_unknown or earlier else 0
                 headers = {**headers, "phxqueue-change": f"id={change_id}, {sent}, age={age_ms}"}
             attempt = _Attempt(method, path, headers, body(is_unknown) if callable(body) else body)
             outcome = await self._send(server, attempt, limit_s, probes=wait_s > 0 and len(self._servers) > 1)
@@ -222,9 +224,11 @@ class Transport:
             await self.pause(pause_s)
         raise closed_error(is_unknown)
 
-    async def results(self, path: str, body: bytes | Callable[[bool], bytes], count: int, until: float) -> list[Json]:
+    async def results(
+        self, path: str, body: bytes | Callable[[bool], bytes], count: int, until: float, earlier: float | None = None
+    ) -> list[Json]:
         """Posts a batch, and returns the result for each of its messages or receipts."""
-        results = (await self.request("POST", path, body, until=until)).get("results")
+        results = (await self.request("POST", path, body, until=until, earlier=earlier)).get("results")
         if isinstance(results, list) and len(results) == count and all(map(_is_result, results)):
             return results
         raise PhxQueueError("bad_reply", f"the reply lacks the results of {count} messages", outcome_unknown=True)

@@ -1,4 +1,5 @@
 import type { FairBudget } from '../../common/fair_budget.js';
+import type { QueueEntry } from '../../protocol/messages.js';
 import type { Change } from '../../store_client/queues/change.js';
 import type { NewLeases } from '../../store_client/queues/receiver.js';
 import { ApiError, overloaded } from './problem.js';
@@ -147,6 +148,9 @@ export abstract class Exchange {
   decodeBody(_bytes: Buffer): DecodedBody | undefined {
     return undefined;
   }
+
+  /** Throws QueueError if a send or receive began before this queue was created, as far as its client says when. */
+  abstract checkQueue(queue: QueueEntry): void;
 
   /** Starts a change that takes effect at most once. Rejects if its caller no longer waits. */
   beginChange(): Promise<ChangeOptions> {

@@ -1,6 +1,7 @@
 /** The operations that lease messages and watch their leases. They take and return decoded values. */
 import { PhxError } from '../../errors.js';
 import { Decompression } from '../../protocol/compression.js';
+import type { QueueEntry } from '../../protocol/messages.js';
 import { BATCH_BYTES_MAX } from '../../protocol/queues/limits.js';
 import { DEFAULT_GROUP } from '../../protocol/queues/settings.js';
 import type { LeaseNotices } from '../../store_client/queues/lease_watcher.js';
@@ -69,9 +70,10 @@ async function lease(
   exchange.checkReplyShare();
   const { onLeases, signal, has_waited } = exchange;
   const worker = { name: name ?? caller.address ?? 'local', is_shared: name === undefined };
+  const checkQueue = (entry: QueueEntry): void => exchange.checkQueue(entry);
   const receive = (): Promise<ReceivedMessage[]> =>
     client
-      .receive(queue, { onLeases, signal, has_waited, worker, wait_ms, master_wait_ms, ...fields })
+      .receive(queue, { onLeases, checkQueue, signal, has_waited, worker, wait_ms, master_wait_ms, ...fields })
       .catch(noneIfAborted);
   const leased = await (wait_ms > 0 ? exchange.whileWaiting(queue, receive) : receive());
   if (leased.length === 0) {

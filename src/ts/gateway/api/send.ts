@@ -85,7 +85,7 @@ export async function send<Each>(
   if (source?.id === '.' || source?.id === '..') throw invalidField('source.id', 'must not be "." or ".."');
   const readAt = (message: Each, at: number): ApiMessage => read(message, pathInBatch(at));
   const checked = call.exchange.is_large_send ? await mapInTurns(messages, readAt) : messages.map(readAt);
-  const checkQueue = (queue: QueueEntry): void => checkKindOfQueue(queue, checked, pathInBatch, producer);
+  const checkQueue = (queue: QueueEntry): void => checkSuits(call, queue, checked, pathInBatch, producer);
   const options = { producer: producer && toSequence(producer), source, checkQueue };
   try {
     return (await sendMessages(call, name, checked, options)).results;
@@ -97,7 +97,7 @@ export async function send<Each>(
 /** Sends a message that is a whole request. Rejects unless the queue has it. */
 export async function sendOne(call: OperationCall, name: string, message: ApiMessage): Promise<SendResult | undefined> {
   const messages = [message];
-  const checkQueue = (queue: QueueEntry): void => checkKindOfQueue(queue, messages, () => '');
+  const checkQueue = (queue: QueueEntry): void => checkSuits(call, queue, messages, () => '');
   const [result] = (await sendMessages(call, name, messages, { checkQueue })).results;
   if (result?.error !== undefined) throw result.error;
   return result;
@@ -126,14 +126,16 @@ function pathInBatch(at: number): string {
   return `messages[${at}]`;
 }
 
-/** Throws ApiError if a request uses what only a pub, or only a named queue, offers. */
-function checkKindOfQueue(
-  { name, pub_id }: QueueEntry,
+/** Throws if a request is older than the queue, or uses what only a pub, or only a named queue, offers. */
+function checkSuits(
+  { exchange }: OperationCall,
+  queue: QueueEntry,
   messages: readonly ApiMessage[],
   pathOf: (at: number) => string,
   producer?: Producer,
 ): void {
-  const is_pub = pub_id !== 0;
+  exchange.checkQueue(queue);
+  const is_pub = queue.pub_id !== 0;
   for (const unsupported of is_pub ? NAMED_QUEUE_FIELDS : PUB_FIELDS) {
     const at = messages.findIndex((message) => message[unsupported] !== undefined);
     if (at === -1) continue;
@@ -141,7 +143,7 @@ function checkKindOfQueue(
     throw invalidField(memberPath(pathOf(at), unsupported), rule);
   }
   if (!is_pub || producer?.repeated !== true) return;
-  const problem = `an earlier attempt may have stored messages, and the pub "${name}" cannot recognize a repetition`;
+  const problem = `an earlier attempt may have stored messages, and the pub "${queue.name}" cannot recognize a repetition`;
   throw new ApiError('not_repeatable', `${problem}: send them again only if a duplicate does no harm`);
 }
 

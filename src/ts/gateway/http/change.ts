@@ -2,8 +2,15 @@
 import { randomUUID } from 'node:crypto';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import type { FastifyReply, FastifyRequest } from 'fastify';
-import type { ChangeStamp } from '../../protocol/messages.js';
-import { ASSUMED_AGE_MS, beganMs, checkAwaited } from '../../protocol/queues/change_stamp.js';
+import type { ChangeStamp, QueueEntry } from '../../protocol/messages.js';
+import {
+  ASSUMED_AGE_MS,
+  beganMs,
+  checkAwaited,
+  checkSameQueue,
+  isCreatedAfter,
+  LateAttemptError,
+} from '../../protocol/queues/change_stamp.js';
 import { QueueError } from '../../protocol/queues/errors.js';
 import type { Change } from '../../store_client/queues/change.js';
 import type { ChangeOptions } from '../api/exchange.js';
@@ -51,6 +58,18 @@ export async function beginChange(reply: FastifyReply): Promise<ChangeOptions> {
     is_repeated: stamp.age_ms > 0,
   };
   return { change, signal: gone.signal };
+}
+
+/** Implements `Exchange.checkQueue`. Earlier releases ignore the header of a send or receive, so it may be malformed. */
+export function checkStampedQueue(reply: FastifyReply, queue: QueueEntry): void {
+  const [, , sent, , age] = STAMP.exec(String(reply.request.headers['phxqueue-change'])) ?? [];
+  if (sent === undefined) return;
+  const now_ms = Date.now();
+  checkSameQueue(queue, Number(age), now_ms);
+  // This is a late copy, or its sender's clock is behind. A sender that still waits corrects its clock and tries again.
+  if (!isCreatedAfter(queue, Number(sent) - Number(age), now_ms)) return;
+  reply.header('phxqueue-time', now_ms);
+  throw new LateAttemptError(now_ms);
 }
 
 function parseStamp(text: string): ChangeStamp {

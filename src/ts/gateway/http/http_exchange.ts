@@ -3,11 +3,12 @@ import type { IncomingMessage, OutgoingHttpHeaders, ServerResponse } from 'node:
 import type { Socket } from 'node:net';
 import type { FastifyReply } from 'fastify';
 import { concatInTurns } from '../../common/turn_budget.js';
+import type { QueueEntry } from '../../protocol/messages.js';
 import { type ChangeOptions, Exchange } from '../api/exchange.js';
 import { AT_ONCE_BYTES_MAX } from '../api/json_body.js';
 import { ApiError } from '../api/problem.js';
 import type { Traffic } from '../api/traffic.js';
-import { beginChange } from './change.js';
+import { beginChange, checkStampedQueue } from './change.js';
 
 const NO_BYTES = Buffer.alloc(0);
 /** The pipelined requests of each connection. Node.js does not close their responses when the connection breaks. */
@@ -64,6 +65,10 @@ export class HttpExchange extends Exchange {
       });
       request.on('close', onClose);
     });
+  }
+
+  checkQueue(queue: QueueEntry): void {
+    checkStampedQueue(this.reply, queue);
   }
 
   override beginChange(): Promise<ChangeOptions> {

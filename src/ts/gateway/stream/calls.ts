@@ -3,6 +3,8 @@ import { FrameKind, STREAM_ROUTES } from '../../common/stream_frames.js';
 import { PAYLOADS, type Payloads, PROBLEM } from '../../common/stream_payloads.js';
 import type { Part, StreamVersion } from '../../common/stream_versions.js';
 import { errorStack } from '../../errors.js';
+import type { QueueEntry } from '../../protocol/messages.js';
+import { checkSameQueue } from '../../protocol/queues/change_stamp.js';
 import type { NewLeases } from '../../store_client/queues/receiver.js';
 import { runRoute } from '../api/dispatch.js';
 import { type DecodedBody, Exchange } from '../api/exchange.js';
@@ -63,6 +65,11 @@ export class StreamExchange extends Exchange {
     this.checkLength(payload.length, bytes_max);
     this.countBody(payload.length);
     return payload;
+  }
+
+  checkQueue(queue: QueueEntry): void {
+    const { age_ms } = this.part;
+    if (age_ms !== undefined) checkSameQueue(queue, age_ms, Date.now());
   }
 
   override decodeBody(bytes: Buffer): DecodedBody | undefined {

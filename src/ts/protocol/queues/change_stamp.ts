@@ -2,7 +2,7 @@
  * The rules for a `ChangeStamp`, which each attempt of an administrative change carries. Its id lets a store recognise
  * a repetition, and its times let every receiver discard an attempt that no caller waits for any more.
  */
-import type { ChangeStamp } from '../messages.js';
+import type { ChangeStamp, QueueEntry } from '../messages.js';
 import { QueueError } from './errors.js';
 
 /** A sender's clock may be this far ahead of the receiver's before the sender has to correct its stamps. */
@@ -47,6 +47,18 @@ export function beganMs({ sent_ms, age_ms }: ChangeStamp, now_ms: number): numbe
 export function beganBefore({ sent_ms, age_ms }: ChangeStamp, time_ms: number, now_ms: number): boolean {
   if (age_ms === 0 || age_ms >= ASSUMED_AGE_MS || time_ms > now_ms) return false;
   return sent_ms - age_ms + 2 * CLOCK_TOLERANCE_MS < time_ms;
+}
+
+/** Whether a queue was certainly created after `time_ms`. A creation in the future comes from a wrong clock. */
+export function isCreatedAfter({ created_at_ms }: QueueEntry, time_ms: number, now_ms: number): boolean {
+  return created_at_ms <= now_ms && time_ms + 2 * CLOCK_TOLERANCE_MS < created_at_ms;
+}
+
+/** Refuses a repeated send or receive that is older than its queue, with an error that its first attempt could get. */
+export function checkSameQueue(queue: QueueEntry, age_ms: number, now_ms: number): void {
+  if (age_ms === 0 || !isCreatedAfter(queue, now_ms - age_ms, now_ms)) return;
+  const problem = `queue "${queue.name}" was created after the first attempt of this request`;
+  throw new QueueError('queue_not_found', `${problem}: make a new request if it is meant for the new queue`, true);
 }
 
 /**

@@ -41,6 +41,7 @@ export interface SendTarget {
   readonly path: string;
   readonly producer_id: string;
   readonly settled_below: number;
+  readonly began_ms: number;
   readonly until_ms: number;
   /** Called when some messages may have been stored, before the others are tried again. */
   readonly onRetry: () => void;
@@ -78,8 +79,9 @@ async function attempt(target: SendTarget, sends: readonly PendingSend[], first_
   const messages = sends.map(({ json }) => json);
   // A pub ignores the numbers, and refuses a request with this mark instead of storing duplicates.
   const bodyOf = (repeated?: true): object => ({ messages, producer: { id, first_sequence, settled_below, repeated } });
-  const body = bodyOf(sends.some(({ state, error }) => state === 'stored' || error?.outcomeUnknown) || undefined);
-  const options = { body, repeatable: true, timeoutMs: until_ms - now() };
+  const repeats = sends.some(({ state, error }) => state === 'stored' || error?.outcomeUnknown) || undefined;
+  const earlierMs = repeats && target.began_ms;
+  const options = { body: bodyOf(repeats), earlierMs, repeatable: true, timeoutMs: until_ms - now() };
   // The transport may repeat the request, and then only it knows that an attempt may have been stored.
   let was_repeated = false;
   const onRepeat = (): object => {

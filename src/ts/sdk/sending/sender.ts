@@ -170,7 +170,7 @@ export class QueueSender {
       const unconfirmed = sends.filter(({ state }) => state !== 'stored');
       this.#freeKeys(sends, first, new Set(unconfirmed.map(scopedKeyOf)));
     };
-    const target = { transport: this.#transport, path: this.#path, producer_id: this.#producer_id };
+    const target = { transport: this.#transport, path: this.#path, producer_id: this.#producer_id, began_ms: now() };
     await sendRequest({ settled_below, until_ms, onRetry, onTooLarge: this.#shrinkRequests, ...target }, sends, first);
     for (const send of sends) {
       const { bytes, error, reject } = send;

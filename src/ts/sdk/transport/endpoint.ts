@@ -57,6 +57,8 @@ export interface Attempt {
   /** For a long poll: the attempt fails early if the server leaves a probe unanswered for this long. */
   readonly probe_ms?: number | undefined;
   readonly receiving?: Receiving | undefined;
+  /** The time since the first attempt, if an earlier one may have taken effect. */
+  readonly age_ms?: number | undefined;
 }
 
 /** One server and the connections to it. Idle connections do not keep the process alive. */

@@ -97,7 +97,7 @@ export class Stream implements CallHost {
     this.#waiting += 1;
     if (this.#waiting === 1) this.#socket.ref();
     this.#largest_payload_bytes = Math.max(this.#largest_payload_bytes, payload.length);
-    this.write({ id: call.id, kind, queue, payload });
+    this.write({ id: call.id, kind, queue, payload, age_ms: attempt.age_ms });
     if (this.#timer === undefined) {
       this.#silent_checks = 0;
       this.#checkLater();

@@ -48,6 +48,8 @@ export interface RequestOptions {
    * return a body to replace `body`.
    */
   readonly onRepeat?: ((wait_ms: number) => unknown) | undefined;
+  /** If this repeats an earlier request that may have taken effect: when that began, by `now()`. */
+  readonly earlierMs?: number | undefined;
   readonly signal?: AbortSignal | undefined;
   /** Replaces the transport's `timeoutMs`. */
   readonly timeoutMs?: number | undefined;
@@ -109,7 +111,7 @@ export class Transport {
 
   /** Resolves to the reply, whose type the caller states. Rejects with a PhxQueueError. */
   async request<Reply>(method: string, path: string, options: RequestOptions = {}): Promise<Reply> {
-    const { signal, receiving, waitMs = 0, repeatable = REPEATABLE_METHODS.has(method) } = options;
+    const { signal, receiving, earlierMs, waitMs = 0, repeatable = REPEATABLE_METHODS.has(method) } = options;
     // A retry of a change must not see what the caller has done to the body meanwhile.
     let body = options.body === undefined || queueOfPath(path) !== '' ? options.body : copyOf(options.body);
     const common = body === undefined ? this.#headers : { 'content-type': 'application/json', ...this.#headers };
@@ -140,8 +142,9 @@ export class Transport {
       if (left_ms < -STALL_MS_MIN && !is_unknown) left_ms = Math.min(this.timeout_ms, this.#failover_ms);
       if (is_moved) left_ms = Math.min(left_ms, waitMs + LEADER_PATIENCE_MS);
       const timeout_ms = Math.max(1, Math.min(waitMs + patience_ms, left_ms, TIMER_MS_MAX));
-      const age_ms = is_unknown ? Math.max(1, Math.ceil(now() - began_ms)) : 0;
-      const change = change_id && changeHeader(change_id, endpoint, timeout_ms, age_ms);
+      const since_ms = earlierMs ?? (is_unknown ? began_ms : undefined);
+      const age_ms = since_ms === undefined ? undefined : Math.max(1, Math.ceil(now() - since_ms));
+      const change = change_id && changeHeader(change_id, endpoint, timeout_ms, age_ms ?? 0);
       const headers = change ? { 'phxqueue-change': change, ...common } : common;
       try {
         const reply = await endpoint.send({
@@ -153,6 +156,7 @@ export class Transport {
           signal,
           probe_ms,
           receiving,
+          age_ms,
         });
         if (this.#down.delete(endpoint)) this.#logger.info({ url: endpoint.url }, 'server answers again');
         return reply as Reply;

@@ -7,6 +7,7 @@ import type {
   QueueSettings,
   SettingsPatch,
 } from '../../protocol/messages.js';
+import { checkSameQueue } from '../../protocol/queues/change_stamp.js';
 import { checkArgument, checkInteger, hasReason, QueueError } from '../../protocol/queues/errors.js';
 import { BATCH_MESSAGES_MAX } from '../../protocol/queues/limits.js';
 import type { ArgumentsOf } from '../../protocol/queues/methods.js';
@@ -198,13 +199,16 @@ export class CatalogClient {
     run: (queue: QueueEntry) => Promise<Result>,
   ): Promise<Result> {
     const cached = this.#cache.get(name);
-    if (cached !== undefined && cached.until_ms > this.#connection.environment.monotonic_ms()) {
+    const { environment } = this.#connection;
+    const began_ms = environment.monotonic_ms();
+    if (cached !== undefined && cached.until_ms > began_ms) {
       try {
         return await run(cached.queue);
       } catch (error) {
         if (!hasReason(error, ...STALE_REASONS)) throw error;
         const queue = await this.getQueue(name, options);
         if (isSameVersion(queue, cached.queue)) throw error;
+        if (error.outcome_unknown) checkSameQueue(queue, environment.monotonic_ms() - began_ms, environment.wall_ms());
         return run(queue);
       }
     }

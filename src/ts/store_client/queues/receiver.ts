@@ -76,6 +76,8 @@ export interface ReceiveOptions extends CallOptions {
    * @default the client confirms them
    */
   readonly onLeases?: ((leases: NewLeases) => void) | undefined;
+  /** Throws if the receive is not meant for the queue that has this name now. */
+  readonly checkQueue?: (queue: QueueEntry) => void;
 }
 
 /** The leases of one receive. */
@@ -175,6 +177,7 @@ export class Receiver {
     const since_ms = options.has_waited === true ? now_ms - CONFIRMED_WAIT_MS : now_ms;
     const wait = { max, since_ms, until_ms: now_ms + wait_ms, signal, master_wait_ms: options.master_wait_ms };
     return this.#catalog.withGroup(name, group, options, async (target) => {
+      options.checkQueue?.(target.queue);
       // The store checks this too, but only when it is asked for a lease, which a waiting receive does last.
       for (const each of target.queue.groups) if (each.name === group) checkReceiver(each, push_revision);
       const receives = worker === undefined ? undefined : this.#worker_reporter.enter(target, worker);

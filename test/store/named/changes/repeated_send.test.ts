@@ -1,7 +1,11 @@
+import test from 'ava';
+import { sleep } from '../../../../src/ts/common/environment.js';
+import { PhxError } from '../../../../src/ts/errors.js';
 import { SEQUENCE_LIMITS } from '../../../../src/ts/store/shared/producer_sequences.js';
 import { QueueConnection } from '../../../../src/ts/store_client/queues/connection.js';
 import { fullTest } from '../../../support/tiers.js';
 import { TOPIC_ID } from '../../requests.js';
+import { message } from '../fixture.js';
 import { startVirtual } from '../master/background/virtual_store.js';
 
 fullTest('a queue with too many senders refuses an evicted repetition, and its neighbour recognises one', async (t) => {
@@ -23,4 +27,22 @@ fullTest('a queue with too many senders refuses an evicted repetition, and its n
   const error = await t.throwsAsync(run(send(bulk, 1, 60_000)), { message: /"bulk" has had too many senders/ });
   t.like(error, { reason: 'sequence_settled', outcome_unknown: true });
   t.like(await run(send(bulk, producers_max + 1)), { ids: [producers_max + 1] });
+});
+
+test('a client does not repeat a send with an unknown outcome on a newer queue of the same name', async (t) => {
+  const { client, cluster, clock, run } = startVirtual(t);
+  const other = cluster.connect();
+  await run(client.catalog.createQueue('jobs'));
+  const { call } = cluster.rpc;
+  cluster.rpc.call = async (...request) => {
+    cluster.rpc.call = call;
+    await call(...request);
+    await sleep(clock, 2_500);
+    await other.catalog.deleteQueue('jobs');
+    await other.catalog.createQueue('jobs');
+    throw new PhxError('RPC_TIMEOUT', 'no reply');
+  };
+  const error = await t.throwsAsync(run(client.send('jobs', [message('a')])));
+  t.like(error, { reason: 'queue_not_found', outcome_unknown: true });
+  t.deepEqual(await run(other.receive('jobs')), []);
 });
