@@ -138,6 +138,24 @@ for (const size of [SMALL, LARGE]) {
   },
 );
 
+(CAN_MOUNT ? fullTest : test.serial.skip)(
+  'workers drain a full disk after a checkpoint that freed nothing',
+  async (t) => {
+    const node = await startFull(t, { ...LARGE, messages: 300_000, disk_mib: 512 });
+    const { messages } = (await node.call('POST /v1/queues/orders/receive', { max: BATCH })).body;
+    const receipts = messages.map(({ receipt }: { receipt: string }) => receipt);
+    let is_refused = false;
+    for (let round = 0; round < 20_000 && !is_refused; round += 1) {
+      is_refused = (await node.call('POST /v1/queues/orders/nack', { receipts })).text.includes('store_full');
+    }
+    t.true(is_refused);
+    // The node now carries records forward and writes a checkpoint, which together free less than a segment.
+    await delay(5_000);
+    await node.drain();
+    await node.assertRecovered();
+  },
+);
+
 (CAN_MOUNT ? fullTest : test.serial.skip)('history does not keep a drained disk nearly full', async (t) => {
   const { url } = await startOnDisk(t, 300);
   const call = (line: string, json?: unknown) => send(url, line, {}, json);

@@ -162,8 +162,10 @@ export class StoreServing implements Serving {
       memoryLimits: () => this.#resources.limits,
       measureFreeDisk: () => this.#resources.spareDiskBytes(this.#peers(), diskSpace(this.#options.data_dir)),
       admitReserve: (group, bytes) => budget.admitsCarry(group, bytes),
+      admitLease: (group, bytes) => budget.admitsLease(group, bytes),
       readPart: (group, instance, offset, bytes) => readValuePart(log, group, instance, offset, bytes),
-      compact: (group) => node.compact(group),
+      // On a full disk the budget decides, because a checkpoint may take the room of a drain.
+      compact: (group) => void (hasSpace(group) && node.compact(group)),
       transferLeadership,
       onFatal: fail,
     });

@@ -106,6 +106,9 @@ export interface LogOptions {
   readonly retired_max?: number;
 }
 
+/** A checkpoint up to this size needs no claim on a `LogReserve`. */
+export const SMALL_CHECKPOINT_BYTES = 1024 * 1024;
+
 /** Disk space that a log holds back, so that it can still shrink when the disk is full. */
 export interface LogReserve {
   /** How many more bytes the log can write, including the reserve. */

@@ -185,6 +185,16 @@ test('when disk space is low, a large checkpoint waits for compact', async (t) =
   t.is(await rig.checkpointer.run(), 1);
 });
 
+test('when disk space is low, a checkpoint above full_disk_bytes_max waits whatever it frees', async (t) => {
+  const rig = await Rig.start(t, { instances_min: 1, full_disk_bytes_max: SMALL_STATE_BYTES });
+  Object.assign(rig, { low_on_space: true, state_bytes: SMALL_STATE_BYTES });
+  await rig.apply(0, 3);
+  rig.at(0).first_needed = 4;
+  t.is(await rig.checkpointer.run(), 0);
+  rig.low_on_space = false;
+  t.is(await rig.checkpointer.run(), 1);
+});
+
 test('a growing backlog gets checkpoints that free nothing, and they do not delay one that frees it', async (t) => {
   const rig = await Rig.start(t);
   await rig.apply(0, 3, REPLAY_BYTES_MIN / 4);

@@ -14,15 +14,24 @@ class Store {
   kept_bytes = 0;
   first_needed = 1;
   compactions = 0;
-  readonly timeline = new Timeline();
+  readonly timelines: Timeline[];
   readonly budget: DiskBudget;
 
-  constructor(state_bytes: number) {
+  state_bytes: number;
+
+  /** Each Paxos group has a state of `state_bytes`, and an equal timeline. */
+  constructor(state_bytes: number, groups = 1) {
+    this.state_bytes = state_bytes;
+    const timelines = Array.from({ length: groups }, () => new Timeline());
+    this.timelines = timelines;
     this.budget = new DiskBudget({
       log: this,
       reserve: this,
-      groups: 1,
-      sizesOf: () => ({ state_bytes, timeline: this.timeline, firstNeeded: () => this.first_needed }),
+      groups,
+      sizesOf: (group) => {
+        const timeline = timelines[group] ?? new Timeline();
+        return { state_bytes: this.state_bytes, timeline, firstNeeded: () => this.first_needed };
+      },
       hasSpace: () => false,
       compact: () => {
         this.compactions += 1;
@@ -43,8 +52,22 @@ class Store {
     return fakeLog().log.stats();
   }
 
+  /** Gives each group a log of this many instances with 1 MiB each. */
+  append(instances: number): void {
+    for (const timeline of this.timelines) {
+      for (let instance = 1; instance <= instances; instance += 1) timeline.note(instance, 0, MIB);
+    }
+  }
+
+  /** Moves the start of the needed log, lets time pass, and returns the number of checkpoints so far. */
+  readonly compactionsAt = (first_needed: number, seconds = 60): number => {
+    this.first_needed = first_needed;
+    for (let second = 0; second < seconds; second += 1) this.budget.watch();
+    return this.compactions;
+  };
+
   /** Writes for as long as the budget admits it, and returns the number of bytes. */
-  exhaust(kind: 'admitsWork' | 'admitsCarry'): number {
+  exhaust(kind: 'admitsWork' | 'admitsCarry' | 'admitsLease'): number {
     const before = this.room_bytes;
     while (this.room_bytes > 0 && this.budget[kind](0, MIB)) {
       this.room_bytes -= MIB;
@@ -55,11 +78,12 @@ class Store {
 }
 
 for (const state_bytes of [0, 3 * MIB, 180 * MIB]) {
-  test(`work leaves room to carry, and carrying leaves room to checkpoint a state of ${state_bytes} bytes`, (t) => {
+  test(`work leaves room to carry, and carrying leaves room to drain and checkpoint a state of ${state_bytes} bytes`, (t) => {
     const store = new Store(state_bytes);
     t.true(store.exhaust('admitsWork') >= state_bytes + 12 * MIB);
     t.true(store.exhaust('admitsCarry') >= Math.max(8 * MIB, state_bytes / 2));
-    t.true(store.room_bytes >= state_bytes + 8 * MIB);
+    t.true(store.exhaust('admitsLease') >= state_bytes + 2 * MIB);
+    t.true(store.room_bytes >= state_bytes + 6 * MIB);
   });
 }
 
@@ -79,13 +103,48 @@ test('a master with space stops work before it uses up the reserve of full follo
 
 test('a large checkpoint is requested once, when it frees as much as it takes', (t) => {
   const store = new Store(100 * MIB);
-  for (let instance = 1; instance <= 300; instance += 1) store.timeline.note(instance, 0, MIB);
-  const compactionsAt = (first_needed: number): number => {
-    store.first_needed = first_needed;
-    store.budget.watch();
-    return store.compactions;
-  };
-  t.deepEqual([50, 101, 102, 150].map(compactionsAt), [0, 1, 1, 1]);
+  store.append(300);
+  const { compactionsAt } = store;
+  t.deepEqual(
+    [50, 101, 102, 150].map((instance) => compactionsAt(instance)),
+    [0, 1, 1, 1],
+  );
   store.exhaust('admitsWork');
-  t.is(compactionsAt(150), 2, 'a smaller gain is enough once work has stopped');
+  t.is(compactionsAt(150, 1), 2, 'a smaller gain is enough once work has stopped');
+  t.is(compactionsAt(200, 1), 2, 'the room may not show yet what the last one takes');
+  store.exhaust('admitsCarry');
+  store.room_bytes -= 150 * MIB;
+  t.is(compactionsAt(200), 2, 'it would leave no room for a drain');
+  store.exhaust('admitsLease');
+  t.is(compactionsAt(200, 1), 2, 'the leases in flight may soon make room');
+  t.is(compactionsAt(200), 3, 'leases stay refused anyway');
 });
+
+test('a checkpoint that certainly frees more than it takes may use the room of a drain', (t) => {
+  const store = new Store(16 * MIB);
+  store.append(100);
+  store.exhaust('admitsCarry');
+  store.room_bytes -= 30 * MIB;
+  t.deepEqual([store.compactionsAt(80), store.compactionsAt(81)], [0, 1]);
+});
+
+for (const [state_mib, groups] of [
+  [16, 1],
+  [4, 4],
+  [24, 1],
+] as const) {
+  test(`a drain of ${groups} x ${state_mib} MiB of state ends although no checkpoint frees a segment`, (t) => {
+    const store = new Store(state_mib * MIB, groups);
+    store.append(2 * state_mib);
+    store.exhaust('admitsCarry');
+    // Workers with large batches write about an eighth of the state that they remove, and records are twice its size.
+    const step_bytes = MIB / 2;
+    while (store.state_bytes > 0 && store.budget.admitsLease(0, (groups * step_bytes) / 8)) {
+      store.room_bytes -= (groups * step_bytes) / 8;
+      store.state_bytes -= step_bytes;
+      const before = store.compactions;
+      store.room_bytes -= (store.compactionsAt(store.first_needed + 1) - before) * store.state_bytes;
+    }
+    t.is(store.state_bytes, 0);
+  });
+}

@@ -20,6 +20,8 @@ export interface CheckpointOptions {
   readonly held_instances_max: number;
   /** Approximate maximum size of the entries retained only for lagging replicas. */
   readonly held_bytes_max: number;
+  /** On a full disk, a larger checkpoint waits for `compact` whatever it frees. The default is no limit. */
+  readonly full_disk_bytes_max?: number;
 }
 
 /** The checkpoint policy that applies unless the configuration overrides it. */
@@ -195,7 +197,7 @@ export class Checkpointer {
 
   /** Resolves to false if the state turns out to be too large for the reason. */
   async #write(group: number, reason: Reason, is_compacting: boolean): Promise<boolean> {
-    const { store, stateMachine } = this.#deps;
+    const { store, stateMachine, log, options } = this.#deps;
     // Capture these synchronously, so that the snapshot, the retention state and the instance match.
     const { applied_through: instance, chain, configurations } = this.#deps.group(group);
     const first_needed = Math.min(stateMachine.firstNeeded(group), instance + 1);
@@ -207,6 +209,8 @@ export class Checkpointer {
     const counted_from = progress.counted_from ?? store.record(group)?.instance ?? 0;
     const state = await snapshot;
     if (reason === 'full_disk' && sizeOf(state) > SMALL_STATE_BYTES) return false;
+    if (reason === 'gain' && log.low_on_space && sizeOf(state) > (options.full_disk_bytes_max ?? Infinity))
+      return false;
     // `own_through` is the last instance that this replica applied itself, which here is all that the checkpoint
     // covers.
     const position = { instance, chain, first_needed, first_retained, own_through: instance };

@@ -8,14 +8,13 @@ import { fileProblem, isDiskFull } from '../../common/disk.js';
 import type { Logger } from '../../common/logger.js';
 import { ThrottledLogger } from '../../common/throttled_logger.js';
 import { PhxError } from '../../errors.js';
-import type { LogEngine, LogReserve, SpaceClaim } from '../../wal/engine.js';
+import { type LogEngine, type LogReserve, SMALL_CHECKPOINT_BYTES, type SpaceClaim } from '../../wal/engine.js';
 import { SEGMENT_BYTES_DEFAULT as SEGMENT_BYTES } from '../../wal/format/format.js';
 import type { ReserveFile } from './reserve_file.js';
 
 const MIB = 1024 * 1024;
 /** A checkpoint leaves this much room for the commands that purge and delete, unless it is small. */
 const CHECKPOINT_MARGIN_BYTES = 4 * MIB;
-const SMALL_CHECKPOINT_BYTES = MIB;
 /** The disk space that a segment takes, with the file system's own records. */
 const SEGMENT_FILE_BYTES = SEGMENT_BYTES + MIB / 4;
 /** The disk is measured again after this many appended bytes. */

@@ -3,6 +3,7 @@ import { ITEMS_BYTES_MAX, type Topic } from '../../config/schema.js';
 import { type CheckpointOptions, DEFAULT_CHECKPOINT_OPTIONS } from '../../paxos/checkpoint/checkpointer.js';
 import type { CoreOptions } from '../../paxos/core/types.js';
 import { optionsFor } from '../../replica/core_options.js';
+import { SMALL_CHECKPOINT_BYTES } from '../../wal/engine.js';
 
 /** Maximum size of a request without its items and their framing. */
 const ENVELOPE_BYTES_MAX = 64 * 1024;
@@ -42,5 +43,7 @@ export function checkpointOptions(topic: Topic, groups: number): CheckpointOptio
     ...DEFAULT_CHECKPOINT_OPTIONS,
     held_instances_max: Math.max(0, topic.store_paxos_hold_log_count),
     held_bytes_max: HELD_BYTES_MAX / groups,
+    // The disk budget asks for the larger ones.
+    full_disk_bytes_max: SMALL_CHECKPOINT_BYTES,
   };
 }

@@ -87,6 +87,8 @@ export interface NamedQueuesOptions {
   ) => Promise<Uint8Array | null>;
   /** Whether carrying this many bytes forward fits, if necessary in the reserve of a full disk. */
   readonly admitReserve: (paxos_group: number, bytes: number) => boolean;
+  /** Whether a write of this size fits that a drain needs, as a lease. Without it, `admitReserve` decides. */
+  readonly admitLease?: (paxos_group: number, bytes: number) => boolean;
   /** Makes the next checkpoint of a Paxos group free all of the log that is not needed. */
   readonly compact: (paxos_group: number) => void;
   /** Tries to transfer the leadership of a Paxos group whose log is damaged. */

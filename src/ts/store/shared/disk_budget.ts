@@ -4,17 +4,24 @@
  *
  * 1. New messages stop when the log has only its reserve left.
  * 2. Writes that may never free anything, such as nacks and retries, stop at the work floor.
- * 3. Carrying records forward, and the leases of a drain, stop where the next checkpoint would no longer fit.
- * 4. Checkpoints leave a margin (replica/wal/disk_reserve.ts), which acks, purges and deletions may use up.
+ * 3. Carrying records forward stops where a checkpoint and then a drain still fit.
+ * 4. The leases of a drain stop where the next checkpoint would no longer fit.
+ * 5. Checkpoints leave a margin (replica/wal/disk_reserve.ts), which acks, purges and deletions may use up.
  */
 import { decodeRecord, payloadBytes, SLOT_CHECKPOINT } from '../../paxos/checkpoint/format.js';
-import type { LogEngine, LogReserve } from '../../wal/engine.js';
+import { type LogEngine, type LogReserve, SMALL_CHECKPOINT_BYTES } from '../../wal/engine.js';
 import { SEGMENT_BYTES_DEFAULT as SEGMENT_BYTES } from '../../wal/format/format.js';
 import type { Timeline } from './timeline.js';
 
 const MIB = 1024 * 1024;
-/** The room that only acks, purges, deletions and checkpoints may use. */
+/** The room that only drains, purges, deletions and checkpoints may use. */
 const ESSENTIAL_BYTES = 8 * MIB;
+/** The part of that which leases may use. */
+const LEASE_BYTES = 2 * MIB;
+/** With less room than this, leases count as refused. */
+const LEASE_ROOM_BYTES_MIN = 64 * 1024;
+/** Time enough to write a checkpoint, or to settle the leases in flight, which enlarge the state. */
+const SETTLE_S = 30;
 /** The least room for carrying records forward between two checkpoints. */
 const CARRY_BYTES_MIN = 8 * MIB;
 /** The least room for work when a disk becomes full. */
@@ -63,7 +70,12 @@ export class DiskBudget {
   /** A checkpoint from a peer replaces the timeline of a Paxos group, and with it these sizes. */
   readonly #compactions = new WeakMap<Timeline, Compaction>();
   #shortage: Shortage | null = null;
-  /** The room that the next checkpoints need, the room for carrying records forward, and the whole reserve. */
+  /** How long leases have been refused, and how long until the room shows what the last large checkpoint took. */
+  #blocked_s = 0;
+  #pause_s = 0;
+  #total_bytes = 0;
+  #largest_bytes = 0;
+  /** The room for the next checkpoints and a drain, the room for carrying records forward, and the whole reserve. */
   #checkpoint_bytes = 0;
   #carry_bytes = 0;
   #reserve_bytes = 0;
@@ -80,11 +92,19 @@ export class DiskBudget {
   watch(is_nearly_full = false): void {
     const groups = this.#groupSizes();
     this.#resize(groups);
+    this.#pause_s -= 1;
     const has_space = groups.every((_, group) => this.#options.hasSpace(group));
     if (has_space) this.#shortage = null;
     if (has_space && !is_nearly_full) return;
     const is_urgent = !has_space && this.#workRoom() < MIB;
-    for (const [group, sizes] of groups.entries()) this.#compactIfUseful(group, sizes, is_urgent);
+    const is_blocked = !has_space && this.#leaseRoom() < LEASE_ROOM_BYTES_MIN;
+    this.#blocked_s = is_blocked ? this.#blocked_s + 1 : 0;
+    // Once leases stay refused, only a checkpoint can help.
+    let spare_bytes = has_space || this.#blocked_s > SETTLE_S ? Number.POSITIVE_INFINITY : 0;
+    if (spare_bytes === 0 && this.#pause_s <= 0) spare_bytes = this.#leaseRoom() - this.#total_bytes - LEASE_BYTES / 2;
+    for (const [group, sizes] of groups.entries()) {
+      if (this.#compactIfUseful(group, sizes, is_urgent, spare_bytes > 0)) spare_bytes -= sizes.state_bytes;
+    }
   }
 
   /** Whether a write of this size may be proposed although it may never free any space. */
@@ -95,6 +115,11 @@ export class DiskBudget {
   /** Whether a write of this size may be proposed that lets the next checkpoint free space. */
   admitsCarry(group: number, bytes: number): boolean {
     return this.#options.hasSpace(group) || this.#workRoom(this.#carry_bytes) >= bytes;
+  }
+
+  /** Whether a write of this size may be proposed that a drain needs. */
+  admitsLease(group: number, bytes: number): boolean {
+    return this.#options.hasSpace(group) || this.#leaseRoom() >= bytes;
   }
 
   #groupSizes(): GroupSizes[] {
@@ -109,9 +134,10 @@ export class DiskBudget {
       largest_bytes = Math.max(largest_bytes, state_bytes);
       growth_bytes += Math.max(0, state_bytes - this.#lastCheckpointBytes(group));
     }
-    // Checkpoints are written one at a time, and each frees its predecessor, except for segments that the predecessor
-    // shares with other records. A checkpoint that is larger than its predecessor keeps the difference for good.
-    this.#checkpoint_bytes = largest_bytes + growth_bytes + Math.min(largest_bytes, SEGMENT_BYTES);
+    [this.#total_bytes, this.#largest_bytes] = [total_bytes, largest_bytes];
+    // Space returns only in whole segments, so a checkpoint may free nothing. Another must still fit after it, and after
+    // the other groups are drained. A checkpoint that is larger than its predecessor keeps the difference for good.
+    this.#checkpoint_bytes = largest_bytes + total_bytes + growth_bytes;
     this.#carry_bytes = Math.max(CARRY_BYTES_MIN, largest_bytes / 2);
     // A message that is leased and acknowledged in a batch writes less to the log than it takes in the state.
     const work_bytes = WORK_BYTES_MIN + total_bytes;
@@ -119,8 +145,12 @@ export class DiskBudget {
     this.#options.reserve.keep(this.#reserve_bytes);
   }
 
-  /** The room above the work floor, after lowering that floor by `extra_bytes`. */
-  #workRoom(extra_bytes = 0): number {
+  #leaseRoom(): number {
+    return this.#workRoom(this.#carry_bytes, ESSENTIAL_BYTES + this.#largest_bytes) + LEASE_BYTES;
+  }
+
+  /** The room above the work floor, after lowering that floor by `extra_bytes` and to at most `floor_bytes_max`. */
+  #workRoom(extra_bytes = 0, floor_bytes_max = Number.POSITIVE_INFINITY): number {
     const { log, reserve } = this.#options;
     this.#shortage ??= { log_bytes: this.#logBytes(), peak_bytes: 0 };
     const shortage = this.#shortage;
@@ -134,19 +164,26 @@ export class DiskBudget {
     // A disk that never had space for the whole reserve still allows some work.
     const wanted_bytes = ESSENTIAL_BYTES + this.#checkpoint_bytes + this.#carry_bytes;
     const floor_bytes = Math.min(wanted_bytes, shortage.peak_bytes - WORK_BYTES_MIN);
-    return room_bytes - Math.max(ESSENTIAL_BYTES, floor_bytes - extra_bytes);
+    return room_bytes - Math.max(ESSENTIAL_BYTES, Math.min(floor_bytes - extra_bytes, floor_bytes_max));
   }
 
-  /** A large checkpoint is written rarely, because each leaves unused space in the segments at its ends. */
-  #compactIfUseful(group: number, { state_bytes, timeline, firstNeeded }: GroupSizes, is_urgent: boolean): void {
+  /** Returns whether it has asked for one. `spares_drain` means that leases could go on even if it freed nothing. */
+  #compactIfUseful(group: number, sizes: GroupSizes, is_urgent: boolean, spares_drain: boolean): boolean {
+    const { state_bytes, timeline, firstNeeded } = sizes;
     const obsolete_bytes = timeline.bytes - timeline.bytesFrom(firstNeeded());
     const last = this.#compactions.get(timeline);
     const replaced_bytes = Math.min(this.#lastCheckpointBytes(group), last?.state_bytes ?? Number.POSITIVE_INFINITY);
-    const gain_bytes = obsolete_bytes - (last?.obsolete_bytes ?? 0) + Math.max(0, replaced_bytes - state_bytes);
+    const released_bytes = obsolete_bytes - (last?.obsolete_bytes ?? 0);
+    const gain_bytes = released_bytes + Math.max(0, replaced_bytes - state_bytes);
     const share_bytes = Math.max(state_bytes / (is_urgent ? 4 : 1), Math.min(8 * state_bytes, CARRY_BYTES_MIN / 2));
-    if (gain_bytes < Math.max(GAIN_BYTES_MIN, share_bytes)) return;
+    if (gain_bytes < Math.max(GAIN_BYTES_MIN, share_bytes)) return false;
+    // The segments at both ends of the released entries may stay.
+    const pays = released_bytes >= this.#total_bytes + 2 * SEGMENT_BYTES;
+    if (!spares_drain && !pays && state_bytes > SMALL_CHECKPOINT_BYTES) return false;
     this.#compactions.set(timeline, { obsolete_bytes, state_bytes });
+    if (state_bytes > SMALL_CHECKPOINT_BYTES) this.#pause_s = SETTLE_S;
     this.#options.compact(group);
+    return true;
   }
 
   #lastCheckpointBytes(group: number): number {

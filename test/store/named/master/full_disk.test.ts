@@ -50,6 +50,8 @@ test('after every command has been repeated on a full disk, a drain, a purge and
   const { catalog, admin, leases } = client;
   for (const name of ['jobs', 'purged', 'empty', 'closed', 'sender'])
     await run(catalog.createQueue(name, { max_attempts: 0 }));
+  await run(catalog.createQueue('wide', { partitions: 2 }));
+  await run(sendAll(client, 'wide', message('a')));
   const batch = Array.from({ length: 1_000 }, () => message('a'));
   for (let sent = 0; sent < BACKLOG + 1; sent += 1_000) {
     await run(sendAll(client, 'jobs', ...batch.slice(0, BACKLOG + 1 - sent)));
@@ -103,7 +105,10 @@ test('after every command has been repeated on a full disk, a drain, a purge and
     ],
     close: [['no write', () => true]],
     move: ['open', 'records', 'state'].map((step) => ['store_full', () => ({ step })]),
-    purge: [['no write', () => ({ change: change() })]],
+    purge: [
+      ['no write', () => ({})],
+      ['store_full', () => ({ change: change() })],
+    ],
     purge_matching: [['store_full', () => ({ tenant_hash: 1, from: 1, before: 2 })]],
     cancel: [['store_full', () => UNKNOWN_ID]],
     abort: [['store_full', () => ({ id: UNKNOWN_ID, change: change() })]],
@@ -118,11 +123,15 @@ test('after every command has been repeated on a full disk, a drain, a purge and
     abort_children: [['store_full', () => ({ ids: [UNKNOWN_ID], reason: Buffer.from('r') })]],
     release_journals: [['store_full', () => 1]],
     dead_letters: [
-      ['no write', () => ({ change: change() })],
+      ['no write', () => ({})],
+      ['store_full', () => ({ change: change() })],
       ['store_full', () => ({ ids: [UNKNOWN_ID] })],
       ['store_full', () => ({ ids: [UNKNOWN_ID], redrive: true })],
     ],
-    drop_sends: [['no write', () => ({ all: true, change: change() })]],
+    drop_sends: [
+      ['no write', () => ({ all: true })],
+      ['store_full', () => ({ all: true, change: change() })],
+    ],
     replay: [['store_full', () => ({ since_ms: clock.wall_ms() })]],
     reschedule: [['store_full', () => ({ id: UNKNOWN_ID, due_ms: 1 })]],
     returns: [['store_full', () => ({ take: [UNKNOWN_ID] })]],
@@ -132,7 +141,7 @@ test('after every command has been repeated on a full disk, a drain, a purge and
     ],
     forwarded: [['no write', () => ({ target: WAITING_SEND, through: UNKNOWN_ID })]],
     delete_source: [['no write', () => 'first']],
-    forget_source: [['no write', () => ({ id: 'second', change: change() })]],
+    forget_source: [['store_full', () => ({ id: 'second', change: change() })]],
     // These two may use the space for carrying forward, so they come after the drain.
     tick: [],
     carry: [],
@@ -162,31 +171,46 @@ test('after every command has been repeated on a full disk, a drain, a purge and
   store.floors = { work: 0, carry: 0 };
   t.is(await run(exhaust(store, () => store.queues.context.apply(targets.empty, 'tick', {}))), 'store_full');
   t.is(await run(exhaust(store, () => store.queues.context.apply(targets.empty, 'carry', {}))), 'store_full');
-  t.is(await run(admin.purge('empty', 'default')), 0);
+  // A change that cannot be recorded may still take effect later. The partitions that have messages lose them.
+  const unrecorded = { reason: 'store_full', outcome_unknown: true };
+  t.like(await t.throwsAsync(run(admin.purge('empty', 'default'))), unrecorded);
+  t.like(await t.throwsAsync(run(admin.purge('wide', 'default'))), unrecorded);
+  t.like((await run(admin.stats('wide'))).groups, [{ ready: 0 }]);
   t.is(await run(admin.purge('purged', 'default')), 1_000);
   t.is(await run(admin.drop('jobs', 'default', { all: true })), 1);
-  for (const name of ['jobs', 'purged', 'empty', 'sender']) await run(catalog.deleteQueue(name));
+  for (const name of ['jobs', 'purged', 'empty', 'sender', 'wide']) await run(catalog.deleteQueue(name));
   t.is(store.state.count, 0);
 });
 
-test('a late copy of a purge that was answered without a write removes nothing', async (t) => {
-  const { client, cluster, store, run } = startVirtual(t);
+test('a late copy of a purge that had nothing to remove spares later messages, also after a failover', async (t) => {
+  const { client, clock, cluster, store, run } = startVirtual(t);
   await run(client.catalog.createQueue('jobs'));
   fill(store);
   const purge = () => client.admin.purge('jobs', 'default');
-  t.is(await run(exhaust(store, purge)), 'no write');
+  await run(exhaust(store, purge));
   const { call } = cluster.rpc;
   const copies: Parameters<typeof call>[] = [];
   cluster.rpc.call = (...request) => {
     if (request[2] === 'PurgeGroup') copies.push(request);
     return call(...request);
   };
+  await clock.advance(1_000);
   t.is(await run(purge()), 0);
+  store.restart();
   store.reserve_bytes = null;
   await run(sendAll(client, 'jobs', message('confirmed')));
   t.is(copies.length, 1);
   for (const copy of copies) await run(call(...copy));
   t.is(await run(purge()), 1);
+});
+
+test('a drain continues after the space for carrying forward is gone', async (t) => {
+  const { client, store, run } = startVirtual(t);
+  await run(client.catalog.createQueue('jobs'));
+  await run(sendAll(client, 'jobs', message('a')));
+  store.reserve_bytes = 0;
+  store.floors = { work: 0, carry: 0, lease: store.log.chosen_bytes + KIB };
+  t.is((await run(client.receive('jobs'))).length, 1);
 });
 
 test('a full store without the catalog limits changes of its partitions, but resumes and deletes', async (t) => {

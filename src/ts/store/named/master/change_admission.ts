@@ -33,7 +33,7 @@ export function admit(context: QueueContext, paxos_group: number, { stamp, name,
   const { machine, environment } = context.options;
   const changes = machine.features(paxos_group).changes.of(is_signal);
   const key = keyOf(name, stamp);
-  const earlier = changes.find(key) ?? context.full_disk.unwritten.find(key);
+  const earlier = changes.find(key);
   if (earlier !== undefined) return { earlier };
   // The replicated time never goes back, so after one wrong clock it would differ from every sender's.
   const time_ms = Math.floor(environment.wall_ms());

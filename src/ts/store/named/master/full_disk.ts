@@ -5,7 +5,6 @@
 import { decode, encode, type Init, type PartitionCommand, type Settlement } from '../../../protocol/messages.js';
 import { SettleAction } from '../../../protocol/queues/methods.js';
 import type { QueueContext } from '../context.js';
-import { ChangeRecords } from '../replicated/changes/records.js';
 import type { PartitionResults } from '../replicated/leases/feature.js';
 import { historyBytes } from '../replicated/leases/history.js';
 import type { LeaseGroup } from '../replicated/leases/lease_group.js';
@@ -33,10 +32,10 @@ export type Operation = Exclude<keyof PartitionCommand, 'queue_uid' | 'queue_id'
  * - `no`: none.
  * - `change`, `install`: a small allowance, one for each.
  * - `work`: the share of work.
- * - `paced`: as `carry`, but it is slowed down while its group removes no message.
- * - `carry`: all but the space for a checkpoint and for the commands of `always`.
+ * - `carry`: all but the space for a checkpoint and a drain.
+ * - `paced`: all but the space for a checkpoint. It is slowed down while its group removes no message.
  * - `always`: all. The command removes something, so it cannot be repeated for ever.
- * - `{ result }`: the command would change nothing, and the master answers without it.
+ * - `{ result }`: the command would change nothing, so the master answers without it, unless it records a change.
  */
 type Use<Result> = 'no' | 'change' | 'install' | 'work' | 'paced' | 'carry' | 'always' | { readonly result: Result };
 
@@ -144,8 +143,6 @@ interface Pace {
 
 /** Applies the rules on a master. Only its memory has the counts, so a new master starts again. */
 export class FullDiskGate {
-  /** The records of the changes that were answered without a command, which stop late copies of those changes. */
-  readonly unwritten = new ChangeRecords();
   readonly #context: QueueContext;
   readonly #allowances: Readonly<Record<'change' | 'install' | 'record', FullDiskAllowance>>;
   readonly #paces = new WeakMap<LeaseGroup | Partition, Map<string, Pace>>();
@@ -180,16 +177,20 @@ export class FullDiskGate {
     const group = (): LeaseGroup => partition().group(command.group_id);
     const fields = command[operation];
     const use = useOf(operation, { context, state, command, partition, group });
-    if (typeof use === 'object') {
-      const record = typeof fields === 'object' && 'change' in fields ? fields.change : undefined;
-      if (record !== undefined && this.#allowances.record.take()) return propose();
-      context.checkMaster(paxos_group);
-      return record === undefined ? use.result : this.unwritten.applyOnce(record, () => 0);
-    }
+    const { admitWork, admitReserve, admitLease = admitReserve } = context.options;
     const owner = state.find(command.queue_uid, command.queue_id);
     const paced = owner?.groups.get(command.group_id) ?? owner;
+    const isPaced = (kind: string): boolean =>
+      admitLease(paxos_group, bytes) && this.#keepsPace(paced ?? partition(), kind, bytes);
+    if (typeof use === 'object') {
+      const has_record = typeof fields === 'object' && 'change' in fields && fields.change !== undefined;
+      if (has_record && (this.#allowances.record.take() || isPaced('record'))) return propose();
+      context.checkMaster(paxos_group);
+      // Without the record, a late copy could remove later messages, so the caller must not take the change as done.
+      if (has_record) throw fullDiskError(true);
+      return use.result;
+    }
     const fits = (): boolean => {
-      const { admitWork, admitReserve } = context.options;
       const isWork = (): boolean => admitWork?.(paxos_group, bytes) ?? true;
       const isCarry = (): boolean => isWork() || admitReserve(paxos_group, bytes);
       if (use === 'change') return isWork() && this.#allowances.change.take(bytes);
@@ -197,8 +198,7 @@ export class FullDiskGate {
       if (use === 'work') return isWork();
       if (use === 'carry') return isCarry();
       if (use !== 'paced') return use === 'always';
-      const kind = `${operation} ${command.settle?.settlement?.action}`;
-      return isWork() || (admitReserve(paxos_group, bytes) && this.#keepsPace(paced ?? partition(), kind, bytes));
+      return isWork() || isPaced(`${operation} ${command.settle?.settlement?.action}`);
     };
     if (!fits()) throw fullDiskError();
     const result = await propose();

@@ -4,7 +4,7 @@ import { bodiesOf, message, receiveAll, sendAll } from '../../fixture.js';
 import { startVirtual } from './virtual_store.js';
 
 test('on a full disk, changes of a queue are refused early, and the ways to free space still work', async (t) => {
-  const { client, store, run } = startVirtual(t);
+  const { client, clock, store, run } = startVirtual(t);
   const { catalog } = client;
   await run(catalog.createQueue('jobs'));
   await run(catalog.putGroup('jobs', 'audit'));
@@ -26,6 +26,13 @@ test('on a full disk, changes of a queue are refused early, and the ways to free
   t.is(await changeUntilRefused(update), 'store_full');
   t.is(await changeUntilRefused((round) => catalog.createQueue(`queue-${round}`)), 'store_full');
   t.is(await changeUntilRefused((round) => catalog.putGroup('jobs', `group-${round}`)), 'store_full');
+  // The abandoned first attempt could still delete a later queue, unless the repetition leaves a record.
+  const deleteAgain = (round: number) => {
+    const change = { id: `change-${round}`, began_ms: clock.monotonic_ms(), until_ms: Infinity, is_repeated: true };
+    return catalog.deleteQueue('missing', { change });
+  };
+  t.is(await changeUntilRefused(deleteAgain), 'store_full');
+  t.like(await t.throwsAsync(run(deleteAgain(0))), { outcome_unknown: true });
 
   await run(catalog.setPaused('jobs', 'default', false));
   t.deepEqual(bodiesOf(await run(receiveAll(client, 'jobs', 1))), ['a']);

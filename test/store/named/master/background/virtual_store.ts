@@ -100,8 +100,8 @@ export class VirtualStore {
   is_reachable = true;
   /** Null while the disk has space, and otherwise what is left of its reserve. */
   reserve_bytes: number | null = null;
-  /** If set, a full disk admits work and carrying forward until `log.chosen_bytes` reaches these values. */
-  floors: { work: number; carry: number } | null = null;
+  /** If set, a full disk admits work, carrying forward and leases until `log.chosen_bytes` reaches these values. */
+  floors: { work: number; carry: number; lease?: number } | null = null;
   has_full_follower = false;
   is_nearly_full = false;
   memory_limits = { state_bytes_max: Number.POSITIVE_INFINITY, heap_bytes_max: Number.POSITIVE_INFINITY };
@@ -178,7 +178,7 @@ export class VirtualStore {
 
   #start() {
     const { clock, rpc, fatal } = this.#cluster;
-    const queues = new NamedQueues({
+    const queues: NamedQueues = new NamedQueues({
       log: this.log,
       machine: this.machine,
       view: () => {
@@ -207,6 +207,10 @@ export class VirtualStore {
         this.reserve_bytes -= bytes;
         return true;
       },
+      admitLease: (group, bytes) =>
+        this.floors?.lease === undefined
+          ? queues.context.options.admitReserve(group, bytes)
+          : this.log.chosen_bytes + bytes <= this.floors.lease,
       compact: () => {
         this.compactions += 1;
         this.checkpoint();

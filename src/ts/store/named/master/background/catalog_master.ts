@@ -17,7 +17,7 @@ import { CATALOG_GROUP, encodeCatalogCommand } from '../../replicated/catalog/fe
 import type { KeyTable } from '../../replicated/catalog/key_table.js';
 import { type Catalog, installedEntry } from '../../replicated/catalog/state.js';
 import { countOf } from '../../replicated/changes/records.js';
-import { FullDiskAllowance } from '../catalog/allowance.js';
+import { FullDiskAllowance, fullDiskError } from '../catalog/allowance.js';
 import { followFiles } from '../catalog/changes.js';
 import { Directory } from '../catalog/directory.js';
 import { admit, type ChangeStep, refused } from '../change_admission.js';
@@ -210,7 +210,8 @@ export class CatalogMaster {
   async #writeRecord({ stamp }: ChangeStep, change: ChangeRecord | undefined, based_on: number): Promise<void> {
     // Applications confirm their queues at every start, which must not use up the reserve of a full disk.
     if (change === undefined || (stamp?.age_ms === 0 && !this.#context.options.hasSpace(CATALOG_GROUP))) return;
-    if (this.#allowance.take()) await this.#write({ based_on, change });
+    if (!this.#allowance.take()) throw fullDiskError(true);
+    await this.#write({ based_on, change });
   }
 
   /** Returns the id for a new catalog, after checking that this is the store that should create it. */

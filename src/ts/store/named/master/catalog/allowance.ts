@@ -49,9 +49,9 @@ export class FullDiskAllowance {
 }
 
 /** The refusal of a write for which the reserve of a full disk has no space. */
-export function fullDiskError(): QueueError {
+export function fullDiskError(outcome_unknown = false): QueueError {
   const problem = 'the disks of the store are full, and the remaining space is kept for draining and deleting';
-  return new QueueError('store_full', `${problem}: free some space, or purge a queue`);
+  return new QueueError('store_full', `${problem}: free some space, or purge a queue`, outcome_unknown);
 }
 
 /** Whether a change deletes or resumes something. It cannot be repeated without a change that the allowance counts. */
