@@ -68,6 +68,14 @@ async function startFull(t: ExecutionContext, { messages, disk_mib }: typeof SMA
   return {
     call,
     open,
+    /** Repeats a large nack until the disk refuses it. Failing workers alone would take up to ten minutes. */
+    async exhaustWork(): Promise<void> {
+      const { messages } = (await call('POST /v1/queues/orders/receive', { max: BATCH })).body;
+      const receipts = messages.map(({ receipt }: { receipt: string }) => receipt);
+      const isRefused = async (): Promise<boolean> =>
+        (await call('POST /v1/queues/orders/nack', { receipts })).text.includes('store_full');
+      for (let left = 20_000; left > 0 && !(await isRefused()); ) left -= 1;
+    },
     /** Runs workers that reject every message with a long reason. Resolves to whether the full disk has refused them. */
     async fail(duration_ms: number): Promise<boolean> {
       let is_refused = false;
@@ -131,26 +139,12 @@ for (const size of [SMALL, LARGE]) {
   async (t) => {
     const node = await startFull(t, { ...LARGE, messages: 300_000, disk_mib: 512 });
     let is_refused = false;
-    for (let round = 0; round < 300 && !is_refused; round += 1) is_refused = await node.fail(2_000);
-    t.true(is_refused);
-    await node.drain();
-    await node.assertRecovered();
-  },
-);
-
-(CAN_MOUNT ? fullTest : test.serial.skip)(
-  'workers drain a full disk after a checkpoint that freed nothing',
-  async (t) => {
-    const node = await startFull(t, { ...LARGE, messages: 300_000, disk_mib: 512 });
-    const { messages } = (await node.call('POST /v1/queues/orders/receive', { max: BATCH })).body;
-    const receipts = messages.map(({ receipt }: { receipt: string }) => receipt);
-    let is_refused = false;
-    for (let round = 0; round < 20_000 && !is_refused; round += 1) {
-      is_refused = (await node.call('POST /v1/queues/orders/nack', { receipts })).text.includes('store_full');
+    for (let round = 0; round < 5 && !is_refused; round += 1) {
+      await node.exhaustWork();
+      // Meanwhile the node carries records forward and writes a checkpoint, which may free no segment.
+      is_refused = await node.fail(5_000);
     }
     t.true(is_refused);
-    // The node now carries records forward and writes a checkpoint, which together free less than a segment.
-    await delay(5_000);
     await node.drain();
     await node.assertRecovered();
   },

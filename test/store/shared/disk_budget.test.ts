@@ -120,6 +120,15 @@ test('a large checkpoint is requested once, when it frees as much as it takes', 
   t.is(compactionsAt(200), 3, 'leases stay refused anyway');
 });
 
+test('a state that failed leases have enlarged does not stop the leases of a drain', (t) => {
+  const store = new Store(16 * MIB);
+  store.exhaust('admitsCarry');
+  store.room_bytes = 24 * MIB;
+  store.state_bytes = 22 * MIB;
+  store.budget.watch();
+  t.is(store.exhaust('admitsLease'), 2 * MIB);
+});
+
 test('a checkpoint that certainly frees more than it takes may use the room of a drain', (t) => {
   const store = new Store(16 * MIB);
   store.append(100);

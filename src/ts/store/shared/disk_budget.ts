@@ -56,6 +56,8 @@ interface Shortage {
   readonly log_bytes: number;
   /** The most room during the period. */
   peak_bytes: number;
+  /** The least state of the largest Paxos group. Failed leases enlarge it, which must not stop those of a drain. */
+  largest_bytes: number;
 }
 
 /** The sizes of a Paxos group when the budget last asked for its checkpoint. */
@@ -146,13 +148,13 @@ export class DiskBudget {
   }
 
   #leaseRoom(): number {
-    return this.#workRoom(this.#carry_bytes, ESSENTIAL_BYTES + this.#largest_bytes) + LEASE_BYTES;
+    return this.#workRoom(this.#carry_bytes, true) + LEASE_BYTES;
   }
 
-  /** The room above the work floor, after lowering that floor by `extra_bytes` and to at most `floor_bytes_max`. */
-  #workRoom(extra_bytes = 0, floor_bytes_max = Number.POSITIVE_INFINITY): number {
+  /** The room above the work floor, after lowering that floor by `extra_bytes` and for a lease to the size of a checkpoint. */
+  #workRoom(extra_bytes = 0, is_lease = false): number {
     const { log, reserve } = this.#options;
-    this.#shortage ??= { log_bytes: this.#logBytes(), peak_bytes: 0 };
+    this.#shortage ??= { log_bytes: this.#logBytes(), peak_bytes: 0, largest_bytes: this.#largest_bytes };
     const shortage = this.#shortage;
     let { room_bytes } = reserve;
     if (!log.low_on_space) {
@@ -161,6 +163,8 @@ export class DiskBudget {
       room_bytes = Math.min(room_bytes, Math.max(this.#reserve_bytes, SEGMENT_BYTES) - growth_bytes);
     }
     shortage.peak_bytes = Math.max(shortage.peak_bytes, room_bytes);
+    shortage.largest_bytes = Math.min(shortage.largest_bytes, this.#largest_bytes);
+    const floor_bytes_max = is_lease ? ESSENTIAL_BYTES + shortage.largest_bytes : Number.POSITIVE_INFINITY;
     // A disk that never had space for the whole reserve still allows some work.
     const wanted_bytes = ESSENTIAL_BYTES + this.#checkpoint_bytes + this.#carry_bytes;
     const floor_bytes = Math.min(wanted_bytes, shortage.peak_bytes - WORK_BYTES_MIN);
