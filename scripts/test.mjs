@@ -46,6 +46,10 @@ const PARTS = {
   rest: /./,
 };
 
+/** Each of these parts runs the queue simulator again, on the next range of seeds. */
+const MORE_SEEDS = ['sim-queues-2', 'sim-queues-3', 'sim-queues-4'];
+const PART_NAMES = [...Object.keys(PARTS), ...MORE_SEEDS];
+
 /** These tests use the stream, so the full tier runs them again over HTTP. */
 const SDK_TESTS = /^sdk\/client\/\w+$/;
 const SLOWEST_FILES = 20;
@@ -55,8 +59,8 @@ const tests = join(root, 'dist', 'test');
 const full = process.argv.includes('--full');
 const unit = process.argv.includes('--unit');
 const parts = process.argv.slice(2).filter((argument) => !argument.startsWith('--'));
-if (parts.some((part) => !full || !Object.hasOwn(PARTS, part))) {
-  console.error(`usage: npm run test:full -- [PART...], where a part is one of ${Object.keys(PARTS).join(', ')}`);
+if (parts.some((part) => !full || !PART_NAMES.includes(part))) {
+  console.error(`usage: npm run test:full -- [PART...], where a part is one of ${PART_NAMES.join(', ')}`);
   process.exit(2);
 }
 const runs = (part) => !unit && (parts.length === 0 || parts.includes(part));
@@ -114,10 +118,16 @@ async function typeScript() {
     const files = names.filter(isIncluded).map((name) => join(tests, `${name}.test.js`));
     return runFiles(files, { env, silence_ms: (full ? 60 : 10) * 60_000 });
   };
-  const first = await runNames('TypeScript', isChosen, test_env);
-  if (!full || !runs('clients')) return [first];
-  const http_env = { ...test_env, PHXQUEUE_TEST_TRANSPORT: 'http' };
-  return [first, await runNames('The SDK over HTTP', (name) => SDK_TESTS.test(name), http_env)];
+  const all = [await runNames('TypeScript', isChosen, test_env)];
+  if (full && runs('clients')) {
+    const env = { ...test_env, PHXQUEUE_TEST_TRANSPORT: 'http' };
+    all.push(await runNames('The SDK over HTTP', (name) => SDK_TESTS.test(name), env));
+  }
+  for (const [at, part] of MORE_SEEDS.entries()) {
+    const env = { ...test_env, PHXQUEUE_TEST_SEED_RANGE: String(at + 1) };
+    if (full && runs(part)) all.push(await runNames(part, (name) => name === 'sim_queues/simulation', env));
+  }
+  return all;
 }
 
 async function pythonAndRust() {

@@ -5,9 +5,11 @@ import { TEST_TIMEOUT_MS } from '../support/waiting.js';
 import { neverReached } from './rare_paths.js';
 import { FAULTS_S, WORKER } from './scenario.js';
 
-const SEEDS = IS_FULL ? 2_000 : 2;
+const SEEDS = IS_FULL ? 500 : 2;
+/** The full tier runs four ranges of seeds, each as a part of its own. */
+const RANGE = Number(process.env['PHXQUEUE_TEST_SEED_RANGE'] ?? 0);
 /** The quick tier's range ends at the first seed that a campaign replays. */
-const FIRST_SEED = IS_FULL ? 1 : REPLAY_EVERY - SEEDS + 1;
+const FIRST_SEED = IS_FULL ? RANGE * SEEDS + 1 : REPLAY_EVERY - SEEDS + 1;
 
 test('named queues keep their guarantees under faults, and replayed seeds produce the same trace', async (t) => {
   t.timeout(TEST_TIMEOUT_MS + SEEDS * 10_000);
