@@ -54,6 +54,7 @@ export class Stream {
   /** The payload of the latest ping that has arrived while a pong was being written. */
   #next_ping: Buffer | undefined;
   #is_interrupted = false;
+  #deadline: NodeJS.Timeout | undefined;
 
   constructor(web_socket: WebSocket, socket: Socket, upgrade: Call, calls: StreamCalls, silence_ms: number) {
     const { traffic, exchange } = upgrade;
@@ -76,6 +77,7 @@ export class Stream {
     this.closed = new Promise((resolve) => {
       web_socket.once('close', () => {
         clearInterval(timer);
+        clearTimeout(this.#deadline);
         traffic.streams -= 1;
         for (const call of this.#running.values()) call.interrupt();
         for (const call of this.#running.values()) call.close(false);
@@ -240,7 +242,7 @@ export class Stream {
   #onInterrupted(): void {
     this.#is_interrupted = true;
     for (const call of this.#running.values()) if (call instanceof Subscription) call.interrupt();
-    if (!this.#upgrade.traffic.is_closing) setTimeout(() => this.#closeAsInterrupted(), REVOKED_MS).unref();
+    if (!this.#upgrade.traffic.is_closing) this.#endWithin(REVOKED_MS, () => this.#closeAsInterrupted());
     this.#closeIfInterrupted();
   }
 
@@ -256,7 +258,14 @@ export class Stream {
   #close(code: number, reason: string): void {
     if (this.#socket.destroyed) return;
     this.#web_socket.close(code, reason);
-    setTimeout(() => this.#web_socket.terminate(), CLOSE_MS).unref();
+    this.#endWithin(CLOSE_MS, () => this.#web_socket.terminate());
+  }
+
+  /** A timer must not outlast the connection. It would keep the stream's input in memory, which no budget counts. */
+  #endWithin(delay_ms: number, end: () => void): void {
+    if (this.#socket.destroyed) return;
+    clearTimeout(this.#deadline);
+    this.#deadline = setTimeout(end, delay_ms).unref();
   }
 }
 
