@@ -58,17 +58,21 @@ class Channel(Generic[Item]):
         self._wake_one()
 
     def get(self) -> Item:
+        # A thread that is already running takes the next item at once, which saves a switch of threads.
         while True:
-            self._empty.acquire()
-            with contextlib.suppress(IndexError):
+            try:
                 item = self._items.popleft()
+            except IndexError:
+                self._empty.acquire()
+            else:
                 if self._items:
                     self._wake_one()
                 return item
 
     def _wake_one(self) -> None:
-        with contextlib.suppress(RuntimeError):
-            self._empty.release()
+        if self._empty.locked():
+            with contextlib.suppress(RuntimeError):
+                self._empty.release()
 
 
 class Mailbox:
