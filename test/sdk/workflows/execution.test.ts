@@ -113,6 +113,9 @@ check('so does a wrapped wait', 'steps a, nack', /instead of a race/, ({ step })
   Promise.race([step.run('a', slow), step.sleep('limit', 1).then(fail)]),
 );
 check('a wait without await fails the attempt', 'nack', /await it/, ({ step }) => void step.sleep('nap', 1));
+check('so does a wait that begins after its handler has returned', 'steps a, nack', /wait "ok"/, ({ step }) => {
+  void step.run('a', slow).then(() => step.waitFor('ok'));
+});
 check(
   'no step passes a wait without await, even if its error is caught',
   'nack',

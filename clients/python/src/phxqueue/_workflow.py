@@ -78,7 +78,7 @@ class Workflow:
         self._running: set[StepCall] = set()
         self._wait: StepCall | None = None
         self._last_spawn: StepCall | None = None
-        # What it means that the handler is cancelled, if a suspension has cancelled it.
+        # The error to report instead of CancelledError after a suspension has cancelled the handler.
         self._cancellation: BaseException | None = None
 
     def step(

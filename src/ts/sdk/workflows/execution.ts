@@ -75,6 +75,8 @@ export class Execution {
   #waiting: string | undefined;
   #wait_call: StepPromise<unknown> | undefined;
   #has_ended = false;
+  /** A wait that was in progress when the handler ended, or that began afterwards. */
+  #skipped_wait: string | undefined;
   /** Set once the handler has passed a wait without awaiting it. No further step starts. */
   #missing_await: PhxQueueError | undefined;
   /** Reports that the handler has continued after its suspension. */
@@ -140,6 +142,7 @@ export class Execution {
       await endOfTurn();
       await this.#untilEmpty(this.#running);
       if (this.#has_ended) {
+        this.#skipped_wait = name;
         if (this.#wait_call !== undefined) this.#open.delete(this.#wait_call);
         // The wait must not hold the message, and a rejection could reach a promise that the handler no longer awaits.
         return new Promise(() => undefined);
@@ -213,14 +216,14 @@ export class Execution {
   /** Lets the steps finish that a handler has left behind. It throws if the ack would skip a failure or a wait. */
   async end(ending: 'returned' | 'threw'): Promise<void> {
     this.#has_ended = true;
-    const wait = this.#waiting;
+    this.#skipped_wait = this.#waiting;
     await this.#untilEmpty(this.#open);
     if (ending === 'threw') return;
     const unseen = this.#failed.find(({ call }) => !call.is_awaited);
     if (unseen !== undefined) throw unseen.error;
-    if (wait === undefined || this.#stop !== undefined) return;
+    if (this.#skipped_wait === undefined || this.#stop !== undefined) return;
     const remedy = 'await it, and limit it with timeoutMs instead of a race';
-    throw argumentError(`the handler has returned before its wait "${wait}" ended: ${remedy}`);
+    throw argumentError(`the handler has returned before its wait "${this.#skipped_wait}" ended: ${remedy}`);
   }
 
   async #valueOf(name: string, kind: StepJson['kind'], perform: Perform, is_nested: boolean): ReturnType<Perform> {

@@ -56,7 +56,7 @@ interface Shortage {
   readonly log_bytes: number;
   /** The most room during the period. */
   peak_bytes: number;
-  /** The least state of the largest Paxos group. Failed leases enlarge it, which must not stop those of a drain. */
+  /** The smallest size of the largest Paxos group's state. Failed leases enlarge that, but must not raise their floor. */
   largest_bytes: number;
 }
 
@@ -151,7 +151,7 @@ export class DiskBudget {
     return this.#workRoom(this.#carry_bytes, true) + LEASE_BYTES;
   }
 
-  /** The room above the work floor, after lowering that floor by `extra_bytes` and for a lease to the size of a checkpoint. */
+  /** The room above the work floor minus `extra_bytes`. A lease's floor is at most the essential room plus a checkpoint. */
   #workRoom(extra_bytes = 0, is_lease = false): number {
     const { log, reserve } = this.#options;
     this.#shortage ??= { log_bytes: this.#logBytes(), peak_bytes: 0, largest_bytes: this.#largest_bytes };
@@ -171,7 +171,10 @@ export class DiskBudget {
     return room_bytes - Math.max(ESSENTIAL_BYTES, Math.min(floor_bytes - extra_bytes, floor_bytes_max));
   }
 
-  /** Returns whether it has asked for one. `spares_drain` means that leases could go on even if it freed nothing. */
+  /**
+   * Requests a checkpoint if it frees enough, and returns whether it did. `spares_drain` means that leases could go on
+   * even if the checkpoint freed nothing.
+   */
   #compactIfUseful(group: number, sizes: GroupSizes, is_urgent: boolean, spares_drain: boolean): boolean {
     const { state_bytes, timeline, firstNeeded } = sizes;
     const obsolete_bytes = timeline.bytes - timeline.bytesFrom(firstNeeded());

@@ -83,7 +83,7 @@ export class Spawned {
     return this.targets.get(numberOfPartition(to))?.unfinished.has(number) === true;
   }
 
-  /** Describes a send and the later ones, which cannot overtake it, as in `SendRequest`. */
+  /** The flags of a `SendRequest` that starts at `number`, or undefined if no unfinished child is in it or behind it. */
   childrenFrom(to: PartitionName, number: number): { is_awaited: boolean; has_children: boolean } | undefined {
     const target = this.targets.get(numberOfPartition(to));
     if (target === undefined || !Number.isFinite(target.unfinished.firstFrom(number))) return undefined;
