@@ -45,6 +45,8 @@ class Call implements DeliveryCall {
     this.needs_confirmation = leases.confirm !== undefined;
   };
 
+  checkQueue(): void {}
+
   checkReplyShare(): void {}
 
   whileWaiting<Result>(_queue: string, receive: () => Promise<Result>): Promise<Result> {

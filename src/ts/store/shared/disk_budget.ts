@@ -172,8 +172,8 @@ export class DiskBudget {
   }
 
   /**
-   * Requests a checkpoint if it frees enough, and returns whether it did. `spares_drain` means that leases could go on
-   * even if the checkpoint freed nothing.
+   * Requests a checkpoint if it frees enough, and returns whether it did. `spares_drain` means that leases could
+   * continue even if the checkpoint freed nothing.
    */
   #compactIfUseful(group: number, sizes: GroupSizes, is_urgent: boolean, spares_drain: boolean): boolean {
     const { state_bytes, timeline, firstNeeded } = sizes;
