@@ -31,3 +31,10 @@ test('many small commits switch the option on, until batches follow or the store
 test('batches, rare commits and a single burst leave the option alone', (t) => {
   t.deepEqual(valuesAfter([100, 50_000], [100, 50_000], [100, 200], [5, 200], [5, 200]), []);
 });
+
+test('an unknown version of V8 gets no option under any load', (t) => {
+  const flags: string[] = [];
+  const optimization = new EarlyOptimization('99.0', (flag) => flags.push(flag));
+  for (const polls of [1, 2, 3]) optimization.poll({ appended_records: 100 * polls, appended_bytes: 100 * polls });
+  t.deepEqual(flags, []);
+});

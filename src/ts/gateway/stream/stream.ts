@@ -263,7 +263,6 @@ export class Stream {
 
   /** A timer must not outlast the connection. It would keep the stream's input in memory, which no budget counts. */
   #endWithin(delay_ms: number, end: () => void): void {
-    if (this.#socket.destroyed) return;
     clearTimeout(this.#deadline);
     this.#deadline = setTimeout(end, delay_ms).unref();
   }
