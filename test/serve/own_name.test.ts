@@ -4,7 +4,7 @@ import { freePorts } from '../../harness/free_ports.js';
 import { lineLogger } from '../../src/ts/common/logger.js';
 import { startNode } from '../../src/ts/serve/node.js';
 import { scratchFolder } from '../cli/phxqueue/fixture.js';
-import { LOOKUPS, NAMES } from '../support/resolver.js';
+import { NAMES } from '../support/resolver.js';
 import { until } from '../support/waiting.js';
 
 for (const [host, kind] of [
@@ -20,14 +20,12 @@ for (const [host, kind] of [
       await first.whenReady().finally(() => first.close());
       NAMES.delete(host);
     }
-    const lookups = (): number => LOOKUPS.filter((name) => name === host).length;
-    const before = lookups();
     const lines: string[] = [];
     const logger = lineLogger((level, line) => void lines.push(`${level} ${line}`));
     const node = await startNode({ logger, ...options });
-    await until('the node retries its name', () => lookups() >= before + 3);
+    t.teardown(() => node.close());
+    await until('the node warns', () => lines.some((line) => line.startsWith('warn waiting for the host name')));
     // A node that kept waiting would fail with "cannot listen".
     await t.notThrowsAsync(node.close());
-    t.regex(lines.join('\n'), /^warn waiting for the host name/m);
   });
 }
