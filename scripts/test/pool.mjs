@@ -24,6 +24,7 @@ const EXIT_WITHIN_MS = 5_000;
 const NEEDS_OWN_PROCESS = new RegExp(
   [
     /\.prototype\.\w+ =[^=]/,
+    /\b(?:performance|Date)\.now =[^=]|\bReflect\.set\(dns,/,
     /\bprocess\.env\[[^\]]+\] =[^=]/,
     /\bprocess\.(?:chdir|umask|memoryUsage|getActiveResourcesInfo)\b/,
     /\bmock\.(?:timers|method)\b/,

@@ -43,6 +43,14 @@ test.serial('a file can ask for a new process', async (t) => {
   t.like(await run(t, Array(4).fill(text)), { passed: 4, failures: { length: 0 } });
 });
 
+test.serial('a file that replaces a clock or the resolver gets a new process', async (t) => {
+  const count = "test('a', (t) => t.is((globalThis.files = (globalThis.files ?? 0) + 1), 1));";
+  const changes = [`Date.${'now'} = () => 0;`, `import dns from 'node:dns'; Reflect.${'set'}(dns, 'lookup', null);`];
+  for (const change of changes) {
+    t.like(await run(t, Array(4).fill(`${change}\n${count}`)), { passed: 4, failures: { length: 0 } }, change);
+  }
+});
+
 test.serial('reports failed tests and hooks, stray errors, exits and empty files', async (t) => {
   const passing = "test('a', (t) => t.pass());";
   const cases: [string, RegExp][] = [
