@@ -3,6 +3,7 @@
 import asyncio
 import contextvars
 import functools
+import inspect
 import sys
 import threading
 import time
@@ -49,7 +50,13 @@ def test_a_blocking_client_refuses_a_handler_that_can_never_succeed(queue):
         queue.work(print, concurrency=0)
 
 
-@pytest.mark.filterwarnings("ignore:coroutine .* was never awaited")
+def test_a_refused_coroutine_is_closed_so_that_it_causes_no_later_warning(queue):
+    sent, coroutine = queue.send(1, retry={"max_attempts": 1}), asyncio.sleep(0)
+    queue.work(lambda _: coroutine)
+    until_state(queue, sent, "dead")
+    assert inspect.getcoroutinestate(coroutine) == inspect.CORO_CLOSED
+
+
 @pytest.mark.parametrize(
     ("handler", "reason"),
     [

@@ -111,6 +111,9 @@ class LoopRunner:
 def block_on_call(call: Call) -> Any:
     """Calls an application's function in the blocking form, and refuses one whose code has not run."""
     result = call()
+    if inspect.iscoroutine(result):
+        # The error keeps the coroutine alive, so Python would warn about it later, in unrelated code.
+        result.close()
     if inspect.isawaitable(result) or inspect.isgenerator(result) or inspect.isasyncgen(result):
         raise TypeError(NOT_BLOCKING)
     return result
