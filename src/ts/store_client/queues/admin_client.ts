@@ -1,12 +1,12 @@
 import type { ListTenantsResponse, QueueEntry } from '../../protocol/messages.js';
-import { checkArgument, checkInteger, hasReason, QueueError } from '../../protocol/queues/errors.js';
+import { checkArgument, checkInteger, hasReason } from '../../protocol/queues/errors.js';
 import { parseMessageId } from '../../protocol/queues/ids.js';
 import { BATCH_MESSAGES_MAX, checkBatch } from '../../protocol/queues/limits.js';
 import { compareTenants, type TenantRank } from '../../protocol/queues/methods.js';
 import { DEFAULT_GROUP } from '../../protocol/queues/settings.js';
 import type { CatalogClient, GroupOfQueue } from './catalog_client.js';
 import type { CallOptions, QueueConnection } from './connection.js';
-import { eachPartition } from './each_partition.js';
+import { changeEachPartition, eachPartition, partlyDone } from './each_partition.js';
 import { readFinishedPage } from './finished_pages.js';
 import { type ListOptions, type MessagePage, PAGE_SIZE, readPage } from './message_pages.js';
 import { partitionOfKey } from './partitioning.js';
@@ -226,17 +226,8 @@ export class AdminClient {
     options: CallOptions | undefined,
     run: (partition: GroupOfQueue & { readonly index: number }) => Promise<number>,
   ): Promise<number> {
-    return this.#catalog.withGroup(name, group, options, async (target) => {
-      const counts = await eachPartition(target.queue, (index) => run({ index, ...target })).catch((error: unknown) => {
-        const is_deleted = hasReason(error, 'queue_not_found', 'group_not_found');
-        throw target.queue.partitions.length > 1 && !is_deleted ? partlyDone(error) : error;
-      });
-      return counts.reduce((total, count) => total + count, 0);
-    });
+    return this.#catalog.withGroup(name, group, options, (target) =>
+      changeEachPartition(target.queue, (index) => run({ index, ...target })),
+    );
   }
-}
-
-/** Marks the failure of an operation of which other steps may have taken effect. */
-function partlyDone(error: unknown): unknown {
-  return error instanceof QueueError ? new QueueError(error.reason, error.message, true) : error;
 }

@@ -6,7 +6,7 @@ import { checkKey } from '../../protocol/queues/limits.js';
 import type { CatalogClient } from './catalog_client.js';
 import type { CallOptions, QueueConnection } from './connection.js';
 import { checkLevelOfFields } from './control_level.js';
-import { eachPartition } from './each_partition.js';
+import { changeEachPartition, eachPartition } from './each_partition.js';
 import { type OutgoingMessage, type SendResult, splitByPartition } from './sender.js';
 
 /** Numbers the messages of a send, so that the partitions recognize them for as long as the source exists. */
@@ -104,8 +104,8 @@ export class SourceClient {
   delete(name: string, id: string, options?: CallOptions): Promise<void> {
     return this.#catalog.withQueue(name, options, async (queue) => {
       await this.#check(queue, id, options);
-      await eachPartition(queue, (index) =>
-        this.#connection.callPartition('DeleteSource', { queue, index }, { id }, options),
+      await changeEachPartition(queue, (index) =>
+        this.#connection.callPartition('DeleteSource', { queue, index }, { id }, options).then(() => 0),
       );
     });
   }

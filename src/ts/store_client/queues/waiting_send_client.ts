@@ -1,10 +1,10 @@
 import { decode, type QueueEntry, type QueueMessage } from '../../protocol/messages.js';
-import { checkArgument, checkInteger, QueueError } from '../../protocol/queues/errors.js';
+import { checkArgument, checkInteger } from '../../protocol/queues/errors.js';
 import { formatMessageId, parseMessageId } from '../../protocol/queues/ids.js';
 import { BATCH_MESSAGES_MAX, checkBatch } from '../../protocol/queues/limits.js';
 import type { CatalogClient } from './catalog_client.js';
 import type { CallOptions, QueueConnection } from './connection.js';
-import { eachPartition } from './each_partition.js';
+import { changeEachPartition } from './each_partition.js';
 
 const PAGE_SIZE = 100;
 /** Marks the id of a waiting send, so that it cannot be mistaken for a message id. */
@@ -85,18 +85,12 @@ export class WaitingSendClient {
     const addresses = texts.flatMap(
       (text) => (text.startsWith(ID_PREFIX) && parseMessageId(queue, text.slice(ID_PREFIX.length))) || [],
     );
-    const counts = await eachPartition(queue, async (index) => {
+    return changeEachPartition(queue, async (index) => {
       const numbers = addresses.filter((address) => address.index === index).map(({ id }) => id);
       if (!all && numbers.length === 0) return 0;
       const request = { all, numbers, queue: selection.target };
       return (await this.#connection.callPartition('DropWaitingSends', { queue, index }, request, options)).count;
-    }).catch((error: unknown) => {
-      // Other partitions may have dropped theirs.
-      throw error instanceof QueueError && queue.partitions.length > 1
-        ? new QueueError(error.reason, error.message, true)
-        : error;
     });
-    return counts.reduce((total, count) => total + count, 0);
   }
 
   /** A pub without lease groups has no partition that could hold a send. Throws QueueError below feature level 3. */

@@ -204,6 +204,26 @@ test('a late copy of a purge that had nothing to remove spares later messages, a
   t.is(await run(purge()), 1);
 });
 
+test('the refusals of empty partitions keep no other partition from freeing space', async (t) => {
+  const { client, clock, cluster, store, run } = startVirtual(t);
+  // A client calls 64 partitions at a time.
+  const partitions = Array.from({ length: 65 }, (_, queue_id) => ({ store_id: 1, queue_id }));
+  cluster.pubs = [{ pub_id: 1, name: '', consumer_group_ids: [1], partitions }];
+  await run(client.catalog.putGroup('pub-1', 'workers'));
+  await run(client.catalog.createQueue('empty'));
+  await store.add(64, testItem('last'));
+  await clock.advance(2_000);
+  const workers = async () => (await run(client.admin.stats('pub-1'))).groups.find(({ name }) => name === 'workers');
+  t.like(await workers(), { ready: 1 });
+  store.reserve_bytes = 0;
+  store.floors = { work: 0, carry: 0 };
+  await run(exhaust(store, () => client.admin.purge('empty', 'default')));
+
+  const error = await t.throwsAsync(run(client.admin.purge('pub-1', 'workers')));
+  t.like(error, { reason: 'store_full', outcome_unknown: true });
+  t.like(await workers(), { ready: 0 });
+});
+
 test('a drain continues after the space for carrying forward is gone', async (t) => {
   const { client, store, run } = startVirtual(t);
   await run(client.catalog.createQueue('jobs'));

@@ -39,6 +39,14 @@ test('a source is remembered after every window and a restart, until it is delet
   t.deepEqual(bodiesOf(await run(receiveAll(client, 'orders', 5))), ['a', 'b', 'c', 'other', 'again']);
 });
 
+test('a deletion that only some partitions have applied has an unknown outcome', async (t) => {
+  const { store, client, run, send, marks } = await withQueue(t, { partitions: 2 });
+  await send([message('a')], 1, 0);
+  store.log.intercept = () => store.log.refuse('other');
+  t.like(await t.throwsAsync(run(client.sources.delete('orders', 'db'))), { outcome_unknown: true });
+  t.deepEqual(await marks(), [0, 1]);
+});
+
 test('messages without a key are recognized if they are repeated in other batches', async (t) => {
   const { send } = await withQueue(t, { partitions: 3 });
   const messages = Array.from({ length: 100 }, (_, at) => message(String(at)));
