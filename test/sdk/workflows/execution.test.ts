@@ -329,3 +329,14 @@ test('a program may assign its own step and parent', async (t) => {
   const own = { step: 1, steps: 2, parent: 3 };
   await handle(t, (message) => t.like({ ...Object.assign(message, own) }, own));
 });
+
+test('a wait that begins after the ack is reported', async (t) => {
+  const acknowledged = gate();
+  const { calls, errors } = await handle(t, ({ step }) => {
+    void Promise.all([step.run('a', slow), acknowledged.opened]).then(() => step.waitFor('ok'));
+  });
+  t.deepEqual([calls, errors], [['steps a', 'ack'], []]);
+  acknowledged.open();
+  await until('the wait is reported', () => errors.length > 0);
+  t.regex(errors.join(), /returned before its wait "ok"/);
+});

@@ -75,6 +75,8 @@ export class Execution {
   #waiting: string | undefined;
   #wait_call: StepPromise<unknown> | undefined;
   #has_ended = false;
+  /** Set once `end` has allowed the ack. A later wait cannot fail the attempt, so it is only reported. */
+  #has_succeeded = false;
   /** A wait that was in progress when the handler ended, or that began afterwards. */
   #skipped_wait: string | undefined;
   /** Set once the handler has passed a wait without awaiting it. No further step starts. */
@@ -143,6 +145,7 @@ export class Execution {
       await this.#untilEmpty(this.#running);
       if (this.#has_ended) {
         this.#skipped_wait = name;
+        if (this.#has_succeeded) this.source.onFailure?.(skippedWaitError(name));
         if (this.#wait_call !== undefined) this.#open.delete(this.#wait_call);
         // The wait must not hold the message, and a rejection could reach a promise that the handler no longer awaits.
         return new Promise(() => undefined);
@@ -221,9 +224,9 @@ export class Execution {
     if (ending === 'threw') return;
     const unseen = this.#failed.find(({ call }) => !call.is_awaited);
     if (unseen !== undefined) throw unseen.error;
-    if (this.#skipped_wait === undefined || this.#stop !== undefined) return;
-    const remedy = 'await it, and limit it with timeoutMs instead of a race';
-    throw argumentError(`the handler has returned before its wait "${this.#skipped_wait}" ended: ${remedy}`);
+    if (this.#stop !== undefined) return;
+    if (this.#skipped_wait !== undefined) throw skippedWaitError(this.#skipped_wait);
+    this.#has_succeeded = true;
   }
 
   async #valueOf(name: string, kind: StepJson['kind'], perform: Perform, is_nested: boolean): ReturnType<Perform> {
@@ -311,4 +314,9 @@ export class Execution {
     if (settlement === undefined) return;
     throw abort_reason ?? new PhxQueueError('lease_lost', `${settlement}() has already ended the lease`);
   }
+}
+
+function skippedWaitError(name: string): PhxQueueError {
+  const remedy = 'await it, and limit it with timeoutMs instead of a race';
+  return argumentError(`the handler has returned before its wait "${name}" ended: ${remedy}`);
 }
