@@ -6,7 +6,7 @@ import { compareTenants, type TenantRank } from '../../protocol/queues/methods.j
 import { DEFAULT_GROUP } from '../../protocol/queues/settings.js';
 import type { CatalogClient, GroupOfQueue } from './catalog_client.js';
 import type { CallOptions, QueueConnection } from './connection.js';
-import { changeEachPartition, eachPartition, partlyDone } from './each_partition.js';
+import { type ChangeStep, changeEachPartition, eachPartition } from './each_partition.js';
 import { readFinishedPage } from './finished_pages.js';
 import { type ListOptions, type MessagePage, PAGE_SIZE, readPage } from './message_pages.js';
 import { partitionOfKey } from './partitioning.js';
@@ -59,9 +59,9 @@ export class AdminClient {
   /** Delivers again the kept messages that became ready at or after `since_ms`. Resolves to their number. */
   async replay(queue: string, group: string, since_ms: number, options?: CallOptions): Promise<number> {
     checkInteger('since_ms', since_ms, 0);
-    return this.#count(queue, group, options, async (partition) => {
-      return (await this.#connection.callPartition('ReplayGroup', partition, { since_ms }, options)).count;
-    });
+    return this.#count(queue, group, options, (partition) =>
+      this.#connection.callPartition('ReplayGroup', partition, { since_ms }, options),
+    );
   }
 
   /**
@@ -74,9 +74,9 @@ export class AdminClient {
     options: CallOptions & { readonly forget_dedup_ids?: boolean } = {},
   ): Promise<number> {
     const { forget_dedup_ids } = options;
-    return this.#count(queue, group, options, async (partition) => {
-      return (await this.#connection.callPartition('PurgeGroup', partition, { forget_dedup_ids }, options)).count;
-    });
+    return this.#count(queue, group, options, (partition) =>
+      this.#connection.callPartition('PurgeGroup', partition, { forget_dedup_ids }, options),
+    );
   }
 
   /** Like `purge`, for the messages of one tenant or key. A key alone selects among the messages without a tenant. */
@@ -89,30 +89,19 @@ export class AdminClient {
     return this.#catalog.withGroup(name, group, options, async (target) => {
       const { queue } = target;
       // The items of a pub are spread by other rules.
-      const indexes = queue.pub_id === 0 ? [partitionOfKey(queue, tenant || key)] : [...queue.partitions.keys()];
+      const only_index = queue.pub_id === 0 ? partitionOfKey(queue, tenant || key) : undefined;
       await this.#connection.checkJobsLevel(
         'purging a tenant or a key',
         options,
-        queue.partitions.filter((_, at) => indexes.includes(at)),
+        queue.partitions.filter((_, at) => at === (only_index ?? at)),
       );
-      let total = 0;
-      for (const index of indexes) {
-        let range = { from: 0, before: 0 };
-        do {
-          const step = this.#connection.callPartition(
-            'PurgeMatching',
-            { index, ...target },
-            { tenant, key, ...range },
-            options,
-          );
-          const { count, from, before } = await step.catch((error: unknown) =>
-            Promise.reject(total > 0 ? partlyDone(error) : error),
-          );
-          total += count;
-          range = { from, before };
-        } while (range.from !== 0);
-      }
-      return total;
+      const step = async (index: number, range = { from: 0, before: 0 }): Promise<ChangeStep<typeof range>> => {
+        const fields = { tenant, key, ...range };
+        const reply = await this.#connection.callPartition('PurgeMatching', { index, ...target }, fields, options);
+        const { count, from, before } = reply;
+        return { count, progress: from === 0 ? undefined : { from, before } };
+      };
+      return changeEachPartition(queue, step, only_index);
     });
   }
 
@@ -195,39 +184,25 @@ export class AdminClient {
     checkBatch(texts.length);
     // A cached entry would make the ids of a queue that was created again look unknown.
     if (!all) await this.#catalog.getQueue(name, options);
-    return this.#count(name, group, options, async (partition) => {
+    return this.#count<{ before: number; step: number }>(name, group, options, async (partition, progress) => {
       const addresses = texts.flatMap((text) => parseMessageId(partition.queue, text) ?? []);
       const ids = addresses.filter(({ index }) => index === partition.index).map(({ id }) => id);
-      let [total, before, step] = [0, 0, 0];
-      if (!all && ids.length === 0) return 0;
-      try {
-        do {
-          const { count, next } = await this.#connection.callPartition(
-            method,
-            partition,
-            { ids, all, before, step },
-            options,
-          );
-          total += count;
-          before = next;
-          step += 1;
-        } while (before !== 0);
-      } catch (error) {
-        throw total > 0 ? partlyDone(error) : error;
-      }
-      return total;
+      if (!all && ids.length === 0) return { count: 0 };
+      const fields = { ids, all, before: 0, step: 0, ...progress };
+      const { count, next } = await this.#connection.callPartition(method, partition, fields, options);
+      return { count, progress: next === 0 ? undefined : { before: next, step: fields.step + 1 } };
     });
   }
 
   /** Runs an operation on every partition of a group, and adds up the results. */
-  #count(
+  #count<Progress>(
     name: string,
     group: string,
     options: CallOptions | undefined,
-    run: (partition: GroupOfQueue & { readonly index: number }) => Promise<number>,
+    run: (partition: GroupOfQueue & { readonly index: number }, progress?: Progress) => Promise<ChangeStep<Progress>>,
   ): Promise<number> {
     return this.#catalog.withGroup(name, group, options, (target) =>
-      changeEachPartition(target.queue, (index) => run({ index, ...target })),
+      changeEachPartition<Progress>(target.queue, (index, progress) => run({ index, ...target }, progress)),
     );
   }
 }

@@ -17,28 +17,42 @@ export async function eachPartition<Result>(
   return results;
 }
 
-/**
- * Changes each partition, and resolves to the sum of their counts. A refusal by a full disk is reported at the end,
- * because the change of a later partition may be the one that frees space.
- */
-export async function changeEachPartition(queue: QueueEntry, run: (index: number) => Promise<number>): Promise<number> {
-  let refusal: unknown;
-  const postponeRefusal = (error: unknown): number => {
-    if (!hasReason(error, 'store_full')) throw error;
-    refusal ??= error;
-    return 0;
-  };
-  try {
-    const counts = await eachPartition(queue, (index) => run(index).catch(postponeRefusal));
-    if (refusal !== undefined) throw refusal;
-    return counts.reduce((total, count) => total + count, 0);
-  } catch (error) {
-    const is_deleted = hasReason(error, 'queue_not_found', 'group_not_found');
-    throw queue.partitions.length > 1 && !is_deleted ? partlyDone(error) : error;
-  }
+/** The number of messages that one step of a change has affected. With `progress`, a further step follows. */
+export interface ChangeStep<Progress> {
+  readonly count: number;
+  readonly progress?: Progress | undefined;
 }
 
-/** Marks the failure of an operation of which other steps may have taken effect. */
-export function partlyDone(error: unknown): unknown {
-  return error instanceof QueueError ? new QueueError(error.reason, error.message, true) : error;
+/**
+ * Takes the steps of a change in each partition, or just in `only_index`, and adds up their counts. A refusal by a full
+ * disk is reported at the end, because the change of a later partition may be the one that frees space.
+ */
+export async function changeEachPartition<Progress>(
+  queue: QueueEntry,
+  step: (index: number, progress: Progress | undefined) => Promise<ChangeStep<Progress>>,
+  only_index?: number,
+): Promise<number> {
+  let total = 0;
+  let refusal: unknown;
+  const change = async (index: number): Promise<void> => {
+    let last: ChangeStep<Progress> | undefined;
+    try {
+      do {
+        last = await step(index, last?.progress);
+        total += last.count;
+      } while (last.progress !== undefined);
+    } catch (error) {
+      if (!hasReason(error, 'store_full')) throw error;
+      refusal ??= error;
+    }
+  };
+  try {
+    await (only_index === undefined ? eachPartition(queue, change) : change(only_index));
+    if (refusal !== undefined) throw refusal;
+    return total;
+  } catch (error) {
+    const has_others = only_index === undefined && queue.partitions.length > 1;
+    const is_partly_done = total > 0 || (has_others && !hasReason(error, 'queue_not_found', 'group_not_found'));
+    throw is_partly_done && error instanceof QueueError ? new QueueError(error.reason, error.message, true) : error;
+  }
 }

@@ -105,7 +105,7 @@ export class SourceClient {
     return this.#catalog.withQueue(name, options, async (queue) => {
       await this.#check(queue, id, options);
       await changeEachPartition(queue, (index) =>
-        this.#connection.callPartition('DeleteSource', { queue, index }, { id }, options).then(() => 0),
+        this.#connection.callPartition('DeleteSource', { queue, index }, { id }, options),
       );
     });
   }

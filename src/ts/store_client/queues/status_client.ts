@@ -1,7 +1,7 @@
 import { Backoff } from '../../common/backoff.js';
 import { sleep } from '../../common/environment.js';
 import { cutText } from '../../common/error_text.js';
-import type { MessagesResponse, QueueEntry, ScanProgress, ScanResponse } from '../../protocol/messages.js';
+import type { MessagesResponse, QueueEntry, ScanProgress } from '../../protocol/messages.js';
 import { checkInteger, hasReason, QueueError } from '../../protocol/queues/errors.js';
 import { type MessageAddress, parseMessageId } from '../../protocol/queues/ids.js';
 import { checkBatch, checkKey, REASON_BYTES_MAX, RECEIVE_WAIT_MS_MAX } from '../../protocol/queues/limits.js';
@@ -10,7 +10,7 @@ import { settingsOf } from '../../protocol/queues/settings.js';
 import type { CatalogClient } from './catalog_client.js';
 import type { CallOptions, QueueConnection } from './connection.js';
 import { checkControlLevel } from './control_level.js';
-import { eachPartition } from './each_partition.js';
+import { changeEachPartition } from './each_partition.js';
 import { type MessageStatus, statusOf } from './message_pages.js';
 import { partitionOfKey } from './partitioning.js';
 import { readStats } from './queue_stats.js';
@@ -165,9 +165,9 @@ export class StatusClient {
     await this.#connection.checkJobsLevel('selecting dead letters by their error', options, partitions);
     return this.#catalog.withGroup(name, group, options, (target) => {
       const addresses = texts?.flatMap((text) => parseMessageId(target.queue, text) ?? []);
-      return scanPartitions(target.queue, async (index, progress) => {
+      return changeEachPartition<ScanProgress>(target.queue, async (index, progress) => {
         const ids = addresses?.filter((address) => address.index === index).map(({ id }) => id);
-        if (ids?.length === 0) return { count: 0, progress: undefined };
+        if (ids?.length === 0) return { count: 0 };
         const fields = { redrive: action === 'redrive', reason, ids, progress };
         return this.#connection.callPartition('RemoveMatchingDead', { index, ...target }, fields, options);
       });
@@ -190,7 +190,7 @@ export class StatusClient {
     const have_moved = await this.#awaitMoves(origin, groups, options);
     // The store needs only what identifies the queue's messages.
     const fields = { origin: { nonce: origin.nonce, partitions: origin.partitions }, groups, ids, reason };
-    const count = await scanPartitions(queue, (index, progress) =>
+    const count = await changeEachPartition<ScanProgress>(queue, (index, progress) =>
       this.#connection.callPartition('ReturnMessages', { queue, index }, { progress, ...fields }, options),
     );
     if (count > 0 || have_moved) return count;
@@ -273,26 +273,4 @@ export function locate(
   for (const [field, text] of Object.entries(fields)) checkKey(field, text);
   if (queue.pub_id !== 0) throw new QueueError('defined_in_files', 'the items of a pub cannot be found by a dedup_id');
   return { index: partitionOfKey(queue, tenant || key || dedup_id), fields };
-}
-
-/** Takes the steps of a search in every partition, and adds up their counts. */
-async function scanPartitions(
-  queue: QueueEntry,
-  step: (index: number, progress: ScanProgress | undefined) => Promise<ScanResponse>,
-): Promise<number> {
-  let total = 0;
-  try {
-    await eachPartition(queue, async (index) => {
-      let progress: ScanProgress | undefined;
-      do {
-        const reply = await step(index, progress);
-        total += reply.count;
-        progress = reply.progress;
-      } while (progress !== undefined);
-    });
-  } catch (error) {
-    const is_partly_done = total > 0 || queue.partitions.length > 1;
-    throw is_partly_done && error instanceof QueueError ? new QueueError(error.reason, error.message, true) : error;
-  }
-  return total;
 }

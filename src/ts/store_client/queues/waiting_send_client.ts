@@ -87,9 +87,9 @@ export class WaitingSendClient {
     );
     return changeEachPartition(queue, async (index) => {
       const numbers = addresses.filter((address) => address.index === index).map(({ id }) => id);
-      if (!all && numbers.length === 0) return 0;
+      if (!all && numbers.length === 0) return { count: 0 };
       const request = { all, numbers, queue: selection.target };
-      return (await this.#connection.callPartition('DropWaitingSends', { queue, index }, request, options)).count;
+      return this.#connection.callPartition('DropWaitingSends', { queue, index }, request, options);
     });
   }
 

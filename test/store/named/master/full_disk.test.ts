@@ -224,6 +224,34 @@ test('the refusals of empty partitions keep no other partition from freeing spac
   t.like(await workers(), { ready: 0 });
 });
 
+test('a full store does not keep the purge of a key or a drop by reason from the other stores', async (t) => {
+  const { clock, cluster, store, run } = startVirtual(t);
+  const other = cluster.addStore(2);
+  const client = cluster.connect();
+  const partitions = Array.from({ length: 65 }, (_, queue_id) => ({ store_id: queue_id < 64 ? 1 : 2, queue_id }));
+  cluster.pubs = [{ pub_id: 1, name: '', consumer_group_ids: [1], partitions }];
+  await run(client.catalog.putGroup('pub-1', 'workers'));
+  await store.add(0, testItem('first'));
+  await other.add(64, testItem('last'));
+  await clock.advance(2_000);
+  const receive = () => run(client.receive('pub-1', { group: 'workers', wait_ms: 1_000 }));
+  const failed = [...(await receive()), ...(await receive())];
+  await run(client.leases.nack('pub-1', receiptsOf(failed), { dead: true, reason: 'declined' }));
+  await other.add(64, testItem('keyed'));
+  await clock.advance(2_000);
+  const [{ key = '' } = {}] = await receive();
+  store.reserve_bytes = 0;
+  store.floors = { work: 0, carry: 0 };
+
+  const refused = { reason: 'store_full', outcome_unknown: true };
+  const queue = await run(client.catalog.getQueue('pub-1'));
+  const drop = client.status.removeMatching('drop', queue, 'workers', { reason: 'declined' });
+  t.like(await t.throwsAsync(run(drop)), refused);
+  t.like(await t.throwsAsync(run(client.admin.purgeMatching('pub-1', 'workers', { key }))), refused);
+  const { groups } = await run(client.admin.stats('pub-1'));
+  t.like(groups.at(-1), { name: 'workers', in_flight: 0, dead: 1 });
+});
+
 test('a drain continues after the space for carrying forward is gone', async (t) => {
   const { client, store, run } = startVirtual(t);
   await run(client.catalog.createQueue('jobs'));
