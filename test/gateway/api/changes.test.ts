@@ -1,8 +1,10 @@
 /** Repeats and abandons administrative requests at the HTTP API. */
 import { randomUUID } from 'node:crypto';
+import { subscribe, unsubscribe } from 'node:diagnostics_channel';
 import { once } from 'node:events';
 import { connect } from 'node:net';
 import test from 'ava';
+import { REQUESTS_MS_MAX } from '../../../src/ts/common/turn_budget.js';
 import { shareGateway } from '../fixture.js';
 
 const api = shareGateway();
@@ -64,3 +66,19 @@ test('a request without a stamp has no effect if its caller has already closed t
   await once(socket, 'close');
   t.like((await api.call('PATCH', path, { max_attempts: 2 })).body, { groups: [{ paused: false }] });
 });
+
+test.serial(
+  'an abandoned request has no effect while the end of its connection waits behind other input',
+  async (t) => {
+    const path = await pathOfNewQueue();
+    const head = (line: string) => `${line} HTTP/1.1\r\nHost: localhost\r\nContent-Length: 0\r\n\r\n`;
+    const sockets = Array.from({ length: 8 }, () => connect(api.gateway.port, '127.0.0.1'));
+    for (const socket of sockets) socket.write(head(`GET ${path}`));
+    await Promise.all(sockets.map((socket) => once(socket, 'data')));
+    const useUpTurn = () => void Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, REQUESTS_MS_MAX + 1);
+    subscribe('http.server.request.start', useUpTurn);
+    t.teardown(() => unsubscribe('http.server.request.start', useUpTurn));
+    await Promise.all(sockets.map((socket) => once(socket.end(head(`POST ${path}/groups/default/pause`)), 'close')));
+    t.like((await api.call('PATCH', path, { max_attempts: 2 })).body, { groups: [{ paused: false }] });
+  },
+);

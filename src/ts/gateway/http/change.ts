@@ -16,6 +16,7 @@ import type { Change } from '../../store_client/queues/change.js';
 import type { ChangeOptions } from '../api/exchange.js';
 import { ApiError } from '../api/problem.js';
 import { Type } from '../api/schema.js';
+import { hasClientEnded } from './paced_input.js';
 
 const STAMP = /^id=([\w-]{16,64}), *sent=(-?\d{1,15}), *timeout=(\d{1,15}), *age=(\d{1,12})$/;
 const STAMP_RULE =
@@ -41,8 +42,7 @@ export async function beginChange(reply: FastifyReply): Promise<ChangeOptions> {
   await nextTurn();
   await nextTurn();
   const { socket, headers } = request;
-  if (socket.destroyed || socket.readableEnded)
-    throw new QueueError('unavailable', 'the caller has closed its connection');
+  if (hasClientEnded(socket)) throw new QueueError('unavailable', 'the caller has closed its connection');
   const gone = new AbortController();
   reply.raw.once('close', () => gone.abort());
   const text = headers['phxqueue-change'];

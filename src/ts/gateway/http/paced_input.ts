@@ -16,6 +16,14 @@ interface Handle {
   readStop(): void;
 }
 
+/** The sockets whose end has been read, although it may still wait for its turn. */
+const ENDED = new WeakSet<Socket>();
+
+/** Whether a client has closed its side of a connection. A paced socket reports that only after its turn. */
+export function hasClientEnded(socket: Socket): boolean {
+  return socket.destroyed || socket.readableEnded || ENDED.has(socket);
+}
+
 /** Paces the input of the sockets of one server. */
 export class PacedInput {
   readonly #onBug: (error: unknown) => void;
@@ -43,7 +51,6 @@ export class PacedInput {
         return false;
       }
     };
-    let has_ended = false;
     /** The reads that wait, and null for the end of the input. */
     const held: (Buffer | null)[] = [];
     /** Returns whether the socket may read further. */
@@ -67,7 +74,7 @@ export class PacedInput {
     };
     const onRead = (bytes: Buffer | null): boolean => {
       const is_waiting = held.length > 0;
-      has_ended = bytes === null;
+      if (bytes === null) ENDED.add(socket);
       if (is_waiting || !budget.hasTime()) {
         held.push(bytes);
         this.#held_bytes += bytes?.length ?? 0;
@@ -81,7 +88,7 @@ export class PacedInput {
       return false;
     };
     const readUnlessHeld = (size: number): void => {
-      if (held.length === 0 && !has_ended) read(size);
+      if (held.length === 0 && !ENDED.has(socket)) read(size);
     };
     socket.push = onRead;
     socket._read = readUnlessHeld;
