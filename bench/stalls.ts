@@ -94,6 +94,8 @@ function stepsOf(ids: readonly string[], receipts: readonly string[][]): Step[] 
     ['purgeGroup', '', {}, audit],
     ['replayGroup', '', { since: new Date(0) }, audit],
     ['deleteGroup', '', undefined, audit],
+    // This cluster has one store, so nothing moves. The benchmark `moves` measures the copying.
+    ['moveQueue', '', { stores: [1] }],
     ['dropWaitingSends', '', { all: true }],
     ['redriveDeadLetters', '', { all: true, reason: 'error 0' }],
     ['dropDeadLetters', '', { all: true }],
