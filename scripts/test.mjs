@@ -6,6 +6,7 @@ import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { build } from './build.mjs';
 import { missingToolchain } from './build_native.mjs';
+import { install } from './install.mjs';
 import { installPython, PYTHON } from './python.mjs';
 import { runFiles } from './test/pool.mjs';
 
@@ -65,12 +66,11 @@ if (parts.some((part) => !full || !PART_NAMES.includes(part))) {
 const runs = (part) => !unit && (parts.length === 0 || parts.includes(part));
 const test_env = { ...process.env, ...(full ? { PHXQUEUE_TEST_FULL: '1' } : {}) };
 
+install(root);
+const python_missing = unit ? null : installPython();
 // The compiler leaves the output of renamed and deleted tests behind.
 rmSync(tests, { recursive: true, force: true });
-// The build starts Cargo first, which then compiles while npm and pip wait for their downloads.
-const building = build({ installs: true });
-const python_missing = unit ? null : installPython();
-await building;
+await build();
 // The full tier starts the programs as they are shipped.
 if (!full && !unit) {
   const option = await (await import('./test/bundles.mjs')).buildBundles();
