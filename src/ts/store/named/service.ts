@@ -13,6 +13,7 @@ import {
 } from '../../protocol/messages.js';
 import { LateAttemptError } from '../../protocol/queues/change_stamp.js';
 import { QueueError } from '../../protocol/queues/errors.js';
+import { AT_ONCE_HEADERS_MAX, decodeSendInTurns } from '../../protocol/queues/many_headers.js';
 import {
   type MethodEntry,
   QUEUE_METHODS,
@@ -143,9 +144,11 @@ export class QueueService {
   async #handle<Method extends QueueMethod>(method: Method, body: Uint8Array, caller: RpcCaller): Promise<RpcAnswer> {
     const entry: MethodEntry = QUEUE_METHODS[method];
     const size = checkRequestSize(method, body);
-    const request = decode(entry.request, body) as RequestOf<Method>;
+    const has_many_headers = size - body.length > DECODED_HEADER_BYTES * AT_ONCE_HEADERS_MAX;
+    const in_turns = has_many_headers ? decodeSendInTurns(body) : undefined;
+    const request = (in_turns?.request ?? decode(entry.request, body)) as RequestOf<Method>;
     if (this.#queues === null) return { result: RetCode.NO_MASTER, body: [] };
-    const response = await this.#run(method, request, size, caller);
+    const response = await this.#run(method, request, size, caller, in_turns?.decodeMessages);
     return { result: RetCode.OK, body: [encode(entry.response, response as object)] };
   }
 
@@ -155,6 +158,7 @@ export class QueueService {
     request: RequestOf<Method>,
     size: number,
     caller: RpcCaller,
+    decodeMessages?: () => Promise<void>,
   ): Init<ResponseOf<Method>> | Promise<Init<ResponseOf<Method>>> {
     if (this.#queues === null) throw new RefusalError(refusal(RetCode.NO_MASTER));
     const { lists_messages, carries_messages }: MethodEntry = QUEUE_METHODS[method];
@@ -168,7 +172,7 @@ export class QueueService {
     if (!this.#sends.hasRoom(target.queue_uid))
       throw new QueueError('overloaded', 'the store has too many large sends in flight: try again later');
     this.#sends.hold(target.queue_uid, size);
-    const turn = size > ONE_TURN_SEND_BYTES_MAX ? this.#laterTurn?.() : undefined;
+    const turn = decodeMessages?.() ?? (size > ONE_TURN_SEND_BYTES_MAX ? this.#laterTurn?.() : undefined);
     return (turn?.then(handle) ?? handle()).finally(() => this.#sends.release(target.queue_uid, size));
   }
 }

@@ -4,6 +4,7 @@ import { PhxError } from '../../errors.js';
 import { type Addr, decode, encode, type Init, type QueueEntry, type QueueTarget } from '../../protocol/messages.js';
 import { LateAttemptError } from '../../protocol/queues/change_stamp.js';
 import { checkArgument, hasReason, isKnownReason, QueueError } from '../../protocol/queues/errors.js';
+import { encodeSendInTurns, hasManyHeaders } from '../../protocol/queues/many_headers.js';
 import {
   type ArgumentsOf,
   type MethodEntry,
@@ -380,8 +381,10 @@ export class QueueConnection {
         own && (await this.#direct?.call(own, method, sent as Init<RequestOf<Method>>, limit_ms, attempt_signal));
       if (typeof outcome === 'number' && !isWrongReplica(outcome)) outcome = refusalOf(outcome, target.store_id);
       if (outcome === undefined || typeof outcome === 'number') {
-        if (sent === request) first_body ??= encode(request_name, sent);
-        const body = (sent === request && first_body) || encode(request_name, sent);
+        const body: Uint8Array =
+          (sent === request && first_body) ||
+          (method === 'Send' && hasManyHeaders(sent) ? await encodeSendInTurns(sent) : encode(request_name, sent));
+        if (sent === request) first_body = body;
         const reply = await this.#attempt(method, target, body, limit_ms, attempt_signal);
         outcome = reply instanceof QueueError ? reply : (decode(response_name, reply) as ResponseOf<Method>);
       }

@@ -1,5 +1,6 @@
+import { mapInTurns } from '../../common/turn_budget.js';
 import { PhxError } from '../../errors.js';
-import type { JournalEntry, QueueEntry } from '../../protocol/messages.js';
+import type { JournalEntry, LeasedMessage, QueueEntry } from '../../protocol/messages.js';
 import { checkInteger } from '../../protocol/queues/errors.js';
 import {
   formatMessageId,
@@ -8,6 +9,7 @@ import {
   receiptFormatter,
 } from '../../protocol/queues/ids.js';
 import { BATCH_MESSAGES_MAX, checkKey, LEASE_MS_MAX, RECEIVE_WAIT_MS_MAX } from '../../protocol/queues/limits.js';
+import { hasManyEncodedHeaders } from '../../protocol/queues/many_headers.js';
 import { readLeased, readStored, type StoredContent } from '../../protocol/queues/message.js';
 import { SettleAction } from '../../protocol/queues/methods.js';
 import { checkReceiver } from '../../protocol/queues/push.js';
@@ -282,6 +284,10 @@ export class Receiver {
     const { messages, lease_ms } = reply;
     const partition = { queue, index, group_id };
     const leases = messages.map(({ lease }) => lease);
+    const [idOf, receiptOf] = [messageIdFormatter(queue, index), receiptFormatter(queue, group_id, index)];
+    const read = (each: LeasedMessage): ReceivedMessage =>
+      readLeased(each, idOf(each.id), receiptOf(each.id, each.lease), lease_ms);
+    const received = hasManyEncodedHeaders(messages) ? await mapInTurns(messages, read) : messages.map(read);
     if (signal?.aborted === true) {
       // The caller may have repeated its own id elsewhere. Only this call knows an id that the receiver has made.
       const unless_repeated = request_id ? true : undefined;
@@ -292,8 +298,7 @@ export class Receiver {
     const confirm = reply.needs_confirmation ? () => this.#subscriber.confirm(partition, leases) : undefined;
     if (onLeases === undefined) confirm?.();
     else onLeases({ since_ms: sent_ms + reply.waited_ms, confirm });
-    const [idOf, receiptOf] = [messageIdFormatter(queue, index), receiptFormatter(queue, group_id, index)];
-    return messages.map((each) => readLeased(each, idOf(each.id), receiptOf(each.id, each.lease), lease_ms));
+    return received;
   }
 
   #readinessOf(target: GroupOfQueue): Readiness {

@@ -4,6 +4,7 @@
  */
 import { QueueError } from '../../../../protocol/queues/errors.js';
 import { ACK_SENDS_MAX, checkBatch, HEADER_OVERHEAD_BYTES } from '../../../../protocol/queues/limits.js';
+import { HEADER_TAG, MESSAGE_TAG, measureFields } from '../../../../protocol/queues/many_headers.js';
 import { METHOD_ENTRIES, type QueueMethod } from '../../../../protocol/queues/methods.js';
 import { WireReader, WireType } from '../../../../protocol/wire_reader.js';
 
@@ -11,9 +12,6 @@ import { WireReader, WireType } from '../../../../protocol/wire_reader.js';
 const REQUEST_BYTES_MAX = 128 * 1024;
 /** A decoded header takes as much memory as this many bytes of a body, with all of their copies. */
 export const DECODED_HEADER_BYTES = 64;
-/** The tags of `SendRequest.messages` and `QueueMessage.headers`. */
-const MESSAGE_TAG = 2 * 8 + WireType.BYTES;
-const HEADER_TAG = 3 * 8 + WireType.BYTES;
 /** The tags of `SettleRequest.settlement`, `Settlement.results` and `SettleRequest.sends`. */
 const SETTLEMENT_TAG = 2 * 8 + WireType.BYTES;
 const RESULT_TAG = 32 * 8 + WireType.BYTES;
@@ -38,13 +36,13 @@ export function checkRequestSize(method: QueueMethod, body: Uint8Array): number 
       checkBatch(Math.ceil(messages / ACK_SENDS_MAX));
       reader.skip(tag);
     } else if (method === 'Settle' && tag === SETTLEMENT_TAG) {
-      const [count, bytes] = measure(new WireReader(reader.content()), RESULT_TAG);
+      const [count, bytes] = measureFields(reader.content(), RESULT_TAG);
       results += count;
       checkBatch(results);
       other_bytes += reader.pos - start - bytes;
     } else if (method === 'Send' && tag === MESSAGE_TAG) {
       messages += 1;
-      headers += measure(new WireReader(reader.content()), HEADER_TAG)[0];
+      headers += measureFields(reader.content(), HEADER_TAG)[0];
       // Each header counts with its overhead and a name of at least one byte.
       checkBatch(messages, headers * (HEADER_OVERHEAD_BYTES + 1));
     } else {
@@ -54,20 +52,6 @@ export function checkRequestSize(method: QueueMethod, body: Uint8Array): number 
     if (other_bytes > REQUEST_BYTES_MAX) throw tooLarge();
   }
   return body.length + DECODED_HEADER_BYTES * headers;
-}
-
-/** The number and the size of the fields of a message that have one tag. */
-function measure(message: WireReader, wanted_tag: number): [count: number, bytes: number] {
-  let [count, bytes] = [0, 0];
-  while (message.pos < message.end) {
-    const start = message.pos;
-    const tag = message.tag();
-    message.skip(tag);
-    if (tag !== wanted_tag) continue;
-    count += 1;
-    bytes += message.pos - start;
-  }
-  return [count, bytes];
 }
 
 function tooLarge(): QueueError {

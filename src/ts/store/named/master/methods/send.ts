@@ -1,6 +1,7 @@
 /** The Send method: validates messages, and prepares everything that the replicas need to store them. */
 
 import { DedupMode, isDedupMode } from '../../../../common/message_fields.js';
+import { mapInTurns } from '../../../../common/turn_budget.js';
 import { DELAY_MS_MAX } from '../../../../protocol/limits.js';
 import {
   encode,
@@ -15,6 +16,7 @@ import {
 } from '../../../../protocol/messages.js';
 import { checkArgument, checkInteger, hasReason, QueueError } from '../../../../protocol/queues/errors.js';
 import { checkBatch, checkKey, DEFAULT_PRIORITY } from '../../../../protocol/queues/limits.js';
+import { hasManyHeaders } from '../../../../protocol/queues/many_headers.js';
 import {
   checkMessage,
   forwardedCopy,
@@ -58,20 +60,27 @@ async function send(
 ): Promise<SendResponse> {
   const { messages, producer_id, sequences, settled_below, source, durable_source, waiting_source } = request;
   checkSequences(request);
+  const has_many_headers = hasManyHeaders(request);
   // A forwarded dead letter may be an item of a pub, which can exceed the limits of named queues.
-  checkBatch(messages.length, source === '' ? messages.reduce((sum, each) => sum + checkMessage(each), 0) : 0);
-  const partition = context.partition(target);
+  const limited = source === '' ? messages : [];
+  const sizes = has_many_headers ? await mapInTurns(limited, checkMessage) : limited.map(checkMessage);
+  const bytes = sizes.reduce((sum, size) => sum + size, 0);
+  checkBatch(messages.length, bytes);
+  let partition = context.partition(target);
   if (partition.queue.pub_id !== 0) throw new QueueError('defined_in_files', 'send to a pub with the Add method');
   if (durable_source !== undefined) checkJobsLevel(context, context.paxosGroupOf(target), 'a source');
   else if (waiting_source !== '') checkJobsLevel(context, context.paxosGroupOf(target), 'a forwarded send');
   if (messages.length === 0 && durable_source === undefined) return { ids: [], duplicates: [] };
   const { wall_ms } = context.now(context.paxosGroupOf(target));
-  const prepared = messages.map((message, index) => {
+  const prepareAt = (message: QueueMessage, index: number): SentMessage => {
     const sequence = sequences[index] ?? 0;
     if (message.parent !== undefined) checkChild(context, partition, message.parent, waiting_source);
     if (source === '') return prepareNew(partition, message, sequence, wall_ms);
     return prepare(partition, forwardedCopy(message, message.origin, wall_ms), sequence);
-  });
+  };
+  const prepared = has_many_headers ? await mapInTurns(messages, prepareAt) : messages.map(prepareAt);
+  // The partition may have moved, or been deleted, during the pauses.
+  if (has_many_headers) partition = context.partition(target);
   if (messages.some(usesLevel4)) checkControlLevel(context, context.paxosGroupOf(target), LEVEL_4_FIELDS);
   if (needsLevel3(messages)) checkJobsLevel(context, context.paxosGroupOf(target), LEVEL_3_FIELDS);
   const is_awaited = waiting_source !== '' && (request.is_awaited || endsMutualWait(partition, request));

@@ -1,0 +1,78 @@
+/**
+ * Converts a batch with many headers one message at a time, and lets the event loop run in between. A valid batch can
+ * have 100,000 headers and more. On a busy machine, converting them at once takes longer than a master's lease.
+ */
+import { concatInTurns, mapInTurns } from '../../common/turn_budget.js';
+import { decode, encode, type Init, type LeasedMessage, type SendRequest } from '../messages.js';
+import { WireReader, WireType } from '../wire_reader.js';
+
+/** The most headers that are converted without a pause. */
+export const AT_ONCE_HEADERS_MAX = 10_000;
+/** The tag of `SendRequest.messages`. */
+export const MESSAGE_TAG = 2 * 8 + WireType.BYTES;
+/** The tag of `QueueMessage.headers`. */
+export const HEADER_TAG = 3 * 8 + WireType.BYTES;
+/** An encoded header has two tags, two lengths and a name. */
+const HEADER_BYTES_MIN = 5;
+
+/** Whether a batch has too many headers to convert at once. */
+export function hasManyHeaders({ messages }: Pick<Init<SendRequest>, 'messages'>): boolean {
+  let count = 0;
+  for (const { headers } of messages ?? []) count += headers?.length ?? 0;
+  return count > AT_ONCE_HEADERS_MAX;
+}
+
+/** Like `hasManyHeaders`, for messages that are still encoded. */
+export function hasManyEncodedHeaders(messages: readonly Pick<LeasedMessage, 'message'>[]): boolean {
+  const bytes = messages.reduce((sum, { message }) => sum + message.length, 0);
+  if (bytes <= HEADER_BYTES_MIN * AT_ONCE_HEADERS_MAX) return false;
+  let count = 0;
+  return messages.some(({ message }) => {
+    count += measureFields(message, HEADER_TAG)[0];
+    return count > AT_ONCE_HEADERS_MAX;
+  });
+}
+
+/** Encodes a Send request. Protobuf reads concatenated encodings as one message. */
+export async function encodeSendInTurns({ messages, ...others }: Init<SendRequest>): Promise<Uint8Array> {
+  const parts = await mapInTurns(messages ?? [], (message) => encode('SendRequest', { messages: [message] }));
+  return concatInTurns([encode('SendRequest', others), ...parts]);
+}
+
+/** Decodes a Send request without its messages, so that a refusal costs little. `decodeMessages` adds them. */
+export function decodeSendInTurns(body: Uint8Array): { request: SendRequest; decodeMessages: () => Promise<void> } {
+  // Reading a text from a plain Uint8Array would make a Buffer each time.
+  const reader = new WireReader(Buffer.from(body.buffer, body.byteOffset, body.length));
+  const records: Uint8Array[] = [];
+  const others: Uint8Array[] = [];
+  let others_start = 0;
+  while (reader.pos < reader.end) {
+    const start = reader.pos;
+    const tag = reader.tag();
+    if (tag === MESSAGE_TAG) {
+      others.push(body.subarray(others_start, start));
+      records.push(reader.content());
+      others_start = reader.pos;
+    } else reader.skip(tag);
+  }
+  const request = decode('SendRequest', Buffer.concat([...others, body.subarray(others_start)]));
+  const decodeMessages = async (): Promise<void> => {
+    request.messages = await mapInTurns(records, (record) => decode('QueueMessage', record));
+  };
+  return { request, decodeMessages };
+}
+
+/** The number and the size of the fields of an encoded message that have one tag. */
+export function measureFields(message: Uint8Array, wanted_tag: number): [count: number, bytes: number] {
+  const reader = new WireReader(message);
+  let [count, bytes] = [0, 0];
+  while (reader.pos < reader.end) {
+    const start = reader.pos;
+    const tag = reader.tag();
+    reader.skip(tag);
+    if (tag !== wanted_tag) continue;
+    count += 1;
+    bytes += reader.pos - start;
+  }
+  return [count, bytes];
+}
