@@ -2,6 +2,7 @@
 import { once } from 'node:events';
 import { connect } from 'node:net';
 import test from 'ava';
+import { LONG_TASKS } from '../../src/ts/common/turn_budget.js';
 import { PhxError } from '../../src/ts/errors.js';
 import { DEFAULT_CORE_OPTIONS } from '../../src/ts/paxos/core/types.js';
 import { encodeHello } from '../../src/ts/paxos/transport/handshake.js';
@@ -29,6 +30,16 @@ test('all replicas apply the proposals in the same order', async (t) => {
     await until('all commands are applied', () => recorder.applied.length === texts.length);
     t.deepEqual(recorder.applied, texts);
   }
+});
+
+test.serial('a request that needs several turns of the event loop lengthens the lease', async (t) => {
+  const three = await cluster(t);
+  three.core = { ...STABLE_CORE, lease_max_ms: 60_000 };
+  await three.start(...all);
+  const { node } = three.at(await three.master());
+  t.is(node.status(0).lease_ms, 10_000);
+  await LONG_TASKS.laterTurn();
+  await until('the lease has grown', () => node.status(0).lease_ms === 40_000);
 });
 
 test('a new cluster elects the preferred leader of each Paxos group', async (t) => {

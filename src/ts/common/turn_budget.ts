@@ -19,10 +19,16 @@ export class TurnBudget {
   /** When the first task of this turn started. */
   #began_ms: number | undefined;
   #is_in_turn = false;
+  #deferrals = 0;
 
   constructor(turn_ms_max: number = TURN_MS_MAX, now_ms: () => number = () => performance.now()) {
     this.#turn_ms_max = turn_ms_max;
     this.#now_ms = now_ms;
+  }
+
+  /** The number of times that a task has had to wait. */
+  get deferrals(): number {
+    return this.#deferrals;
   }
 
   /** Whether a task may start at once. If not, pass it to `defer`. */
@@ -41,6 +47,7 @@ export class TurnBudget {
   /** Runs a task in a later turn. */
   defer(task: () => void): void {
     this.#beginTurn();
+    this.#deferrals += 1;
     this.#waiting.push(task);
   }
 

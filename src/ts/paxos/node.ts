@@ -638,10 +638,8 @@ export class PaxosNode implements ReplicatedLog {
 
   #tick(late_ms = 0): void {
     this.#checkClock();
-    if (late_ms >= STALL_MIN_MS) {
-      const stall: Input = { type: 'stall', duration_ms: late_ms };
-      for (let group = 0; group < this.groups; group += 1) this.#dispatchIfActive(group, stall);
-    }
+    if (late_ms >= STALL_MIN_MS) this.#dispatchToActive({ type: 'stall', duration_ms: late_ms });
+    if (this.#ticks.sawLongTasks()) this.#dispatchToActive({ type: 'stall_expected' });
     this.#runOrFail(() => this.#state_transfer.tick());
     for (const group of this.#ticks.due(this.#runtime.monotonic_ms())) this.#dispatchIfActive(group, { type: 'tick' });
     this.#runOrFail(() => this.membership.tick());
@@ -650,8 +648,11 @@ export class PaxosNode implements ReplicatedLog {
 
   /** Invalidates the leases if the wall clock jumped: the machine may have slept, unseen by the monotonic clock. */
   #checkClock(): void {
-    if (!this.#clocks.jumped()) return;
-    for (let group = 0; group < this.groups; group += 1) this.#dispatchIfActive(group, { type: 'clock_jump' });
+    if (this.#clocks.jumped()) this.#dispatchToActive({ type: 'clock_jump' });
+  }
+
+  #dispatchToActive(input: Input): void {
+    for (let group = 0; group < this.groups; group += 1) this.#dispatchIfActive(group, input);
   }
 
   #watch(): void {

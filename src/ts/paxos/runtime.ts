@@ -1,5 +1,6 @@
 import { randomBytes } from 'node:crypto';
 import { type Environment, PROCESS_ENVIRONMENT } from '../common/environment.js';
+import { LONG_TASKS } from '../common/turn_budget.js';
 import { type Connections, Transport, type TransportOptions } from './transport/transport.js';
 
 /** A node's access to clocks, timers, randomness and the network. The simulator supplies a deterministic one. */
@@ -8,6 +9,8 @@ export interface Runtime extends Environment {
   every(interval_ms: number, run: () => void): () => void;
   /** Calls `run` once, after all I/O that is ready has been handled. */
   atEndOfTurn(run: () => void): void;
+  /** A count that rises while this thread works on requests that need several turns of the event loop. */
+  longTaskSteps?(): number;
   /** An unpredictable 32-bit unsigned integer. Incarnation ids are built from these. */
   seed(): number;
   /** Listens for peers and connects to them, like `Transport.start`. */
@@ -24,6 +27,7 @@ export const PROCESS_RUNTIME: Runtime = {
   atEndOfTurn: (run) => {
     setImmediate(run);
   },
+  longTaskSteps: () => LONG_TASKS.deferrals,
   seed: () => randomBytes(4).readUInt32LE(),
   connect: (options) => Transport.start(options),
 };

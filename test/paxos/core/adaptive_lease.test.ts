@@ -62,6 +62,18 @@ test('repeated stalls lengthen the lease, so that the master outlasts the next s
   t.true(probe.master);
 });
 
+test('a master that expects a stall outlasts the first one, unless its lease is fixed', (t) => {
+  const [adaptive, fixed] = [master(), master({ lease_max_ms: lease_ms })] as const;
+  for (const probe of [adaptive, fixed]) {
+    probe.step({ type: 'stall_expected' });
+    runWithoutDelays(probe, 300);
+    stall(probe, 800);
+  }
+  t.deepEqual([adaptive.master, fixed.master], [true, false]);
+  runWithoutDelays(adaptive, lease_calm_ms + 1_000);
+  t.is(adaptive.group.lease_ms, lease_ms);
+});
+
 test('the lease and its length on disk shrink back after a period without delays', (t) => {
   const probe = master();
   stallTwice(probe, 400);

@@ -81,6 +81,9 @@ export class Group {
       case 'stall':
         onStall(state, input.duration_ms);
         break;
+      case 'stall_expected':
+        state.lease.expectStall(state.now_ms);
+        break;
       case 'voting':
         onVoting(state, input.allowed);
         break;

@@ -9,6 +9,8 @@ import type { CoreOptions } from './types.js';
  * The lease is at least this many times as long as recent delays: the worst delay is far longer than a typical delay.
  */
 const LEASE_PER_DELAY = 8;
+/** While a stall is expected, the lease is at least this many times `lease_ms`. */
+const EXPECTED_STALL_FACTOR = 4;
 /** Maximum relative difference between the rates of two clocks. */
 const DRIFT_MAX = 0.1;
 /**
@@ -53,6 +55,12 @@ export class AdaptiveLease {
     if (!isRepeated && this.lengthAt(now_ms) === lease_ms) return;
     const doublings = Math.ceil(Math.log2((LEASE_PER_DELAY * delay_ms) / lease_ms));
     this.#needed_until_ms.set(Math.min(lease_max_ms, lease_ms * 2 ** doublings), now_ms + lease_calm_ms);
+  }
+
+  /** Lengthens the lease ahead of a stall. After the first long stall, it would be too late. */
+  expectStall(now_ms: number): void {
+    const { lease_ms, lease_max_ms, lease_calm_ms } = this.#options;
+    this.#needed_until_ms.set(Math.min(lease_max_ms, EXPECTED_STALL_FACTOR * lease_ms), now_ms + lease_calm_ms);
   }
 
   /** The length to request at `now_ms`. */

@@ -138,6 +138,8 @@ export type Input =
   | { readonly type: 'clock_jump' }
   /** This process has just resumed after not running for `duration_ms`, for example for lack of CPU. */
   | { readonly type: 'stall'; readonly duration_ms: number }
+  /** This process is working on large requests, so it may soon stall. */
+  | { readonly type: 'stall_expected' }
   /**
    * Sets whether this replica may vote. A non-voting replica sends no promises, acceptances or lease grants. It only
    * fetches chosen values.

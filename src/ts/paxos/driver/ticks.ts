@@ -9,22 +9,26 @@ export const STALL_MIN_MS = 50;
 /** Node.js timers can fire this much too early. */
 const EARLY_MS = 2;
 
+type TickRuntime = Pick<Runtime, 'monotonic_ms' | 'after' | 'longTaskSteps'>;
+
 /** Schedules the ticks of a node's groups on demand with a single timer, so that idle groups get none. */
 export class Ticks {
   /** For each group, the time before which a tick would have no effect (core/quiescence.ts). */
   readonly #quiet_until_ms: Float64Array;
-  readonly #runtime: Pick<Runtime, 'monotonic_ms' | 'after'>;
+  readonly #runtime: TickRuntime;
   readonly #run: (late_ms: number) => void;
   /** Time of the next tick. -Infinity before `start` and during a tick, which keeps `update` from setting a timer. */
   #next_at_ms = Number.NEGATIVE_INFINITY;
+  #long_task_steps: number | undefined;
   #stopped = false;
   #stopTimer: () => void = () => undefined;
 
   /** After `start`, each tick calls `run` with the number of milliseconds by which the tick is late. */
-  constructor(groups: number, runtime: Pick<Runtime, 'monotonic_ms' | 'after'>, run: (late_ms: number) => void) {
+  constructor(groups: number, runtime: TickRuntime, run: (late_ms: number) => void) {
     this.#quiet_until_ms = new Float64Array(groups).fill(Number.NEGATIVE_INFINITY);
     this.#runtime = runtime;
     this.#run = run;
+    this.#long_task_steps = runtime.longTaskSteps?.();
   }
 
   start(): void {
@@ -46,6 +50,13 @@ export class Ticks {
   /** The groups that need a tick. */
   *due(now_ms: number): Generator<number> {
     for (const [group, until_ms] of this.#quiet_until_ms.entries()) if (until_ms <= now_ms) yield group;
+  }
+
+  /** Whether the thread has worked on a large request since the previous call. */
+  sawLongTasks(): boolean {
+    const before = this.#long_task_steps;
+    this.#long_task_steps = this.#runtime.longTaskSteps?.();
+    return this.#long_task_steps !== before;
   }
 
   #wakeAt(at_ms: number, now_ms: number): void {
