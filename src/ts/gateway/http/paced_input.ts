@@ -16,10 +16,10 @@ interface Handle {
   readStop(): void;
 }
 
-/** The sockets whose end has been read, although it may still wait for its turn. */
+/** The sockets that have read the client's FIN. Pacing may still be delaying their `end` event. */
 const ENDED = new WeakSet<Socket>();
 
-/** Whether a client has closed its side of a connection. A paced socket reports that only after its turn. */
+/** Whether a client has closed its side of a connection, even if pacing has delayed the socket's `end` event. */
 export function hasClientEnded(socket: Socket): boolean {
   return socket.destroyed || socket.readableEnded || ENDED.has(socket);
 }
