@@ -66,7 +66,12 @@ test('the servers get their V8 options and keep the pid of the launcher, also th
   const probe = 'console.log(JSON.stringify([process.pid, process.execArgv, process.argv.slice(2)])); process.exit();';
   writeFileSync(join(folder, 'probe.cjs'), probe);
   const env = { NODE_OPTIONS: `--require "${join(folder, 'probe.cjs')}"` };
-  const serve = ['--max-semi-space-size=16', '--heap-growing-percent=70', '--v8-pool-size=1'];
+  const serve = [
+    '--max-semi-space-size=16',
+    '--heap-growing-percent=70',
+    '--v8-pool-size=1',
+    '--no-allocation-site-pretenuring',
+  ];
   for (const [name, node_args] of Object.entries({ ...NODE_ARGS, serve, send: [] })) {
     const { child, json } = await new Run(join(folder, 'a link'), [name, 'two words', '*'], { env }).succeeded();
     t.deepEqual(json, [[child.pid, node_args, [name, 'two words', '*']]]);
