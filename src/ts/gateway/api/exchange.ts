@@ -39,8 +39,8 @@ export abstract class Exchange {
   takes_bytes = false;
   /** Whether the client has been silent since before this receive. See `ReceiveOptions.has_waited`. */
   has_waited = false;
-  /** Set by a receive whose reply has messages: their number, and whether one must run alone. */
-  delivers: { readonly count: number; readonly isolates: boolean } | undefined;
+  /** Set by a receive whose reply has messages. `isolates` means that one must run alone. */
+  delivers: { readonly count: number; readonly isolates: boolean; readonly has_many_headers?: boolean } | undefined;
   /** Set if the client confirms its leases itself. See `ReceiveOptions.onLeases`. */
   readonly onLeases: ((leases: NewLeases) => void) | undefined;
   readonly #traffic: Traffic;

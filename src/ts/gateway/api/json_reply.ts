@@ -64,8 +64,13 @@ export function encodeReply(exchange: Pick<Exchange, 'countReply'>, result: unkn
   return encoding;
 }
 
+/** Returns the value of an element of `listOfMessages`. */
+export function builtValue(element: unknown): unknown {
+  return element instanceof Deferred ? element.toJSON() : element;
+}
+
 function* piecesOf(given: unknown): Generator<string> {
-  const value = given instanceof Deferred ? given.toJSON() : given;
+  const value = builtValue(given);
   if (weigh(value) <= PIECE_BYTES) yield JSON.stringify(value) ?? 'null';
   else if (typeof value === 'string') {
     yield '"';
@@ -94,7 +99,7 @@ function* piecesOf(given: unknown): Generator<string> {
 }
 
 /** Estimates the work and the memory of a value: the length of its texts, and an allowance for each member. */
-function weigh(value: unknown): number {
+export function weigh(value: unknown): number {
   if (typeof value === 'string') return value.length;
   if (typeof value !== 'object' || value === null) return 0;
   if (value instanceof Deferred) return value.weight;

@@ -225,9 +225,9 @@ const release = route({
 export const LEASE_ROUTES: readonly Route[] = [receive, ack, nack, extend, release];
 
 function receivedReply({ exchange }: OperationCall, all: readonly ReceivedMessage[]): object {
-  const messages = exchange.takes_bytes
-    ? all.map((each) => receivedJson(each, true))
-    : listOfMessages(all, (each) => receivedJson(each, false));
+  const { takes_bytes, delivers } = exchange;
+  const convert = (each: ReceivedMessage): object => receivedJson(each, takes_bytes);
+  const messages = takes_bytes && !delivers?.has_many_headers ? all.map(convert) : listOfMessages(all, convert);
   return { messages, lease_ms: all[0]?.lease_ms };
 }
 

@@ -1,8 +1,10 @@
 /** The operations that lease messages and watch their leases. They take and return decoded values. */
+
 import { PhxError } from '../../errors.js';
 import { Decompression } from '../../protocol/compression.js';
 import type { QueueEntry } from '../../protocol/messages.js';
 import { BATCH_BYTES_MAX } from '../../protocol/queues/limits.js';
+import { hasManyHeaders } from '../../protocol/queues/many_headers.js';
 import { DEFAULT_GROUP } from '../../protocol/queues/settings.js';
 import type { LeaseNotices } from '../../store_client/queues/lease_watcher.js';
 import type { Message, ReceivedMessage, ReceiveOptions } from '../../store_client/queues/receiver.js';
@@ -87,7 +89,8 @@ async function lease(
   // The exchange keeps only the receipts, because a slow client may take minutes to read its reply.
   const receipts = leased.map(({ receipt }) => receipt);
   const surplus = receipts.splice(messages.length);
-  exchange.delivers = { count: messages.length, isolates: messages[0]?.isolate === true };
+  const has_many_headers = hasManyHeaders({ messages });
+  exchange.delivers = { count: messages.length, isolates: messages[0]?.isolate === true, has_many_headers };
   const unless_repeated = Boolean(fields.request_id);
   exchange.ifUndelivered(() => client.leases.release(queue, receipts, { unless_repeated }));
   if (surplus.length > 0) await client.leases.release(queue, surplus);

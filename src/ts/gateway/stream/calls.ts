@@ -1,14 +1,17 @@
 /** Translates the calls of a stream into those of the route table, so that both have the same fields, rights and limits. */
+
 import { FrameKind, STREAM_ROUTES } from '../../common/stream_frames.js';
 import { PAYLOADS, type Payloads, PROBLEM } from '../../common/stream_payloads.js';
 import type { Part, StreamVersion } from '../../common/stream_versions.js';
+import type { Table } from '../../common/table_codec.js';
+import { concatInTurns, mapInTurns } from '../../common/turn_budget.js';
 import { errorStack } from '../../errors.js';
 import type { QueueEntry } from '../../protocol/messages.js';
 import { checkSameQueue } from '../../protocol/queues/change_stamp.js';
 import type { NewLeases } from '../../store_client/queues/receiver.js';
 import { runRoute } from '../api/dispatch.js';
 import { type DecodedBody, Exchange } from '../api/exchange.js';
-import { encodeReply } from '../api/json_reply.js';
+import { builtValue, encodeReply, weigh } from '../api/json_reply.js';
 import { SUBSCRIBE_ROUTE, WATCH_ROUTE } from '../api/lease_routes.js';
 import { ApiError, problemOf, retryAfterS } from '../api/problem.js';
 import type { GatewayContext, RequestHead, Route } from '../api/route.js';
@@ -121,8 +124,8 @@ export class StreamCalls {
       if (route === undefined) throw new ApiError('route_not_found', `this server has no calls of kind ${kind}`);
       const result = await runRoute(this.#context, route, this.#upgrade, exchange, { queue }, route.url);
       const table = exchange.payloads?.reply;
-      answer = { status: 200, payload: table ? table.encode(result) : await encodeReply(exchange, result) };
-      if (table !== undefined) exchange.countReply(answer.payload.length);
+      const payload = table ? encodeProtobuf(exchange, table, result) : encodeReply(exchange, result);
+      answer = { status: 200, payload: payload instanceof Promise ? await payload : payload };
     } catch (error) {
       const problem = problemOf(error);
       if (problem.code === 'internal')
@@ -136,4 +139,14 @@ export class StreamCalls {
     traffic.onStreamReply(name, answer.status, performance.now() - exchange.arrived_ms);
     return answer;
   }
+}
+
+/** Like `encodeReply`. It encodes many headers one message at a time, because protobuf merges concatenated encodings. */
+function encodeProtobuf(exchange: StreamExchange, table: Table, result: unknown): Buffer | Promise<Buffer> {
+  const payload = exchange.delivers?.has_many_headers ? undefined : table.encode(result);
+  exchange.countReply(payload?.length ?? weigh(result));
+  if (payload !== undefined) return payload;
+  const { messages, ...others } = result as { messages: unknown[] };
+  const encoding = mapInTurns(messages, (each) => table.encode({ messages: [builtValue(each)] }));
+  return encoding.then((parts) => concatInTurns([...parts, table.encode(others)]));
 }

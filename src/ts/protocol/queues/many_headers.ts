@@ -3,7 +3,7 @@
  * have 100,000 headers and more. On a busy machine, converting them at once takes longer than a master's lease.
  */
 import { concatInTurns, mapInTurns } from '../../common/turn_budget.js';
-import { decode, encode, type Init, type LeasedMessage, type SendRequest } from '../messages.js';
+import { decode, encode, type Init, type QueueMessage, type SendRequest } from '../messages.js';
 import { WireReader, WireType } from '../wire_reader.js';
 
 /** The most headers that are converted without a pause. */
@@ -14,6 +14,10 @@ export const MESSAGE_TAG = 2 * 8 + WireType.BYTES;
 export const HEADER_TAG = 3 * 8 + WireType.BYTES;
 /** An encoded header has two tags, two lengths and a name. */
 const HEADER_BYTES_MIN = 5;
+/** Lists of records are decoded one at a time, because their headers count against no memory budget yet. */
+const DECODINGS: Promise<unknown>[] = [];
+/** A further list is decoded at once, which slows its callers down. */
+const DECODINGS_MAX = 8;
 
 /** Whether a batch has too many headers to convert at once. */
 export function hasManyHeaders({ messages }: Pick<Init<SendRequest>, 'messages'>): boolean {
@@ -22,15 +26,28 @@ export function hasManyHeaders({ messages }: Pick<Init<SendRequest>, 'messages'>
   return count > AT_ONCE_HEADERS_MAX;
 }
 
-/** Like `hasManyHeaders`, for messages that are still encoded. */
-export function hasManyEncodedHeaders(messages: readonly Pick<LeasedMessage, 'message'>[]): boolean {
-  const bytes = messages.reduce((sum, { message }) => sum + message.length, 0);
-  if (bytes <= HEADER_BYTES_MIN * AT_ONCE_HEADERS_MAX) return false;
+/** Like `list.map(convert)`, where `convert` decodes the record in `message`. Only many headers give a promise. */
+export function mapRecords<Each extends { readonly message: Uint8Array }, Result>(
+  list: readonly Each[],
+  convert: (each: Each) => Result,
+): Result[] | Promise<Result[]> {
+  const bytes = list.reduce((sum, { message }) => sum + message.length, 0);
+  if (bytes <= HEADER_BYTES_MIN * AT_ONCE_HEADERS_MAX || DECODINGS.length >= DECODINGS_MAX) return list.map(convert);
   let count = 0;
-  return messages.some(({ message }) => {
+  for (const { message } of list) {
     count += measureFields(message, HEADER_TAG)[0];
-    return count > AT_ONCE_HEADERS_MAX;
-  });
+    if (count <= AT_ONCE_HEADERS_MAX) continue;
+    const decoding = Promise.allSettled(DECODINGS.slice(-1)).then(() => mapInTurns(list, convert));
+    DECODINGS.push(decoding);
+    return decoding.finally(() => void DECODINGS.shift());
+  }
+  return list.map(convert);
+}
+
+/** Decodes the records of messages. */
+export function decodeRecords(records: readonly Uint8Array[]): QueueMessage[] | Promise<QueueMessage[]> {
+  const list = records.map((message) => ({ message }));
+  return mapRecords(list, ({ message }) => decode('QueueMessage', message));
 }
 
 /** Encodes a Send request. Protobuf reads concatenated encodings as one message. */

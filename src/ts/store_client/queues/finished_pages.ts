@@ -1,6 +1,8 @@
 /** Lists a group's finished messages. It merges the partitions by the time at which their messages became ready. */
+import type { StoredMessage } from '../../protocol/messages.js';
 import { checkArgument } from '../../protocol/queues/errors.js';
 import { BATCH_BYTES_MAX } from '../../protocol/queues/limits.js';
+import { mapRecords } from '../../protocol/queues/many_headers.js';
 import type { GroupOfQueue } from './catalog_client.js';
 import type { QueueConnection } from './connection.js';
 import { checkControlLevel } from './control_level.js';
@@ -39,13 +41,14 @@ export async function readFinishedPage(
     messages.map((stored) => ({ stored, index, place: [stored.ready_ms, index, stored.position] as const })),
   );
   found.sort((one, other) => compare(one.place, other.place));
-  const messages: MessagePage['messages'] = [];
+  const listed: (StoredMessage & { index: number })[] = [];
   let bytes = 0;
   for (const [at, { stored, index, place }] of found.entries()) {
     if (end !== undefined && compare(place, end) > 0) break;
     bytes += sizeOfStored(stored);
     if (at === limit || (at > 0 && bytes > BATCH_BYTES_MAX)) end = found[at - 1]?.place;
-    else messages.push(listedMessage(queue, index, stored));
+    else listed.push({ index, ...stored });
   }
+  const messages = await mapRecords(listed, (stored) => listedMessage(queue, stored.index, stored));
   return { messages, next: end?.join('-') ?? '' };
 }

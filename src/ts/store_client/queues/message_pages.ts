@@ -1,8 +1,10 @@
 /** Lists the messages of a group in pages. A page token has the form "partition index-position". */
+
 import type { MessageDetails, QueueEntry, StoredMessage } from '../../protocol/messages.js';
 import { checkArgument } from '../../protocol/queues/errors.js';
 import { formatMessageId } from '../../protocol/queues/ids.js';
 import { BATCH_BYTES_MAX } from '../../protocol/queues/limits.js';
+import { mapRecords } from '../../protocol/queues/many_headers.js';
 import type { MessageOutcome, MessageState } from '../../protocol/queues/methods.js';
 import type { GroupOfQueue } from './catalog_client.js';
 import type { CallOptions, QueueConnection } from './connection.js';
@@ -74,7 +76,7 @@ export async function readPage(
     const page = await connection.callPartition('ListMessages', { queue, index, group_id }, request, options);
     bytes += page.messages.reduce((total, stored) => total + sizeOfStored(stored), 0);
     if (messages.length > 0 && bytes > BATCH_BYTES_MAX) return { messages, next: `${index}-0` };
-    for (const stored of page.messages) messages.push(listedMessage(queue, index, stored));
+    messages.push(...(await mapRecords(page.messages, (stored) => listedMessage(queue, index, stored))));
     if (page.next !== 0) return { messages, next: `${index}-${page.next}` };
   }
   return { messages, next: '' };

@@ -1,6 +1,5 @@
-import { mapInTurns } from '../../common/turn_budget.js';
 import { PhxError } from '../../errors.js';
-import type { JournalEntry, LeasedMessage, QueueEntry } from '../../protocol/messages.js';
+import type { JournalEntry, QueueEntry } from '../../protocol/messages.js';
 import { checkInteger } from '../../protocol/queues/errors.js';
 import {
   formatMessageId,
@@ -9,7 +8,7 @@ import {
   receiptFormatter,
 } from '../../protocol/queues/ids.js';
 import { BATCH_MESSAGES_MAX, checkKey, LEASE_MS_MAX, RECEIVE_WAIT_MS_MAX } from '../../protocol/queues/limits.js';
-import { hasManyEncodedHeaders } from '../../protocol/queues/many_headers.js';
+import { mapRecords } from '../../protocol/queues/many_headers.js';
 import { readLeased, readStored, type StoredContent } from '../../protocol/queues/message.js';
 import { SettleAction } from '../../protocol/queues/methods.js';
 import { checkReceiver } from '../../protocol/queues/push.js';
@@ -285,9 +284,10 @@ export class Receiver {
     const partition = { queue, index, group_id };
     const leases = messages.map(({ lease }) => lease);
     const [idOf, receiptOf] = [messageIdFormatter(queue, index), receiptFormatter(queue, group_id, index)];
-    const read = (each: LeasedMessage): ReceivedMessage =>
-      readLeased(each, idOf(each.id), receiptOf(each.id, each.lease), lease_ms);
-    const received = hasManyEncodedHeaders(messages) ? await mapInTurns(messages, read) : messages.map(read);
+    const read = mapRecords(messages, (each) =>
+      readLeased(each, idOf(each.id), receiptOf(each.id, each.lease), lease_ms),
+    );
+    const received = Array.isArray(read) ? read : await read;
     if (signal?.aborted === true) {
       // The caller may have repeated its own id elsewhere. Only this call knows an id that the receiver has made.
       const unless_repeated = request_id ? true : undefined;

@@ -2,6 +2,7 @@ import { decode, type QueueEntry, type QueueMessage } from '../../protocol/messa
 import { checkArgument, checkInteger } from '../../protocol/queues/errors.js';
 import { formatMessageId, parseMessageId } from '../../protocol/queues/ids.js';
 import { BATCH_MESSAGES_MAX, checkBatch } from '../../protocol/queues/limits.js';
+import { mapRecords } from '../../protocol/queues/many_headers.js';
 import type { CatalogClient } from './catalog_client.js';
 import type { CallOptions, QueueConnection } from './connection.js';
 import { changeEachPartition } from './each_partition.js';
@@ -62,13 +63,12 @@ export class WaitingSendClient {
       const request = { queue: target, after: number, limit };
       const page = await this.#connection.callPartition('ListWaitingSends', { queue, index }, request, options);
       if (page.sends.length === 0) continue;
-      const sends = page.sends.map(({ number: id, record, ...rest }) => {
-        return {
-          id: ID_PREFIX + formatMessageId(queue, { index, id }),
-          message: decode('QueueMessage', record),
-          ...rest,
-        };
-      });
+      const encoded = page.sends.map(({ record, ...rest }) => ({ message: record, ...rest }));
+      const sends = await mapRecords(encoded, ({ number: id, message, ...rest }) => ({
+        id: ID_PREFIX + formatMessageId(queue, { index, id }),
+        message: decode('QueueMessage', message),
+        ...rest,
+      }));
       if (page.next !== 0) return { sends, next: `${index}-${page.next}` };
       return { sends, next: index + 1 < count ? `${index + 1}-0` : '' };
     }

@@ -1,9 +1,10 @@
 /** Prepares the dead letters of a lease group for their queue's `dead_letter_queue`. */
 
-import { decode, type Init, type QueueMessage } from '../../../../protocol/messages.js';
+import type { Init, QueueMessage } from '../../../../protocol/messages.js';
 import { QueueError } from '../../../../protocol/queues/errors.js';
 import { formatMessageId } from '../../../../protocol/queues/ids.js';
 import { BATCH_MESSAGES_MAX } from '../../../../protocol/queues/limits.js';
+import { decodeRecords } from '../../../../protocol/queues/many_headers.js';
 import { forwardedCopy } from '../../../../protocol/queues/message.js';
 import { partitionOfKey } from '../../../../store_client/queues/partitioning.js';
 import { targetOf } from '../../context.js';
@@ -41,22 +42,21 @@ export function deadLetterBacklog(tools: BacklogTools, holder: Partition, group_
     refsIn: ({ settings, groups }) => (settings.dead_letter_queue === name ? groups.get(group_id)?.dead : undefined),
     async read(partition, refs) {
       const group = partition.group(group_id);
-      const [records, errors, target] = await Promise.all([
-        reader.read(partition.queue_id, refs),
+      const [messages, errors, target] = await Promise.all([
+        reader.read(partition.queue_id, refs).then(decodeRecords),
         readLastErrors(reader, partition, group, refs),
         tools.findQueue(name),
       ]);
       if (target === undefined) throw new QueueError('unavailable', `there is no queue "${name}"`);
       const sends = new Map<number, { source: string; messages: Init<QueueMessage>[]; sequences: number[] }>();
-      for (const [at, { id, attempts }] of refs.entries()) {
-        const [message = new Uint8Array(0), reason] = [records[at], reasonOf(errors[at] ?? '')];
-        const stored = decode('QueueMessage', message);
+      for (const [at, stored] of messages.entries()) {
+        const { id = 0, attempts = 0, position = 0 } = refs[at] ?? {};
         const { key, tenant, dedup_id, sent_at_ms } = stored;
         const origin = {
           queue: partition.queue.name,
           group: group.entry.name,
           id: formatMessageId(partition.queue, { index: partition.index, id }),
-          reason,
+          reason: reasonOf(errors[at] ?? ''),
           attempts,
           sent_at_ms,
           dedup_id: partition.shared === null ? '' : dedup_id,
@@ -66,7 +66,7 @@ export function deadLetterBacklog(tools: BacklogTools, holder: Partition, group_
         const send = sends.get(index) ?? { source, messages: [], sequences: [] };
         sends.set(index, send);
         send.messages.push(forwardedCopy(stored, origin));
-        send.sequences.push(refs[at]?.position ?? 0);
+        send.sequences.push(position);
       }
       return { sends: Array.from(sends, ([index, request]) => ({ queue: target, index, request })), removeThrough };
     },

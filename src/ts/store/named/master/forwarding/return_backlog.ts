@@ -1,6 +1,8 @@
 /** Prepares the messages that a redrive has taken from a dead-letter queue for the groups in which they failed. */
-import { decode, type QueueEntry, type QueueMessage } from '../../../../protocol/messages.js';
+
+import type { QueueEntry, QueueMessage } from '../../../../protocol/messages.js';
 import { parseMessageId } from '../../../../protocol/queues/ids.js';
+import { decodeRecords } from '../../../../protocol/queues/many_headers.js';
 import { targetOf } from '../../context.js';
 import type { Partition } from '../../replicated/leases/partition.js';
 import { type Backlog, type BacklogKind, type BacklogTools, partitionKey } from './backlog.js';
@@ -35,8 +37,7 @@ export function returnBacklog({ context, reader, findQueue }: BacklogTools, hold
       const queues = new Map<string, QueueEntry | undefined>();
       const sends = new Map<string, ReturnSend>();
       const refused: number[] = [];
-      for (const [at, record] of (await reader.read(queue_id, refs)).entries()) {
-        const message = decode('QueueMessage', record);
+      for (const [at, message] of (await reader.read(queue_id, refs).then(decodeRecords)).entries()) {
         const { queue: name = '', group, id = '' } = message.origin ?? {};
         if (!queues.has(name)) queues.set(name, await findQueue(name));
         const [queue, position] = [queues.get(name), refs[at]?.position ?? 0];

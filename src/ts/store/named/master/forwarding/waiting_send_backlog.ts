@@ -1,6 +1,8 @@
 /** Prepares the waiting sends of a partition for one of their targets. */
-import { decode, type ForwardingTarget } from '../../../../protocol/messages.js';
+
+import type { ForwardingTarget } from '../../../../protocol/messages.js';
 import { BATCH_MESSAGES_MAX } from '../../../../protocol/queues/limits.js';
+import { decodeRecords } from '../../../../protocol/queues/many_headers.js';
 import { targetOf } from '../../context.js';
 import type { Partition } from '../../replicated/leases/partition.js';
 import { type Backlog, type BacklogKind, type BacklogTools, partitionKey } from './backlog.js';
@@ -26,11 +28,10 @@ export function waitingSendBacklog(tools: BacklogTools, holder: Partition, to: F
     target,
     refsIn: ({ waiting_sends }) => waiting_sends.to(to)?.refs,
     async read({ queue_id, control }, refs) {
-      const [records, queue] = await Promise.all([
-        tools.reader.read(queue_id, refs),
+      const [messages, queue] = await Promise.all([
+        tools.reader.read(queue_id, refs).then(decodeRecords),
         tools.knownQueue(to.queue, to.queue_uid),
       ]);
-      const messages = records.map((record) => decode('QueueMessage', record));
       const sequences = refs.map(({ position }) => position);
       const children = control?.workflows?.spawned.childrenFrom(to, sequences[0] ?? 0);
       const request = { waiting_source, messages, sequences, ...children };

@@ -1,17 +1,18 @@
 /** The RPC methods by which an operator sees the tenants of a group, and purges one tenant or key. */
+
 import { CONTROL_LEVEL } from '../../../../paxos/features/levels.js';
-import {
-  type ChangeRecord,
-  decode,
-  type ListTenantsRequest,
-  type ListTenantsResponse,
-  type PurgeMatchingRequest,
-  type PurgeMatchingResponse,
-  type QueueTarget,
-  type TenantCounts,
+import type {
+  ChangeRecord,
+  ListTenantsRequest,
+  ListTenantsResponse,
+  PurgeMatchingRequest,
+  PurgeMatchingResponse,
+  QueueTarget,
+  TenantCounts,
 } from '../../../../protocol/messages.js';
 import { checkArgument, checkInteger } from '../../../../protocol/queues/errors.js';
 import { BATCH_MESSAGES_MAX, checkKey, PRIORITY_MAX } from '../../../../protocol/queues/limits.js';
+import { decodeRecords } from '../../../../protocol/queues/many_headers.js';
 import { compareTenants } from '../../../../protocol/queues/methods.js';
 import type { QueueContext } from '../../context.js';
 import type { RecordReader } from '../../record_reader.js';
@@ -47,13 +48,9 @@ export async function listTenants(
       const ref = anyMessageOf(partition, counts.hash);
       return ref === undefined ? [] : [{ counts, ref }];
     });
-    const records = await reader.read(
-      target.queue_id,
-      named.map(({ ref }) => ref),
-    );
-    for (const [at, { counts }] of named.entries()) {
-      tenants.push({ name: decode('QueueMessage', records[at] ?? new Uint8Array(0)).tenant, ...counts });
-    }
+    const refs = named.map(({ ref }) => ref);
+    const messages = await reader.read(target.queue_id, refs).then(decodeRecords);
+    for (const [at, { counts }] of named.entries()) tenants.push({ name: messages[at]?.tenant ?? '', ...counts });
   }
   return { tenants, has_more: found.length > limit };
 }

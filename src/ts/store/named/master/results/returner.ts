@@ -1,17 +1,18 @@
 /** The master's part of the way back from a dead-letter queue. replicated/leases/returns.ts has the rest. */
-import {
-  decode,
-  type Init,
-  type MessageOrigin,
-  type QueueTarget,
-  type ReturnRequest,
-  type ScanResponse,
-  type SendRequest,
-  type SendResponse,
+
+import type {
+  Init,
+  MessageOrigin,
+  QueueTarget,
+  ReturnRequest,
+  ScanResponse,
+  SendRequest,
+  SendResponse,
 } from '../../../../protocol/messages.js';
 import { checkArgument, checkInteger, QueueError } from '../../../../protocol/queues/errors.js';
 import { parseMessageId } from '../../../../protocol/queues/ids.js';
 import { BATCH_BYTES_MAX, checkBatch, checkKey } from '../../../../protocol/queues/limits.js';
+import { decodeRecords } from '../../../../protocol/queues/many_headers.js';
 import { forwardedCopy } from '../../../../protocol/queues/message.js';
 import type { QueueContext } from '../../context.js';
 import type { RecordReader } from '../../record_reader.js';
@@ -53,7 +54,7 @@ export async function returnMessages(
     change,
     step: async (partition, from, before, record) => {
       const [refs, next] = candidatesOf(partition, from, before);
-      const messages = (await reader.read(target.queue_id, refs)).map((each) => decode('QueueMessage', each));
+      const messages = await reader.read(target.queue_id, refs).then(decodeRecords);
       const take = refs.flatMap(({ id }, at) => (matches(messages[at]?.origin) ? id : []));
       return [await context.apply(target, 'returns', { take, change: record }), next];
     },
