@@ -1,18 +1,21 @@
 /** The master's part of the way back from a dead-letter queue. replicated/leases/returns.ts has the rest. */
 
+import { mapInTurns } from '../../../../common/turn_budget.js';
 import type {
   Init,
   MessageOrigin,
+  QueueMessage,
   QueueTarget,
   ReturnRequest,
   ScanResponse,
   SendRequest,
   SendResponse,
+  SentMessage,
 } from '../../../../protocol/messages.js';
 import { checkArgument, checkInteger, QueueError } from '../../../../protocol/queues/errors.js';
 import { parseMessageId } from '../../../../protocol/queues/ids.js';
 import { BATCH_BYTES_MAX, checkBatch, checkKey } from '../../../../protocol/queues/limits.js';
-import { decodeRecords } from '../../../../protocol/queues/many_headers.js';
+import { decodeRecords, hasManyHeaders } from '../../../../protocol/queues/many_headers.js';
 import { forwardedCopy } from '../../../../protocol/queues/message.js';
 import type { QueueContext } from '../../context.js';
 import type { RecordReader } from '../../record_reader.js';
@@ -72,7 +75,11 @@ export function sendReturned(context: QueueContext, target: QueueTarget, request
   return context.throttle.run(target.queue_uid, work, () => proposeReturned(context, target, request));
 }
 
-function proposeReturned(context: QueueContext, target: QueueTarget, request: SendRequest): Promise<SendResponse> {
+async function proposeReturned(
+  context: QueueContext,
+  target: QueueTarget,
+  request: SendRequest,
+): Promise<SendResponse> {
   const { source, sequences } = request;
   checkKey('source', source);
   checkBatch(sequences.length);
@@ -82,7 +89,7 @@ function proposeReturned(context: QueueContext, target: QueueTarget, request: Se
   // The partition's entry lists only the first of its partitions, but an id may name any of them.
   const queue = { ...partition.queue, partitions: new Array(partition.index + 1) };
   const returned: { ids: number[]; group_ids: number[] } = { ids: [], group_ids: [] };
-  const messages = request.messages.map((message, at) => {
+  const prepareAt = (message: QueueMessage, at: number): SentMessage => {
     const { origin } = message;
     const sequence = sequences[at] ?? 0;
     checkInteger('each sequence number', sequence, (sequences[at - 1] ?? 0) + 1);
@@ -95,9 +102,11 @@ function proposeReturned(context: QueueContext, target: QueueTarget, request: Se
     returned.group_ids.push(group.group_id);
     const copy = forwardedCopy(message, undefined, origin.sent_at_ms, origin.dedup_id || undefined);
     return prepare(partition, copy, sequence);
-  });
+  };
+  const list = request.messages;
+  const messages = hasManyHeaders(request) ? await mapInTurns(list, prepareAt) : list.map(prepareAt);
   const unused = { attempt: undefined, durable_source: undefined, schedule: undefined, is_awaited: false };
-  return proposeSend(context, partition, {
+  return proposeSend(context, context.partition(target), {
     ...unused,
     messages,
     producer_id: 0n,
