@@ -58,7 +58,7 @@ export class LeaseKeeper {
     this.#held.delete(held);
   }
 
-  /** Lets the server report the aborts of all held messages, so that those that still wait here do not start. */
+  /** Lets the server report the aborts of all held messages. One may still wait here, or read its `signal` only later. */
   watchSoon(): void {
     this.#watch_timer ??= startTimer(() => {
       this.#watch_timer = undefined;

@@ -15,7 +15,7 @@ interface Notices {
   readonly aborted?: readonly number[];
 }
 
-/** One call on the stream watches all leases of a queue whose handlers use their `signal`, or that wait in a worker. */
+/** One call on the stream watches all leases of a queue whose handlers use their `signal`, or that are held for long. */
 export class LeaseWatch {
   readonly #transport: Transport;
   readonly #queue: string;

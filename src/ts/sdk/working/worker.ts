@@ -146,8 +146,7 @@ export class QueueWorker<Body> implements Worker, Isolated {
   /** Starts the handlers of a delivery, or gives it back if its receive has been stopped. */
   #start(leases: readonly Lease[], signal: AbortSignal): Promise<void> | undefined {
     if (signal.aborted) return this.#giveBack(leases);
-    const may_wait = this.#source.batcher !== undefined || (this.#options.perKey ?? 1) > 1;
-    if (may_wait || leases[0]?.json.isolate) this.#keeper.watchSoon();
+    this.#keeper.watchSoon();
     if (leases[0]?.json.isolate) return this.#isolate(leases);
     for (const run of this.#holdByKey(leases)) void this.#handleInOrder(run);
     return undefined;
