@@ -57,6 +57,11 @@ export async function runBatch<Body>(
     // An error does not say which message is at fault, so it ends the attempts of a single message at most.
     const is_dead = batch.length === 1 && isNonRetryable(error);
     settle = (delivery) => void runner.fail(delivery, error, is_dead, delivery === batch[0]);
+    // The signal of an aborted or lost message has stopped the handler, which is no failure of the others.
+    if (batch.some((delivery) => isStoppedBy(delivery, error))) {
+      settle = (each) =>
+        void (isStoppedBy(each, error) ? runner.fail(each, error, false) : each.held.lease.finish('release'));
+    }
     // A step without space has postponed one message, which is no failure of the others.
     if (error instanceof PhxQueueError && error.code === 'suspended') {
       settle = ({ held }) => void held.lease.finish('release');
@@ -87,6 +92,12 @@ function endSteps<Body>(batch: readonly Delivery<Body>[], ending: 'returned' | '
   const stepping = batch.filter(({ held: { lease } }) => lease.execution && lease.abort_reason === undefined);
   if (stepping.length === 0) return undefined;
   return untilInterrupted(batch, () => Promise.all(stepping.map(({ held }) => held.lease.execution?.end(ending))));
+}
+
+/** Whether the error is or wraps a reason to stop that concerns only this message. A timeout concerns the whole batch. */
+function isStoppedBy<Body>({ held: { lease } }: Delivery<Body>, error: unknown): boolean {
+  const reason = lease.abort_request ?? (lease.abort_reason?.code === 'lease_lost' ? lease.abort_reason : undefined);
+  return reason !== undefined && (error === reason || (error instanceof Error && error.cause === reason));
 }
 
 function isDecoded<Body>(delivery: Delivery<Body> | Promise<Delivery<Body>>): delivery is Delivery<Body> {
