@@ -6,6 +6,7 @@ import { NameCheck, type NamesOf, timeoutOption } from '../common/option_check.j
 import { now, startTimeLimit } from './clock.js';
 import { abortError, argumentError, asPhxQueueError, PhxQueueError } from './errors.js';
 import { OUTBOX_ID, translateId } from './outbox_ids.js';
+import { MESSAGE_NAMES, tolerate } from './sending/outgoing.js';
 import type { Session } from './session.js';
 import type { PeekOptions } from './settings.js';
 import { onAbort, pause } from './waiting.js';
@@ -172,9 +173,8 @@ export interface FoundJson extends MessageJson {
   readonly groups: readonly StatusJson[];
 }
 
-const SELECTOR_NAMES: NamesOf<DedupSelector> = { dedupId: true, key: true, tenant: true };
 const RESULT_NAMES: NamesOf<ResultOptions> = { group: true, timeoutMs: true, signal: true };
-const SELECTOR_CHECK = new NameCheck('message selector', SELECTOR_NAMES);
+const SELECTOR_CHECK = new NameCheck('message selector', MESSAGE_NAMES);
 /** The number of calls of `result` in progress. */
 const waits_of = new WeakMap<Session, number>();
 /** How often `result` asks the database whether the relay has sent a row. */
@@ -191,7 +191,8 @@ export function locateMessage(
     throw argumentError(`name the message by its id or by { dedupId }, not by ${describeValue(which)}`);
   }
   SELECTOR_CHECK.check(which);
-  return [pathOf(queue, 'messages', 'by-dedup-id'), { dedup_id: which.dedupId, key: which.key, tenant: which.tenant }];
+  const { dedupId: dedup_id, key, tenant } = tolerate(which);
+  return [pathOf(queue, 'messages', 'by-dedup-id'), { dedup_id, key, tenant }];
 }
 
 /** Converts a status. */

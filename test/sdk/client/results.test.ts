@@ -1,7 +1,9 @@
 import { mock } from 'node:test';
+import { setTimeout as delay } from 'node:timers/promises';
 import test from 'ava';
-import { type Message, NonRetryableError, type PhxQueueError } from '../../../src/ts/index.js';
+import { NonRetryableError, type PhxQueueError } from '../../../src/ts/index.js';
 import { Lease } from '../../../src/ts/sdk/working/lease.js';
+import { Message } from '../../../src/ts/sdk/working/message.js';
 import { assertEventually, until } from '../../support/waiting.js';
 import { fakeServer } from './fake_server.js';
 import { all, gate, newName, open, range, SETTINGS, sharedServer } from './fixture.js';
@@ -297,4 +299,40 @@ test('peek lists finished messages with results and times, and a schedule has it
   );
   t.like(await all(jobs.peek({ outcome: 'dead_lettered' })), [{ body: 7, reason: 'NonRetryableError: odd' }]);
   await assertEventually(t, async () => (await jobs.schedules())[0]?.lastOutcome, 'acknowledged');
+});
+
+test('a handler that first reads its signal after an abort sees it without an extension', async (t) => {
+  const jobs = await (await open(t, url, { transport: 'stream' })).createQueue(newName(), { leaseMs: HOUR_MS });
+  const { id } = await jobs.send(1);
+  jobs.work(async (message) => {
+    await jobs.abort(id);
+    await until('the notice has arrived', () => Message.leaseOf(message).abort_request !== undefined);
+    await message.ack({ result: message.signal.aborted });
+  });
+  t.true(await jobs.result(id, NO_LIMIT));
+});
+
+for (const end of ['abort', 'cancel'] as const) {
+  test(`a batch that stops after the ${end} of one message costs the others no attempt`, async (t) => {
+    const jobs = await (await open(t, url)).createQueue(newName(), { ...SETTINGS, maxAttempts: 1 });
+    const [ended, kept] = [await jobs.send(1), await jobs.send(2)];
+    const handle = async ([first]: Message[]): Promise<void> => {
+      if (first?.id !== ended.id) return;
+      await jobs[end](ended.id);
+      await first.extend().catch(() => undefined);
+      await delay(HOUR_MS, undefined, { signal: first.signal });
+    };
+    jobs.workBatch(handle, { onError: () => undefined });
+    await t.notThrowsAsync(jobs.result(kept.id, NO_LIMIT));
+  });
+}
+
+test('the options of a send name its message, also with a numbered or null tenant', async (t) => {
+  const jobs = await (await open(t, url)).createQueue(newName());
+  for (const tenant of [7, null]) {
+    const options = { dedupId: 'once', tenant: tenant as never };
+    const { id } = await jobs.send(1, options);
+    await jobs.signal(options, 'approved');
+    t.like(await jobs.get(options), { id });
+  }
 });
