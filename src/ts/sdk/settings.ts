@@ -103,7 +103,7 @@ export interface NewQueueSettings extends Partial<QueueSettings> {
    */
   readonly groups?: readonly string[];
   /**
-   * The ids of the stores that get the queue's partitions. They cannot be changed later.
+   * The ids of the stores that get the queue's partitions. `phxqueue queue move` changes them later.
    * @default all stores, by weight
    */
   readonly stores?: readonly number[];
@@ -143,6 +143,8 @@ export interface GroupInfo extends GroupSettings {
 export interface QueueInfo extends QueueSettings {
   readonly name: string;
   readonly partitions: number;
+  /** The store of each partition. */
+  readonly placement?: readonly number[];
   readonly groups: readonly GroupInfo[];
   readonly createdAt?: Date;
   readonly updatedAt?: Date;

@@ -340,3 +340,10 @@ test('a wait that begins after the ack is reported', async (t) => {
   await until('the wait is reported', () => errors.length > 0);
   t.regex(errors.join(), /returned before its wait "ok"/);
 });
+
+test('a step whose value cannot be recorded makes a dead letter, so that its effect is not repeated', async (t) => {
+  for (const value of [new Map(), 'x'.repeat(65_535)]) {
+    const { bodies } = await handle(t, ({ step }) => step.run('charge', () => value));
+    t.like(bodies('nack'), [{ dead: true }]);
+  }
+});

@@ -5,7 +5,8 @@
 import { createHash } from 'node:crypto';
 import { describeValue } from '../../common/describe.js';
 import { NameCheck } from '../../common/option_check.js';
-import { argumentError } from '../errors.js';
+import { errorMessage } from '../../errors.js';
+import { argumentError, NonRetryableError } from '../errors.js';
 import { checkRange, DELAY_MS_MAX } from '../limits.js';
 import type { Queue } from '../queue.js';
 import { type ChildMessage, type JoinResult, spawnChildren, toJoinResult } from './children.js';
@@ -17,7 +18,19 @@ export type AsJson<Value> = unknown extends Value
   ? Value
   : Value extends { toJSON(): infer Json }
     ? Json
-    : { [Name in keyof Value]: AsJson<Value[Name]> };
+    : Value extends PlainJson
+      ? Value
+      : { [Name in keyof Value]: AsJson<Value[Name]> };
+
+/** Mapping these types would break a branded string, and never end for a recursive type. */
+type PlainJson =
+  | string
+  | number
+  | boolean
+  | null
+  | undefined
+  | readonly PlainJson[]
+  | { readonly [name: string]: PlainJson };
 
 /** The argument of the function of `Step.run`. */
 export interface StepContext {
@@ -66,7 +79,7 @@ export interface Step {
   spawn<Input, Body>(
     name: string,
     queue: Queue<Input, Body>,
-    messages: Iterable<ChildMessage<Input>> | AsyncIterable<ChildMessage<Input>>,
+    messages: Iterable<ChildMessage<NoInfer<Input>>> | AsyncIterable<ChildMessage<NoInfer<Input>>>,
     options?: SpawnOptions,
   ): Promise<number>;
   /** Waits until all children so far have an outcome. A failed child does not make it reject. */
@@ -99,7 +112,14 @@ async function runAction(execution: Execution, name: string, action: unknown): P
   if (typeof action !== 'function') throw argumentError(`step.run needs a function, not ${describeValue(action)}`);
   const { id, group } = execution.source;
   const idempotencyKey = createHash('sha256').update(`${id}\n${group}\n${name}`).digest('hex').slice(0, 32);
-  const value = encodeValue(`step "${name}"`, await action({ idempotencyKey }));
+  const returned: unknown = await action({ idempotencyKey });
+  let value: string | undefined;
+  try {
+    value = encodeValue(`step "${name}"`, returned);
+  } catch (error) {
+    // Each retry would repeat the action's effect, and then fail in the same way.
+    throw new NonRetryableError(errorMessage(error));
+  }
   return (await execution.request('steps', { name, value })).value;
 }
 
