@@ -14,6 +14,12 @@ const GLOBALS = `
   declare const webhookUrl: string;
   declare function sendEmail(body: { to: string }, options?: { signal: AbortSignal }): Promise<void>;`;
 
+/** Only the published declarations show these two, because the source's private fields make a `Queue` invariant. */
+const VARIANCE = `
+  const any_queue: import('phxqueue').Queue = emails;
+  // @ts-expect-error
+  emails.work(({ step }) => step.spawn('children', client.queue<{ is: 'a' | 'b' }>('q'), [{ body: { is: 'c' } }]));`;
+
 test('every example of the SDK passes the type checker', (t) => {
   const folder = scratchFolder(t);
   mkdirSync(join(folder, 'node_modules'));
@@ -30,6 +36,7 @@ test('every example of the SDK passes the type checker', (t) => {
     writeFileSync(join(folder, file), language === 'js' ? code.replace(/\.(createQueue|queue)\(/g, '.$1<any>(') : code);
   }
   writeFileSync(join(folder, 'globals.d.ts'), GLOBALS);
+  writeFileSync(join(folder, 'variance.mts'), VARIANCE);
   const compilerOptions = { module: 'nodenext', strict: true, noEmit: true, skipLibCheck: true, types: ['node'] };
   writeFileSync(join(folder, 'tsconfig.json'), JSON.stringify({ compilerOptions }));
   const compiler = resolve('node_modules/typescript/bin/tsc');

@@ -92,6 +92,7 @@ export function relayCases(url: string): void {
     startRelay(t, pool, client);
     await untilRelayed(pool);
     t.is((await queue.get(first.outboxId)).body, 1);
+    await t.throwsAsync(queue.reschedule(first.outboxId, { delayMs: 0 }), { code: 'conflict' });
     await queue.cancel(second.outboxId);
     t.deepEqual(await readyBodies(queue), [1]);
     queue.work(() => undefined);
