@@ -44,6 +44,7 @@ test.serial('every setting reaches the queue, and `none` turns a limit off', asy
     ...{ retention_ms: 604_800_000, max_bytes: 2 ** 30, dead_letter_queue: target, tags: { a: 'b=c' } },
   });
   t.deepEqual(created.groups, []);
+  t.true((await cli('dead-letters list settings')).stderr.includes(`phxqueue peek ${target}`));
   await cli('queue update settings --rate none --dead-letter-queue none --no-tags');
   const { stdout } = await cli('queue show settings');
   for (const line of [/^rate +none$/m, /^dead-letter-queue +none$/m, /^lease +2m$/m, /^max-bytes +1 GiB$/m]) {

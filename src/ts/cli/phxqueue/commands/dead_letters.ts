@@ -101,6 +101,12 @@ async function listDeadLetters(api: Api, queue: string, options: Selection & Pag
     else printTable(...withLanes(page.messages, ['ID', 'GROUP', 'KEY', 'ATTEMPTS', 'REASON', 'BODY'], rows));
     noteNextPage(page);
   });
+  if (options.json) return;
+  const { dead_letter_queue: target } = await api.request<{ dead_letter_queue?: string | null }>(
+    'GET',
+    queuePath(queue),
+  );
+  if (target) printError(`This queue moves its dead letters: see "phxqueue peek ${target}".`);
 }
 
 function checkSelection(ids: readonly string[], { all = false, reason }: Selection): void {
