@@ -310,6 +310,28 @@ test('constant sends postpone a series by at most max_delay_ms, and the next ser
   t.deepEqual(ran, ['at 30', 'at 70']);
 });
 
+test('constant sends do not keep a series behind a backlog beyond max_delay_ms', (t) => {
+  const queue = new Jobs();
+  const ran: string[] = [];
+  queue.add('other');
+  for (let at_ms = 0; at_ms < 60; at_ms += 10) {
+    queue.add('other');
+    queue.add(`at ${at_ms}`, replacing({ max_delay_ms: 20 }));
+    ran.push(...bodies(queue.receive({ max: 1 })).filter((body) => body !== 'other'));
+    queue.advance(10);
+  }
+  t.deepEqual(ran, ['at 20']);
+});
+
+test('a late send replaces a message that is still delayed, and without max_delay_ms also a ready one', (t) => {
+  const queue = new Jobs();
+  for (const [at, fields] of [{ delay_ms: DAY_MS }, { max_delay_ms: 0 }, {}].entries()) {
+    queue.add(`v${at}`, replacing(fields));
+    queue.advance(10);
+  }
+  t.deepEqual(queue.drain(), ['v2']);
+});
+
 test('a send finds a message that was never delayed without a search of the history', (t) => {
   const queue = new Jobs();
   const ids = [queue.add('old', replacing()), queue.add('first', { ...PENDING, dedup_id: 'e' })];

@@ -8,6 +8,7 @@ import type { GroupSequences } from '../../../shared/producer_sequences.js';
 import { checkRemembered } from '../changes/repeated_send.js';
 import { noteLastMessage } from '../schedules/last_messages.js';
 import type { CommandContext } from './command.js';
+import type { SeriesEnd } from './control/unique_ids.js';
 import { digestText } from './digests.js';
 import { DEDUP_IDS_MAX, SEND_STATE_BYTES_MAX, STATE_BYTES_MAX } from './limits.js';
 import type { Partition } from './partition.js';
@@ -214,8 +215,7 @@ function store(
   now: CommandContext,
 ): number {
   const { record, key_hash, dedup_digest, dedup_mode, max_delay_ms, retry, lane } = message;
-  const unleased = dedup_mode === DedupMode.replace ? partition.control?.unique.findUnleased(dedup_digest) : undefined;
-  const earlier = unleased !== undefined && partition.isUnsettled(unleased.id) ? unleased : undefined;
+  const earlier = dedup_mode === DedupMode.replace ? findReplaceable(partition, message, now.wall_ms) : undefined;
   const due_ms =
     max_delay_ms < 0 ? message.due_ms : Math.min(message.due_ms, (earlier?.first_ms ?? now.wall_ms) + max_delay_ms);
   const { instance, offset, length, checksum } = now.locate(record);
@@ -239,6 +239,14 @@ function store(
     partition.useControl().useWorkflows().children.add(id, message.sequence, message.parent);
   partition.sent += 1;
   return id;
+}
+
+function findReplaceable(partition: Partition, message: SentMessage, wall_ms: number): SeriesEnd | undefined {
+  const last = partition.control?.unique.findUnleased(message.dedup_digest);
+  if (last === undefined || !partition.isUnsettled(last.id)) return undefined;
+  // A replacement joins the end of the backlog, so constant sends would keep an overdue series from reaching a worker.
+  const is_overdue = message.max_delay_ms >= 0 && wall_ms > last.first_ms + message.max_delay_ms;
+  return is_overdue && partition.delayed.table.firstWithId(last.id) === undefined ? undefined : last;
 }
 
 function producerOf({ producer_id }: SendCommand): string {
