@@ -29,6 +29,13 @@ test.serial('an abort or a replacement ends the waits for a message, even withou
   const [last] = await queue.send(update);
   t.like(await waits, [aborted, { groups: [{ outcome: 'replaced', replaced_by: last }] }]);
   t.like(await queue.ok('GET', 'messages/by-dedup-id?dedup_id=d'), { id: last });
+  // The series continues, and leaves the history, before the caller asks again.
+  await queue.send(update);
+  const [newest] = await queue.send(update);
+  await queue.ok('POST', `messages/${newest}/abort`, {});
+  await until('the history is empty', async () => (await listAll(queue, 'state=settled')).length === 0);
+  t.like(await queue.ok('GET', `messages/${last}?wait_ms=1`), { groups: [{ replaced_by: newest }] });
+  t.like(await queue.ok('GET', `messages/${newest}?wait_ms=1`), { groups: [{ outcome: 'aborted' }] });
 });
 
 test('an extension reports the abort of a running message, whose nack then gives no retry', async (t) => {

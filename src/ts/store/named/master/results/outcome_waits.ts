@@ -65,9 +65,9 @@ export class OutcomeWaits {
     if (reports.length === 0) {
       const last = this.#queues.get(target.queue_uid)?.get(group)?.messages.get(id)?.last;
       if (last === undefined) throw messageNotFound(partition);
-      return last;
+      return this.#follow(target, group, last);
     }
-    if (outcomeIn(reports, target) !== undefined) return reports;
+    if (outcomeIn(reports, target) !== undefined) return this.#follow(target, group, reports);
     const ending = await this.#hold(target, group, id, wait_ms, caller);
     if (ending instanceof QueueError) throw ending;
     return ending ?? this.#reporter.reportAll(this.#context.partition(target), id);
@@ -92,6 +92,7 @@ export class OutcomeWaits {
           const reports = this.#reporter.reportAll(partition, id);
           if (reports.length > 0 && outcomeIn(reports, target) === undefined) continue;
           if (reports.length > 0) message.last = reports;
+          this.#follow(target, group, reports, message.callers.size > 0 ? undefined : message.until_ms);
           for (const end of message.callers) end(message.last ?? messageNotFound(partition));
         }
         settled.clear();
@@ -150,6 +151,24 @@ export class OutcomeWaits {
     });
   }
 
+  /**
+   * The caller of a replaced message asks for its replacement next, which may have left the history by then. This watches
+   * the newest replacement meanwhile, and returns reports that name it.
+   */
+  #follow(target: QueueTarget, group: LaneGroup, reports: readonly Report[], until_ms?: number): readonly Report[] {
+    let id = replacementIn(reports);
+    if (id === 0) return reports;
+    const { environment, wait_limits } = this.#context.options;
+    const { messages } = this.#watch(target, group);
+    for (let next = id; next !== 0; next = replacementIn(messages.get(id)?.last)) id = next;
+    const message: Watched = messages.get(id) ?? { callers: new Set(), until_ms: 0, last: undefined };
+    message.until_ms = Math.max(message.until_ms, until_ms ?? environment.monotonic_ms() + LINGER_MS);
+    if (messages.size < wait_limits.waits_max) messages.set(id, message);
+    return reports.map((each) =>
+      each.status.replaced_by ? { ...each, status: { ...each.status, replaced_by: id } } : each,
+    );
+  }
+
   #watch(target: QueueTarget, group: LaneGroup): WatchedGroup {
     const groups = this.#queues.get(target.queue_uid) ?? new Map<LaneGroup, WatchedGroup>();
     const watched = groups.get(group) ?? { target, group, messages: new Map(), settled: new Set() };
@@ -178,6 +197,10 @@ export class OutcomeWaits {
     groups?.delete(group);
     if (groups?.size === 0) this.#queues.delete(target.queue_uid);
   }
+}
+
+function replacementIn(reports: readonly Report[] = []): number {
+  return reports.find(({ status }) => status.replaced_by)?.status.replaced_by ?? 0;
 }
 
 function outcomeIn(reports: readonly Report[], { group_id }: QueueTarget): string | undefined {
