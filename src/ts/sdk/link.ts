@@ -69,11 +69,14 @@ export class QueueLink {
   async receive(request: ReceiveRequest, signal: AbortSignal, subscriber?: Subscriber): Promise<Lease[]> {
     const body = { request_id: randomUUID() as string, ...request };
     const first = { repeated: false, ...body };
+    /** The most messages that a broken stream may still have lost. */
+    let missing = 0;
     const onDelivery = (reply: unknown): number => {
       const leases = isReceiveReply(reply) ? this.#toLeases(reply, receiving.leased_ms) : [];
       if (leases.length === 0) return 0;
       // A repeated request with this id finds the delivery that was lost.
       body.request_id = nextRequestId(body.request_id);
+      missing -= leases.length;
       subscriber?.onLeases(leases);
       return leases.length;
     };
@@ -83,11 +86,20 @@ export class QueueLink {
     const onRepeat = (wait_ms: number): ReceiveRequest => {
       if (subscriber === undefined) return { ...body, wait_ms };
       receiving.max = Math.max(1, subscriber.credit());
+      if (receiving.held_ms > 0) missing = receiving.max;
       return { ...body, wait_ms, max: receiving.max };
     };
     const options = { body: first, onRepeat, repeatable: true, waitMs: request.wait_ms, signal, receiving };
     try {
-      return this.#toLeases(await this.#transport.request('POST', this.#receive_path, options), receiving.leased_ms);
+      let reply = await this.#transport.request('POST', this.#receive_path, options);
+      // If the worker has fallen back to HTTP, each lost delivery needs a request of its own.
+      while (mayHaveSuccessor(reply, missing)) {
+        onDelivery(reply);
+        receiving.max = missing;
+        const next = { ...body, wait_ms: 0, max: missing };
+        reply = await this.#transport.request('POST', this.#receive_path, { ...options, body: next });
+      }
+      return this.#toLeases(reply, receiving.leased_ms);
     } catch (error) {
       if (!signal.aborted) throw error;
       if (asPhxQueueError(error).outcomeUnknown) await this.#releaseUnseen(body, subscriber?.credit() ?? 1);
@@ -134,6 +146,12 @@ export class QueueLink {
 function isReceiveReply(reply: unknown): reply is ReceiveReply {
   const { messages, lease_ms = 0 } = (reply ?? {}) as Partial<ReceiveReply>;
   return Array.isArray(messages) && messages.every((json) => json?.receipt && lease_ms > 0);
+}
+
+/** Whether a subscription with this much credit would have continued after a reply. */
+function mayHaveSuccessor(reply: unknown, credit: number): boolean {
+  const messages = credit > 0 && isReceiveReply(reply) ? reply.messages : [];
+  return messages.length > 0 && messages.length < credit && !messages[0]?.isolate;
 }
 
 /** Gives back the messages that are not settled. It never rejects, because a lease that stays will expire. */

@@ -97,6 +97,8 @@ export class StreamOpener {
 
   /** Sends a call that neither HTTP nor version 1 has. Returns undefined unless a stream can take it now. */
   sendIfOpen(call: CallName, attempt: Attempt): Promise<unknown> | undefined {
+    // A worker without a free slot makes no other call that would replace a broken stream.
+    if (this.is_offered || this.#target.is_required) void this.prepare(attempt.headers);
     const stream = this.#stream;
     return stream?.is_usable && stream.version.number > 1
       ? stream.send(call, attempt, this.#body_bytes_max)

@@ -1,6 +1,7 @@
 /** Learns from the masters when leases are revoked, or when an abort of their messages is requested. */
 import { setMaxListeners } from 'node:events';
 import type { QueueEntry } from '../../protocol/messages.js';
+import { hasReason } from '../../protocol/queues/errors.js';
 import { parseReceipt } from '../../protocol/queues/ids.js';
 import { checkBatch } from '../../protocol/queues/limits.js';
 import type { PartitionTarget, QueueConnection } from './connection.js';
@@ -47,12 +48,12 @@ export async function watchLeases(
     // The first failure ends the wait too, so that the caller's next watch finds a new master.
     return await Promise.race(
       parts.map(async ({ target, positions, ids, leases }) => {
-        const reply = await connection.callPartition(
-          'WatchLeases',
-          target,
-          { ids, leases, wait_ms: WATCH_MS },
-          options,
-        );
+        const reply = await connection
+          .callPartition('WatchLeases', target, { ids, leases, wait_ms: WATCH_MS }, options)
+          .catch((error: unknown) => {
+            if (!hasReason(error, 'queue_not_found', 'group_not_found')) throw error;
+            return { revoked: [...ids.keys()], aborted: [] };
+          });
         const locate = (indexes: readonly number[]): number[] => indexes.flatMap((index) => positions[index] ?? []);
         return { revoked: locate(reply.revoked), aborted: locate(reply.aborted) };
       }),

@@ -1,0 +1,54 @@
+/** A worker whose stream breaks, or whose group disappears. The leases outlast the tests, so no extension helps. */
+import { once } from 'node:events';
+import test, { type ExecutionContext } from 'ava';
+import { FrameKind } from '../../../src/ts/common/stream_frames.js';
+import { until } from '../../support/waiting.js';
+import { gate, newName, open, sharedServer } from '../client/fixture.js';
+import { relay } from './relay.js';
+
+const url = await sharedServer();
+
+/** Returns a queue, and the same queue behind a proxy. */
+async function relayedQueue(t: ExecutionContext) {
+  const proxy = await relay(t, url);
+  const client = await open(t, proxy.url, { transport: 'auto' });
+  const relayed = await client.createQueue<number>(newName(), { leaseMs: 3_600_000 });
+  return { proxy, relayed, queue: (await open(t, url)).queue<number>(relayed.name) };
+}
+
+test('a worker that falls back to HTTP finds every delivery that its stream has lost', async (t) => {
+  const { proxy, relayed, queue } = await relayedQueue(t);
+  const [handled, done] = [[] as number[], gate<void>()];
+  // The client avoids the stream after one that has never replied.
+  proxy.drops_replies = true;
+  relayed.work(({ body }) => handled.push(body) && done.opened, { concurrency: 3 });
+  await until('the worker subscribes', () => proxy.calls.length > 0);
+  for (const count of [1, 2, 3]) {
+    await queue.send(count);
+    await until('the delivery is lost', () => proxy.replies.length === count);
+  }
+  await queue.send(4);
+  proxy.cut();
+  await until('all slots are busy', () => handled.length >= 3);
+  t.like(await queue.group().info(), { inFlight: 3, ready: 1 });
+  t.deepEqual(handled, [1, 2, 3]);
+  done.open();
+});
+
+for (const event of ['an abort after a broken stream', 'a deleted group', 'a deleted queue'] as const) {
+  test(`a worker without a free slot learns of ${event}`, async (t) => {
+    const { proxy, relayed, queue } = await relayedQueue(t);
+    const stopped = gate<string>();
+    relayed.work(({ signal }) => once(signal, 'abort').then(() => stopped.open(signal.reason.code)));
+    const { id } = await queue.send(1);
+    await until('the lease is watched', () => proxy.calls.flat().some(({ kind }) => kind === FrameKind.WATCH));
+    if (event === 'an abort after a broken stream') {
+      proxy.cut();
+      await queue.abort(id);
+      t.is(await stopped.opened, 'abort_requested');
+    } else {
+      await (event === 'a deleted group' ? queue.group() : queue).delete();
+      t.is(await stopped.opened, 'lease_lost');
+    }
+  });
+}
