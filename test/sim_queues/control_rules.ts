@@ -11,6 +11,8 @@ import { groupBy } from './lease_rules.js';
 
 /** The queue, its groups, and their `max_attempts`. */
 export const [JOBS, GROUPS, MAX_ATTEMPTS] = ['jobs', ['a', 'b'], 2];
+/** The only `dedup_id` whose messages may have a `max_delay_ms`. An overdue one runs despite a later send. */
+export const BOUNDED_ID = 'replace 1';
 
 /** What has happened to a message in one group. */
 class Run {
@@ -173,7 +175,7 @@ export class ControlRules {
     const is_replaceable = dedup_id.startsWith('replace');
     if (is_replaceable && followed_ms !== NEVER && !leases_ms.some((at_ms) => at_ms <= followed_ms)) {
       history.world.sometimes('a message is replaced');
-      if (leases_ms.length > 0) history.violate('replaced message started', `job ${id}`);
+      if (leases_ms.length > 0 && dedup_id !== BOUNDED_ID) history.violate('replaced message started', `job ${id}`);
       return;
     }
     if (!is_replaceable && leases_ms.some((at_ms) => followed_ms < at_ms && at_ms < this.#drained_ms))

@@ -7,7 +7,7 @@ import type { ReceivedMessage } from '../../src/ts/store_client/queues/receiver.
 import type { OutgoingMessage } from '../../src/ts/store_client/queues/sender.js';
 import type { Random } from '../sim/random.js';
 import { type Client, type Clients, unlessPassing } from './clients.js';
-import { ControlRules, GROUPS, JOBS, MAX_ATTEMPTS } from './control_rules.js';
+import { BOUNDED_ID, ControlRules, GROUPS, JOBS, MAX_ATTEMPTS } from './control_rules.js';
 import type { History } from './history.js';
 
 /** The queue to which each ack sends its receipt. */
@@ -157,6 +157,7 @@ export class ControlledQueue {
 function drawJob(random: Random): OutgoingMessage {
   const dedup_mode = random.pick(['', 'pending', 'replace', 'replace']);
   const number = random.integer(0, 2);
+  const dedup_id = dedup_mode && `${dedup_mode} ${number}`;
   const max_attempts = random.pick([0, 0, 1, MAX_ATTEMPTS + 1]);
   return {
     body: Buffer.from(String(max_attempts || MAX_ATTEMPTS)),
@@ -164,10 +165,10 @@ function drawJob(random: Random): OutgoingMessage {
     key: number === 0 ? '' : 'k',
     tenant: number === 2 ? 'x' : '',
     priority: random.pick([4, 4, 9]),
-    dedup_id: dedup_mode && `${dedup_mode} ${number}`,
+    dedup_id,
     dedup_mode,
     delay_ms: random.pick([0, 0, 300]),
-    max_delay_ms: dedup_mode === 'replace' ? random.pick([-1, 400]) : -1,
+    max_delay_ms: dedup_mode === 'replace' ? random.pick([-1, dedup_id === BOUNDED_ID ? 400 : -1]) : -1,
     retry: max_attempts === 0 ? undefined : { max_attempts, backoff_min_ms: random.pick([-1, 0, 60]) },
   };
 }
