@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import functools
 import hashlib
 import inspect
 import sys
@@ -508,3 +509,98 @@ def test_many_concurrent_steps_share_a_few_connections(handle):
 
     found, _ = handle(handler)
     assert (len(found["steps"]), int(found["result"]) <= 16) == (100, True)
+
+
+@pytest.mark.parametrize("skips_wait", [False, True])
+def test_a_missing_await_is_noticed_although_a_variable_holds_the_step(handle, skips_wait):
+    async def handler(message):
+        step = message.step
+        with contextlib.closing(step.wait_for("first") if skips_wait else step.run("first", int)):
+            await (step.run("pay", int) if skips_wait else step.wait_for("delivered"))
+
+    found, _ = handle(handler)
+    assert (names(found), 'step "first" lacks its await' in found.get("reason", "")) == ([], True)
+
+
+def test_steps_may_be_created_before_they_are_awaited(handle):
+    async def handler(message):
+        step = message.step
+        for each in [step.run("a", int), step.join("b"), step.run("c", int)]:
+            await each
+        wait = step.join("e")
+        await asyncio.gather(step.run("d", int), wait)
+
+    found, errors = handle(handler)
+    assert (names(found), errors) == (list("abcde"), [])
+
+
+def test_a_handler_that_leaves_its_task_between_two_steps_fails_the_attempt(handle):
+    tasks = []
+
+    async def handler(message):
+        async def flow():
+            charged.set_result(await message.step.run("charge", int))
+            await asyncio.sleep(TIMEOUT_S)
+
+        charged = asyncio.Future()
+        tasks.append(asyncio.create_task(flow()))
+        await charged
+
+    assert 'before the task of its step "charge" ended' in handle(handler)[0].get("reason", "")
+
+
+@pytest.mark.parametrize("late", ['step "approved"', "send_on_ack"])
+def test_a_call_after_the_return_of_its_handler_is_reported_once(queue, sent, late):
+    messages, errors = [], []
+    worker = queue.work(messages.append, on_error=lambda error, _: errors.append(str(error)))
+    until_state(queue, sent, "settled")
+    for _ in range(2):
+        with pytest.raises(PhxQueueError, match="lease_lost"):
+            messages[0].send_on_ack(queue, 1) if late == "send_on_ack" else messages[0].step.wait_for("approved")
+    worker.close()
+    assert [f"has returned before {late}" in error for error in errors] == [True]
+
+
+@pytest.mark.parametrize("value", [object(), "x" * 70_000], ids=["no JSON", "too large"])
+def test_a_value_that_cannot_be_recorded_does_not_repeat_its_function(queue, value):
+    queue.work(lambda message: message.step.run("charge", lambda: value), on_error=lambda *_: None)
+    assert until_state(queue, queue.send(1), "dead")["attempts"] == 1
+
+
+def test_a_step_may_return_the_confirmation_of_a_send(message, queue):
+    assert message.step.run("mail", lambda: queue.send_batch([{"body": 1}]))[0]["duplicate"] is False
+
+
+def test_a_decorator_may_supply_or_pass_on_the_argument_of_a_step(message):
+    decorate = functools.wraps(lambda argument: None)
+    assert message.step.run("supplies", decorate(lambda: 0)) == 0
+    assert message.step.run("passes on", decorate(lambda *arguments: len(arguments))) == 1
+
+
+@has_task_groups
+def test_a_task_group_hides_neither_a_final_error_nor_its_text(url, queue):
+    async def decline():
+        raise phxqueue.NonRetryableError("the card was declined")
+
+    async def work(queue):
+        queue.work(lambda _: in_task_group(in_task_group(decline())), on_error=lambda *_: None)
+        with pytest.raises(PhxQueueError, match="the card was declined"):
+            await queue.result(sent.id, timeout_ms=TIMEOUT_MS)
+
+    sent = queue.send(1)
+    run_async(url, queue, work)
+    assert status(queue, sent)["attempts"] == 1
+
+
+@has_task_groups
+def test_an_abort_that_ends_a_task_group_is_no_failure(handle, queue):
+    async def stop(message):
+        queue.abort(message.id)
+        await message.extend()
+        raise message.abort_reason
+
+    async def handler(message):
+        await in_task_group(stop(message))
+
+    found, errors = handle(handler)
+    assert (found["outcome"], errors) == ("aborted", [])

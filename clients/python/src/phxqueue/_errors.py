@@ -50,6 +50,10 @@ class NonRetryableError(Exception):
     """A handler raises this error to make its message a dead letter at once, without the remaining attempts."""
 
 
+class StepValueError(PhxQueueError, NonRetryableError):
+    """The value of a step cannot be recorded. Each retry would repeat the step's effects, and then fail again."""
+
+
 class Suspended(BaseException):
     """Ends a handler whose message has begun to wait. The handler runs again from its start when the wait is over.
 
@@ -57,10 +61,17 @@ class Suspended(BaseException):
     """
 
 
+def members_of(error: BaseException) -> list[BaseException]:
+    """The errors in a group, such as that of a TaskGroup, or else the error itself."""
+    # Python 3.10 gets the class from a package.
+    if not any(base.__name__ == "BaseExceptionGroup" for base in type(error).__mro__):
+        return [error]
+    return [member for inner in getattr(error, "exceptions", ()) for member in members_of(inner)]
+
+
 def is_suspension(error: BaseException | None) -> bool:
     """Whether this is `Suspended`, or a group that has nothing else, as a TaskGroup raises it."""
-    members = () if isinstance(error, Exception) else getattr(error, "exceptions", ())
-    return all(map(is_suspension, members)) if members else isinstance(error, Suspended)
+    return error is not None and all(isinstance(member, Suspended) for member in members_of(error))
 
 
 def from_problem(problem: dict[str, Any]) -> PhxQueueError:

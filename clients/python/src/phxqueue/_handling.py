@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from . import _tracing as tracing
-from ._errors import FULL_CODES, NonRetryableError, PhxQueueError, closed_error, is_suspension, logger
+from ._errors import FULL_CODES, NonRetryableError, PhxQueueError, closed_error, is_suspension, logger, members_of
 from ._io import backoff, spawn, wake
 from ._lease import Lease, keep_all
 from ._message import BaseMessage, result_fields, to_reason
@@ -242,6 +242,8 @@ class Handling:
         if error is None:
             keeps_result = self._job.batching is None and first.json.get("keep_results") and not first.choice
             action, fields = "ack", result_fields(result) if keeps_result else {}
+            for held in call:
+                held.message._on_late_call = self.report
         elif isinstance(error, Abandoned | KeyboardInterrupt):
             action = "release"
         elif isinstance(error, asyncio.CancelledError) and (
@@ -249,10 +251,12 @@ class Handling:
         ):
             fields = {"reason": to_reason(stop_reason)}
         else:
+            members = members_of(error)
             # The error of a batch does not say which message is at fault.
-            fields = {"reason": to_reason(error), "dead": len(call) == 1 and isinstance(error, NonRetryableError)}
+            is_dead = len(call) == 1 and any(isinstance(each, NonRetryableError) for each in (error, *members))
+            fields = {"reason": to_reason(error), "dead": is_dead}
             # A step raises the reason for which the worker has given up its message, which is no further failure.
-            if failed := [held.message for held in call if not _is_own_abort(held, error)]:
+            if failed := [held.message for held in call if not all(_is_own_abort(held, each) for each in members)]:
                 self._session.io.post(self.report, error, *failed)
         for held in call:
             held.lease.choose(action, fields)

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Generic, TypeVar
 from . import _limits as limits
 from ._bodies import Body, Codec, Json, MessageOptions, bytes_of, encode_message, to_json
 from ._calls import Awaiting, Blocking, eager_operation, wait_on
-from ._errors import PhxQueueError, argument_error, logger
+from ._errors import PhxQueueError, argument_error, logger, members_of
 from ._io import complete
 from ._lease import Lease
 from ._session import Session
@@ -38,6 +38,8 @@ class BaseMessage(Generic[Body]):
 
     # It exists once the application has used `step`.
     _workflow: Workflow | None = None
+    # The worker sets this once the handler has returned.
+    _on_late_call: Callable[[BaseException, BaseMessage[Body]], None] | None = None
 
     def __init__(self, queue: BaseQueue[Body], session: Session, group: str, lease: Lease) -> None:
         json = lease.json
@@ -131,6 +133,7 @@ class BaseMessage(Generic[Body]):
         if self._workflow is not None and self._workflow.enclosing():
             raise argument_error("call send_on_ack outside of steps: a later run skips them, and would lose the send")
         self._session.check_process()
+        self._report_if_late("send_on_ack")
         with SendSpans(queue.name, self._session.transport.url) as spans:
             self._lease.add_send({"queue": queue.name, **encode_message(queue._codec, body, spans.start(options))})
         spans.end(None)
@@ -179,6 +182,12 @@ class BaseMessage(Generic[Body]):
         # Two threads may get here at once.
         workflow: Workflow = vars(self).setdefault("_workflow", Workflow(self))
         return workflow
+
+    def _report_if_late(self, call: str) -> None:
+        """Nobody may ever see the error of a thread or task that the handler has left behind."""
+        if report := vars(self).pop("_on_late_call", None):
+            problem = f"the handler has returned before {call}, which is skipped: wait for its tasks and threads"
+            self._session.io.post(report, argument_error(problem), self)
 
     def _watch_abort(self, notify: Callable[[], object]) -> None:
         self._lease.on_signal.append(notify)
@@ -240,7 +249,10 @@ def to_reason(error: object) -> str:
         return _cut(str(error), limits.ERROR_BYTES_MAX)
     # A long text must not push out the traceback, whose end matters most.
     half = limits.ERROR_BYTES_MAX // 2
-    summary = _cut("".join(traceback.format_exception_only(error)).strip(), half - len(STACK_HEADING))
+    # The text of a group only counts its members.
+    errors = [error, *(member for member in members_of(error) if member is not error)]
+    lines = (line for each in errors for line in traceback.format_exception_only(each))
+    summary = _cut("".join(lines).strip(), half - len(STACK_HEADING))
     if error.__traceback__ is None:
         return summary
     stack = "".join(_cut(part, half // 4) for part in traceback.format_exception(error))

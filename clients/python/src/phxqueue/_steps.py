@@ -14,7 +14,7 @@ from urllib.parse import urlencode
 from . import _limits as limits
 from ._bodies import BatchMessage, Json, decode_result, encode_message, split_message, to_json
 from ._calls import await_pages, block_on_pages
-from ._errors import PhxQueueError, argument_error
+from ._errors import PhxQueueError, StepValueError, argument_error
 from ._runners import await_call, block_on_call
 from ._tracing import SendSpans
 from ._workflow import StepCall, Workflow, decode_value, encode_value
@@ -111,7 +111,10 @@ class BaseStep:
 
         async def perform(call: StepCall) -> str | None:
             value = await await_call(start) if workflow.is_async else block_on_call(start)
-            fields = {} if value is None else {"value": encode_value(f'step "{name}"', value)}
+            try:
+                fields = {} if value is None else {"value": encode_value(f'step "{name}"', value)}
+            except PhxQueueError as error:
+                raise StepValueError(error.code, error.detail) from error.__cause__
             return (await workflow.record(call, "steps", fields)).get("value")
 
         return workflow.step(name, "run", perform, decode_value)
@@ -193,7 +196,8 @@ class Step(BaseStep):
     def run(self, name: str, function: Callable[..., Any]) -> Any:
         """Calls `function` unless its value is recorded. It may run twice if the worker dies meanwhile.
 
-        The value may have 64 KiB. It passes through JSON on the first run too, so a tuple comes back as a list.
+        The value may have 64 KiB. It passes through JSON on the first run too, so a tuple comes back as a list, and
+        a dataclass as a dictionary. A value that cannot be recorded raises a `NonRetryableError`.
         """
         return _finish(self._run(name, function))
 
@@ -281,7 +285,10 @@ def _to_duration(name: str, given_ms: Any) -> int:
 def _needs_argument(function: Callable[..., object]) -> bool:
     """A parameter with a default keeps it, as in `lambda item=item: ship(item)`."""
     try:
-        inspect.signature(function).bind()
+        # A decorator may supply the arguments of its function, or pass its own on.
+        own = inspect.signature(function, follow_wrapped=False)
+        passes_on = any(each.kind is each.VAR_POSITIONAL for each in own.parameters.values())
+        (inspect.signature(function) if passes_on else own).bind()
     except TypeError:
         return True
     except ValueError:

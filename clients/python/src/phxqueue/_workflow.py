@@ -8,11 +8,13 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import contextvars
+import dataclasses
 import inspect
+import itertools
 import json
 import threading
 import weakref
-from collections.abc import Awaitable, Callable, Coroutine
+from collections.abc import Awaitable, Callable, Coroutine, Iterable
 from concurrent.futures import Future
 from typing import TYPE_CHECKING, Any
 
@@ -40,10 +42,11 @@ _enclosing: contextvars.ContextVar[tuple[StepCall, ...]] = contextvars.ContextVa
 class StepCall:
     """One call of a method of `message.step`."""
 
-    def __init__(self, name: str, kind: str, earlier_failures: int) -> None:
+    def __init__(self, name: str, kind: str, earlier_failures: int, earlier_wait: StepCall | None) -> None:
         self.name = name
         self.kind = kind
         self.earlier_failures = earlier_failures
+        self.earlier_wait = earlier_wait
         # The last thing that the call has waited for. A request continues after its caller has been cancelled.
         self.pending: Future[Any] | None = None
         self.ended: Future[None] = Future()
@@ -72,8 +75,11 @@ class Workflow:
         self._names: set[str] = set()
         self._coroutines: dict[StepCall, Coroutine[Any, Any, Any]] = {}
         self._failures: list[StepCall] = []
-        # A call whose coroutine the handler has dropped without awaiting it.
+        # A call whose coroutine the handler has dropped or passed without awaiting it.
         self._forgotten: StepCall | None = None
+        self._last_wait: StepCall | None = None
+        # The name of the latest step of each task.
+        self._tasks: dict[asyncio.Task[Any], str] = {}
         # The calls that need the lease. A wait is among them only while it asks the server, and is then alone.
         self._running: set[StepCall] = set()
         self._wait: StepCall | None = None
@@ -88,12 +94,17 @@ class Workflow:
         self._session.check_process()
         if error := self._find_missing_await():
             raise error
-        call = StepCall(limits.check_step_name(name), kind, len(self._failures))
+        call = StepCall(limits.check_step_name(name), kind, len(self._failures), self._last_wait)
+        self.message._report_if_late(f'step "{name}"')
+        if self.is_async and asyncio._get_running_loop() and (task := asyncio.current_task()):
+            self._tasks[task] = name
         coroutine = self._step(call, perform, read)
         # Python shows this name when it warns of a missing await.
         coroutine.__qualname__ = f"step {name}"  # type: ignore[attr-defined]
         if name not in self._journal:
             self._coroutines[call] = coroutine
+            if self.is_async and kind in _WAITS:
+                self._last_wait = call
         return coroutine
 
     def enclosing(self) -> list[StepCall]:
@@ -132,6 +143,9 @@ class Workflow:
         for call, coroutine in self._coroutines.copy().items():
             if inspect.getcoroutinestate(coroutine) != inspect.CORO_CLOSED:
                 return argument_error(f'the handler has returned before its step "{call.name}" ended: await each step')
+        for task, name in self._tasks.items():
+            if not task.done():
+                return argument_error(f'the handler has returned before the task of its step "{name}" ended: await it')
         return self._find_missing_await() or self._find_unseen_failure()
 
     def explain(self, error: BaseException) -> BaseException:
@@ -146,7 +160,7 @@ class Workflow:
     def _find_missing_await(self) -> PhxQueueError | None:
         """Notices if the handler has dropped its latest step. A payment must not pass the wait for its approval."""
         call = next(reversed(self._coroutines), None) if self.is_async else None
-        if call and inspect.getcoroutinestate(self._coroutines[call]) == inspect.CORO_CREATED:
+        if call and self._is_unstarted(call):
             # The coroutine survives this only if the handler can still await it.
             reference = weakref.ref(self._coroutines.pop(call))
             if coroutine := reference():
@@ -154,6 +168,16 @@ class Workflow:
             else:
                 self._forgotten = call
         return argument_error(f'step "{self._forgotten.name}" lacks its await') if self._forgotten else None
+
+    def _is_unstarted(self, call: StepCall) -> bool:
+        coroutine = self._coroutines.get(call)
+        return coroutine is not None and inspect.getcoroutinestate(coroutine) == inspect.CORO_CREATED
+
+    def _check_started(self, earlier: Iterable[StepCall]) -> None:
+        """Notices a missing await whose coroutine a variable holds, as in `approved = step.wait_for(...)`."""
+        self._forgotten = self._forgotten or next(filter(self._is_unstarted, earlier), None)
+        if error := self._find_missing_await():
+            raise error
 
     def _find_unseen_failure(self) -> BaseException | None:
         """Returns the error of a task whose step has failed, and that nobody has awaited."""
@@ -233,6 +257,11 @@ class Workflow:
 
     async def _begin(self, call: StepCall) -> None:
         """Waits for the answer to a suspension in progress. A spawn also waits for the earlier ones."""
+        if call.earlier_wait is not None and self._is_unstarted(call.earlier_wait):
+            # `gather` may be about to start that wait, which then leaves this step enough turns to begin.
+            for _ in range(_TURNS // 2):
+                await asyncio.sleep(0)
+            self._check_started([call.earlier_wait])
         while True:
             with self._lock:
                 self.check_lease()
@@ -261,6 +290,8 @@ class Workflow:
                 self.check_lease()
                 if not self._running:
                     self._check_failures(call)
+                    if self.is_async:
+                        self._check_started(itertools.takewhile(lambda each: each is not call, self._coroutines))
                     self._running.add(call)
                     return
             for ended in self.running():
@@ -329,10 +360,20 @@ class Workflow:
             await self._session.transport.pause(next(pauses))
 
 
+class _ValueEncoder(json.JSONEncoder):
+    """A step often returns a dataclass without meaning to, as in `lambda: emails.send(...)`."""
+
+    def default(self, o: Any) -> Any:
+        return dataclasses.asdict(o) if dataclasses.is_dataclass(type(o)) else super().default(o)
+
+
+_VALUE_JSON = _ValueEncoder(separators=(",", ":"), allow_nan=False, ensure_ascii=False)
+
+
 def encode_value(owner: str, value: object) -> str:
     """Converts the value of a step or a signal to JSON text."""
     try:
-        text = to_json(value)
+        text = _VALUE_JSON.encode(value).encode(errors="backslashreplace")
     except Exception as cause:
         raise argument_error(f"the value of {owner} cannot be encoded as JSON: {cause}") from cause
     if len(text) > limits.STEP_VALUE_BYTES_MAX:
