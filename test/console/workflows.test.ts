@@ -88,7 +88,8 @@ browserTest(
     client.queue('long').work(async ({ step }) => {
       await step.run('first\u202e', () => `${'x'.repeat(200)} the end`);
       await Promise.all(Array.from({ length: 50 }, (_, n) => step.run(`${n}`.padEnd(200, 'n'), () => n)));
-      return (await step.waitFor('w'.repeat(200))) ?? 'not approved';
+      await step.waitFor('w'.repeat(200));
+      return (await step.waitFor('approved')) ?? 'not approved';
     });
     await api('POST', `queues/long/messages/${id}/signals/rated`, {});
     const tab = await Tab.open(t, url(), `queues/long/messages/${id}`, PHONE);
@@ -103,6 +104,13 @@ browserTest(
     await tab.sees('part of a URL');
     await tab.submit('Send', { Name: 'rated' });
     await tab.sees('keeps its first value');
+    await tab.submit('Cancel');
+    await tab.press('End the wait');
+    await api('POST', `queues/long/messages/${id}/reschedule`, { delay_ms: 0 });
+    await tab.sees('Its step is approved');
+    await tab.submit('End');
+    await tab.page.getByText(/has continued|not approved/).waitFor();
+    t.is(await tab.page.getByText('has continued').count(), 1);
     await tab.submit('Cancel');
     await tab.press('End the wait');
     await tab.submit('End');

@@ -13,7 +13,9 @@ export function MessageSummary({ queue, message }: { queue: string; message: Mes
   const { id, key } = message;
   return (
     <div class="summary">
-      <a href={linkTo(queuePath(queue, 'messages', id))}>{key?.trim() || id}</a>
+      <a href={linkTo(queuePath(queue, 'messages', id))} class={key?.trim() ? undefined : 'id'}>
+        {key?.trim() || id}
+      </a>
       <BodyPreview message={message} />
     </div>
   );

@@ -23,7 +23,7 @@ const WAITS: Readonly<Record<NonNullable<MessageStatus['waiting_for']>, Wording>
   tenant: ['Blocked by tenant', 'warning', 'Its tenant has reached the limit of its concurrency or its rate.'],
   rate: ['Blocked by rate', 'warning', 'The group has reached its rate limit.'],
   pause: ['Blocked by pause', 'warning', 'The group is paused.'],
-  worker: ['Ready', 'neutral', 'The message waits for a worker.'],
+  worker: ['Ready', 'neutral', "The message waits for a worker, or for the group's concurrency limit."],
   sleep: ['Sleeping', 'info', 'The workflow sleeps.'],
   signal: ['Waits for a signal', 'info', 'The workflow waits for a signal.'],
   children: ['Waits for children', 'info', 'The workflow waits for its children.'],

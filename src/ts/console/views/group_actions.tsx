@@ -51,6 +51,7 @@ function Replay({ queue, group: { name } }: GroupProps): JSX.Element {
   return (
     <FormDialog title={`Replay the group ${name}`} verb="Replay" confirm_name={queue} submit={submit}>
       <p>The group's workers receive again every message since this time that is still in the queue's history.</p>
+      <p>A replayed workflow loses its signals and repeats all its steps, even if it is still waiting.</p>
       <TimeField label="Since" name="since" initial={Date.now() - REPLAY_DEFAULT_MS} />
     </FormDialog>
   );

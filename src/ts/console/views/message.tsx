@@ -77,7 +77,13 @@ function StatusActions({ queue, id, status }: { queue: Queue; id: string; status
   }
   if (state !== 'delayed') return null;
   const reschedule = async (time: object, confirmation: string): Promise<string> => {
-    await request('POST', queuePath(queue.name, 'messages', id, 'reschedule'), { ...time, group: group || undefined });
+    const path = queuePath(queue.name, 'messages', id);
+    // While a dialog is open, the workflow may reach its next wait, such as that for an approval.
+    const { groups } = await request<{ groups: MessageStatus[] }>('GET', path);
+    if (groups.some((each) => each.group === group && each.waiting_step !== waiting_step)) {
+      throw new Error('The workflow has continued meanwhile, so nothing was changed.');
+    }
+    await request('POST', `${path}/reschedule`, { ...time, group: group || undefined });
     return confirmation;
   };
   const move = (field: FieldReader): Promise<string> =>

@@ -20,7 +20,7 @@ import { MessageFinder } from './message_finder.js';
 const LISTED_STATES = {
   dead: 'Dead',
   in_flight: 'In flight',
-  delayed: 'Scheduled or retrying',
+  delayed: 'Delayed or waiting',
   ready: 'Ready or blocked',
 };
 

@@ -32,7 +32,7 @@ export function Tenants({ queue, group }: { queue: string; group: string }): JSX
     },
     { label: 'Ready', kind: 'number', cell: ({ ready }) => <Count value={ready} /> },
     { label: 'In flight', kind: 'number', cell: ({ in_flight }) => <Count value={in_flight} /> },
-    { label: 'Retrying', kind: 'number', cell: ({ delayed }) => <Count value={delayed} /> },
+    { label: 'Retrying or waiting', kind: 'number', cell: ({ delayed }) => <Count value={delayed} /> },
     may('admin', queue) && {
       label: 'Actions',
       kind: 'actions',

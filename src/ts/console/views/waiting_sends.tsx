@@ -30,8 +30,8 @@ export function WaitingSendsNotice({ queue }: { queue: Queue }): JSX.Element | n
   return (
     <Notice tone="warning">
       <span>
-        Acks or schedules have sent {plural(waiting_sends, 'message')} that no target queue has taken yet. The oldest
-        has waited for {formatAge(oldest_waiting_send_age_ms)}.
+        Acks, schedules or workflows have sent {plural(waiting_sends, 'message')} that no target queue has taken yet.
+        The oldest has waited for {formatAge(oldest_waiting_send_age_ms)}.
       </span>
       {may('admin', name) && <a href={linkTo(queuePath(name, 'waiting-sends'))}>Show the waiting sends</a>}
     </Notice>
