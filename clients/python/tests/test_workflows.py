@@ -534,19 +534,25 @@ def test_steps_may_be_created_before_they_are_awaited(handle):
     assert (names(found), errors) == (list("abcde"), [])
 
 
-def test_a_handler_that_leaves_its_task_between_two_steps_fails_the_attempt(handle):
+@pytest.mark.parametrize("cancels", [False, pytest.param(True, marks=has_task_groups)])
+def test_a_handler_that_leaves_its_task_between_two_steps_fails_unless_it_cancels_it(handle, cancels):
     tasks = []
 
     async def handler(message):
         async def flow():
             charged.set_result(await message.step.run("charge", int))
-            await asyncio.sleep(TIMEOUT_S)
+            try:
+                await asyncio.sleep(TIMEOUT_S)
+            finally:
+                await asyncio.sleep(0)
 
         charged = asyncio.Future()
         tasks.append(asyncio.create_task(flow()))
         await charged
+        if cancels:
+            tasks[0].cancel()
 
-    assert 'before the task of its step "charge" ended' in handle(handler)[0].get("reason", "")
+    assert ('before the task of its step "charge" ended' in handle(handler)[0].get("reason", "")) != cancels
 
 
 @pytest.mark.parametrize("late", ['step "approved"', "send_on_ack"])

@@ -144,7 +144,8 @@ class Workflow:
             if inspect.getcoroutinestate(coroutine) != inspect.CORO_CLOSED:
                 return argument_error(f'the handler has returned before its step "{call.name}" ended: await each step')
         for task, name in self._tasks.items():
-            if not task.done():
+            # A cancelled task may still be cleaning up. Python 3.10 cannot tell.
+            if not task.done() and not (hasattr(task, "cancelling") and task.cancelling()):
                 return argument_error(f'the handler has returned before the task of its step "{name}" ended: await it')
         return self._find_missing_await() or self._find_unseen_failure()
 
