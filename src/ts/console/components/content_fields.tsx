@@ -19,6 +19,7 @@ export function ContentFields(props: {
         name="body"
         rows={4}
         placeholder='{"hello": "world"}'
+        hint="By default, workers need JSON: enter null instead of nothing."
         defaultValue={initial.body ?? initial.body_base64}
       />
       <div class="field-grid">
