@@ -21,7 +21,8 @@ test('a worker that falls back to HTTP finds every delivery that its stream has 
   const [handled, done] = [[] as number[], gate<void>()];
   // The client avoids the stream after one that has never replied.
   proxy.drops_replies = true;
-  relayed.work(({ body }) => handled.push(body) && done.opened, { concurrency: 3 });
+  const onError = (error: unknown) => t.fail(String(error));
+  relayed.work(({ body }) => handled.push(body) && done.opened, { concurrency: 3, onError });
   await until('the worker subscribes', () => proxy.calls.length > 0);
   for (const count of [1, 2, 3]) {
     await queue.send(count);
@@ -33,6 +34,7 @@ test('a worker that falls back to HTTP finds every delivery that its stream has 
   t.like(await queue.group().info(), { inFlight: 3, ready: 1 });
   t.deepEqual(handled, [1, 2, 3]);
   done.open();
+  await until('the worker continues', () => handled.length === 4);
 });
 
 for (const event of ['an abort after a broken stream', 'a deleted group', 'a deleted queue'] as const) {

@@ -325,7 +325,7 @@ test('constant sends do not keep a series behind a backlog beyond max_delay_ms',
 
 test('a late send replaces a message that is still delayed, and without max_delay_ms also a ready one', (t) => {
   const queue = new Jobs();
-  for (const [at, fields] of [{ delay_ms: DAY_MS }, { max_delay_ms: 0 }, {}].entries()) {
+  for (const [at, fields] of [{ delay_ms: 25 }, { max_delay_ms: 0 }, {}].entries()) {
     queue.add(`v${at}`, replacing(fields));
     queue.advance(10);
   }
