@@ -50,9 +50,12 @@ export function storeReturned(partition: Partition, send: SendCommand, index: nu
     message !== undefined && id !== undefined && group_id !== undefined,
     'a returned message has an id and a group',
   );
+  const original = partition.messages.firstWithId(id);
+  // A restore can leave a message in both queues, and a later send may have replaced it here.
+  if (original !== undefined && partition.control?.replaced.has(original.position)) return id;
   const { record, key_hash, lane } = message;
   const copy = { position: 0, id, key_hash, time_ms: 0, attempts: 0, lane, ...now.locate(record) };
   // The original record, if the history still has it, also has the fields that the copy has lost.
-  partition.groups.get(group_id)?.enterAgain(partition.messages.firstWithId(id) ?? copy, now.wall_ms);
+  partition.groups.get(group_id)?.enterAgain(original ?? copy, now.wall_ms);
   return id;
 }

@@ -64,18 +64,14 @@ export class Workflows {
     this.countHistory(id);
   }
 
-  /** Notes that a message of the backlog is scheduled again. If it has run before, a replay has put it there. */
-  scheduled(group: LeaseGroup, id: number): void {
-    const phase = this.journals.get(group, id)?.phase ?? Phase.queued;
-    if (phase !== Phase.queued && group.unsettled.get(id) === undefined) this.dropJournal(group.entry.group_id, id);
-    this.countHistory(id);
-  }
-
   /** Notes that a dead letter is about to join the backlog, with its journal. */
   redriven(group: LeaseGroup, id: number): void {
     const journal = this.journals.get(group, id);
     if (journal === undefined || group.unsettled.get(id) !== undefined) return;
     this.journals.save(group, { ...journal, phase: Phase.queued });
+    // A replay of the dead letter may have been aborted, which must not stop the children of this run.
+    const parent = this.spawned.parents.get(journal.parent);
+    if (parent !== undefined) this.spawned.save({ ...parent, is_aborted: 0 });
   }
 
   /** Notes that a dead letter moves to the dead-letter queue. Its journal stays while the message may come back. */

@@ -20,6 +20,8 @@ export class GroupControl {
   readonly aborted = new PositionSet();
   /** The positions that have ever been in `aborted`. An earlier message of their key may still be in the backlog. */
   readonly gaps = new PositionSet();
+  /** The positions whose journals a replay has yet to clear. */
+  readonly replayed = new PositionSet();
   /** With `keep_results`: the start of each message's last attempt as `key_hash`, and its end as `time_ms`. */
   readonly times = new MessageTable();
   readonly #partition: Partition;
@@ -32,7 +34,9 @@ export class GroupControl {
 
   /** The size with which this state counts against `STATE_BYTES_MAX`. */
   get state_bytes(): number {
-    return this.aborts.state_bytes + this.times.state_bytes + this.aborted.bytes + this.gaps.bytes;
+    return (
+      this.aborts.state_bytes + this.times.state_bytes + this.aborted.bytes + this.gaps.bytes + this.replayed.bytes
+    );
   }
 
   /** Whether a message has been aborted, and has not been acknowledged all the same. */
@@ -115,17 +119,17 @@ export class GroupControl {
     this.times.put(rowFor(id, { key_hash: this.times.get(id)?.key_hash ?? 0, time_ms: this.#partition.wall_ms }));
   }
 
-  /** Writes `abort_count u64`, the aborts, the two sets and the times. */
+  /** Writes `abort_count u64`, the aborts, the three sets and the times. */
   encode(writer: SectionWriter): void {
     writer.reserve(8);
     writer.u64(this.abort_count);
-    for (const part of [this.aborts, this.aborted, this.gaps, this.times]) part.encode(writer);
+    for (const part of [this.aborts, this.aborted, this.gaps, this.replayed, this.times]) part.encode(writer);
   }
 
   /** Fills an empty state. Throws LOG_CORRUPT. */
   decode(reader: SectionReader): void {
     this.abort_count = reader.u64();
-    for (const part of [this.aborts, this.aborted, this.gaps, this.times]) part.decode(reader);
+    for (const part of [this.aborts, this.aborted, this.gaps, this.replayed, this.times]) part.decode(reader);
   }
 
   #skip({ position }: MessageRef): void {

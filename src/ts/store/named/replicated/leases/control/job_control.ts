@@ -109,6 +109,8 @@ export class JobControl {
 
   /** Extends the aborts of a message to a redriven reference, which replays deliver once the original is gone. */
   redriven({ id, position }: MessageRef): void {
+    // A restore may have taken back the lease after which the message went to the dead-letter queue.
+    this.unique.leased(id);
     const sets = [this, ...this.#groups.map(({ control }) => control)].flatMap((each) => each?.aborted ?? []);
     const original = sets.some(({ count }) => count > 0) ? this.#partition.messages.firstWithId(id) : undefined;
     for (const set of sets) if (original !== undefined && set.has(original.position)) set.add(position);
@@ -138,6 +140,7 @@ export class JobControl {
     for (const { control } of this.#groups) {
       control?.aborted.delete(position);
       control?.gaps.delete(position);
+      control?.replayed.delete(position);
     }
     if (may_have_copy) this.forgetIfGone(id);
     else this.#forget(id);

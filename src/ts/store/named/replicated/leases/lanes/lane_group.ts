@@ -187,7 +187,8 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
       if (ref.key_hash !== 0) this.#shared.chains.link(position, ref.key_hash);
       // A replayed message loses its old outcome. A redriven one keeps its open summary, which ties it to this group.
       if (this.outcomes.summary(ref.id)?.ending !== 'open') this.outcomes.clear(ref.id);
-      this.workflows?.scheduled(this, ref.id);
+      if (this.control?.replayed.delete(position)) this.workflows?.dropJournal(this.entry.group_id, ref.id);
+      this.workflows?.countHistory(ref.id);
       this.#schedule(ref);
     }
   }
@@ -239,6 +240,7 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
     const replayed = this.#replayable(position).deleteAll(this.waiting);
     if (replayed.count === 0) return 0;
     for (const outcome of BULK_OUTCOMES) this.outcomes.bulk[outcome].deleteAll(replayed);
+    if (this.workflows !== null) this.source.control?.of(this).replayed.addAll(replayed);
     this.ledger.entered.merge(this.enterAll(replayed));
     return replayed.count;
   }
@@ -286,6 +288,8 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
       this.ledger.settle(ref, outcome);
       this.#finish(ref, outcome, NO_DETAILS);
     }
+    // A message that was both redriven and replayed has a second copy, which must not start after an abort.
+    if (delivery !== undefined && this.#shared.first_copies.hasCopy(ref.id)) this.control?.endIfAborted(ref.id);
   }
 
   /** Removes a message that was aborted or replaced. The caller records its outcome. */
@@ -372,9 +376,7 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
   }
 
   protected redrive(ref: MessageRef): void {
-    const has_bulk = BULK_OUTCOMES.some((outcome) => this.outcomes.bulk[outcome].count > 0);
-    const original = has_bulk ? this.source.messages.firstWithId(ref.id) : undefined;
-    if (original !== undefined) this.outcomes.clearBulk(original.position);
+    this.#clearBulkOfOriginal(ref);
     if (this.unsettled.get(ref.id) === undefined) this.control?.dropAbort(ref.id);
     this.outcomes.summarize(ref, 'open', NO_DETAILS);
     this.workflows?.redriven(this, ref.id);
@@ -548,6 +550,13 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
     if (delivery.state === DeliveryState.IN_FLIGHT) this.outcomes.summarize(delivery.ref, 'open', NO_DETAILS);
   }
 
+  /** A status prefers the original's bulk outcome, which would hide what happens to a redriven copy. */
+  #clearBulkOfOriginal(ref: MessageRef): void {
+    const has_bulk = BULK_OUTCOMES.some((outcome) => this.outcomes.bulk[outcome].count > 0);
+    const original = has_bulk ? this.source.messages.firstWithId(ref.id) : undefined;
+    if (original !== undefined) this.outcomes.clearBulk(original.position);
+  }
+
   /** Records how a message has left the group. */
   #finish(ref: MessageRef, outcome: Outcome, result: Details): void {
     const { outcomes } = this;
@@ -555,7 +564,10 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
     this.#shared.release(ref);
     if (outcome === 'superseded') return;
     if (outcome === 'acknowledged') this.control?.dropAbort(ref.id);
-    if (outcome === 'acknowledged' || outcome === 'dead_lettered') this.#timedControl()?.finished(ref.id);
+    if (outcome === 'acknowledged' || outcome === 'dead_lettered') {
+      this.#timedControl()?.finished(ref.id);
+      if (is_redriven && this.source.level >= CONTROL_LEVEL) this.#clearBulkOfOriginal(ref);
+    }
     if (outcome === 'acknowledged') outcomes.acknowledge(ref, result, is_redriven);
     else if (outcome === 'dead_lettered') outcomes.summarize(ref, outcome, NO_DETAILS);
     else if (!this.#isDuplicate(ref.position))
