@@ -1,6 +1,7 @@
 /** Workflows through the HTTP API. The rules of the replicated state have their own tests. */
 import { mock } from 'node:test';
 import test from 'ava';
+import { LONG_TASKS } from '../../../src/ts/common/turn_budget.js';
 import { PhxError } from '../../../src/ts/errors.js';
 import { RetCode } from '../../../src/ts/protocol/ret_code.js';
 import { RpcClient } from '../../../src/ts/rpc/client/client.js';
@@ -140,4 +141,18 @@ test('a key steps only in its group, spawns only where it may send, and gets onl
     { outcome: 'dead_lettered', reason: undefined },
     { reason: 'audit' },
   ]);
+});
+
+test.serial('a small spawn is no long task, which would lengthen the lease and so the next failover', async (t) => {
+  const queue = await newQueue(api);
+  await queue.send('a');
+  const [{ receipt }] = await queue.receive();
+  t.teardown(() => mock.restoreAll());
+  mock.method(LONG_TASKS, 'hasTimeLeft', () => false);
+  for (const count of [1, 10_000]) {
+    const { deferrals } = LONG_TASKS;
+    const messages = Array(10).fill({ body: 'b'.repeat(count) });
+    await queue.ok('POST', 'spawn', { receipt, name: `${count}`, queue: queue.name, messages });
+    t.is(LONG_TASKS.deferrals, deferrals);
+  }
 });
