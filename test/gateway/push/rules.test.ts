@@ -1,16 +1,19 @@
 /** The parts of push delivery that need no server. No test here opens a connection. */
 import type { LookupAddress } from 'node:dns';
+import net from 'node:net';
+import { mock } from 'node:test';
 import test from 'ava';
 import { PROCESS_ENVIRONMENT } from '../../../src/ts/common/environment.js';
 import { AddressFilter, type AddressRules, checkAllowList } from '../../../src/ts/gateway/push/address_filter.js';
 import { Prefetch } from '../../../src/ts/gateway/push/prefetch.js';
 import { ReceiverHealth } from '../../../src/ts/gateway/push/receiver_health.js';
 import { sharedResolver } from '../../../src/ts/gateway/push/shared_resolver.js';
-import { filteredLookup } from '../../../src/ts/gateway/push/webhook_client.js';
+import { filteredLookup, WebhookClient } from '../../../src/ts/gateway/push/webhook_client.js';
 import { failureReason, parseRetryAfter, RETRY_AFTER_MS_MAX } from '../../../src/ts/gateway/push/webhook_reply.js';
 import { decode, encode } from '../../../src/ts/protocol/messages.js';
 import { PUSH_CLAIM_MS, PUSH_GROUPS_MAX, REPORTED_ERROR_LENGTH_MAX } from '../../../src/ts/protocol/queues/push.js';
 import { settingsOf } from '../../../src/ts/protocol/queues/settings.js';
+import { Connector } from '../../../src/ts/sdk/transport/connector.js';
 import { blankEntry } from '../../../src/ts/store/named/master/catalog/directory.js';
 import { checkRequestSize } from '../../../src/ts/store/named/master/methods/request_size.js';
 import { PushClaims } from '../../../src/ts/store/named/master/push/claims.js';
@@ -214,3 +217,33 @@ test('a stored secret without padding can be declared again, and its status has 
   t.is(health.report().last_error, 'warning: bad secret padding; HTTP 401');
   t.is(new ReceiverHealth(`${secret}=`).report().last_error, '');
 });
+
+test.serial(
+  'push and the SDK give each address of a host a second, or the longer default of the process',
+  async (t) => {
+    const limits: unknown[] = [];
+    const default_ms = net.getDefaultAutoSelectFamilyAttemptTimeout();
+    t.teardown(() => {
+      mock.restoreAll();
+      net.setDefaultAutoSelectFamilyAttemptTimeout(default_ms);
+    });
+    mock.method(net.Socket.prototype, 'connect', function (this: net.Socket, [options]: net.TcpNetConnectOpts[]) {
+      limits.push(options?.autoSelectFamilyAttemptTimeout);
+      return this.destroy(new Error('no network'));
+    });
+    const given = {
+      url: 'http://localhost:1',
+      concurrency: 1,
+      timeout_ms: 60_000,
+      credentials: { secret: 'whsec_AAAA' },
+    };
+    const settings = decode('PushSettings', encode('PushSettings', given));
+    const filter = new AddressFilter({ allow: [], has_keys: false, cluster_addresses: [], cluster_ports: [] });
+    const client = new WebhookClient(decode('PushAssignment', Buffer.alloc(0)), settings, filter);
+    const message = { id: '1', key: '', body: Buffer.alloc(1), attempt: 1, first_received_at_ms: 1 };
+    await new Promise((resolve) => client.post(message, resolve));
+    net.setDefaultAutoSelectFamilyAttemptTimeout(5_000);
+    await new Promise((resolve) => new Connector(undefined).connect(new URL(given.url), (...all) => resolve(all)));
+    t.deepEqual(limits, [1_000, 5_000]);
+  },
+);

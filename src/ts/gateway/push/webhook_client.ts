@@ -2,6 +2,7 @@ import { lookup } from 'node:dns';
 import { isIP, type LookupFunction } from 'node:net';
 // Importing undici's index would install a global dispatcher.
 import Pool from 'undici/lib/dispatcher/pool.js';
+import { addressTimeout } from '../../common/net/address_timeout.js';
 import type { PushAssignment, PushSettings } from '../../protocol/messages.js';
 import type { AddressFilter } from './address_filter.js';
 import { skipContinueReplies } from './interim_replies.js';
@@ -59,7 +60,7 @@ export class WebhookClient {
     this.#refusal = isIP(host) === 0 ? null : filter.refusal(host, host, port);
     this.#pool = new Pool(url.origin, {
       connections: settings.concurrency,
-      connect: { lookup: filteredLookup(filter, port), timeout: CONNECT_MS_MAX },
+      connect: { lookup: filteredLookup(filter, port), timeout: CONNECT_MS_MAX, ...addressTimeout() },
       maxHeaderSize: REPLY_HEADERS_BYTES_MAX,
       // `ReplyReader` limits the time of the whole request.
       headersTimeout: 0,

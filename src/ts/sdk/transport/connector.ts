@@ -1,6 +1,7 @@
 /** Opens the connections to one server, and explains why that fails. */
 import { connect as connectTcp, isIP, type Socket } from 'node:net';
 import { type ConnectionOptions, connect as connectTls } from 'node:tls';
+import { addressTimeout } from '../../common/net/address_timeout.js';
 import { startTimeLimit } from '../clock.js';
 
 const CONNECT_MS_MAX = 10_000;
@@ -83,7 +84,8 @@ export class Connector {
   /** The `connect` option of undici's pool. */
   readonly connect: Connect = ({ protocol, hostname, port }, callback) => {
     const is_tls = protocol === 'https:';
-    const address = { host: hostname, port: Number(port) || (is_tls ? 443 : 80), highWaterMark: 64 * 1024 };
+    const options = { highWaterMark: 64 * 1024, ...addressTimeout() };
+    const address = { host: hostname, port: Number(port) || (is_tls ? 443 : 80), ...options };
     const socket = is_tls ? this.#connectTls(address) : connectTcp(address);
     const expire = (): void => void socket.destroy(Object.assign(new Error('no connection'), { code: 'ETIMEDOUT' }));
     const cancelLimit = startTimeLimit(expire, CONNECT_MS_MAX);
