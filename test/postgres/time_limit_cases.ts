@@ -1,7 +1,9 @@
 /** A database that does not answer. */
 import { once } from 'node:events';
 import { type AddressInfo, createServer, type Socket } from 'node:net';
+import type pg from 'pg';
 import { assert } from '../../src/ts/errors.js';
+import { queryInTime } from '../../src/ts/postgres/connections.js';
 import { inbox, outbox } from '../../src/ts/postgres.js';
 import { newName, open } from '../sdk/client/fixture.js';
 import { until } from '../support/waiting.js';
@@ -46,5 +48,21 @@ export function timeLimitCases(url: string): void {
     await relay.close();
     const waiting = "pg_stat_activity where datname = current_database() and wait_event_type = 'Lock'";
     await until('no query waits for the lock', async () => (await countRows(pool, waiting)) === 0);
+  });
+
+  postgresTest('a query has a time limit with an older pg, which ignores the limit of a single query', async (t) => {
+    const client = { query: () => new Promise(() => undefined) } as unknown as pg.PoolClient;
+    await t.throwsAsync(queryInTime({ options: {} } as pg.Pool, client, 'select', [], 1), { message: /timeout/ });
+  });
+
+  postgresTest('a database that shuts down just as it accepts a connection does not end the process', async (t) => {
+    // AuthenticationOk, ReadyForQuery and ErrorResponse arrive in one read.
+    const reply = 'R\0\0\0\x08\0\0\0\0Z\0\0\0\x05IE\0\0\0\x0cC57P01\0\0';
+    const server = createServer((socket) => socket.on('error', () => undefined).once('data', () => socket.end(reply)));
+    await once(server.listen(0, '127.0.0.1'), 'listening');
+    t.teardown(() => void server.close());
+    const pool = openPool(t, `postgres://nobody@127.0.0.1:${(server.address() as AddressInfo).port}/none`);
+    for (const _ of [1, 2]) await t.throwsAsync(outbox.status(pool), { message: /connection error/ });
+    t.is(pool.listenerCount('acquire'), 1);
   });
 }

@@ -1,6 +1,7 @@
 /** Takes connections from a pool and ends them, so that a silent database is never awaited for ever. */
 import { connect } from 'node:net';
 import type { Pool, PoolClient, QueryResult } from 'pg';
+import { startTimeLimit } from '../sdk/clock.js';
 
 /** The limits for a pool that sets no `connectionTimeoutMillis` or `query_timeout`. */
 const CONNECT_MS_MAX = 10_000;
@@ -20,6 +21,7 @@ interface Backend {
 
 /** Takes a connection within a time limit. With `may_queue`, the wait for a busy pool has no limit of ours. */
 export function takeConnection(pool: Pool, may_queue = false): Promise<PoolClient> {
+  if (!pool.listeners('acquire').includes(coverHandover)) pool.on('acquire', coverHandover);
   const { options } = pool;
   const limit_ms = options.connectionTimeoutMillis;
   if (limit_ms || (may_queue && (pool.idleCount > 0 || pool.totalCount >= options.max))) return pool.connect();
@@ -32,6 +34,13 @@ export function takeConnection(pool: Pool, may_queue = false): Promise<PoolClien
   }
 }
 
+/** The pool removes its listener before the taker can add one, so an error in the same read would end the process. */
+function coverHandover(client: PoolClient): void {
+  const ignore = (): void => undefined;
+  client.on('error', ignore);
+  process.nextTick(() => client.off('error', ignore));
+}
+
 /** Runs a query within the pool's time limit, or else within `limit_ms`. After a failure, discard the connection. */
 export function queryInTime(
   pool: Pool,
@@ -41,7 +50,11 @@ export function queryInTime(
   limit_ms = QUERY_MS_MAX,
 ): Promise<QueryResult> {
   const query = { text, values, query_timeout: pool.options.query_timeout || limit_ms };
-  return client.query(query);
+  return new Promise((resolve, reject) => {
+    // Older versions of pg 8 ignore the `query_timeout` of a single query.
+    const cancelLimit = startTimeLimit(() => reject(new Error('Query read timeout')), query.query_timeout);
+    client.query(query).finally(cancelLimit).then(resolve, reject);
+  });
 }
 
 /** Closes a connection, and cancels its query. The server would not notice the close while that query waits for a lock. */
