@@ -8,7 +8,7 @@ import { inbox, outbox } from '../../src/ts/postgres.js';
 import { problem, proxy } from '../sdk/client/fake_server.js';
 import { newName, open, range, readyBodies, SETTINGS } from '../sdk/client/fixture.js';
 import { assertEventually, TEST_TIMEOUT_MS, until } from '../support/waiting.js';
-import { assertNumbers, countRows, installedPool, newDatabase, openPool, postgresTest } from './fixture.js';
+import { assertNumbers, begin, countRows, installedPool, newDatabase, openPool, postgresTest } from './fixture.js';
 
 async function receiveOne(queue: Queue<number>): Promise<Message<number>> {
   const [message] = await queue.receive({ waitMs: TEST_TIMEOUT_MS / 2 });
@@ -187,4 +187,30 @@ export function followUpCases(url: string): void {
       await assertEventually(t, () => readyBodies(shipments), [1, 8]);
     },
   );
+
+  postgresTest('a worker sees the numbers that it has waited for, at any default isolation level', async (t) => {
+    const [database, { orders, shipments }] = [await newDatabase(), await setUp(t)];
+    const [pool, dying] = [await installedPool(t, database), await open(t, url)];
+    const isSent = async () => (await countRows(pool, 'phxqueue.follow_ups where not is_sent')) === 0;
+    await orders.send(1);
+    await forwardTo(pool, dying.queue(shipments.name))(await receiveOne(dying.queue(orders.name)));
+    await until('the source exists', isSent);
+    await dying.close();
+    await orders.group().purge();
+    const insert = `insert into phxqueue.follow_ups (message_id, from_queue, group_name, queue, message, expires_at)
+      select '', $1, '', $2, '{"body":"2"}', 'infinity' from generate_series(1, $3)`;
+    // A whole batch commits late, while a worker numbers a later row and then dies.
+    const [late, numbering] = [await begin(t, pool), await begin(t, pool)];
+    await late.query(insert, [orders.name, shipments.name, 1_000]);
+    await pool.query(insert, [orders.name, shipments.name, 1]);
+    await numbering.query('select phxqueue.next_follow_ups($1, 1)', [shipments.name]);
+    await late.query('commit');
+    const strict = openPool(t, database, { options: '-c default_transaction_isolation=repeatable\\ read' });
+    orders.work(forwardTo(strict, shipments));
+    const waiting = "pg_stat_activity where datname = current_database() and wait_event = 'advisory'";
+    await until('the worker waits', async () => (await countRows(pool, waiting)) > 0);
+    await numbering.query('commit');
+    await until('all are sent', isSent);
+    t.is((await readyBodies(shipments)).length, 1_002);
+  });
 }

@@ -1,5 +1,5 @@
 /** Stores the `sendOnAck` messages of the inbox's handlers in their transactions, and sends them after the commit. */
-import type { Pool } from 'pg';
+import type { Pool, QueryResult } from 'pg';
 import { BATCH_MESSAGES_MAX } from '../common/api_limits.js';
 import { describeError } from '../common/describe.js';
 import { now, startTimer } from '../sdk/clock.js';
@@ -179,10 +179,8 @@ export class FollowUps {
   }
 
   async #sendAll(queue: string): Promise<void> {
-    type Row = { batch: (NumberedBatch & { is_last: boolean }) | null };
-    const select = 'select phxqueue.next_follow_ups($1, $2) as batch';
     for (let rows_max = BATCH_MESSAGES_MAX; ; ) {
-      const batch = (await selectRows<Row>(this.#pool, select, [queue, rows_max]))[0]?.batch;
+      const batch = await this.#nextBatch(queue, rows_max);
       if (!batch) return;
       const { id, first, previous, messages } = batch;
       const error = await postBatch(this.#session, queue, batch);
@@ -202,6 +200,17 @@ export class FollowUps {
         throw error;
       }
     }
+  }
+
+  /**
+   * At a stricter isolation level, the function would miss the numbers of the worker whose lock it has waited for. Both
+   * statements share a query, so that a frozen worker holds no lock. Such a query cannot have parameters.
+   */
+  async #nextBatch(queue: string, rows_max: number): Promise<(NumberedBatch & { is_last: boolean }) | null> {
+    const name = `E'${queue.replace(/['\\]/g, '$&$&')}'`;
+    const select = `select phxqueue.next_follow_ups(${name}, ${rows_max})::text as batch`;
+    const results: unknown = await runQuery(this.#pool, `set transaction isolation level read committed; ${select}`);
+    return JSON.parse((results as QueryResult[])[1]?.rows[0].batch ?? 'null');
   }
 
   #sweepIn(wait_ms: number): void {
