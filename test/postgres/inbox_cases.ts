@@ -280,4 +280,59 @@ export function inboxCases(url: string): void {
     await t.throwsAsync(inbox.once(pool, book)({} as never), { code: 'invalid_argument', message: /same package/ });
     t.throws(() => inbox.once(pool, undefined as never), { message: /must be the handler/ });
   });
+
+  postgresTest('a handler may switch to a role without rights on the inbox, and commits as that role', async (t) => {
+    const { pool, client, queue } = await setUp(t);
+    const emails = await client.createQueue<number>(newName());
+    await pool.query(`create role tenant; grant all on bookings to tenant;
+      create function check_role() returns trigger language plpgsql as $$
+        begin assert current_user = 'tenant'; return null; end $$;
+      create constraint trigger late after insert on bookings initially deferred
+        for each row execute function check_role()`);
+    await queue.send(1);
+    await inbox.once(pool, async (message: Message<number>, tx) => {
+      await tx.query('set local role tenant');
+      await book(message, tx);
+      message.sendOnAck(emails, 2);
+    })(await receiveOne(queue));
+    t.is(await countRows(pool, 'bookings'), 1);
+    await assertEventually(t, () => readyBodies(emails), [2]);
+  });
+
+  postgresTest('a handler cannot return its open transaction to the pool', async (t) => {
+    const { pool, queue } = await setUp(t);
+    await queue.send(1);
+    const message = await receiveOne(queue);
+    const releasing: InboxHandler<number> = (each, tx) => book(each, tx).finally(() => tx.release());
+    const failing = inbox.once(pool, async (each: Message<number>, tx) => {
+      await releasing(each, tx);
+      throw new Error('declined');
+    });
+    await t.throwsAsync(failing(message), { message: 'declined' });
+    t.is(await countRows(pool, 'bookings'), 0);
+    await inbox.once(pool, releasing)(message);
+    t.is(await countRows(pool, 'bookings'), 1);
+  });
+
+  postgresTest('a step whose name has the character NUL gets a row of its own', async (t) => {
+    const { pool, queue } = await setUp(t);
+    await queue.send(1);
+    const message = await receiveOne(queue);
+    for (const name of ['a', 'a\0']) await message.step.run(name, () => inbox.once(pool, book)(message));
+    t.is(await countRows(pool, 'bookings'), 2);
+  });
+
+  postgresTest('the inbox causes no conflict between serializable handlers', async (t) => {
+    const pool = await installedPool(t, undefined, { options: '-c default_transaction_isolation=serializable' });
+    const queue = await (await open(t, url)).createQueue<number>(newName(), SETTINGS);
+    await queue.sendBatch([{ body: 1 }, { body: 2 }, { body: 3 }]);
+    await inbox.once(pool, () => undefined)(await receiveOne(queue));
+    // PostgreSQL searches a table that it knows to be small without its index.
+    await pool.query('analyze phxqueue.inbox');
+    const [messages, both] = [[await receiveOne(queue), await receiveOne(queue)], gate()];
+    let started = 0;
+    await t.notThrowsAsync(
+      Promise.all(messages.map(inbox.once(pool, () => (++started < 2 ? both.opened : both.open())))),
+    );
+  });
 }

@@ -26,9 +26,16 @@ const ROW = 'message_id = $1 and queue = $2 and group_name = $3';
 /** The `ack` of a row while its handler runs. Others see it if the handler has committed the transaction itself. */
 const UNFINISHED = '{"unfinished":true}';
 const CLAIM = `insert into phxqueue.inbox (message_id, queue, group_name, expires_at, ack)
-  values ($1, $2, $3, now() + $4 * interval '1 ms', '${UNFINISHED}') on conflict do nothing`;
-const FINISH = `update phxqueue.inbox set ack = nullif($4::text, '{}')::json
-  where ${ROW} and ack::text = '${UNFINISHED}'`;
+  values ($1, $2, $3, now() + $4 * interval '1 ms', '${UNFINISHED}') on conflict do nothing
+  returning current_setting('role') as role, txid_current()::text as xid`;
+/** Sets the role for the rest of the transaction, and returns the one before. */
+const SWAP_ROLE = `with old as materialized (select current_setting('role') as role)
+  select role, set_config('role', $1, true) from old`;
+/** Updates the claimed row. A plain update would search the table, which makes serializable handlers fail each other. */
+const FINISH = `insert into phxqueue.inbox (message_id, queue, group_name, expires_at)
+  select $1::text, $2::text, $3::text, now()
+  where txid_current()::text = $5 or exists (select from phxqueue.inbox where ${ROW} and ack::text = '${UNFINISHED}')
+  on conflict (message_id, queue, group_name) do update set ack = nullif($4::text, '{}')::json`;
 /** PostgreSQL's code for a statement in a transaction that has failed. */
 const IN_FAILED_TRANSACTION = '25P02';
 const DELETE_OLD = `delete from phxqueue.inbox where ctid = any(array(
@@ -120,6 +127,9 @@ function once<Body, Result>(
     void message.signal;
     const tx = await takeConnection(pool, true);
     tx.on('error', ignoreError);
+    // A handler that released the connection would pass its open transaction to the pool's next user.
+    const { release } = tx;
+    tx.release = ignoreError;
     let handled: Handled<Result>;
     try {
       if (now() >= cleanup_at_ms) {
@@ -128,10 +138,10 @@ function once<Body, Result>(
         if (rowCount === CHUNK_ROWS_MAX) cleanup_at_ms = 0;
       }
       handled = await unlessAborted(transact(pool, tx, message, handler, keepMs, sender), loss_signal);
-      tx.off('error', ignoreError).release();
+      Object.assign(tx, { release }).off('error', ignoreError).release();
     } catch (error) {
       // Closing the connection rolls back. After a plain rollback, a handler that still runs would write without the inbox.
-      discard(pool, tx);
+      discard(pool, Object.assign(tx, { release }));
       throw error;
     }
     noteRowUser(Message.leaseOf(message), pool, handler);
@@ -211,7 +221,7 @@ async function transact<Body, Result>(
   const query = (text: string, values?: unknown[]) => queryInTime(pool, tx, text, values, STATEMENT_MS_MAX);
   await query('begin');
   // This waits for the transaction of another delivery of the same message.
-  const { rowCount } = await query(CLAIM, [...row, keep_ms]).catch(rethrowWithRemedy);
+  const { rowCount, rows } = await query(CLAIM, [...row, keep_ms]).catch(rethrowWithRemedy);
   if (rowCount === 0) {
     const [found] = await selectRows<{ ack: StoredAck | null }>(
       { query },
@@ -230,6 +240,9 @@ async function transact<Body, Result>(
     await query('rollback');
     return { result };
   }
+  // The handler may have switched to a role without rights on our tables, as for row-level security.
+  const { role: own_role, xid }: { role: string; xid: string } = rows[0];
+  const handler_role: string = (await query(SWAP_ROLE, [own_role]).catch(explainCaught)).rows[0].role;
   // The value of a step must survive a crash after the commit. The sends are then the workflow's, and wait for its ack.
   const is_step = lease.execution?.calling_step !== undefined;
   const sends = is_step ? undefined : lease.sends && (await Promise.all(lease.sends));
@@ -240,8 +253,10 @@ async function transact<Body, Result>(
     ? { result: encodeValue('inbox.once in a step', result) }
     : lease.json.keep_results && resultFields(result);
   const ack = JSON.stringify({ ...stored, ...kept });
-  const finished = await query(FINISH, [...row, ack]).catch(explainCaught);
+  const finished = await query(FINISH, [...row, ack, xid]).catch(explainCaught);
   if (finished.rowCount === 0) throw new PhxQueueError('rolled_back', 'the handler has rolled its transaction back');
+  // Deferred triggers run at the commit.
+  if (handler_role !== own_role) await query(SWAP_ROLE, [handler_role]);
   // PostgreSQL answers the commit of a failed transaction with a rollback, and no error.
   if ((await query('commit')).command === 'COMMIT') return { result, follow_ups };
   throw caughtError();
@@ -254,7 +269,9 @@ function explainCaught(error: unknown): never {
 /** The primary key of a message's row in the inbox. Each step of a workflow has its own row. */
 function rowOf<Body>(message: Message<Body>): string[] {
   const step = Message.leaseOf(message).execution?.calling_step;
-  return [identityOf(message) + (step === undefined ? '' : `/${step}`), message.queue, message.group];
+  // PostgreSQL's text cannot hold the character NUL, which JSON escapes.
+  const suffix = step === undefined ? '' : `/${JSON.stringify(step).slice(1, -1)}`;
+  return [identityOf(message) + suffix, message.queue, message.group];
 }
 
 function caughtError(): PhxQueueError {
