@@ -1,8 +1,10 @@
+import { X509Certificate } from 'node:crypto';
 import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
 import { createServer, type ServerOptions } from 'node:https';
 import type { AddressInfo } from 'node:net';
 import test, { type ExecutionContext } from 'ava';
+import { createAuthority, issueCertificate } from '../../../src/ts/cli/phxqueue/authority.js';
 import type { TlsFiles } from '../../../src/ts/common/net/tls_settings.js';
 import { scratchFolder } from '../../cli/phxqueue/fixture.js';
 import { makeCertificates } from '../../support/certificates.js';
@@ -29,7 +31,7 @@ test('the client trusts the authority in its tls option, and checks the name in 
   t.deepEqual(await (await open(t, url, { tls: { ca } })).listQueues(), []);
   await t.throwsAsync(open(t, url), {
     code: 'unreachable',
-    message: /^no TLS connection.*certificate\).*tls\.ca.*--ca-file$/,
+    message: /^no TLS connection.*certificate.*\).*tls\.ca.*--ca-file$/,
   });
   await t.throwsAsync(open(t, url, { tls: { ca, servername: 'other.test' } }), {
     message: /other\.test.*tls\.servername$/,
@@ -51,4 +53,11 @@ test('an expired certificate and a missing client certificate each have their ow
 test('an https URL of a plain server gives a hint', async (t) => {
   const { url } = await fakeServer(t, () => 'hang');
   await t.throwsAsync(open(t, url.replace('http:', 'https:')), { message: /does the server use plain http/ });
+});
+
+test('a certificate is valid for an IPv6 address that ends in dotted form', async (t) => {
+  const [host, expires] = ['::ffff:127.0.0.1', new Date()];
+  const authority = await createAuthority(new Date(Date.now() + 3_600_000));
+  const { cert } = await issueCertificate(authority, { name: 'a', role: 'node', hosts: [host, 'fe80::1%lo'], expires });
+  t.is(new X509Certificate(cert).checkIP(host), host);
 });

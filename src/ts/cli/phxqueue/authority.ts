@@ -50,7 +50,7 @@ export async function issueCertificate(authority: KeyPair, { name, role, hosts, 
   const { issuer, signingKey } = await openAuthority(authority);
   const keys = await generateKeys();
   const { serverAuth, clientAuth } = x509.ExtendedKeyUsage;
-  const names = hosts.map((value): x509.JsonGeneralName => ({ type: isIP(value) === 0 ? 'dns' : 'ip', value }));
+  const names = hosts.map(generalName);
   const certificate = await x509.X509CertificateGenerator.create({
     subject: [{ OU: [unitOf(role)] }, { CN: [name.slice(0, 64)] }],
     issuer: issuer.subjectName,
@@ -67,6 +67,12 @@ export async function issueCertificate(authority: KeyPair, { name, role, hosts, 
     ],
   });
   return toPem(certificate, keys.privateKey);
+}
+
+/** The library misreads an IPv6 address that ends in dotted form. `URL` spells it in hexadecimal, but takes no zone. */
+function generalName(host: string): x509.JsonGeneralName {
+  const value = isIP(host) === 6 ? new URL(`http://[${host.replace(/%.*/, '')}]`).hostname.slice(1, -1) : host;
+  return { type: isIP(host) === 0 ? 'dns' : 'ip', value };
 }
 
 /** Verifiers compare this id with the authority's own, which tools compute in different ways (RFC 5280, 4.2.1.2). */
