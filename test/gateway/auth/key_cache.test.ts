@@ -92,9 +92,9 @@ test('a failed refresh does not fail the one that waits behind it', async (t) =>
   await t.notThrowsAsync(second);
 });
 
-test('the keys stay fresh while a busy master needs four seconds for each reply', async (t) => {
+test('the keys arrive and stay fresh while a busy master needs four seconds for each reply', async (t) => {
   const clock = new VirtualClock();
-  let delay_ms = 0;
+  const delay_ms = 4_000;
   const connection = {
     environment: clock,
     async callCatalog(_method: string, { wait_ms }: { wait_ms: number }, { timeout_ms }: { timeout_ms: number }) {
@@ -106,8 +106,7 @@ test('the keys stay fresh while a busy master needs four seconds for each reply'
   };
   const cache = new KeyCache(connection as unknown as QueueConnection, SILENT_LOGGER);
   t.teardown(() => cache.close());
-  await clock.finish(sleep(clock, 100));
-  delay_ms = 4_000;
+  await clock.finish(sleep(clock, 2 * delay_ms));
   for (let waited_ms = 0; waited_ms < 3 * KEYS_STALE_MS; waited_ms += 1_000) {
     await clock.finish(sleep(clock, 1_000));
     t.true(cache.is_fresh, `after ${waited_ms} ms`);

@@ -117,10 +117,10 @@ export class KeyCache {
     }
   }
 
-  /** On a busy cluster every watch may time out. The keys would then go stale, and the gateway refuse all requests. */
+  /** On a busy cluster every watch may time out, from the first one on. The gateway would then refuse all requests. */
   #loadPatiently(): void {
     const age_ms = this.#connection.environment.monotonic_ms() - this.#confirmed_ms;
-    if (this.#is_loading_patiently || !this.was_confirmed || age_ms < PATIENCE_AFTER_MS) return;
+    if (this.#is_loading_patiently || age_ms < PATIENCE_AFTER_MS) return;
     this.#is_loading_patiently = true;
     // The watch reports failures.
     void this.#load(0, PATIENT_TIMEOUT_MS)
