@@ -36,6 +36,7 @@ const PARTS = {
   'mutants-queues': /^sim_queues\//,
   'sim-moves': /^sim_moves\//,
   cluster: /^cluster\//,
+  campaign: /^campaign\//,
   serve: /^(serve|backup|restore|security|tls|deploy)\//,
   compat: /^compat\//,
   package: /^package\//,

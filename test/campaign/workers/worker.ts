@@ -1,0 +1,90 @@
+/** The Node.js worker program: `worker.js URLS DELIVERIES TRANSPORT POSTGRES_URL`. It serves the workloads' queues. */
+
+import { randomUUID } from 'node:crypto';
+import { once } from 'node:events';
+import { setTimeout as delay } from 'node:timers/promises';
+import pg from 'pg';
+import { connect, type Message, type MessageHandler, type WorkOptions } from '../../../src/ts/client.js';
+import { inbox, outbox } from '../../../src/ts/postgres.js';
+import { Deliveries } from '../deliveries.js';
+import { stretched } from '../slowdown.js';
+
+/** Handlers take this long, so that faults find messages in flight. */
+const WORK_MS = 100;
+const FAILOVER_MS = 2_500;
+
+process.stdin.resume().once('end', () => process.exit());
+const [urls = '', path = '', transport, postgres_url] = process.argv.slice(2);
+const client = await connect(urls.split(','), {
+  transport: transport === 'http' ? 'http' : 'stream',
+  failoverMs: stretched(FAILOVER_MS),
+});
+const deliveries = new Deliveries(path);
+
+function onError(error: unknown): void {
+  console.error(new Date(), String(error));
+}
+
+function work(queue: string, handler: MessageHandler<string>, options: WorkOptions<string> = {}): void {
+  client.queue<string>(queue).work(handler, { concurrency: 4, onError, ...options });
+}
+
+function record({ queue, group, id, body }: Message<string>, token = body): void {
+  deliveries.record({ consumer: `${queue}/${group}`, token, id });
+}
+
+async function echo(message: Message<string>): Promise<string> {
+  record(message);
+  await delay(WORK_MS);
+  return message.body;
+}
+
+async function bill(message: Message<string>): Promise<void> {
+  const { body, key, tenant, headers, attempt } = message;
+  message.sendOnAck(client.queue<string>('receipts'), body, { key, tenant });
+  if (attempt <= Number(headers['failures'])) throw new Error('a planned failure');
+  await echo(message);
+}
+
+/** The nonce differs in each run of its step, so the result shows if the journal has ever had two values. */
+async function purchase({ step }: Message<string>): Promise<object> {
+  const nonce = await step.run('nonce', () => randomUUID());
+  const parcels = [0, 1, 2].map((index) => ({ body: `${nonce}/${index}` }));
+  await step.spawn('spawn', client.queue<string>('parcels'), parcels);
+  await step.sleep('sleep', WORK_MS);
+  const approval = await step.waitFor('approval');
+  const children: unknown[] = [];
+  for await (const child of (await step.join('join')).children()) children[child.index] = child.result;
+  return { nonce, approval, children };
+}
+
+async function runUntilAborted(message: Message<string>): Promise<void> {
+  record(message);
+  if (!message.signal.aborted) await once(message.signal, 'abort');
+  throw message.signal.reason;
+}
+
+async function awaitEndlessChild({ body, step }: Message<string>): Promise<void> {
+  await step.spawn('spawn', client.queue<string>('endless'), [{ body }]);
+  await step.join('join');
+}
+
+for (const queue of ['receipts', 'parcels', 'dedup', 'discards', 'replays', 'limits', 'priorities']) work(queue, echo);
+work('orders', bill, { group: 'billing', perKey: 3 });
+work('orders', echo, { group: 'audit' });
+work('purchases', purchase);
+work('parents', awaitEndlessChild);
+work('endless', runUntilAborted);
+work('delays', () => Date.now());
+work('ticks', (message) => record(message, message.headers['scheduled-for']));
+
+if (postgres_url) {
+  const pool = new pg.Pool({ connectionString: postgres_url });
+  const book = inbox.once<string, string>(pool, async (message, tx) => {
+    await tx.query('insert into bookings values ($1)', [message.body]);
+    return echo(message);
+  });
+  outbox.relay({ pool, client, onError });
+  work('payments', book);
+}
+console.log('ready');

@@ -1,0 +1,52 @@
+/** Workflows with steps, sleeps, signals and children. Their handlers are in ../workers/. */
+import assert from 'node:assert/strict';
+import { setTimeout as delay } from 'node:timers/promises';
+import { assertCounts, type Context, createQueue, eventually, outcomeOf, PATIENT, type Workload } from '../workload.js';
+
+/** Each workflow returns its recorded step, its signal and its children's results, and stores each child once. */
+export async function workflows(context: Context): Promise<Workload> {
+  const open = await createQueue(context, 'purchases');
+  const openParcels = await createQueue(context, 'parcels', { partitions: 2 });
+
+  async function purchase(approval: string, key: string): Promise<void> {
+    const { id } = await open().send(approval, { key });
+    // The signal arrives before or during its wait.
+    await delay(context.random.between(0, 1_500));
+    await open().signal(id, 'approval', approval);
+    const result = await open().result(id, PATIENT);
+    const { nonce } = result as { nonce: string };
+    assert.deepEqual(result, { nonce, approval, children: [0, 1, 2].map((index) => `${nonce}/${index}`) });
+  }
+
+  return {
+    rest_ms: 1_500,
+    async cycle(id) {
+      await Promise.all(['a', 'a', 'b'].map((key, at) => purchase(`${id}/${at}`, key)));
+    },
+    async check(cycles) {
+      await assertCounts(open(), { sent: 3 * cycles });
+      await assertCounts(openParcels(), { sent: 9 * cycles });
+    },
+  };
+}
+
+/** The abort of a workflow reaches the running handler of its child. */
+export async function aborts(context: Context): Promise<Workload> {
+  const open = await createQueue(context, 'parents');
+  const openChildren = await createQueue(context, 'endless');
+  return {
+    rest_ms: 1_000,
+    async cycle(token) {
+      const childId = (): string => context.deliveries.of('endless/default').get(token)?.[0] ?? '';
+      const { id } = await open().send(token);
+      await eventually(`the child of ${id} runs`, () => childId() !== '');
+      await open().abort(id);
+      assert.equal(await outcomeOf(open(), id), 'aborted');
+      assert.equal(await outcomeOf(openChildren(), childId()), 'aborted');
+    },
+    async check(cycles) {
+      const counts = { sent: cycles, acknowledged: 0, discarded: cycles };
+      for (const queue of [open(), openChildren()]) await assertCounts(queue, counts);
+    },
+  };
+}
