@@ -69,3 +69,11 @@ test.serial('a large body and a large reply are converted in pieces', async (t) 
   await t.throwsAsync(async () => parseJsonBody(unpaired), { message: /list\[0\] must be valid Unicode/ });
   await t.throwsAsync(async () => parseJsonBody(bytes.subarray(0, -1)), { code: 'invalid_json' });
 });
+
+test('a body may have exactly 16 levels and 100,000 values', (t) => {
+  const nested = (depth: number) => measureJsonBody(Buffer.from('['.repeat(depth) + ']'.repeat(depth)), {});
+  const flat = (count: number) => measureJsonBody(Buffer.from(JSON.stringify(Array(count).fill(0))), {});
+  t.notThrows(() => [nested(16), flat(100_000)]);
+  t.throws(() => nested(17), { code: 'invalid_json' });
+  t.throws(() => flat(100_001), { code: 'request_too_large' });
+});

@@ -116,3 +116,16 @@ test('the stored pattern of a new kind of grant is neither a name nor a prefix',
     t.deepEqual(storedGrant({ right: 'receive', queues }), { right: 'receive', queues });
   }
 });
+
+test('the receipt of a deleted group fails by itself, also if that group was the newest', async (t) => {
+  const api = await addKeyedGateway(t, await startStore(t));
+  await api.admin(`PUT ${Q}`, { groups: ['default', 'billing'], lease_ms: HOUR_MS });
+  await api.admin(`POST ${Q}/messages`, { messages: [{ body: 'a' }] });
+  const grants = [{ right: 'receive', queues: 'orders', group: 'billing' }];
+  const { secret } = await api.admin('POST /v1/keys', { name: 'worker', grants });
+  const { messages } = await api.admin(`POST ${Q}/receive`, { group: 'billing', wait_ms: 60_000 });
+  await api.admin(`DELETE ${Q}/groups/billing`);
+  const { status, body } = await api.call(secret, `POST ${Q}/ack`, { receipts: [messages[0].receipt] });
+  t.is(status, 200);
+  t.truthy(body.results[0].error);
+});

@@ -226,3 +226,12 @@ test.serial('a caller that hangs up ends its wait', async (t) => {
   await t.throwsAsync(waiting, { any: true });
   await untilWaiting(api, 0);
 });
+
+test('a delivery says that results are kept, and the status names a first step that waits', async (t) => {
+  const queue = await newQueue(api, { keep_results: true });
+  const [id] = await queue.send('a');
+  const [delivery] = await queue.receive();
+  t.like(delivery, { keep_results: true });
+  await queue.ok('POST', 'suspend', { receipt: delivery.receipt, name: 'go', for: 'signal' });
+  t.like((await queue.ok('GET', `messages/${id}`)).groups, [{ waiting_step: 'go' }]);
+});

@@ -84,6 +84,8 @@ test('one relayed reply sends the next call to the leader, and so does one after
   };
   t.deepEqual([await nextAfter('b'), await nextAfter('c')], ['b', 'c']);
   t.is(leaders.endpointFor('/v1/queues/other/messages'), undefined);
+  t.true(leaders.noteRelayed('jobs', 'b'));
+  t.is(leaders.openingFor('/v1/queues/jobs/messages'), undefined, 'a leader with a stream needs no search');
 
   leaders.avoid(endpoints[3] as Endpoint);
   t.is(await nextAfter('c'), undefined);

@@ -23,3 +23,15 @@ test("the later messages of a key count against their tenant's rate", async (t) 
   await run(sendAll(client, 'jobs', ...['a', 'b', 'c'].map((body) => message(body, { tenant: 'acme', key: 'k' }))));
   t.is((await run(client.receive('jobs', { max: 3, per_key: 3 }))).length, 1);
 });
+
+test("a receive from a paused group proposes nothing, even after a tenant's rate limit has ended", async (t) => {
+  const { clock, client, store, run } = startVirtual(t);
+  await run(client.catalog.createQueue('jobs', { tenant_rate_per_s: 1 }));
+  store.log.refuse('tick');
+  await run(sendAll(client, 'jobs', ...['a', 'b'].map((body) => message(body, { tenant: 'acme' }))));
+  await run(client.receive('jobs'));
+  await run(client.catalog.setPaused('jobs', 'default', true));
+  await clock.advance(2_000);
+  const before = store.log.count('lease');
+  t.deepEqual([await run(client.receive('jobs')), store.log.count('lease')], [[], before]);
+});

@@ -155,3 +155,12 @@ test('a refused ack holds up nothing after its lease has ended, or at feature le
     t.deepEqual(ackWith(queue, leased.slice(1), [[forwarded('a2')]]).applied, [true]);
   }
 });
+
+test('at the limit of targets, an ack may still send to one of them', (t) => {
+  const queue = new TestQueue();
+  queue.replica.twin = null;
+  const length = WAITING_SEND_LIMITS.target_partitions_max / 2;
+  const sends = Array.from({ length }, (_, at) => [0, 1].map((partition) => forwarded('x', 1 + at, partition)));
+  ackNew(queue, sends);
+  t.deepEqual(ackNew(queue, [[forwarded('known', 1, 0)], [forwarded('new', 1, 2)]]).refused, [1]);
+});

@@ -348,3 +348,15 @@ test("a schedule's message cannot have retry settings, which a run would store b
   const error = await t.throwsAsync(put('report', { message: { retry: { max_attempts: 1 } } }));
   t.like(error, { reason: 'invalid_argument' });
 });
+
+test('a run that still waits for its partition does not show the outcome of the run before', async (t) => {
+  const { cluster, clock, store, put, get, drain, foreignKey } = await start(t, { partitions: 4 });
+  cluster.history_bytes_max = 2 ** 20;
+  const first_ms = await put('tick', { message: { key: foreignKey('tick') } });
+  await clock.advance(first_ms + 500 - clock.wall_ms());
+  await drain();
+  t.like(await get('tick'), { last_ms: first_ms, last_outcome: 'acknowledged' });
+  store.log.refuse('send');
+  await clock.advance(1_000);
+  t.like(await get('tick'), { last_ms: first_ms + 1_000, last_outcome: '' });
+});

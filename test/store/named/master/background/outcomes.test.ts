@@ -73,3 +73,25 @@ test('a wait asks ever less often while no master answers, and then gets its out
   await run(client.leases.ack('jobs', receiptsOf(await run(receiveAll(client, 'jobs', 1)))));
   t.like((await run(waiting)).groups, [{ details: { outcome: 'acknowledged' } }]);
 });
+
+test('without a history, a wait still gets an outcome that came after the previous wait had ended', async (t) => {
+  const { clock, client, run } = startVirtual(t);
+  await run(client.catalog.createQueue('jobs', { history_ms: 0 }));
+  const [id = ''] = await run(sendAll(client, 'jobs', message('job')));
+  const wait = () => run(client.status.awaitOutcome('jobs', id, { group: 'default', wait_ms: 100 }));
+  await wait();
+  await run(client.leases.ack('jobs', receiptsOf(await run(receiveAll(client, 'jobs', 1)))));
+  await clock.advance(2_000);
+  t.like((await wait()).groups, [{ details: { outcome: 'acknowledged' } }]);
+});
+
+test('a replayed dead letter has the status of its new delivery', async (t) => {
+  const { cluster, client, run } = startVirtual(t);
+  cluster.history_bytes_max = MIB;
+  await run(client.catalog.createQueue('jobs'));
+  const [id = ''] = await run(sendAll(client, 'jobs', message('job')));
+  await run(client.leases.nack('jobs', receiptsOf(await run(receiveAll(client, 'jobs', 1))), { dead: true }));
+  await run(client.admin.replay('jobs', 'default', 0));
+  await run(receiveAll(client, 'jobs', 1));
+  t.like((await run(client.status.find('jobs', id))).groups, [{ state: 'in_flight' }]);
+});
