@@ -80,6 +80,16 @@ test('the status shows the ack of a redriven copy whose replayed original has ex
   t.is((await details(id))?.outcome, 'acknowledged');
 });
 
+test('commands of level 3 leave the outcome of that original in place, as in release 0.3.0', async (t) => {
+  const { id, store, redrive, replay, next, expireOriginal, details } = await startDead(t);
+  store.log.level = 3;
+  await redrive();
+  await replay();
+  await expireOriginal();
+  await (await next()).ack();
+  t.is((await details(id))?.outcome, 'expired');
+});
+
 test('the abort of a replay does not stop the children that a later redrive spawns', async (t) => {
   const { redrive, replay, next, abort, clock, poll } = await startDead(t);
   await replay();
