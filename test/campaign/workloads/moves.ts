@@ -17,7 +17,10 @@ export async function moves(context: Context): Promise<Workload> {
     const started = await request<MovesJson>(context, 'POST', `queues/${name}/move`, body);
     const cancelled = random.chance(0.2) ? started.moves[0] : undefined;
     if (cancelled !== undefined) {
-      await request(context, 'DELETE', `cluster/moves/${cancelled.id}`).catch(tolerate('move_not_found', 'conflict'));
+      // The move may have ended or switched by now.
+      await request(context, 'DELETE', `cluster/moves/${cancelled.id}`).catch(
+        tolerate('move_not_found', 'queue_in_use'),
+      );
     }
     await eventually(`the moves of ${name} have ended`, async () => {
       const running = await request<MovesJson>(context, 'GET', 'cluster/moves');

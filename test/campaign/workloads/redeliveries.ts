@@ -8,6 +8,7 @@ import {
   outcomeOf,
   PATIENT,
   request,
+  tolerate,
   type Workload,
 } from '../workload.js';
 
@@ -27,7 +28,9 @@ export async function deadLetters(context: Context, name: string, deadLetterQueu
       // Expired leases can make it a dead letter again.
       await eventually(`${id} is acknowledged after a redrive`, async () => {
         const path = `queues/${name}/dead-letters/redrive`;
-        redriven += (await request<{ count: number }>(context, 'POST', path, { all: true })).count;
+        const redrive = request<{ count: number }>(context, 'POST', path, { all: true });
+        // It is refused while the dead letter cannot reach the dead-letter queue.
+        redriven += (await redrive.catch(tolerate('queue_in_use')))?.count ?? 0;
         return (await outcomeOf(open(), id)) === 'acknowledged';
       });
     },
