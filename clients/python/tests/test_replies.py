@@ -1,6 +1,7 @@
 """Replies that a healthy server rarely gives. The tests replace them between the client and httpx."""
 
 import asyncio
+import contextlib
 import json
 
 import httpx
@@ -171,3 +172,28 @@ def test_a_batch_acknowledges_no_message_behind_a_nack_that_has_not_arrived(queu
     until(lambda: errors)
     worker.close()
     assert status(queue, second)["state"] == "ready"
+
+
+@pytest.mark.parametrize(
+    ("retry_after", "requests"),
+    [
+        ("Tue, 02 Jan 2001 00:00:00 GMT", 1),
+        ("Tuesday, 02-Jan-01 00:00:00 GMT", 1),
+        ("Tue Jan  2 00:00:00 2001", 1),
+        pytest.param("9" * 400, 1, id="huge"),
+        ("Sun, 31 Dec 2000 00:00:00 GMT", 2),
+        ("soon", 2),
+    ],
+)
+def test_a_call_is_not_repeated_before_the_time_in_retry_after(queue, intercept, retry_after, requests):
+    busy = httpx.Response(503, headers={"date": "Mon, 01 Jan 2001 00:00:00 GMT", "retry-after": retry_after})
+    bodies = intercept(queue.name, lambda _, number: number == 1 and busy)
+    with contextlib.suppress(PhxQueueError):
+        queue.info()
+    assert len(bodies) == requests
+
+
+def test_a_redirect_is_named_and_not_followed(url, queue, intercept):
+    intercept(queue.name, lambda *_: httpx.Response(308, headers={"location": f"{url}/healthz"}))
+    with pytest.raises(PhxQueueError, match=f"redirect to {url}/healthz"):
+        queue.info()

@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import email.utils
 import json
 import math
 import re
@@ -59,10 +60,19 @@ class _Attempt:
     def __init__(self, method: str, path: str, headers: dict[str, str], body: bytes | None = None) -> None:
         self.method, self.path, self.headers, self.body = method, path, headers, body
         self.may_have_applied = False
-        self.retry_after_s = 0
+        self.retry_after_s = 0.0
+        # httpcore does not close a connection whose TLS handshake is cancelled.
+        self.opening: Any = None
+        self.is_given_up = False
 
-    async def trace(self, event: str, _: object) -> None:
-        if event == "http11.send_request_headers.started":
+    async def trace(self, event: str, details: Json) -> None:
+        if event == "connection.connect_tcp.complete":
+            self.opening = details["return_value"]
+            # anyio can swallow a cancellation that arrives together with the connection.
+            if self.is_given_up:
+                raise asyncio.CancelledError
+        elif event == "http11.send_request_headers.started":
+            self.opening = None
             self.may_have_applied = self.method != "GET"
 
 
@@ -93,7 +103,7 @@ class _Server:
                 if len(content) <= _REPLY_BYTES_MAX:
                     content += chunk
                 else:
-                    return self._bad_reply(attempt, reply.status_code, f"more than {_REPLY_BYTES_MAX} bytes")
+                    return self._bad_reply(attempt, reply, f"more than {_REPLY_BYTES_MAX} bytes")
             is_reusable = len(self._idle) < _IDLE_CONNECTIONS_MAX and not self.is_closed
             return self._read(attempt, reply, content)
         except Exception as cause:
@@ -105,6 +115,8 @@ class _Server:
                 self._idle.append(connection)
             else:
                 await connection.aclose()
+            if attempt.opening is not None:
+                await attempt.opening.aclose()
 
     def silence(self, attempt: _Attempt, code: str, problem: str) -> PhxQueueError:
         """The error for an attempt without a reply."""
@@ -120,8 +132,8 @@ class _Server:
         self.answered_at = now()
         with contextlib.suppress(KeyError, ValueError):
             self.clock_offset_ms = int(reply.headers["phxqueue-time"]) - now() * 1000
-        with contextlib.suppress(KeyError, ValueError):
-            attempt.retry_after_s = int(reply.headers["retry-after"])
+        with contextlib.suppress(KeyError, ValueError, OverflowError):
+            attempt.retry_after_s = _retry_after_s(reply.headers)
         # A proxy refuses a request with 3xx or 4xx before it forwards it, but may report a timeout as 408 or 499.
         attempt.may_have_applied &= status < 300 or status == 408 or status >= 499
         try:
@@ -133,11 +145,14 @@ class _Server:
                 return document
             case {"code": str(), "detail": str(), "retryable": bool()}:
                 return from_problem({"outcome_unknown": attempt.may_have_applied, **document, "status": status})
-        return self._bad_reply(attempt, status, repr(content[:200].decode(errors="replace")))
+        return self._bad_reply(attempt, reply, repr(content[:200].decode(errors="replace")))
 
-    def _bad_reply(self, attempt: _Attempt, status: int, content: str) -> PhxQueueError:
+    def _bad_reply(self, attempt: _Attempt, reply: httpx.Response, content: str) -> PhxQueueError:
+        status = reply.status_code
         retryable = status in _PROXY_STATUSES
         hint = ": a proxy limits the size of requests" if status == 413 else ": is it a PhxQueue server?"
+        if reply.has_redirect_location:
+            hint = f": the client does not follow the redirect to {reply.headers['location']}"
         detail = f"{self.url} answered with HTTP {status} and {content}{'' if retryable else hint}"
         is_unknown = attempt.may_have_applied
         return PhxQueueError("bad_reply", detail, retryable=retryable, outcome_unknown=is_unknown, status=status)
@@ -255,14 +270,16 @@ class Transport:
                     return server.silence(attempt, "timeout", "no reply to a probe")
             return sending.result() if sending.done() else closed_error(attempt.may_have_applied)
         finally:
+            attempt.is_given_up = True
             sending.cancel()
 
     async def _probe(self, server: _Server, poll: "asyncio.Task[Any]", due: float) -> bool:
         """A frozen server looks like one that has no messages, so only another request can tell them apart."""
-        probe = spawn(server.send(_Attempt("GET", "/healthz", self._settings.headers)))
+        probe = spawn(server.send(attempt := _Attempt("GET", "/healthz", self._settings.headers)))
         try:
             return await any_done(min(self._settings.failover_s, due - now()), probe, poll, self._closed)
         finally:
+            attempt.is_given_up = True
             probe.cancel()
 
 
@@ -274,6 +291,15 @@ def headers_for(api_key: str | None) -> dict[str, str]:
     if not isinstance(api_key, str) or not re.fullmatch(r"[!-~]+", api_key):
         raise argument_error("the API key must be a string without spaces or special characters")
     return {**headers, "authorization": f"Bearer {api_key}"}
+
+
+def _retry_after_s(headers: httpx.Headers) -> float:
+    """Reads seconds or a date. A date counts from that of the reply, because the client's clock may differ."""
+    text = headers["retry-after"]
+    if (due := email.utils.parsedate_tz(text)) is None:
+        return min(int(text), _ATTEMPT_S_MAX)
+    sent = email.utils.parsedate_tz(headers.get("date"))
+    return email.utils.mktime_tz(due) - (email.utils.mktime_tz(sent) if sent else time.time())
 
 
 def _is_result(result: object) -> bool:
