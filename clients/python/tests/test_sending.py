@@ -1,6 +1,7 @@
 """Sends from threads and tasks, and bad input. test/clients has the cases that all clients share."""
 
 import asyncio
+import enum
 import gc
 import inspect
 import json
@@ -223,3 +224,12 @@ def test_a_queue_can_be_listed_changed_and_deleted(client, queue):
     queue.delete()
     with pytest.raises(PhxQueueError, match="queue_not_found"):
         queue.info()
+
+
+def test_a_member_of_an_enum_names_the_same_thing_in_a_url_as_in_a_send(client, queue):
+    name = enum.Enum("Name", {"ACME": "acme"}, type=str).ACME
+    sent = queue.send(1, dedup_id=name, key=name, tenant=name)
+    assert queue.get(dedup_id=name, key=name, tenant=name)["id"] == sent.id
+    assert [each["id"] for each in queue.peek(key=name, tenant=name)] == [sent.id]
+    client.create_queue(queue.name, groups=[name], max_attempts=2, if_exists="update")
+    assert {group["name"] for group in queue.info()["groups"]} == {"default", "acme"}

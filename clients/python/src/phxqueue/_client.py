@@ -13,7 +13,7 @@ from ._bodies import JSON, Body, Codec, Json, Schema, choose_codec, to_json
 from ._calls import Awaiting, Blocking, block_on, operation, wait_on
 from ._errors import PhxQueueError, argument_error
 from ._io import backoff, now
-from ._limits import to_seconds
+from ._limits import check_name, to_seconds
 from ._queue import AsyncQueue, BaseQueue, Queue, finished
 from ._session import Session
 from ._transport import Settings, headers_for, parse_urls
@@ -150,7 +150,7 @@ class BaseClient:
             # Creating a group that exists would remove the settings that it overrides.
             for group in settings.get("groups", []):
                 if group not in existing:
-                    await transport.request("PUT", f"{path}/groups/{group}", b"{}")
+                    await transport.request("PUT", f"{path}/groups/{check_name(group)}", b"{}")
 
         async def create() -> None:
             until = now() + transport.timeout_s

@@ -322,7 +322,7 @@ class BaseQueue(Generic[Body]):
 
     def _pages(self, route: str, **filter: object) -> ReadPage:
         path = f"{self._path}/{route}"
-        return lambda after: self._client._session.request("GET", f"{path}?{urlencode(_given(after=after, **filter))}")
+        return lambda after: self._client._session.request("GET", f"{path}?{_query(after=after, **filter)}")
 
     def _locate(self, id: str | None, dedup_id: str | None, key: str | None, tenant: str | None) -> str:
         """Returns the URL of a message, up to and including its query."""
@@ -330,7 +330,7 @@ class BaseQueue(Generic[Body]):
             raise argument_error("name the message either by its id or by its dedup_id")
         if id is not None:
             return f"{self._path}/messages/{check_name(id)}?"
-        return f"{self._path}/messages/by-dedup-id?{urlencode(_given(dedup_id=dedup_id, key=key, tenant=tenant))}&"
+        return f"{self._path}/messages/by-dedup-id?{_query(dedup_id=dedup_id, key=key, tenant=tenant)}&"
 
     async def _await_outcome(self, transport: Transport, target: str, group: str, until: float) -> Json:
         while True:
@@ -475,6 +475,12 @@ def finished() -> Future[None]:
 
 def _given(**fields: object) -> Json:
     return {name: value for name, value in fields.items() if value is not None}
+
+
+def _query(**fields: object) -> str:
+    """`urlencode` alone would write the name of an enum's member, whereas JSON has its value."""
+    given = _given(**fields)
+    return urlencode({name: value.encode() if isinstance(value, str) else value for name, value in given.items()})
 
 
 def _check_selection(selection: Mapping[str, Any]) -> Json:
