@@ -1,6 +1,7 @@
 """`work_batch` and `per_key`. The conformance suite has the rules that they share with other clients."""
 
 import asyncio
+import contextlib
 import threading
 
 import pytest
@@ -135,3 +136,27 @@ def test_work_batch_refuses_bad_arguments(queue):
     for options in [{"size": 0}, {"wait_ms": -1}, {"per_key": 0}, {"concurrency": 11, "size": 10_000}]:
         with pytest.raises(PhxQueueError, match=next(iter(options))):
             queue.work_batch(print, **options)
+
+
+@pytest.mark.parametrize("way", ["abort", "wrapped", "step", "extend", "ack", "unrelated"])
+def test_the_end_of_one_message_costs_the_rest_of_its_batch_no_attempt(queue, way):
+    ended, other = queue.send_batch({"body": body, "retry": {"max_attempts": 1}} for body in (1, 2))
+    blamed = []
+
+    def handle(messages):
+        if (first := messages[0]).id != ended.id:
+            return
+        (queue.cancel if way in ("step", "extend", "ack") else queue.abort)(first.id)
+        if way == "step":
+            first.step.run("a", int)
+        with contextlib.suppress(PhxQueueError):
+            first.extend()
+        first.ack() if way == "ack" else first.extend()
+        if way == "abort":
+            raise first.abort_reason
+        raise OSError from (first.abort_reason if way == "wrapped" else None)
+
+    worker = queue.work_batch(handle, on_error=lambda _, message: blamed.append(message.id))
+    outcome = until(lambda: status(queue, other).get("outcome"))
+    worker.close()
+    assert (outcome, other.id in blamed) == (("dead_lettered", True) if way == "unrelated" else ("acknowledged", False))

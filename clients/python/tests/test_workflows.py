@@ -610,3 +610,43 @@ def test_an_abort_that_ends_a_task_group_is_no_failure(handle, queue):
 
     found, errors = handle(handler)
     assert (found["outcome"], errors) == ("aborted", [])
+
+
+@has_task_groups
+@pytest.mark.parametrize(("in_step", "attempts"), [(False, 2), (True, 1)])
+def test_a_group_with_an_ordinary_error_is_retried_unless_a_value_cannot_be_recorded(url, queue, in_step, attempts):
+    async def fail(error):
+        raise error
+
+    async def handler(message):
+        final = message.step.run("a", object) if in_step else fail(phxqueue.NonRetryableError())
+        await in_task_group(final, fail(OSError()))
+
+    async def work(async_queue):
+        async_queue.work(handler, on_error=lambda *_: None)
+        return await asyncio.to_thread(until_state, queue, queue.send(1, retry={"max_attempts": 2}), "dead")
+
+    assert run_async(url, queue, work)["attempts"] == attempts
+
+
+@pytest.mark.parametrize("kind", ["wait", "spawn"])
+def test_a_step_and_a_thread_that_wait_for_each_other_end_with_their_attempt(queue, sent, parcels, kind):
+    messages, errors = [], []
+
+    def inner(step):
+        try:
+            step.sleep("inner", DAY_MS) if kind == "wait" else step.spawn("inner", parcels, [])
+        except PhxQueueError as error:
+            errors.append(error.code)
+
+    def children(message):
+        thread = threading.Thread(target=inner, args=[message.step], daemon=True)
+        thread.start()
+        messages.append(message)
+        thread.join()
+        yield from ()
+
+    worker = queue.work(lambda message: message.step.spawn("outer", parcels, children(message)))
+    until(lambda: messages and "inner" in messages[0]._workflow._names)
+    worker.close(timeout_ms=0)
+    assert until(lambda: errors) == ["closed"]

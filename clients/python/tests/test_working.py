@@ -236,3 +236,14 @@ def test_an_abort_reaches_a_handler_that_blocks_the_event_loop_and_does_not_canc
         return await queue.result(sent.id, timeout_ms=TIMEOUT_MS)
 
     assert run_async(url, queue, work) == "abort_requested"
+
+
+@pytest.mark.parametrize("deleted", ["queue", "group"])
+def test_an_extension_tells_a_handler_that_its_queue_or_group_is_deleted(queue, deleted):
+    queue.send(1)
+    [message] = queue.receive(wait_ms=60_000)
+    (queue if deleted == "queue" else queue.group()).delete()
+    with pytest.raises(PhxQueueError):
+        message.extend()
+    assert message.aborted.is_set()
+    assert message.abort_reason.code == "lease_lost"

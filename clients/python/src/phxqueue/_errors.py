@@ -74,6 +74,14 @@ def is_suspension(error: BaseException | None) -> bool:
     return error is not None and all(isinstance(member, Suspended) for member in members_of(error))
 
 
+def is_final(error: BaseException) -> bool:
+    """Whether an error makes a dead letter at once. A group is retried for the sake of its ordinary errors."""
+    members = members_of(error)
+    if isinstance(error, NonRetryableError) or any(isinstance(member, StepValueError) for member in members):
+        return True
+    return all(isinstance(member, NonRetryableError) for member in members)
+
+
 def from_problem(problem: dict[str, Any]) -> PhxQueueError:
     """Converts a problem document of the HTTP API."""
     details = {name: problem[name] for name in ("retryable", "outcome_unknown", "status", "field") if name in problem}

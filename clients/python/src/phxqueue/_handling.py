@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from . import _tracing as tracing
-from ._errors import FULL_CODES, NonRetryableError, PhxQueueError, closed_error, is_suspension, logger, members_of
+from ._errors import FULL_CODES, PhxQueueError, closed_error, is_final, is_suspension, logger, members_of
 from ._io import backoff, spawn, wake
 from ._lease import Lease, keep_all
 from ._message import BaseMessage, result_fields, to_reason
@@ -253,8 +253,8 @@ class Handling:
         else:
             members = members_of(error)
             # The error of a batch does not say which message is at fault.
-            is_dead = len(call) == 1 and any(isinstance(each, NonRetryableError) for each in (error, *members))
-            fields = {"reason": to_reason(error), "dead": is_dead}
+            fields = {"reason": to_reason(error), "dead": len(call) == 1 and is_final(error)}
+            call = _release_bystanders(call, members)
             # A step raises the reason for which the worker has given up its message, which is no further failure.
             if failed := [held.message for held in call if not all(_is_own_abort(held, each) for each in members)]:
                 self._session.io.post(self.report, error, *failed)
@@ -310,6 +310,23 @@ class Handling:
 def _is_own_abort(held: Held, error: BaseException) -> bool:
     lease = held.lease
     return error is lease.abort_request or (error is lease.abort_reason and held.message._workflow is not None)
+
+
+def _release_bystanders(call: list[Held], errors: list[BaseException]) -> list[Held]:
+    """Returns the messages that fail. If only aborts and lost leases have stopped a batch, it releases the others."""
+    owners = {
+        id(reason): held
+        for held in call
+        for reason in (held.lease.abort_request, held.lease.abort_reason, held.lease.loss)
+        if reason is not None
+    }
+    stopped = {owners.get(id(error)) or owners.get(id(error.__cause__)) for error in errors}
+    if None in stopped:
+        return call
+    for held in call:
+        if held not in stopped:
+            held.lease.choose("release")
+    return [held for held in call if held in stopped]
 
 
 def _once_all_have_ended(call: list[Held], cancel: Callable[[], object]) -> Callable[[], None]:

@@ -37,6 +37,8 @@ class Lease:
         self.abort_request: PhxQueueError | None = None
         # These functions tell the handler of either.
         self.on_signal: list[Callable[[], object]] = []
+        # The error of the latest extension or settlement that the server has refused because the lease is gone.
+        self.loss: PhxQueueError | None = None
         self.is_in_batch = False
         # Whether a step is asking the server to suspend the message, and whether a step has ended the lease.
         self.is_suspending = False
@@ -101,6 +103,8 @@ class Lease:
         error = await settling
         if error is None:
             return
+        if error.code == "lease_lost":
+            self.loss = error
         if self._settling is settling:
             self._settling = None
             # If only the sends of an ack are at fault, the attempt can still be failed.
@@ -192,9 +196,11 @@ class Lease:
                 for notify in list(self.on_signal):
                     notify()
             return int(result.get("deadline", 0))
-        # An extension that crosses the message's own ack or suspension also fails with `lease_lost`, which is no loss.
-        if error.code == "lease_lost" and self.choice is None and not self.is_suspending:
-            self.abort(error)
+        if error.code in ("lease_lost", "queue_not_found", "group_not_found"):
+            self.loss = error
+            # An extension that crosses the message's own ack or suspension also fails, which must not stop the handler.
+            if self.choice is None and not self.is_suspending:
+                self.abort(error if error.code == "lease_lost" else PhxQueueError("lease_lost", error.detail))
         raise error
 
 

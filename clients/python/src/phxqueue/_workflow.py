@@ -274,7 +274,7 @@ class Workflow:
                     break
             await self._await(wait.ended)
         if call.pending is not None:
-            await self._await(call.pending)
+            await self._await_step(call.pending)
             self._check_spawns(call)
 
     async def _begin_wait(self, call: StepCall) -> None:
@@ -296,7 +296,7 @@ class Workflow:
                     self._running.add(call)
                     return
             for ended in self.running():
-                await self._await(ended)
+                await self._await_step(ended)
 
     def _check_failures(self, wait: StepCall) -> None:
         """The signal or the children may depend on a failed step, so a suspension could hide its error for ever."""
@@ -330,6 +330,14 @@ class Workflow:
         else:
             block_on(ended)
         return future.result()
+
+    async def _await_step(self, ended: Future[None]) -> None:
+        """Waits for another step, but not beyond the attempt: that step may be waiting for the caller's thread."""
+        woken: Future[None] = Future()
+        ended.add_done_callback(lambda _: complete(woken, None))
+        self._lease.on_abort.append(lambda: complete(woken, None))
+        if self._lease.abort_reason is None:
+            await self._await(woken)
 
     async def _post(self, route: str, body: bytes) -> Json:
         """Runs on the I/O thread, so that the lease learns of its end even if the step has been cancelled."""
