@@ -77,3 +77,13 @@ export function errorStack(error: unknown): string {
 export function toError(error: unknown): Error {
   return error instanceof Error ? error : new Error(String(error));
 }
+
+/** Whether an error reports damaged or missing log data. */
+export function isCorruption(error: unknown): error is PhxError {
+  return error instanceof PhxError && error.code === 'LOG_CORRUPT';
+}
+
+/** Handles the failure of a call whose outcome changes nothing for its caller. Any other error is a bug, and is thrown. */
+export function ignoreFailure(error: unknown): undefined {
+  if (!(error instanceof PhxError)) throw error;
+}

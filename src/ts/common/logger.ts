@@ -56,6 +56,7 @@ function isStructured(value: unknown): boolean {
   return typeof value === 'object' && value !== null && !(value instanceof Error);
 }
 
-function stringifyBigint(_key: string, value: unknown): unknown {
+/** A replacer for `JSON.stringify`, which would throw on a bigint. */
+export function stringifyBigint(_key: string, value: unknown): unknown {
   return typeof value === 'bigint' ? String(value) : value;
 }

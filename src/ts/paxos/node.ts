@@ -2,7 +2,7 @@
  * This folder implements a replicated log with Multi-Paxos. Services see only replicated_log.ts. core/ is the protocol
  * as a pure state machine, and this file connects it to the disk, the network and the clock.
  */
-import { assert, PhxError, toError } from '../errors.js';
+import { assert, isCorruption, PhxError, toError } from '../errors.js';
 import { BootstrapDriver } from './bootstrap/driver.js';
 import { DurableProgress } from './bootstrap/durable_progress.js';
 import { initialMemberCount, NODE_GROUP } from './bootstrap/node_records.js';
@@ -31,7 +31,7 @@ import { StateTransfer } from './state_transfer/coordinator.js';
 import { isSnapshotMessage } from './state_transfer/messages.js';
 import { FetchService } from './storage/fetch_service.js';
 import { LogWriter } from './storage/log_writer.js';
-import { isCorruption, recordOf, requireEntry } from './storage/records.js';
+import { recordOf, requireEntry } from './storage/records.js';
 import { ValueCache } from './storage/value_cache.js';
 import type { PeerMessage } from './transport/codec.js';
 

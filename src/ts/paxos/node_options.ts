@@ -1,17 +1,16 @@
 /** Options and limits of a Paxos node. */
+
 import type { Logger } from '../common/logger.js';
-import type { Listener } from '../common/net/listener.js';
-import type { TlsSettings } from '../common/net/tls_settings.js';
 import type { LogEngine } from '../wal/engine.js';
 import type { LogRepair } from '../wal/repair/log_repair.js';
 import type { ScrubOptions } from '../wal/repair/scrubber.js';
-import type { Identity } from './bootstrap/identity.js';
 import type { CheckpointOptions } from './checkpoint/checkpointer.js';
 import type { CoreOptions } from './core/types.js';
-import type { Replica, StateMachine } from './replicated_log.js';
+import type { StateMachine } from './replicated_log.js';
 import type { Runtime } from './runtime.js';
 import { PART_BYTES } from './state_transfer/messages.js';
 import { BATCH_BYTES_MAX } from './storage/log_writer.js';
+import type { TransportOptions } from './transport/transport.js';
 
 /** Size limits of a node, in bytes. */
 export interface NodeLimits {
@@ -40,14 +39,7 @@ export const DEFAULT_LIMITS: NodeLimits = {
 };
 
 /** Options of `PaxosNode.start`. */
-export interface PaxosNodeOptions {
-  readonly identity: Identity;
-  readonly replicas: readonly Replica[];
-  readonly listen_host: string;
-  /** The listener of a port that also serves RPC. Without it, the node listens on its Paxos port. */
-  readonly shared_listener?: Listener | undefined;
-  /** Mutual TLS with the peers. By default they use plain text. */
-  readonly tls?: TlsSettings | undefined;
+export interface PaxosNodeOptions extends Omit<TransportOptions, 'logger' | 'handshake_handler' | 'receive'> {
   readonly log: LogEngine;
   /**
    * Access to the files of `log`. Without it the node neither checks them for damage in the background (scrubbing) nor

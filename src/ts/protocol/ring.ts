@@ -1,5 +1,5 @@
 /** Consistent hashing. It matches the C++ original exactly, because all clients must make the same routing choices. */
-import { assert } from '../errors.js';
+import { lowerBound } from '../common/binary_search.js';
 import { type Endpoint, encodeAddr } from './address.js';
 import { crc32Int32, crc32Uint64, hashInt32, hashUint64 } from './hash.js';
 
@@ -15,16 +15,8 @@ class Ring<Owner> {
 
   /** Returns the first point at or after `key`, wrapping around. Undefined if the ring is empty. */
   at(key: bigint): readonly [bigint, Owner] | undefined {
-    let low = 0;
-    let high = this.#points.length;
-    while (low < high) {
-      const middle = (low + high) >>> 1;
-      const point = this.#points[middle]?.[0];
-      assert(point !== undefined, 'a binary search stays within its list');
-      if (point < key) low = middle + 1;
-      else high = middle;
-    }
-    return this.#points[low] ?? this.#points[0];
+    const index = lowerBound(0, this.#points.length, (at) => (this.#points[at]?.[0] ?? key) < key);
+    return this.#points[index] ?? this.#points[0];
   }
 }
 

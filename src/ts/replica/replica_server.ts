@@ -10,7 +10,7 @@ import type { LogFields, Logger } from '../common/logger.js';
 import { formatAddress } from '../common/net/address.js';
 import { Credentials } from '../common/net/credentials.js';
 import { type ReplicaConf, sharesPort } from '../config/server/server_conf.js';
-import { errorStack, PhxError } from '../errors.js';
+import { errorStack, isCorruption, PhxError } from '../errors.js';
 import { AdminServer, type Condition } from '../ops/admin.js';
 import { tlsMetrics } from '../ops/tls_metrics.js';
 import { claimFolder, type Identity } from '../paxos/bootstrap/identity.js';
@@ -42,7 +42,7 @@ import type { ReplicaMetrics } from './metrics.js';
 import { runningReplicas } from './running_peers.js';
 import { replicaStatus } from './status.js';
 import { answerUpgrade, type ClusterId } from './upgrade_method.js';
-import { isDamage, LogDirectory, makeDataFolder } from './wal/log_directory.js';
+import { LogDirectory, makeDataFolder } from './wal/log_directory.js';
 import { openReplicaLog, replicaLogRepair } from './wal/open_log.js';
 import { observeRepair } from './wal/repair_metrics.js';
 
@@ -339,7 +339,7 @@ export class ReplicaServer<Machine extends StateMachine> {
     try {
       return await this.#join(opened);
     } catch (error) {
-      if (!isDamage(error)) throw error;
+      if (!isCorruption(error)) throw error;
       // `#join` creates a new state machine, which discards the state replayed from the damaged log.
       return this.#join(await this.#logs.quarantine(error));
     }

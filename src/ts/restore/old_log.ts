@@ -5,7 +5,7 @@
 import { closeSync, openSync, readSync } from 'node:fs';
 import { join } from 'node:path';
 import { systemCode } from '../common/disk.js';
-import { PhxError } from '../errors.js';
+import { isCorruption, PhxError } from '../errors.js';
 import { type Identity, logIdentity } from '../paxos/bootstrap/identity.js';
 import { decodeOwnRecord, NODE_GROUP, SLOT_OWN } from '../paxos/bootstrap/node_records.js';
 import type { OwnRecord } from '../paxos/bootstrap/types.js';
@@ -17,14 +17,7 @@ import {
   SLOT_CHECKPOINT,
   shadowGroupOf,
 } from '../paxos/checkpoint/format.js';
-import {
-  commitIndexOf,
-  entryOf,
-  isCorruption,
-  isKnownChosen,
-  isMarkedChosen,
-  type StoredEntry,
-} from '../paxos/storage/records.js';
+import { commitIndexOf, entryOf, isKnownChosen, isMarkedChosen, type StoredEntry } from '../paxos/storage/records.js';
 import type { WalFolder } from '../replica/wal/wal_folder.js';
 import { refuse } from '../serve/options.js';
 import { RecordKind } from '../wal/engine.js';

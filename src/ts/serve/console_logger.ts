@@ -5,6 +5,7 @@ import {
   type Logger,
   type LogLevel,
   type LogMethod,
+  stringifyBigint,
   withPlainValues,
 } from '../common/logger.js';
 import { printable } from '../common/printable.js';
@@ -26,8 +27,4 @@ export function consoleLogger(lowest: LogLevel, format: 'text' | 'json'): Logger
     };
   };
   return { debug: method('debug'), info: method('info'), warn: method('warn'), error: method('error') };
-}
-
-function stringifyBigint(_key: string, value: unknown): unknown {
-  return typeof value === 'bigint' ? String(value) : value;
 }

@@ -1,6 +1,8 @@
 /** Runs a server as the process's main job: handles signals, reports progress and sets the exit status. */
+
 import type { LogFields, Logger, LogLevel } from '../common/logger.js';
 import { errorStack, PhxError } from '../errors.js';
+import type { ForegroundServer } from '../gateway/process/standalone.js';
 import { DUPLICATE_SIGNAL_MS } from '../ops/server_commands.js';
 import { consoleLogger } from './console_logger.js';
 
@@ -12,16 +14,6 @@ export interface LogOptions {
   readonly log_level: LogLevel;
   /** `auto` is `text` on a terminal, and `json` otherwise. */
   readonly log_format: 'auto' | 'text' | 'json';
-}
-
-/** A server with an HTTP API whose port is open. */
-export interface ForegroundServer {
-  readonly url: string;
-  readonly requires_keys: boolean;
-  /** Settles when the server has stopped, and rejects if it has failed. */
-  readonly stopped: Promise<void>;
-  whenReady(): Promise<void>;
-  close(): Promise<void>;
 }
 
 /** Runs a server until it stops, and then ends the process. `fields` go into the log line that reports its port. */

@@ -5,7 +5,7 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import { isDeepStrictEqual } from 'node:util';
 import type { Logger } from '../common/logger.js';
-import { PhxError } from '../errors.js';
+import { ignoreFailure, PhxError } from '../errors.js';
 import { replicaNumberOf } from '../paxos/core/member_ids.js';
 import type { Configuration } from '../paxos/core/members.js';
 import { JOBS_LEVEL } from '../paxos/features/levels.js';
@@ -258,9 +258,7 @@ export class Members {
     if (changing.state === 'leaving' && changing.id === this.#options.self.id) node.membership.keepVotes();
     const target = changing.state === 'joining' || mustFinishJoining(node, changing) ? 'voter' : 'none';
     // Each leader acts by itself, because a group that is changing may have no master until the other groups follow.
-    await node.membership.reconfigure(changing.replica, target, { may_leave_one: true }).catch((error: unknown) => {
-      if (!(error instanceof PhxError)) throw error;
-    });
+    await node.membership.reconfigure(changing.replica, target, { may_leave_one: true }).catch(ignoreFailure);
   }
 }
 

@@ -122,7 +122,7 @@ class PortableLog implements LogEngine, MaintainedLog {
   private awaiting_spare = false;
   /** The batch that is being written. */
   private in_flight: Batch | null = null;
-  private waiters: (() => void)[] = [];
+  private readonly waiters: (() => void)[] = [];
   private failure: PhxError | null = null;
   private closing: Promise<void> | null = null;
   private appended_records = 0;
@@ -315,9 +315,7 @@ class PortableLog implements LogEngine, MaintainedLog {
   }
 
   private notifyWaiters(): void {
-    const waiters = this.waiters;
-    this.waiters = [];
-    for (const resolve of waiters) resolve();
+    for (const resolve of this.waiters.splice(0)) resolve();
   }
 
   /** Writes batches until the queue is empty. Rejects only on a bug: a failed assertion, or a `done` that throws. */

@@ -1,3 +1,4 @@
+import { lowerBound } from '../../common/binary_search.js';
 import { assert } from '../../errors.js';
 import type { QItem } from '../../protocol/messages.js';
 import type { HandlingCounts, Outcome } from './handling_counts.js';
@@ -135,13 +136,8 @@ export class Window {
     if (first === undefined || newest === undefined || cursor > newest.cursor) return entries.length;
     if (cursor <= first.cursor) return 0;
     // Cursors are usually consecutive, so try that index first. Gaps can only move the entry to a lower index.
-    let high = Math.min(Number(cursor - first.cursor), entries.length - 1);
+    const high = Math.min(Number(cursor - first.cursor), entries.length - 1);
     if (entries[high]?.cursor === cursor) return high;
-    for (let low = 0; ; ) {
-      const middle = (low + high) >>> 1;
-      if (low === high) return low;
-      if ((entries[middle]?.cursor ?? 0n) < cursor) low = middle + 1;
-      else high = middle;
-    }
+    return lowerBound(0, high, (at) => (entries[at]?.cursor ?? 0n) < cursor);
   }
 }

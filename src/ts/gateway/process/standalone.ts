@@ -16,13 +16,13 @@ export type StoreSource =
   | { readonly peers: readonly { readonly host: string; readonly port: number }[] }
   | FileSettings;
 
-/** A gateway that listens. */
-export interface StandaloneGateway {
+/** A gateway or a node whose API port is open. */
+export interface ForegroundServer {
   readonly url: string;
   readonly requires_keys: boolean;
-  /** Settles when `close` has finished. */
+  /** Settles when the server has stopped, and rejects if it has failed. */
   readonly stopped: Promise<void>;
-  /** Resolves once `/readyz` answers 200. Rejects with PhxError CLOSED if the gateway closes first. */
+  /** Resolves once `/readyz` answers 200. Rejects with PhxError CLOSED if the server closes first. */
   whenReady(): Promise<void>;
   close(): Promise<void>;
 }
@@ -32,7 +32,7 @@ export async function startStandaloneGateway(
   settings: GatewaySettings,
   source: StoreSource,
   logger: Logger,
-): Promise<StandaloneGateway> {
+): Promise<ForegroundServer> {
   if (settings.peer_tls !== undefined) Credentials.mutual(settings.peer_tls, logger);
   const stores =
     'peers' in source

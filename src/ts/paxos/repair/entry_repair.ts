@@ -4,13 +4,13 @@
  * damage too. An entry that no peer can replace is corrected locally if its checksum shows that exactly one bit has
  * flipped. Any other damage is LOG_CORRUPT.
  */
-import { PhxError } from '../../errors.js';
+import { isCorruption, PhxError } from '../../errors.js';
 import type { CorruptRecord, LogEngine } from '../../wal/engine.js';
 import type { CorrectionPolicy } from '../../wal/repair/body_correction.js';
 import type { LogRepair } from '../../wal/repair/log_repair.js';
 import type { CheckpointStore } from '../checkpoint/store.js';
 import { membershipOf } from '../core/value.js';
-import { commitIndexOf, entriesFrom, type Gap, isCorruption, STATE_SLOTS } from '../storage/records.js';
+import { commitIndexOf, entriesFrom, type Gap, STATE_SLOTS } from '../storage/records.js';
 
 /** How long peers get to supply a large entry before its checksum alone is trusted to correct it. */
 export const PEER_WAIT_MS = 10_000;

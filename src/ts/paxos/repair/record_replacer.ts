@@ -3,7 +3,7 @@
  * and checkpoints from memory. The replica may keep voting meanwhile, because its memory still holds all promises and
  * votes. It abstains only to make its peers choose a damaged entry again (docs/internals/checkpoints.md).
  */
-import { PhxError } from '../../errors.js';
+import { isCorruption, PhxError } from '../../errors.js';
 import { type LogEngine, type LogRecord, RecordKind } from '../../wal/engine.js';
 import type { LogRepair } from '../../wal/repair/log_repair.js';
 import type { RecordSource, Replacement } from '../../wal/repair/scrubber.js';
@@ -13,7 +13,7 @@ import { replicaNumberOf } from '../core/member_ids.js';
 import type { AcceptedEntry, Message } from '../core/types.js';
 import type { LocalGroups } from '../driver/recovery.js';
 import { BACKFILL_RETRY_MS } from '../state_transfer/backfill.js';
-import { isCorruption, MARK_LEARNED, promisedIn, recordOf, STATE_SLOTS } from '../storage/records.js';
+import { MARK_LEARNED, promisedIn, recordOf, STATE_SLOTS } from '../storage/records.js';
 import { isUnreadable, PEER_WAIT_MS } from './entry_repair.js';
 
 /** Maximum number of concurrent entry replacements. */

@@ -1,10 +1,10 @@
 import type { Logger } from '../../common/logger.js';
-import { errorMessage } from '../../errors.js';
+import { errorMessage, isCorruption } from '../../errors.js';
 import type { LogEngine, LogEntry } from '../../wal/engine.js';
 import type { CheckpointStore } from '../checkpoint/store.js';
 import { replicaNumberOf } from '../core/member_ids.js';
 import type { Effect, Message } from '../core/types.js';
-import { entryOf, isCorruption, isKnownChosen } from './records.js';
+import { entryOf, isKnownChosen } from './records.js';
 
 /** Dependencies of a `FetchService`. */
 export interface FetchServiceOptions {

@@ -307,11 +307,6 @@ export function readValuePart(
   return log.readPart(group, instance, ENTRY_HEAD_BYTES + offset, bytes);
 }
 
-/** Whether an error reports damaged or missing log data. */
-export function isCorruption(error: unknown): boolean {
-  return error instanceof PhxError && error.code === 'LOG_CORRUPT';
-}
-
 /** The entries of a group with from <= instance <= through, in order. Rejects with LOG_CORRUPT. */
 export async function* entriesFrom(
   log: LogEngine,

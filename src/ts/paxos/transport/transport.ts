@@ -55,7 +55,7 @@ export interface TransportOptions {
   readonly listen_host: string;
   /** The listener of a port that also serves RPC. Without it, the transport listens on this replica's Paxos port. */
   readonly shared_listener?: Listener | undefined;
-  /** Mutual TLS with the peers. A shared listener must have the same settings. */
+  /** Mutual TLS with the peers, instead of plain text. A shared listener must have the same settings. */
   readonly tls?: TlsSettings | undefined;
   readonly logger: Logger;
   readonly handshake_handler: HandshakeHandler;

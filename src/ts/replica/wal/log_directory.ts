@@ -9,7 +9,7 @@ import { join, resolve } from 'node:path';
 import type { Logger } from '../../common/logger.js';
 import { configError } from '../../config/report.js';
 import type { ReplicaConf } from '../../config/server/server_conf.js';
-import { errorMessage, PhxError } from '../../errors.js';
+import { errorMessage, isCorruption, PhxError } from '../../errors.js';
 import { recordsAfterDamage } from '../../paxos/bootstrap/node_records.js';
 import { appendDurably } from '../../paxos/checkpoint/store.js';
 import type { LogEngine } from '../../wal/engine.js';
@@ -78,7 +78,7 @@ export class LogDirectory {
     try {
       return await this.#open();
     } catch (error) {
-      if (!isDamage(error)) throw error;
+      if (!isCorruption(error)) throw error;
       return this.quarantine(error);
     }
   }
@@ -173,11 +173,6 @@ export class LogDirectory {
     await this.#files.rename(join(data_dir, NEW_LOG_FOLDER), join(data_dir, LOG_FOLDER));
     await this.#files.syncFolder(data_dir);
   }
-}
-
-/** Returns true if the error reports a damaged log. */
-export function isDamage(error: unknown): error is PhxError {
-  return error instanceof PhxError && error.code === 'LOG_CORRUPT';
 }
 
 function recordDamage(log: LogEngine): Promise<void> {

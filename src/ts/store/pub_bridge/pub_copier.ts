@@ -1,4 +1,4 @@
-import { PhxError } from '../../errors.js';
+import { isCorruption } from '../../errors.js';
 import { decode, type Init, type QItem, type QueueMessage, type SentMessage } from '../../protocol/messages.js';
 import { BATCH_MESSAGES_MAX, BODY_BYTES_MAX } from '../../protocol/queues/limits.js';
 import { type CommandTarget, type QueueContext, targetOf } from '../named/context.js';
@@ -109,7 +109,7 @@ export class PubCopier {
       return await log.value(paxos_group, instance);
     } catch (error) {
       // Another replica may have an intact log. An instance that is no longer needed was merely truncated.
-      const is_unreadable = error instanceof PhxError && error.code === 'LOG_CORRUPT';
+      const is_unreadable = isCorruption(error);
       if (is_unreadable && instance >= machine.firstItemInstance(paxos_group)) transferLeadership(paxos_group);
       throw error;
     }

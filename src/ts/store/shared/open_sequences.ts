@@ -1,3 +1,5 @@
+import { lowerBound } from '../../common/binary_search.js';
+
 /** Items with consecutive sequence numbers, starting at `first`, and consecutive cursors. */
 export interface Run {
   readonly first: number;
@@ -82,14 +84,7 @@ export class OpenSequences {
 
   /** Number of runs that start below `sequence`. */
   #runsBelow(sequence: number): number {
-    let low = 0;
-    let high = this.#runs.length;
-    while (low < high) {
-      const middle = (low + high) >>> 1;
-      if ((this.#runs[middle]?.first ?? 0) < sequence) low = middle + 1;
-      else high = middle;
-    }
-    return low;
+    return lowerBound(0, this.#runs.length, (at) => (this.#runs[at]?.first ?? 0) < sequence);
   }
 }
 

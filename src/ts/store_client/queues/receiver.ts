@@ -1,4 +1,4 @@
-import { PhxError } from '../../errors.js';
+import { ignoreFailure, PhxError } from '../../errors.js';
 import type { JournalEntry, QueueEntry } from '../../protocol/messages.js';
 import { checkInteger } from '../../protocol/queues/errors.js';
 import {
@@ -18,7 +18,7 @@ import type { CatalogClient, GroupOfQueue } from './catalog_client.js';
 import type { CallOptions, QueueConnection } from './connection.js';
 import { type Leased, Leaser, type Request } from './leaser.js';
 import { Readiness, type Wait } from './readiness.js';
-import { ignoreFailure, type Subscribed, Subscriber } from './subscriber.js';
+import { type Subscribed, Subscriber } from './subscriber.js';
 import { type WorkerName, WorkerReporter } from './worker_reporter.js';
 
 /** Options of a receive. */

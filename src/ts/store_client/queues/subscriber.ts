@@ -1,7 +1,7 @@
 /** The client's side of subscriptions: it waits at a partition's master, and confirms the leases that it gets. */
 import { setMaxListeners } from 'node:events';
 import { sleep } from '../../common/environment.js';
-import { PhxError } from '../../errors.js';
+import { ignoreFailure, PhxError } from '../../errors.js';
 import type { LeaseResponse } from '../../protocol/messages.js';
 import { hasReason, QueueError } from '../../protocol/queues/errors.js';
 import { BATCH_MESSAGES_MAX } from '../../protocol/queues/limits.js';
@@ -161,11 +161,6 @@ export class Subscriber {
     this.#searches.set(key, searching);
     return searching;
   }
-}
-
-/** Handles the failure of a call whose outcome changes nothing for its caller. */
-export function ignoreFailure(error: unknown): undefined {
-  if (!(error instanceof PhxError)) throw error;
 }
 
 function keyOf({ queue, index, group_id }: PartitionTarget): string {

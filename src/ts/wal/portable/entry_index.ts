@@ -1,3 +1,5 @@
+import { lowerBound } from '../../common/binary_search.js';
+
 /**
  * Maps (group, instance) to an entry's location on disk. Each group has typed-array pages of 256 instances, at 12 bytes
  * per entry. With pages, a range of missing instances needs no pages, and truncation frees memory without copying.
@@ -136,15 +138,9 @@ class GroupIndex {
 
   /** Position in `order` of the first page whose number is not below `number`. */
   private positionOf(number: number): number {
-    let low = 0;
-    let high = this.order.length;
+    const high = this.order.length;
     if (high > 0 && (this.order[high - 1] ?? 0) < number) return high;
-    while (low < high) {
-      const middle = (low + high) >>> 1;
-      if ((this.order[middle] ?? 0) < number) low = middle + 1;
-      else high = middle;
-    }
-    return low;
+    return lowerBound(0, high, (at) => (this.order[at] ?? 0) < number);
   }
 }
 

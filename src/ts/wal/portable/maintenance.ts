@@ -77,7 +77,7 @@ export class Maintenance {
   private compaction: Compaction | null = null;
   /** Compaction copies are queued and not yet durable. */
   private copying = false;
-  private waiters: (() => void)[] = [];
+  private readonly waiters: (() => void)[] = [];
 
   /** `low_on_space` is true if recovery has just failed to create a segment for lack of space. */
   constructor(log: MaintainedLog, later: StartTimer, low_on_space: boolean) {
@@ -151,9 +151,7 @@ export class Maintenance {
   }
 
   private notifyWaiters(): void {
-    const waiters = this.waiters;
-    this.waiters = [];
-    for (const resolve of waiters) resolve();
+    for (const resolve of this.waiters.splice(0)) resolve();
   }
 
   /** Performs the most urgent task. Returns false if there is nothing to do. */

@@ -3,8 +3,10 @@
  * segments that are kept to become spares. A spare has its full size and all its blocks have been written before,
  * because overwriting blocks is faster than growing a file and cannot fail for lack of space.
  */
+
 import { join } from 'node:path';
 import { assert } from '../../errors.js';
+import type { LogOptions } from '../engine.js';
 import type { LogFile, LogFiles } from '../files.js';
 import {
   checkSegmentHeader,
@@ -33,12 +35,7 @@ interface Spare {
 }
 
 /** The log options that determine its segment files. */
-export interface SpareOptions {
-  readonly folder: string;
-  readonly identity: Uint8Array;
-  readonly segment_bytes: number;
-  readonly retired_max: number;
-}
+export type SpareOptions = Required<Pick<LogOptions, 'folder' | 'identity' | 'segment_bytes' | 'retired_max'>>;
 
 /** Prepares the spare, and recycles the files of removed segments. */
 export class SpareSegments {

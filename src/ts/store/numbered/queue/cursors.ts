@@ -23,11 +23,7 @@ export interface GroupCursor {
   readonly replicated_prev: number;
 }
 
-interface MutableGroupCursor {
-  prev: number;
-  next: number;
-  replicated_prev: number;
-}
+type MutableGroupCursor = { -readonly [Name in keyof GroupCursor]: number };
 
 const NO_CURSORS: GroupCursor = { prev: CURSOR_NONE, next: CURSOR_NONE, replicated_prev: CURSOR_NONE };
 

@@ -1,5 +1,7 @@
+import { lowerBound } from '../../../common/binary_search.js';
 import { assert } from '../../../errors.js';
 import { type Digest, EMPTY_DIGEST, extendDigest, RunningDigest, sameDigest } from '../../shared/digest.js';
+import type { Finding } from '../../shared/findings.js';
 import { type Columns, enlarged, NO_COLUMNS, narrowed, release } from './index_columns.js';
 import { ENTRIES_MAX, type ReadWindow } from './read_window.js';
 
@@ -17,12 +19,7 @@ export interface IndexEntry {
 }
 
 /** A cursor range in which the digest of the index entries differs from the digest of the appended items. */
-export interface IndexMismatch {
-  readonly from_cursor: number;
-  readonly through_cursor: number;
-  readonly expected: Digest;
-  readonly found: Digest;
-}
+export type IndexMismatch = Omit<Finding, 'kind' | 'queue_id' | 'consumer_group'>;
 
 interface Chunk {
   /** The digest of all items before the entry at `head`. */
@@ -229,15 +226,10 @@ export class QueueIndex {
 
   /** Position of the first chunk that has an entry after `cursor`. */
   #chunkAfter(cursor: number): number {
-    let low = 0;
-    let high = this.#chunks.length;
-    while (low < high) {
-      const middle = (low + high) >>> 1;
-      const chunk = this.#chunks[middle];
-      if (chunk !== undefined && cursorAt(chunk, chunk.count - 1) <= cursor) low = middle + 1;
-      else high = middle;
-    }
-    return low;
+    return lowerBound(0, this.#chunks.length, (at) => {
+      const chunk = this.#chunks[at];
+      return chunk !== undefined && cursorAt(chunk, chunk.count - 1) <= cursor;
+    });
   }
 
   #tailFor(cursor: number, instance: number, before: Digest): Chunk {
@@ -277,14 +269,7 @@ function instanceAt(chunk: Chunk, at: number): number {
 
 /** Position of the first untrimmed entry whose instance is at least `instance`. */
 function entryOfInstance(chunk: Chunk, instance: number): number {
-  let low = chunk.head;
-  let high = chunk.count;
-  while (low < high) {
-    const middle = (low + high) >>> 1;
-    if (instanceAt(chunk, middle) < instance) low = middle + 1;
-    else high = middle;
-  }
-  return low;
+  return lowerBound(chunk.head, chunk.count, (at) => instanceAt(chunk, at) < instance);
 }
 
 function entryAt(chunk: Chunk, at: number): IndexEntry {
@@ -298,14 +283,7 @@ function entryAt(chunk: Chunk, at: number): IndexEntry {
 
 /** Position of the first untrimmed entry after `cursor`. */
 function entryAfter(chunk: Chunk, cursor: number): number {
-  let low = chunk.head;
-  let high = chunk.count;
-  while (low < high) {
-    const middle = (low + high) >>> 1;
-    if (cursorAt(chunk, middle) <= cursor) low = middle + 1;
-    else high = middle;
-  }
-  return low;
+  return lowerBound(chunk.head, chunk.count, (at) => cursorAt(chunk, at) <= cursor);
 }
 
 /** The digest of all items before position `end` of a chunk. */

@@ -10,6 +10,7 @@
 
 import { CURSOR_NONE } from '../../shared/cursor.js';
 import { type Digest, EMPTY_DIGEST, RunningDigest, sameDigest } from '../../shared/digest.js';
+import type { Finding } from '../../shared/findings.js';
 import { WalkedItems } from './walked_items.js';
 
 /** Maximum number of delivered but unacknowledged items that are tracked (1.7 MB). Beyond it, a new epoch starts. */
@@ -69,12 +70,8 @@ export interface AppendDigests {
 }
 
 /** A mismatch somewhere in the cursor range (from_cursor, through_cursor]. */
-export interface Difference {
+export interface Difference extends Omit<Finding, 'queue_id' | 'consumer_group'> {
   readonly kind: 'delivery' | 'handling';
-  readonly from_cursor: number;
-  readonly through_cursor: number;
-  readonly expected: Digest;
-  readonly found: Digest;
 }
 
 const ZERO_COUNTS: DeliveryCounts = {

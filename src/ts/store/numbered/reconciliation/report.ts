@@ -6,18 +6,13 @@
 import type { ReplicatedLog } from '../../../paxos/replicated_log.js';
 import type { ReconciliationSummary } from '../../../protocol/operator.js';
 import { formatDigest } from '../../shared/digest.js';
-import { describeFinding, type FindingKind } from '../../shared/findings.js';
+import { describeFinding, type Finding } from '../../shared/findings.js';
 import type { QueueState, StoreStateMachine } from '../../state/state_machine.js';
 import type { DeliveryCounts } from './consumer_ledger.js';
 import type { Reconciler } from './reconciler.js';
 
 /** A `Finding` with its digests replaced by a description. */
-export interface ReportedFinding {
-  readonly kind: FindingKind;
-  readonly queue_id: number;
-  readonly consumer_group: number | null;
-  readonly from_cursor: number;
-  readonly through_cursor: number;
+export interface ReportedFinding extends Omit<Finding, 'expected' | 'found'> {
   readonly text: string;
 }
 

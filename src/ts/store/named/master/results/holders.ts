@@ -1,3 +1,4 @@
+import { lowerBound } from '../../../../common/binary_search.js';
 import type { LeaseGrant } from '../../replicated/leases/grant.js';
 import type { LeaseGroup } from '../../replicated/leases/lease_group.js';
 
@@ -74,13 +75,7 @@ export class Holders {
 
 /** The index of the first range that reaches a lease number. */
 function indexOf(ranges: readonly Range[], lease: number): number {
-  let [low, high] = [0, ranges.length];
-  while (low < high) {
-    const middle = (low + high) >>> 1;
-    if ((ranges[middle]?.last ?? 0) < lease) low = middle + 1;
-    else high = middle;
-  }
-  return low;
+  return lowerBound(0, ranges.length, (at) => (ranges[at]?.last ?? 0) < lease);
 }
 
 function rangesInUse({ unsettled }: LeaseGroup, ranges: readonly Range[]): Range[] {

@@ -3,6 +3,7 @@
  * messages that their worker can start. The master leases for them in the same Paxos instance as the command that makes
  * a message ready (docs/internals/named-queues.md#subscriptions). None of this is replicated.
  */
+import { ignoreFailure } from '../../../../errors.js';
 import type {
   ConfirmRequest,
   CountResponse,
@@ -16,7 +17,6 @@ import type { RpcCaller } from '../../../../rpc/server/connection.js';
 import type { QueueContext } from '../../context.js';
 import type { LeaseGrant } from '../../replicated/leases/grant.js';
 import type { Share, Watches } from '../methods/watches.js';
-import { ignoreRefusal } from './unconfirmed_leases.js';
 
 /** Leases up to `max` messages for a request. With 0, it only returns the leases of the request's earlier attempts. */
 export type Grant = (max: number) => Promise<readonly LeaseGrant[]>;
@@ -118,7 +118,7 @@ export class Subscriptions {
   async #release(target: QueueTarget, grants: readonly LeaseGrant[]): Promise<Served> {
     const [ids, leases] = [grants.map(({ id }) => id), grants.map(({ lease }) => lease)];
     const settlement = { action: SettleAction.RELEASE, ids, leases, unless_repeated: true };
-    await this.#context.apply(target, 'settle', { settlement }).catch(ignoreRefusal);
+    await this.#context.apply(target, 'settle', { settlement }).catch(ignoreFailure);
     // A caller that was only silent still reads this, and finds any remaining leases by repeating its request.
     throw new QueueError('unavailable', 'the subscription has ended, because its client was silent', true);
   }

@@ -1,4 +1,4 @@
-import { PhxError } from '../../../../errors.js';
+import { ignoreFailure } from '../../../../errors.js';
 import { SettleAction } from '../../../../protocol/queues/methods.js';
 import type { CommandTarget, QueueContext } from '../../context.js';
 import { DeliveryState } from '../../replicated/leases/delivery.js';
@@ -95,14 +95,9 @@ export class UnconfirmedLeases {
       }
       if (ids.size === 0) leases.groups.delete(key);
       if (settlement.ids.length === 0) continue;
-      this.#context.apply(target, 'settle', { settlement }).catch(ignoreRefusal).catch(this.#context.options.onFatal);
+      this.#context.apply(target, 'settle', { settlement }).catch(ignoreFailure).catch(this.#context.options.onFatal);
     }
   }
-}
-
-/** Handles the failure of a release that no caller has asked for. The leases then expire. */
-export function ignoreRefusal(error: unknown): void {
-  if (!(error instanceof PhxError)) throw error;
 }
 
 function keyOf({ queue_id, group_id }: GroupTarget): string {

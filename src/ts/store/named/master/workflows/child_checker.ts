@@ -1,4 +1,4 @@
-import { PhxError } from '../../../../errors.js';
+import { ignoreFailure } from '../../../../errors.js';
 import { encode, type Init, type NumberedOutcome, type QueueEntry } from '../../../../protocol/messages.js';
 import { formatMessageId } from '../../../../protocol/queues/ids.js';
 import { BATCH_MESSAGES_MAX } from '../../../../protocol/queues/limits.js';
@@ -185,8 +185,4 @@ export class ChildChecker {
   #now(): number {
     return this.#context.options.environment.monotonic_ms();
   }
-}
-
-function ignoreFailure(error: unknown): void {
-  if (!(error instanceof PhxError)) throw error;
 }

@@ -1,3 +1,4 @@
+import { lowerBound } from '../../../../common/binary_search.js';
 import { assert } from '../../../../errors.js';
 import type { SectionReader, SectionWriter } from '../../../shared/sections.js';
 import { PositionSet } from './collections/position_set.js';
@@ -457,14 +458,8 @@ export class MessageTable implements Relocatable {
 
 /** The first of some ascending numbers that reaches `value`, or Infinity if none does. */
 function firstAtLeast(sorted: Float64Array, value: number): number {
-  let low = 0;
-  let high = sorted.length;
-  while (low < high) {
-    const middle = (low + high) >>> 1;
-    if ((sorted[middle] ?? 0) < value) low = middle + 1;
-    else high = middle;
-  }
-  return sorted[low] ?? Number.POSITIVE_INFINITY;
+  const index = lowerBound(0, sorted.length, (at) => (sorted[at] ?? 0) < value);
+  return sorted[index] ?? Number.POSITIVE_INFINITY;
 }
 
 /** The number of a set's members that lie within a chunk. */

@@ -49,11 +49,6 @@ export class Unsettled implements Relocatable {
     return this.backoff.size - this.#suspended_count;
   }
 
-  /** The number of receives that have messages in flight. */
-  get batch_count(): number {
-    return this.#batches.size;
-  }
-
   get(id: number): Delivery | undefined {
     const row = id > 0 ? this.#row_of_id.get(id) : 0;
     return row === 0 ? undefined : new Delivery(this.#rows, row);

@@ -1,3 +1,4 @@
+import { lowerBound } from '../../../../../common/binary_search.js';
 import type { PositionSet } from '../collections/position_set.js';
 import type { MessageTable } from '../message_table.js';
 
@@ -79,11 +80,5 @@ export class LaneLists {
 
 /** The first index from `start` on at which some ascending positions reach `first`. */
 function indexFrom(positions: readonly number[], start: number, first: number): number {
-  let [low, high] = [start, positions.length];
-  while (low < high) {
-    const middle = (low + high) >>> 1;
-    if ((positions[middle] ?? 0) < first) low = middle + 1;
-    else high = middle;
-  }
-  return low;
+  return lowerBound(start, positions.length, (at) => (positions[at] ?? 0) < first);
 }
