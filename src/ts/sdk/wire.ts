@@ -3,6 +3,7 @@
 import { describeValue } from '../common/describe.js';
 import type { MessageJson } from '../common/message_fields.js';
 import { argumentError, PhxQueueError, type Problem, warnOnce } from './errors.js';
+import type { GroupStatus, RecordedStep } from './status.js';
 
 /** As milliseconds this is in 1973, and as seconds in the year 5138. */
 const PLAUSIBLE_INSTANT_MS_MIN = 1e11;
@@ -20,9 +21,7 @@ export interface ReceivedJson extends MessageJson {
 }
 
 /** An entry of a message's journal. Its value is JSON text. */
-export interface StepJson {
-  readonly name: string;
-  readonly kind: 'run' | 'sleep' | 'signal' | 'spawn' | 'join';
+export interface StepJson extends Pick<RecordedStep, 'name' | 'kind'> {
   readonly value?: string;
   readonly at: string;
 }
@@ -39,41 +38,24 @@ export type Outcome =
   | 'unknown';
 
 /** The status of a message in one group. */
-export interface StatusJson {
-  readonly group: string;
-  readonly state: 'ready' | 'in_flight' | 'delayed' | 'dead' | 'settled';
-  readonly attempts: number;
-  readonly reason?: string;
-  readonly outcome?: Outcome;
+export interface StatusJson
+  extends Pick<GroupStatus, 'group' | 'state' | 'attempts' | 'reason' | 'outcome' | 'parent' | 'children' | 'worker'> {
   readonly abort_requested?: boolean;
   readonly replaced_by?: string;
   readonly started_at?: string;
   readonly finished_at?: string;
-  readonly waiting_for?:
-    | 'delay'
-    | 'retry'
-    | 'key'
-    | 'tenant'
-    | 'rate'
-    | 'pause'
-    | 'worker'
-    | 'sleep'
-    | 'signal'
-    | 'children';
+  readonly waiting_for?: GroupStatus['waitingFor'];
   readonly waiting_step?: string;
   readonly steps?: readonly StepJson[];
   readonly steps_omitted?: boolean;
   readonly signals?: readonly { readonly name: string; readonly at: string }[];
-  readonly parent?: MessageJson['parent'];
-  readonly children?: Readonly<Record<'total' | 'acknowledged' | 'failed', number>>;
   readonly due_at?: string;
   readonly errors?: readonly { readonly attempt: number; readonly at: string; readonly reason: string }[];
   readonly errors_omitted?: boolean;
-  readonly worker?: string;
   readonly progress?: string;
   readonly result?: string;
   readonly result_base64?: string;
-  readonly result_omitted?: 'too_large' | 'not_encodable' | 'no_space';
+  readonly result_omitted?: GroupStatus['resultOmitted'];
 }
 
 /** The outcome for one message or receipt of a request. */
