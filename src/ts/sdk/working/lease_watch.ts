@@ -15,13 +15,15 @@ interface Notices {
   readonly aborted?: readonly number[];
 }
 
-/** One call on the stream watches all leases of a queue whose handlers use their `signal`, or that are held for long. */
+/** One call on the stream watches the leases of a queue whose handlers use their `signal`, or that are held for long. */
 export class LeaseWatch {
   readonly #transport: Transport;
   readonly #queue: string;
   readonly #leases = new Set<Lease>();
   /** The call in progress, and the leases that it names. */
   #call: { readonly ending: AbortController; readonly leases: ReadonlySet<Lease> } | undefined;
+  /** Takes the leases that do not fit into this watch's call. */
+  #overflow: LeaseWatch | undefined;
   #retry_at_ms = 0;
   #is_scheduled = false;
 
@@ -32,8 +34,18 @@ export class LeaseWatch {
 
   /** Watches a lease until it ends or gets a notice. */
   add(lease: Lease): void {
-    this.#leases.add(lease);
-    this.#schedule();
+    if (this.has(lease)) return;
+    if (this.#leases.size < BATCH_MESSAGES_MAX) {
+      this.#leases.add(lease);
+      this.#schedule();
+    } else {
+      this.#overflow ??= new LeaseWatch(this.#transport, this.#queue);
+      this.#overflow.add(lease);
+    }
+  }
+
+  has(lease: Lease): boolean {
+    return this.#leases.has(lease) || this.#overflow?.has(lease) === true;
   }
 
   #schedule(): void {
@@ -47,7 +59,7 @@ export class LeaseWatch {
       const has_ended = lease.settlement !== undefined || lease.until_ms < now();
       if (has_ended || (lease.abort_reason ?? lease.abort_request) !== undefined) this.#leases.delete(lease);
     }
-    const wanted = [...this.#leases].slice(0, BATCH_MESSAGES_MAX);
+    const wanted = [...this.#leases];
     if (wanted.length > 0) this.#schedule();
     if (wanted.length > 0 && wanted.every((lease) => this.#call?.leases.has(lease))) return;
     this.#call?.ending.abort();
