@@ -1,7 +1,7 @@
 import { RECEIVE_WAIT_MS_MAX } from '../common/api_limits.js';
 import { describeValue } from '../common/describe.js';
 import { NameCheck, type NamesOf } from '../common/option_check.js';
-import { BodyFormat, type BodyOptions, type EncodedBody } from './body.js';
+import { BodyFormat, type BodyOptions } from './body.js';
 import { argumentError } from './errors.js';
 import { Group } from './group.js';
 import { BATCH_MESSAGES_MAX, checkRange, LEASE_MS_MAX } from './limits.js';
@@ -75,11 +75,6 @@ export interface ReceiveOptions extends LeaseOptions {
   readonly signal?: AbortSignal | undefined;
 }
 
-/** `encode` is a method, because a property would keep a `Queue<Order>` from being assigned to a `Queue`. */
-interface Forwarding<Input> extends Pick<SendDestination<Input>, 'queue' | 'url'> {
-  encode(body: Input): EncodedBody | Promise<EncodedBody>;
-}
-
 interface Page {
   readonly messages: (MessageJson & StatusJson & Pick<ListedMessage, 'state'>)[];
   readonly next: string | null;
@@ -123,7 +118,7 @@ export class Queue<Input = unknown, Body = Input, Result = unknown> {
   }
 
   /** @internal */
-  forwardingFrom(session: Session, call: string): Forwarding<Input> {
+  forwardingFrom(session: Session, call: string): Omit<SendDestination<Input>, 'sender'> {
     // Another client may belong to another cluster, or have another API key.
     if (session !== this.#session) throw argumentError(`${call} needs a queue of the same client as the message`);
     return { queue: this.name, url: session.url, encode: this.#encode };

@@ -1,5 +1,6 @@
 /** Programs that were written for release 0.2.0, and that know nothing of the names that later releases added. */
 import test from 'ava';
+import { TEST_TIMEOUT_MS } from '../../support/waiting.js';
 import { newName, open, SETTINGS, sharedServer } from './fixture.js';
 
 const url = await sharedServer();
@@ -96,5 +97,21 @@ test('a send ignores its own kinds of dedupMode, maxDelayMs and retry, and appli
   t.like(await queue.group('default').info(), { dead: 1 });
   for (const invalid of [{ dedupMode: 'pending' }, { retry: { maxAttempts: 0 } }] as const) {
     await t.throwsAsync(queue.send('invalid', invalid), { code: 'invalid_argument', message: /dedupId|maxAttempts/ });
+  }
+});
+
+test('children, follow-ups and schedules take the same tenants as a send', async (t) => {
+  const client = await open(t, url);
+  for (const tenant of [42, null]) {
+    const [options, expected] = [{ tenant } as object, { tenant: tenant?.toString() }];
+    const queue = await client.createQueue(newName(), SETTINGS);
+    t.like((await queue.schedule('daily', { everyMs: 86_400_000, body: 0, ...options })).message, expected);
+    await queue.send(1);
+    const [parent] = await queue.receive();
+    await parent?.step.spawn('child', queue, [{ body: 2, ...options }]);
+    t.like(await queue.receive({ waitMs: TEST_TIMEOUT_MS / 2 }), [expected]);
+    parent?.sendOnAck(queue, 3, options);
+    await parent?.ack();
+    t.like(await queue.receive({ waitMs: TEST_TIMEOUT_MS / 2 }), [expected]);
   }
 });

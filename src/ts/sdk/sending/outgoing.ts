@@ -93,7 +93,8 @@ export interface Outgoing {
 }
 
 /** Throws `invalid_argument` or `message_too_large`. */
-export function toOutgoing({ body, body_base64, bytes }: EncodedBody, options: MessageOptions): Outgoing {
+export function toOutgoing({ body, body_base64, bytes }: EncodedBody, given?: MessageOptions): Outgoing {
+  const options = tolerate(given);
   const { key, dedupId: dedup_id, delayMs: delay_ms, deliverAt, priority, tenant } = options;
   checkInteger('priority', priority, SENT_FIELDS.priority.schema);
   const headers = options.headers && { ...options.headers };

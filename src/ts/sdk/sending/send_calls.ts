@@ -2,7 +2,7 @@ import { NameCheck } from '../../common/option_check.js';
 import type { EncodedBody } from '../body.js';
 import { PhxQueueError } from '../errors.js';
 import { queue_events } from '../events.js';
-import { MESSAGE_NAMES, type MessageOptions, type Outgoing, tolerate, toOutgoing } from './outgoing.js';
+import { MESSAGE_NAMES, type MessageOptions, type Outgoing, toOutgoing } from './outgoing.js';
 import type { SentMessage } from './send_request.js';
 import type { Outcomes, QueueSender } from './sender.js';
 
@@ -42,7 +42,8 @@ export interface SendDestination<Input> {
   /** The server that the client uses at present. */
   readonly url?: string;
   readonly sender: Pick<QueueSender, 'add'>;
-  readonly encode: (body: Input) => EncodedBody | Promise<EncodedBody>;
+  /** It is a method, because a property would keep a `Queue<Order>` from being assigned to a `Queue`. */
+  encode(body: Input): EncodedBody | Promise<EncodedBody>;
 }
 
 /** Sends one message. */
@@ -105,10 +106,10 @@ function prepare<Input>(
     const encoded = encode(body);
     if (encoded instanceof Promise) {
       const rest = bodies.slice(at + 1).map(async (each) => encode(each));
-      const finish = (each: EncodedBody, offset: number): Outgoing => toOutgoing(each, tolerate(options[at + offset]));
+      const finish = (each: EncodedBody, offset: number): Outgoing => toOutgoing(each, options[at + offset]);
       return Promise.all([encoded, ...rest]).then((all) => ready.concat(all.map(finish)));
     }
-    ready.push(toOutgoing(encoded, tolerate(options[at])));
+    ready.push(toOutgoing(encoded, options[at]));
   }
   return ready;
 }
