@@ -1,5 +1,6 @@
 /** The errors of the SDK. docs/reference/errors.md lists their codes. */
-import { emitWarning } from '../common/option_check.js';
+import { describeValue } from '../common/describe.js';
+import { emitWarning, NameCheck, type NamesOf } from '../common/option_check.js';
 
 /** The facts about a failure, besides its code and message. */
 export interface ErrorDetails {
@@ -105,4 +106,16 @@ export function closedError(outcomeUnknown = false): PhxQueueError {
 /** The error for an argument that the SDK refuses without asking a server. */
 export function argumentError(message: string, cause?: unknown): PhxQueueError {
   return new PhxQueueError('invalid_argument', message, { cause });
+}
+
+/** Refuses unknown options. After a mere warning, a misspelt `timezone` would mean UTC, and a `timeoutMs` no limit. */
+export function strictOptions<Given extends object>(owner: string, names: NamesOf<Given>, options: Given): Given {
+  if (typeof options !== 'object' || options === null) {
+    throw argumentError(`the last argument of a ${owner} must be its options, not ${describeValue(options)}`);
+  }
+  // A `NameCheck` reports each name only once, so calls cannot share one.
+  new NameCheck(`${owner} option`, names, (warning) => {
+    throw argumentError(warning.replace(' is ignored', ''));
+  }).check(options);
+  return options;
 }

@@ -1,8 +1,7 @@
 /** The options and results of the calls that manage schedules, and their JSON forms. */
-import { describeValue } from '../common/describe.js';
-import { NameCheck, type NamesOf } from '../common/option_check.js';
+import type { NamesOf } from '../common/option_check.js';
 import type { BodyFormat } from './body.js';
-import { argumentError } from './errors.js';
+import { argumentError, strictOptions } from './errors.js';
 import { type MessageOptions, toOutgoing } from './sending/outgoing.js';
 import { type MessageJson, type Outcome, toCamelCase } from './wire.js';
 
@@ -87,10 +86,7 @@ export async function scheduleRequest<Input, Body>(
   options: ScheduleOptions<Input>,
   format: BodyFormat<Input, Body>,
 ): Promise<object> {
-  if (typeof options !== 'object' || options === null) {
-    throw argumentError(`the second argument of schedule() must be its options, not ${describeValue(options)}`);
-  }
-  new NameCheck('schedule option', SCHEDULE_NAMES, refuse).check(options);
+  strictOptions('schedule', SCHEDULE_NAMES, options);
   const { cron, timezone, everyMs: every_ms, missed, overlap, body, ...message } = options;
   if (body === undefined) throw argumentError('a schedule needs a body, such as null or {}');
   return { cron, timezone, every_ms, missed, overlap, message: toOutgoing(await format.encode(body), message).json };
@@ -105,9 +101,4 @@ export function toScheduleInfo(json: ScheduleJson): ScheduleInfo {
     nextRuns: next_runs.map((time) => new Date(time)),
     lastRun: last_run === null ? null : new Date(last_run),
   };
-}
-
-/** Refuses unknown options. With a mere warning, a misspelt `timezone` would leave the schedule running in UTC. */
-function refuse(warning: string): never {
-  throw argumentError(warning.replace(' is ignored', ''));
 }

@@ -3,7 +3,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 import test, { type ExecutionContext } from 'ava';
-import type { Message, Queue, WorkOptions } from '../../../src/ts/index.js';
+import { type Message, PhxQueueError, type Queue, type WorkOptions } from '../../../src/ts/index.js';
 import { assertEventually, until } from '../../support/waiting.js';
 import { type Answer, fakeServer, problem, type Seen } from '../client/fake_server.js';
 import { all, gate, open, range, SETTINGS } from '../client/fixture.js';
@@ -139,10 +139,25 @@ for (const is_batch of [false, true]) {
     check(`${title}, in ${is_batch ? 'workBatch' : 'work'}`, calls, error, handler, { is_batch });
   within('the ack waits for a step without await', 'steps a, ack', null, ({ step }) => void step.run('a', slow));
   within('a failed step without await fails the attempt', 'nack', /declined/, ({ step }) => void step.run('a', fail));
+  within('a step that fails after its handler has returned fails the attempt', 'nack', /declined/, ({ step }) => {
+    step.run('a', () => slow().then(fail)).catch(() => undefined);
+  });
+  within('a step may postpone its message, which stops the handler', 'release', null, (message) =>
+    message.step.run('a', () => message.postpone(1)).then(fail),
+  );
+  within('a step may nack its message, which stops the handler', 'nack', null, (message) =>
+    message.step.run('a', () => message.nack()).then(fail),
+  );
   within('the nack waits for the other steps', 'steps a, nack', /declined/, ({ step }) =>
     Promise.all([step.run('a', slow), step.run('b', fail)]),
   );
 }
+check('a step is not recorded after it has failed to give its message back', 'nack', /delayMs/, (message) =>
+  message.step.run('a', () => void message.postpone(-1)),
+);
+check('the suspension of another message is reported', 'nack', /other/, () => {
+  throw new PhxQueueError('suspended', 'other');
+});
 check('a batch cannot wait', 'nack', /inside workBatch/, ({ step }) => step.join('all'), { is_batch: true });
 check('a step cannot wait', 'nack', /cannot wait inside another step/, ({ step }) =>
   step.run('a', () => slow().then(() => step.sleep('nap', 1))),
@@ -310,10 +325,13 @@ test('invalid arguments are explained, and reach no server', async (t) => {
       [/step "b" cannot be encoded/, () => step.run('b', () => new Map())],
       [/65536 bytes/, () => step.run('c', () => 'x'.repeat(65_535))],
       [/durationMs/, () => step.sleep('d', undefined as never)],
-      [/must be an object/, () => step.waitFor('e', 5 as never)],
+      [/must be its options/, () => step.waitFor('e', 5 as never)],
       [/timeoutMs/, () => step.join('f', { timeoutMs: Number.NaN })],
       [/part of a URL/, () => step.waitFor('.')],
       [/part of a URL/, () => queue.signal('id', '..')],
+      [/"timeout"; did you mean "timeoutMs"/, () => step.waitFor('l', { timeout: 5 } as never)],
+      [/unknown wait option "timeout"/, () => step.join('m', { timeout: 5 } as never)],
+      [/unknown spawn option "groups"/, () => step.spawn('n', queue, ONE, { groups: 'a' } as never)],
       [/needs a queue/, () => step.spawn('g', 'name' as never, ONE)],
       [/same client/, () => step.spawn('h', other, ONE)],
       [/needs an array/, () => step.spawn('i', queue, { body: 1 } as never)],
@@ -346,4 +364,16 @@ test('a step whose value cannot be recorded makes a dead letter, so that its eff
     const { bodies } = await handle(t, ({ step }) => step.run('charge', () => value));
     t.like(bodies('nack'), [{ dead: true }]);
   }
+});
+
+test('a step that crosses the nack of its own handler reports no lost lease', async (t) => {
+  const [arrived, nacked] = [gate(), gate()];
+  const handler: Handler = (message) =>
+    Promise.all([message.step.run('a', () => 1), arrived.opened.then(() => message.nack()).then(nacked.open)]);
+  const answer: Script['answer'] = (call) => {
+    arrived.open();
+    return call === 'nack' ? undefined : nacked.opened.then(() => problem(409, 'lease_lost'));
+  };
+  const { calls, errors } = await handle(t, handler, { answer });
+  t.deepEqual([calls, errors], [['steps a', 'nack'], []]);
 });

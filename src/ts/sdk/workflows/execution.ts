@@ -202,7 +202,10 @@ export class Execution {
         return await session.request<StepReply>('POST', pathOf(queue, route), options);
       } catch (caught) {
         const error = asPhxQueueError(caught);
-        if (error.code === 'lease_lost' && this.#lease.settlement === undefined) this.#lease.abort(error);
+        if (error.code === 'lease_lost') {
+          this.#checkNotSettled();
+          this.#lease.abort(error);
+        }
         if (error.code === 'route_not_found') {
           throw new PhxQueueError(error.code, 'the server is too old for workflows: upgrade it', error);
         }
@@ -220,9 +223,11 @@ export class Execution {
   async end(ending: 'returned' | 'threw'): Promise<void> {
     this.#has_ended = true;
     this.#skipped_wait = this.#waiting;
+    const earlier_failures = this.#failed.length;
     await this.#untilEmpty(this.#open);
     if (ending === 'threw') return;
-    const unseen = this.#failed.find(({ call }) => !call.is_awaited);
+    // The handler cannot have seen a later failure, even if something awaits it, such as a callback of `forEach`.
+    const unseen = this.#failed.find(({ call }, at) => !call.is_awaited || at >= earlier_failures);
     if (unseen !== undefined) throw unseen.error;
     if (this.#stop !== undefined) return;
     if (this.#skipped_wait !== undefined) throw skippedWaitError(this.#skipped_wait);
@@ -310,7 +315,9 @@ export class Execution {
   }
 
   #checkNotSettled(): void {
-    const { settlement, abort_reason } = this.#lease;
+    const { settlement, abort_reason, may_ack } = this.#lease;
+    // Even after a nack that has failed, the step has not done its work, and must not be recorded.
+    if (!may_ack) throw abort_reason ?? new PhxQueueError('suspended', 'the message is given back, so its steps stop');
     if (settlement === undefined) return;
     throw abort_reason ?? new PhxQueueError('lease_lost', `${settlement}() has already ended the lease`);
   }

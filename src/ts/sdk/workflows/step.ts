@@ -4,9 +4,8 @@
  */
 import { createHash } from 'node:crypto';
 import { describeValue } from '../../common/describe.js';
-import { NameCheck } from '../../common/option_check.js';
 import { errorMessage } from '../../errors.js';
-import { argumentError, NonRetryableError } from '../errors.js';
+import { argumentError, NonRetryableError, strictOptions } from '../errors.js';
 import { checkRange, DELAY_MS_MAX } from '../limits.js';
 import type { Queue } from '../queue.js';
 import { type ChildMessage, type JoinResult, spawnChildren, toJoinResult } from './children.js';
@@ -86,9 +85,6 @@ export interface Step {
   join<Result = unknown>(name: string, options?: WaitOptions): Promise<JoinResult<Result>>;
 }
 
-const WAIT_CHECK = new NameCheck('wait option', { timeoutMs: true });
-const SPAWN_CHECK = new NameCheck('spawn option', { group: true });
-
 /** Returns the `step` of one delivery. */
 export function newStep(execution: Execution): Step {
   return {
@@ -98,7 +94,8 @@ export function newStep(execution: Execution): Step {
     waitFor: (name, options = {}) =>
       execution.start(name, 'signal', () => execution.wait(name, 'signal', timeoutOf(options)), decodeValue<never>),
     spawn(name, queue, messages, options = {}) {
-      const spawn = () => spawnChildren(execution, name, queue, messages, checked(SPAWN_CHECK, options).group);
+      const spawn = () =>
+        spawnChildren(execution, name, queue, messages, strictOptions('spawn', { group: true }, options).group);
       return execution.start(name, 'spawn', spawn, Number);
     },
     join(name, options = {}) {
@@ -128,7 +125,7 @@ function sleep(execution: Execution, name: string, duration_ms: number): Promise
 }
 
 function timeoutOf(options: WaitOptions): number | undefined {
-  return toDuration('timeoutMs', checked(WAIT_CHECK, options).timeoutMs);
+  return toDuration('timeoutMs', strictOptions('wait', { timeoutMs: true }, options).timeoutMs);
 }
 
 /** A handler that waits until a date computes a negative duration when it wakes. */
@@ -136,13 +133,4 @@ function toDuration(name: string, given_ms: number | undefined): number | undefi
   const duration_ms = typeof given_ms === 'number' ? Math.max(0, Math.ceil(given_ms)) : given_ms;
   checkRange(name, duration_ms, 0, DELAY_MS_MAX);
   return duration_ms;
-}
-
-/** A number in the place of `{ timeoutMs }` must not become a wait without a limit. */
-function checked<Options extends object>(names: NameCheck, options: Options): Options {
-  if (typeof options !== 'object' || options === null) {
-    throw argumentError(`the options of a step must be an object, not ${describeValue(options)}`);
-  }
-  names.check(options);
-  return options;
 }

@@ -62,7 +62,7 @@ export async function runBatch<Body>(
       settle = (each) =>
         void (isStoppedBy(each, error) ? runner.fail(each, error, false) : each.held.lease.finish('release'));
     }
-    // A step without space has postponed one message, which is no failure of the others.
+    // A step has given one message back, which is no failure of the others.
     if (error instanceof PhxQueueError && error.code === 'suspended') {
       settle = ({ held }) => void held.lease.finish('release');
     }

@@ -220,9 +220,11 @@ function isAbandoned({ lease }: Held, error: unknown): boolean {
   return error === lease.abort_reason && lease.abort_reason?.code === 'closed';
 }
 
-/** Whether the handler has stopped because of an abort request. Node's own calls wrap the signal's reason. */
-function isRequestedEnd({ lease: { abort_request } }: Held, error: unknown): boolean {
+/** Whether the handler has stopped because it has given its message back, or because of an abort request. */
+function isRequestedEnd({ lease: { abort_request, may_ack } }: Held, error: unknown): boolean {
+  if (!may_ack && error instanceof PhxQueueError && error.code === 'suspended') return true;
   if (abort_request === undefined) return false;
+  // Node's own calls wrap the signal's reason.
   return error === abort_request || (error instanceof Error && error.cause === abort_request);
 }
 
