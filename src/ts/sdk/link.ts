@@ -102,7 +102,8 @@ export class QueueLink {
       return this.#toLeases(reply, receiving.leased_ms);
     } catch (error) {
       if (!signal.aborted) throw error;
-      if (asPhxQueueError(error).outcomeUnknown) await this.#releaseUnseen(body, subscriber?.credit() ?? 1);
+      const may_have_unseen = missing > 0 || asPhxQueueError(error).outcomeUnknown;
+      if (may_have_unseen) await this.#releaseUnseen(body, subscriber?.credit() ?? 1);
       throw abortError(signal);
     }
   }

@@ -2,6 +2,9 @@
 import { once } from 'node:events';
 import test, { type ExecutionContext } from 'ava';
 import { FrameKind } from '../../../src/ts/common/stream_frames.js';
+import type { Worker } from '../../../src/ts/index.js';
+import { QueueLink, type ReceiveRequest } from '../../../src/ts/sdk/link.js';
+import type { RequestOptions, Transport } from '../../../src/ts/sdk/transport/transport.js';
 import { until } from '../../support/waiting.js';
 import { gate, newName, open, sharedServer } from '../client/fixture.js';
 import { relay } from './relay.js';
@@ -35,6 +38,38 @@ test('a worker that falls back to HTTP finds every delivery that its stream has 
   t.deepEqual(handled, [1, 2, 3]);
   done.open();
   await until('the worker continues', () => handled.length === 4);
+});
+
+test('a worker that closes between two lost deliveries releases the second', async (t) => {
+  const { proxy, relayed, queue } = await relayedQueue(t);
+  const closed = gate<void>();
+  proxy.drops_replies = true;
+  const worker: Worker = relayed.work(() => void worker.close().then(closed.open), { concurrency: 2 });
+  await until('the worker subscribes', () => proxy.calls.length > 0);
+  for (const count of [1, 2]) {
+    await queue.send(count);
+    await until('the delivery is lost', () => proxy.replies.length === count);
+  }
+  proxy.cut();
+  await closed.opened;
+  t.like(await queue.group().info(), { inFlight: 0 });
+});
+
+test('the search for lost deliveries offers the remaining credit, and ends at a message to isolate', async (t) => {
+  const limits: unknown[] = [];
+  const request = async (_method: string, _path: string, { receiving, onRepeat }: RequestOptions) => {
+    // The first request loses its stream, and is repeated.
+    if (receiving?.held_ms === 0) {
+      receiving.held_ms = 1;
+      onRepeat?.(0);
+    }
+    limits.push(receiving?.max);
+    return { messages: [{ receipt: 'r', isolate: limits.length === 2 }], lease_ms: 1_000 };
+  };
+  const link = new QueueLink({ request } as unknown as Transport, 'jobs');
+  const subscriber = { credit: () => 5, onLeases: () => undefined };
+  await link.receive({ max: 5 } as ReceiveRequest, new AbortController().signal, subscriber);
+  t.deepEqual(limits, [5, 4]);
 });
 
 for (const event of ['an abort after a broken stream', 'a deleted group', 'a deleted queue'] as const) {
