@@ -299,6 +299,28 @@ export function inboxCases(url: string): void {
     await assertEventually(t, () => readyBodies(emails), [2]);
   });
 
+  postgresTest('a handler may make its transaction read-only, and commits once and as its own role', async (t) => {
+    const pool = await installedPool(t, undefined, { max: 1 });
+    const queue = await (await open(t, url)).createQueue<number>(newName(), SETTINGS);
+    await pool.query(`create table bookings (number integer, group_name text);
+      create role reader; grant all on bookings to reader;
+      create function check_role() returns trigger language plpgsql as $$
+        begin assert current_user = 'reader'; return null; end $$;
+      create constraint trigger late after insert on bookings initially deferred
+        for each row execute function check_role()`);
+    await queue.send(1);
+    const message = await receiveOne(queue);
+    const handle = inbox.once(pool, async (each: Message<number>, tx) => {
+      await tx.query('set role reader');
+      await book(each, tx);
+      await tx.query('set transaction read only');
+    });
+    await handle(message);
+    await pool.query('reset role');
+    await handle(message);
+    t.is(await countRows(pool, 'bookings'), 1);
+  });
+
   postgresTest('a handler cannot return its open transaction to the pool', async (t) => {
     const { pool, queue } = await setUp(t);
     await queue.send(1);

@@ -28,9 +28,9 @@ const UNFINISHED = '{"unfinished":true}';
 const CLAIM = `insert into phxqueue.inbox (message_id, queue, group_name, expires_at, ack)
   values ($1, $2, $3, now() + $4 * interval '1 ms', '${UNFINISHED}') on conflict do nothing
   returning current_setting('role') as role, txid_current()::text as xid`;
-/** Sets the role for the rest of the transaction, and returns the one before. */
+/** Sets the role for the rest of the transaction, and returns the one before and the transaction's access mode. */
 const SWAP_ROLE = `with old as materialized (select current_setting('role') as role)
-  select role, set_config('role', $1, true) from old`;
+  select role, set_config('role', $1, true), current_setting('transaction_read_only') as read_only from old`;
 /** Updates the claimed row. A plain update would search the table, which makes serializable handlers fail each other. */
 const FINISH = `insert into phxqueue.inbox (message_id, queue, group_name, expires_at)
   select $1::text, $2::text, $3::text, now()
@@ -242,7 +242,13 @@ async function transact<Body, Result>(
   }
   // The handler may have switched to a role without rights on our tables, as for row-level security.
   const { role: own_role, xid }: { role: string; xid: string } = rows[0];
-  const handler_role: string = (await query(SWAP_ROLE, [own_role]).catch(explainCaught)).rows[0].role;
+  const { role: handler_role, read_only } = (await query(SWAP_ROLE, [own_role]).catch(explainCaught)).rows[0];
+  if (read_only === 'on') {
+    // A transaction cannot become writable again, so a second one finishes the row, as after a handler's own COMMIT.
+    await query(SWAP_ROLE, [handler_role]);
+    await query('commit; begin');
+    await query(SWAP_ROLE, [own_role]);
+  }
   // The value of a step must survive a crash after the commit. The sends are then the workflow's, and wait for its ack.
   const is_step = lease.execution?.calling_step !== undefined;
   const sends = is_step ? undefined : lease.sends && (await Promise.all(lease.sends));
