@@ -9,3 +9,9 @@ test("the help states the server's default of each setting", (t) => {
     else t.is(parse(shown), actual, field);
   }
 });
+
+test('the word none also removes the limits for which the server takes 0', (t) => {
+  for (const name of ['concurrency', 'max_attempts']) {
+    t.is(QUEUE_SETTINGS.find(({ field }) => field === name)?.parse('none'), 0);
+  }
+});

@@ -28,7 +28,8 @@ export interface Setting {
 
 /** How the value of each kind of setting is named in the help, read and printed. */
 const KINDS: Record<EditableSetting['kind'], Pick<Setting, 'parse' | 'format'> & { value: string; hint?: string }> = {
-  count: { value: 'count', parse: integerParser(0) },
+  // Every count is a limit, which 0 removes.
+  count: { value: 'count', parse: (text) => (text === NONE ? 0 : integerParser(0)(text)) },
   duration: { value: 'duration', parse: parseDurationOption, format: formatDuration },
   rate: { value: 'number', parse: parseRate },
   size: { value: 'size', parse: parseBytes, format: formatBytes, hint: 'Write a size such as 500MiB.' },
