@@ -2,6 +2,7 @@
 import { join } from 'node:path';
 import test from 'ava';
 import { topicConfig } from '../../../src/ts/serve/store_config.js';
+import { fakeServer, problem } from '../../sdk/client/fake_server.js';
 import { open } from '../../sdk/client/fixture.js';
 import { assertEventually, untilFound } from '../../support/waiting.js';
 import { PHXQUEUE, Run, scratchFolder } from './fixture.js';
@@ -88,4 +89,14 @@ test('an operator finds a failed message, runs it again and gets its result, wit
   await queue.sendBatch(Array.from({ length: 30 }, () => ({ body: 'x'.repeat(1_000) })));
   await assertEventually(t, () => queue.get(id).then(String, ({ code }) => code), 'message_not_found');
   await assertEventually(t, async () => ((await queue.info()).historySince ?? 0) > first, true);
+});
+
+test('a listing of dead letters succeeds if the API key has no request left for the hint', async (t) => {
+  const limited = { headers: { 'retry-after': '10' }, ...problem(429, 'rate_limited', { retryable: true }) };
+  const { url, seen } = await fakeServer(t, ({ path }) =>
+    path.includes('dead-letters') ? { body: { messages: [], next: null } } : limited,
+  );
+  const run = await new Run(PHXQUEUE, ['dead-letters', 'list', 'jobs', '--url', url]).ended();
+  t.like(run, { status: 0, stderr: 'There are no dead letters.\n' });
+  t.true(seen.length <= 2);
 });

@@ -21,6 +21,8 @@ import { print, printError, printResult, printTable, withElapsedTime } from '../
 
 /** A redrive or drop of millions of dead letters is one request. */
 const ALL_MS_MAX = 3_600_000;
+/** A listing does without its hint after this long, for example if the API key has used up its rate. */
+const HINT_MS_MAX = 2_000;
 
 const REASON_HELP = 'Select only the dead letters whose last error contains this text.';
 
@@ -102,10 +104,8 @@ async function listDeadLetters(api: Api, queue: string, options: Selection & Pag
     noteNextPage(page);
   });
   if (options.json) return;
-  const { dead_letter_queue: target } = await api.request<{ dead_letter_queue?: string | null }>(
-    'GET',
-    queuePath(queue),
-  );
+  const info = api.request<{ dead_letter_queue?: string | null }>('GET', queuePath(queue), { timeoutMs: HINT_MS_MAX });
+  const target = (await info.catch(() => undefined))?.dead_letter_queue;
   if (target) printError(`This queue moves its dead letters: see "phxqueue peek ${target}".`);
 }
 
