@@ -3,7 +3,7 @@ import { PROCESS_ENVIRONMENT } from '../../src/ts/common/environment.js';
 import { TurnBudget } from '../../src/ts/common/turn_budget.js';
 import { decode, encode } from '../../src/ts/protocol/messages.js';
 import { RetCode } from '../../src/ts/protocol/ret_code.js';
-import { QueueConnection } from '../../src/ts/store_client/queues/connection.js';
+import { QueueConnection, TIMEOUT_MS } from '../../src/ts/store_client/queues/connection.js';
 import { DirectCalls, type OwnStore } from '../../src/ts/store_client/queues/direct_calls.js';
 
 const ADDRESS = { ip: '127.0.0.1', port: 1, paxos_port: 1 };
@@ -28,14 +28,33 @@ function newConnection(...codes: number[]) {
     return { result: RetCode.OK, body: encode('CountResponse', { count: 7 }) };
   };
   const topology = () => ({ topic_id: 1, stores: [{ store_id: 1, addrs: [ADDRESS], scale: 1 }] });
-  const connection = new QueueConnection({ rpc: { call }, direct, topology, environment: PROCESS_ENVIRONMENT });
-  return { connection, direct, counts };
+  const environment = { ...PROCESS_ENVIRONMENT };
+  const connection = new QueueConnection({ rpc: { call }, direct, topology, environment });
+  return { connection, direct, counts, environment };
 }
 
 test('a direct call is repeated after an overload, and goes to another replica after a change of master', async (t) => {
   const { connection, counts } = newConnection(RetCode.PROPOSE_FAST_REJECT, RetCode.NOT_MASTER);
   t.deepEqual(await connection.callPartition('Confirm', PARTITION, {}), { count: 7 });
   t.deepEqual(counts, { direct: 2, left: 0, remote: 1 });
+});
+
+for (const [method, last_code, reason] of [
+  ['ListMessages', RetCode.SYS, 'overloaded'],
+  ['ListMessages', RetCode.SIZE_TOO_LARGE, 'request_too_large'],
+  ['Send', RetCode.SYS, 'unavailable'],
+] as const) {
+  test(`a ${method} call that reaches its deadline after an overload can fail with ${reason}`, async (t) => {
+    const { connection, counts, environment } = newConnection(RetCode.PROPOSE_FAST_REJECT, last_code);
+    environment.monotonic_ms = () => (counts.direct < 2 ? 0 : TIMEOUT_MS);
+    t.like(await t.throwsAsync(connection.callPartition(method, PARTITION, {})), { reason });
+  });
+}
+
+test('an outage that follows an overload is reported if the deadline has not ended the attempt', async (t) => {
+  const { connection, counts, environment } = newConnection(RetCode.PROPOSE_FAST_REJECT, RetCode.SYS);
+  environment.monotonic_ms = () => (counts.direct < 2 ? 0 : TIMEOUT_MS - 2);
+  t.like(await t.throwsAsync(connection.callPartition('ListMessages', PARTITION, {})), { reason: 'unavailable' });
 });
 
 test('a direct call ends at its deadline, its abort or the close, and tells the method', async (t) => {

@@ -349,6 +349,7 @@ export class QueueConnection {
     let backoff: Backoff | undefined;
     let attempt_ms = first_attempt_ms;
     let outcome_unknown = false;
+    let overload: QueueError | undefined;
     let offset_ms = 0;
     let is_repeatable = !is_unrepeatable;
     // Only a client that knows the level may give up an attempt of a change when its replica freezes.
@@ -404,6 +405,10 @@ export class QueueConnection {
       const now_ms = this.environment.monotonic_ms();
       // A timer may fire one millisecond early.
       if (now_ms - began_ms >= attempt_ms - 1) attempt_ms = 2 * first_attempt_ms;
+      // The call's time limit may end an attempt before the store refuses it again, which is no sign of an outage.
+      if (outcome.reason === 'overloaded') overload = outcome;
+      else if (outcome.reason === 'unavailable' && now_ms >= until_ms - 1 && !outcome_unknown)
+        outcome = overload ?? outcome;
       backoff ??= new Backoff(RETRY_BACKOFF, () => this.#random());
       const wait_ms = backoff.next();
       const is_transient = outcome.reason === 'unavailable' || outcome.reason === 'overloaded';
