@@ -308,6 +308,7 @@ test('warns when two consumers of equal weight get very different numbers of que
 for (const [sample, from, to, note] of [
   ['etc/topicconfig.conf', '{', '{ // a comment', /has comments/],
   ['etc/topicconfig.conf', '"pubs"', 'pubs', /only JSON5 allows/],
+  ['etc/topicconfig.conf', '"pubs"', '"\\pubs"', /values that only JSON5 allows/],
   ['etc/topicconfig.conf', '"skip_lock": "1"', '"skip_lock": true', /skip_lock: true is not a plain number; write 1/],
   ['etc/topicconfig.conf', '["0"]', '["0 - 9"]', /write "0-9"/],
   ['etc/consumerconfig.conf', '"scale": "1000",', '', /scale: is missing, which the C\+\+ original reads as 0/],

@@ -7,7 +7,8 @@ const TOKENS =
   /(?:\/\/|#)[^\r\n\u2028\u2029]*|\/\*.*?\*\/|"[^"\\]*(?:\\.[^"\\]*)*"|'[^'\\]*(?:\\.[^'\\]*)*'|[{}[\]:,]|[^\s{}[\]:,/#]+/gs;
 
 /** A token of standard JSON. */
-const PLAIN_TOKEN = /^(?:["{}[\]:,]|(?:true|false|null|-?\d+(?:\.\d+)?(?:e[+-]?\d+)?)$)/i;
+const PLAIN_TOKEN =
+  /^(?:[{}[\]:,]|"[^\\]*(?:\\["\\/bfnrtu][^\\]*)*"|true|false|null|-?\d+(?:\.\d+)?(?:[eE][+-]?\d+)?)$/;
 
 /** An object or a list whose closing bracket has not been reached yet. */
 interface OpenValue {
