@@ -227,12 +227,7 @@ export function abortedError(method: string, { reason }: AbortSignal, outcome_un
 
 /** Reads the redirect address, which has the same field number in every response. */
 function redirectOf(body: Uint8Array): Addr | null {
-  try {
-    return decode('AcquireLockResponse', body).redirect_addr ?? null;
-  } catch (cause) {
-    if (cause instanceof PhxError) return null;
-    throw cause;
-  }
+  return decode('AcquireLockResponse', body).redirect_addr ?? null;
 }
 
 /**

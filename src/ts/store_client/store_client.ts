@@ -332,12 +332,7 @@ function parseGetReply(ret: number, body: Uint8Array): GetOutcome {
  * AddResponse.
  */
 function redirectOf(body: Uint8Array): Addr | null {
-  try {
-    return decode('AddResponse', body).redirect_addr ?? null;
-  } catch (cause) {
-    if (cause instanceof PhxError) return null;
-    throw cause;
-  }
+  return decode('AddResponse', body).redirect_addr ?? null;
 }
 
 function bodyOf(

@@ -1,4 +1,4 @@
-import { PhxError } from '../../errors.js';
+import { ignoreFailure, PhxError } from '../../errors.js';
 import type { Addr } from '../../protocol/messages.js';
 import { RetCode } from '../../protocol/ret_code.js';
 import type { RpcService } from '../envelope.js';
@@ -133,10 +133,14 @@ export class MasterClient {
     }
   }
 
-  /** Returns the candidate that a reply redirects to. An address outside the configuration is ignored. */
+  /** Returns the candidate that a reply redirects to. A malformed reply or an unknown address is ignored. */
   #redirectTarget({ candidates, redirectOf }: MasterCall, { result, body }: MasterResponse): Addr | null {
-    const named = result === RetCode.NOT_MASTER ? redirectOf(body) : null;
-    return candidates.find(({ ip, port }) => ip === named?.ip && port === named.port) ?? null;
+    try {
+      const named = result === RetCode.NOT_MASTER ? redirectOf(body) : null;
+      return candidates.find(({ ip, port }) => ip === named?.ip && port === named.port) ?? null;
+    } catch (error) {
+      return ignoreFailure(error) ?? null;
+    }
   }
 
   /** Chooses the first replica to try when no master is cached. */

@@ -1,7 +1,6 @@
 import { DELAY_MS_MAX } from '../../../common/api_limits.js';
 import { assert, PhxError } from '../../../errors.js';
 import { JOBS_LEVEL } from '../../../paxos/features/levels.js';
-import type { ReplicatedLog } from '../../../paxos/replicated_log.js';
 import { ItemScan } from '../../../protocol/add_request.js';
 import { type AddRequest, decode, encode, type DelayedItem as SentItem } from '../../../protocol/messages.js';
 import { RetCode } from '../../../protocol/ret_code.js';
@@ -9,22 +8,15 @@ import { proposalRefusal } from '../../../replica/leadership/mastership.js';
 import { overlaps, type StoreView } from '../../config/store_view.js';
 import { checkDestination, checkMaster, type Refusal, refusal } from '../../shared/admission.js';
 import { groupOfQueue } from '../../shared/paxos_group.js';
-import type { ProposeGate } from '../../shared/propose_gate.js';
 import type { StoreStateMachine } from '../../state/state_machine.js';
+import type { AddDependencies } from '../add/add.js';
 import { encodeDelay, type ItemToDelay } from './command.js';
 import { DELAY_FEATURE, type DelayResult } from './feature.js';
 import { delayedBytes } from './state.js';
 
 /** Dependencies of {@link delayItems}. */
-export interface DelayDependencies {
-  readonly view: StoreView;
-  readonly log: ReplicatedLog;
+export interface DelayDependencies extends Omit<AddDependencies, 'checkAdd' | 'admitRetry'> {
   readonly machine: StoreStateMachine;
-  /** False while the disk is full. */
-  readonly hasSpace: (group: number) => boolean;
-  readonly gate: ProposeGate;
-  /** Wall clock. */
-  readonly now_ms: () => number;
 }
 
 /** The result of a successful Add of delayed items. */
