@@ -1,8 +1,7 @@
 /** The load on a gateway must not cost the replica on its thread a lease. Three real nodes all get the load. */
 import { once } from 'node:events';
-import { readFileSync } from 'node:fs';
 import { setTimeout as delay } from 'node:timers/promises';
-import { connect, createSecureContext } from 'node:tls';
+import { Worker } from 'node:worker_threads';
 import test, { type ExecutionContext } from 'ava';
 import type { ServeProcess } from '../../harness/serve_cluster.js';
 import { scratchFolder } from '../cli/phxqueue/fixture.js';
@@ -47,10 +46,10 @@ async function checkLoad(
   await until('every node has logged a master', () => !Number.isNaN(unplannedChanges(nodes)));
   const before = unplannedChanges(nodes);
   const until_ms = performance.now() + LOAD_MS;
-  let [acts, rounds, running] = [0, 0, clients];
+  let [rounds, running] = [0, clients];
   const run = async (_: unknown, client: number): Promise<void> => {
     try {
-      for (; performance.now() < until_ms; acts += 1) await act(nodes[client % nodes.length] as ServeProcess, client);
+      while (performance.now() < until_ms) await act(nodes[client % nodes.length] as ServeProcess, client);
     } finally {
       running -= 1;
     }
@@ -63,7 +62,7 @@ async function checkLoad(
     }
   };
   await Promise.all([serveOther(), ...Array.from({ length: clients }, run)]);
-  t.log(`${acts} calls or connections; the other queue was served ${rounds} times`);
+  t.log(`the other queue was served ${rounds} times`);
   const logs = nodes.map(({ output }) => output.filter((line) => !line.includes('"audit"')).join('\n')).join('\n\n');
   t.true(unplannedChanges(nodes) <= before, logs);
   // The count leaves out all transfers, but the load is the cause of this kind.
@@ -87,17 +86,13 @@ test('neither 40 senders of the largest batches nor a storm of TLS connections c
   for (const status of IS_FULL ? statuses : []) if (String(status).includes('request_timeout')) statuses.delete(status);
   t.deepEqual([...statuses], [200]);
 
-  const secureContext = createSecureContext({ ca: readFileSync(ca_file) });
-  let handshakes = 0;
-  const visit = async ({ url }: ServeProcess): Promise<void> => {
-    const socket = connect({ host: '127.0.0.1', port: Number(new URL(url).port), secureContext });
-    await once(socket, 'secureConnect');
-    handshakes += 1;
-    // The server closes first, so that this machine does not run out of ports.
-    socket.write('GET /healthz HTTP/1.0\r\n\r\n');
-    await once(socket.resume(), 'close');
-  };
-  // A node closes a connection whose handshake takes too long, as it may on a slow machine.
-  await checkLoad(t, nodes, IS_FULL ? 1_500 : 300, (node) => visit(node).catch(() => delay(PAUSE_MS)));
-  t.true(handshakes > 0);
+  const ports = nodes.map(({ url }) => Number(new URL(url).port));
+  const workerData = { ca_file, ports, clients: IS_FULL ? 1_500 : 300, duration_ms: LOAD_MS };
+  await checkLoad(t, nodes, 1, async () => {
+    const storm = new Worker(new URL('tls_storm.js', import.meta.url), { workerData });
+    t.teardown(() => void storm.terminate());
+    const [handshakes] = await once(storm, 'message');
+    t.log(`${handshakes} handshakes`);
+    t.true(handshakes > 0);
+  });
 });
