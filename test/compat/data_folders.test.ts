@@ -1,7 +1,7 @@
 /** Both log engines open the data folders that release 0.1.0 wrote, without losing anything. */
-import { existsSync } from 'node:fs';
-import { join } from 'node:path';
+
 import test from 'ava';
+import { loadNative } from '../../src/ts/wal/native_binding.js';
 import { fullTest } from '../support/tiers.js';
 import { CURRENT, Deployment, startAll, untilAll } from './deployment.js';
 import {
@@ -21,7 +21,7 @@ import { withoutAdditions } from './shape.js';
 import { callMaster, succeed } from './wire.js';
 
 const ACQUIRE_LOCK_FAIL = 10302;
-const HAS_NATIVE_ENGINE = existsSync(join(CURRENT, 'native', 'index.js'));
+const HAS_NATIVE_ENGINE = 'binding' in loadNative();
 const QUICK_TIER_ENGINE = HAS_NATIVE_ENGINE ? 'native' : 'portable';
 
 const store = fixture<StoreContents>('store_contents.json');
