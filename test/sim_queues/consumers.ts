@@ -1,5 +1,6 @@
 /** The program of a worker, and the recorded operations on leases. */
 
+import { outOfOrderError } from '../../src/ts/store_client/queues/ack_sends.js';
 import type { NewLeases, ReceiveOptions } from '../../src/ts/store_client/queues/receiver.js';
 import type { NackOptions } from '../../src/ts/store_client/queues/settler.js';
 import type { Client } from './clients.js';
@@ -91,6 +92,7 @@ export async function settle(
     if (error === undefined) continue;
     if (error !== null && error.reason !== 'lease_lost') {
       const needs_temporary = sends?.[index]?.some((send) => send.queue === 'temporary') === true;
+      if (error.message === outOfOrderError().message && delivery.ahead.some(mayHaveRefusedAck)) continue;
       if (!needs_temporary || error.reason !== 'queue_not_found') client.checkFailure(queue, group, error);
       continue;
     }
@@ -100,6 +102,11 @@ export async function settle(
     client.trace(`${action} of ${describe(delivery)}: ${settlement.outcome}`);
     world.sometimes(`${action}: ${settlement.outcome}`);
   }
+}
+
+/** A refused ack holds back the later acks of its key that have messages. */
+function mayHaveRefusedAck({ settlements }: Delivery): boolean {
+  return settlements.some(({ action, outcome }) => action === 'ack' && outcome === 'unknown');
 }
 
 /** Makes a plain receive, one that it may abort, or one that it repeats under the same request id. */
