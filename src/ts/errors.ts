@@ -83,7 +83,7 @@ export function isCorruption(error: unknown): error is PhxError {
   return error instanceof PhxError && error.code === 'LOG_CORRUPT';
 }
 
-/** Handles the failure of a call whose outcome changes nothing for its caller. Any other error is a bug, and is thrown. */
+/** Ignores a `PhxError`, for a call whose failure changes nothing for its caller. It rethrows any other error. */
 export function ignoreFailure(error: unknown): undefined {
   if (!(error instanceof PhxError)) throw error;
 }

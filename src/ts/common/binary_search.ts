@@ -1,4 +1,4 @@
-/** The first index in [start, end) for which `isBefore` is false, or `end`. It must be false for all later ones too. */
+/** Returns the first index in the sorted range [start, end) at which `isBefore` is false, or else `end`. */
 export function lowerBound(start: number, end: number, isBefore: (index: number) => boolean): number {
   let low = start;
   let high = end;

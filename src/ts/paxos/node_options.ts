@@ -1,5 +1,4 @@
 /** Options and limits of a Paxos node. */
-
 import type { Logger } from '../common/logger.js';
 import type { LogEngine } from '../wal/engine.js';
 import type { LogRepair } from '../wal/repair/log_repair.js';

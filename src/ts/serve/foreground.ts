@@ -1,5 +1,4 @@
 /** Runs a server as the process's main job: handles signals, reports progress and sets the exit status. */
-
 import type { LogFields, Logger, LogLevel } from '../common/logger.js';
 import { errorStack, PhxError } from '../errors.js';
 import type { ForegroundServer } from '../gateway/process/standalone.js';

@@ -1,4 +1,4 @@
-import { ignoreFailure, PhxError } from '../../errors.js';
+import { PhxError } from '../../errors.js';
 import type { Addr } from '../../protocol/messages.js';
 import { RetCode } from '../../protocol/ret_code.js';
 import type { RpcService } from '../envelope.js';
@@ -139,7 +139,8 @@ export class MasterClient {
       const named = result === RetCode.NOT_MASTER ? redirectOf(body) : null;
       return candidates.find(({ ip, port }) => ip === named?.ip && port === named.port) ?? null;
     } catch (error) {
-      return ignoreFailure(error) ?? null;
+      if (error instanceof PhxError) return null;
+      throw error;
     }
   }
 

@@ -44,6 +44,7 @@ export class LeaseWatch {
     }
   }
 
+  /** Whether this watch or its overflow has the lease. */
   has(lease: Lease): boolean {
     return this.#leases.has(lease) || this.#overflow?.has(lease) === true;
   }

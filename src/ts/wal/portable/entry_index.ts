@@ -1,9 +1,9 @@
-import { lowerBound } from '../../common/binary_search.js';
-
 /**
  * Maps (group, instance) to an entry's location on disk. Each group has typed-array pages of 256 instances, at 12 bytes
  * per entry. With pages, a range of missing instances needs no pages, and truncation frees memory without copying.
  */
+import { lowerBound } from '../../common/binary_search.js';
+
 const PAGE_ENTRIES = 256;
 const FIELDS = 3;
 const PAGE_WORDS = PAGE_ENTRIES * FIELDS + 1;

@@ -3,7 +3,6 @@
  * segments that are kept to become spares. A spare has its full size and all its blocks have been written before,
  * because overwriting blocks is faster than growing a file and cannot fail for lack of space.
  */
-
 import { join } from 'node:path';
 import { assert } from '../../errors.js';
 import type { LogOptions } from '../engine.js';

@@ -5,7 +5,7 @@
  *   {"timestamp_s": 1700000000, "consumer_group_ids": [1]}      replays the items added at or after a time
  *   {}                                                          only reports the progress of earlier replays
  */
-import type { Replayer, ReplayProgress, ReplayRequest } from './replayer.js';
+import type { Replayer, ReplayProgress } from './replayer.js';
 import type { ReplayRecord } from './state.js';
 
 /** The JSON reply of `Replay`. */
@@ -38,7 +38,12 @@ export async function answerReplay(value: string, replayer: Replayer): Promise<R
   return { led_group_ids, groups: replayer.groups, replayed, progress: replayer.progress() };
 }
 
-type ReplayJson = Partial<ReplayRequest & { readonly cursor: number }>;
+interface ReplayJson {
+  readonly cursor?: number;
+  readonly timestamp_s?: number;
+  readonly consumer_group_ids?: readonly number[];
+  readonly pub_ids?: readonly number[];
+}
 
 function parse(value: string): ReplayJson | null {
   try {

@@ -95,6 +95,7 @@ export class UnconfirmedLeases {
       }
       if (ids.size === 0) leases.groups.delete(key);
       if (settlement.ids.length === 0) continue;
+      // If the release fails, the leases expire.
       this.#context.apply(target, 'settle', { settlement }).catch(ignoreFailure).catch(this.#context.options.onFatal);
     }
   }
