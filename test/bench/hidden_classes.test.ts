@@ -8,12 +8,11 @@ import { temporaryFolder } from '../wal/fixture.js';
 
 const PROGRAM = fileURLToPath(new URL('hidden_classes_program.js', import.meta.url));
 
-fullTest('stores, producer and consumer create less than one V8 hidden class per item', async (t) => {
-  const cwd = temporaryFolder(t);
-  const logged = ['--log-maps', '--no-log-maps-details', `--logfile=${join(cwd, 'v8.log')}`];
-  const { stdout } = await promisify(execFile)(process.execPath, [...logged, PROGRAM], { cwd });
-  const per_item = stdout.split(' ').map(Number);
-  t.log(per_item);
-  t.is(per_item.length, 4, 'three stores and the clients');
-  t.true(Math.max(...per_item) < 1);
-});
+for (const kind of ['numbered', 'named']) {
+  fullTest(`with ${kind} queues, no place in the code creates a V8 hidden class for each item`, async (t) => {
+    const cwd = temporaryFolder(t);
+    const logged = ['--log-maps', '--no-log-maps-details', `--logfile=${join(cwd, 'v8.log')}`];
+    const { stdout } = await promisify(execFile)(process.execPath, [...logged, PROGRAM, kind], { cwd });
+    t.deepEqual(JSON.parse(stdout), [[], [], [], []], 'three servers and the clients');
+  });
+}

@@ -71,8 +71,8 @@ export interface AddCommand {
   readonly body_offset: number;
   /** Whether duplicate items are skipped, based on their sequence numbers. */
   readonly sequenced: boolean;
-  /** Set if the producer counts against its queue's share, and is refused if its numbers were evicted. */
-  readonly has_share?: true;
+  /** Whether the producer counts against its queue's share, and is refused if its numbers were evicted. */
+  readonly has_share: boolean;
   /**
    * If the items are delayed items that became due, the number of each. An item that was already released is skipped.
    */
@@ -218,15 +218,15 @@ function decodeAdd(view: Buffer): AddCommand {
   const released = version === RELEASE_ADD_VERSION ? releasedNumbers(view) : null;
   const body_offset =
     released === null ? ADD_HEADER_BYTES : RELEASE_HEADER_BYTES + released.length * RELEASE_NUMBER_BYTES;
-  const command = {
+  return {
     kind: CommandKind.add,
     timestamp_ms: view.readUInt32LE(2) + view.readUInt32LE(6) * 2 ** 32,
     body: view.subarray(body_offset),
     body_offset,
-    sequenced: version === SEQUENCED_ADD_VERSION,
+    sequenced: version === SEQUENCED_ADD_VERSION || version === SHARED_ADD_VERSION,
+    has_share: version === SHARED_ADD_VERSION,
     released,
   };
-  return version === SHARED_ADD_VERSION ? { ...command, sequenced: true, has_share: true } : command;
 }
 
 function releasedNumbers(view: Buffer): number[] {

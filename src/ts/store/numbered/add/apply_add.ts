@@ -85,7 +85,8 @@ function addSequenced(
     for (let i = 0; i < count; i += 1) append(position + i);
     return group.last_cursor + 1 - count;
   };
-  const taken = group.features.sequences.take(queue_id, sequences, timestamp_ms, appendRun, has_share && queue_id);
+  const owner = has_share ? queue_id : undefined;
+  const taken = group.features.sequences.take(queue_id, sequences, timestamp_ms, appendRun, owner);
   if (taken.every(({ is_new }) => is_new)) return null;
   const cursors: number[] = [];
   for (const { items: count, cursor, is_new } of taken) {
