@@ -57,6 +57,12 @@ test('an outage that follows an overload is reported if the deadline has not end
   t.like(await t.throwsAsync(connection.callPartition('ListMessages', PARTITION, {})), { reason: 'unavailable' });
 });
 
+test('an outage that follows an overload and lasts until the deadline is reported as an outage', async (t) => {
+  const { connection, counts, environment } = newConnection(RetCode.PROPOSE_FAST_REJECT, RetCode.SYS, RetCode.SYS);
+  environment.monotonic_ms = () => (counts.direct < 3 ? 0 : TIMEOUT_MS);
+  t.like(await t.throwsAsync(connection.callPartition('ListMessages', PARTITION, {})), { reason: 'unavailable' });
+});
+
 test('a direct call ends at its deadline, its abort or the close, and tells the method', async (t) => {
   const { connection, direct, counts } = newConnection();
   const alive = setInterval(() => undefined, 1_000);

@@ -406,9 +406,8 @@ export class QueueConnection {
       // A timer may fire one millisecond early.
       if (now_ms - began_ms >= attempt_ms - 1) attempt_ms = 2 * first_attempt_ms;
       // The call's time limit may end an attempt before the store refuses it again, which is no sign of an outage.
-      if (outcome.reason === 'overloaded') overload = outcome;
-      else if (outcome.reason === 'unavailable' && now_ms >= until_ms - 1 && !outcome_unknown)
-        outcome = overload ?? outcome;
+      if (outcome.reason === 'unavailable' && now_ms >= until_ms - 1 && !outcome_unknown) outcome = overload ?? outcome;
+      overload = outcome.reason === 'overloaded' ? outcome : undefined;
       backoff ??= new Backoff(RETRY_BACKOFF, () => this.#random());
       const wait_ms = backoff.next();
       const is_transient = outcome.reason === 'unavailable' || outcome.reason === 'overloaded';
