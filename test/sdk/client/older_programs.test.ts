@@ -115,3 +115,15 @@ test('children, follow-ups and schedules take the same tenants as a send', async
     t.like(await queue.receive({ waitMs: TEST_TIMEOUT_MS / 2 }), [expected]);
   }
 });
+
+test('children, follow-ups and schedules refuse the invalid options that a send ignores for older programs', async (t) => {
+  const queue = await (await open(t, url)).createQueue(newName(), SETTINGS);
+  const refusal = { code: 'invalid_argument' };
+  for (const options of [{ priority: 'high' }, { tenant: { id: 1 } }] as object[]) {
+    await t.throwsAsync(queue.schedule('daily', { everyMs: 86_400_000, body: 0, ...options }), refusal);
+    await queue.send(1);
+    const [parent] = await queue.receive();
+    t.throws(() => parent?.sendOnAck(queue, 3, options), refusal);
+    await t.throwsAsync(async () => parent?.step.spawn('child', queue, [{ body: 2, ...options }]), refusal);
+  }
+});

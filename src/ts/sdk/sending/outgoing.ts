@@ -93,9 +93,9 @@ export interface Outgoing {
 }
 
 /** Throws `invalid_argument` or `message_too_large`. */
-export function toOutgoing({ body, body_base64, bytes }: EncodedBody, given?: MessageOptions): Outgoing {
-  const options = tolerate(given);
-  const { key, dedupId: dedup_id, delayMs: delay_ms, deliverAt, priority, tenant } = options;
+export function toOutgoing({ body, body_base64, bytes }: EncodedBody, options: MessageOptions): Outgoing {
+  const { key, dedupId: dedup_id, delayMs: delay_ms, deliverAt, priority } = options;
+  const tenant = Number.isSafeInteger(options.tenant) ? String(options.tenant) : (options.tenant ?? undefined);
   checkInteger('priority', priority, SENT_FIELDS.priority.schema);
   const headers = options.headers && { ...options.headers };
   checkInteger('delayMs', delay_ms, SENT_FIELDS.delay_ms.schema);

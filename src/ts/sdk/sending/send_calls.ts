@@ -2,7 +2,7 @@ import { NameCheck } from '../../common/option_check.js';
 import type { EncodedBody } from '../body.js';
 import { PhxQueueError } from '../errors.js';
 import { queue_events } from '../events.js';
-import { MESSAGE_NAMES, type MessageOptions, type Outgoing, toOutgoing } from './outgoing.js';
+import { MESSAGE_NAMES, type MessageOptions, type Outgoing, tolerate, toOutgoing } from './outgoing.js';
 import type { SentMessage } from './send_request.js';
 import type { Outcomes, QueueSender } from './sender.js';
 
@@ -106,10 +106,10 @@ function prepare<Input>(
     const encoded = encode(body);
     if (encoded instanceof Promise) {
       const rest = bodies.slice(at + 1).map(async (each) => encode(each));
-      const finish = (each: EncodedBody, offset: number): Outgoing => toOutgoing(each, options[at + offset]);
+      const finish = (each: EncodedBody, offset: number): Outgoing => toOutgoing(each, tolerate(options[at + offset]));
       return Promise.all([encoded, ...rest]).then((all) => ready.concat(all.map(finish)));
     }
-    ready.push(toOutgoing(encoded, options[at]));
+    ready.push(toOutgoing(encoded, tolerate(options[at])));
   }
   return ready;
 }
