@@ -93,6 +93,9 @@ async function startAtRate(calls_per_s: number, signal: AbortSignal, call: Call)
   });
 }
 
+/** A period in which no call has ended is extended up to this length. */
+const STALL_MS_MAX = 30_000;
+
 /** Makes a call whose latency counts from `began_ms`, and calls `onEnd` when it completes. */
 type Call = (caller: number, began_ms: number, onEnd: () => void) => void;
 
@@ -128,6 +131,9 @@ async function measured(
   const from_ms = performance.now();
   is_measuring = true;
   await delay(seconds * 1_000);
+  // A stall can cover a short period whole, and a rate of 0 has no latencies, costs or ratios.
+  const isEmpty = (): boolean => times.count + failed + errors.length === 0;
+  while (isEmpty() && performance.now() - from_ms < STALL_MS_MAX) await delay(10);
   is_measuring = false;
   const elapsed_s = (performance.now() - from_ms) / 1_000;
   const done = times.count * items;

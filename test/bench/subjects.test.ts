@@ -1,10 +1,12 @@
 // Tests the cluster benchmarks: checks the JSON of short runs against docs/internals/benchmarks.md, and tests the
 // command line and the helpers separately. The quick tier runs only `enqueue`, as a smoke test.
 import { spawn, spawnSync } from 'node:child_process';
-import { once } from 'node:events';
+import { EventEmitter, once } from 'node:events';
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { setTimeout as delay } from 'node:timers/promises';
 import test, { type ExecutionContext } from 'ava';
+import { measureClosedLoop } from '../../bench/common/calls.js';
 import { latenciesOf } from '../../bench/common/latencies.js';
 import { Options } from '../../bench/common/options.js';
 import { moduleOf, selfTimes } from '../../bench/common/profile.js';
@@ -251,6 +253,21 @@ test('sums the self time of a profile by module, without idle time', (t) => {
     { name: '(native code)', us: 5 },
     { name: 'undici', us: 4 },
   ]);
+});
+
+test('a measurement lasts until a call has ended, so that a stall gives a low rate', async (t) => {
+  const period = new EventEmitter();
+  const stall = once(period, 'start').then(() => delay(50));
+  const { items_per_s } = await measureClosedLoop({
+    callers: 1,
+    seconds: 0.001,
+    items: 1,
+    payload_bytes: 1,
+    servers: [],
+    onStart: () => period.emit('start'),
+    call: () => stall.then(() => delay(1, true)),
+  });
+  t.true(items_per_s > 0);
 });
 
 test('computes quantiles, which are null without samples', (t) => {
