@@ -22,7 +22,16 @@ def before_call(context, case, kwargs):
     if case.headers and "sent=" in str(case.headers.get("PhxQueue-Change")):
         # A generated time is far from the server's, which rightly answers 503.
         case.headers.pop("PhxQueue-Change", None)
-    if isinstance(case.body, dict):
-        wait_ms = case.body.get("wait_ms")
-        if isinstance(wait_ms, (int, float)) and 10 < wait_ms <= 60_000:
-            case.body["wait_ms"] = 10
+    for fields in (case.body, case.query):
+        if isinstance(fields, dict) and is_long_wait(fields.get("wait_ms")):
+            fields["wait_ms"] = 10
+
+
+def is_long_wait(wait_ms):
+    """A query may carry the number as text, or as a list of one value."""
+    if isinstance(wait_ms, list):
+        return any(map(is_long_wait, wait_ms))
+    try:
+        return 10 < float(wait_ms) <= 60_000
+    except (TypeError, ValueError, OverflowError):
+        return False

@@ -267,12 +267,24 @@ for (const [name, { offence, example }] of Object.entries(STRICTER)) {
   });
 }
 
+/** HTTP allows a tab after an element of a list, but Node.js then overlooks the connection option. */
+const TAB_AFTER_OPTION = /(?:close|keep-alive) *\t[ \t]*,/i;
+
+test('a tab after the option close still closes the connection', (t) => {
+  for (const value of ['close\t, x', 'x, CLOSE\t , y']) {
+    const text = `POST /a HTTP/1.1\r\nConnection: ${value}\r\n\r\nPOST /b HTTP/1.1\r\n\r\n`;
+    const { requests: accepted, refused } = parseWithReader([Buffer.from(text)]);
+    t.deepEqual([accepted.length, refused], [1, false]);
+  }
+});
+
 test('parses generated input as Node.js does, or refuses it under a stricter rule', async (t) => {
   let accepted = 0;
   let refused = 0;
   const property = fc.asyncProperty(inputs, async ({ requests: texts, changes: edits, cuts }) => {
     // A parser may detect an error only at the end of a line, so the input ends with empty lines.
     const bytes = Buffer.from(`${changed(texts.join(''), edits)}\r\n\r\n`, 'latin1');
+    fc.pre(!TAB_AFTER_OPTION.test(bytes.toString('latin1')));
     const cut = pieces(bytes, cuts);
     const ours = parseWithReader(cut);
     accepted += ours.requests.length;
