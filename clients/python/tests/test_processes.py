@@ -335,3 +335,44 @@ def test_a_finalizer_can_use_a_channel_at_any_point_of_another_call(interrupted)
     assert not thread.is_alive()
     assert added
     assert [channel.get() for _ in range(len(added) + 2 * (interrupted == "put"))].count(1) == len(added)
+
+
+@pytest.mark.parametrize("has_thread", [False, True])
+def test_a_child_of_multiprocessing_closes_its_client_after_its_threads_and_finalizers(start, queue, has_thread):
+    received, handled = queue.send(1), queue.send(2)
+    program = start(f"""
+        queue = phxqueue.connect(url, **limits).queue(name)
+
+        def outlive():
+            threading.main_thread().join()
+            queue.info()
+            begin_work()
+
+        def begin_work():
+            has_started = threading.Event()
+            queue.work(lambda message: has_started.set() or wait_for_line(message))
+            has_started.wait()
+
+        def child():
+            multiprocessing.util.Finalize(None, queue.info, exitpriority=-100)
+            queue.receive(wait_ms=60_000)
+            threading.Thread(target=outlive).start() if {has_thread} else begin_work()
+
+        multiprocessing.get_context("fork").Process(target=child).start()
+    """)
+    assert "worker.join() keeps a program running" in program.stderr.readline()
+    assert program.communicate("\n", timeout=TIMEOUT_S) == ("started\n", "")
+    assert [status(queue, sent)["state"] for sent in (received, handled)] == ["ready", "settled"]
+
+
+def test_a_spawned_child_of_multiprocessing_and_its_parent_can_send_in_their_exit_handlers(start, client, queue):
+    program = start("""
+        import atexit
+        atexit.register(lambda: queue.send(2))
+        code = "import atexit, phxqueue; atexit.register(phxqueue.connect(url, **limits).queue(name).send, 1)"
+        names = dict(url=url, name=name, limits=limits)
+        multiprocessing.get_context("spawn").Process(target=exec, args=(code, names)).start()
+        queue = phxqueue.connect(url, **limits).queue(name)
+    """)
+    assert program.communicate(timeout=TIMEOUT_S) == ("", "")
+    assert stored(client, queue) == ["1", "2"]

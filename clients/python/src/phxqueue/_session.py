@@ -6,8 +6,11 @@ import asyncio
 import atexit
 import concurrent.futures
 import contextlib
+import functools
 import os
 import socket
+import sys
+import threading
 import uuid
 import weakref
 from collections.abc import Callable, Coroutine
@@ -16,7 +19,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 from ._bodies import Json, to_json
 from ._errors import PhxQueueError, closed_error, logger
-from ._io import Changes, any_done, complete, io_thread, now, spawn
+from ._io import Changes, IoThread, any_done, complete, io_thread, now, spawn
 from ._lease import Lease
 from ._logs import flush_logs
 from ._sender import SendCall, Sender
@@ -72,6 +75,7 @@ class Session:
         self._received: list[Lease] = []
         self._received_max = 0
         _sessions.add(self)
+        _close_when_child_ends(self.io)
 
     @property
     def is_inherited(self) -> bool:
@@ -232,3 +236,33 @@ def _close_all() -> None:
         logger.warning("closing the workers because the program is exiting; worker.join() keeps a program running")
     with contextlib.suppress(KeyboardInterrupt):
         concurrent.futures.wait([session.close(_EXIT_S) for session in sessions], _EXIT_S + 2 * CLOSE_GRACE_S)
+
+
+@functools.cache
+def _close_when_child_ends(_once_for: IoThread) -> None:
+    """A child that `multiprocessing` has forked skips `atexit`, but runs the finalizers of that module."""
+    if "multiprocessing.util" not in sys.modules:
+        return
+    import multiprocessing.util
+
+    if multiprocessing.parent_process() and multiprocessing.get_start_method(allow_none=True) != "spawn":
+        multiprocessing.util.Finalize(None, _close_after_threads, exitpriority=-sys.maxsize)
+
+
+def _close_after_threads() -> None:
+    """Before Python 3.13, finalizers run before the process waits for its threads, which may still use a client."""
+
+    def others() -> list[threading.Thread]:
+        own = (threading.main_thread(), threading.current_thread())
+        return [each for each in threading.enumerate() if each not in own and not each.daemon and each.is_alive()]
+
+    def close() -> None:
+        while threads := others():
+            threads[0].join()
+        _close_all()
+
+    if others():
+        # The threads of an executor end only after the finalizers have returned.
+        threading.Thread(target=close, name="phxqueue-exit", daemon=False).start()
+    else:
+        _close_all()
