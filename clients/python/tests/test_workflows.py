@@ -650,3 +650,30 @@ def test_a_step_and_a_thread_that_wait_for_each_other_end_with_their_attempt(que
     until(lambda: messages and "inner" in messages[0]._workflow._names)
     worker.close(timeout_ms=0)
     assert until(lambda: errors) == ["closed"]
+
+
+def passing_on(function):
+    return functools.wraps(function)(lambda *arguments, **options: function(*arguments, **options))
+
+
+def test_the_first_function_behind_decorators_that_names_its_arguments_decides_on_the_context(message):
+    supplying = functools.wraps(lambda first, database: None)
+
+    class Shop:
+        plain = passing_on(lambda self: 0)
+        supplied = passing_on(supplying(lambda self: 0))
+        __call__ = passing_on(lambda self, context: 0)
+
+    for name, function in {
+        "plain": passing_on(lambda: 0),
+        "without wraps": lambda *arguments: len(arguments),
+        "plain method": Shop().plain,
+        "method with context": Shop().__call__,
+        "object with context": Shop(),
+        "partial with context": functools.partial(passing_on(lambda order, context: 0), 1),
+        "supplied": passing_on(passing_on(supplying(lambda: 0))),
+        "decorated bound method": passing_on(Shop().supplied),
+        "supplied method": Shop().supplied,
+        "supplied partial": functools.partial(passing_on(supplying(lambda order, item: 0)), 1, item=2),
+    }.items():
+        assert message.step.run(name, function) == 0

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import functools
 import hashlib
 import inspect
 import math
@@ -285,16 +286,31 @@ def _to_duration(name: str, given_ms: Any) -> int:
 def _needs_argument(function: Callable[..., object]) -> bool:
     """A parameter with a default keeps it, as in `lambda item=item: ship(item)`."""
     try:
-        # A decorator may supply the arguments of its function, or pass its own on.
-        own = inspect.signature(function, follow_wrapped=False)
-        passes_on = any(each.kind is each.VAR_POSITIONAL for each in own.parameters.values())
-        (inspect.signature(function) if passes_on else own).bind()
+        inner = _behind_decorators(function)
+        inspect.signature(inner, follow_wrapped=_passes_on(inner)).bind()
     except TypeError:
         return True
     except ValueError:
         # Some built-in functions have no signature.
         pass
     return False
+
+
+def _behind_decorators(function: Callable[..., object]) -> Callable[..., object]:
+    """Skips the decorators that pass their arguments on. Any other may supply the arguments of its function."""
+    if inspect.ismethod(function):
+        function = functools.partial(function.__func__, function.__self__)
+    if isinstance(function, functools.partial):
+        return functools.partial(_behind_decorators(function.func), *function.args, **function.keywords)
+    inner: Callable[..., object] = inspect.unwrap(
+        function, stop=lambda each: inspect.ismethod(each) or not _passes_on(each)
+    )
+    return inner if inner is function else _behind_decorators(inner)
+
+
+def _passes_on(function: Callable[..., object]) -> bool:
+    parameters = inspect.signature(function, follow_wrapped=False).parameters
+    return any(each.kind is each.VAR_POSITIONAL for each in parameters.values())
 
 
 def _encode_child(queue: BaseQueue[Any], message: BatchMessage, spans: SendSpans) -> Json:
