@@ -677,3 +677,60 @@ def test_the_first_function_behind_decorators_that_names_its_arguments_decides_o
         "supplied partial": functools.partial(passing_on(supplying(lambda order, item: 0)), 1, item=2),
     }.items():
         assert message.step.run(name, function) == 0
+
+
+@pytest.mark.parametrize("is_async", [False, True])
+@pytest.mark.parametrize("action", ["nack", "postpone"])
+def test_a_step_that_gives_its_message_back_stops_the_handler_without_an_error(handle, action, is_async):
+    def blocking(message):
+        message.step.run("a", lambda: getattr(message, action)(DAY_MS))
+        raise AssertionError
+
+    async def awaiting(message):
+        await message.step.run("a", lambda: getattr(message, action)(DAY_MS))
+        raise AssertionError
+
+    found, errors = handle(awaiting if is_async else blocking)
+    assert (names(found), errors) == ([], [])
+
+
+def test_a_step_that_gives_its_message_back_costs_the_others_of_a_batch_no_attempt(queue, sent):
+    other, batches, errors = queue.send("other"), [], []
+
+    def handler(messages):
+        batches.append(len(messages))
+        if len(batches) == 1:
+            messages[0].step.run("a", messages[0].nack)
+
+    worker = queue.work_batch(handler, on_error=lambda error, _: errors.append(error))
+    found = until_state(queue, other, "settled")
+    worker.close()
+    assert (batches, found.get("errors"), errors) == ([2, 1], None, [])
+
+
+def test_no_step_is_recorded_or_runs_after_a_failure_to_give_its_message_back(queue, sent, message, monkeypatch):
+    async def refuse(*_):
+        raise PhxQueueError("unreachable", "no server")
+
+    def give_back():
+        with pytest.raises(PhxQueueError, match="unreachable"):
+            message.release()
+
+    monkeypatch.setattr(message._session.transport, "results", refuse)
+    for name, function in [("a", give_back), ("b", pytest.fail)]:
+        with pytest.raises(phxqueue.Suspended):
+            message.step.run(name, function)
+    assert names(status(queue, sent)) == []
+
+
+def test_a_step_whose_request_crosses_the_call_that_gives_its_message_back_is_no_lost_lease(message, monkeypatch):
+    request = message._session.transport.request
+
+    async def overtaken(method, path, *args, **options):
+        if path.endswith("/steps"):
+            await asyncio.to_thread(message.nack)
+        return await request(method, path, *args, **options)
+
+    monkeypatch.setattr(message._session.transport, "request", overtaken)
+    with pytest.raises(phxqueue.Suspended):
+        message.step.run("a", int)

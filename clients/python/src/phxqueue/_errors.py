@@ -57,6 +57,7 @@ class StepValueError(PhxQueueError, NonRetryableError):
 class Suspended(BaseException):
     """Ends a handler whose message has begun to wait. The handler runs again from its start when the wait is over.
 
+    A step also raises it once the handler has given its message back.
     `except Exception` does not catch it, but `finally` and `with` see it. Catch it only for a message from `receive`.
     """
 

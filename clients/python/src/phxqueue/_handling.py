@@ -192,7 +192,9 @@ class Handling:
             try:
                 for workflow in workflows:
                     error = workflow.check_return() if error is None else workflow.explain(error)
-                has_suspended = is_suspension(error) and any(held.lease.is_suspended for held in started)
+                has_suspended = is_suspension(error) and any(
+                    held.lease.is_suspended or held.lease.is_given_back for held in started
+                )
                 self._conclude(started or call, result, Abandoned() if has_suspended else error)
                 if end_span is not None:
                     end_span(None if has_suspended else error)

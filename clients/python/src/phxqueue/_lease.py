@@ -40,6 +40,8 @@ class Lease:
         # The error of the latest extension or settlement that the server has refused because the lease is gone.
         self.loss: PhxQueueError | None = None
         self.is_in_batch = False
+        # Whether the application has called `nack`, `release` or `postpone`, even if that request has failed.
+        self.is_given_back = False
         # Whether a step is asking the server to suspend the message, and whether a step has ended the lease.
         self.is_suspending = False
         self.is_suspended = False

@@ -198,6 +198,7 @@ class BaseMessage(Generic[Body]):
         self._session.check_process()
         if (chosen := self._lease.choose(action, fields)) != action:
             raise PhxQueueError("lease_lost", f"{chosen}() has already ended the lease")
+        self._lease.is_given_back = action != "ack"
         return self._session.call(self._lease.settle)
 
 

@@ -131,6 +131,8 @@ class Workflow:
             raise Suspended
         if self._lease.abort_reason is not None:
             raise self._lease.abort_reason
+        if self._lease.is_given_back:
+            raise Suspended
         if self._lease.choice is not None:
             raise PhxQueueError("lease_lost", "a step cannot run after its message has been acknowledged or given back")
 
@@ -349,8 +351,13 @@ class Workflow:
                 async with self._requests:
                     if lease.abort_reason is not None:
                         raise lease.abort_reason
+                    # A step that has given its message back has not done its work.
+                    if lease.is_given_back:
+                        return {"suspended": True}
                     reply = await self._session.transport.request("POST", path, body)
             except PhxQueueError as error:
+                if error.code == "lease_lost" and lease.is_given_back:
+                    return {"suspended": True}
                 if error.code == "lease_lost" and lease.choice is None:
                     lease.abort(error)
                 if error.code not in FULL_CODES:
