@@ -321,6 +321,25 @@ export function inboxCases(url: string): void {
     t.is(await countRows(pool, 'bookings'), 1);
   });
 
+  postgresTest('a read-only handler leaves no row if its value or its follow-up is refused', async (t) => {
+    const [pool, client] = [await installedPool(t), await open(t, url)];
+    const queue = await client.createQueue<number>(newName(), SETTINGS);
+    const validate = async () => ({ issues: [{ message: 'not today' }] });
+    const refusing = client.queue(queue.name, { schema: { '~standard': { version: 1, vendor: 'test', validate } } });
+    const handle = inbox.once(pool, async (message: Message<number>, tx) => {
+      await tx.query('set transaction read only');
+      return message.body === 1 ? 'x'.repeat(100_000) : message.sendOnAck(refusing, 0);
+    });
+    await queue.sendBatch([{ body: 1 }, { body: 2 }]);
+    const [first, second] = [await receiveOne(queue), await receiveOne(queue)];
+    await t.throwsAsync(
+      first.step.run('read', () => handle(first)),
+      { message: /inbox.once in a step/ },
+    );
+    await t.throwsAsync(handle(second), { message: /not today/ });
+    t.is(await countRows(pool, 'phxqueue.inbox'), 0);
+  });
+
   postgresTest('a handler cannot return its open transaction to the pool', async (t) => {
     const { pool, queue } = await setUp(t);
     await queue.send(1);

@@ -243,21 +243,21 @@ async function transact<Body, Result>(
   // The handler may have switched to a role without rights on our tables, as for row-level security.
   const { role: own_role, xid }: { role: string; xid: string } = rows[0];
   const { role: handler_role, read_only } = (await query(SWAP_ROLE, [own_role]).catch(explainCaught)).rows[0];
+  // The value of a step must survive a crash after the commit. The sends are then the workflow's, and wait for its ack.
+  const is_step = lease.execution?.calling_step !== undefined;
+  const sends = is_step ? undefined : lease.sends && (await Promise.all(lease.sends));
+  const kept = is_step
+    ? { result: encodeValue('inbox.once in a step', result) }
+    : lease.json.keep_results && resultFields(result);
   if (read_only === 'on') {
     // A transaction cannot become writable again, so a second one finishes the row, as after a handler's own COMMIT.
     await query(SWAP_ROLE, [handler_role]);
     await query('commit; begin');
     await query(SWAP_ROLE, [own_role]);
   }
-  // The value of a step must survive a crash after the commit. The sends are then the workflow's, and wait for its ack.
-  const is_step = lease.execution?.calling_step !== undefined;
-  const sends = is_step ? undefined : lease.sends && (await Promise.all(lease.sends));
   const follow_ups = sends && (await sender.store({ query }, row, sends, keep_ms).catch(explainCaught));
   if (follow_ups !== undefined) lease.sends = undefined;
   const stored = follow_ups === undefined ? { sends } : { follow_ups };
-  const kept = is_step
-    ? { result: encodeValue('inbox.once in a step', result) }
-    : lease.json.keep_results && resultFields(result);
   const ack = JSON.stringify({ ...stored, ...kept });
   const finished = await query(FINISH, [...row, ack, xid]).catch(explainCaught);
   if (finished.rowCount === 0) throw new PhxQueueError('rolled_back', 'the handler has rolled its transaction back');
