@@ -44,7 +44,7 @@ function traceSend(tracer: Tracer, { queue, url, headers, outcome }: SendEvent):
   const span = tracer.startSpan(`send ${queue}`, options, parent);
   propagation.inject(trace.setSpan(parent, span), headers);
   outcome.then(
-    ({ id }) => span.setAttribute('messaging.message.id', id).end(),
+    ({ id }) => span.setAttributes({ 'messaging.message.id': id || undefined }).end(),
     (error: unknown) => markFailed(span, error).end(),
   );
 }

@@ -4,6 +4,7 @@ import { W3CTraceContextPropagator } from '@opentelemetry/core';
 import { BasicTracerProvider, InMemorySpanExporter, SimpleSpanProcessor } from '@opentelemetry/sdk-trace-base';
 import test from 'ava';
 import { instrument } from '../../../src/ts/opentelemetry.js';
+import { queue_events } from '../../../src/ts/sdk/events.js';
 import { until } from '../../support/waiting.js';
 import { newName, open, SETTINGS, sharedServer } from './fixture.js';
 
@@ -103,4 +104,43 @@ test.serial("a workflow's span ends at a suspension, and its children continue i
     [send, send, first, spawn].map((span) => [span?.spanContext().spanId, SpanStatusCode.UNSET]),
   );
   t.is(child?.attributes['messaging.phxqueue.parent.id'], id);
+  t.is(spawn?.attributes['messaging.message.id'], undefined, 'a child has no id until it is stored');
+});
+
+for (const method of ['work', 'workBatch'] as const) {
+  test.serial(`a handler of ${method} that never returns has a failed span after its timeout`, async (t) => {
+    t.teardown(instrument());
+    const queue = await (await open(t, url)).createQueue(newName(), { maxAttempts: 1 });
+    await queue.send(1);
+    const failure = new Promise((onError) =>
+      queue[method](() => new Promise(() => undefined), { timeoutMs: 50, onError }),
+    );
+    t.like(await failure, { code: 'handler_timeout' });
+    await queue.info();
+    t.like(spansNamed(`process ${queue.name}`), [{ attributes: { 'error.type': 'handler_timeout' } }]);
+  });
+}
+
+test.serial('a subscriber that hangs after a batch does not defeat the timeout', async (t) => {
+  t.teardown(
+    queue_events.handle.subscribe((event) => void Object.assign(event, { run: () => new Promise(() => undefined) })),
+  );
+  const queue = await (await open(t, url)).createQueue(newName(), { maxAttempts: 1 });
+  await queue.send(1);
+  const failure = new Promise((onError) => queue.workBatch(() => undefined, { timeoutMs: 50, onError }));
+  t.like(await failure, { code: 'handler_timeout' });
+});
+
+test.serial('a subscriber that calls the handler later sees its suspension', async (t) => {
+  const queue = await (await open(t, url)).createQueue(newName());
+  const returned = new Promise((resolve) => {
+    const stop = queue_events.handle.subscribe((event) => {
+      const { run } = event;
+      event.run = () => Promise.resolve().then(run).then(resolve);
+    });
+    t.teardown(stop);
+  });
+  await queue.send(1);
+  queue.work(({ step }) => step.waitFor('never'));
+  t.is(await returned, undefined);
 });

@@ -5,7 +5,6 @@ import { queue_events } from '../events.js';
 import { type Delivery, type HandlerRunner, isNonRetryable, renew } from './handler_runner.js';
 import { expiryError } from './lease.js';
 import type { Held } from './lease_keeper.js';
-import type { Message } from './message.js';
 import type { BatchHandler } from './worker_options.js';
 
 /** Consecutive messages of one key, or one message without a key. */
@@ -49,8 +48,7 @@ export async function runBatch<Body>(
       held.lease.cannot_wait_in = 'workBatch';
       runner.keeper.start(held, now_ms);
     }
-    const messages = batch.map(({ message }) => message);
-    await untilInterrupted(batch, () => scope.runInAsyncScope(call, undefined, handler, messages, runner.url));
+    await untilInterrupted(batch, () => scope.runInAsyncScope(call, undefined, handler, batch, runner.url));
     await endSteps(batch, 'returned');
   } catch (error) {
     await endSteps(batch, 'threw')?.catch(() => undefined);
@@ -127,9 +125,10 @@ function selectStarted<Body>(
 }
 
 /** A subscriber sees each message, and can await the batch. It cannot give the handler the context of one message. */
-function call<Body>(handler: BatchHandler<Body>, messages: Message<Body>[], url: string): unknown {
+function call<Body>(handler: BatchHandler<Body>, batch: readonly Delivery<Body>[], url: string): unknown {
+  const messages = batch.map(({ message }) => message);
   if (!queue_events.handle.active) return handler(messages);
-  const outcome = Promise.resolve(messages).then(handler);
+  const outcome = untilInterrupted(batch, () => Promise.resolve(messages).then(handler));
   const ends = messages.map(async (message) => {
     const event = { queue: message.queue, group: message.group, url, message, run: () => outcome };
     queue_events.handle.publish(event);
@@ -141,8 +140,10 @@ function call<Body>(handler: BatchHandler<Body>, messages: Message<Body>[], url:
 /** Calls `start` and waits for its result, unless the `interrupt` of a message ends the wait first. */
 function untilInterrupted<Body>(batch: readonly Delivery<Body>[], start: () => unknown): Promise<unknown> {
   return new Promise((resolve, reject) => {
+    const interruptEarlier = batch[0]?.held.interrupt;
     const interrupt: Held['interrupt'] = (reason) => {
       reject(reason);
+      interruptEarlier?.(reason);
       for (const { held } of batch) {
         held.interrupt = undefined;
         held.lease.abort(reason);

@@ -9,7 +9,7 @@ import { queue_events } from '../events.js';
 import type { Session } from '../session.js';
 import { endOfTurn } from '../waiting.js';
 import type { MessageJson } from '../wire.js';
-import { expiryError, type Lease } from './lease.js';
+import { expiryError } from './lease.js';
 import type { Held, LeaseKeeper } from './lease_keeper.js';
 import { Message } from './message.js';
 import { resultFields, toReason } from './outcome.js';
@@ -133,7 +133,7 @@ export class HandlerRunner<Body> {
     try {
       if (body_error !== undefined) throw body_error;
       this.keeper.start(held);
-      let result = scope.runInAsyncScope(this.#call, this, message);
+      let result = scope.runInAsyncScope(this.#call, this, held, message);
       // A handler that has already returned needs no promises, which are a large part of a message's cost.
       if (result !== undefined) {
         this.#is_async ||= typeof result === 'object';
@@ -170,11 +170,11 @@ export class HandlerRunner<Body> {
     });
   }
 
-  #call(message: Message<Body>): unknown {
+  #call(held: Held, message: Message<Body>): unknown {
     const handler = this.#handler;
     if (!queue_events.handle.active) return handler(message);
     const { queue, group } = message;
-    const run = (): unknown => untilSuspended(Message.leaseOf(message), handler(message));
+    const run = (): unknown => forSubscriber(held, handler(message));
     const event = { queue, group, url: this.url, message, run };
     queue_events.handle.publish(event);
     return event.run();
@@ -193,22 +193,22 @@ export function renew(held: Held): Promise<boolean> {
   );
 }
 
-/** Lets a subscriber that awaits the handler, such as a tracer, see its suspension as a return. */
-function untilSuspended(lease: Lease, result: unknown): unknown {
+/** Lets a subscriber, such as a tracer, see the handler's suspension as a return and its interruption as an error. */
+function forSubscriber(held: Held, result: unknown): unknown {
   if (typeof Object(result).then !== 'function') return result;
-  return new Promise((resolve, reject) => {
-    lease.onSuspended = resolve;
-    lease.handling = result;
-    Promise.resolve(result).then(resolve, reject);
-  });
+  held.lease.onSuspended = undefined;
+  held.lease.handling = result;
+  return untilInterrupted(held, result, true);
 }
 
 /** Waits for a result, unless `held.interrupt` or the suspension of a handler ends the wait first. */
 function untilInterrupted(held: Held, result: unknown, is_handler = false): Promise<unknown> {
   return new Promise((resolve, reject) => {
     if (is_handler) held.lease.onSuspended ??= resolve;
+    const interruptEarlier = held.interrupt;
     held.interrupt = (reason) => {
       reject(reason);
+      interruptEarlier?.(reason);
       held.lease.abort(reason);
     };
     Promise.resolve(result).then(resolve, reject);
