@@ -31,7 +31,7 @@ const START = 'check the URL, or start one with "phxqueue serve"';
 const CLOSED = "check the URL and the server's log; over TLS, it may require a client certificate in tls.cert";
 const NETWORK = 'check the URL, the network and its firewalls';
 const DNS = 'check the host name in the URL, and the DNS settings of this machine';
-const TRUST = 'pass the certificate of its authority with the option tls.ca, or on the command line with --ca-file';
+const TRUST = 'pass the certificate of its authority: its content in the option tls.ca, or its path in --ca-file';
 
 /** The first row that matches an error's code applies. A row without a problem uses the error's message. */
 const DIAGNOSES: readonly (readonly [code: RegExp, remedy: string, problem?: string])[] = [
