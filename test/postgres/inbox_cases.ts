@@ -325,7 +325,7 @@ export function inboxCases(url: string): void {
     const [pool, client] = [await installedPool(t), await open(t, url)];
     const queue = await client.createQueue<number>(newName(), SETTINGS);
     const validate = async () => ({ issues: [{ message: 'not today' }] });
-    const refusing = client.queue(queue.name, { schema: { '~standard': { version: 1, vendor: 'test', validate } } });
+    const refusing = client.queue(queue.name, { schema: { '~standard': { validate } } });
     const handle = inbox.once(pool, async (message: Message<number>, tx) => {
       await tx.query('set transaction read only');
       return message.body === 1 ? 'x'.repeat(100_000) : message.sendOnAck(refusing, 0);
