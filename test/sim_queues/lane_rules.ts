@@ -95,7 +95,8 @@ export class LaneRules {
       else return is_eligible;
       return false;
     };
-    const left = open.filter(competes).map(({ ref }) => ref);
+    const competing = open.filter(competes).map(({ ref }) => ref);
+    const left = startsOnlyChildren(group, granted) ? [] : competing;
     for (const { id, lane } of granted) {
       if (inFlight(tenantOf(lane)) > limitOf(tenantOf(lane)))
         this.#history.violate('tenant concurrency exceeded', `message ${id} of ${name}`);
@@ -134,4 +135,10 @@ export class LaneRules {
       passed_by.set(tenant, new Set([...earlier, ...rivals.map(({ lane }) => tenantOf(lane))]));
     }
   }
+}
+
+/** Such leases may ignore priorities and turns, because a master without memory must end the waiting parents. */
+function startsOnlyChildren({ workflows }: LaneGroup, granted: readonly Delivery[]): boolean {
+  if (!workflows?.spawned.targets.size) return false;
+  return granted.every(({ id, attempts }) => attempts === 1 && workflows.children.unfinished.get(id) !== undefined);
 }
