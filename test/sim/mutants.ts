@@ -6,7 +6,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...CORE_MUTANTS,
   {
     name: 'a write counts as durable as soon as it is submitted',
-    seeds: { sim: 16 },
+    seeds: { sim: 7 },
     changes: [
       {
         file: 'paxos/storage/log_writer.js',
@@ -41,7 +41,7 @@ export const MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a suspend of the machine is not detected',
-    seeds: { sim: 16 },
+    seeds: { sim: 48 },
     changes: [{ file: 'paxos/driver/clock_watch.js', from: 'jump_ms <= this.#tolerance_ms', to: 'true' }],
   },
   {
@@ -165,7 +165,7 @@ export const MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a group serves although entries that its checkpoint needs are missing',
-    seeds: { sim: 25 },
+    seeds: { sim: 15 },
     changes: [
       {
         file: 'paxos/driver/recovery.js',
@@ -286,7 +286,7 @@ export const MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a compacted copy overrides a newer record',
-    seeds: { sim: 9 },
+    seeds: { sim: 6 },
     changes: [
       { file: 'wal/portable.js', from: 'if (copied_from !== 0 &&', to: 'if (false &&' },
       { file: 'wal/portable/maintenance.js', from: 'living.filter((record) => !waiting.has(record))', to: 'living' },

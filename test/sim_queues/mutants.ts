@@ -10,13 +10,13 @@ export const MUTANTS: readonly Mutant[] = [
   {
     name: 'the catalog keeps no record of its changes',
     violation: /change applied twice:/,
-    seeds: { sim_queues: 1 },
+    seeds: { sim_queues: 30 },
     changes: [{ file: 'store/named/replicated/catalog/feature.js', from: 'changes.add(change);', to: '' }],
   },
   {
     name: 'a partition keeps no record of a purge, replay, redrive or drop',
     violation: /change applied twice: \w+(Group|Messages)/,
-    seeds: { sim_queues: 7 },
+    seeds: { sim_queues: 3 },
     changes: [{ file: 'store/named/replicated/changes/records.js', from: 'this.add(done);', to: '' }],
   },
   {
@@ -34,7 +34,7 @@ export const MUTANTS: readonly Mutant[] = [
   {
     name: 'an extension does not move the deadline',
     violation: /two leases of a message:/,
-    seeds: { sim_queues: 2 },
+    seeds: { sim_queues: 3 },
     changes: [
       { file: 'store/named/replicated/leases/settle.js', from: 'now.clock_ms + lease_ms', to: 'delivery.due_ms' },
     ],
@@ -42,7 +42,7 @@ export const MUTANTS: readonly Mutant[] = [
   {
     name: 'the clock of a new master is ahead, which ends the running leases',
     violation: /two leases of a message:/,
-    seeds: { sim_queues: 38 },
+    seeds: { sim_queues: 1 },
     changes: [
       {
         file: 'store/named/context.js',
@@ -86,7 +86,7 @@ export const MUTANTS: readonly Mutant[] = [
   {
     name: 'an urgent message overtakes an earlier one of its key',
     violation: /key out of order:|two leases of a key:/,
-    seeds: { sim_queues: 1 },
+    seeds: { sim_queues: 3 },
     changes: [
       {
         file: 'store/named/replicated/leases/lanes/lane_group.js',
@@ -116,7 +116,7 @@ export const MUTANTS: readonly Mutant[] = [
   {
     name: 'a late ack is answered but not applied',
     violation: /acknowledged message returned:/,
-    seeds: { sim_queues: 1 },
+    seeds: { sim_queues: 2 },
     changes: [
       {
         file: 'store/named/replicated/leases/settle.js',
@@ -146,7 +146,7 @@ export const MUTANTS: readonly Mutant[] = [
   {
     name: 'a dead-letter queue forgets what its sources have forwarded',
     violation: /dead letter stored twice:/,
-    seeds: { sim_queues: 18 },
+    seeds: { sim_queues: 31 },
     changes: [
       { file: 'store/named/replicated/leases/append.js', from: 'partition.sources.get(send.source)', to: 'undefined' },
     ],
@@ -178,7 +178,7 @@ export const MUTANTS: readonly Mutant[] = [
   {
     name: 'the master sends the messages of an ack whose lease has ended',
     violation: /send without its ack:/,
-    seeds: { sim_queues: 2 },
+    seeds: { sim_queues: 3 },
     changes: [
       {
         file: 'store/named/master/forwarding/waiting_send_methods.js',
@@ -188,7 +188,7 @@ export const MUTANTS: readonly Mutant[] = [
       {
         file: 'store/named/replicated/leases/settle.js',
         from: 'return group.leases.endingOf(lease) === action;',
-        to: 'return group.leases.endingOf(lease) === action || (admitAck?.(index, { ref: { key_hash: 0 } }), false);',
+        to: 'return group.leases.endingOf(lease) === action || (admitAck?.(index, undefined), false);',
       },
     ],
   },
@@ -221,7 +221,7 @@ export const MUTANTS: readonly Mutant[] = [
   {
     name: 'a purged message counts as acknowledged',
     violation: /false outcome:/,
-    seeds: { sim_queues: 1 },
+    seeds: { sim_queues: 5 },
     changes: [
       {
         file: 'store/named/replicated/leases/status.js',
@@ -251,7 +251,7 @@ export const MUTANTS: readonly Mutant[] = [
   {
     name: 'a queue forgets which dead letters have come back',
     violation: /returned twice:/,
-    seeds: { sim_queues: 1 },
+    seeds: { sim_queues: 2 },
     changes: [
       {
         file: 'store/named/replicated/leases/append.js',
@@ -269,13 +269,13 @@ export const MUTANTS: readonly Mutant[] = [
   {
     name: 'a finished return also removes the returns that have not been sent',
     violation: /lost on the way back:/,
-    seeds: { sim_queues: 2 },
+    seeds: { sim_queues: 5 },
     changes: [{ file: RETURNS, from: ' && ref.position < command.sent_before', to: '' }],
   },
   {
     name: 'a run is sent by one command, and its schedule advanced by the next',
     violation: /run sent twice:/,
-    seeds: { sim_queues: 1 },
+    seeds: { sim_queues: 3 },
     changes: [
       {
         file: 'store/named/master/schedules/run_sender.js',
@@ -301,7 +301,7 @@ export const MUTANTS: readonly Mutant[] = [
   {
     name: 'an aborted message is retried after a nack or an expiry',
     violation: /aborted message started:/,
-    seeds: { sim_queues: 2 },
+    seeds: { sim_queues: 1 },
     changes: [{ file: GROUP_CONTROL, from: 'ids.push(each.id);', to: 'continue;' }],
   },
   {
@@ -315,7 +315,7 @@ export const MUTANTS: readonly Mutant[] = [
   {
     name: 'a replacement ends the new message together with the old one',
     violation: /update never ran:/,
-    seeds: { sim_queues: 1 },
+    seeds: { sim_queues: 2 },
     changes: [
       {
         file: 'store/named/replicated/leases/append.js',

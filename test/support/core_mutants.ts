@@ -94,7 +94,7 @@ export const CORE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a restart forgets the promise',
-    seeds: { sim: 5, sim_core: 54 },
+    seeds: { sim: 15, sim_core: 54 },
     changes: [{ file: 'paxos/core/state.js', from: 'this.promised = restored.promised;', to: 'this.promised = 0;' }],
   },
   {
@@ -115,7 +115,7 @@ export const CORE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'the lease is measured from the reply instead of the heartbeat',
-    seeds: { sim: 147, sim_core: 1 },
+    seeds: { sim: 81, sim_core: 1 },
     changes: [
       {
         file: 'paxos/core/lease.js',
@@ -131,7 +131,7 @@ export const CORE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'grants for heartbeats sent before a clock jump count',
-    seeds: { sim: 151, sim_core: 7 },
+    seeds: { sim: 99, sim_core: 7 },
     changes: [{ file: 'paxos/core/state.js', from: 'if (sent_at_ms <= leader.clock_jumped_at_ms)', to: 'if (false)' }],
   },
   {
@@ -162,7 +162,7 @@ export const CORE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'chosen instances are skipped',
-    seeds: { sim: 5, sim_core: 7 },
+    seeds: { sim: 7, sim_core: 7 },
     changes: [
       {
         file: 'paxos/core/learner.js',

@@ -14,7 +14,7 @@ export const WORKFLOW_MUTANTS: readonly Mutant[] = [
   {
     name: 'a spawn stores the messages of an earlier part again',
     violation: /child stored twice:/,
-    seeds: { sim_queues: 1 },
+    seeds: { sim_queues: 2 },
     changes: [{ file: APPLY, from: 'command.sends.slice(stored - first_index)', to: 'command.sends' }],
   },
   {
@@ -32,7 +32,7 @@ export const WORKFLOW_MUTANTS: readonly Mutant[] = [
   {
     name: 'the outcome of a child in any group counts',
     violation: /join ended early:/,
-    seeds: { sim_queues: 1 },
+    seeds: { sim_queues: 2 },
     changes: [
       {
         file: 'store/named/replicated/workflows/state.js',
@@ -44,7 +44,7 @@ export const WORKFLOW_MUTANTS: readonly Mutant[] = [
   {
     name: 'a repeated join counts the children again',
     violation: /join ended twice:/,
-    seeds: { sim_queues: 2 },
+    seeds: { sim_queues: 4 },
     changes: [{ file: APPLY, from: 'if (!earlier.is_open)', to: 'if (!earlier.is_open && kind !== StepKind.join)' }],
   },
   {
