@@ -131,7 +131,7 @@ async function measured(
   const from_ms = performance.now();
   is_measuring = true;
   await delay(seconds * 1_000);
-  // A stall can cover a short period whole, and a rate of 0 has no latencies, costs or ratios.
+  // A stall may outlast a short measurement, and latencies and ratios need at least one finished call.
   const isEmpty = (): boolean => times.count + failed + errors.length === 0;
   while (isEmpty() && performance.now() - from_ms < STALL_MS_MAX) await delay(10);
   is_measuring = false;

@@ -12,6 +12,7 @@ import { connect } from '../../src/ts/index.js';
 
 const ITEMS = 600;
 const node_args = process.execArgv;
+const is_numbered = process.argv[2] === 'numbered';
 
 /** Passes the items, and resolves to the log of each process so far. */
 async function logsAfter(pass: () => Promise<unknown>): Promise<string[]> {
@@ -24,7 +25,7 @@ function frequentPlaces(log: string): string[] {
   const counts = new Map<string, number>();
   for (const [, line, column, name] of log.matchAll(/^map,Transition,(?:[^,]*,){4}(\d+),(\d+),[^,]*,(.*)/gm)) {
     // Node.js 20 creates classes for the symbols of each AbortSignal, and a receive from several partitions needs one.
-    if (name?.startsWith('symbol(')) continue;
+    if (!is_numbered && name?.startsWith('symbol(')) continue;
     const place = `${name} at ${line}:${column}`;
     counts.set(place, (counts.get(place) ?? 0) + 1);
   }
@@ -37,7 +38,8 @@ async function report(pass: () => Promise<unknown>): Promise<void> {
   console.log(JSON.stringify(logs.map((log, at) => frequentPlaces(log.slice(warm[at]?.length)))));
 }
 
-if (process.argv[2] === 'numbered') {
+if (is_numbered) {
+  // A long lease prevents a master change, which would run code for the first time and create hidden classes.
   await withCluster({ node_args, queues: 2, lease_ms: 5_000, ...PIPELINE_SPEC }, async (cluster) => {
     const pipeline = await Pipeline.open(cluster, 100);
     await report(() => pipeline.pass()).finally(() => pipeline.close());

@@ -137,7 +137,10 @@ export class LaneRules {
   }
 }
 
-/** Such leases may ignore priorities and turns, because a master without memory must end the waiting parents. */
+/**
+ * Whether all leases are first attempts of workflow children. A master that is short of memory grants these regardless
+ * of priority and tenant, so that their parents can finish. This function does not check the master's memory.
+ */
 function startsOnlyChildren({ workflows }: LaneGroup, granted: readonly Delivery[]): boolean {
   if (!workflows?.spawned.targets.size) return false;
   return granted.every(({ id, attempts }) => attempts === 1 && workflows.children.unfinished.get(id) !== undefined);

@@ -24,7 +24,7 @@ export interface HandleEvent {
   readonly message: Message;
   /**
    * Calls the handler. A subscriber may wrap this function, for example to set an asynchronous context. Its promise
-   * also resolves when a workflow is suspended.
+   * also resolves when a workflow is suspended, and rejects when a timeout or `close` ends the wait for the handler.
    */
   run: () => unknown;
 }

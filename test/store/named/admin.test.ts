@@ -1,6 +1,5 @@
 import test from 'ava';
 import { PhxError } from '../../../src/ts/errors.js';
-import { INSTANCE_STEPS_MAX } from '../../../src/ts/store/named/replicated/leases/limits.js';
 import type { ListOptions } from '../../../src/ts/store_client/queues/admin_client.js';
 import type { QueueClient } from '../../../src/ts/store_client/queues/queue_client.js';
 import { fullTest } from '../../support/tiers.js';
@@ -203,7 +202,7 @@ fullTest(
       return { result: -22, body: new Uint8Array(0) };
     });
     t.like(await t.throwsAsync(failing.admin.drop(name, 'default', { all: true })), { outcome_unknown: true });
-    t.like(await store.countsOf(name), { dead: 11_000 - INSTANCE_STEPS_MAX });
+    t.like(await store.countsOf(name), { dead: 10_000 }, 'the first step drops 1,000');
   },
 );
 

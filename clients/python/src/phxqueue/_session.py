@@ -240,7 +240,10 @@ def _close_all() -> None:
 
 @functools.cache
 def _close_when_child_ends(_once_for: IoThread) -> None:
-    """A child that `multiprocessing` has forked skips `atexit`, but runs the finalizers of that module."""
+    """A child that `multiprocessing` has forked skips `atexit`, but runs the finalizers of that module.
+
+    Each process has its own I/O thread, so the cache lets this function run once per process.
+    """
     if "multiprocessing.util" not in sys.modules:
         return
     import multiprocessing.util

@@ -17,7 +17,7 @@ export interface Held {
   timeout_at_ms: number;
   /** No extension starts before this time. It is Infinity while one is in progress. */
   extend_after_ms: number;
-  /** Stops the wait for the handler, or for the extension before it. It is set once there is such a wait. */
+  /** Stops every wait for the handler, including a tracer's, or for the extension before it. The first wait sets it. */
   interrupt: ((reason: PhxQueueError) => void) | undefined;
 }
 
