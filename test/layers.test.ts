@@ -199,8 +199,9 @@ test('the modules that the console shares with the server import nothing but eac
   const shared = new Set(['common/api_limits.ts', 'common/duration.ts', 'common/queue_settings.ts']);
   const used = CODE_IMPORTS.filter(({ from, to }) => from.startsWith('console/') && shared.has(to));
   t.is(new Set(used.map(({ to }) => to)).size, shared.size);
+  const reachable = new Set([...shared, 'common/feature_levels.ts']);
   t.deepEqual(
-    IMPORTS.filter(({ from, to }) => shared.has(from) && !shared.has(to ?? '')),
+    IMPORTS.filter(({ from, to }) => reachable.has(from) && !reachable.has(to ?? '')),
     [],
   );
 });

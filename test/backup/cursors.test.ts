@@ -1,11 +1,13 @@
 /** Tests the cursors of pubs across restores. */
+
 import { Readable } from 'node:stream';
 import test from 'ava';
+import { FEATURE_LEVEL_MAX } from '../../src/ts/common/feature_levels.js';
 import { assert } from '../../src/ts/errors.js';
 import { NO_BALLOT } from '../../src/ts/paxos/core/ballot.js';
 import { batchValue } from '../../src/ts/paxos/core/value.js';
 import { commandsIn } from '../../src/ts/paxos/driver/recovery.js';
-import { FEATURE_LEVEL_MAX, LeveledStateMachine } from '../../src/ts/paxos/features/levels.js';
+import { LeveledStateMachine } from '../../src/ts/paxos/features/levels.js';
 import { encode } from '../../src/ts/protocol/messages.js';
 import { type GroupImage, Rebuilder } from '../../src/ts/restore/rebuild.js';
 import { counterRaiser, newClusterId, serveTarget } from '../../src/ts/restore/target.js';

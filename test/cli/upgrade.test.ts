@@ -98,13 +98,13 @@ fullTest('store_tool_main upgrade reports the level of real stores, and rejects 
     });
     return { status, text: lines.join('\n') };
   };
-  t.like(JSON.parse((await run('upgrade', '--json')).text), { level: 4, target_level: 4, reasons: [] });
-  t.deepEqual(await run('upgrade'), { status: 0, text: 'the feature level is already 4' });
+  t.like(JSON.parse((await run('upgrade', '--json')).text), { level: 5, target_level: 5, reasons: [] });
+  t.deepEqual(await run('upgrade'), { status: 0, text: 'the feature level is already 5' });
   const [{ page }] = JSON.parse((await run('status', '--json')).text);
-  t.like(page, { feature_level: 4, feature_level_max: 4 });
+  t.like(page, { feature_level: 5, feature_level_max: 5 });
 
   const refused = await run('upgrade', '--level', '99');
   t.is(refused.status, 1);
-  t.regex(refused.text, /replica 1 supports only feature level 4/);
+  t.regex(refused.text, /replica 1 supports only feature level 5/);
   t.is((await run('upgrade', 'status')).status, 2);
 });

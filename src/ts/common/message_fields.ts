@@ -2,14 +2,16 @@
  * The fields that a sender may set on a message, besides its body and headers. Their schemas, checks and types derive
  * from this table. The few functions that copy them by hand, for speed, fail to compile if they lack one.
  */
+
 import { DEFAULT_PRIORITY, DELAY_MS_MAX, KEY_BYTES_MAX, PRIORITY_MAX } from './api_limits.js';
+import type { LeveledFeature } from './feature_levels.js';
 
 /** The definition of one field. */
 interface MessageField {
   /** Its JSON schema in a request, with its limits. `maxLength` counts bytes. */
   readonly schema: { readonly type: string; readonly description: string; readonly [keyword: string]: unknown };
-  /** The feature level that any other value than the default needs. */
-  readonly level: 2 | 3 | 4;
+  /** The feature that any other value than the default needs. */
+  readonly feature?: LeveledFeature;
   /** `sent` lasts until the message is stored, `stored` reaches workers, and `forwarded` also a dead-letter queue. */
   readonly kept: 'sent' | 'stored' | 'forwarded';
 }
@@ -36,23 +38,23 @@ export const RETRY_FIELDS = {
 /** The fields, by their names in JSON. */
 export const SENT_FIELDS = {
   key: {
-    level: 2, kept: 'forwarded',
+    kept: 'forwarded',
     schema: { ...TEXT, description: 'Messages with the same key are delivered in order.' },
   },
   delay_ms: {
-    level: 2, kept: 'sent',
+    kept: 'sent',
     schema: { ...DURATION, description: 'Delays the delivery.' },
   },
   deliver_at: {
-    level: 2, kept: 'sent',
+    kept: 'sent',
     schema: { type: 'string', format: 'date-time', description: 'Delays the delivery until this time.' },
   },
   dedup_id: {
-    level: 2, kept: 'stored',
+    kept: 'stored',
     schema: { ...TEXT, description: 'The queue stores one message with this id within `dedup_window_ms`.' },
   },
   priority: {
-    level: 3, kept: 'forwarded',
+    feature: 'lanes', kept: 'forwarded',
     schema: {
       type: 'integer', minimum: 0, maximum: PRIORITY_MAX,
       description: 'A higher priority is delivered first, unless an earlier message has the same key. ' +
@@ -60,7 +62,7 @@ export const SENT_FIELDS = {
     },
   },
   tenant: {
-    level: 3, kept: 'forwarded',
+    feature: 'lanes', kept: 'forwarded',
     schema: {
       ...TEXT,
       description:
@@ -68,7 +70,7 @@ export const SENT_FIELDS = {
     },
   },
   dedup_mode: {
-    level: 4, kept: 'sent',
+    feature: 'job_options', kept: 'sent',
     schema: {
       type: 'string', enum: Object.keys(DedupMode),
       description: 'How `dedup_id` applies. With `window`, the default, a message is a duplicate within ' +
@@ -77,14 +79,14 @@ export const SENT_FIELDS = {
     },
   },
   max_delay_ms: {
-    level: 4, kept: 'sent',
+    feature: 'job_options', kept: 'sent',
     schema: {
       ...DURATION,
       description: 'With `replace`: the message is due at most this long after the first send of its series.',
     },
   },
   retry: {
-    level: 4, kept: 'sent',
+    feature: 'job_options', kept: 'sent',
     schema: {
       type: 'object', properties: RETRY_FIELDS, required: [], additionalProperties: false,
       description: "Overrides these settings of the message's groups.",

@@ -2,7 +2,9 @@
  * The settings of queues and groups. Their defaults, checks, schemas, flags, form fields and the table in
  * docs/reference/queues.md all derive from this file.
  */
+
 import { DELAY_MS_MAX, LEASE_MS_MAX, PARTITIONS_MAX } from './api_limits.js';
+import type { LeveledFeature } from './feature_levels.js';
 
 /** The JSON type of each kind of setting. A `queue` is the name of one. */
 interface Kinds {
@@ -26,8 +28,8 @@ export interface Setting {
   readonly is_nullable?: true;
   /** `creation` cannot change later, `queue` can, and `group` can also be overridden by a group. */
   readonly scope: 'creation' | 'queue' | 'group';
-  /** The feature level that any other value than the default needs. */
-  readonly level: 2 | 3 | 4;
+  /** The feature that any other value than the default needs. */
+  readonly feature?: LeveledFeature;
   /** For the OpenAPI document, the help of the flag, the console and the manual. */
   readonly description: string;
   /** Further rules, for the manual alone. */
@@ -48,65 +50,65 @@ const RATE = { kind: 'rate', range: [0.001, 1_000_000_000] } as const;
 // biome-ignore format: the short properties of a setting share lines.
 const EDITABLE = {
   lease_ms: {
-    ...DURATION, range: [1, LEASE_MS_MAX], default: 30_000, scope: 'group', level: 2,
+    ...DURATION, range: [1, LEASE_MS_MAX], default: 30_000, scope: 'group',
     flag: '--lease', label: 'Lease',
     description: 'How long a worker may hold a message before it is delivered again.',
     details: 'A receive can choose another time.',
   },
   max_attempts: {
-    ...COUNT, default: 5, scope: 'group', level: 2,
+    ...COUNT, default: 5, scope: 'group',
     flag: '--max-attempts', label: 'Maximum attempts',
     description: 'The failed deliveries after which a message becomes a dead letter; 0 means unlimited.',
   },
   backoff_min_ms: {
-    ...DURATION, default: 1_000, scope: 'group', level: 2,
+    ...DURATION, default: 1_000, scope: 'group',
     flag: '--backoff-min', label: 'First backoff',
     description: 'The wait before the first retry. It doubles with each further retry.',
     details: '[Retries](#retries) add a random part to it.',
   },
   backoff_max_ms: {
-    ...DURATION, default: 300_000, scope: 'group', level: 2,
+    ...DURATION, default: 300_000, scope: 'group',
     flag: '--backoff-max', label: 'Longest backoff',
     description: 'The longest wait before a retry.',
     details: 'It wins over `backoff_min_ms`.',
   },
   rate_per_s: {
-    ...RATE, default: 0, is_nullable: true, scope: 'group', level: 2,
+    ...RATE, default: 0, is_nullable: true, scope: 'group',
     flag: '--rate', label: 'Rate limit',
     description: 'The most deliveries per second to each group.',
     details: 'It covers all partitions, and includes retries. Unused tokens accumulate for one second.',
   },
   concurrency: {
-    ...COUNT, default: 0, scope: 'group', level: 4,
+    ...COUNT, default: 0, scope: 'group', feature: 'concurrency',
     flag: '--concurrency', label: 'Concurrency',
     description: 'The most messages that each group has in flight, over all workers; 0 means unlimited.',
     details: 'Each partition gets an equal share, so it must be at least `partitions`.',
   },
   tenant_concurrency: {
-    ...COUNT, default: 0, is_nullable: true, scope: 'group', level: 3,
+    ...COUNT, default: 0, is_nullable: true, scope: 'group', feature: 'lanes',
     flag: '--tenant-concurrency', label: 'Tenant concurrency',
     description: 'The most messages of one tenant that each group has in flight.',
     details: 'See [tenants](../guide/priorities.md).',
   },
   tenant_rate_per_s: {
-    ...RATE, default: 0, is_nullable: true, scope: 'group', level: 3,
+    ...RATE, default: 0, is_nullable: true, scope: 'group', feature: 'lanes',
     flag: '--tenant-rate', label: 'Tenant rate limit',
     description: "The most deliveries per second of one tenant's messages to each group.",
   },
   dedup_window_ms: {
-    ...DURATION, default: 300_000, scope: 'queue', level: 2,
+    ...DURATION, default: 300_000, scope: 'queue',
     flag: '--dedup-window', label: 'Deduplication window',
     description: 'How long the queue remembers a `dedup_id`.',
     details: 'With 0, the queue ignores the `dedup_id`s of the mode `window`.',
   },
   history_ms: {
-    ...DURATION, default: 24 * 3_600_000, scope: 'queue', level: 2,
+    ...DURATION, default: 24 * 3_600_000, scope: 'queue',
     flag: '--history', label: 'History',
     description: 'How long a message and its status stay available, counted from when it became ready.',
     details: 'The [limit on all history](#limits-without-an-error) can shorten it.',
   },
   max_bytes: {
-    kind: 'size', range: [0, Number.MAX_SAFE_INTEGER], default: 0, is_nullable: true, scope: 'queue', level: 2,
+    kind: 'size', range: [0, Number.MAX_SAFE_INTEGER], default: 0, is_nullable: true, scope: 'queue',
     flag: '--max-bytes', label: 'Maximum bytes',
     description: 'A queue of this size refuses sends.',
     details:
@@ -114,25 +116,25 @@ const EDITABLE = {
       'Each partition gets an equal share.',
   },
   delay_ms: {
-    ...DURATION, default: 0, scope: 'queue', level: 2,
+    ...DURATION, default: 0, scope: 'queue',
     flag: '--delay', label: 'Default delay',
     description: 'The delay of a message that sets none.',
     details: 'A message with `deliver_at` does not get it.',
   },
   retention_ms: {
-    ...DURATION, default: 0, is_nullable: true, scope: 'queue', level: 2,
+    ...DURATION, default: 0, is_nullable: true, scope: 'queue',
     flag: '--retention', label: 'Retention',
     description: 'Unconsumed messages of this age expire.',
     details: 'The age counts from when a message became ready. It expires even if it is in flight.',
   },
   dead_letter_queue: {
-    kind: 'queue', default: '', is_nullable: true, scope: 'queue', level: 2,
+    kind: 'queue', default: '', is_nullable: true, scope: 'queue',
     flag: '--dead-letter-queue', label: 'Dead-letter queue',
     description: 'The queue to which dead letters move. Without one, they stay in their group.',
     details: '[Such queues](#dead-letters) cannot form a cycle.',
   },
   keep_results: {
-    kind: 'boolean', default: false, scope: 'queue', level: 3,
+    kind: 'boolean', default: false, scope: 'queue', feature: 'results',
     flag: '--keep-results', label: 'Keep results',
     description: "Whether the SDK stores a handler's return value as the result of its message.",
     details: 'The [status](status.md) shows the result.',
@@ -142,13 +144,13 @@ const EDITABLE = {
 // biome-ignore format: the short properties of a setting share lines.
 const ALL = {
   partitions: {
-    kind: 'count', range: [1, PARTITIONS_MAX], default: 1, scope: 'creation', level: 2,
+    kind: 'count', range: [1, PARTITIONS_MAX], default: 1, scope: 'creation',
     description: 'Fixed at creation.',
     details: 'A tenant, or a key without one, always maps to the same partition.',
   },
   ...EDITABLE,
   tags: {
-    kind: 'tags', default: [], scope: 'queue', level: 2,
+    kind: 'tags', default: [], scope: 'queue',
     description: 'Labels that the server does not interpret.',
   },
 } as const satisfies Record<string, Setting>;

@@ -17,7 +17,7 @@ const PART_BYTES = 64;
 const PARTS_MAX = SHARED_BYTES_MAX / PART_BYTES;
 
 /** A call, a reply or a notice. proto/stream.proto explains the fields. */
-export interface Part {
+export interface FramePart {
   readonly id?: number | undefined;
   readonly kind?: number | undefined;
   readonly queue?: string | undefined;
@@ -37,9 +37,9 @@ export interface StreamVersion {
   /** Version 1 has JSON payloads, and its subscriptions end with their first messages. */
   readonly number: 1 | 2;
   /** Returns the WebSocket messages that carry these parts. */
-  encode(parts: readonly Part[]): Buffer[];
+  encode(parts: readonly FramePart[]): Buffer[];
   /** Returns the parts of a WebSocket message, whose payloads are views of it, or null for malformed input. */
-  decode(bytes: Buffer, reader: Reader): readonly Part[] | null;
+  decode(bytes: Buffer, reader: Reader): readonly FramePart[] | null;
 }
 
 // biome-ignore format: the fields share lines.
@@ -72,7 +72,7 @@ const VERSION_1: StreamVersion = {
 const VERSION_2: StreamVersion = {
   number: 2,
   encode(all) {
-    const groups: Part[][] = [];
+    const groups: FramePart[][] = [];
     let bytes = Number.POSITIVE_INFINITY;
     for (const part of all) {
       // The last part of a message may be large, so that the reply to an ack can travel with any delivery.
@@ -88,7 +88,7 @@ const VERSION_2: StreamVersion = {
   },
   decode(bytes, reader) {
     const decoded = PARTS.decode(bytes, reader);
-    const parts = typeof decoded === 'string' ? null : (decoded.value['parts'] as Part[]);
+    const parts = typeof decoded === 'string' ? null : (decoded.value['parts'] as FramePart[]);
     return parts !== null && parts.length <= PARTS_MAX ? parts : null;
   },
 };

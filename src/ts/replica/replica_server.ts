@@ -6,6 +6,7 @@
 import { resolve } from 'node:path';
 import { performance } from 'node:perf_hooks';
 import { diskSpace } from '../common/disk.js';
+import { FEATURE_LEVEL_MAX } from '../common/feature_levels.js';
 import type { LogFields, Logger } from '../common/logger.js';
 import { formatAddress } from '../common/net/address.js';
 import { Credentials } from '../common/net/credentials.js';
@@ -17,7 +18,6 @@ import { claimFolder, type Identity } from '../paxos/bootstrap/identity.js';
 import type { CheckpointOptions } from '../paxos/checkpoint/checkpointer.js';
 import type { CoreOptions } from '../paxos/core/types.js';
 import type { LeaderTransfers } from '../paxos/driver/leader_transfers.js';
-import { FEATURE_LEVEL_MAX } from '../paxos/features/levels.js';
 import { PaxosNode } from '../paxos/node.js';
 import type { Replica, StateMachine } from '../paxos/replicated_log.js';
 import { RetCode } from '../protocol/ret_code.js';

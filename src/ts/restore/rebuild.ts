@@ -1,9 +1,10 @@
 /** Replays the Paxos groups of an old cluster in memory, and turns their states into checkpoints for a new one. */
+import { FEATURE_LEVEL_MAX } from '../common/feature_levels.js';
 import { PhxError } from '../errors.js';
 import { LockStateMachine } from '../lock/state_machine.js';
 import type { NewCheckpoint } from '../paxos/checkpoint/store.js';
 import { commandsIn } from '../paxos/driver/recovery.js';
-import { encodeLevelRecord, FEATURE_LEVEL_MAX, LeveledStateMachine } from '../paxos/features/levels.js';
+import { encodeLevelRecord, LeveledStateMachine } from '../paxos/features/levels.js';
 import { replicaSetOf } from '../protocol/cluster_map.js';
 import { AfterGapMachine } from '../store/backup/after_gap.js';
 import { StoreRenewal } from '../store/backup/renewal.js';

@@ -1,5 +1,7 @@
 /** Runs the store of a node whose cluster is known. */
+
 import type { Registry } from 'prom-client';
+import { hasFeature } from '../common/feature_levels.js';
 import type { LogFields, Logger, LogMethod } from '../common/logger.js';
 import { assert, errorMessage } from '../errors.js';
 import type { Condition } from '../ops/admin.js';
@@ -8,7 +10,6 @@ import { type ClusterMap, isWorthSharing, memberListOf, replicaSetOf } from '../
 import type { MemberList } from '../protocol/member_list.js';
 import { CATALOG_STORE, findListedStore } from '../protocol/store_list.js';
 import type { RpcAddress, RpcClient } from '../rpc/client/client.js';
-import { NAMED_QUEUES_LEVEL } from '../store/named/replicated/leases/command.js';
 import { type Embedding, startStore } from '../store/store.js';
 import type { OwnStore } from '../store_client/queues/direct_calls.js';
 import { nativeAvailable } from '../wal/open.js';
@@ -151,7 +152,7 @@ export async function startNodeStore(options: NodeStoreOptions): Promise<NodeSto
       const ready = store.ready();
       if (!ready.ok || paxos === undefined) return ready;
       if (!paxos.votes) return { ok: false, reason: 'this node is catching up, and does not vote yet' };
-      const has_queues = paxos.upgrade.levels.every((level) => level >= NAMED_QUEUES_LEVEL);
+      const has_queues = paxos.upgrade.levels.every((level) => hasFeature(level, 'named_queues'));
       const reason = has_queues ? whyNotInCluster(exchange.map, store_id) : 'the new cluster is being initialized';
       return reason === null ? ready : { ok: false, reason };
     },

@@ -1,10 +1,11 @@
 /** Runs nodes of each release in one cluster with nodes of this checkout, under traffic from that release's SDK. */
+
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import type { ExecutionContext } from 'ava';
 import { PHXQUEUE } from '../../../harness/serve_cluster.js';
 import { listNewStore, startJoining } from '../../../harness/serve_stores.js';
-import { FEATURE_LEVEL_MAX } from '../../../src/ts/paxos/features/levels.js';
+import { FEATURE_LEVEL_MAX } from '../../../src/ts/common/feature_levels.js';
 import { Orders, request, startCluster, untilMembers } from '../../serve/fixture.js';
 import { cli, untilStores, writeFolder } from '../../serve/stores_fixture.js';
 import { fullTest } from '../../support/tiers.js';

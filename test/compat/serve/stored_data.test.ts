@@ -1,8 +1,9 @@
 /** This checkout opens the data folders and the backup that `phxqueue serve` of release 0.2.0 wrote, and finds all. */
+
 import { readFileSync } from 'node:fs';
 import test, { type ExecutionContext } from 'ava';
 import { PHXQUEUE } from '../../../harness/serve_cluster.js';
-import { FEATURE_LEVEL_MAX } from '../../../src/ts/paxos/features/levels.js';
+import { FEATURE_LEVEL_MAX } from '../../../src/ts/common/feature_levels.js';
 import { assertEventually } from '../../support/waiting.js';
 import { unpack } from '../archive.js';
 import { withoutAdditions } from '../shape.js';

@@ -1,9 +1,10 @@
 /** This checkout opens the data folders and the backup of two stores that release 0.3.0 wrote, and works with them. */
+
 import { createHmac } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import test, { type ExecutionContext } from 'ava';
 import { PHXQUEUE } from '../../../harness/serve_cluster.js';
-import { FEATURE_LEVEL_MAX } from '../../../src/ts/paxos/features/levels.js';
+import { FEATURE_LEVEL_MAX } from '../../../src/ts/common/feature_levels.js';
 import { assertEventually, until } from '../../support/waiting.js';
 import { unpack } from '../archive.js';
 import { withoutAdditions } from '../shape.js';

@@ -1,12 +1,12 @@
 import { once } from 'node:events';
 import { createServer } from 'node:net';
 import test, { type ExecutionContext } from 'ava';
+import { FEATURE_LEVEL_MAX } from '../../../src/ts/common/feature_levels.js';
 import { SILENT_LOGGER } from '../../../src/ts/common/logger.js';
 import { packageVersion } from '../../../src/ts/common/version.js';
 import { Sampler } from '../../../src/ts/gateway/cluster/sampler.js';
 import type { ClusterJson, StatsJson } from '../../../src/ts/gateway/cluster/schemas.js';
 import { startHostedGateway } from '../../../src/ts/gateway/process/hosted_gateway.js';
-import { FEATURE_LEVEL_MAX } from '../../../src/ts/paxos/features/levels.js';
 import { RpcClient } from '../../../src/ts/rpc/client/client.js';
 import { message, receiptsOf, receiveAll, sendAll, startQueues } from '../../store/named/fixture.js';
 import { STORE_ID, TOPIC_ID } from '../../store/requests.js';

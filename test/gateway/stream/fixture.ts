@@ -4,7 +4,7 @@ import type { ExecutionContext } from 'ava';
 import { type ClientOptions, WebSocket } from 'ws';
 import { decodeFrame, encodeFrame, type Frame, FrameKind } from '../../../src/ts/common/stream_frames.js';
 import { PAYLOADS, PROBLEM } from '../../../src/ts/common/stream_payloads.js';
-import { PARTS, type Part, versionOf } from '../../../src/ts/common/stream_versions.js';
+import { type FramePart, PARTS, versionOf } from '../../../src/ts/common/stream_versions.js';
 
 /** A reply with its JSON parsed. */
 export interface Reply extends Frame {
@@ -44,7 +44,7 @@ export async function openStream2(t: ExecutionContext, url: string, options: Cli
   t.teardown(() => socket.terminate());
   const closed = new Promise<number>((resolve) => socket.on('error', () => undefined).once('close', resolve));
   const version = versionOf('phxqueue.v2');
-  const calls: { kind: number; replies: (Part & { body: Reply['body'] })[] }[] = [];
+  const calls: { kind: number; replies: (FramePart & { body: Reply['body'] })[] }[] = [];
   socket.on('message', (bytes: Buffer) => {
     for (const part of version.decode(bytes, 'client') ?? []) {
       const call = calls[(part.id ?? 0) - 1];
@@ -53,7 +53,7 @@ export async function openStream2(t: ExecutionContext, url: string, options: Cli
     }
   });
   await once(socket, 'open');
-  const write = (...parts: Part[]) => socket.send(PARTS.encode({ parts }));
+  const write = (...parts: FramePart[]) => socket.send(PARTS.encode({ parts }));
   function start(name: keyof typeof FrameKind, queue: string, body: object = {}) {
     const [kind, replies] = [FrameKind[name], [] as (typeof calls)[number]['replies']];
     const id = calls.push({ kind, replies });

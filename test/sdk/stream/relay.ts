@@ -4,7 +4,7 @@ import { createServer, request } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import type { ExecutionContext } from 'ava';
 import { WebSocket, WebSocketServer } from 'ws';
-import { type Part, versionOf } from '../../../src/ts/common/stream_versions.js';
+import { type FramePart, versionOf } from '../../../src/ts/common/stream_versions.js';
 
 /** Starts the proxy. It answers every upgrade with the given subprotocol. */
 export async function relay(t: ExecutionContext, url: string, protocol: string | false = 'phxqueue.v2') {
@@ -12,8 +12,8 @@ export async function relay(t: ExecutionContext, url: string, protocol: string |
   const proxy = {
     url: '',
     /** The parts of each WebSocket message in each direction. */
-    calls: [] as (readonly Part[])[],
-    replies: [] as (readonly Part[])[],
+    calls: [] as (readonly FramePart[])[],
+    replies: [] as (readonly FramePart[])[],
     /** Lasts until `cut`. */
     drops_replies: false,
     /** While this is set, replies wait in it for `letGo`. */

@@ -2,7 +2,7 @@
  * This folder holds the pair simulator. It aims random operations at messages with random combinations of states, and
  * checks every command against the manual (docs/internals/testing.md). This file runs one seed.
  */
-import { Steps } from '../../../src/ts/store/named/replicated/leases/steps.js';
+import { StepBudget } from '../../../src/ts/store/named/replicated/leases/step_budget.js';
 import { describeFinding } from '../../../src/ts/store/shared/findings.js';
 import { checkNothingLeft, drain } from './drain.js';
 import type { Observer } from './observer.js';
@@ -34,8 +34,8 @@ export async function simulate(seed: number, trace?: (line: string) => void): Pr
   const world = new World(seed, RULES, trace);
   const { observer, cluster, random } = world;
   // With costly steps, a purge or a replay of a few messages takes several commands, as one of millions would.
-  const [{ take }, factor] = [Steps.prototype, random.pick([1, 1, 400])];
-  Steps.prototype.take = function (cost = 1) {
+  const [{ take }, factor] = [StepBudget.prototype, random.pick([1, 1, 400])];
+  StepBudget.prototype.take = function (cost = 1) {
     return take.call(this, cost * factor);
   };
   try {
@@ -44,7 +44,7 @@ export async function simulate(seed: number, trace?: (line: string) => void): Pr
   } catch (error) {
     cluster.fatal.push(error);
   } finally {
-    Steps.prototype.take = take;
+    StepBudget.prototype.take = take;
   }
   for (const each of cluster.stores.flatMap(({ findings }) => findings))
     observer.check(false, 'reconciliation finds nothing', describeFinding(each));

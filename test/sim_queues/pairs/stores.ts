@@ -1,7 +1,8 @@
 /** What happens to whole stores: restarts, upgrades, backups and restores. */
+
 import { sleep } from '../../../src/ts/common/environment.js';
+import { FEATURE_LEVEL_MAX } from '../../../src/ts/common/feature_levels.js';
 import { commandsIn } from '../../../src/ts/paxos/driver/recovery.js';
-import { FEATURE_LEVEL_MAX } from '../../../src/ts/paxos/features/levels.js';
 import { StoreRenewal } from '../../../src/ts/store/backup/renewal.js';
 import { TwoCutMachine } from '../../../src/ts/store/backup/two_cuts.js';
 import type { StoreStateMachine } from '../../../src/ts/store/state/state_machine.js';

@@ -2,8 +2,9 @@
  * A feature is a part of the replicated state, such as dead letters, with its own commands and snapshot sections. Its
  * level is the version of the replicated commands that introduced it.
  */
+
 import test from 'ava';
-import { FEATURE_LEVEL_MAX } from '../../../src/ts/paxos/features/levels.js';
+import { FEATURE_LEVEL_MAX } from '../../../src/ts/common/feature_levels.js';
 import { CommandKind } from '../../../src/ts/store/state/command.js';
 import { FEATURES } from '../../../src/ts/store/state/features.js';
 import { GroupState } from '../../../src/ts/store/state/group_state.js';

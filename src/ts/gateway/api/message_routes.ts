@@ -238,7 +238,11 @@ function removalRoute(action: 'redrive' | 'drop', summary: string): Route {
       const queue = await client.catalog.getQueue(call.params.queue);
       const groups = group === undefined ? leaseGroups(queue) : [group];
       const { dead_letter_queue } = settingsOf(queue);
-      if (action === 'redrive' && dead_letter_queue !== '' && (await client.admin.hasJobsLevel(queue))) {
+      if (
+        action === 'redrive' &&
+        dead_letter_queue !== '' &&
+        (await client.levels.has('returns', {}, queue.partitions))
+      ) {
         requireRight(caller, 'admin', dead_letter_queue);
         return { count: await client.status.returnDeadLetters(queue, groups, { ids, reason }, options) };
       }

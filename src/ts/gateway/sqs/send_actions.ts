@@ -62,7 +62,7 @@ async function send({ context, queues, name, headers }: SqsCall, entries: readon
     has_groups &&
     queue.entry.pub_id === 0 &&
     queue.entry.partitions.length === 1 &&
-    (await context.client.admin.hasJobsLevel(queue.entry));
+    (await context.client.levels.has('lanes', {}, queue.entry.partitions));
   const store = async (valid: Prepared[]): Promise<Map<Prepared, Outcome>> => {
     const messages = valid.map(({ message }) => message);
     const { queue: entry, results } = await sendMessages(context, name, messages);

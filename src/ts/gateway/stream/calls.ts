@@ -2,7 +2,7 @@
 
 import { FrameKind, STREAM_ROUTES } from '../../common/stream_frames.js';
 import { PAYLOADS, type Payloads, PROBLEM } from '../../common/stream_payloads.js';
-import type { Part, StreamVersion } from '../../common/stream_versions.js';
+import type { FramePart, StreamVersion } from '../../common/stream_versions.js';
 import type { Table } from '../../common/table_codec.js';
 import { concatInTurns, mapInTurns } from '../../common/turn_budget.js';
 import { errorStack } from '../../errors.js';
@@ -41,7 +41,7 @@ const PROTOBUF_ROUTES: ReadonlyMap<number, Route | undefined> = new Map(
 
 /** One call on a stream, or one delivery of a subscription. It is in flight until its reply has been written or lost. */
 export class StreamExchange extends Exchange {
-  readonly part: Part;
+  readonly part: FramePart;
   /** Undefined in version 1. */
   readonly payloads: Payloads | undefined;
   readonly arrived_ms = performance.now();
@@ -52,7 +52,7 @@ export class StreamExchange extends Exchange {
   /** Is called once the reply has been written or lost. */
   onClosed: (() => void) | undefined;
 
-  constructor(traffic: Traffic, part: Part, version: StreamVersion) {
+  constructor(traffic: Traffic, part: FramePart, version: StreamVersion) {
     super(traffic, false);
     this.part = part;
     this.payloads = version.number === 1 ? undefined : PAYLOADS[part.kind ?? 0];
@@ -108,7 +108,7 @@ export class StreamCalls {
   }
 
   /** Starts to track a call. The caller must pass the result to `answer`, and then call its `end`. */
-  begin(part: Part): StreamExchange {
+  begin(part: FramePart): StreamExchange {
     const { traffic } = this.#context;
     return traffic.track(new StreamExchange(traffic, part, this.version));
   }

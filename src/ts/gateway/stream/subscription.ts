@@ -4,7 +4,7 @@
  */
 import { BATCH_MESSAGES_MAX } from '../../common/api_limits.js';
 import { PAYLOADS } from '../../common/stream_payloads.js';
-import { nextRequestId, type Part } from '../../common/stream_versions.js';
+import { type FramePart, nextRequestId } from '../../common/stream_versions.js';
 import type { ReceiveInput } from '../api/receive.js';
 import type { Answer, StreamCalls, StreamExchange } from './calls.js';
 
@@ -50,7 +50,10 @@ export class Subscription<Call extends DeliveryCall = StreamExchange> {
   #wake: () => void = ignore;
 
   /** Returns undefined for a malformed payload, which an ordinary call will refuse. */
-  static of(calls: StreamCalls, { id, kind = 0, queue, payload = Buffer.alloc(0) }: Part): Subscription | undefined {
+  static of(
+    calls: StreamCalls,
+    { id, kind = 0, queue, payload = Buffer.alloc(0) }: FramePart,
+  ): Subscription | undefined {
     const decoded = PAYLOADS[kind]?.call.decode(payload, 'node');
     if (typeof decoded !== 'object') return undefined;
     const receives: Receives<StreamExchange> = {

@@ -8,13 +8,6 @@
 import { assert, PhxError } from '../../errors.js';
 import type { Command, StateMachine } from '../replicated_log.js';
 
-/** The highest feature level that this release supports. docs/operations/upgrades.md lists what each level adds. */
-export const FEATURE_LEVEL_MAX = 4;
-/** The feature level that introduced the job features of named queues, and the records that recognise a repetition. */
-export const JOBS_LEVEL = 3;
-/** The feature level of release 0.4.0. It corrects the effects of some commands of named queues. */
-export const CONTROL_LEVEL = 4;
-
 /**
  * A level record is this prefix and the level as a little-endian u16. It is both a command and the start of a
  * checkpoint's state. Release 0.1.0 reads its first two bytes as an unknown command kind or snapshot version, and stops

@@ -192,14 +192,19 @@ export function keepsMajority(
   return 2 * (reachable.size - (reachable.has(change.id) ? 1 : 0)) > voters.length;
 }
 
-type Step =
+type MembershipStep =
   | Exclude<ReconfigureOutcome, { type: 'changed' }>
   | { readonly type: 'change'; readonly change: MembersChange };
 
 /**
  * Plans the next change that moves `replica` towards `target` in one group. `joiner` is that replica, if it is joining.
  */
-export function nextStep(newest: Configuration, replica: number, target: TargetRole, joiner: Joiner | null): Step {
+export function nextStep(
+  newest: Configuration,
+  replica: number,
+  target: TargetRole,
+  joiner: Joiner | null,
+): MembershipStep {
   const members = membersOfReplica(newest, replica);
   const voter = members.find(({ role }) => role === 'voter');
   const learner = members.find(({ role }) => role === 'learner');

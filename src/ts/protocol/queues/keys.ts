@@ -84,8 +84,8 @@ export function grantTerms({ right, queues }: Grant): GrantTerms {
   return { right, queues: queues.slice(0, slash), ...(group !== '' && { group }) };
 }
 
-/** Whether some stored grants need feature level 3. */
-export function needsJobsLevel(grants: readonly Grant[]): boolean {
+/** Whether some stored grants use the right `read` or name a group. */
+export function hasGroupGrants(grants: readonly Grant[]): boolean {
   return grants.some(({ queues }) => queues.includes('/'));
 }
 

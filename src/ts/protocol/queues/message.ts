@@ -1,6 +1,6 @@
 /** Checks and copies the fields of a message by hand, for speed. Each function fails to compile if it lacks a field. */
+import type { LeveledFeature } from '../../common/feature_levels.js';
 import {
-  FIELD_NAMES,
   type FieldName,
   type FieldsWith,
   isDedupMode,
@@ -45,7 +45,7 @@ const CHECKED: Checks<never> = {
   },
 };
 /** The limit of `deliver_at` depends on the time, so the store checks it when it prepares the message. */
-const UNCHECKED: Checks<Exclude<FieldName, 'deliver_at' | FieldsWith<{ level: 4 }>>> = CHECKED;
+const UNCHECKED: Checks<Exclude<FieldName, 'deliver_at' | FieldsWith<{ feature: 'job_options' }>>> = CHECKED;
 
 /** Checks a message against the limits, and returns its size. Throws QueueError. */
 export function checkMessage(message: Init<QueueMessage>): number {
@@ -56,7 +56,7 @@ export function checkMessage(message: Init<QueueMessage>): number {
     .integer('priority', message.priority)
     .integer('delay_ms', delay_ms === -1 ? undefined : delay_ms) satisfies { readonly left?: never };
   checkInteger('deliver_at_ms', deliver_at_ms, 0);
-  if (usesLevel4(message)) checkLevel4Fields(message);
+  if (hasJobOptions(message)) checkJobOptions(message);
   checkArgument(delay_ms === -1 || deliver_at_ms === 0, 'set either delay_ms or deliver_at_ms, not both');
   const body_bytes = body?.length ?? 0;
   let header_bytes = 0;
@@ -69,30 +69,22 @@ export function checkMessage(message: Init<QueueMessage>): number {
   return body_bytes + header_bytes;
 }
 
-/** Whether a message uses a field that needs feature level 3. */
-const USES: Record<FieldsWith<{ level: 3 }>, (message: Init<QueueMessage>) => boolean> = {
-  priority: ({ priority = DEFAULT_PRIORITY }) => priority !== DEFAULT_PRIORITY,
-  tenant: ({ tenant }) => Boolean(tenant),
-};
-const LEVEL_3_TESTS = Object.values(USES);
-
-/** Names the fields that need feature level 3, for an error message. */
-export const LEVEL_3_FIELDS = FIELD_NAMES.flatMap((name) => (name in USES ? `a ${name}` : [])).join(' or ');
-
-/** Whether any of these messages needs feature level 3. */
-export function needsLevel3(messages: readonly Init<QueueMessage>[]): boolean {
-  return LEVEL_3_TESTS.some((uses) => messages.some(uses));
+/** The feature with the highest level that the fields of some messages need, if they need any. */
+export function newestFeatureOf(messages: readonly Init<QueueMessage>[]): LeveledFeature | undefined {
+  if (messages.some(hasJobOptions)) return 'job_options';
+  return messages.some(hasLane) ? 'lanes' : undefined;
 }
 
-/** Whether a message has a field that needs feature level 4. */
-export function usesLevel4({ dedup_mode = '', max_delay_ms = -1, retry }: Init<QueueMessage>): boolean {
+function hasLane({ priority = DEFAULT_PRIORITY, tenant }: Init<QueueMessage>): boolean {
+  return priority !== DEFAULT_PRIORITY || Boolean(tenant);
+}
+
+/** Whether a message sets `dedup_mode`, `max_delay_ms` or `retry`. */
+export function hasJobOptions({ dedup_mode = '', max_delay_ms = -1, retry }: Init<QueueMessage>): boolean {
   return (dedup_mode !== '' && dedup_mode !== 'window') || max_delay_ms !== -1 || retry !== undefined;
 }
 
-/** Names the fields that need feature level 4, for an error message. */
-export const LEVEL_4_FIELDS = FIELD_NAMES.filter((name) => SENT_FIELDS[name].level === 4).join(' or ');
-
-function checkLevel4Fields({ dedup_id, dedup_mode, max_delay_ms = -1, retry }: Init<QueueMessage>): void {
+function checkJobOptions({ dedup_id, dedup_mode, max_delay_ms = -1, retry }: Init<QueueMessage>): void {
   const mode = dedup_mode || 'window';
   checkArgument(isDedupMode(mode), 'dedup_mode must be window, pending or replace', 'dedup_mode');
   checkArgument(mode === 'window' || Boolean(dedup_id), `the dedup_mode ${mode} needs a dedup_id`, 'dedup_mode');

@@ -1,4 +1,5 @@
 /** The stored form of the settings of queues and groups, and its checks. */
+import type { FeatureUse, LeveledFeature } from '../../common/feature_levels.js';
 import {
   bySetting,
   type GroupSettingName,
@@ -26,12 +27,6 @@ const PUSH_RETRIES = { max_attempts: 100, backoff_min_ms: 1_000, backoff_max_ms:
 
 /** The tag that holds a queue's SQS attributes. AWS reserves the prefix `aws:`, so no SQS client has such a tag. */
 export const SQS_TAG = 'aws:sqs';
-
-/** The settings that need feature level 3, unless they have their default. */
-export const JOBS_SETTINGS = SETTINGS.filter(({ level }) => level === 3).map(({ name }) => name);
-
-/** The same for feature level 4. */
-export const CONTROL_SETTINGS = SETTINGS.filter(({ level }) => level === 4).map(({ name }) => name);
 
 /** The settings that a group may override. */
 export type GroupSettings = Pick<QueueSettings, GroupSettingName>;
@@ -90,16 +85,14 @@ export function checkOverrides(overrides: Partial<QueueSettings>): void {
 }
 
 /**
- * Names a setting of a queue or of its groups that needs feature level 3, if there is one. An override counts with any
- * value, because a release without that level refuses its name.
+ * The features that the settings of a queue and of its groups need. An override counts with any value, because a
+ * release without the feature refuses its name.
  */
-export function jobsSettingOf(entry: QueueEntry): string | undefined {
-  return entry.groups.some(({ push }) => push !== undefined) ? 'push delivery' : firstUsed(entry, JOBS_SETTINGS);
-}
-
-/** Like `jobsSettingOf`, for feature level 4. */
-export function controlSettingOf(entry: QueueEntry): string | undefined {
-  return firstUsed(entry, CONTROL_SETTINGS);
+export function featuresOf(entry: QueueEntry): (LeveledFeature | FeatureUse)[] {
+  const isUsed = (name: keyof QueueSettings): boolean =>
+    Boolean(entry.settings?.[name]) || entry.groups.some(({ overrides }) => overrides?.fields.includes(name));
+  const uses = SETTINGS.flatMap(({ name, feature }) => (feature && isUsed(name) ? { feature, subject: name } : []));
+  return entry.groups.some(({ push }) => push !== undefined) ? [...uses, 'push'] : uses;
 }
 
 /** Throws `invalid_argument` if the `concurrency` of a queue or of a group would leave a partition without a share. */
@@ -111,11 +104,6 @@ export function checkConcurrency(queue: QueueEntry): void {
     const rule = `concurrency must be 0 or at least ${partitions}, because each partition gets a share of it`;
     checkArgument(concurrency >= partitions, rule, 'concurrency');
   }
-}
-
-function firstUsed({ settings, groups }: QueueEntry, names: readonly SettingName[]): string | undefined {
-  const isOverridden = (field: string): boolean => groups.some(({ overrides }) => overrides?.fields.includes(field));
-  return names.find((field) => Boolean(settings?.[field]) || isOverridden(field));
 }
 
 /** Converts a subset of the settings to its wire form. */

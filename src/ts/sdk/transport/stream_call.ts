@@ -3,7 +3,7 @@
 import { FrameKind } from '../../common/stream_frames.js';
 import type { Payloads } from '../../common/stream_payloads.js';
 import { PROBLEM } from '../../common/stream_payloads.js';
-import type { Part } from '../../common/stream_versions.js';
+import type { FramePart } from '../../common/stream_versions.js';
 import { now, startTimeLimit } from '../clock.js';
 import { abortError, PhxQueueError } from '../errors.js';
 import { onAbort } from '../waiting.js';
@@ -26,7 +26,7 @@ export interface CallName {
 export interface CallHost {
   readonly url: string;
   /** Queues a part for the end of this turn of the event loop. */
-  write(part: Part): void;
+  write(part: FramePart): void;
   /** Makes the stream call `takeCredit` before its next write. */
   offerCredit(call: StreamCall): void;
   /** Reports that the call's caller has its outcome. */
@@ -75,7 +75,7 @@ export class StreamCall {
   }
 
   /** Handles a reply. `must_move` asks a subscription to end, so that its next one can go to the leader. */
-  onReply(part: Part, must_move: boolean): void {
+  onReply(part: FramePart, must_move: boolean): void {
     const { receiving } = this.#attempt;
     while (this.#limits.length > 1 && (this.#limits[0]?.limit ?? 0) < (part.limit ?? 0)) this.#limits.shift();
     const sent_ms = this.#limits[0]?.sent_ms ?? this.#began_ms;
@@ -96,7 +96,7 @@ export class StreamCall {
   }
 
   /** Returns the part that states a subscription's new limit, if that has risen. */
-  takeCredit(): Part | undefined {
+  takeCredit(): FramePart | undefined {
     const limit = this.#received + (this.#subscription?.credit() ?? 0);
     if (this.#is_cancelled || limit <= this.#limit) return undefined;
     this.#limits.push({ limit, sent_ms: now() });
@@ -149,7 +149,7 @@ export class StreamCall {
   }
 
   /** Returns the content of a reply, or the error that it reports. */
-  #read({ status = 0, retry_after_ms, payload = NO_BYTES }: Part): unknown {
+  #read({ status = 0, retry_after_ms, payload = NO_BYTES }: FramePart): unknown {
     const retry_after = retry_after_ms ? `${Math.ceil(retry_after_ms / 1_000)}` : undefined;
     const headers = { 'content-type': 'json', 'retry-after': retry_after };
     const head = { url: this.#host.url, method: 'POST', status, headers };

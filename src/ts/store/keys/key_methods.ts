@@ -1,10 +1,9 @@
 import type { Init, WatchKeysRequest, WatchKeysResponse } from '../../protocol/messages.js';
 import { checkArgument, checkInteger, QueueError } from '../../protocol/queues/errors.js';
-import { KEY_WATCH_MS_MAX, keyIdOf, needsJobsLevel } from '../../protocol/queues/keys.js';
+import { hasGroupGrants, KEY_WATCH_MS_MAX, keyIdOf } from '../../protocol/queues/keys.js';
 import type { QueueContext } from '../named/context.js';
 import type { CatalogMaster } from '../named/master/background/catalog_master.js';
 import { createFirstKey, createKey, revokeKey } from '../named/master/catalog/key_changes.js';
-import { checkJobsLevel } from '../named/master/jobs_level.js';
 import { CATALOG_GROUP } from '../named/replicated/catalog/feature.js';
 import type { Handlers } from '../named/service.js';
 
@@ -19,9 +18,9 @@ export class KeyMethods {
   readonly handlers: Pick<Handlers, KeyMethod> = {
     CreateKey: async (_target, { key, is_first, change }) => {
       checkArgument(key !== undefined, 'the request needs a key');
-      if (needsJobsLevel(key.grants)) {
+      if (hasGroupGrants(key.grants)) {
         this.#context.checkMaster(CATALOG_GROUP);
-        checkJobsLevel(this.#context, CATALOG_GROUP, 'the right "read", or a grant for one group,');
+        this.#context.checkFeature(CATALOG_GROUP, 'group_grants');
       }
       const create = is_first ? createFirstKey : createKey;
       const step = { stamp: change, name: `CreateKey ${key.name}` };

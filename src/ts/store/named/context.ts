@@ -1,4 +1,12 @@
 import type { Environment } from '../../common/environment.js';
+import {
+  type FeatureUse,
+  hasFeature,
+  type LeveledFeature,
+  levelOf,
+  upgradeRequiredMessage,
+  useOf,
+} from '../../common/feature_levels.js';
 import type { Logger } from '../../common/logger.js';
 import { PhxError } from '../../errors.js';
 import { sizeOf } from '../../paxos/checkpoint/store.js';
@@ -23,7 +31,7 @@ import { Holders } from './master/results/holders.js';
 import type { Timings } from './master/results/timings.js';
 import { UnconfirmedLeases } from './master/subscriptions/unconfirmed_leases.js';
 import { MemoryBudget } from './memory/memory_budget.js';
-import { encodePartitionCommand, NAMED_QUEUES_LEVEL, type Times } from './replicated/leases/command.js';
+import { encodePartitionCommand, type Times } from './replicated/leases/command.js';
 import type { PartitionResults } from './replicated/leases/feature.js';
 import type { LeaseGroup } from './replicated/leases/lease_group.js';
 import type { Partition } from './replicated/leases/partition.js';
@@ -157,6 +165,22 @@ export class QueueContext {
     return !this.is_stopped && this.options.log.mastership(paxos_group).role === 'master';
   }
 
+  /** Whether a Paxos group has a feature. A level never falls, so a yes stays true. */
+  hasFeature(paxos_group: number, feature: LeveledFeature): boolean {
+    return hasFeature(this.options.log.featureLevel(paxos_group), feature);
+  }
+
+  /** Throws `upgrade_required` unless a Paxos group has a feature. Only its master knows that for certain. */
+  checkFeature(paxos_group: number, use: LeveledFeature | FeatureUse): void {
+    const { feature } = useOf(use);
+    if (this.hasFeature(paxos_group, feature)) return;
+    const { log, view } = this.options;
+    // A new cluster raises its level by itself, shortly after its first election.
+    if (hasFeature(log.initial_level ?? 0, feature)) throw new RefusalError(refusal(RetCode.NO_MASTER));
+    const found = { store_id: view().store_id, level: log.featureLevel(paxos_group) };
+    throw new QueueError('upgrade_required', upgradeRequiredMessage(useOf(use), found));
+  }
+
   /** Restarts the clock of a Paxos group from its replicated time. */
   resetClock(paxos_group: number): void {
     const clock = new GroupClock(() => this.options.environment.monotonic_ms(), this.#process_id);
@@ -214,7 +238,7 @@ export class QueueContext {
     const { queue_uid, queue_id, group_id } = target;
     const paxos_group = this.paxosGroupOf(target);
     // Below level 2, `propose` refuses the command.
-    const level = Math.max(this.options.log.featureLevel(paxos_group), NAMED_QUEUES_LEVEL);
+    const level = Math.max(this.options.log.featureLevel(paxos_group), levelOf('named_queues'));
     const stamp = { stamped_by: this.#process_id, level, ...this.now(paxos_group) };
     if (operation === 'tick' || operation === 'lease') this.unconfirmed.releaseDue(paxos_group, stamp.clock_ms);
     const content = this.memory.limitLease({ queue_uid, queue_id, group_id, [operation]: fields });
@@ -231,14 +255,14 @@ export class QueueContext {
   async propose(paxos_group: number, command: readonly Uint8Array[]): Promise<unknown> {
     const { log, view } = this.options;
     try {
-      return (await log.propose(paxos_group, command, NAMED_QUEUES_LEVEL)).result;
+      return (await log.propose(paxos_group, command, levelOf('named_queues'))).result;
     } catch (error) {
       if (!(error instanceof PhxError)) throw error;
       if (error.code !== 'UNSUPPORTED') {
         throw new RefusalError(proposalRefusal(error, () => checkMaster(view(), log, paxos_group)));
       }
       // A new cluster raises its level by itself, shortly after its first election.
-      if ((log.initial_level ?? 0) >= NAMED_QUEUES_LEVEL) throw new RefusalError(refusal(RetCode.NO_MASTER));
+      if (hasFeature(log.initial_level ?? 0, 'named_queues')) throw new RefusalError(refusal(RetCode.NO_MASTER));
       throw new QueueError(
         'upgrade_required',
         `store ${view().store_id} cannot hold named queues yet: ${error.message}`,

@@ -12,8 +12,8 @@
  *
  * A replica stops at an unknown kind or version, because skipping a command would make it diverge from the others.
  */
+import { hasFeature } from '../../common/feature_levels.js';
 import { assert } from '../../errors.js';
-import { JOBS_LEVEL } from '../../paxos/features/levels.js';
 import { CATALOG_KIND } from '../named/replicated/catalog/feature.js';
 import { STORE_LIST_KIND } from '../named/replicated/catalog/store_list.js';
 import { PARTITION_KIND } from '../named/replicated/leases/command.js';
@@ -123,7 +123,7 @@ const CURSORS_FORMAT: CommandFormat<CursorsCommand> = {
  * is the feature level of the Paxos group.
  */
 export function encodeAdd(timestamp_ms: number, body: Uint8Array, sequenced = false, level = 0): Uint8Array[] {
-  const sequenced_version = level >= JOBS_LEVEL ? SHARED_ADD_VERSION : SEQUENCED_ADD_VERSION;
+  const sequenced_version = hasFeature(level, 'producer_shares') ? SHARED_ADD_VERSION : SEQUENCED_ADD_VERSION;
   const header = Buffer.allocUnsafe(ADD_HEADER_BYTES);
   header.writeUInt8(CommandKind.add, 0);
   header.writeUInt8(sequenced ? sequenced_version : COMMAND_VERSION, 1);

@@ -3,7 +3,7 @@
  *
  *   section "cursor_gaps"  gaps u32 | gaps x (last cursor before the gap u64, last cursor in the gap u64)
  */
-import { NAMED_QUEUES_LEVEL } from '../named/replicated/leases/command.js';
+import { levelOf } from '../../common/feature_levels.js';
 import { SectionReader, SectionWriter } from '../shared/sections.js';
 import type { Feature } from './feature.js';
 
@@ -15,7 +15,7 @@ export interface CursorGap {
 
 /** Registers the snapshot section. The state lists the gaps of one Paxos group in ascending order. */
 export const CURSOR_GAPS_FEATURE: Feature<CursorGap[]> = {
-  level: NAMED_QUEUES_LEVEL,
+  level: levelOf('named_queues'),
   commands: [],
   sections: {
     cursor_gaps: ({ features: { cursor_gaps } }) => {

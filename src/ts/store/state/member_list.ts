@@ -4,8 +4,8 @@
  *   command                kind 20 | version 1 | based_on u32 | content
  *   section "member_list"  revision u32 | content
  */
+import { levelOf } from '../../common/feature_levels.js';
 import { PhxError } from '../../errors.js';
-import { NAMED_QUEUES_LEVEL } from '../named/replicated/leases/command.js';
 import type { Feature } from './feature.js';
 
 /** The Paxos group that holds the member list. */
@@ -30,7 +30,7 @@ export interface MemberListCommand {
 
 /** Registers the command, whose result is whether it took effect, and the snapshot section. */
 export const MEMBER_LIST_FEATURE: Feature<MemberListState, MemberListCommand> = {
-  level: NAMED_QUEUES_LEVEL,
+  level: levelOf('named_queues'),
   commands: [
     {
       kind: MEMBER_LIST_KIND,

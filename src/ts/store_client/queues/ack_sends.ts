@@ -3,10 +3,9 @@
 import { encode, type ForwardedMessage, type QueueEntry } from '../../protocol/messages.js';
 import { checkInteger, hasReason, QueueError } from '../../protocol/queues/errors.js';
 import { ACK_SENDS_MAX, checkBatch } from '../../protocol/queues/limits.js';
-import { checkMessage, usesLevel4 } from '../../protocol/queues/message.js';
+import { checkMessage, hasJobOptions } from '../../protocol/queues/message.js';
 import type { CatalogClient } from './catalog_client.js';
 import type { CallOptions, QueueConnection } from './connection.js';
-import { checkLevelOfFields } from './control_level.js';
 import { partitionOf } from './partitioning.js';
 import type { OutgoingMessage } from './sender.js';
 
@@ -40,14 +39,13 @@ export async function bindSends(
   );
   const targets = new Map<string, QueueEntry | QueueError>();
   const names = new Set(all.map(({ queue }) => queue)).values();
-  const with_level_4 = all.filter(({ message }) => usesLevel4(message));
+  const with_job_options = new Set(all.filter(({ message }) => hasJobOptions(message)).map(({ queue }) => queue));
   const lookUpRest = async (): Promise<void> => {
     for (const name of names) {
       const target = await lookUpTarget(catalog, name, options, 'an ack');
       targets.set(name, target);
-      if (target instanceof QueueError) continue;
-      const messages = with_level_4.flatMap(({ queue, message }) => (queue === name ? message : []));
-      await checkLevelOfFields(connection, messages, target.partitions, options)?.catch((error: unknown) => {
+      if (target instanceof QueueError || !with_job_options.has(name)) continue;
+      await connection.levels.check('job_options', options, target.partitions).catch((error: unknown) => {
         if (!(error instanceof QueueError)) throw error;
         targets.set(name, error);
       });

@@ -90,8 +90,8 @@ export class AdminClient {
       const { queue } = target;
       // The items of a pub are spread by other rules.
       const only_index = queue.pub_id === 0 ? partitionOfKey(queue, tenant || key) : undefined;
-      await this.#connection.checkJobsLevel(
-        'purging a tenant or a key',
+      await this.#connection.levels.check(
+        { feature: 'lanes', subject: 'purging a tenant or a key' },
         options,
         queue.partitions.filter((_, at) => at === (only_index ?? at)),
       );
@@ -108,7 +108,7 @@ export class AdminClient {
   /** Reads a page of the tenants that have messages in a group, largest backlog first. */
   listTenants(name: string, group: string, page: TenantPage, options?: CallOptions): Promise<ListTenantsResponse> {
     return this.#catalog.withGroup(name, group, options, async (target) => {
-      if (!(await this.#connection.hasJobsLevel(options, target.queue.partitions)))
+      if (!(await this.#connection.levels.has('lanes', options, target.queue.partitions)))
         return { tenants: [], has_more: false };
       const read = (index: number): Promise<ListTenantsResponse> =>
         this.#connection.callPartition('ListTenants', { index, ...target }, page, options);
@@ -119,11 +119,6 @@ export class AdminClient {
         has_more: tenants.length > page.limit || pages.some((each) => each.has_more),
       };
     });
-  }
-
-  /** Whether all partitions of a queue are at feature level 3. */
-  hasJobsLevel(queue: QueueEntry): Promise<boolean> {
-    return this.#connection.hasJobsLevel({}, queue.partitions);
   }
 
   /** Puts dead letters at the end of their group's backlog with no attempts. Resolves to their number. */

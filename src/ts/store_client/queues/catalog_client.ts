@@ -1,3 +1,4 @@
+import { SETTINGS } from '../../common/queue_settings.js';
 import type {
   GroupEntry,
   Init,
@@ -12,16 +13,13 @@ import { checkArgument, checkInteger, hasReason, QueueError } from '../../protoc
 import { BATCH_MESSAGES_MAX } from '../../protocol/queues/limits.js';
 import type { ArgumentsOf } from '../../protocol/queues/methods.js';
 import {
-  CONTROL_SETTINGS,
   checkName,
   checkOverrides,
   checkSettings,
   type GroupSettings,
-  JOBS_SETTINGS,
   toPatch,
 } from '../../protocol/queues/settings.js';
 import type { CallOptions, QueueConnection } from './connection.js';
-import { checkControlLevel, hasControlLevel } from './control_level.js';
 
 /** The settings of a new queue, and its groups. */
 export interface NewQueueSettings extends Partial<QueueSettings> {
@@ -77,15 +75,14 @@ export class CatalogClient {
     const { groups, stores, ...values } = settings;
     checkName('queue', name);
     checkSettings(values);
-    if (stores !== undefined) await this.checkJobsLevel('naming the stores of a queue', options);
+    if (stores !== undefined)
+      await this.#connection.levels.check(
+        { feature: 'several_stores', subject: 'naming the stores of a queue' },
+        options,
+      );
     const patch = await this.#patchOf(values, options);
     const request = { name, settings: patch, groups, has_groups: groups !== undefined, stores };
     return this.#remember(name, await this.#connection.callCatalog('CreateQueue', request, options));
-  }
-
-  /** Rejects with `upgrade_required` unless the cluster is at feature level 3. `feature` begins the message. */
-  checkJobsLevel(feature: string, options?: CallOptions): Promise<void> {
-    return this.#connection.checkJobsLevel(feature, options);
   }
 
   /** Reads the current entry of a queue. */
@@ -232,21 +229,15 @@ export class CatalogClient {
 
   /** Below its feature level, a setting may only be turned off, which it is already. */
   async #patchOf(settings: Partial<QueueSettings>, options: CallOptions | undefined): Promise<Init<SettingsPatch>> {
-    const connection = this.#connection;
-    const isGiven = (field: keyof QueueSettings): boolean => settings[field] !== undefined;
-    const [jobs, control] = [JOBS_SETTINGS.filter(isGiven), CONTROL_SETTINGS.filter(isGiven)];
-    const [used_jobs, used_control] = [jobs, control].map((given) => given.find((field) => settings[field]));
-    if (used_control !== undefined)
-      await checkControlLevel(connection, used_control, connection.topology().stores, options);
-    if (used_jobs !== undefined) await connection.checkJobsLevel(used_jobs, options);
-    const left_out = jobs.length === 0 || (await connection.hasJobsLevel(options)) ? [] : jobs;
-    if (
-      control.length > 0 &&
-      !(await hasControlLevel(connection, [await connection.findCatalog(options ?? {})], options))
-    ) {
-      left_out.push(...control);
+    const { levels } = this.#connection;
+    const accepted = { ...settings };
+    for (const { name, feature } of SETTINGS) {
+      if (feature === undefined || settings[name] === undefined) continue;
+      if (settings[name]) await levels.check({ feature, subject: name }, options);
+      else if (!(await levels.has(feature, options, [await this.#connection.findCatalog(options ?? {})])))
+        delete accepted[name];
     }
-    return toPatch({ ...settings, ...Object.fromEntries(left_out.map((field) => [field, undefined])) });
+    return toPatch(accepted);
   }
 
   #remember(name: string, { queue, created }: QueueResponse): ChangedQueue {

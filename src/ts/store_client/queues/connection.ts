@@ -21,6 +21,7 @@ import { isWrongReplica, MasterClient } from '../../rpc/client/master_client.js'
 import { type Change, stampOf } from './change.js';
 import type { DirectAnswer, DirectCalls } from './direct_calls.js';
 import { KnownPlacements } from './known_placements.js';
+import { StoreLevels } from './store_levels.js';
 import { StoreDownError, StoreOutages } from './store_outages.js';
 
 /** A store of the topic. */
@@ -111,12 +112,11 @@ export class QueueConnection {
   readonly environment: Environment;
   readonly topology: () => Topology;
   readonly placements: KnownPlacements;
+  readonly levels: StoreLevels;
   readonly #masters: MasterClient;
   readonly #direct: DirectCalls | undefined;
   /** The store that holds the catalog, once it is known. A catalog never moves. */
   #catalog_store: number | null = null;
-  /** The stores that are known to be at feature level 3. A level never falls. */
-  readonly #jobs_stores = new Set<number>();
   readonly #outages: StoreOutages;
   #is_closed = false;
 
@@ -129,15 +129,11 @@ export class QueueConnection {
       environment,
       async (name) => (await this.callCatalog('GetQueue', { name }, { timeout_ms: ATTEMPT_MS })).queue,
     );
+    // Every store answers this method, whether or not it holds the catalog.
+    this.levels = new StoreLevels(topology, (store_id, options) =>
+      this.#call('ListQueues', this.#catalogTarget(store_id), { limit: 0 }, options, ATTEMPT_MS),
+    );
     this.#outages = new StoreOutages(environment, (store_id) => this.#hasOutageEnded(store_id));
-  }
-
-  /** Whether all stores are known to be at feature level 3, from which a repeated change has no second effect. */
-  get is_at_jobs_level(): boolean {
-    const { stores, catalog_store } = this.topology();
-    // A cluster gets further stores only from that level on, so a store that is down need not be asked.
-    if (catalog_store !== undefined && stores.length > 1) return true;
-    return stores.every(({ store_id }) => this.#jobs_stores.has(store_id));
   }
 
   get is_closed(): boolean {
@@ -243,35 +239,6 @@ export class QueueConnection {
     return (await this.#call('ListQueues', target, { limit: 0 }, options, ATTEMPT_MS)).records_changes;
   }
 
-  /** Whether all stores of some partitions are at feature level 3. The default is all stores of the topic. */
-  async hasJobsLevel(
-    options: CallOptions = {},
-    stores: readonly { store_id: number }[] = this.topology().stores,
-  ): Promise<boolean> {
-    if (this.is_at_jobs_level) return true;
-    for (const { store_id } of stores) {
-      if (this.#jobs_stores.has(store_id)) continue;
-      const reply = await this.#call('ListQueues', this.#catalogTarget(store_id), { limit: 0 }, options, ATTEMPT_MS);
-      if (!reply.has_jobs_level) return false;
-      this.#jobs_stores.add(store_id);
-    }
-    return true;
-  }
-
-  /**
-   * Rejects with `upgrade_required` unless `hasJobsLevel`. A store of an older release would silently ignore the fields
-   * that it does not know. `feature` is the subject of the message, such as "a priority".
-   */
-  async checkJobsLevel(
-    feature: string,
-    options?: CallOptions,
-    stores?: readonly { store_id: number }[],
-  ): Promise<void> {
-    if (await this.hasJobsLevel(options, stores)) return;
-    const remedy = 'upgrade every node, then run "phxqueue cluster upgrade"';
-    throw new QueueError('upgrade_required', `${feature} needs feature level 3: ${remedy}`);
-  }
-
   /** In a deployment from files, calls keep waiting for a store that is down. */
   #spansStores(queue: QueueEntry): boolean {
     const { partitions } = queue;
@@ -353,8 +320,11 @@ export class QueueConnection {
     let offset_ms = 0;
     let is_repeatable = !is_unrepeatable;
     // Only a client that knows the level may give up an attempt of a change when its replica freezes.
-    if (change !== undefined && !this.is_at_jobs_level && this.topology().catalog_store !== undefined) {
-      await this.hasJobsLevel({ timeout_ms: Math.max(0, until_ms - this.environment.monotonic_ms()), signal });
+    if (change !== undefined && !this.levels.knows('change_records') && this.topology().catalog_store !== undefined) {
+      await this.levels.has('change_records', {
+        timeout_ms: Math.max(0, until_ms - this.environment.monotonic_ms()),
+        signal,
+      });
     }
     for (;;) {
       if (this.#is_closed) throw new PhxError('CLOSED', 'the queue client is closed');

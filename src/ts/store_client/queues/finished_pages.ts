@@ -5,7 +5,6 @@ import { BATCH_BYTES_MAX } from '../../protocol/queues/limits.js';
 import { mapRecords } from '../../protocol/queues/many_headers.js';
 import type { GroupOfQueue } from './catalog_client.js';
 import type { QueueConnection } from './connection.js';
-import { checkControlLevel } from './control_level.js';
 import { eachPartition } from './each_partition.js';
 import { type ListOptions, listedMessage, type MessagePage, sizeOfStored } from './message_pages.js';
 
@@ -21,7 +20,7 @@ export async function readFinishedPage(
 ): Promise<MessagePage> {
   const { key, tenant, outcome, after = '' } = options;
   checkArgument(/^(?:\d{1,15}-\d{1,4}-\d{1,16})?$/.test(after), 'after must be the next of an earlier page', 'after');
-  await checkControlLevel(connection, 'listing finished messages', queue.partitions, options);
+  await connection.levels.check('finished_messages', options, queue.partitions);
   const descending = options.order === 'desc';
   const step = descending ? -1 : 1;
   const compare = (one: Place, other: Place): number =>

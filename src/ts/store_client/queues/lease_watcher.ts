@@ -5,7 +5,6 @@ import { hasReason } from '../../protocol/queues/errors.js';
 import { parseReceipt } from '../../protocol/queues/ids.js';
 import { checkBatch } from '../../protocol/queues/limits.js';
 import type { PartitionTarget, QueueConnection } from './connection.js';
-import { checkControlLevel } from './control_level.js';
 
 /** The duration of one watch, and the extra time after which an unanswered one counts as failed. */
 const WATCH_MS = 30_000;
@@ -18,7 +17,7 @@ export interface LeaseNotices {
 }
 
 /** The leases of one partition and group, and their positions among the receipts. */
-interface Part {
+interface PartitionLeases {
   readonly target: PartitionTarget;
   readonly positions: number[];
   readonly ids: number[];
@@ -36,7 +35,7 @@ export async function watchLeases(
   signal: AbortSignal,
 ): Promise<LeaseNotices> {
   checkBatch(receipts.length);
-  await checkControlLevel(connection, 'watching leases', queue.partitions, { signal });
+  await connection.levels.check('lease_watches', { signal }, queue.partitions);
   const parts = splitReceipts(queue, receipts);
   if (parts.length === 0 || signal.aborted) return { revoked: [], aborted: [] };
   const ending = new AbortController();
@@ -64,8 +63,8 @@ export async function watchLeases(
   }
 }
 
-function splitReceipts(queue: QueueEntry, receipts: readonly string[]): Part[] {
-  const parts = new Map<string, Part>();
+function splitReceipts(queue: QueueEntry, receipts: readonly string[]): PartitionLeases[] {
+  const parts = new Map<string, PartitionLeases>();
   for (const [position, text] of receipts.entries()) {
     const receipt = parseReceipt(queue, text);
     if (receipt === null) continue;

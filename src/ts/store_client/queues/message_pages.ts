@@ -66,7 +66,12 @@ export async function readPage(
 ): Promise<MessagePage> {
   const { state = 'ready', key, tenant, reason, after = '' } = options;
   checkArgument(/^(?:\d{1,4}-\d{1,16})?$/.test(after), 'after must be the next of an earlier page', 'after');
-  if (tenant || reason) await connection.checkJobsLevel('selecting by tenant or by error', options, queue.partitions);
+  if (tenant || reason)
+    await connection.levels.check(
+      { feature: 'errors', subject: 'selecting by tenant or by error' },
+      options,
+      queue.partitions,
+    );
   const messages: MessagePage['messages'] = [];
   let [index = 0, position = 0] = after.split('-').map(Number);
   let bytes = 0;

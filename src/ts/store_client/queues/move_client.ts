@@ -5,9 +5,7 @@ import type { MovesResponse } from '../../protocol/messages.js';
 import { QueueError } from '../../protocol/queues/errors.js';
 import type { ArgumentsOf } from '../../protocol/queues/methods.js';
 import type { CallOptions, QueueConnection } from './connection.js';
-import { checkControlLevel, hasControlLevel } from './control_level.js';
 
-const FEATURE = 'moving a partition';
 /** How long one request keeps the catalog's master from starting a freeze. */
 const HOLD_MS = 10_000;
 /** A source that was allowed to freeze has done so after one such pause. */
@@ -24,13 +22,15 @@ export class MoveClient {
 
   /** Resolves to the unfinished moves that the request concerns, once the catalog has recorded them. */
   async start(request: ArgumentsOf<'StartMoves'>, options: CallOptions = {}): Promise<MovesResponse> {
-    await checkControlLevel(this.#connection, FEATURE, [await this.#connection.findCatalog(options)], options);
+    await this.#connection.levels.check('moves', options, [await this.#connection.findCatalog(options)]);
     return this.#connection.callCatalog('StartMoves', request, options);
   }
 
   /** Lists the unfinished moves. With `hold_ms`, the catalog's master starts no freeze for that long. */
   async list(hold_ms = 0, options: CallOptions = {}): Promise<MovesResponse> {
-    const has_level = await hasControlLevel(this.#connection, [await this.#connection.findCatalog(options)], options);
+    const has_level = await this.#connection.levels.has('moves', options, [
+      await this.#connection.findCatalog(options),
+    ]);
     if (!has_level) return { moves: [], switch_count: 0, left_out: 0 };
     return this.#connection.callCatalog('ListMoves', { hold_ms }, options);
   }
@@ -57,13 +57,13 @@ export class MoveClient {
   /** Lets a restored catalog confirm partitions without the stores that do not answer. */
   async confirmStores(options: CallOptions = {}): Promise<void> {
     // A restore raises the level, so a catalog below it waits for nothing.
-    if (await hasControlLevel(this.#connection, [await this.#connection.findCatalog(options)], options))
+    if (await this.#connection.levels.has('moves', options, [await this.#connection.findCatalog(options)]))
       await this.#connection.callCatalog('ConfirmStores', {}, options);
   }
 
   /** Cancels a move. With `force`, the move ends even if one of its stores does not answer. */
   async cancel(id: number, force: boolean, options: CallOptions = {}): Promise<void> {
-    await checkControlLevel(this.#connection, FEATURE, [await this.#connection.findCatalog(options)], options);
+    await this.#connection.levels.check('moves', options, [await this.#connection.findCatalog(options)]);
     await this.#connection.callCatalog('CancelMove', { id, force }, options);
   }
 }

@@ -22,6 +22,7 @@ import { type OutgoingMessage, PartitionSender, type SendOptions, type SendResul
 import { Settler } from './settler.js';
 import { SourceClient } from './source_client.js';
 import { StatusClient } from './status_client.js';
+import type { StoreLevels } from './store_levels.js';
 import { WaitingSendClient } from './waiting_send_client.js';
 import { WorkflowClient } from './workflow_client.js';
 
@@ -57,6 +58,8 @@ export interface QueueClientOptions {
 export class QueueClient {
   /** Creates, changes and deletes queues and groups. */
   readonly catalog: CatalogClient;
+  /** Tells which features the stores have. */
+  readonly levels: StoreLevels;
   /** Moves partitions between stores. */
   readonly moves: MoveClient;
   /** Acknowledges, rejects, extends and releases received messages. */
@@ -89,7 +92,7 @@ export class QueueClient {
     const checkMs = (method: string): number => {
       const { kind, check_ms } = METHOD_ENTRIES.get(method) ?? {};
       // Giving up leaves a change's outcome unknown, and only a store at feature level 3 recognizes the repetition.
-      const may_give_up = kind === 'read' || (kind === 'change' && this.#connection.is_at_jobs_level);
+      const may_give_up = kind === 'read' || (kind === 'change' && this.#connection.levels.knows('change_records'));
       return hasAlternative() ? (check_ms ?? (may_give_up ? CHECK_MS : Infinity)) : Infinity;
     };
     this.#links = new Links(tls, hasAlternative);
@@ -103,6 +106,7 @@ export class QueueClient {
     this.#direct = direct;
     const connection = new QueueConnection({ rpc: connect(), direct, topology, environment });
     this.#connection = connection;
+    this.levels = this.#connection.levels;
     this.catalog = new CatalogClient(connection);
     this.moves = new MoveClient(connection);
     this.leases = new Settler(connection, this.catalog);

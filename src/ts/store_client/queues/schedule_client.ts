@@ -62,7 +62,8 @@ export class ScheduleClient {
     options?: CallOptions,
   ): Promise<{ schedules: ScheduleEntry[]; next: string }> {
     return this.#withQueue(queue, options, async (entry) => {
-      if (!(await this.#connection.hasJobsLevel(options, entry.partitions))) return { schedules: [], next: '' };
+      if (!(await this.#connection.levels.has('schedules', options, entry.partitions)))
+        return { schedules: [], next: '' };
       const pages = await eachPartition(entry, (index) =>
         this.#connection.callPartition('ListSchedules', { queue: entry, index }, page, options),
       );
@@ -83,7 +84,7 @@ export class ScheduleClient {
   ): Promise<{ partition: PartitionTarget; reply: ScheduleResponse }> {
     return this.#withQueue(queue, options, async (entry) => {
       const partition = { queue: entry, index: partitionOfKey(entry, fields.name) };
-      await this.#connection.checkJobsLevel('a schedule', options, entry.partitions);
+      await this.#connection.levels.check('schedules', options, entry.partitions);
       return { partition, reply: await this.#connection.callPartition(method, partition, fields, options) };
     });
   }

@@ -3,10 +3,9 @@ import { ASSUMED_AGE_MS } from '../../protocol/queues/change_stamp.js';
 import { checkArgument, checkInteger, QueueError } from '../../protocol/queues/errors.js';
 import { messageIdFormatter } from '../../protocol/queues/ids.js';
 import { checkBatch } from '../../protocol/queues/limits.js';
-import { checkMessage, LEVEL_3_FIELDS, needsLevel3 } from '../../protocol/queues/message.js';
+import { checkMessage, newestFeatureOf } from '../../protocol/queues/message.js';
 import type { CatalogClient } from './catalog_client.js';
 import type { CallOptions, QueueConnection } from './connection.js';
-import { checkLevelOfFields } from './control_level.js';
 import { partitionOf } from './partitioning.js';
 import { type Numbering, SendWindow } from './send_window.js';
 
@@ -43,7 +42,7 @@ export type SendResult =
   | { readonly error: QueueError };
 
 /** The messages of a send that go to one partition, and their positions in the send. */
-export interface Part {
+export interface PartitionBatch {
   readonly positions: number[];
   readonly messages: OutgoingMessage[];
 }
@@ -113,14 +112,12 @@ export class PartitionSender {
     return results;
   }
 
-  async #sendPart(queue: QueueEntry, index: number, part: Part, options: SendOptions): Promise<SendResponse> {
+  async #sendPart(queue: QueueEntry, index: number, part: PartitionBatch, options: SendOptions): Promise<SendResponse> {
     const { messages, positions } = part;
     const { producer } = options;
-    if (needsLevel3(messages)) {
-      await this.#connection.checkJobsLevel(LEVEL_3_FIELDS, options, queue.partitions.slice(index, index + 1));
-    }
-    const checking = checkLevelOfFields(this.#connection, messages, queue.partitions.slice(index, index + 1), options);
-    if (checking !== undefined) await checking;
+    const feature = newestFeatureOf(messages);
+    if (feature !== undefined)
+      await this.#connection.levels.check(feature, options, queue.partitions.slice(index, index + 1));
     const producer_id = producer?.id ?? this.#producer_id;
     const call = (
       numbering: Numbering & { age_ms?: number | undefined },
@@ -150,8 +147,8 @@ export function splitByPartition(
   messages: readonly OutgoingMessage[],
   producer_id: bigint,
   first_number: number,
-): Map<number, Part> {
-  const parts = new Map<number, Part>();
+): Map<number, PartitionBatch> {
+  const parts = new Map<number, PartitionBatch>();
   for (const [position, message] of messages.entries()) {
     const index = partitionOf(queue, message, producer_id, first_number + position);
     const part = parts.get(index) ?? { positions: [], messages: [] };

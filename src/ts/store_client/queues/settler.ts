@@ -172,7 +172,8 @@ export class Settler {
   /** A store of release 0.2.0 refuses a long error. */
   async #storableError(name: string, error: string, options: CallOptions): Promise<string> {
     if (Buffer.byteLength(error) <= REASON_BYTES_MAX) return error;
-    const check = ({ partitions }: QueueEntry): Promise<boolean> => this.#connection.hasJobsLevel(options, partitions);
+    const check = ({ partitions }: QueueEntry): Promise<boolean> =>
+      this.#connection.levels.has('errors', options, partitions);
     const keeps_errors = await this.#catalog.withQueue(name, options, check);
     return keeps_errors ? cutText(error, ERROR_BYTES_MAX) : cutText(withoutStack(error), REASON_BYTES_MAX);
   }
@@ -188,11 +189,7 @@ export class Settler {
     }
     const has_results = options?.results?.some((result) => result !== undefined) === true;
     if (has_results || (action.action === SettleAction.RELEASE && action.duration_ms !== undefined)) {
-      await this.#connection.checkJobsLevel(
-        has_results ? 'a result' : 'postponing a message',
-        options,
-        queue.partitions,
-      );
+      await this.#connection.levels.check(has_results ? 'results' : 'postponing', options, queue.partitions);
     }
     const sends = options?.sends?.some(({ length }) => length > 0)
       ? await this.#bind(options.sends, options)
@@ -268,7 +265,7 @@ export class Settler {
     };
     try {
       const store = sends && queue.partitions.slice(index, index + 1);
-      if (store !== undefined) await this.#connection.checkJobsLevel('an ack that sends messages', options, store);
+      if (store !== undefined) await this.#connection.levels.check('follow_ups', options, store);
       const if_deadline = options?.if_deadline;
       let reply = await call(if_deadline ? receipts.map(() => if_deadline) : []);
       // The store shortens a lease only if the request names the lease's current deadline.

@@ -3,9 +3,9 @@ import type { QueueEntry, SendResponse } from '../../protocol/messages.js';
 import { checkArgument, checkInteger, hasReason, QueueError } from '../../protocol/queues/errors.js';
 import { messageIdFormatter } from '../../protocol/queues/ids.js';
 import { checkKey } from '../../protocol/queues/limits.js';
+import { newestFeatureOf } from '../../protocol/queues/message.js';
 import type { CatalogClient } from './catalog_client.js';
 import type { CallOptions, QueueConnection } from './connection.js';
-import { checkLevelOfFields } from './control_level.js';
 import { changeEachPartition, eachPartition } from './each_partition.js';
 import { type OutgoingMessage, type SendResult, splitByPartition } from './sender.js';
 
@@ -51,7 +51,8 @@ export class SourceClient {
     checkInteger('source.first_sequence', first_sequence, 1, 2 ** 52);
     checkInteger('source.previous_sequence', previous_sequence ?? 0, 0, first_sequence - 1);
     if (messages.length === 0) return [];
-    await checkLevelOfFields(this.#connection, messages, queue.partitions, options);
+    const feature = newestFeatureOf(messages);
+    if (feature !== undefined) await this.#connection.levels.check(feature, options, queue.partitions);
     // Every gateway must choose the same partition for a message without a key, so this hash never changes.
     const seed = createHash('sha256').update(id).digest().readBigUInt64BE();
     const parts = splitByPartition(queue, messages, seed, first_sequence);
@@ -114,7 +115,7 @@ export class SourceClient {
     if (pub_id !== 0) throw new QueueError('defined_in_files', `"${name}" is a pub, which has no sources`);
     checkArgument(id !== '', 'source.id must not be empty', 'source.id');
     checkKey('source.id', id ?? '');
-    await this.#connection.checkJobsLevel('a source', options, partitions);
+    await this.#connection.levels.check('sources', options, partitions);
   }
 }
 

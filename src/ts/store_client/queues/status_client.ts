@@ -9,7 +9,6 @@ import type { ArgumentsOf } from '../../protocol/queues/methods.js';
 import { settingsOf } from '../../protocol/queues/settings.js';
 import type { CatalogClient } from './catalog_client.js';
 import type { CallOptions, QueueConnection } from './connection.js';
-import { checkControlLevel } from './control_level.js';
 import { changeEachPartition } from './each_partition.js';
 import { type MessageStatus, statusOf } from './message_pages.js';
 import { partitionOfKey } from './partitioning.js';
@@ -75,8 +74,8 @@ export class StatusClient {
     const until_ms = environment.monotonic_ms() + options.wait_ms;
     return this.#catalog.withGroup(name, options.group, options, async ({ queue, group_id }) => {
       const { index, fields } = locate(queue, which);
-      await this.#connection.checkJobsLevel(
-        'waiting for an outcome',
+      await this.#connection.levels.check(
+        { feature: 'status', subject: 'waiting for an outcome' },
         options,
         queue.partitions.slice(index, index + 1),
       );
@@ -107,11 +106,7 @@ export class StatusClient {
   reschedule(name: string, id: string, { group, ...time }: NewTime, options?: CallOptions): Promise<number> {
     const run = async (queue: QueueEntry, group_id: number): Promise<number> => {
       const { index, id: number } = requireId(queue, id);
-      await this.#connection.checkJobsLevel(
-        'rescheduling a message',
-        options,
-        queue.partitions.slice(index, index + 1),
-      );
+      await this.#connection.levels.check('rescheduling', options, queue.partitions.slice(index, index + 1));
       const partition = { queue, index, group_id };
       return (await this.#connection.callPartition('RescheduleMessage', partition, { id: number, ...time }, options))
         .count;
@@ -130,12 +125,7 @@ export class StatusClient {
   ): Promise<FoundMessage> {
     const run = async (queue: QueueEntry, group_id: number): Promise<FoundMessage> => {
       const { index, id: number } = requireId(queue, id);
-      await checkControlLevel(
-        this.#connection,
-        'aborting a message',
-        queue.partitions.slice(index, index + 1),
-        options,
-      );
+      await this.#connection.levels.check('aborts', options, queue.partitions.slice(index, index + 1));
       const fields = { id: number, reason: cutText(reason, REASON_BYTES_MAX) };
       const reply = await this.#connection.callPartition('AbortMessage', { queue, index, group_id }, fields, options);
       return this.#toFound(queue, index, reply, options);
@@ -148,7 +138,7 @@ export class StatusClient {
   /** Reads the names of a group's workers. */
   listWorkers(name: string, group: string, options?: CallOptions): Promise<string[]> {
     return this.#catalog.withGroup(name, group, options, async (target) => {
-      await this.#connection.checkJobsLevel('listing workers', options, target.queue.partitions.slice(0, 1));
+      await this.#connection.levels.check('worker_listing', options, target.queue.partitions.slice(0, 1));
       return (await this.#connection.callPartition('ListWorkers', { index: 0, ...target }, {}, options)).workers;
     });
   }
@@ -162,7 +152,11 @@ export class StatusClient {
     options?: CallOptions,
   ): Promise<number> {
     checkBatch(texts?.length ?? 0);
-    await this.#connection.checkJobsLevel('selecting dead letters by their error', options, partitions);
+    await this.#connection.levels.check(
+      { feature: 'errors', subject: 'selecting dead letters by their error' },
+      options,
+      partitions,
+    );
     return this.#catalog.withGroup(name, group, options, (target) => {
       const addresses = texts?.flatMap((text) => parseMessageId(target.queue, text) ?? []);
       return changeEachPartition<ScanProgress>(target.queue, async (index, progress) => {
@@ -186,7 +180,7 @@ export class StatusClient {
     if (ids?.length === 0) return 0;
     const { dead_letter_queue } = settingsOf(origin);
     const queue = await this.#catalog.getQueue(dead_letter_queue, options);
-    await this.#connection.checkJobsLevel('a redrive from a dead_letter_queue', options, queue.partitions);
+    await this.#connection.levels.check('returns', options, queue.partitions);
     const have_moved = await this.#awaitMoves(origin, groups, options);
     // The store needs only what identifies the queue's messages.
     const fields = { origin: { nonce: origin.nonce, partitions: origin.partitions }, groups, ids, reason };
@@ -222,8 +216,8 @@ export class StatusClient {
   async #find(queue: QueueEntry, which: MessageSelector, options: CallOptions | undefined): Promise<FoundMessage> {
     const { index, fields } = locate(queue, which);
     if (typeof which !== 'string') {
-      await this.#connection.checkJobsLevel(
-        'finding a message by its dedup_id',
+      await this.#connection.levels.check(
+        { feature: 'status', subject: 'finding a message by its dedup_id' },
         options,
         queue.partitions.slice(index, index + 1),
       );

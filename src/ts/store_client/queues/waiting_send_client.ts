@@ -95,7 +95,7 @@ export class WaitingSendClient {
 
   /** A pub without lease groups has no partition that could hold a send. Throws QueueError below feature level 3. */
   async #mayHaveSends({ queue_uid, partitions }: QueueEntry, options: CallOptions | undefined): Promise<boolean> {
-    await this.#connection.checkJobsLevel('a waiting send', options, partitions);
+    await this.#connection.levels.check('follow_ups', options, partitions);
     return queue_uid !== 0;
   }
 }

@@ -9,14 +9,12 @@ import { checkEntry, StepKind } from '../../protocol/queues/workflows.js';
 import { lookUpTarget, toForwarded } from './ack_sends.js';
 import { type CatalogClient, leaseGroup } from './catalog_client.js';
 import type { CallOptions, QueueConnection } from './connection.js';
-import { checkControlLevel } from './control_level.js';
 import { PAGE_SIZE } from './message_pages.js';
 import { partitionOf } from './partitioning.js';
 import type { OutgoingMessage } from './sender.js';
 import { locate, type MessageSelector, requireId } from './status_client.js';
 
 const WAIT_KINDS = { time: StepKind.sleep, signal: StepKind.signal, children: StepKind.join } as const;
-const FEATURE = 'a workflow';
 
 /** Names a step of a leased message. */
 export interface StepName {
@@ -107,7 +105,7 @@ export class WorkflowClient {
         throw hasReason(refusal, 'invalid_argument') ? error : refusal;
       });
     }
-    await checkControlLevel(this.#connection, FEATURE, target.partitions, options);
+    await this.#connection.levels.check('workflows', options, target.partitions);
     const seed = BigInt(this.#connection.environment.random());
     const sends = messages.map((each, at) => toForwarded(target, partitionOf(target, each, seed, at), each));
     return store({ first_index, child_group_id, shares_details, sends });
@@ -177,6 +175,6 @@ export class WorkflowClient {
   }
 
   #checkLevel({ partitions }: QueueEntry, index: number, options: CallOptions | undefined): Promise<void> {
-    return checkControlLevel(this.#connection, FEATURE, partitions.slice(index, index + 1), options);
+    return this.#connection.levels.check('workflows', options, partitions.slice(index, index + 1));
   }
 }

@@ -1,7 +1,8 @@
 /** Delivers a late copy of each administrative request to a store in virtual time. */
+
 import test, { type ExecutionContext } from 'ava';
+import { levelOf } from '../../../../src/ts/common/feature_levels.js';
 import { PhxError } from '../../../../src/ts/errors.js';
-import { CONTROL_LEVEL } from '../../../../src/ts/paxos/features/levels.js';
 import { digestOf, keyIdOf } from '../../../../src/ts/protocol/queues/keys.js';
 import type { RpcClient } from '../../../../src/ts/rpc/client/client.js';
 import { CHANGE_RECORDS_MAX } from '../../../../src/ts/store/named/replicated/changes/records.js';
@@ -229,7 +230,7 @@ const RECORDED_STEPS: readonly (readonly [string, (client: QueueClient, options:
 
 for (const [label, step] of RECORDED_STEPS) {
   test(`a failover right after the ${label} does not let a repetition act again`, async (t) => {
-    const { client, clock, store, run } = await start(t, { level: CONTROL_LEVEL });
+    const { client, clock, store, run } = await start(t, { level: levelOf('atomic_change_records') });
     const change = { id: 'step', began_ms: clock.monotonic_ms(), until_ms: Infinity, is_repeated: false };
     const held = () => [
       store.partition('jobs').group(1).backlog_count,
@@ -251,7 +252,7 @@ for (const [label, step] of RECORDED_STEPS) {
 }
 
 test('concurrent copies of a purge of a tenant get the same count', async (t) => {
-  const { client, clock, run } = await start(t, { level: CONTROL_LEVEL });
+  const { client, clock, run } = await start(t, { level: levelOf('atomic_change_records') });
   const change = { id: 'purge', began_ms: clock.monotonic_ms(), until_ms: Infinity, is_repeated: false };
   for (let left = 3; left > 0; left -= 1) await run(client.send('jobs', Array(800).fill(ACME)));
   t.deepEqual(await run(Promise.all([0, 1].map(() => purgeTenant(client, { change })))), [2_400, 2_400]);

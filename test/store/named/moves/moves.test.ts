@@ -343,7 +343,7 @@ test('a move is refused without room or the feature level, but may leave a full 
   await assertRefused(t, start([3], { queue: 'none' }), 'queue_not_found', /none/);
   target.log.level = 3;
   await assertRefused(t, start(), 'upgrade_required', /cluster upgrade/);
-  target.log.level = 4;
+  target.log.level = source.log.level;
   target.reserve_bytes = MIB;
   await assertRefused(t, start(), 'no_room', /disk space/);
   target.reserve_bytes = null;

@@ -5,7 +5,6 @@ import { QueueError } from '../../../protocol/queues/errors.js';
 import type { QueueContext } from '../context.js';
 import { digestOf } from '../replicated/leases/digests.js';
 import type { Partition } from '../replicated/leases/partition.js';
-import { hasJobsLevel } from './jobs_level.js';
 
 /** A record keeps this much of the message of a refusal. */
 const DETAIL_LENGTH_MAX = 300;
@@ -38,7 +37,7 @@ export function admit(context: QueueContext, paxos_group: number, { stamp, name,
   // The replicated time never goes back, so after one wrong clock it would differ from every sender's.
   const time_ms = Math.floor(environment.wall_ms());
   checkAwaited(stamp, time_ms);
-  if (!hasJobsLevel(context, paxos_group)) return {};
+  if (!context.hasFeature(paxos_group, 'change_records')) return {};
   if (mayBeForgotten(stamp, changes.forgotten_ms, time_ms)) throw new QueueError('unavailable', FORGOTTEN_CHANGE, true);
   return { record: { key, time_ms, count: 0, reason: '', detail: '', field: '', before: 0 } };
 }

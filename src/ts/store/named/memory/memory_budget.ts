@@ -13,7 +13,7 @@ import { LaneGroup } from '../replicated/leases/lanes/lane_group.js';
 import type { LeaseGroup } from '../replicated/leases/lease_group.js';
 import { DRAINING_LEASES_MAX, SEND_STATE_BYTES_MAX, STATE_WEIGHTS } from '../replicated/leases/limits.js';
 import type { Partition } from '../replicated/leases/partition.js';
-import { Steps } from '../replicated/leases/steps.js';
+import { StepBudget } from '../replicated/leases/step_budget.js';
 import { type Account, Accounts } from './accounts.js';
 import { tenantsOfCommand, tenantsOfEntry, unscheduledTenants } from './new_tenants.js';
 import { fixedBytes } from './usage.js';
@@ -232,7 +232,7 @@ export class MemoryBudget {
     const busy = unsettled.in_flight.size + (is_exhausted ? unsettled.retry_count : 0);
     if (workflows?.spawned.targets.size && unsettled.count >= allowance && busy < allowance) {
       // Parents have used up the allowance, and only their children can end them.
-      const search = { from: this.#children_from.get(group) ?? 1, steps: new Steps(CHILD_SEARCH_STEPS) };
+      const search = { from: this.#children_from.get(group) ?? 1, steps: new StepBudget(CHILD_SEARCH_STEPS) };
       const child = partition.laneGroup(group.entry.group_id).nextChild(search);
       this.#children_from.set(group, search.from);
       if (child !== undefined) return { max: allowance - busy, children_from: child.id };

@@ -4,7 +4,7 @@
  *
  *   section "counter_floor"  floor u64
  */
-import { JOBS_LEVEL } from '../../../paxos/features/levels.js';
+import { levelOf } from '../../../common/feature_levels.js';
 import { SectionReader, SectionWriter } from '../../shared/sections.js';
 import type { Feature } from '../../state/feature.js';
 import { DeliveryState } from './leases/delivery.js';
@@ -27,7 +27,7 @@ export interface CounterFloor {
 
 /** Registers the snapshot section, which only a restore writes. */
 export const COUNTER_FLOOR_FEATURE: Feature<CounterFloor> = {
-  level: JOBS_LEVEL,
+  level: levelOf('counter_floor'),
   commands: [],
   sections: {
     counter_floor: ({ features: { counter_floor } }) =>

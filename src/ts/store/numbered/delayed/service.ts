@@ -1,6 +1,6 @@
 import { DELAY_MS_MAX } from '../../../common/api_limits.js';
+import { hasFeature } from '../../../common/feature_levels.js';
 import { assert, PhxError } from '../../../errors.js';
-import { JOBS_LEVEL } from '../../../paxos/features/levels.js';
 import { ItemScan } from '../../../protocol/add_request.js';
 import { type AddRequest, decode, encode, type DelayedItem as SentItem } from '../../../protocol/messages.js';
 import { RetCode } from '../../../protocol/ret_code.js';
@@ -57,7 +57,7 @@ export async function delayItems(
     return refusal(RetCode.PROPOSE_FAST_REJECT);
   }
   const producer = isSequenced(request) ? producer_id.toString(16).padStart(16, '0') : null;
-  const has_share = producer !== null && log.featureLevel(group) >= JOBS_LEVEL;
+  const has_share = producer !== null && hasFeature(log.featureLevel(group), 'producer_shares');
   const command = encodeDelay({
     time_ms,
     queue_id,

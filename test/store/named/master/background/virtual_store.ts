@@ -1,10 +1,11 @@
 /** Stores with one replica and one Paxos group each, on logs in memory and in virtual time. */
+
 import type { ExecutionContext } from 'ava';
 import { sleep } from '../../../../../src/ts/common/environment.js';
+import { FEATURE_LEVEL_MAX } from '../../../../../src/ts/common/feature_levels.js';
 import { lineLogger } from '../../../../../src/ts/common/logger.js';
 import { PhxError } from '../../../../../src/ts/errors.js';
 import { commandsIn } from '../../../../../src/ts/paxos/driver/recovery.js';
-import { FEATURE_LEVEL_MAX } from '../../../../../src/ts/paxos/features/levels.js';
 import { decode, type Init, type QItem } from '../../../../../src/ts/protocol/messages.js';
 import type { RpcClient } from '../../../../../src/ts/rpc/client/client.js';
 import type { PubView } from '../../../../../src/ts/store/config/queue_view.js';

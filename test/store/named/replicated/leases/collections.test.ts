@@ -8,7 +8,7 @@ import { DIGEST_BYTES, keyHash } from '../../../../../src/ts/store/named/replica
 import { type MessageRef, MessageSum } from '../../../../../src/ts/store/named/replicated/leases/message_ref.js';
 import { MessageTable } from '../../../../../src/ts/store/named/replicated/leases/message_table.js';
 import { CHUNK_REFS_MAX, RefChunk } from '../../../../../src/ts/store/named/replicated/leases/ref_chunk.js';
-import { Steps } from '../../../../../src/ts/store/named/replicated/leases/steps.js';
+import { StepBudget } from '../../../../../src/ts/store/named/replicated/leases/step_budget.js';
 import { Unsettled } from '../../../../../src/ts/store/named/replicated/leases/unsettled.js';
 import { SectionReader, SectionWriter } from '../../../../../src/ts/store/shared/sections.js';
 import { fc } from '../../../../support/seeded.js';
@@ -170,7 +170,7 @@ test('a dedup window behaves like an array, and never changes a snapshot that it
             model.push({ digest: digestAt(number + left), id, time_ms: now_ms });
           }
         } else if (name === 'expire') {
-          window.expire(past_ms, new Steps(number % 300));
+          window.expire(past_ms, new StepBudget(number % 300));
           model = model.filter(({ time_ms }, index) => time_ms > past_ms || index >= number % 300);
         } else if (name === 'clear') {
           window.clear();

@@ -1,7 +1,8 @@
 /** Drives the state machine of one Paxos group with encoded commands and explicit times. It starts no timers. */
+
 import { deepStrictEqual, ok } from 'node:assert';
+import { FEATURE_LEVEL_MAX, hasFeature } from '../../../../../src/ts/common/feature_levels.js';
 import { DedupMode } from '../../../../../src/ts/common/message_fields.js';
-import { FEATURE_LEVEL_MAX, JOBS_LEVEL } from '../../../../../src/ts/paxos/features/levels.js';
 import type {
   GroupEntry,
   Init,
@@ -58,7 +59,7 @@ export class Replica {
 
   /** Whether the commands are at least of feature level 3. */
   get has_lanes(): boolean {
-    return this.level >= JOBS_LEVEL;
+    return hasFeature(this.level, 'lanes');
   }
 
   apply(parts: readonly Uint8Array[]): unknown {

@@ -7,7 +7,7 @@ import test from 'ava';
 import { partitionStats } from '../../../../../src/ts/store/named/master/methods/stats.js';
 import { encodePartitionCommand } from '../../../../../src/ts/store/named/replicated/leases/command.js';
 import { digestOf, digestText, keyHash } from '../../../../../src/ts/store/named/replicated/leases/digests.js';
-import type { LineGroup } from '../../../../../src/ts/store/named/replicated/leases/level_2/line_group.js';
+import type { Level2Group } from '../../../../../src/ts/store/named/replicated/leases/level_2/level_2_group.js';
 import { GroupPartitions } from '../../../../../src/ts/store/named/replicated/leases/state.js';
 import { Replica, restoreFrom, START_MS, snapshotOf } from './fixture.js';
 
@@ -47,7 +47,7 @@ test('decodes the stored partitions', (t) => {
       { ready: 2, in_flight: 0, delayed: 1, dead: 0, received: 2, acknowledged: 2, discarded: 7 },
     ],
   });
-  const { unsettled, redriven, dead, reasons, leases } = partition.group(1) as LineGroup;
+  const { unsettled, redriven, dead, reasons, leases } = partition.group(1) as Level2Group;
   const texts = [partition.delayed.table, redriven, dead, reasons].map(({ first }) => first && log.read(first));
   t.deepEqual(texts, ['delayed', 'redriven', 'dead', 'declined']);
   t.like(unsettled.leasedBy(digestText(digestOf('request'))), [

@@ -1,6 +1,6 @@
 /** Installing and closing partitions, their groups, and the operations of an operator. */
 import test from 'ava';
-import type { LineGroup } from '../../../../../src/ts/store/named/replicated/leases/level_2/line_group.js';
+import type { Level2Group } from '../../../../../src/ts/store/named/replicated/leases/level_2/level_2_group.js';
 import type { MessageRef } from '../../../../../src/ts/store/named/replicated/leases/message_ref.js';
 import { statusesOf } from '../../../../../src/ts/store/named/replicated/leases/status.js';
 import {
@@ -289,7 +289,7 @@ test('ignores a carried record whose message has moved on or whose bytes differ'
 });
 
 test('reconciliation notices a message that has vanished from a table, or was swapped', (t) => {
-  const line = (queue: TestQueue) => queue.group() as LineGroup;
+  const line = (queue: TestQueue) => queue.group() as Level2Group;
   const swap = (fields: object) => (queue: TestQueue) => {
     const { messages } = queue.partition;
     messages.put({ ...(messages.get(9) as MessageRef), ...fields });

@@ -10,7 +10,7 @@ import { DeliveryState } from '../../../../../src/ts/store/named/replicated/leas
 import { scopedKeyHash, tenantHash } from '../../../../../src/ts/store/named/replicated/leases/lanes/lane.js';
 import { LaneGroup } from '../../../../../src/ts/store/named/replicated/leases/lanes/lane_group.js';
 import { TableId } from '../../../../../src/ts/store/named/replicated/leases/message_table.js';
-import { InstanceBudget } from '../../../../../src/ts/store/named/replicated/leases/steps.js';
+import { InstanceBudget } from '../../../../../src/ts/store/named/replicated/leases/step_budget.js';
 import { hasExpiredData, timeToNextTimer } from '../../../../../src/ts/store/named/replicated/leases/tick.js';
 import { fc } from '../../../../support/seeded.js';
 import { IS_FULL } from '../../../../support/tiers.js';

@@ -6,7 +6,6 @@ import { historyBytes } from '../../replicated/leases/history.js';
 import type { Partition } from '../../replicated/leases/partition.js';
 import { type Expired, hasExpiredData, timeToNextTimer } from '../../replicated/leases/tick.js';
 import { SuspendedError } from '../../replicated/moves/placements.js';
-import { hasJobsLevel } from '../jobs_level.js';
 import { BackgroundTasks } from './background.js';
 
 /** Maximum number of ticks that a Paxos group has in flight. */
@@ -116,7 +115,7 @@ export class Ticker {
     // A tick of any one partition replicates the clock of the whole Paxos group.
     if (now.clock_ms - state.clock_ms >= CLOCK_REPLICATION_MS) stale.push(...partitions.filter(usesClock).slice(0, 1));
     // It also converts the partitions after the Paxos group has reached feature level 3.
-    if (!state.has_lanes && hasJobsLevel(this.#context, paxos_group)) stale.push(...partitions.slice(0, 1));
+    if (!state.has_lanes && this.#context.hasFeature(paxos_group, 'lanes')) stale.push(...partitions.slice(0, 1));
     return { now, historyShare, stale: new Set(stale) };
   }
 

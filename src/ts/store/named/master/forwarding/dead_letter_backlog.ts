@@ -59,7 +59,7 @@ export function deadLetterBacklog(tools: BacklogTools, holder: Partition, group_
           reason: reasonOf(errors[at] ?? ''),
           attempts,
           sent_at_ms,
-          dedup_id: partition.shared === null ? '' : dedup_id,
+          dedup_id: partition.has_lanes ? dedup_id : '',
         };
         // A repetition must reach the same partition, which is the one that can recognize it.
         const index = (tenant || key) === '' ? id % target.partitions.length : partitionOfKey(target, tenant || key);

@@ -34,7 +34,6 @@ import { awaitsLateAck } from '../../replicated/leases/settle.js';
 import type { Handlers } from '../../service.js';
 import type { Forwarder } from '../background/forwarder.js';
 import { admitInPartition } from '../change_admission.js';
-import { checkJobsLevel, hasControlLevel } from '../jobs_level.js';
 
 /** The size of the largest valid message as a record, with room to spare. A larger record is not decoded. */
 const RECORD_BYTES_MAX = 1_200 * 1024;
@@ -57,7 +56,7 @@ export async function proposeAckWithSends(
   checkArgument(action === SettleAction.ACK, 'only an ack can send messages');
   checkSends(request, ids.length, context.now(paxos_group).wall_ms);
   checkBatch(request.refused_by_client.length);
-  checkJobsLevel(context, paxos_group, 'an ack that sends messages');
+  context.checkFeature(paxos_group, 'follow_ups');
   const partition = context.partition(target);
   const group = partition.group(target.group_id);
   const { unsettled } = group;
@@ -74,7 +73,7 @@ export async function proposeAckWithSends(
       messages.length > 0 && !(isOpen(index) && has_space && has_memory && partition.waiting_sends.hasRoom(messages))
     );
   });
-  const has_marks = hasControlLevel(context, paxos_group);
+  const has_marks = context.hasFeature(paxos_group, 'follow_up_order');
   const needsMark = (ack: RefusedAck): boolean => has_marks && needsRefusalMark(group, ack);
   const refused_by_client = request.refused_by_client.filter(needsMark);
   const changesNothing = (index: number): boolean =>
@@ -108,7 +107,7 @@ export function waitingSendMethods(
       if (queue !== '') checkName('queue', queue);
       const partition = context.partition(target);
       const paxos_group = context.paxosGroupOf(target);
-      checkJobsLevel(context, paxos_group, 'a waiting send');
+      context.checkFeature(paxos_group, 'follow_ups');
       const name = `drop sends ${partition.queue.name} ${partition.index}`;
       const { earlier, record } = admitInPartition(context, partition, { stamp: change, name });
       if (earlier !== undefined) return { count: countOf(earlier) };

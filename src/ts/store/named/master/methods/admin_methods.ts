@@ -1,4 +1,5 @@
 /** The RPC methods of partitions that operators and other stores call, as opposed to senders and workers. */
+
 import type {
   DeadMessagesRequest,
   DeadMessagesResponse,
@@ -13,7 +14,13 @@ import {
   GROUPS_MAX,
   PUB_PARTITIONS_MAX,
 } from '../../../../protocol/queues/limits.js';
-import { checkName, checkOverrides, checkSettings, fromPatch } from '../../../../protocol/queues/settings.js';
+import {
+  checkName,
+  checkOverrides,
+  checkSettings,
+  featuresOf,
+  fromPatch,
+} from '../../../../protocol/queues/settings.js';
 import type { KeyMethod } from '../../../keys/key_methods.js';
 import type { QueueContext } from '../../context.js';
 import type { RecordReader } from '../../record_reader.js';
@@ -21,7 +28,6 @@ import { countOf } from '../../replicated/changes/records.js';
 import type { Handlers } from '../../service.js';
 import { admitForGroup, refused } from '../change_admission.js';
 import type { WaitingSendMethod } from '../forwarding/waiting_send_methods.js';
-import { checkLevelOfSettings } from '../jobs_level.js';
 import { completedPlacements, installPlaced } from '../moves/copies.js';
 import type { MoveMethod } from '../moves/service.js';
 import type { PushMethod } from '../push/push_methods.js';
@@ -64,7 +70,8 @@ export function adminMethods(context: QueueContext, reader: RecordReader): Pick<
       const { config } = request;
       checkConfig(target, config);
       context.checkMaster(context.paxosGroupOf(target));
-      if (config?.queue !== undefined) checkLevelOfSettings(context, context.paxosGroupOf(target), config.queue);
+      const features = config?.queue === undefined ? [] : featuresOf(config.queue);
+      for (const use of features) context.checkFeature(context.paxosGroupOf(target), use);
       await installPlaced(context, target, request);
       return {};
     },

@@ -1,8 +1,12 @@
 /** The RPC methods that read and change the catalog. */
-import { CONTROL_LEVEL, JOBS_LEVEL } from '../../../../paxos/features/levels.js';
+
+import { hasFeature } from '../../../../common/feature_levels.js';
+import type { ReplicatedLog } from '../../../../paxos/replicated_log.js';
 import type {
   GroupEntry,
   GroupRequest,
+  Init,
+  ListQueuesResponse,
   QueueEntry,
   QueueResponse,
   QueueTarget,
@@ -10,7 +14,7 @@ import type {
 import { checkArgument, checkInteger, QueueError } from '../../../../protocol/queues/errors.js';
 import { BATCH_MESSAGES_MAX } from '../../../../protocol/queues/limits.js';
 import { withoutCredentials } from '../../../../protocol/queues/push.js';
-import { checkConcurrency, fromPatch } from '../../../../protocol/queues/settings.js';
+import { checkConcurrency, featuresOf, fromPatch } from '../../../../protocol/queues/settings.js';
 import type { QueueContext } from '../../context.js';
 import { CATALOG_GROUP } from '../../replicated/catalog/feature.js';
 import type { Handlers } from '../../service.js';
@@ -24,7 +28,6 @@ import {
 import * as changes from '../catalog/changes.js';
 import { Directory } from '../catalog/directory.js';
 import { checkPlacement, storesForQueue } from '../catalog/placement.js';
-import { checkLevelOfSettings, hasControlLevel, hasJobsLevel } from '../jobs_level.js';
 
 /** The methods that the catalog's master serves. */
 export type CatalogMethod =
@@ -53,7 +56,7 @@ export function catalogMethods(context: QueueContext, master: CatalogMaster): Pi
     return { queue: directory.describe(after), created };
   };
   const checkLevel = (entry: QueueEntry): QueueEntry => {
-    checkLevelOfSettings(context, CATALOG_GROUP, entry);
+    for (const use of featuresOf(entry)) context.checkFeature(CATALOG_GROUP, use);
     checkConcurrency(entry);
     return entry;
   };
@@ -109,14 +112,8 @@ export function catalogMethods(context: QueueContext, master: CatalogMaster): Pi
       const names = limit === 0 ? [] : directory.names().filter((name) => name > after);
       const queues = names.slice(0, limit).flatMap((name) => directory.show(name) ?? []);
       const next = names.length > limit ? names[limit - 1] : '';
-      const groups = Array.from({ length: context.options.log.groups }, (_, paxos_group) => paxos_group);
-      const records_changes = groups.every((paxos_group) => hasJobsLevel(context, paxos_group));
-      const { initial_level = 0 } = context.options.log;
-      const has_jobs_level = records_changes || initial_level >= JOBS_LEVEL;
-      const has_control_level =
-        initial_level >= CONTROL_LEVEL || groups.every((each) => hasControlLevel(context, each));
       const has_catalog = directory.catalog.cluster_id !== 0;
-      return { queues, next, has_catalog, records_changes, has_jobs_level, has_control_level };
+      return { queues, next, has_catalog, ...levelsOf(context.options.log) };
     },
     async PutGroup(target, request) {
       const decide = (directory: Directory, entry: QueueEntry, group: GroupEntry): QueueEntry =>
@@ -133,5 +130,17 @@ export function catalogMethods(context: QueueContext, master: CatalogMaster): Pi
         changes.deleteGroup(entry, changes.findGroup(entry, name, target.group_id));
       return reply(await changeGroup('DeleteGroup', target, request, decide));
     },
+  };
+}
+
+/** The feature level of a store, also in the flags that clients before release 0.5.0 read. */
+function levelsOf(log: ReplicatedLog): Init<ListQueuesResponse> {
+  const reached = Math.min(...Array.from({ length: log.groups }, (_, paxos_group) => log.featureLevel(paxos_group)));
+  const feature_level = Math.max(reached, log.initial_level ?? 0);
+  return {
+    feature_level,
+    records_changes: hasFeature(reached, 'change_records'),
+    has_jobs_level: feature_level >= 3,
+    has_control_level: feature_level >= 4,
   };
 }

@@ -17,15 +17,7 @@ import {
 import { checkArgument, checkInteger, hasReason, QueueError } from '../../../../protocol/queues/errors.js';
 import { checkBatch, checkKey, DEFAULT_PRIORITY } from '../../../../protocol/queues/limits.js';
 import { hasManyHeaders } from '../../../../protocol/queues/many_headers.js';
-import {
-  checkMessage,
-  forwardedCopy,
-  LEVEL_3_FIELDS,
-  LEVEL_4_FIELDS,
-  needsLevel3,
-  storedCopy,
-  usesLevel4,
-} from '../../../../protocol/queues/message.js';
+import { checkMessage, forwardedCopy, newestFeatureOf, storedCopy } from '../../../../protocol/queues/message.js';
 import { RetCode } from '../../../../protocol/ret_code.js';
 import { refusal } from '../../../../replica/leadership/mastership.js';
 import { type QueueContext, RefusalError, targetOf } from '../../context.js';
@@ -33,7 +25,6 @@ import { checkSend } from '../../replicated/leases/append.js';
 import { digestOf, digestText } from '../../replicated/leases/digests.js';
 import { laneOf, scopedKeyHash, tenantHash } from '../../replicated/leases/lanes/lane.js';
 import type { Partition } from '../../replicated/leases/partition.js';
-import { checkControlLevel, checkJobsLevel, hasJobsLevel } from '../jobs_level.js';
 import { plainWork, workOf } from './send_throttle.js';
 import { checkDurableSource } from './source_methods.js';
 import type { Watches } from './watches.js';
@@ -68,8 +59,8 @@ async function send(
   checkBatch(messages.length, bytes);
   let partition = context.partition(target);
   if (partition.queue.pub_id !== 0) throw new QueueError('defined_in_files', 'send to a pub with the Add method');
-  if (durable_source !== undefined) checkJobsLevel(context, context.paxosGroupOf(target), 'a source');
-  else if (waiting_source !== '') checkJobsLevel(context, context.paxosGroupOf(target), 'a forwarded send');
+  if (durable_source !== undefined) context.checkFeature(context.paxosGroupOf(target), 'sources');
+  else if (waiting_source !== '') context.checkFeature(context.paxosGroupOf(target), 'follow_ups');
   if (messages.length === 0 && durable_source === undefined) return { ids: [], duplicates: [] };
   const { wall_ms } = context.now(context.paxosGroupOf(target));
   const prepareAt = (message: QueueMessage, index: number): SentMessage => {
@@ -81,11 +72,11 @@ async function send(
   const prepared = has_many_headers ? await mapInTurns(messages, prepareAt) : messages.map(prepareAt);
   // The partition may have moved, or been deleted, during the pauses.
   if (has_many_headers) partition = context.partition(target);
-  if (messages.some(usesLevel4)) checkControlLevel(context, context.paxosGroupOf(target), LEVEL_4_FIELDS);
-  if (needsLevel3(messages)) checkJobsLevel(context, context.paxosGroupOf(target), LEVEL_3_FIELDS);
+  const feature = newestFeatureOf(messages);
+  if (feature !== undefined) context.checkFeature(context.paxosGroupOf(target), feature);
   const is_awaited = waiting_source !== '' && (request.is_awaited || endsMutualWait(partition, request));
-  if (is_awaited) checkControlLevel(context, context.paxosGroupOf(target), 'a child of a workflow');
-  const has_shares = producer_id !== 0n && hasJobsLevel(context, context.paxosGroupOf(target));
+  if (is_awaited) context.checkFeature(context.paxosGroupOf(target), 'workflows');
+  const has_shares = producer_id !== 0n && context.hasFeature(context.paxosGroupOf(target), 'producer_shares');
   const attempt = has_shares ? { age_ms: request.age_ms } : undefined;
   const command = {
     messages: prepared,
@@ -122,7 +113,7 @@ function checkChild(context: QueueContext, partition: Partition, parent: Message
     waiting_source === `${parent.queue_uid}/${parent.partition}/0`,
     'the store sets the parent of a message',
   );
-  checkControlLevel(context, context.paxosGroupOf(partition), 'a child of a workflow');
+  context.checkFeature(context.paxosGroupOf(partition), 'workflows');
   // A child whose group is missing counts as lost, so it must wait for a group that is still being created.
   if (parent.child_group_id > partition.queue.last_group_id) partition.group(parent.child_group_id);
 }
@@ -229,7 +220,7 @@ export function prepareNew(
   prepared.retry = message.retry;
   if (message.parent !== undefined)
     prepared.parent = { ...message.parent, group: '', id: '', blocked_keys: [], ancestor_queues: [] };
-  if (message.origin !== undefined && partition.shared !== null) {
+  if (message.origin !== undefined && partition.has_lanes) {
     checkKey('schedule', message.origin.schedule);
     prepared.schedule = message.origin.schedule;
   }

@@ -1,5 +1,4 @@
 /** The RPC methods that show and forget durable sources, and the check of a send that has one. */
-import { CONTROL_LEVEL } from '../../../../paxos/features/levels.js';
 import type { DurableSource, QueueTarget } from '../../../../protocol/messages.js';
 import { checkArgument, checkInteger } from '../../../../protocol/queues/errors.js';
 import { checkKey } from '../../../../protocol/queues/limits.js';
@@ -7,7 +6,6 @@ import type { QueueContext } from '../../context.js';
 import type { DurableSources } from '../../replicated/durable_sources.js';
 import type { Handlers } from '../../service.js';
 import { admitInPartition, notesOf, withNotes } from '../change_admission.js';
-import { checkJobsLevel } from '../jobs_level.js';
 
 /** The names of the methods of this file. */
 export type SourceMethod = 'ListSources' | 'DeleteSource';
@@ -16,7 +14,7 @@ export type SourceMethod = 'ListSources' | 'DeleteSource';
 export function sourceMethods(context: QueueContext): Pick<Handlers, SourceMethod> {
   const sourcesOf = (target: QueueTarget): DurableSources => {
     const { durable_sources } = context.partition(target);
-    checkJobsLevel(context, context.paxosGroupOf(target), 'a source');
+    context.checkFeature(context.paxosGroupOf(target), 'sources');
     return durable_sources;
   };
   return {
@@ -31,7 +29,7 @@ export function sourceMethods(context: QueueContext): Pick<Handlers, SourceMetho
       const name = `delete source ${partition.queue.name} ${partition.index} ${id}`;
       const { earlier, record } = admitInPartition(context, partition, { stamp: change, name });
       if (earlier !== undefined) return { count: notesOf(earlier).count ?? earlier.count };
-      if (context.options.log.featureLevel(context.paxosGroupOf(target)) >= CONTROL_LEVEL) {
+      if (context.hasFeature(context.paxosGroupOf(target), 'atomic_change_records')) {
         return { count: await context.apply(target, 'forget_source', { id, change: record }) };
       }
       const count = sequences.has(id) ? await context.apply(target, 'delete_source', id) : 0;

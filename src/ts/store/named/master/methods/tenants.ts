@@ -1,6 +1,5 @@
 /** The RPC methods by which an operator sees the tenants of a group, and purges one tenant or key. */
 
-import { CONTROL_LEVEL } from '../../../../paxos/features/levels.js';
 import type {
   ChangeRecord,
   ListTenantsRequest,
@@ -23,7 +22,6 @@ import type { Tenant } from '../../replicated/leases/lanes/tenant.js';
 import type { MessageRef } from '../../replicated/leases/message_ref.js';
 import type { Partition } from '../../replicated/leases/partition.js';
 import { admitForGroup, notesOf, withNotes } from '../change_admission.js';
-import { checkJobsLevel } from '../jobs_level.js';
 
 /** The number of messages that a listing reads at once. Each may have 1 MiB. */
 const NAMES_PER_READ = 8;
@@ -68,13 +66,13 @@ export async function purgeMatching(
   // The search for delayed messages that have moved continues beyond `before`.
   checkInteger('from', from, 0, before === 0 ? 0 : Number.MAX_SAFE_INTEGER);
   const partition = context.partition(target);
-  checkJobsLevel(context, context.paxosGroupOf(target), 'purging a tenant or a key');
+  context.checkFeature(context.paxosGroupOf(target), { feature: 'lanes', subject: 'purging a tenant or a key' });
   if (before === 0) return { count: 0, from: 1, before: await fixRange(context, target, change) };
   const { earlier, record } = admitForGroup(context, target, change, `purge matching from ${from}`);
   if (earlier !== undefined) return { count: notesOf(earlier).count ?? earlier.count, from: earlier.before, before };
   const { nonce } = partition.queue;
   const command = { tenant_hash: tenantHash(tenant, nonce), key_hash: scopedKeyHash(key, tenant, nonce), from, before };
-  const is_atomic = context.options.log.featureLevel(context.paxosGroupOf(target)) >= CONTROL_LEVEL;
+  const is_atomic = context.hasFeature(context.paxosGroupOf(target), 'atomic_change_records');
   const { count, next } = await context.apply(target, 'purge_matching', {
     change: is_atomic ? record : undefined,
     ...command,

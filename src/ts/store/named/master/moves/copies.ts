@@ -19,7 +19,6 @@ import type { QueueContext } from '../../context.js';
 import type { GroupPartitions } from '../../replicated/leases/state.js';
 import type { MoveStep } from '../../replicated/moves/apply.js';
 import type { CopyId } from '../../replicated/moves/placements.js';
-import { checkControlLevel } from '../jobs_level.js';
 import { checkFit, roomOf, sizeOfPartition } from './room.js';
 
 /** Keeps a failed call short, because the work starts again anyway. */
@@ -57,7 +56,7 @@ export function isRemovedStore({ options }: QueueContext, store_id: number): boo
 export function checkCopy(context: QueueContext, target: QueueTarget): void {
   const paxos_group = context.paxosGroupOf(target);
   context.checkMaster(paxos_group);
-  checkControlLevel(context, paxos_group, 'moving a partition');
+  context.checkFeature(paxos_group, 'moves');
   context.state(paxos_group).checkCluster(target.cluster_id);
 }
 

@@ -5,7 +5,6 @@ import type { LocalPlacement, LocateResponse, Move } from '../../../../protocol/
 import type { ArgumentsOf } from '../../../../protocol/queues/methods.js';
 import { isSameAddress, placementAt } from '../../../../protocol/queues/placement.js';
 import type { QueueConnection } from '../../../../store_client/queues/connection.js';
-import { hasControlLevel } from '../../../../store_client/queues/control_level.js';
 import type { QueueContext } from '../../context.js';
 import type { MoveStep } from '../../replicated/moves/apply.js';
 import type { CopyId } from '../../replicated/moves/placements.js';
@@ -59,7 +58,7 @@ export class CopyResolver {
     const [{ name: queue, queue_uid, cluster_id }, { index }] = [partition.queue, partition];
     const catalog = await this.#connection.findCatalog(STEP_OPTIONS);
     // A catalog below that level has never moved a partition, and may not know the method.
-    if (own.frozen_for === 0 && !(await hasControlLevel(this.#connection, [catalog], STEP_OPTIONS))) {
+    if (own.frozen_for === 0 && !(await this.#connection.levels.has('moves', STEP_OPTIONS, [catalog]))) {
       return this.#apply(own, { step: 'confirm' });
     }
     const { placement, is_moving } = await this.#locate(own, { queue, index });

@@ -31,7 +31,6 @@ import {
   withPlacement,
 } from '../../../../protocol/queues/placement.js';
 import type { QueueConnection } from '../../../../store_client/queues/connection.js';
-import { checkControlLevel } from '../../../../store_client/queues/control_level.js';
 import type { QueueContext } from '../../context.js';
 import type { RecordReader } from '../../record_reader.js';
 import { CATALOG_GROUP } from '../../replicated/catalog/feature.js';
@@ -44,7 +43,6 @@ import type { Reconciler } from '../background/reconciler.js';
 import type { Directory } from '../catalog/directory.js';
 import type { StoreShare } from '../catalog/placement.js';
 import { admit } from '../change_admission.js';
-import { checkControlLevel as checkOwnLevel } from '../jobs_level.js';
 import { type CopyAddress, callCopy, checkCopy, checkRoom, isRemovedStore, moveStep, STEP_OPTIONS } from './copies.js';
 import { MoveDriver } from './driver.js';
 import { planMoves } from './plan.js';
@@ -159,7 +157,7 @@ export class MoveService {
         return { queue: entry.name, queue_uid: entry.queue_uid, index, bytes_per_s, ...route, ...start };
       });
     const stores = moves.flatMap((move) => [sourceOf(move), destinationOf(move)]);
-    await checkControlLevel(this.#connection, 'moving a partition', stores, STEP_OPTIONS);
+    await this.#connection.levels.check('moves', STEP_OPTIONS, stores);
     const measure = async (move: Move): Promise<void> => {
       const { state, size } = await this.#statusOf({ cluster_id, ...move, ...sourceOf(move) });
       const partition = `partition ${move.index} of queue "${move.queue}"`;
@@ -292,7 +290,7 @@ export class MoveService {
   /** The catalog. Throws unless this replica is its master, and it knows the newest placements. */
   #directory(): Directory {
     const directory = this.#master.directory();
-    checkOwnLevel(this.#context, CATALOG_GROUP, 'moving a partition');
+    this.#context.checkFeature(CATALOG_GROUP, 'moves');
     if (!directory.catalog.moves.is_restored) return directory;
     throw new QueueError('unavailable', 'the catalog was restored, and has not heard from every store yet');
   }

@@ -22,7 +22,6 @@ import type { Handlers } from '../../service.js';
 import { type CatalogMaster, queueNotFound, requireQueue } from '../background/catalog_master.js';
 import { findGroup } from '../catalog/changes.js';
 import type { Directory } from '../catalog/directory.js';
-import { checkJobsLevel } from '../jobs_level.js';
 import { PushClaims } from './claims.js';
 import { changeDigestOf, setPush } from './settings_change.js';
 
@@ -78,7 +77,7 @@ export class PushMethods {
     const { store_id } = this.#context.options.view();
     const own = partitions.filter((partition) => partition.store_id === store_id);
     for (const paxos_group of [CATALOG_GROUP, ...own.map((partition) => this.#context.paxosGroupOf(partition))]) {
-      checkJobsLevel(this.#context, paxos_group, 'push delivery');
+      this.#context.checkFeature(paxos_group, 'push');
     }
   }
 

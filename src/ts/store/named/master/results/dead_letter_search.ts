@@ -7,7 +7,6 @@ import type { QueueContext } from '../../context.js';
 import type { RecordReader } from '../../record_reader.js';
 import type { LeaseGroup } from '../../replicated/leases/lease_group.js';
 import type { MessageRef } from '../../replicated/leases/message_ref.js';
-import { checkJobsLevel } from '../jobs_level.js';
 import { LEASE_EXPIRED } from './reports.js';
 import { takeStep } from './scan.js';
 
@@ -62,7 +61,10 @@ export function removeMatchingDead(
   checkBatch(ids.length);
   for (const id of ids) checkInteger('each id', id, 1);
   const group = context.partition(target).group(target.group_id);
-  checkJobsLevel(context, context.paxosGroupOf(target), 'selecting dead letters by their error');
+  context.checkFeature(context.paxosGroupOf(target), {
+    feature: 'errors',
+    subject: 'selecting dead letters by their error',
+  });
   const wanted = new Set(ids);
   return takeStep(context, target, {
     name: `${redrive ? 'redrive' : 'drop'} matching ${group.entry.name}`,

@@ -12,7 +12,6 @@ import type { LeaseGroup } from '../../replicated/leases/lease_group.js';
 import type { MessageRef } from '../../replicated/leases/message_ref.js';
 import type { Partition } from '../../replicated/leases/partition.js';
 import { type MessageStatus, statusOf } from '../../replicated/leases/status.js';
-import { checkControlLevel } from '../jobs_level.js';
 import { type Report, type Reporter, textsOf } from './reports.js';
 
 /** Maximum number of messages that one request examines. A page may therefore be short. */
@@ -32,7 +31,7 @@ export async function listFinished(
   checkInteger('from_ms', request.from_ms, 0);
   const partition = context.partition(target);
   const group = target.group_id === 0 ? undefined : partition.group(target.group_id);
-  checkControlLevel(context, context.paxosGroupOf(target), 'listing finished messages');
+  context.checkFeature(context.paxosGroupOf(target), 'finished_messages');
   const { queue, settings } = partition;
   const [key_hash, tenant_hash] = [scopedKeyHash(key, tenant, queue.nonce), tenantHash(tenant, queue.nonce)];
   const now = context.now(context.paxosGroupOf(target));

@@ -4,7 +4,6 @@ import { RECEIVE_WAIT_MS_MAX } from '../../../../protocol/queues/limits.js';
 import type { RpcCaller } from '../../../../rpc/server/connection.js';
 import type { QueueContext } from '../../context.js';
 import { LaneGroup } from '../../replicated/leases/lanes/lane_group.js';
-import { checkJobsLevel } from '../jobs_level.js';
 import { messageNotFound, type Report, type Reporter } from './reports.js';
 
 /**
@@ -59,7 +58,10 @@ export class OutcomeWaits {
     checkInteger('wait_ms', wait_ms, 1, RECEIVE_WAIT_MS_MAX);
     const partition = this.#context.partition(target);
     const group = partition.group(target.group_id);
-    checkJobsLevel(this.#context, this.#context.paxosGroupOf(target), 'waiting for an outcome');
+    this.#context.checkFeature(this.#context.paxosGroupOf(target), {
+      feature: 'status',
+      subject: 'waiting for an outcome',
+    });
     if (!(group instanceof LaneGroup)) throw new QueueError('unavailable', 'the queue is being upgraded');
     const reports = this.#reporter.reportAll(partition, id);
     if (reports.length === 0) {

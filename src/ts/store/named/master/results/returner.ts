@@ -24,12 +24,9 @@ import type { Partition } from '../../replicated/leases/partition.js';
 import type { Forwarder } from '../background/forwarder.js';
 import { firstRefs } from '../forwarding/backlog.js';
 import { RETURN_MESSAGES_MAX } from '../forwarding/return_backlog.js';
-import { checkJobsLevel } from '../jobs_level.js';
 import { prepare, proposeSend } from '../methods/send.js';
 import { workOf } from '../methods/send_throttle.js';
 import { takeStep } from './scan.js';
-
-const FEATURE = 'a redrive from a dead_letter_queue';
 
 /** Handles a ReturnMessages request on a partition of a dead-letter queue. It answers once the messages have arrived. */
 export async function returnMessages(
@@ -43,7 +40,7 @@ export async function returnMessages(
   checkArgument(queue !== undefined, 'the request needs the queue that the messages came from');
   checkBatch(request.ids.length);
   const holder = context.partition(target);
-  checkJobsLevel(context, context.paxosGroupOf(target), FEATURE);
+  context.checkFeature(context.paxosGroupOf(target), 'returns');
   const ids = new Set(request.ids.map((id) => id.toLowerCase()));
   const matches = (origin: MessageOrigin | undefined): boolean =>
     origin !== undefined &&
@@ -85,7 +82,7 @@ async function proposeReturned(
   checkBatch(sequences.length);
   checkArgument(source !== '' && sequences.length === request.messages.length, 'each message needs a sequence number');
   const partition = context.partition(target);
-  checkJobsLevel(context, context.paxosGroupOf(target), FEATURE);
+  context.checkFeature(context.paxosGroupOf(target), 'returns');
   // The partition's entry lists only the first of its partitions, but an id may name any of them.
   const queue = { ...partition.queue, partitions: new Array(partition.index + 1) };
   const returned: { ids: number[]; group_ids: number[] } = { ids: [], group_ids: [] };

@@ -11,7 +11,6 @@ import {
 } from '../../../../protocol/queues/limits.js';
 import { ResultNote, SettleAction } from '../../../../protocol/queues/methods.js';
 import type { QueueContext } from '../../context.js';
-import { checkJobsLevel, hasJobsLevel } from '../jobs_level.js';
 
 /** Distinguishes a dead letter that was rejected from one whose last lease expired, which has no stored reason. */
 const DEFAULT_REASON = Buffer.from('the worker rejected the message');
@@ -26,9 +25,9 @@ export function detailsOf(context: QueueContext, target: QueueTarget, settlement
   const paxos_group = context.paxosGroupOf(target);
   checkInteger('the size of the reason', reason.length, 0, ERROR_BYTES_MAX);
   checkInteger('the size of the progress', Buffer.byteLength(progress), 0, PROGRESS_BYTES_MAX);
-  if (action === SettleAction.RELEASE && duration_ms > 0) checkJobsLevel(context, paxos_group, 'postponing a message');
+  if (action === SettleAction.RELEASE && duration_ms > 0) context.checkFeature(paxos_group, 'postponing');
   if (action === SettleAction.NACK) {
-    if (!hasJobsLevel(context, paxos_group))
+    if (!context.hasFeature(paxos_group, 'errors'))
       return { reason: reason.length === 0 ? DEFAULT_REASON : shortened(reason) };
     if (!hasRoomForDetails(context, target, ids))
       return { reason: OMITTED_REASON, notes: ids.map(() => ResultNote.NO_SPACE) };
@@ -42,7 +41,7 @@ export function detailsOf(context: QueueContext, target: QueueTarget, settlement
     ids.length,
     results.reduce((sum, { length }) => sum + length, 0),
   );
-  checkJobsLevel(context, paxos_group, 'a result');
+  context.checkFeature(paxos_group, 'results');
   if (hasRoomForDetails(context, target, ids)) return { notes, results };
   return { notes: notes.map((note) => (note === ResultNote.STORED ? ResultNote.NO_SPACE : note)) };
 }

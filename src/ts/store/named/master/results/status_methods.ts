@@ -18,7 +18,6 @@ import { idsWithDigest } from '../../replicated/leases/append.js';
 import type { Handlers } from '../../service.js';
 import type { Forwarder } from '../background/forwarder.js';
 import { admitInPartition } from '../change_admission.js';
-import { checkControlLevel, checkJobsLevel } from '../jobs_level.js';
 import { listMessages } from '../methods/browse.js';
 import type { RateLimits } from '../methods/rate_limits.js';
 import { reserveReply } from '../methods/reply_room.js';
@@ -97,7 +96,7 @@ export class StatusMethods {
     const context = this.#context;
     const partition = context.partition(target);
     checkInteger('id', id, 1);
-    checkControlLevel(context, context.paxosGroupOf(target), 'aborting a message');
+    context.checkFeature(context.paxosGroupOf(target), 'aborts');
     const name = `abort ${partition.queue.name} ${partition.index} ${id}`;
     const { earlier, record } = admitInPartition(context, partition, { stamp: change, name });
     if (earlier === undefined && this.#reporter.reportAll(partition, id).length > 0) {
@@ -122,7 +121,7 @@ export class StatusMethods {
       `deliver_at must be at most ${DELAY_MS_MAX} ms ahead`,
       'deliver_at',
     );
-    checkJobsLevel(context, paxos_group, 'rescheduling a message');
+    context.checkFeature(paxos_group, 'rescheduling');
     const name = `reschedule ${partition.queue.name} ${partition.index} ${id}`;
     const { earlier, record } = admitInPartition(context, partition, { stamp: change, name });
     if (earlier !== undefined) return countOf(earlier);

@@ -11,7 +11,7 @@ export const ON_TIME_MS = 5_000;
 export const LATE_MS_MAX = 366 * DAY_MS;
 
 /** One step of a schedule: `missed` runs are skipped, and then at most one is sent. */
-export interface Step {
+export interface PlannedRun {
   readonly missed: number;
   /** The time of the run to send, or 0. */
   readonly sent_ms: number;
@@ -20,7 +20,7 @@ export interface Step {
 }
 
 /** Plans the next step of a schedule whose `next_ms` has come. Throws QueueError if its time zone is unknown. */
-export function planStep({ definition, next_ms: due_ms }: Schedule, now_ms: number): Step {
+export function planRun({ definition, next_ms: due_ms }: Schedule, now_ms: number): PlannedRun {
   const timetable = timetableOf(definition.times, due_ms);
   const late_ms = now_ms - due_ms;
   const is_too_late = late_ms > LATE_MS_MAX;

@@ -19,9 +19,8 @@ import type { GroupPartitions } from '../../replicated/leases/state.js';
 import { checkScheduleCommand } from '../../replicated/schedules/apply.js';
 import { hasUnsettledMessage, lastOutcome } from '../../replicated/schedules/last_messages.js';
 import type { Schedule } from '../../replicated/schedules/state.js';
-import { hasControlLevel } from '../jobs_level.js';
 import { prepareNew, proposeSend } from '../methods/send.js';
-import type { Step } from './plan.js';
+import type { PlannedRun } from './plan.js';
 
 /** A run waits this long for the answer of another partition. */
 const CALL_OPTIONS = { timeout_ms: 500 };
@@ -44,7 +43,7 @@ export class RunSender {
   }
 
   /** Replicates a step of a due schedule. A run that overlaps, or that the queue has no space for, is missed too. */
-  async step(partition: Partition, schedule: Schedule, { missed, sent_ms, next_ms }: Step): Promise<void> {
+  async step(partition: Partition, schedule: Schedule, { missed, sent_ms, next_ms }: PlannedRun): Promise<void> {
     const { name, version, next_ms: due_ms, definition } = schedule;
     const run = { due_ms, missed, sent_ms, forwarded: undefined };
     const command = { ...NO_CHANGE, name, version, next_ms, run };
@@ -86,7 +85,7 @@ export class RunSender {
   /** Returns a schedule with the outcome of its last message, as far as that is known now. */
   async withOutcome(partition: Partition, schedule: Schedule): Promise<Schedule> {
     const { name, last_ms, last_partition, last_forwarded } = schedule;
-    const has_level = hasControlLevel(this.#context, this.#context.paxosGroupOf(partition));
+    const has_level = this.#context.hasFeature(this.#context.paxosGroupOf(partition), 'job_options');
     if (!has_level || last_ms === 0 || partition.waiting_sends.has(last_forwarded)) return schedule;
     if (last_partition === partition.index) return { ...schedule, last_outcome: this.#outcomeHere(partition, name) };
     const answer = await this.#ask(partition, last_partition, name).catch((error: unknown) => {
@@ -105,7 +104,11 @@ export class RunSender {
     command: ScheduleCommand & { readonly run: NonNullable<ScheduleCommand['run']> },
   ): Promise<number> {
     const context = this.#context;
-    const message = messageOf(schedule, command.run.sent_ms, hasControlLevel(context, context.paxosGroupOf(partition)));
+    const message = messageOf(
+      schedule,
+      command.run.sent_ms,
+      context.hasFeature(context.paxosGroupOf(partition), 'job_options'),
+    );
     const index = Number(
       uinOfKey(message.tenant || message.key || schedule.name) % BigInt(partition.settings.partitions),
     );

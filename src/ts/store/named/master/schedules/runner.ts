@@ -4,7 +4,7 @@ import { type QueueContext, targetOf } from '../../context.js';
 import type { Partition } from '../../replicated/leases/partition.js';
 import type { Schedule } from '../../replicated/schedules/state.js';
 import { isRoutine } from '../background/background.js';
-import { planStep } from './plan.js';
+import { planRun } from './plan.js';
 import type { RunSender } from './run_sender.js';
 
 /** The timer covers only the runs within this time. The sweep, which comes every second, finds the later ones. */
@@ -92,7 +92,7 @@ export class ScheduleRunner {
     partition.schedules?.postpone(schedule, Number.POSITIVE_INFINITY);
     this.#steps += 1;
     try {
-      await this.#sender.step(partition, schedule, planStep(schedule, now_ms));
+      await this.#sender.step(partition, schedule, planRun(schedule, now_ms));
     } catch (error) {
       if (!(error instanceof PhxError)) throw error;
       if (this.#context.is_stopped || isRoutine(error) || partition.schedules?.get(schedule.name) !== schedule) return;

@@ -20,7 +20,6 @@ import { checkScheduleCommand, isSameDefinition, requireSchedule } from '../../r
 import { type Schedule, sizeOfSchedule } from '../../replicated/schedules/state.js';
 import type { Handlers } from '../../service.js';
 import { type Admission, admitInPartition } from '../change_admission.js';
-import { checkJobsLevel } from '../jobs_level.js';
 import { NO_CHANGE, RunSender } from './run_sender.js';
 import { ScheduleRunner } from './runner.js';
 
@@ -140,7 +139,7 @@ export class ScheduleService {
     const partition = this.#context.partition(target);
     const paxos_group = this.#context.paxosGroupOf(target);
     if (partition.queue.pub_id !== 0) throw new QueueError('defined_in_files', 'only named queues have schedules');
-    checkJobsLevel(this.#context, paxos_group, 'a schedule');
+    this.#context.checkFeature(paxos_group, 'schedules');
     const step = { stamp: change, name: `${operation} schedule ${partition.queue.name} ${name}` };
     return { partition, ...admitInPartition(this.#context, partition, step) };
   }

@@ -23,7 +23,6 @@ import { statusesOf } from '../../replicated/leases/status.js';
 import { checkSignal, checkStep, endsWait, type StepResult } from '../../replicated/workflows/apply.js';
 import { admitInPartition } from '../change_admission.js';
 import { checkWaitingSend } from '../forwarding/waiting_send_methods.js';
-import { checkControlLevel } from '../jobs_level.js';
 import { messageNotFound } from '../results/reports.js';
 import { idOfRequest } from '../results/status_methods.js';
 import { computedValue, readEntries } from './journal_reader.js';
@@ -47,7 +46,7 @@ export async function recordStep(
   checkArgument(sends.length === 0 || kind === StepKind.spawn, 'a step with messages must be a spawn');
   checkBatch(sends.length);
   const partition = context.partition(target);
-  checkControlLevel(context, context.paxosGroupOf(target), 'a step of a workflow');
+  context.checkFeature(context.paxosGroupOf(target), 'workflows');
   const record = encode('JournalEntry', { name, value });
   const name_hash = hashOf(name);
   const command = { id, lease, kind, name_hash, record, timeout_ms, first_index, done, sends, is_recursive: false };
@@ -77,7 +76,7 @@ export async function signalMessage(
   checkEntry(name, value);
   const partition = context.partition(target);
   const paxos_group = context.paxosGroupOf(target);
-  checkControlLevel(context, paxos_group, 'a signal');
+  context.checkFeature(paxos_group, 'workflows');
   // The record comes first, because a `dedup_id` may name another message by the time a repetition arrives.
   const step = `signal ${partition.queue.name} ${request.id} ${hashOf(request.dedup_id)} ${name}`;
   const { earlier, record: change } = admitInPartition(context, partition, { stamp, name: step, is_signal: true });
@@ -85,7 +84,7 @@ export async function signalMessage(
   const id = idOfRequest(context, target, request);
   checkInteger('id', id, 1);
   if (statusesOf(partition, id, context.now(paxos_group)).length === 0) throw messageNotFound(partition);
-  if (partition.shared === null) throw new QueueError('unavailable', 'the partition is being upgraded');
+  if (!partition.has_lanes) throw new QueueError('unavailable', 'the partition is being upgraded');
   const command = { id, name_hash: hashOf(name), record: encode('JournalEntry', { name, value }), change };
   if (checkSignal(partition, command).length > 0 && !endsWait(partition, command))
     context.memory.checkRoomForStep(partition);

@@ -5,10 +5,10 @@
  *
  *   kind 10 | version 1 | a CatalogCommand of proto/queue_commands.proto
  */
+import { levelOf } from '../../../../common/feature_levels.js';
 import { type CatalogCommand, decode, encode, type Init } from '../../../../protocol/messages.js';
 import type { Feature } from '../../../state/feature.js';
 import type { GroupState } from '../../../state/group_state.js';
-import { NAMED_QUEUES_LEVEL } from '../leases/command.js';
 import { Catalog } from './state.js';
 
 export const CATALOG_KIND = 10;
@@ -24,7 +24,7 @@ export interface EncodedCatalogCommand {
 
 /** Registers the catalog command, whose result is whether it took effect, and the catalog's snapshot sections. */
 export const CATALOG_FEATURE: Feature<Catalog, EncodedCatalogCommand> = {
-  level: NAMED_QUEUES_LEVEL,
+  level: levelOf('named_queues'),
   commands: [
     {
       kind: CATALOG_KIND,

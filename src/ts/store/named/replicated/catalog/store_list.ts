@@ -5,8 +5,8 @@
  *   command               kind 90 | version 1 | based_on u64 | restored store u32 | a StoreList as JSON
  *   section "store_list"  a StoreList as JSON
  */
+import { levelOf } from '../../../../common/feature_levels.js';
 import { PhxError } from '../../../../errors.js';
-import { JOBS_LEVEL } from '../../../../paxos/features/levels.js';
 import { encodeJson } from '../../../../protocol/member_list.js';
 import { EntryState } from '../../../../protocol/queues/methods.js';
 import { CATALOG_STORE, INITIAL_STORE_LIST, isStoreList, type StoreList } from '../../../../protocol/store_list.js';
@@ -31,7 +31,7 @@ export type StoreListCommand = StoreListChange & { readonly kind: typeof STORE_L
 
 /** Registers the command, whose result is whether it took effect, and the snapshot section. */
 export const STORE_LIST_FEATURE: Feature<{ list: StoreList }, StoreListCommand> = {
-  level: JOBS_LEVEL,
+  level: levelOf('several_stores'),
   commands: [
     {
       kind: STORE_LIST_KIND,

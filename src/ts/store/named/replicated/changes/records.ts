@@ -5,7 +5,7 @@
  *   section "changes"  forgotten_ms u64 | records u32 | records x (bytes u32, a ChangeRecord), oldest first
  *                      | from feature level 4, if there are any: the same for signals
  */
-import { JOBS_LEVEL } from '../../../../paxos/features/levels.js';
+import { levelOf } from '../../../../common/feature_levels.js';
 import { type ChangeRecord, decode, encode } from '../../../../protocol/messages.js';
 import { isKnownReason, QueueError } from '../../../../protocol/queues/errors.js';
 import { SectionReader, SectionWriter } from '../../../shared/sections.js';
@@ -112,7 +112,7 @@ export function countOf({ count, reason, detail, field }: ChangeRecord): number 
 
 /** Registers the snapshot section "changes". The commands of the catalog and of partitions write the records. */
 export const CHANGES_FEATURE: Feature<ChangeRecords> = {
-  level: JOBS_LEVEL,
+  level: levelOf('change_records'),
   commands: [],
   sections: { changes: ({ features }) => features.changes.encode() },
   decode: (sections) => ChangeRecords.decode(sections.get('changes')),

@@ -1,6 +1,6 @@
 /** Applies acks that carry messages. The messages of an ack become waiting sends exactly if the ack applies. */
+import { hasFeature } from '../../../../common/feature_levels.js';
 import { assert } from '../../../../errors.js';
-import { CONTROL_LEVEL } from '../../../../paxos/features/levels.js';
 import type { AckWithSendsCommand, ForwardedMessage, RefusedAck } from '../../../../protocol/messages.js';
 import type { CommandContext } from '../leases/command.js';
 import { type Delivery, DeliveryState } from '../leases/delivery.js';
@@ -39,7 +39,7 @@ export function ackWithSends(
       return true;
     }
     if (key_hash !== 0) refused_keys.add(key_hash);
-    if (now.level >= CONTROL_LEVEL && delivery !== undefined) markRefused(group, delivery);
+    if (hasFeature(now.level, 'follow_up_order') && delivery !== undefined) markRefused(group, delivery);
     refused.push(index);
     return false;
   };

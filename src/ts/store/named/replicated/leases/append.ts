@@ -13,7 +13,7 @@ import { digestText } from './digests.js';
 import { DEDUP_IDS_MAX, SEND_STATE_BYTES_MAX, STATE_BYTES_MAX } from './limits.js';
 import type { Partition } from './partition.js';
 import { storeReturned } from './returns.js';
-import { Steps } from './steps.js';
+import { StepBudget } from './step_budget.js';
 
 /** The part of a Paxos group's state that a send needs besides its partition. */
 export interface SendState {
@@ -38,7 +38,7 @@ export function appendMessages(
   const { messages } = send;
   const { wall_ms } = now;
   const { dedup, settings } = partition;
-  dedup.expire(wall_ms - settings.dedup_window_ms, new Steps(2 * messages.length));
+  dedup.expire(wall_ms - settings.dedup_window_ms, new StepBudget(2 * messages.length));
   const originals = checkSend(state, partition, send, wall_ms);
   // Messages that are already due must not be overtaken by later ones with the same due time.
   partition.releaseDue(now);

@@ -1,6 +1,6 @@
 import type { SectionReader, SectionWriter } from '../../../shared/sections.js';
 import { DIGEST_BYTES } from './digests.js';
-import type { Steps } from './steps.js';
+import type { StepBudget } from './step_budget.js';
 
 /** An entry is the digest of a `dedup_id`, the id of its message as f64, and the time of the send as f64. */
 const ENTRY_BYTES = DIGEST_BYTES + 16;
@@ -47,7 +47,7 @@ export class DedupWindow {
   }
 
   /** Removes some of the entries whose time is at most `through_ms`, one for each step. */
-  expire(through_ms: number, steps: Steps): void {
+  expire(through_ms: number, steps: StepBudget): void {
     while (this.oldest_ms <= through_ms && steps.take()) {
       const at = offsetOf(this.#first);
       const digest = this.#pageOf(this.#first).toString('latin1', at, at + DIGEST_BYTES);

@@ -3,8 +3,8 @@
  * dead letters of their groups (docs/internals/named-queues.md). Like the whole state machine, it is deterministic.
  * ../../master/methods/ serves requests and proposes the commands. This file applies them.
  */
+import { hasFeature, levelOf } from '../../../../common/feature_levels.js';
 import { assert } from '../../../../errors.js';
-import { JOBS_LEVEL } from '../../../../paxos/features/levels.js';
 import {
   type AbortCommand,
   type CarryCommand,
@@ -24,7 +24,7 @@ import { applyMoveStep } from '../moves/apply.js';
 import { applyScheduleCommand, applyScheduledSend } from '../schedules/apply.js';
 import { abortChildren, applySignal, applyStep, countChildren, type StepResult } from '../workflows/apply.js';
 import { appendMessages } from './append.js';
-import { type CommandContext, NAMED_QUEUES_LEVEL, PARTITION_FORMAT, type StampedCommand } from './command.js';
+import { type CommandContext, PARTITION_FORMAT, type StampedCommand } from './command.js';
 import { grantLeases, type LeaseGrant } from './grant.js';
 import { type Purged, purgeOnce } from './lanes/purge_matching.js';
 import type { LeaseGroup } from './lease_group.js';
@@ -33,7 +33,7 @@ import type { Partition } from './partition.js';
 import { applyReturn } from './returns.js';
 import { endDueTimers, settleLeases } from './settle.js';
 import { GroupPartitions } from './state.js';
-import { Steps } from './steps.js';
+import { StepBudget } from './step_budget.js';
 import { type Expired, tick } from './tick.js';
 
 /** What the proposer receives for each operation of a `PartitionCommand`. A refused command gives a QueueError. */
@@ -82,7 +82,7 @@ type Result = PartitionResults[keyof PartitionResults];
 
 /** Registers the partition command and its snapshot sections. */
 export const PARTITIONS_FEATURE: Feature<GroupPartitions, StampedCommand> = {
-  level: NAMED_QUEUES_LEVEL,
+  level: levelOf('named_queues'),
   commands: [{ apply: applyStamped, ...PARTITION_FORMAT }],
   sections: {
     partitions: ({ features: { partitions } }) => (partitions.has_lanes ? [] : partitions.encode()),
@@ -111,14 +111,14 @@ export function beginCommand(
   state.wall_ms = Math.max(state.wall_ms, stamped.wall_ms, 1);
   paxos_group.timeline.note(instance, stamped.wall_ms, body_offset + body.length);
   state.level = stamped.level;
-  if (stamped.level >= JOBS_LEVEL && !state.has_lanes) state.upgrade();
+  if (hasFeature(stamped.level, 'lanes') && !state.has_lanes) state.upgrade();
   const budget = state.has_lanes ? state.budget : null;
   budget?.begin(instance);
   const view = viewOf(body);
   return {
     level: stamped.level,
     budget,
-    steps: () => budget?.steps ?? new Steps(STEP_MESSAGES_MAX),
+    steps: () => budget?.steps ?? new StepBudget(STEP_MESSAGES_MAX),
     clock_ms: state.clock_ms,
     wall_ms: state.wall_ms,
     locate({ buffer, byteOffset, length }) {
@@ -215,7 +215,7 @@ function applyToPartition(
   const group = partition.group(command.group_id);
   if (lease !== undefined) {
     // At level 3, the group's timers go first, because they share their steps with the due messages.
-    if (partition.shared !== null) endDueTimers(group, now);
+    if (partition.has_lanes) endDueTimers(group, now);
     partition.releaseDue(now);
     endDueTimers(group, now);
     return grantLeases(group, lease, now, state.has_space);

@@ -3,7 +3,7 @@ import { PositionSet } from './collections/position_set.js';
 import { RECORD_OVERHEAD_BYTES, STEP_MESSAGES_MAX } from './limits.js';
 import { type MessageRef, MessageSum } from './message_ref.js';
 import type { Partition } from './partition.js';
-import type { Steps } from './steps.js';
+import type { StepBudget } from './step_budget.js';
 
 /** At level 2: maximum number of messages that one tick trims for their size. */
 const TRIM_MESSAGES_MAX = 10 * STEP_MESSAGES_MAX;
@@ -59,7 +59,7 @@ function removable(
 }
 
 /** Removes some of the history that is older than `history_ms` or exceeds `bytes_max`. -1 means no limit on the size. */
-export function trimHistory(partition: Partition, bytes_max: number, wall_ms: number, steps: Steps): void {
+export function trimHistory(partition: Partition, bytes_max: number, wall_ms: number, steps: StepBudget): void {
   const { messages, settings, history_end, shared } = partition;
   const through_ms = wall_ms - settings.history_ms;
   if (shared === null) {
@@ -89,7 +89,7 @@ export function trimHistory(partition: Partition, bytes_max: number, wall_ms: nu
  * In a queue without groups, removes the messages that became ready at or before `through_ms`. Returns how many of them
  * were never consumed.
  */
-export function expireWithoutGroups(partition: Partition, through_ms: number, steps: Steps): number {
+export function expireWithoutGroups(partition: Partition, through_ms: number, steps: StepBudget): number {
   const { messages, history_end, shared } = partition;
   const before = messages.sumFrom(history_end).count;
   if (shared === null) messages.removeBefore(messages.firstSince(through_ms + 1)?.position ?? Number.POSITIVE_INFINITY);

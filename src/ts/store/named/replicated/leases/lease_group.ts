@@ -12,7 +12,7 @@ import { RECONCILED_READS_MAX, STATE_WEIGHTS } from './limits.js';
 import { type MessageRef, MessageSum, movedRef, type RecordLocation } from './message_ref.js';
 import { MessageTable, type Relocatable, TableId } from './message_table.js';
 import type { Details } from './outcomes.js';
-import type { Steps } from './steps.js';
+import type { StepBudget } from './step_budget.js';
 import { Unsettled } from './unsettled.js';
 
 /** The part of a partition that its groups use. */
@@ -34,7 +34,7 @@ export interface MessageSource {
 /**
  * The progress of one consumer group through one partition. A message is first in the backlog, then unsettled, and
  * finally either gone or a dead letter. grant.ts and settle.ts change the states of the unsettled messages. The backlog
- * depends on the feature level: `LaneGroup` has that of level 3, and `LineGroup` that of level 2.
+ * depends on the feature level: `LaneGroup` has that of level 3, and `Level2Group` that of level 2.
  */
 export abstract class LeaseGroup {
   entry: GroupEntry;
@@ -113,7 +113,7 @@ export abstract class LeaseGroup {
   abstract purge(): number;
 
   /** Discards some of the messages that became ready at or before `through_ms`, and returns their number. */
-  abstract expire(through_ms: number, steps: Steps): number;
+  abstract expire(through_ms: number, steps: StepBudget): number;
 
   abstract encode(writer: SectionWriter): void;
 

@@ -21,7 +21,7 @@ import { DeliveryState } from './delivery.js';
 import { LaneGroup } from './lanes/lane_group.js';
 import { SharedBacklog } from './lanes/shared_backlog.js';
 import type { LeaseGroup, MessageSource } from './lease_group.js';
-import { LineGroup } from './level_2/line_group.js';
+import { Level2Group } from './level_2/level_2_group.js';
 import { type GroupPair, upgradeGroups } from './level_2/upgrade.js';
 import { STATE_WEIGHTS } from './limits.js';
 import { type MessageRef, movedRef } from './message_ref.js';
@@ -54,7 +54,7 @@ export class Partition implements MessageSource {
   level = 0;
   wall_ms = 0;
   readonly messages = new MessageTable();
-  /** Null at feature level 2. */
+  /** What the groups' lanes have in common. It exists exactly if the partition `has_lanes`. */
   shared: SharedBacklog | null = null;
   readonly delayed = new DelayedMessages();
   /** The messages that are being returned to the queue whose dead letters they are (returns.ts). */
@@ -91,6 +91,11 @@ export class Partition implements MessageSource {
     this.configure(queue);
   }
 
+  /** Whether the groups are `LaneGroup`s. Until the first command of feature level 3, they are `Level2Group`s. */
+  get has_lanes(): boolean {
+    return this.shared !== null;
+  }
+
   /** The size with which the partition counts against `STATE_BYTES_MAX`. */
   get state_bytes(): number {
     const { partition, dedup_id } = STATE_WEIGHTS;
@@ -117,7 +122,8 @@ export class Partition implements MessageSource {
   /** The history is the messages before this position that no group holds. */
   get history_end(): number {
     let end = this.groups.size === 0 ? this.#groupless_history_end : Number.POSITIVE_INFINITY;
-    for (const group of this.groups.values()) if (group instanceof LineGroup) end = Math.min(end, group.next_position);
+    for (const group of this.groups.values())
+      if (group instanceof Level2Group) end = Math.min(end, group.next_position);
     return end;
   }
 
@@ -208,7 +214,7 @@ export class Partition implements MessageSource {
     this.shared = shared;
     const pairs: GroupPair[] = [];
     for (const [group_id, old] of this.groups) {
-      assert(old instanceof LineGroup, 'a partition is converted once');
+      assert(old instanceof Level2Group, 'a partition is converted once');
       const next = new LaneGroup(this, shared, old.entry, old.settings);
       pairs.push([old, next]);
       this.groups.set(group_id, next);
@@ -261,7 +267,7 @@ export class Partition implements MessageSource {
   /** Removes a message for all groups, also from the history. Returns false if the partition does not have it. */
   cancel(id: number): boolean {
     const [delayed] = this.delayed.table.withId(id);
-    const refs = this.messages.withId(id).slice(0, this.shared === null ? 1 : undefined);
+    const refs = this.messages.withId(id).slice(0, this.has_lanes ? undefined : 1);
     let is_found = delayed !== undefined || refs.length > 0;
     if (delayed !== undefined) this.discardDelayed(delayed);
     for (const group of this.groups.values()) if (group.cancel(id, refs)) is_found = true;
@@ -341,9 +347,9 @@ export class Partition implements MessageSource {
     }
     for (const part of [this.messages, this.delayed.table, this.dedup, this.shared, ...this.groups.values()])
       part?.encode(writer);
-    if (this.shared !== null)
+    if (this.has_lanes)
       for (const part of [this.durable_sources, this.waiting_sends, this.returning]) part.encode(writer);
-    if (this.shared !== null) Schedules.encode(this.schedules, writer);
+    if (this.has_lanes) Schedules.encode(this.schedules, writer);
     this.control?.encode(writer);
   }
 
@@ -372,7 +378,7 @@ export class Partition implements MessageSource {
 
   #newGroup(entry: GroupEntry, settings: QueueSettings): LeaseGroup {
     return this.shared === null
-      ? new LineGroup(this, entry, settings)
+      ? new Level2Group(this, entry, settings)
       : new LaneGroup(this, this.shared, entry, settings);
   }
 

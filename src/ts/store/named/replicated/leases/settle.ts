@@ -3,7 +3,7 @@
  * its list and come from one receive. When one of them fails, the later ones are withdrawn, which keeps the key in
  * order. The later messages of a key are called the successors of an earlier one.
  */
-import { CONTROL_LEVEL } from '../../../../paxos/features/levels.js';
+import { hasFeature } from '../../../../common/feature_levels.js';
 import type { Settlement } from '../../../../protocol/messages.js';
 import { ResultNote, SettleAction } from '../../../../protocol/queues/methods.js';
 import type { CommandContext } from './command.js';
@@ -117,7 +117,7 @@ export function endDueTimers(group: LeaseGroup, now: CommandContext): void {
     endAborted(group, aborted);
     if (aborted?.[0] === id) continue;
     // The worker has extended the lease of an earlier message of the key, so this one still waits for its turn.
-    if (now.level >= CONTROL_LEVEL && leased.previous !== null) {
+    if (hasFeature(now.level, 'free_wait_for_key') && leased.previous !== null) {
       withdraw(group, leased);
       continue;
     }

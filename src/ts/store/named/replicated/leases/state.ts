@@ -14,7 +14,7 @@ import type { SendState } from './append.js';
 import type { Times } from './command.js';
 import { STATE_BYTES_MAX } from './limits.js';
 import { Partition } from './partition.js';
-import { InstanceBudget } from './steps.js';
+import { InstanceBudget } from './step_budget.js';
 
 /** The partitions that one Paxos group replicates. */
 export class GroupPartitions implements Times, SendState {

@@ -25,7 +25,7 @@ interface Subject {
   readonly now: CommandContext;
 }
 
-type Step = (command: MoveCommand, subject: Subject) => void;
+type ApplyMoveCommand = (command: MoveCommand, subject: Subject) => void;
 
 const SOURCE_STEPS = {
   /** From here on, the partition refuses every other command. */
@@ -53,7 +53,7 @@ const SOURCE_STEPS = {
     Object.assign(placements.ensure(id), { moved_to, frozen_for: 0, is_unconfirmed: false });
     state.remove(partition);
   },
-} satisfies Record<string, Step>;
+} satisfies Record<string, ApplyMoveCommand>;
 
 const TARGET_STEPS = {
   open({ move }, { id, state, placements, partition }) {
@@ -78,7 +78,7 @@ const TARGET_STEPS = {
   discard({ epoch }, { id, placements }) {
     if ((placements.arrival(id)?.move.epoch ?? 0) <= epoch) placements.removeArrival(id);
   },
-} satisfies Record<string, Step>;
+} satisfies Record<string, ApplyMoveCommand>;
 
 const RESTORE_STEPS = {
   /** Stops a copy that the catalog does not list. */
@@ -103,10 +103,10 @@ const RESTORE_STEPS = {
     if (config !== undefined) state.install(id.queue_id, config, 0);
     skipLostNumbers(state, id);
   },
-} satisfies Record<string, Step>;
+} satisfies Record<string, ApplyMoveCommand>;
 
 const STEPS = { ...SOURCE_STEPS, ...TARGET_STEPS, ...RESTORE_STEPS };
-const STEP_BY_NAME: ReadonlyMap<string, Step> = new Map(Object.entries(STEPS));
+const STEP_BY_NAME: ReadonlyMap<string, ApplyMoveCommand> = new Map(Object.entries(STEPS));
 
 /** The fields of a `MoveCommand`, with the name of a known step. */
 export type MoveStep = Init<MoveCommand> & { readonly step: keyof typeof STEPS };

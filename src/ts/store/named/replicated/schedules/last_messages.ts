@@ -3,7 +3,7 @@
  * because the schedule's own partition never learns the id of a forwarded message.
  */
 
-import { CONTROL_LEVEL } from '../../../../paxos/features/levels.js';
+import { hasFeature } from '../../../../common/feature_levels.js';
 import type { Times } from '../leases/command.js';
 import type { Partition } from '../leases/partition.js';
 import { statusesOf } from '../leases/status.js';
@@ -38,7 +38,10 @@ function isWanted(partition: Partition, name: string, id: number): boolean {
   const { level, schedules, settings, messages } = partition;
   // Another partition may have the schedule.
   const may_exist = schedules?.get(name) !== undefined || settings.partitions > 1;
-  return (level >= CONTROL_LEVEL && may_exist && messages.firstWithId(id) !== undefined) || partition.isUnsettled(id);
+  return (
+    (hasFeature(level, 'last_scheduled_message') && may_exist && messages.firstWithId(id) !== undefined) ||
+    partition.isUnsettled(id)
+  );
 }
 
 /** The outcome of a schedule's last message in this partition, or '' unless every group has one. A failure wins. */

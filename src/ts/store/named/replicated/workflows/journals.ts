@@ -3,7 +3,7 @@ import { PositionSet } from '../leases/collections/position_set.js';
 import type { LeaseGroup } from '../leases/lease_group.js';
 import type { MessageRef, RecordLocation } from '../leases/message_ref.js';
 import { MessageTable } from '../leases/message_table.js';
-import type { Steps } from '../leases/steps.js';
+import type { StepBudget } from '../leases/step_budget.js';
 import { type Row, RowTable } from './row_table.js';
 
 /** Each journal has this many positions: first those of its entries and signals, and then one for each child. */
@@ -134,7 +134,7 @@ export class Journals {
   }
 
   /** Deletes some rows of dropped journals. */
-  sweep(steps: Steps): void {
+  sweep(steps: StepBudget): void {
     while (this.is_behind && steps.take(DELETE_COST)) {
       const row = this.#firstRow(this.#dropped.first);
       if (row === undefined) this.#dropped.delete(this.#dropped.first);

@@ -12,7 +12,7 @@ import type { LaneGroup } from '../lanes/lane_group.js';
 import { type MessageRef, movedRef, type RecordLocation } from '../message_ref.js';
 import { MessageTable } from '../message_table.js';
 import type { Partition } from '../partition.js';
-import type { Steps } from '../steps.js';
+import type { StepBudget } from '../step_budget.js';
 import { GroupControl } from './group_control.js';
 import { rowFor } from './rows.js';
 import { UniqueIds } from './unique_ids.js';
@@ -164,7 +164,7 @@ export class JobControl {
   }
 
   /** Examines one message for each step. */
-  sweep(steps: Steps): void {
+  sweep(steps: StepBudget): void {
     this.workflows?.journals.sweep(steps);
     if (this.#unswept_from === NONE) return;
     const tables = [this.#retries, this.unique.newest, ...(this.workflows?.tablesById() ?? [])];

@@ -1,5 +1,5 @@
+import { hasFeature } from '../../../../../common/feature_levels.js';
 import { assert } from '../../../../../errors.js';
-import { CONTROL_LEVEL } from '../../../../../paxos/features/levels.js';
 import type { GroupEntry, QueueSettings } from '../../../../../protocol/messages.js';
 import type { SectionReader, SectionWriter } from '../../../../shared/sections.js';
 import { PositionSet } from '../collections/position_set.js';
@@ -13,7 +13,7 @@ import { DRAINING_LEASES_MAX, ENDED_LEASES_MAX, RECONCILED_READS_MAX, UNSETTLED_
 import { type MessageRef, MessageSum } from '../message_ref.js';
 import { type Relocatable, TableId } from '../message_table.js';
 import { BULK_OUTCOMES, type Details, NO_DETAILS, Outcomes } from '../outcomes.js';
-import { Steps } from '../steps.js';
+import { StepBudget } from '../step_budget.js';
 import { type Place, placeOf, Unsettled, type UnsettledListener } from '../unsettled.js';
 import { Scheduler, type TenantCount } from './scheduler.js';
 import type { SharedBacklog } from './shared_backlog.js';
@@ -80,7 +80,7 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
 
   /** Whether the current command records when attempts begin and end. */
   get keeps_times(): boolean {
-    return this.settings.keep_results && this.source.level >= CONTROL_LEVEL;
+    return this.settings.keep_results && hasFeature(this.source.level, 'finished_messages');
   }
 
   /** The number of further leases that this partition's share of `concurrency` allows. */
@@ -158,7 +158,7 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
     else {
       this.#unscheduled_from = Math.min(this.#unscheduled_from, ref.position);
       // Each new message schedules two. Otherwise sends could add messages faster than ticks schedule them.
-      this.catchUp(new Steps(2 * SCHEDULE_COST));
+      this.catchUp(new StepBudget(2 * SCHEDULE_COST));
     }
   }
 
@@ -177,7 +177,7 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
    * Schedules as many messages as `steps` allows, the unsettled ones first. The work is spread over many commands,
    * because scheduling millions of messages in one would block the replica.
    */
-  catchUp(steps: Steps): void {
+  catchUp(steps: StepBudget): void {
     while (this.#unscheduled_taken.count > 0 && steps.take()) this.#scheduleTaken(this.#unscheduled_taken.first, steps);
     while (this.is_behind && steps.take(SCHEDULE_COST)) {
       const position = this.#unscheduled_from;
@@ -224,7 +224,7 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
    * Finds a child that can get its first lease, wherever it is in the backlog. `search.from` is the id at which the
    * search continues, and returns to 1 after the last child.
    */
-  nextChild(search: { from: number; readonly steps: Steps }): MessageRef | undefined {
+  nextChild(search: { from: number; readonly steps: StepBudget }): MessageRef | undefined {
     for (const { key: id, group_id } of this.workflows?.children.unfinished.range(search.from) ?? []) {
       search.from = id;
       const is_new = group_id === this.entry.group_id && this.unsettled.get(id) === undefined;
@@ -268,7 +268,7 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
     return positions;
   }
 
-  expire(through_ms: number, steps: Steps): number {
+  expire(through_ms: number, steps: StepBudget): number {
     for (let count = 0; ; count += 1) {
       const ref = this.#oldest();
       if (ref === undefined || ref.time_ms > through_ms || !steps.take()) return count;
@@ -454,18 +454,18 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
   /** The redriven references that no replay delivers. From feature level 4, the first one replaces a lost original. */
   #duplicates(): PositionSet {
     const { redriven, first_copies } = this.#shared;
-    if (this.source.level < CONTROL_LEVEL) return redriven;
+    if (!hasFeature(this.source.level, 'replay_of_redriven')) return redriven;
     return new PositionSet().addAll(redriven).deleteAll(first_copies.positions);
   }
 
   /** Whether `#duplicates` has a position. */
   #isDuplicate(position: number): boolean {
     if (!this.isRedriven(position)) return false;
-    return this.source.level < CONTROL_LEVEL || !this.#shared.first_copies.positions.has(position);
+    return !hasFeature(this.source.level, 'replay_of_redriven') || !this.#shared.first_copies.positions.has(position);
   }
 
   /** Schedules an unsettled message. If a replay has put it back into the backlog, this ends its lease instead. */
-  #scheduleTaken(position: number, steps: Steps): void {
+  #scheduleTaken(position: number, steps: StepBudget): void {
     const ref = this.#shared.at(position);
     const delivery = this.unsettled.get(ref.id);
     assert(delivery !== undefined, 'a taken message is unsettled');
@@ -566,7 +566,7 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
     if (outcome === 'acknowledged') this.control?.dropAbort(ref.id);
     if (outcome === 'acknowledged' || outcome === 'dead_lettered') {
       this.#timedControl()?.finished(ref.id);
-      if (is_redriven && this.source.level >= CONTROL_LEVEL) this.#clearBulkOfOriginal(ref);
+      if (is_redriven && hasFeature(this.source.level, 'replay_of_redriven')) this.#clearBulkOfOriginal(ref);
     }
     if (outcome === 'acknowledged') outcomes.acknowledge(ref, result, is_redriven);
     else if (outcome === 'dead_lettered') outcomes.summarize(ref, outcome, NO_DETAILS);

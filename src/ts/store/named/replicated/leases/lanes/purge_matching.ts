@@ -3,7 +3,7 @@ import type { ChangeRecords } from '../../changes/records.js';
 import { PositionSet } from '../collections/position_set.js';
 import type { MessageRef } from '../message_ref.js';
 import type { Partition } from '../partition.js';
-import type { Steps } from '../steps.js';
+import type { StepBudget } from '../step_budget.js';
 import { tenantOf } from './lane.js';
 import type { LaneGroup } from './lane_group.js';
 
@@ -23,7 +23,7 @@ export function purgeOnce(
   partition: Partition,
   group: LaneGroup,
   command: PurgeMatchingCommand,
-  steps: Steps,
+  steps: StepBudget,
 ): Purged {
   const { change, from } = command;
   const earlier = change && changes.find(change.key);
@@ -41,7 +41,12 @@ export function purgeOnce(
  * A delayed message gets a new position when it falls due or is rescheduled. If the purge covers delayed messages, it
  * therefore continues to the end of the partition, and recognises them there by their ids.
  */
-function purgeMatching(partition: Partition, group: LaneGroup, command: PurgeMatchingCommand, steps: Steps): Purged {
+function purgeMatching(
+  partition: Partition,
+  group: LaneGroup,
+  command: PurgeMatchingCommand,
+  steps: StepBudget,
+): Purged {
   const { tenant_hash, key_hash, from, before } = command;
   const { delayed, groups } = partition;
   group.catchUp(steps);

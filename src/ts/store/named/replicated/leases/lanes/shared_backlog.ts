@@ -9,7 +9,7 @@ import { PositionSet } from '../collections/position_set.js';
 import type { JobControl } from '../control/job_control.js';
 import { type MessageRef, MessageSum } from '../message_ref.js';
 import type { MessageTable } from '../message_table.js';
-import type { Steps } from '../steps.js';
+import type { StepBudget } from '../step_budget.js';
 import { FirstCopies } from './first_copies.js';
 import { KeyChains } from './key_chains.js';
 import type { LaneGroup } from './lane_group.js';
@@ -92,7 +92,7 @@ export class SharedBacklog {
   }
 
   /** Continues the work that a purge, a replay, a new group or an upgrade has left. */
-  catchUp(steps: Steps): void {
+  catchUp(steps: StepBudget): void {
     for (const group of this.groups) group.catchUp(steps);
     if (!this.groups.some((group) => group.is_behind)) this.chains.dropHints();
     while (this.#dropped.count > 0 && steps.take(RELEASE_COST)) {

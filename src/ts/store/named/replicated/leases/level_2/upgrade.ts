@@ -3,10 +3,10 @@ import type { LaneGroup } from '../lanes/lane_group.js';
 import type { SharedBacklog } from '../lanes/shared_backlog.js';
 import { type MessageRef, movedRef } from '../message_ref.js';
 import type { MessageTable } from '../message_table.js';
-import type { LineGroup } from './line_group.js';
+import type { Level2Group } from './level_2_group.js';
 
 /** A group, and the empty group that replaces it. */
-export type GroupPair = readonly [old: LineGroup, next: LaneGroup];
+export type GroupPair = readonly [old: Level2Group, next: LaneGroup];
 
 /** Moves the state of each group to its replacement. Leases, attempts and the order of each key stay as they are. */
 export function upgradeGroups(pairs: readonly GroupPair[], messages: MessageTable, shared: SharedBacklog): void {
@@ -35,7 +35,7 @@ export function upgradeGroups(pairs: readonly GroupPair[], messages: MessageTabl
 }
 
 /** The rows are numbered again, because their old numbers depend on when a replica restored its last snapshot. */
-function copyUnsettled(old: LineGroup, { unsettled }: LaneGroup, shared: SharedBacklog): void {
+function copyUnsettled(old: Level2Group, { unsettled }: LaneGroup, shared: SharedBacklog): void {
   for (const {
     position,
     attempts,

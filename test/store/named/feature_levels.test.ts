@@ -1,15 +1,15 @@
 import test from 'ava';
 import { toPatch } from '../../../src/ts/protocol/queues/settings.js';
-import { checkJobsLevel } from '../../../src/ts/store/named/master/jobs_level.js';
 import { receiptsOf, sendAll } from './fixture.js';
 import { startVirtual } from './master/background/virtual_store.js';
 
 test('below feature level 3, a newer feature is refused with the command that raises the level', (t) => {
   const { store } = startVirtual(t);
-  const check = () => checkJobsLevel(store.queues.context, 0, 'a priority');
+  const check = () => store.queues.context.checkFeature(0, 'lanes');
   t.notThrows(check);
   store.log.level = 2;
-  const message = /^a priority needs feature level 3, but store 1 is at level 2: .* "phxqueue cluster upgrade"$/;
+  const message =
+    /^a priority or a tenant needs feature level 3, but store 1 is at level 2: .* "phxqueue cluster upgrade"$/;
   t.like(t.throws(check, { message }), { reason: 'upgrade_required' });
 });
 

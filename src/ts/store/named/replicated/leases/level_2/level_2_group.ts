@@ -12,7 +12,7 @@ import { LeaseGroup } from '../lease_group.js';
 import { STEP_MESSAGES_MAX, UNSETTLED_MAX } from '../limits.js';
 import { type MessageRef, type MessageSum, REF_BYTES, readRef, writeRef } from '../message_ref.js';
 import { MessageTable, type Relocatable, TableId } from '../message_table.js';
-import type { Steps } from '../steps.js';
+import type { StepBudget } from '../step_budget.js';
 import type { Unsettled } from '../unsettled.js';
 
 const NEVER = Number.POSITIVE_INFINITY;
@@ -25,7 +25,7 @@ const REPEATED = 0x100;
  * A group whose backlog is a single line: the partition's messages from `next_position` on, merged with the group's
  * redriven messages. A lease takes messages from the front, and those whose key is blocked stay unsettled.
  */
-export class LineGroup extends LeaseGroup {
+export class Level2Group extends LeaseGroup {
   /** The group has taken all of the partition's messages before this position. */
   next_position = 0;
   readonly redriven = new MessageTable();
@@ -111,7 +111,7 @@ export class LineGroup extends LeaseGroup {
     return count;
   }
 
-  expire(through_ms: number, steps: Steps): number {
+  expire(through_ms: number, steps: StepBudget): number {
     let count = 0;
     for (const delivery of this.unsettled.values()) {
       if (delivery.ref.time_ms > through_ms || !steps.take()) break;

@@ -1,7 +1,7 @@
 import { INSTANCE_LEASES_MAX, INSTANCE_STEPS_MAX, LEASES_MIN, PARTITION_STEPS_MIN } from './limits.js';
 
 /** A work budget. One step is the cost of moving one message. Unlike a time limit, it stops all replicas alike. */
-export class Steps {
+export class StepBudget {
   left: number;
 
   constructor(count: number) {
@@ -18,7 +18,7 @@ export class Steps {
 
 /** The work that all commands of one Paxos instance share, so that a burst cannot delay a heartbeat. */
 export class InstanceBudget {
-  readonly steps = new Steps(0);
+  readonly steps = new StepBudget(0);
   #leases = 0;
   #instance = 0;
   readonly #served = new Set<object>();

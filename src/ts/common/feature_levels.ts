@@ -1,0 +1,84 @@
+/**
+ * The features that a cluster gains when its feature level rises. Code asks for a feature by its name, and never
+ * compares levels itself. A released feature keeps its level for ever, because replicas replay old commands with it.
+ */
+
+/** The highest feature level that this release supports. docs/operations/upgrades.md lists what each level adds. */
+export const FEATURE_LEVEL_MAX = 5;
+
+/** Each feature's level, and the subject of the error message that refuses it below that level. */
+const FEATURE_LEVELS = {
+  named_queues: [2, 'a named queue'],
+
+  // Release 0.3.0
+  lanes: [3, 'a priority or a tenant'],
+  change_records: [3, 'applying a repeated change at most once'],
+  producer_shares: [3, "a queue's share of the state that recognises retried sends"],
+  member_changes: [3, 'recording a change of members'],
+  results: [3, 'a result'],
+  errors: [3, 'storing the errors of attempts'],
+  status: [3, 'the status of a message'],
+  postponing: [3, 'postponing a message'],
+  rescheduling: [3, 'rescheduling a message'],
+  revived_leases: [3, 'extending a lease that has ended'],
+  worker_listing: [3, 'listing workers'],
+  returns: [3, 'a redrive from a dead_letter_queue'],
+  follow_ups: [3, 'an ack that sends messages'],
+  sources: [3, 'a source'],
+  schedules: [3, 'a schedule'],
+  push: [3, 'push delivery'],
+  several_stores: [3, 'a change of the stores'],
+  counter_floor: [3, 'raising the counters of a restored store'],
+  group_grants: [3, 'the right "read", or a grant for one group,'],
+
+  // Release 0.4.0
+  job_options: [4, 'dedup_mode or max_delay_ms or retry'],
+  concurrency: [4, 'concurrency'],
+  aborts: [4, 'aborting a message'],
+  lease_watches: [4, 'watching leases'],
+  finished_messages: [4, 'listing finished messages'],
+  workflows: [4, 'a workflow'],
+  moves: [4, 'moving a partition'],
+  follow_up_order: [4, 'keeping follow-ups behind those of a refused ack'],
+  free_wait_for_key: [4, 'waiting behind a running message of a key without an attempt'],
+  replay_of_redriven: [4, 'replaying a redriven message'],
+  atomic_change_records: [4, 'recording a change in its own command'],
+  last_scheduled_message: [4, "keeping a schedule's last message"],
+
+  // Release 0.5.0
+} as const satisfies Record<string, readonly [level: number, subject: string]>;
+
+/** The name of a feature that needs a feature level. */
+export type LeveledFeature = keyof typeof FEATURE_LEVELS;
+
+/** The feature level that introduced a feature. */
+export function levelOf(feature: LeveledFeature): number {
+  return FEATURE_LEVELS[feature][0];
+}
+
+/** Whether a feature level has a feature. */
+export function hasFeature(level: number, feature: LeveledFeature): boolean {
+  return level >= FEATURE_LEVELS[feature][0];
+}
+
+/** A use of a feature, such as a setting, that an error message names in its own words. */
+export interface FeatureUse {
+  readonly feature: LeveledFeature;
+  readonly subject: string;
+}
+
+/** Gives a feature the subject from the table, unless it has its own. */
+export function useOf(use: LeveledFeature | FeatureUse): FeatureUse {
+  return typeof use === 'string' ? { feature: use, subject: FEATURE_LEVELS[use][1] } : use;
+}
+
+/** The message of `upgrade_required`, with the command to run. `found` is the store whose level is too low. */
+export function upgradeRequiredMessage(
+  { feature, subject }: FeatureUse,
+  found: { readonly store_id: number | null; readonly level: number },
+): string {
+  return (
+    `${subject} needs feature level ${levelOf(feature)}, but store ${found.store_id} is at level ${found.level}: ` +
+    'upgrade every node, then run "phxqueue cluster upgrade"'
+  );
+}
