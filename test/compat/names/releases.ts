@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { CURRENT } from '../deployment.js';
 
 /** The releases whose names are recorded, oldest first. */
-export const RELEASES = ['0.1.0', '0.2.0', '0.3.0'] as const;
+export const RELEASES = ['0.1.0', '0.2.0', '0.3.0', '0.4.0'] as const;
 
 /** The version of a release whose names are recorded. */
 export type Release = (typeof RELEASES)[number];
@@ -14,9 +14,14 @@ export function since(first: Release): Release[] {
   return RELEASES.slice(RELEASES.indexOf(first));
 }
 
+/** The folder of the files that a release wrote. */
+export function fixtureFolder(version: string): string {
+  return join(CURRENT, 'test', 'fixtures', `release_${version.replaceAll('.', '_')}`);
+}
+
 /** The folder that holds a release's names, with one file for each category. */
 export function namesFolder(version: string): string {
-  return join(CURRENT, 'test', 'fixtures', `release_${version.replaceAll('.', '_')}`, 'names');
+  return join(fixtureFolder(version), 'names');
 }
 
 /** One category of a release's names. */

@@ -1,0 +1,81 @@
+/**
+ * Records the logs in test/fixtures/release_0_4_0 with the pair simulator of that release:
+ * `node dist/test/compat/state/generate.js RELEASE_FOLDER`. Run `npm run build:ts` in that folder first.
+ */
+import assert from 'node:assert/strict';
+import { writeFile } from 'node:fs/promises';
+import { resolve } from 'node:path';
+import { pathToFileURL } from 'node:url';
+import { gzipSync } from 'node:zlib';
+import type * as Machine from '../../../src/ts/store/state/state_machine.js';
+import type * as Simulation from '../../sim_queues/pairs/simulation.js';
+import type * as Worlds from '../../sim_queues/pairs/world.js';
+import { applyValue, digestOf, LOGS_FILE, operationsIn, type RecordedLog } from './recorded_logs.js';
+
+const SEEDS = 70;
+/** Each run adds about 15 KB to the fixture. */
+const RUNS_MAX = 6;
+
+/** The logs of a seed, and the operations and the pairs of an operation and a state that occur in them. */
+interface Run {
+  readonly logs: RecordedLog[];
+  readonly covered: string[];
+}
+
+const [release = ''] = process.argv.slice(2);
+assert.ok(release, 'usage: generate.js RELEASE_FOLDER');
+const load = <Module>(path: string): Promise<Module> => import(pathToFileURL(resolve(release, 'dist', path)).href);
+const { StoreStateMachine } = await load<typeof Machine>('src/ts/store/state/state_machine.js');
+const { simulate } = await load<typeof Simulation>('test/sim_queues/pairs/simulation.js');
+const { World } = await load<typeof Worlds>('test/sim_queues/pairs/world.js');
+
+// The simulator neither returns its stores, nor gives a message its own `retry` or a `max_delay_ms`.
+let world: Worlds.World | undefined;
+const { newMessage } = World.prototype;
+World.prototype.newMessage = function (...args) {
+  world = this;
+  const message = newMessage.apply(this, args);
+  if (this.level < 4 || !this.random.chance(0.3)) return message;
+  const retry = { max_attempts: this.random.integer(1, 3), backoff_min_ms: 50, backoff_max_ms: 200 };
+  return { ...message, retry, ...(message.dedup_mode === 'replace' && { max_delay_ms: 500 }) };
+};
+
+/** Returns null for a seed whose logs do not explain its state, because it restores a backup or makes steps costly. */
+async function record(seed: number): Promise<Run | null> {
+  const { met, restores, violations } = await simulate(seed);
+  if (restores > 0 || violations.size > 0) return null;
+  const run: Run = { logs: [], covered: [...met.keys()] };
+  for (const { store_id, log, machine } of world?.cluster.stores ?? []) {
+    log.corrupt.clear();
+    const values: string[] = [];
+    for (let instance = 1; instance <= log.appliedThrough(0); instance += 1)
+      values.push(Buffer.from(await log.value(0, instance)).toString('hex'));
+    const replica = new StoreStateMachine(1);
+    const digests = values.map((hex, index) => {
+      applyValue(replica, index + 1, hex);
+      return digestOf(replica);
+    });
+    if (digests.at(-1) !== digestOf(machine)) return null;
+    run.logs.push({ name: `seed ${seed}, store ${store_id}`, values, digests });
+    const operations = values.flatMap(operationsIn).filter(({ level }) => level === 4);
+    run.covered.push(...new Set(operations.map(({ operation }) => operation)));
+  }
+  return run;
+}
+
+const runs: Run[] = [];
+for (let seed = 1; seed <= SEEDS; seed += 1) {
+  const run = await record(seed);
+  if (run !== null) runs.push(run);
+}
+const logs: RecordedLog[] = [];
+const missing = new Set(runs.flatMap(({ covered }) => covered));
+for (let count = 0; count < RUNS_MAX; count += 1) {
+  const gain = ({ covered }: Run): number => new Set(covered.filter((name) => missing.has(name))).size;
+  const best = runs.sort((one, other) => gain(other) - gain(one)).shift();
+  assert.ok(best, 'enough seeds can be replayed');
+  logs.push(...best.logs);
+  for (const name of best.covered) missing.delete(name);
+}
+console.log(`the chosen seeds lack: ${[...missing].join(', ') || 'nothing'}`);
+await writeFile(LOGS_FILE, gzipSync(JSON.stringify(logs), { level: 9 }));
