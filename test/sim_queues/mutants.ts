@@ -234,7 +234,7 @@ export const MUTANTS: readonly Mutant[] = [
     name: 'an error is recorded under the next attempt',
     violation: /false errors:/,
     seeds: { sim_queues: 3 },
-    changes: [{ file: OUTCOMES, from: 'attempt: row.attempts,', to: 'attempt: row.attempts + 1,' }],
+    changes: [{ file: OUTCOMES, from: 'attempt: row.attempt,', to: 'attempt: row.attempt + 1,' }],
   },
   {
     name: 'the result of a first attempt is not kept',

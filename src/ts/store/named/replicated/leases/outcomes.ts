@@ -3,7 +3,8 @@ import type { SectionReader, SectionWriter } from '../../../shared/sections.js';
 import { PositionSet } from './collections/position_set.js';
 import { ERRORS_KEPT } from './limits.js';
 import type { MessageRef, RecordLocation } from './message_ref.js';
-import { MessageTable, type Relocatable, TableId } from './message_table.js';
+import { type Relocatable, TableId } from './message_table.js';
+import { LOCATION, locationOf, NO_RECORD, type Row, RowTable } from './row_table.js';
 
 /** The error of a failed attempt or the result of a successful one, if there is one, and a `ResultNote` about it. */
 export interface Details {
@@ -19,11 +20,13 @@ export const BULK_OUTCOMES = ['purged', 'expired', 'skipped', 'unknown'] as cons
 
 /** What a summary says about its message, in snapshot order. `open` means that the group has not settled it. */
 const ENDINGS = ['acknowledged', 'dead_lettered', 'expired', 'open'] as const;
-/** The field `lane` of a summary is the sum of its ending, its note times 16, and this bit if it lacks errors. */
+/** The column `flags` of a summary is the sum of its ending, its note times 16, and this bit if it lacks errors. */
 const ERRORS_OMITTED = 0x100;
 const ENDING_CODES = 16;
-/** The location in a row that refers to no record. */
-export const NO_RECORD: RecordLocation = { instance: Number.POSITIVE_INFINITY, offset: 0, length: 0, checksum: 0 };
+/** The stored form of a {@link Summary}. The key is the message's id, and the record is its result. */
+const SUMMARY = { position: 'key_hash', attempts: 'attempts', flags: 'lane', ...LOCATION } as const;
+/** The stored form of a {@link Failure}. The key is the message's id, and `number` counts its errors from 1. */
+const ERROR = { number: 'key_hash', attempt: 'attempts', at_ms: 'time_ms', ...LOCATION } as const;
 
 /** The last thing that has happened to a message in a group. */
 export interface Summary extends Details {
@@ -56,10 +59,9 @@ export class Outcomes {
   };
   /** The number of attempts that have ever failed. */
   failed_count = 0;
-  /** The field `key_hash` holds the summary's position. */
-  readonly #summaries = new MessageTable();
-  /** A message has at most one error in each table. The field `key_hash` numbers its errors from 1. */
-  readonly #errors = Array.from({ length: ERRORS_KEPT }, () => new MessageTable());
+  readonly #summaries = new RowTable(SUMMARY);
+  /** A message has at most one error in each table. */
+  readonly #errors = Array.from({ length: ERRORS_KEPT }, () => new RowTable(ERROR));
 
   /** The size with which the outcomes count against `STATE_BYTES_MAX`. */
   get state_bytes(): number {
@@ -72,31 +74,32 @@ export class Outcomes {
   /** The estimated log space of the results and errors, without the errors of `open_count` unsettled messages. */
   historyBytes(open_count: number): number {
     const failed = this.#errors[0]?.count ?? 0;
-    const error_bytes = this.#errors.reduce((sum, table) => sum + table.sum.bytes, 0);
+    const error_bytes = this.#errors.reduce((sum, table) => sum + table.refs.sum.bytes, 0);
     return (
-      this.#summaries.sum.bytes + (failed > open_count ? Math.floor((error_bytes * (failed - open_count)) / failed) : 0)
+      this.#summaries.refs.sum.bytes +
+      (failed > open_count ? Math.floor((error_bytes * (failed - open_count)) / failed) : 0)
     );
   }
 
   summary(id: number): Summary | undefined {
     const row = this.#summaries.get(id);
     if (row === undefined) return undefined;
-    const ending = ENDINGS[row.lane % ENDING_CODES] ?? 'open';
-    const note = Math.floor((row.lane % ERRORS_OMITTED) / ENDING_CODES);
+    const ending = ENDINGS[row.flags % ENDING_CODES] ?? 'open';
+    const note = Math.floor((row.flags % ERRORS_OMITTED) / ENDING_CODES);
     return {
       ending,
       note,
-      errors_omitted: row.lane >= ERRORS_OMITTED,
+      errors_omitted: row.flags >= ERRORS_OMITTED,
       attempts: row.attempts,
-      position: row.key_hash,
+      position: row.position,
       location: locationOf(row),
     };
   }
 
   /** The last failed attempts of a message, oldest first. */
   failures(id: number): Failure[] {
-    const rows = this.#errorsOf(id).sort((one, other) => one.key_hash - other.key_hash);
-    return rows.map((row) => ({ attempt: row.attempts, at_ms: row.time_ms, location: locationOf(row) }));
+    const rows = this.#errorsOf(id).sort((one, other) => one.number - other.number);
+    return rows.map((row) => ({ attempt: row.attempt, at_ms: row.at_ms, location: locationOf(row) }));
   }
 
   /** Records a failed attempt in place of the oldest one, or that its error was left out. */
@@ -104,18 +107,26 @@ export class Outcomes {
     this.failed_count += 1;
     if (note !== ResultNote.NONE) this.summarize(ref, 'open', NO_DETAILS, true);
     else {
-      const earlier = Math.max(0, ...this.#errorsOf(ref.id).map(({ key_hash }) => key_hash));
-      this.#errors[earlier % ERRORS_KEPT]?.put(rowOf(ref, earlier + 1, wall_ms, location, 0));
+      const earlier = Math.max(0, ...this.#errorsOf(ref.id).map(({ number }) => number));
+      const error = {
+        key: ref.id,
+        number: earlier + 1,
+        attempt: ref.attempts,
+        at_ms: wall_ms,
+        ...(location ?? NO_RECORD),
+      };
+      this.#errors[earlier % ERRORS_KEPT]?.put(error);
     }
   }
 
   /** Replaces the summary of a message. It keeps the note that an error was left out. */
   summarize(ref: MessageRef, ending: Summary['ending'], { location, note }: Details, omits_error = false): void {
-    const is_last = ref.id > this.#summaries.last_position;
+    const is_last = ref.id > this.#summaries.last_key;
     const omitted = omits_error || (!is_last && this.summary(ref.id)?.errors_omitted === true) ? ERRORS_OMITTED : 0;
-    const row = rowOf(ref, ref.position, 0, location, omitted + note * ENDING_CODES + ENDINGS.indexOf(ending));
-    if (is_last) this.#summaries.append(row);
-    else this.#summaries.put(row);
+    const flags = omitted + note * ENDING_CODES + ENDINGS.indexOf(ending);
+    const { id: key, position, attempts } = ref;
+    const { instance, offset, length, checksum } = location ?? NO_RECORD;
+    this.#summaries.put({ key, position, attempts, flags, instance, offset, length, checksum });
   }
 
   /** Records an ack. */
@@ -126,7 +137,7 @@ export class Outcomes {
 
   /** Clears the outcome and the result of a message. Its errors stay. */
   clear(id: number): void {
-    if (id <= this.#summaries.last_position) this.#summaries.remove(id);
+    if (id <= this.#summaries.last_key) this.#summaries.remove(id);
   }
 
   /** Forgets the bulk outcome of a position. */
@@ -143,7 +154,7 @@ export class Outcomes {
   forget(id: number): number {
     let bytes = 0;
     for (const table of [this.#summaries, ...this.#errors]) {
-      bytes += table.get(id)?.length ?? 0;
+      bytes += table.refs.get(id)?.length ?? 0;
       table.remove(id);
     }
     return bytes;
@@ -151,8 +162,8 @@ export class Outcomes {
 
   /** The tables, by `TableId`. */
   *tables(): Generator<[table: number, refs: Relocatable]> {
-    yield [TableId.SUMMARIES, this.#summaries];
-    for (const [index, table] of this.#errors.entries()) yield [TableId.ERRORS + index, table];
+    yield [TableId.SUMMARIES, this.#summaries.refs];
+    for (const [index, table] of this.#errors.entries()) yield [TableId.ERRORS + index, table.refs];
   }
 
   /** Writes `failed_count u64`, the four sets, the summaries and the five tables of errors. */
@@ -168,12 +179,12 @@ export class Outcomes {
     for (const part of this.#parts()) part.decode(reader);
   }
 
-  #parts(): (PositionSet | MessageTable)[] {
+  #parts(): Pick<PositionSet, 'encode' | 'decode'>[] {
     return [...BULK_OUTCOMES.map((outcome) => this.bulk[outcome]), this.#summaries, ...this.#errors];
   }
 
-  #errorsOf(id: number): MessageRef[] {
-    const rows: MessageRef[] = [];
+  #errorsOf(id: number): Row<typeof ERROR>[] {
+    const rows: Row<typeof ERROR>[] = [];
     // The tables fill in order, so the first one without the message ends the search.
     for (const table of this.#errors) {
       const row = table.get(id);
@@ -182,19 +193,4 @@ export class Outcomes {
     }
     return rows;
   }
-}
-
-function rowOf(
-  { id, attempts }: MessageRef,
-  key_hash: number,
-  time_ms: number,
-  location: RecordLocation | null,
-  lane: number,
-): MessageRef {
-  const { instance, offset, length, checksum } = location ?? NO_RECORD;
-  return { position: id, id, key_hash, time_ms, instance, offset, length, checksum, attempts, lane };
-}
-
-function locationOf(row: MessageRef): RecordLocation | null {
-  return row.instance === NO_RECORD.instance ? null : row;
 }

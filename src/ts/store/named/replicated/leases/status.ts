@@ -122,7 +122,7 @@ function controlDetails(group: LeaseGroup | undefined, { ref, state, outcome }: 
   const times = has_times ? group?.control?.times.get(ref.id) : undefined;
   return {
     ...(abort && { abort_requested: state === 'in_flight', reason: abort.length > 0 ? abort : undefined }),
-    ...(times && { started_ms: times.key_hash, finished_ms: times.time_ms }),
+    ...(times && { started_ms: times.started_ms, finished_ms: times.finished_ms }),
   };
 }
 

@@ -10,8 +10,8 @@ import {
 import { CHILD_OUTCOMES, type ChildEnding } from '../../../../protocol/queues/workflows.js';
 import type { SectionReader, SectionWriter } from '../../../shared/sections.js';
 import { ENTRY_BYTES, NumberMap } from '../leases/collections/number_map.js';
-import { type Details, NO_DETAILS, NO_RECORD } from '../leases/outcomes.js';
-import { LOCATION, type Row, RowTable } from './row_table.js';
+import { type Details, NO_DETAILS } from '../leases/outcomes.js';
+import { LOCATION, NO_RECORD, type Row, RowTable } from '../leases/row_table.js';
 import { numberOfPartition, type PartitionName, PEER_BYTES } from './spawned.js';
 
 /** The key is the child's id. `sender` is the `numberOfPartition` of its parent, and `number` that of its send. */
@@ -36,9 +36,9 @@ export class Children {
 
   /** The size with which this state counts against `STATE_BYTES_MAX`. */
   get state_bytes(): number {
-    let bytes = this.unfinished.refs.state_bytes;
+    let bytes = this.unfinished.state_bytes;
     for (const { notices, ids } of this.senders.values())
-      bytes += PEER_BYTES + notices.refs.state_bytes + ids.size * ENTRY_BYTES;
+      bytes += PEER_BYTES + notices.state_bytes + ids.size * ENTRY_BYTES;
     return bytes;
   }
 
@@ -66,7 +66,7 @@ export class Children {
     const { note, location } = shares_details === 1 ? details : NO_DETAILS;
     const { instance, offset, length, checksum } = location ?? NO_RECORD;
     const outcome = CHILD_OUTCOMES.indexOf(ending);
-    this.unfinished.refs.remove(id);
+    this.unfinished.remove(id);
     this.#last_notice += 1;
     this.#sender(sender).notices.put({
       key: this.#last_notice,
@@ -98,9 +98,9 @@ export class Children {
     writer.reserve(12);
     writer.u64(this.#last_notice).u32(this.senders.size);
     for (const { queue_uid, queue, partition, notices } of this.senders.values()) {
-      notices.refs.encode(writer.sized(encode('ForwardingTarget', { queue_uid, queue, partition })));
+      notices.encode(writer.sized(encode('ForwardingTarget', { queue_uid, queue, partition })));
     }
-    this.unfinished.refs.encode(writer);
+    this.unfinished.encode(writer);
   }
 
   /** Fills an empty state. Throws LOG_CORRUPT. */
@@ -108,10 +108,10 @@ export class Children {
     this.#last_notice = reader.u64();
     for (let left = reader.u32(); left > 0; left -= 1) {
       const { notices, ids } = this.#addSender(decode('ForwardingTarget', reader.sized()));
-      notices.refs.decode(reader);
+      notices.decode(reader);
       for (const { number, id } of notices.range(0)) ids.set(number, id);
     }
-    this.unfinished.refs.decode(reader);
+    this.unfinished.decode(reader);
     for (const { key, sender, number } of this.unfinished.range(0)) this.#sender(sender).ids.set(number, key);
   }
 

@@ -3,8 +3,8 @@ import { PositionSet } from '../leases/collections/position_set.js';
 import type { LeaseGroup } from '../leases/lease_group.js';
 import type { MessageRef, RecordLocation } from '../leases/message_ref.js';
 import { MessageTable } from '../leases/message_table.js';
+import { LOCATION, type Row, RowTable } from '../leases/row_table.js';
 import type { StepBudget } from '../leases/step_budget.js';
-import { type Row, RowTable } from './row_table.js';
 
 /** Each journal has this many positions: first those of its entries and signals, and then one for each child. */
 const JOURNAL_POSITIONS = 2 ** 20;
@@ -15,7 +15,7 @@ const NUMBER_MAX = 2 ** 32;
 export const ENTRY_OVERHEAD_BYTES = 128;
 /** The cost in steps of deleting a row. */
 const DELETE_COST = 0.1;
-/** The bit that marks an open entry in the field that holds its kind. */
+/** The bit of `kind_and_open` that marks an open entry. */
 const OPEN = 8;
 
 /** The kind of the row of a signal that no wait has taken. It is no `StepKind`, so a sender cannot forge a step. */
@@ -36,6 +36,20 @@ const JOURNAL = {
   /** What the journal adds to `ended_bytes`. */
   ended_bytes: 'lane',
 } as const;
+
+/** The stored form of an {@link Entry}. Its key is its position. */
+const ENTRY = {
+  name_hash: 'key_hash',
+  kind_and_open: 'attempts',
+  time_ms: 'time_ms',
+  total: 'id',
+  /** `acknowledged` times `JOURNAL_POSITIONS`, plus `failed`. */
+  ended_children: 'lane',
+  ...LOCATION,
+} as const;
+
+/** The stored form of a {@link ChildRow}. */
+const CHILD = { rank: 'id', ...LOCATION } as const;
 
 /** Where the message of a journal is: in the backlog, leased at least once, finished, or in a dead-letter queue. */
 export const Phase = { queued: 0, running: 1, ended: 2, forwarded: 3 } as const;
@@ -76,6 +90,8 @@ export class Journals {
   ended_bytes = 0;
   /** The numbers of the dropped journals that still have rows. */
   readonly #dropped = new PositionSet();
+  readonly #entries = new RowTable(ENTRY, this.rows);
+  readonly #children = new RowTable(CHILD, this.rows);
   #last_number = 0;
 
   /** The size with which the journals count against `STATE_BYTES_MAX`. */
@@ -126,8 +142,8 @@ export class Journals {
     const table = this.by_group.get(group_id);
     const journal = table?.get(id);
     if (table === undefined || journal === undefined) return undefined;
-    table.refs.remove(id);
-    if (table.refs.count === 0) this.by_group.delete(group_id);
+    table.remove(id);
+    if (table.count === 0) this.by_group.delete(group_id);
     this.ended_bytes -= journal.ended_bytes;
     this.#dropped.add(journal.number);
     return journal;
@@ -145,7 +161,7 @@ export class Journals {
   /** The entries and unread signals of a journal in the order in which they began, or only those of one name. */
   entriesOf({ number }: Journal, name_hash?: number): Entry[] {
     const first = number * JOURNAL_POSITIONS;
-    return this.rows.between(first, first + FIRST_CHILD, name_hash).map(toEntry);
+    return this.rows.between(first, first + FIRST_CHILD, name_hash).map((ref) => toEntry(this.#entries.rowOf(ref)));
   }
 
   /** The position for a journal's next entry or signal. */
@@ -157,10 +173,21 @@ export class Journals {
   }
 
   put(entry: Entry): void {
-    const { position, name_hash: key_hash, total: id, time_ms, instance, offset, length, checksum } = entry;
-    const attempts = entry.kind + (entry.is_open ? OPEN : 0);
-    const lane = entry.acknowledged * JOURNAL_POSITIONS + entry.failed;
-    this.rows.put({ position, id, key_hash, time_ms, instance, offset, length, checksum, attempts, lane });
+    const { position: key, name_hash, total, time_ms, instance, offset, length, checksum } = entry;
+    const kind_and_open = entry.kind + (entry.is_open ? OPEN : 0);
+    const ended_children = entry.acknowledged * JOURNAL_POSITIONS + entry.failed;
+    this.#entries.put({
+      key,
+      name_hash,
+      kind_and_open,
+      time_ms,
+      total,
+      ended_children,
+      instance,
+      offset,
+      length,
+      checksum,
+    });
   }
 
   /** Notes the wait for which a journal's message is about to be suspended. */
@@ -171,7 +198,7 @@ export class Journals {
   /** The wait for which a message is suspended now. */
   waitOf(group: LeaseGroup, id: number): Entry | undefined {
     const journal = group.unsettled.get(id)?.is_suspended ? this.get(group, id) : undefined;
-    const row = journal && this.rows.get(journal.number * JOURNAL_POSITIONS + journal.wait);
+    const row = journal && this.#entries.get(journal.number * JOURNAL_POSITIONS + journal.wait);
     return row && toEntry(row);
   }
 
@@ -188,27 +215,22 @@ export class Journals {
   }
 
   putChild(number: number, { index, rank, instance, offset, length, checksum }: ChildRow): void {
-    const position = number * JOURNAL_POSITIONS + FIRST_CHILD + index;
-    this.rows.put({
-      position,
-      id: rank,
-      key_hash: 0,
-      time_ms: 0,
+    this.#children.put({
+      key: number * JOURNAL_POSITIONS + FIRST_CHILD + index,
+      rank,
       instance,
       offset,
       length,
       checksum,
-      attempts: 0,
-      lane: 0,
     });
   }
 
   /** Iterates over the stored outcomes of a journal's children, from an index on. */
   *childrenOf({ number }: Journal, from: number): Generator<ChildRow> {
     const first = number * JOURNAL_POSITIONS + FIRST_CHILD;
-    for (const { position, id: rank, instance, offset, length, checksum } of this.rows.from(first + from)) {
-      if (position >= (number + 1) * JOURNAL_POSITIONS) return;
-      yield { index: position - first, rank, instance, offset, length, checksum };
+    for (const row of this.#children.range(first + from, (number + 1) * JOURNAL_POSITIONS)) {
+      const { key, rank, instance, offset, length, checksum } = row;
+      yield { index: key - first, rank, instance, offset, length, checksum };
     }
   }
 
@@ -229,7 +251,7 @@ export class Journals {
     for (let left = reader.u32(); left > 0; left -= 1) {
       const table = new RowTable(JOURNAL);
       this.by_group.set(reader.u32(), table);
-      table.refs.decode(reader);
+      table.decode(reader);
     }
     for (const part of [this.rows, this.#dropped]) part.decode(reader);
   }
@@ -240,22 +262,12 @@ export class Journals {
   }
 }
 
-function toEntry({
-  position,
-  id,
-  key_hash,
-  time_ms,
-  instance,
-  offset,
-  length,
-  checksum,
-  attempts,
-  lane,
-}: MessageRef): Entry {
+function toEntry(row: Row<typeof ENTRY>): Entry {
+  const { key, name_hash, kind_and_open, time_ms, total, ended_children, instance, offset, length, checksum } = row;
   // biome-ignore format: the fields share lines.
   return {
-    position, kind: attempts % OPEN, name_hash: key_hash, is_open: attempts >= OPEN, time_ms,
-    total: id, acknowledged: Math.floor(lane / JOURNAL_POSITIONS), failed: lane % JOURNAL_POSITIONS,
+    position: key, kind: kind_and_open % OPEN, name_hash, is_open: kind_and_open >= OPEN, time_ms,
+    total, acknowledged: Math.floor(ended_children / JOURNAL_POSITIONS), failed: ended_children % JOURNAL_POSITIONS,
     instance, offset, length, checksum,
   };
 }

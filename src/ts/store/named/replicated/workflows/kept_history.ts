@@ -1,6 +1,6 @@
 import type { SectionReader, SectionWriter } from '../../../shared/sections.js';
 import { PositionSet } from '../leases/collections/position_set.js';
-import { RowTable } from './row_table.js';
+import { RowTable } from '../leases/row_table.js';
 
 /** The most workflows that one call of `release` examines. */
 const RELEASES_MAX = 1_000;
@@ -20,7 +20,7 @@ export class KeptHistory {
 
   /** The size with which this state counts against `STATE_BYTES_MAX`. */
   get state_bytes(): number {
-    return this.positions.bytes + this.#ends.refs.state_bytes;
+    return this.positions.bytes + this.#ends.state_bytes;
   }
 
   /** The earliest end that has not been released, or Infinity. */
@@ -30,7 +30,7 @@ export class KeptHistory {
 
   keep(id: number, position: number, ended_ms: number): void {
     this.positions.add(position);
-    this.#ends.put({ key: this.#ends.refs.last_position + 1, id, position, ended_ms });
+    this.#ends.put({ key: this.#ends.last_key + 1, id, position, ended_ms });
   }
 
   /** Stops keeping some of the workflows that ended at or before a time. */
@@ -38,18 +38,18 @@ export class KeptHistory {
     for (let left = RELEASES_MAX; left > 0; left -= 1) {
       const end = this.#ends.firstFrom(0);
       if (end === undefined || end.ended_ms > through_ms) return;
-      this.#ends.refs.remove(end.key);
+      this.#ends.remove(end.key);
       if (this.#isLastEnd(end.id, end.position, end.ended_ms)) this.positions.delete(end.position);
     }
   }
 
   /** Writes the set and the table. */
   encode(writer: SectionWriter): void {
-    for (const part of [this.positions, this.#ends.refs]) part.encode(writer);
+    for (const part of [this.positions, this.#ends]) part.encode(writer);
   }
 
   /** Fills an empty state. Throws LOG_CORRUPT. */
   decode(reader: SectionReader): void {
-    for (const part of [this.positions, this.#ends.refs]) part.decode(reader);
+    for (const part of [this.positions, this.#ends]) part.decode(reader);
   }
 }

@@ -4,7 +4,7 @@ import { decode, encode, type ForwardingTarget } from '../../../../protocol/mess
 import { PUB_PARTITIONS_MAX } from '../../../../protocol/queues/limits.js';
 import type { SectionReader, SectionWriter } from '../../../shared/sections.js';
 import { PositionSet } from '../leases/collections/position_set.js';
-import { type Row, RowTable } from './row_table.js';
+import { type Row, RowTable } from '../leases/row_table.js';
 
 /** The size with which each other partition counts against `STATE_BYTES_MAX`. */
 export const PEER_BYTES = 1_024;
@@ -56,7 +56,7 @@ export class Spawned {
 
   /** The size with which this state counts against `STATE_BYTES_MAX`. */
   get state_bytes(): number {
-    let bytes = this.parents.refs.state_bytes + this.parts.refs.state_bytes;
+    let bytes = this.parents.state_bytes + this.parts.state_bytes;
     for (const { unfinished } of this.targets.values()) bytes += PEER_BYTES + unfinished.bytes;
     return bytes;
   }
@@ -105,14 +105,14 @@ export class Spawned {
     if (unfinished.count === 0) this.targets.delete(numberOfPartition(to));
     const { parent, part } = this.ownerOf(number);
     part.unfinished -= 1;
-    if (part.unfinished === 0) this.parts.refs.remove(part.key);
+    if (part.unfinished === 0) this.parts.remove(part.key);
     else this.parts.put(part);
     return { parent, index: part.first_index + number - part.first_number };
   }
 
   /** Stores a parent, or removes it if nothing needs it any more. */
   save(parent: Parent): void {
-    if (parent.journal === 0 && isJoined(parent)) this.parents.refs.remove(parent.key);
+    if (parent.journal === 0 && isJoined(parent)) this.parents.remove(parent.key);
     else this.parents.put(parent);
   }
 

@@ -45,7 +45,7 @@ export class Workflows {
   /** Whether few children wait for their first lease, so that more of them would soon run. */
   get needs_children(): boolean {
     const taken = [...this.#partition.groups.values()].reduce((sum, { unsettled }) => sum + unsettled.count, 0);
-    return this.children.unfinished.refs.count < taken + NEW_CHILDREN_MAX;
+    return this.children.unfinished.count < taken + NEW_CHILDREN_MAX;
   }
 
   /** The counts of a message's children, if it has any. */

@@ -5,25 +5,29 @@ import { type Delivery, DeliveryState } from '../delivery.js';
 import type { LaneGroup } from '../lanes/lane_group.js';
 import { ABORTED } from '../lease_numbers.js';
 import type { MessageRef, RecordLocation } from '../message_ref.js';
-import { MessageTable } from '../message_table.js';
 import type { Details } from '../outcomes.js';
 import type { Partition } from '../partition.js';
-import { rowFor } from './rows.js';
+import { LOCATION, NO_RECORD, RowTable } from '../row_table.js';
+
+/** The key is the message's id, and the record is the reason. */
+const ABORT = { attempts: 'attempts', ...LOCATION } as const;
+/** The start and the end of a message's last attempt, or 0. The key is the message's id. */
+const TIMES = { started_ms: 'key_hash', finished_ms: 'time_ms' } as const;
 
 /** The aborts of one group in one partition, and the times of its attempts. */
 export class GroupControl {
   /** The number of messages that were aborted before the group had finished with them. */
   abort_count = 0;
   /** The aborted messages, by id, with their attempts and reasons. While one is in flight, its handler decides. */
-  readonly aborts = new MessageTable();
+  readonly aborts = new RowTable(ABORT);
   /** The positions that a replay leaves out. */
   readonly aborted = new PositionSet();
   /** The positions that have ever been in `aborted`. An earlier message of their key may still be in the backlog. */
   readonly gaps = new PositionSet();
   /** The positions whose journals a replay has yet to clear. */
   readonly replayed = new PositionSet();
-  /** With `keep_results`: the start of each message's last attempt as `key_hash`, and its end as `time_ms`. */
-  readonly times = new MessageTable();
+  /** With `keep_results`: the times of each message's last attempt. */
+  readonly times = new RowTable(TIMES);
   readonly #partition: Partition;
   readonly #group: LaneGroup;
 
@@ -47,7 +51,7 @@ export class GroupControl {
   /** Aborts a message that the group has not finished. One that is in flight keeps its lease. */
   abort(id: number, reason: RecordLocation | null): void {
     const delivery = this.#group.unsettled.get(id);
-    this.aborts.put(rowFor(id, { attempts: delivery?.attempts ?? 0, ...reason }));
+    this.aborts.put({ key: id, attempts: delivery?.attempts ?? 0, ...(reason ?? NO_RECORD) });
     this.abort_count += 1;
     if (delivery?.state !== DeliveryState.IN_FLIGHT) {
       // The end of the last attempt is unknown, so its start would make the wait look like a part of it.
@@ -109,14 +113,14 @@ export class GroupControl {
 
   /** Records that an attempt begins, if the group keeps times. */
   started(id: number): void {
-    if (this.#group.keeps_times) this.times.put(rowFor(id, { key_hash: this.#partition.wall_ms }));
+    if (this.#group.keeps_times) this.times.put({ key: id, started_ms: this.#partition.wall_ms, finished_ms: 0 });
     else this.times.remove(id);
   }
 
   /** Records that the group has finished with a message, if it keeps times. */
   finished(id: number): void {
     if (!this.#group.keeps_times) return;
-    this.times.put(rowFor(id, { key_hash: this.times.get(id)?.key_hash ?? 0, time_ms: this.#partition.wall_ms }));
+    this.times.put({ key: id, started_ms: this.times.get(id)?.started_ms ?? 0, finished_ms: this.#partition.wall_ms });
   }
 
   /** Writes `abort_count u64`, the aborts, the three sets and the times. */

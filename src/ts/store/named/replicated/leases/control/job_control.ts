@@ -10,14 +10,15 @@ import { Workflows } from '../../workflows/state.js';
 import { PositionSet } from '../collections/position_set.js';
 import type { LaneGroup } from '../lanes/lane_group.js';
 import { type MessageRef, movedRef, type RecordLocation } from '../message_ref.js';
-import { MessageTable } from '../message_table.js';
 import type { Partition } from '../partition.js';
+import { RowTable } from '../row_table.js';
 import type { StepBudget } from '../step_budget.js';
 import { GroupControl } from './group_control.js';
-import { rowFor } from './rows.js';
 import { UniqueIds } from './unique_ids.js';
 
 const NONE = Number.POSITIVE_INFINITY;
+/** A message's `RetrySettings`. The key is its id. */
+const RETRIES = { max_attempts: 'attempts', backoff_min_ms: 'time_ms', backoff_max_ms: 'key_hash' } as const;
 
 /** The settings that decide what follows a failed attempt. */
 export type Retries = Pick<QueueSettings, 'max_attempts' | 'backoff_min_ms' | 'backoff_max_ms'>;
@@ -33,8 +34,7 @@ export class JobControl {
   readonly aborted = new PositionSet();
   /** Null until a command has needed it. */
   workflows: Workflows | null = null;
-  /** By id: `RetrySettings`, with the first backoff as `time_ms` and the longest as `key_hash`. */
-  readonly #retries = new MessageTable();
+  readonly #retries = new RowTable(RETRIES);
   /** The rows from this id on may belong to messages that one command has removed in bulk. */
   #unswept_from = NONE;
   readonly #partition: Partition;
@@ -73,7 +73,7 @@ export class JobControl {
 
   /** Gives a message its own retry settings. */
   setRetries(id: number, { max_attempts, backoff_min_ms, backoff_max_ms }: RetrySettings): void {
-    this.#retries.put(rowFor(id, { attempts: max_attempts, time_ms: backoff_min_ms, key_hash: backoff_max_ms }));
+    this.#retries.put({ key: id, max_attempts, backoff_min_ms, backoff_max_ms });
   }
 
   /** The retry settings of a message in a group with these settings. */
@@ -81,10 +81,11 @@ export class JobControl {
     const row = this.#retries.get(id);
     if (row === undefined) return settings;
     return {
-      max_attempts: row.attempts || settings.max_attempts,
-      backoff_min_ms: row.time_ms < 0 ? settings.backoff_min_ms : row.time_ms,
+      max_attempts: row.max_attempts || settings.max_attempts,
+      backoff_min_ms: row.backoff_min_ms < 0 ? settings.backoff_min_ms : row.backoff_min_ms,
       // The group's longest backoff must not cut the first one that the message has asked for.
-      backoff_max_ms: row.key_hash < 0 ? Math.max(settings.backoff_max_ms, row.time_ms) : row.key_hash,
+      backoff_max_ms:
+        row.backoff_max_ms < 0 ? Math.max(settings.backoff_max_ms, row.backoff_min_ms) : row.backoff_max_ms,
     };
   }
 
@@ -167,8 +168,8 @@ export class JobControl {
   sweep(steps: StepBudget): void {
     this.workflows?.journals.sweep(steps);
     if (this.#unswept_from === NONE) return;
-    const tables = [this.#retries, this.unique.newest, ...(this.workflows?.tablesById() ?? [])];
-    for (const { control } of this.#groups) if (control !== null) tables.push(control.aborts, control.times);
+    const tables = [this.#retries.refs, this.unique.newest.refs, ...(this.workflows?.tablesById() ?? [])];
+    for (const { control } of this.#groups) if (control !== null) tables.push(control.aborts.refs, control.times.refs);
     while (this.#unswept_from !== NONE && steps.take()) {
       const id = Math.min(...tables.map((table) => table.firstFrom(this.#unswept_from)?.position ?? NONE));
       this.#unswept_from = id + 1;

@@ -2,9 +2,7 @@ import { DedupMode } from '../../../../../common/message_fields.js';
 import type { SectionReader, SectionWriter } from '../../../../shared/sections.js';
 import { ENTRY_BYTES, NumberMap } from '../collections/number_map.js';
 import { PositionSet } from '../collections/position_set.js';
-import type { MessageRef } from '../message_ref.js';
-import { MessageTable } from '../message_table.js';
-import { rowFor } from './rows.js';
+import { type Row, RowTable } from '../row_table.js';
 
 /** The newest message of a series in which each has replaced the one before. */
 export interface SeriesEnd {
@@ -14,23 +12,25 @@ export interface SeriesEnd {
   readonly first_ms: number;
 }
 
-/** The four 32-bit parts of a digest, under the names of the fields that hold them. */
-type DigestFields = Pick<MessageRef, 'offset' | 'length' | 'checksum' | 'attempts'>;
+/** The digest of a `dedup_id`, in four parts of 32 bits. */
+const DIGEST = { digest_0: 'offset', digest_1: 'length', digest_2: 'checksum', digest_3: 'attempts' } as const;
+/** The key is the message's id. `mode` is a `DedupMode`, and the next two columns are those of `SeriesEnd`. */
+const NEWEST = { mode: 'key_hash', first_id: 'id', first_ms: 'time_ms', ...DIGEST } as const;
+/** The key is the id of the replaced message. */
+const REPLACED = { first_id: 'id', successor_id: 'key_hash' } as const;
+
+type DigestParts = Record<keyof typeof DIGEST, number>;
 
 /**
  * The `dedup_id`s of the messages that were sent with the mode `pending` or `replace`. An entry lasts as long as the
  * partition has its message. Callers check whether that message is settled, so no outcome has to free an id.
  */
 export class UniqueIds {
-  /**
-   * The newest message of each digest and mode. A row has the digest in its 32-bit fields, the mode as `key_hash`, and
-   * the start of its series as `id` and `time_ms`.
-   */
-  readonly newest = new MessageTable();
+  /** The newest message of each digest and mode. */
+  readonly newest = new RowTable(NEWEST);
   /** The ids of those that were sent with `replace` and that no group has leased. */
   readonly #unleased = new PositionSet();
-  /** The replaced messages. A row has the start of its series as `id`, and its successor as `key_hash`. */
-  readonly #replaced = new MessageTable();
+  readonly #replaced = new RowTable(REPLACED);
   /** The ids in `newest`, by `indexKey`. */
   readonly #index = new NumberMap();
   /** The last id of each series, by its first. It may differ between replicas, so no command may read it. */
@@ -45,27 +45,28 @@ export class UniqueIds {
 
   /** The id of the newest message with this digest and mode. */
   find(digest: Uint8Array, mode: number): number | undefined {
-    return this.#rowOf(digest, mode)?.position;
+    return this.#rowOf(digest, mode)?.key;
   }
 
   /** The newest message with this digest that was sent with `replace`, unless a group has leased it. */
   findUnleased(digest: Uint8Array): SeriesEnd | undefined {
     const row = this.#rowOf(digest, DedupMode.replace);
-    if (row === undefined || !this.#unleased.has(row.position)) return undefined;
-    return { id: row.position, first_id: row.id, first_ms: row.time_ms };
+    if (row === undefined || !this.#unleased.has(row.key)) return undefined;
+    return { id: row.key, first_id: row.first_id, first_ms: row.first_ms };
   }
 
   /** Makes a message the newest of its digest and mode. `replaced` is the message whose place it takes. */
   add(id: number, digest: Uint8Array, mode: number, wall_ms: number, replaced: SeriesEnd | undefined): void {
     const { first_id = id, first_ms = wall_ms } = replaced ?? {};
-    const row = rowFor(id, { id: first_id, time_ms: first_ms, key_hash: mode, ...fieldsOf(digest) });
-    // This may also be another digest with the same key. Its message then runs although a later send repeats it.
+    const row = { key: id, mode, first_id, first_ms, ...partsOf(digest) };
+    // The index has only 51 bits of a digest, so this may evict the entry of a different `dedup_id`. A later send with
+    // that id is then stored instead of being recognised as a duplicate. No message is lost.
     this.#removeNewest(this.#index.get(indexKey(row, mode)));
     this.newest.put(row);
     this.#index.set(indexKey(row, mode), id);
     if (mode === DedupMode.replace) this.#unleased.add(id);
     if (replaced === undefined) return;
-    this.#replaced.put(rowFor(replaced.id, { id: first_id, key_hash: id }));
+    this.#replaced.put({ key: replaced.id, first_id, successor_id: id });
     this.#series_ends.set(first_id, id);
   }
 
@@ -77,7 +78,7 @@ export class UniqueIds {
   /** The last message of the series in which a message was replaced, or 0 if it was not replaced. */
   replacementOf(id: number): number {
     const row = this.#replaced.get(id);
-    return row === undefined ? 0 : Math.max(row.key_hash, this.#series_ends.get(row.id));
+    return row === undefined ? 0 : Math.max(row.successor_id, this.#series_ends.get(row.first_id));
   }
 
   /** Forgets a message that the partition no longer has. */
@@ -86,7 +87,7 @@ export class UniqueIds {
     const row = this.#replaced.get(id);
     if (row === undefined) return;
     this.#replaced.remove(id);
-    if (this.#series_ends.get(row.id) === row.key_hash) this.#series_ends.set(row.id, 0);
+    if (this.#series_ends.get(row.first_id) === row.successor_id) this.#series_ends.set(row.first_id, 0);
   }
 
   /** Writes the newest messages, the unleased ids and the replaced messages. */
@@ -97,37 +98,37 @@ export class UniqueIds {
   /** Fills an empty collection. Throws LOG_CORRUPT. */
   decode(reader: SectionReader): void {
     for (const part of [this.newest, this.#unleased, this.#replaced]) part.decode(reader);
-    for (const row of this.newest.from(0)) this.#index.set(indexKey(row, row.key_hash), row.position);
-    for (const row of this.#replaced.from(0)) this.#series_ends.set(row.id, row.key_hash);
+    for (const row of this.newest.range(0)) this.#index.set(indexKey(row, row.mode), row.key);
+    for (const row of this.#replaced.range(0)) this.#series_ends.set(row.first_id, row.successor_id);
   }
 
-  #rowOf(digest: Uint8Array, mode: number): MessageRef | undefined {
-    const fields = fieldsOf(digest);
-    const row = this.newest.get(this.#index.get(indexKey(fields, mode)));
-    const is_equal = row?.length === fields.length && row.checksum === fields.checksum;
-    return is_equal && row.attempts === fields.attempts ? row : undefined;
+  #rowOf(digest: Uint8Array, mode: number): Row<typeof NEWEST> | undefined {
+    const parts = partsOf(digest);
+    const row = this.newest.get(this.#index.get(indexKey(parts, mode)));
+    const is_equal = row?.digest_1 === parts.digest_1 && row.digest_2 === parts.digest_2;
+    return is_equal && row.digest_3 === parts.digest_3 ? row : undefined;
   }
 
   #removeNewest(id: number): void {
     const row = this.newest.get(id);
     if (row === undefined) return;
     this.newest.remove(id);
-    this.#index.set(indexKey(row, row.key_hash), 0);
+    this.#index.set(indexKey(row, row.mode), 0);
     this.#unleased.delete(id);
   }
 }
 
-function fieldsOf({ buffer, byteOffset, length }: Uint8Array): DigestFields {
+function partsOf({ buffer, byteOffset, length }: Uint8Array): DigestParts {
   const view = new DataView(buffer, byteOffset, length);
   return {
-    offset: view.getUint32(0, true),
-    length: view.getUint32(4, true),
-    checksum: view.getInt32(8, true),
-    attempts: view.getUint32(12, true),
+    digest_0: view.getUint32(0, true),
+    digest_1: view.getUint32(4, true),
+    digest_2: view.getInt32(8, true),
+    digest_3: view.getUint32(12, true),
   };
 }
 
 /** A positive safe integer from 51 bits of a digest, and from a mode that is 1 or 2. */
-function indexKey({ offset, length }: DigestFields, mode: number): number {
-  return ((length >>> 13) * 2 ** 32 + offset) * 2 + mode;
+function indexKey({ digest_0, digest_1 }: DigestParts, mode: number): number {
+  return ((digest_1 >>> 13) * 2 ** 32 + digest_0) * 2 + mode;
 }

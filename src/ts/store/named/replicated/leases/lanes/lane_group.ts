@@ -185,7 +185,8 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
       if (!this.waiting.has(position)) continue;
       const ref = this.#shared.at(position);
       if (ref.key_hash !== 0) this.#shared.chains.link(position, ref.key_hash);
-      // A replayed message loses its old outcome. A redriven one keeps its open summary, which ties it to this group.
+      // A replay runs the message again, so its old outcome and result are cleared. An `open` summary is no outcome.
+      // It records that this group has redriven the message, without which a later purge would not show in its status.
       if (this.outcomes.summary(ref.id)?.ending !== 'open') this.outcomes.clear(ref.id);
       if (this.control?.replayed.delete(position)) this.workflows?.dropJournal(this.entry.group_id, ref.id);
       this.workflows?.countHistory(ref.id);
@@ -357,7 +358,7 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
   override *tables(): Generator<[table: number, refs: Relocatable]> {
     yield* super.tables();
     yield* this.outcomes.tables();
-    if (this.control !== null) yield [TableId.ABORTS, this.control.aborts];
+    if (this.control !== null) yield [TableId.ABORTS, this.control.aborts.refs];
   }
 
   /** Writes `unscheduled_from f64`, the scheduler, and the parts that `#parts` lists. */
