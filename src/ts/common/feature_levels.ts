@@ -46,6 +46,7 @@ const FEATURE_LEVELS = {
   last_scheduled_message: [4, "keeping a schedule's last message"],
 
   // Release 0.5.0
+  moving_shares: [5, 'moving the shares of a limit between partitions'],
   group_updates: [5, "changing some of a group's settings"],
   kept_push_headers: [5, 'keeping the headers of a push'],
 } as const satisfies Record<string, readonly [level: number, subject: string]>;
