@@ -206,6 +206,8 @@ tests:
         values: 1x10 90x10 1x30
       - series: 'phxqueue_outbox_failed_rows{job="relay", instance="app1", queue="a"}'
         values: 0x10 2x10 0x30
+      - series: 'phxqueue_cluster_unusable_queues{job="phxqueue", instance="a"}'
+        values: 0x10 1x10 0x30
       - series: 'phxqueue_outbox_up{job="relay", instance="app1"}'
         values: 1x10 0x10 1x30
     promql_expr_test:
@@ -218,6 +220,7 @@ tests:
           - { labels: '{alertname="PhxQueuePushReceiverDown"}', value: 1 }
           - { labels: '{alertname="PhxQueueScheduleMissedRuns"}', value: 1 }
           - { labels: '{alertname="PhxQueueMoveStuck"}', value: 1 }
+          - { labels: '{alertname="PhxQueueUnusable"}', value: 1 }
           - { labels: '{alertname="PhxQueueOutboxLags"}', value: 1 }
           - { labels: '{alertname="PhxQueueOutboxRowsFailed"}', value: 1 }
           - { labels: '{alertname="PhxQueueOutboxUnreadable"}', value: 1 }

@@ -127,6 +127,13 @@ groups:
         annotations:
           summary: "Messages of {{ $labels.queue }} have waited 10 minutes for the group {{ $labels.group }}."
           runbook: docs/guide/stuck-messages.md
+      - alert: PhxQueueUnusable
+        expr: max by (job) (phxqueue_cluster_unusable_queues) > 0
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: "A partition does not serve. The cluster's status names its queue."
+          runbook: docs/operations/monitoring.md#cluster-status
       - alert: PhxQueueMemoryFull
         expr: max by (job, queue) (phxqueue_queue_memory_full) > 0
         for: 1m

@@ -9,6 +9,7 @@ import { SILENT_LOGGER } from '../../dist/src/ts/common/logger.js';
 import * as conf from '../../dist/src/ts/config/server/server_conf.js';
 import { Consumer } from '../../dist/src/ts/consumer/consumer.js';
 import { consumerMetrics } from '../../dist/src/ts/consumer/server/metrics.js';
+import { statusMetrics } from '../../dist/src/ts/gateway/cluster/metrics.js';
 import { requestMetrics } from '../../dist/src/ts/gateway/process/request_metrics.js';
 import { PushMetrics } from '../../dist/src/ts/gateway/push/push_metrics.js';
 import { startLockServer } from '../../dist/src/ts/lock/lock_server.js';
@@ -67,6 +68,7 @@ const PROGRAMS = {
   Gateway: (registry) => {
     requestMetrics(registry);
     new PushMetrics(registry);
+    statusMetrics(registry, async () => ({ unusable_queues: { count: 0 } }));
     tlsMetrics(registry, 'gateway', {});
     return () => undefined;
   },

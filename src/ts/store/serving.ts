@@ -202,7 +202,8 @@ export class StoreServing implements Serving {
     const { memory_bytes: budget_bytes } = this.#options;
     const memory = { budget_bytes, ...memoryLimits(budget_bytes), ...this.named_queues.context.memory.status() };
     const catalog_problem = this.named_queues.reconciler.problem() || undefined;
-    return { memory, catalog_problem, ...storeStatus({ machine, cursor_sync, view, stranded }) };
+    const health = this.named_queues.health.status();
+    return { memory, catalog_problem, ...health, ...storeStatus({ machine, cursor_sync, view, stranded }) };
   }
 
   /** Replicates pending acknowledgements while this replica is still the master. */

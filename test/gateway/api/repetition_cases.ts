@@ -62,6 +62,7 @@ export const CLUSTER_CASES: Readonly<Record<string, ClusterCase>> = {
   drainStore: { request: [`POST ${STORES}/1/drain`, {}], reversal: moveTo(1) },
   rebalance: { request: ['POST /v1/cluster/rebalance', {}] },
   cancelMove: { before: moveTo(2, { bytes_per_s: 1_024 }), request: ['DELETE /v1/cluster/moves/:move'] },
+  cancelMoves: { before: moveTo(2, { bytes_per_s: 1_024 }), request: ['POST /v1/cluster/moves/cancel', { all: true }] },
   confirmStores: { request: [`POST ${STORES}/confirm`] },
   upgradeCluster: { request: ['POST /v1/cluster/upgrade', {}] },
   createBackup: { request: ['POST /v1/backup', {}] },

@@ -386,16 +386,19 @@ test('the command line reads quotes, comments, UTF-16 and standard input in the 
   t.deepEqual(custom, { 'x-one': 'a b', 'x-two': '"tag"', 'x-list': '"a", "b"', 'x-hash': 'a#b' });
 });
 
-test("the cluster's status names a receiver that is down, until it is back", async (t) => {
+test("the cluster's status names a receiver that is down apart from its health, until it is back", async (t) => {
   let status = 503;
   const { url } = await startReceiver(t, () => status);
   const { name, queue } = await pushingQueue({ url }, AT_ONCE);
   await queue.sendBatch(Array.from({ length: 12 }, (_, body) => ({ body })));
   const isReported = async (): Promise<boolean> => {
-    const { health } = (await call('GET /v1/cluster')).body;
-    return health.status === 'degraded' && health.reason.includes(`group "default" of queue "${name}"`);
+    const { groups } = (await call('GET /v1/cluster')).body.failing_webhooks;
+    return groups.some((each: { queue: string; group: string }) => each.queue === name && each.group === 'default');
   };
   await assertEventually(t, isReported, true);
+  const { health, warnings } = (await call('GET /v1/cluster')).body;
+  t.is(health.status, 'healthy');
+  t.regex(warnings.join(), /The push receiver of group .* is down/);
   status = 200;
   await assertEventually(t, isReported, false);
 });

@@ -14,6 +14,7 @@ const COLUMNS: readonly Column<MoveJson>[] = [
   { label: 'Stores', cell: ({ from, to }) => `${from} to ${to}` },
   { label: 'Phase', cell: ({ phase, problem }) => <Badge tone={problem ? 'warning' : 'info'}>{phase}</Badge> },
   { label: 'Copied', cell: (move) => `${formatBytes(move.copied_bytes)} of ${formatBytes(move.total_bytes)}` },
+  { label: 'Rate', cell: ({ bytes_per_s }) => `${formatBytes(bytes_per_s)}/s` },
   { label: 'Problem', kind: 'wide', cell: ({ problem }) => problem ?? NONE },
 ];
 

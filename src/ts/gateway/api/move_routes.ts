@@ -1,7 +1,7 @@
 /** The routes that move partitions between the stores of a cluster that `phxqueue serve` runs. */
 
 import type { MovesResponse } from '../../protocol/messages.js';
-import { checkInteger, QueueError } from '../../protocol/queues/errors.js';
+import { checkArgument, checkInteger, QueueError } from '../../protocol/queues/errors.js';
 import type { ArgumentsOf } from '../../protocol/queues/methods.js';
 import { MOVE_BYTES_PER_S, MOVE_PHASES } from '../../protocol/queues/placement.js';
 import { STORES_MAX } from '../../protocol/store_list.js';
@@ -14,7 +14,7 @@ const OPTIONS = Type.AllOptional({
   bytes_per_s: Type.Integer({
     minimum: MOVE_BYTES_PER_S.min,
     maximum: Number.MAX_SAFE_INTEGER,
-    description: `The rate at which each move copies its backlog. The default is ${MOVE_BYTES_PER_S.usual}.`,
+    description: `The rate at which each move copies its backlog. The default is ${MOVE_BYTES_PER_S.usual}. A given rate also applies to the unfinished moves in the reply.`,
   }),
   dry_run: Type.Boolean({ description: 'Only plans and checks the moves.' }),
 });
@@ -28,6 +28,7 @@ const Move = Type.Object(
     phase: Type.Enum(MOVE_PHASES),
     copied_bytes: Type.Integer(),
     total_bytes: Type.Integer(),
+    bytes_per_s: Type.Integer({ description: 'The rate at which the move copies its backlog.' }),
     problem: Type.Optional(Type.String({ description: 'Why the last step failed. The step is repeated.' })),
   },
   { title: 'Move' },
@@ -39,12 +40,26 @@ const Moves = Type.Object({
       description: 'The moves beyond the limit of 1,000. Repeat the request once the others have ended.',
     }),
   ),
+  started_empty: Type.Optional(
+    Type.Array(Type.Integer(), {
+      description: 'With `accept_loss`: the partitions that have started empty, or that would do so without `dry_run`.',
+    }),
+  ),
+});
+const ids = (description: string) => Type.Array(Type.Integer(), { description });
+const Cancellation = Type.Object({
+  cancelled: ids('The moves that are ending. Their partitions stay in their sources, unless those are lost.'),
+  switched: ids('The moves that had switched, and therefore end in their targets.'),
+  not_found: ids('The ids that no unfinished move has.'),
 });
 
 /** A move, as the routes of this file show it. */
 export type MoveJson = Static<typeof Move>;
 /** The reply of the routes that start or list moves. */
 export type MovesJson = Static<typeof Moves>;
+
+/** The reply of the route that cancels several moves. */
+export type CancellationJson = Static<typeof Cancellation>;
 
 /** The routes of this file. */
 export const MOVE_ROUTES: readonly Route[] = [
@@ -122,6 +137,30 @@ export const MOVE_ROUTES: readonly Route[] = [
       return client.moves.cancel(Number(params.id), query.force === true, await exchange.beginChange());
     },
   }),
+  route({
+    method: 'POST',
+    url: '/v1/cluster/moves/cancel',
+    name: 'cancelMoves',
+    summary: 'Cancel several moves, or all of them',
+    access: ADMIN,
+    body: Type.Object(
+      Type.AllOptional({
+        ids: Type.Array(Type.Integer({ minimum: 1, maximum: Number.MAX_SAFE_INTEGER }), {
+          minItems: 1,
+          maxItems: 1_000,
+        }),
+        all: Type.Boolean({ description: 'Cancels every unfinished move. Give either this or `ids`.' }),
+        force: Type.Boolean({ description: 'Ends the moves although one of their stores is lost.' }),
+      }),
+    ),
+    replies: { 200: Cancellation },
+    async handle({ client, body: { ids, all = false, force = false }, exchange }) {
+      checkArgument(all === (ids === undefined), 'give either ids or all');
+      const { cancelled, switched } = await client.moves.cancelMany(ids ?? 'all', force, await exchange.beginChange());
+      const found = new Set([...cancelled, ...switched]);
+      return { cancelled, switched, not_found: [...new Set(ids)].filter((id) => !found.has(id)) };
+    },
+  }),
 ];
 
 async function start(
@@ -132,13 +171,14 @@ async function start(
   // Nothing there would stop a store that is restored alone from serving a partition that has left it.
   if (topology().catalog_store === undefined)
     throw new QueueError('defined_in_files', 'partitions move only in a cluster that "phxqueue serve" runs');
-  return movesJson(await client.moves.start(request, options));
+  const reply = await client.moves.start(request, options);
+  return { ...movesJson(reply), ...(request.accept_loss && { started_empty: reply.started_empty }) };
 }
 
 function movesJson({ moves, left_out }: MovesResponse): MovesJson {
   const listed = moves.flatMap(({ move, phase, problem, copied_bytes, total_bytes }): MoveJson[] => {
     if (move === undefined) return [];
-    const { id, queue, index: partition, from_store: from, to_store: to } = move;
+    const { id, queue, index: partition, from_store: from, to_store: to, bytes_per_s } = move;
     const known_phase = MOVE_PHASES.find((each) => each === phase) ?? 'copying';
     return [
       {
@@ -150,6 +190,7 @@ function movesJson({ moves, left_out }: MovesResponse): MovesJson {
         phase: known_phase,
         copied_bytes,
         total_bytes,
+        bytes_per_s,
         ...(problem !== '' && { problem }),
       },
     ];

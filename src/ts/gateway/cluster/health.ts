@@ -1,22 +1,82 @@
 /** Reduces the state of a cluster to one verdict. The most serious problem gives the reason. */
 import { isNearlyFull } from '../../common/disk.js';
-import type { GroupLabels } from '../push/push_metrics.js';
+import type { CheckQueuesResponse, QueueProblem } from '../../protocol/messages.js';
 import type { ClusterJson, NodeJson, StoreJson } from './schemas.js';
 
 /** The replicas report at slightly different times, so a busy cluster always shows a small lag. */
 export const LAG_MAX = 1_000;
-const NAMED_RECEIVERS_MAX = 5;
+/** The most queues or groups of one kind that get a sentence of their own. */
+const NAMED_MAX = 3;
 
-/** `unavailable` means that some requests fail. `degraded` means that a node or a queue needs attention. */
-export function healthOf(nodes: readonly NodeJson[], stores: readonly StoreJson[]): ClusterJson['health'] {
-  // A removed node may still be listed in the configuration.
-  const members = nodes.filter(({ role }) => role !== 'none');
+type Health = ClusterJson['health'];
+
+/** The ids of the stores that refuse some or all requests. */
+export function failedStores(nodes: readonly NodeJson[], stores: readonly StoreJson[]): number[] {
+  return stores.filter((store) => outageOf(store, nodes) !== null).map(({ store_id }) => store_id);
+}
+
+/**
+ * `unavailable` means that some requests fail. `degraded` means that a node or a queue needs attention. The failure of
+ * one of `empty_stores` stops no queue.
+ */
+export function healthOf(
+  nodes: readonly NodeJson[],
+  stores: readonly StoreJson[],
+  empty_stores: readonly number[] = [],
+): Health {
+  const harmless: string[] = [];
   for (const store of stores) {
-    const own = members.filter(({ store_id }) => store_id === store.store_id);
-    const outage = outageOf(store, own);
+    const outage = outageOf(store, nodes);
     if (outage === null) continue;
-    return { status: 'unavailable', reason: stores.length > 1 ? `Store ${store.store_id}: ${outage}` : outage };
+    const reason = stores.length > 1 ? `Store ${store.store_id}: ${outage}` : outage;
+    if (!empty_stores.includes(store.store_id)) return { status: 'unavailable', reason };
+    harmless.push(`${reason} That store has no queues.`);
   }
+  const members = nodes.filter((node) => isMember(node) && !empty_stores.includes(node.store_id));
+  return withProblems(healthOfMembers(members), harmless);
+}
+
+/** Adds the findings of the catalog's master to a verdict. */
+export function withQueues(health: Health, found: CheckQueuesResponse): Health {
+  const sentences = (problems: readonly QueueProblem[]): string[] => problems.map(({ problem }) => problem);
+  if (found.unusable_count === 0 || health.status === 'unavailable') {
+    const unfinished = summarize(sentences(found.unfinished), found.unfinished_count, 'queues have such a change');
+    return withProblems(health, unfinished);
+  }
+  const unusable = summarize(sentences(found.unusable), found.unusable_count, 'queues cannot be used');
+  return {
+    status: 'unavailable',
+    reason: [...unusable, ...(health.status === 'degraded' ? [health.reason] : [])].join(' '),
+  };
+}
+
+/** Describes the push receivers that are down. They belong to other people, so they are no part of the verdict. */
+export function webhookWarnings({ down_receivers, down_receiver_count }: CheckQueuesResponse): string[] {
+  const sentences = down_receivers.map(
+    ({ queue, group }) => `The push receiver of group "${group}" of queue "${queue}" is down.`,
+  );
+  return summarize(sentences, down_receiver_count, 'push receivers are down');
+}
+
+/** Adds sentences about things that need attention to a verdict. */
+export function withProblems(health: Health, problems: readonly string[]): Health {
+  if (problems.length === 0 || health.status === 'unavailable') return health;
+  return {
+    status: 'degraded',
+    reason: [...(health.status === 'degraded' ? [health.reason] : []), ...problems].join(' '),
+  };
+}
+
+function summarize(sentences: readonly string[], count: number, predicate: string): string[] {
+  return [...sentences.slice(0, NAMED_MAX), ...(count > NAMED_MAX ? [`In all, ${count} ${predicate}.`] : [])];
+}
+
+/** A removed node may still be listed in the configuration. */
+function isMember({ role }: NodeJson): boolean {
+  return role !== 'none';
+}
+
+function healthOfMembers(members: readonly NodeJson[]): Health {
   const full = [...new Set(members.flatMap(({ memory }) => memory?.full_queues ?? []))];
   const queue_problems = full.map((name) => `Queue "${name}" has used up its share of the memory, and refuses sends.`);
   for (const problemOf of NODE_PROBLEMS) {
@@ -34,26 +94,8 @@ export function healthOf(nodes: readonly NodeJson[], stores: readonly StoreJson[
   };
 }
 
-/** Adds the groups whose push receivers are down to a verdict. */
-export function withDownReceivers(health: ClusterJson['health'], down: readonly GroupLabels[]): ClusterJson['health'] {
-  const problems = down
-    .slice(0, NAMED_RECEIVERS_MAX)
-    .map(({ queue, group }) => `The push receiver of group "${group}" of queue "${queue}" is down.`);
-  if (down.length > NAMED_RECEIVERS_MAX) problems.push(`In all, ${down.length} push receivers are down.`);
-  return withProblems(health, problems);
-}
-
-/** Adds sentences about things that need attention to a verdict. */
-export function withProblems(health: ClusterJson['health'], problems: readonly string[]): ClusterJson['health'] {
-  if (problems.length === 0 || health.status === 'unavailable') return health;
-  return {
-    status: 'degraded',
-    reason: [...(health.status === 'degraded' ? [health.reason] : []), ...problems].join(' '),
-  };
-}
-
-function outageOf({ masters }: StoreJson, nodes: readonly NodeJson[]): string | null {
-  const voters = nodes.filter(({ role }) => role !== 'learner');
+function outageOf({ store_id, masters }: StoreJson, nodes: readonly NodeJson[]): string | null {
+  const voters = nodes.filter((node) => node.store_id === store_id && isMember(node) && node.role !== 'learner');
   const reachable = voters.filter(({ state }) => state !== 'unreachable');
   const isMajority = (part: readonly NodeJson[]): boolean => 2 * part.length > voters.length;
   const masterless = masters.filter((master) => master === null).length;

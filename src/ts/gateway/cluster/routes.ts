@@ -4,18 +4,12 @@
  */
 import { type Route, route } from '../api/route.js';
 import { Type } from '../api/schema.js';
-import type { GroupLabels } from '../push/push_metrics.js';
-import { withDownReceivers } from './health.js';
 import { reconcileStores, upgradeStores } from './operations.js';
 import { CLUSTER, type ClusterJson, RECONCILIATION, UPGRADE } from './schemas.js';
 import type { Stores } from './stores.js';
 
 /** Builds the routes under `/v1/cluster`. */
-export function clusterRoutes(
-  stores: Stores,
-  readStatus: () => Promise<ClusterJson>,
-  readDownReceivers: () => Promise<readonly GroupLabels[]> = async () => [],
-): Route[] {
+export function clusterRoutes(stores: Stores, readStatus: () => Promise<ClusterJson>): Route[] {
   return [
     route({
       method: 'GET',
@@ -24,10 +18,7 @@ export function clusterRoutes(
       summary: 'Show the nodes, the masters and a health verdict',
       access: { right: 'monitor', on_queue: false },
       replies: { 200: CLUSTER },
-      async handle() {
-        const [status, down] = await Promise.all([readStatus(), readDownReceivers()]);
-        return { ...status, health: withDownReceivers(status.health, down) };
-      },
+      handle: () => readStatus(),
     }),
     route({
       method: 'GET',

@@ -53,7 +53,15 @@ const STORE = Type.Object({
 export const CLUSTER = Type.Object({
   health: Type.Object({ status: Type.Enum(['healthy', 'degraded', 'unavailable']), reason: Type.String() }),
   warnings: Type.Array(Type.String(), {
-    description: 'Risks that do not affect the health, such as a majority in one site.',
+    description: 'Risks that do not affect the health, such as a majority in one site or a failing webhook.',
+  }),
+  unusable_queues: Type.Object({
+    count: count('The queues with a partition that does not serve. Those that only a failed store stops do not count.'),
+    queues: Type.Array(Type.Object({ queue: Type.String(), problem: Type.String() }), { description: 'The first 20.' }),
+  }),
+  failing_webhooks: Type.Object({
+    count: count('The groups whose push receiver is down. They do not affect the health.'),
+    groups: Type.Array(Type.Object({ queue: Type.String(), group: Type.String() }), { description: 'The first 20.' }),
   }),
   nodes: Type.Array(NODE),
   stores: Type.Array(STORE),

@@ -1,24 +1,64 @@
 /** Combines the status pages of all replicas into the reply of `GET /v1/cluster`. */
-import type { Addr } from '../../protocol/messages.js';
+import { type Addr, type CheckQueuesResponse, decode, encode, type StoppedCopy } from '../../protocol/messages.js';
+import { callReplica } from '../../store_client/operator/replica_call.js';
 import { fetchStatus, type ReplicaStatus, type StoreTarget } from '../../store_client/operator/status.js';
-import { healthOf, withProblems } from './health.js';
+import { failedStores, healthOf, webhookWarnings, withProblems, withQueues } from './health.js';
 import type { ClusterJson, NodeJson, StoreJson } from './schemas.js';
 import { siteWarnings } from './sites.js';
 import { REPORT_TIMEOUT_MS, type Stores, storeTargets } from './stores.js';
 
-/** Asks all replicas at once. It needs no majority, and takes at most `REPORT_TIMEOUT_MS`. */
+/** The most stopped copies that the catalog's master is asked about. One that a queue needs decides the verdict. */
+const CHECKED_COPIES_MAX = 10_000;
+const NO_FINDINGS = decode('CheckQueuesResponse', new Uint8Array(0));
+
+/** What the replicas of one store have reported. */
+interface StoreReport {
+  readonly target: StoreTarget;
+  readonly store: StoreJson;
+  readonly nodes: NodeJson[];
+  readonly problems: string[];
+  readonly stopped_copies: StoppedCopy[];
+  /** The replica that leads the catalog. A release before 0.5.0 does not say so. */
+  readonly catalog_master: Addr | undefined;
+}
+
+/** Asks all replicas at once, and then the catalog's master. It needs no majority. */
 export async function readCluster(source: Stores): Promise<ClusterJson> {
   const reports = await Promise.all(storeTargets(source).map(readStore));
   const nodes = reports.flatMap((report) => report.nodes);
   const stores = reports.map(({ store }) => store);
-  const health = withProblems(
-    healthOf(nodes, stores),
-    reports.flatMap(({ problems }) => problems),
-  );
-  return { health, warnings: siteWarnings(nodes), nodes, stores };
+  // In a deployment from files, a store may hold pubs that the catalog does not list.
+  const failed_stores = source.topology().catalog_store === undefined ? [] : failedStores(nodes, stores);
+  const { found, doubts } = await checkQueues(reports, failed_stores);
+  const problems = [...reports.flatMap((report) => report.problems), ...doubts];
+  return {
+    health: withQueues(withProblems(healthOf(nodes, stores, found.empty_stores), problems), found),
+    warnings: [...siteWarnings(nodes), ...webhookWarnings(found)],
+    unusable_queues: { count: found.unusable_count, queues: found.unusable },
+    failing_webhooks: { count: found.down_receiver_count, groups: found.down_receivers },
+    nodes,
+    stores,
+  };
 }
 
-async function readStore(target: StoreTarget): Promise<{ store: StoreJson; nodes: NodeJson[]; problems: string[] }> {
+/** Resolves to the findings of the catalog's master, or to the reasons to doubt the queues if there are none. */
+async function checkQueues(
+  reports: readonly StoreReport[],
+  failed_stores: readonly number[],
+): Promise<{ found: CheckQueuesResponse; doubts: string[] }> {
+  const copies = reports.flatMap(({ stopped_copies }) => stopped_copies).slice(0, CHECKED_COPIES_MAX);
+  const { target, catalog_master } = reports.find((report) => report.catalog_master !== undefined) ?? {};
+  if (target === undefined || catalog_master === undefined) {
+    const stopped = new Set(copies.filter(({ cause }) => cause !== 'inactive').map(({ store_id }) => store_id));
+    return { found: NO_FINDINGS, doubts: Array.from(stopped, (id) => `Store ${id} has partitions that do not serve.`) };
+  }
+  const request = encode('CheckQueuesRequest', { target: target.ids, copies, failed_stores });
+  const { body, reason } = await callReplica(target.client, catalog_master, 'CheckQueues', request, REPORT_TIMEOUT_MS);
+  if (body !== null) return { found: decode('CheckQueuesResponse', body), doubts: [] };
+  return { found: NO_FINDINGS, doubts: [`The catalog's master did not report on the queues: ${reason}.`] };
+}
+
+async function readStore(target: StoreTarget): Promise<StoreReport> {
   const { store_id } = target.ids;
   const { replicas } = await fetchStatus(target, REPORT_TIMEOUT_MS);
   const running = replicas.filter(({ groups }) => groups.length > 0);
@@ -50,8 +90,14 @@ async function readStore(target: StoreTarget): Promise<{ store: StoreJson; nodes
   const lowest = (field: 'feature_level' | 'feature_level_max'): number | null =>
     running.length === 0 ? null : Math.min(...running.map((each) => each[field]));
   const feature_level_max = running.length === replicas.length ? lowest('feature_level_max') : null;
-  const problems = running.flatMap(({ catalog_problem }) => catalog_problem || []);
-  return { nodes, problems, store: { store_id, masters, feature_level: lowest('feature_level'), feature_level_max } };
+  return {
+    target,
+    nodes,
+    store: { store_id, masters, feature_level: lowest('feature_level'), feature_level_max },
+    problems: running.flatMap(({ catalog_problem }) => catalog_problem || []),
+    stopped_copies: running.flatMap(({ stopped_copies }) => stopped_copies),
+    catalog_master: target.addresses[replicas.findIndex(({ leads_catalog }) => leads_catalog)],
+  };
 }
 
 /** Finds the number of a replica that did not answer. Its position is no guide: removed members leave gaps. */

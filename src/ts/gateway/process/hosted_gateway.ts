@@ -8,6 +8,7 @@ import { tlsMetrics } from '../../ops/tls_metrics.js';
 import { RpcClient } from '../../rpc/client/client.js';
 import type { LastKeys } from '../auth/last_keys.js';
 import { SAMPLE_MS } from '../cluster/history.js';
+import { statusMetrics } from '../cluster/metrics.js';
 import { clusterRoutes } from '../cluster/routes.js';
 import { Sampler } from '../cluster/sampler.js';
 import { statsRoutes } from '../cluster/stats_routes.js';
@@ -51,6 +52,7 @@ export async function startHostedGateway(settings: GatewaySettings, host: Gatewa
   const stores = { client, topology };
   const sampler = new Sampler(stores);
   const readStatus = sharedCall(STATUS_REUSE_MS, () => readCluster(stores));
+  statusMetrics(registry, readStatus);
   tlsMetrics(registry, 'gateway', { tls: settings.peer_tls, api_tls: settings.tls });
   const isAvailable = async (): Promise<Condition> => {
     const { health, stores } = await readStatus();
@@ -86,7 +88,7 @@ export async function startHostedGateway(settings: GatewaySettings, host: Gatewa
     logger,
     routes: [
       ...pushRoutes(push),
-      ...clusterRoutes(stores, readStatus, () => push.downReceivers()),
+      ...clusterRoutes(stores, readStatus),
       ...statsRoutes(sampler),
       ...probeRoutes(probes),
     ],

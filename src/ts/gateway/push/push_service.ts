@@ -16,9 +16,8 @@ import type { GatewayContext } from '../api/route.js';
 import type { Gateway, GatewayPlugin } from '../gateway.js';
 import { AddressFilter, checkAllowList } from './address_filter.js';
 import { ClusterAddresses } from './cluster_addresses.js';
-import { downReceiversReader } from './down_receivers.js';
 import { GroupPusher, type PusherContext } from './group_pusher.js';
-import { type GroupLabels, PushMetrics } from './push_metrics.js';
+import { PushMetrics } from './push_metrics.js';
 import { destinationOf } from './webhook_client.js';
 
 /** The interval of the claims while some group of the cluster pushes, and while none does. */
@@ -67,7 +66,6 @@ export class PushService {
   #context: GatewayContext | null = null;
   #host: PushHost | null = null;
   #filter: { readonly rules: string; readonly filter: AddressFilter } | null = null;
-  #readDown: (() => Promise<readonly GroupLabels[]>) | null = null;
   /** Whether any group of the cluster pushed at the last claim. */
   #is_used = false;
   #expiry: NodeJS.Timeout | undefined;
@@ -84,7 +82,6 @@ export class PushService {
   start({ keys, port }: Gateway): void {
     assert(this.#context !== null, 'the gateway has the plugin of push delivery');
     this.#host = { ...this.#context, keys, port };
-    this.#readDown = downReceiversReader(this.#host.client.catalog);
     this.#stopped = this.#run(this.#host);
   }
 
@@ -102,11 +99,6 @@ export class PushService {
     const address = /^localhost\.?$/.test(host) ? '127.0.0.1' : host;
     if (this.#host === null || isIP(address) === 0) return null;
     return (await this.#currentFilter(this.#host)).refusal(host, address, port);
-  }
-
-  /** Lists the groups of the whole cluster whose receivers are down. It does not reject. */
-  async downReceivers(): Promise<readonly GroupLabels[]> {
-    return this.#is_used && this.#readDown !== null ? this.#readDown() : [];
   }
 
   /** Lets the requests in flight end, and then hands the groups to the other gateways. */

@@ -3,7 +3,7 @@
  * view.
  */
 import { PhxError } from '../../errors.js';
-import { type Addr, decode, encode } from '../../protocol/messages.js';
+import { type Addr, decode, encode, type StoppedCopy } from '../../protocol/messages.js';
 import { type Client, callReplica } from './replica_call.js';
 
 const TIMEOUT_MS = 5_000;
@@ -99,8 +99,21 @@ function parsePage(page: unknown) {
     low_on_space: log['low_on_space'] === true,
     /** Set by the catalog's master while the catalog may disagree with a store. */
     catalog_problem: typeof fields['catalog_problem'] === 'string' ? fields['catalog_problem'] : '',
+    leads_catalog: fields['leads_catalog'] === true,
+    /** The copies of partitions that the replica leads and does not serve. */
+    stopped_copies: asArray(fields['stopped_copies']).map(parseStoppedCopy),
     /** Null for releases before 0.3.0, and while the replica reads its log. */
     memory: fields['memory'] === undefined ? null : parseMemory(fields['memory']),
+  };
+}
+
+function parseStoppedCopy(value: unknown): StoppedCopy {
+  const fields = asObject(value);
+  return {
+    store_id: asNumber(fields['store_id']) ?? 0,
+    queue_id: asNumber(fields['queue_id']) ?? 0,
+    queue_uid: asNumber(fields['queue_uid']) ?? 0,
+    cause: String(fields['cause']),
   };
 }
 

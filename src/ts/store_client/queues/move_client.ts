@@ -1,8 +1,8 @@
 /** The client's side of moving partitions between stores. */
 
 import { sleep } from '../../common/environment.js';
-import type { MovesResponse } from '../../protocol/messages.js';
-import { QueueError } from '../../protocol/queues/errors.js';
+import type { CancelMoveResponse, MovesResponse } from '../../protocol/messages.js';
+import { hasReason, QueueError } from '../../protocol/queues/errors.js';
 import type { ArgumentsOf } from '../../protocol/queues/methods.js';
 import type { CallOptions, QueueConnection } from './connection.js';
 
@@ -31,7 +31,7 @@ export class MoveClient {
     const has_level = await this.#connection.levels.has('moves', options, [
       await this.#connection.findCatalog(options),
     ]);
-    if (!has_level) return { moves: [], switch_count: 0, left_out: 0 };
+    if (!has_level) return { moves: [], switch_count: 0, left_out: 0, started_empty: [] };
     return this.#connection.callCatalog('ListMoves', { hold_ms }, options);
   }
 
@@ -65,5 +65,20 @@ export class MoveClient {
   async cancel(id: number, force: boolean, options: CallOptions = {}): Promise<void> {
     await this.#connection.levels.check('moves', options, [await this.#connection.findCatalog(options)]);
     await this.#connection.callCatalog('CancelMove', { id, force }, options);
+  }
+
+  /** Cancels several moves in one step. The reply lacks the ids of those that had ended. */
+  async cancelMany(
+    ids: readonly number[] | 'all',
+    force: boolean,
+    options: CallOptions = {},
+  ): Promise<CancelMoveResponse> {
+    await this.#connection.levels.check('moves', options, [await this.#connection.findCatalog(options)]);
+    const request = ids === 'all' ? { all: true, force } : { ids, force };
+    return this.#connection.callCatalog('CancelMove', request, options).catch((error: unknown) => {
+      // A master of release 0.4.0 looks for a move with the id 0.
+      if (!hasReason(error, 'move_not_found')) throw error;
+      throw new QueueError('upgrade_required', 'store 1 can cancel only one move at a time: upgrade its nodes');
+    });
   }
 }

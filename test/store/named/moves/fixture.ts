@@ -36,7 +36,7 @@ export async function startMoves(t: ExecutionContext, settings: NewQueueSettings
   const receive = (options: object = {}) => run(client.receive('jobs', { max: 1_000, ...options }));
   // biome-ignore format: the plain names share a line.
   return {
-    cluster, clock, first, source, target, client, admin, run, catalog, requests, start, ended, receive,
+    cluster, clock, first, source, target, client, admin, run, catalog, requests, blocked, start, ended, receive,
     move: (stores = [3], fields: object = {}) => start(stores, fields).then(ended),
     send: (...bodies: string[]) => run(sendAll(client, 'jobs', ...bodies.map((body) => message(body)))),
     /** Starts a move, and resolves to its id once it tries a step. That step fails until `unblock` is called. */

@@ -22,7 +22,8 @@ export function register(program: Command): void {
   const cluster = findCommand(program, 'cluster');
   addClientCommand(cluster, 'status', {
     summary: 'Show the nodes and the health of the cluster.',
-    details: 'It also works while nodes are down. The exit status is 0 only if the cluster is healthy.',
+    details: `It also works while nodes are down. The exit status is 0 only if the cluster is healthy: every node is
+      ready, and every queue can be used. A push receiver that is down gives only a warning.`,
     examples: ['phxqueue cluster status', 'phxqueue cluster status --json'],
   }).action(status);
   addClientCommand(cluster, 'reconcile', {

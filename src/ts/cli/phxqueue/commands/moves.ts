@@ -1,14 +1,16 @@
 /** The commands that move partitions: `queue move`, `cluster stores drain`, `cluster rebalance` and `cluster moves`. */
 import { setTimeout as delay } from 'node:timers/promises';
 import type { Command } from 'commander';
+import { UsageError } from '../../../common/command_line.js';
 import { printable } from '../../../common/printable.js';
 import { splitList } from '../../../common/typed_values.js';
-import type { MoveJson, MovesJson } from '../../../gateway/api/move_routes.js';
+import type { CancellationJson, MoveJson, MovesJson } from '../../../gateway/api/move_routes.js';
 import { PhxQueueError } from '../../../sdk/errors.js';
+import { formatBytes, formatCount } from '../../table.js';
 import { type Api, queuePath, withApi } from '../api.js';
 import { addClientCommand, addCommand, type ClientOptions, findCommand, makeDefault } from '../command.js';
 import { type ConfirmOptions, confirm, yesOption } from '../confirm.js';
-import { print, printResult, printTable, withProgress } from '../output.js';
+import { print, printResult, printTable, printWarning, withProgress } from '../output.js';
 import { integerParser, parseBytes } from '../values.js';
 
 const PATH = '/v1/cluster/moves';
@@ -18,6 +20,16 @@ interface MoveOptions extends ClientOptions, ConfirmOptions {
   readonly rate?: number;
   readonly dryRun?: boolean;
   readonly wait?: boolean;
+}
+
+interface QueueMoveOptions extends MoveOptions {
+  readonly stores: number[];
+  readonly acceptLoss?: boolean;
+}
+
+interface CancelOptions extends ClientOptions {
+  readonly all?: boolean;
+  readonly force?: boolean;
 }
 
 /** Adds the commands. */
@@ -31,11 +43,17 @@ export function register(program: Command): void {
     .requiredOption('--stores <ids>', 'The stores, separated by commas.', (text) =>
       splitList(text).map(integerParser(1)),
     )
-    .option('--accept-loss', 'Start the partitions empty whose data a restore has lost.');
-  addMoveOptions(move).action((queue: string, options: MoveOptions & { stores: number[]; acceptLoss?: boolean }) =>
-    withApi(options, (api) =>
-      start(api, queuePath(queue, 'move'), options, { stores: options.stores, accept_loss: options.acceptLoss }),
-    ),
+    .option('--accept-loss', 'Start the partitions empty whose data a restore has lost. This cannot be undone.')
+    .addOption(yesOption());
+  addMoveOptions(move).action((queue: string, options: QueueMoveOptions) =>
+    withApi(options, async (api) => {
+      if (options.acceptLoss && !options.dryRun)
+        await confirm(options, printable(`Start the lost partitions of queue "${queue}" empty, for good?`));
+      const fields = { stores: options.stores, accept_loss: options.acceptLoss };
+      await start(api, queuePath(queue, 'move'), options, fields, (reply) => {
+        if (options.acceptLoss) print(printable(describeLoss(queue, reply, options)));
+      });
+    }),
   );
 
   const drain = addClientCommand(findCommand(cluster, 'stores'), 'drain', {
@@ -50,7 +68,9 @@ export function register(program: Command): void {
         await plan(api, `${store}/drain`, options);
         await api.request('PATCH', store, { body: { weight: 0 } });
       }
-      await start(api, `${store}/drain`, options);
+      await start(api, `${store}/drain`, options, {}, () =>
+        print(`Store ${id} ${options.dryRun ? 'would get' : 'has'} the weight 0.`),
+      );
     }),
   );
 
@@ -75,11 +95,11 @@ export function register(program: Command): void {
   addMoveOptions(rebalance).action((options: MoveOptions) =>
     withApi(options, async (api) => {
       const path = '/v1/cluster/rebalance';
-      const planned = options.dryRun || options.json ? { moves: [] } : await plan(api, path, options);
+      const planned = options.dryRun ? { moves: [] } : await plan(api, path, options);
       if (planned.moves.length > 0) {
-        printMoves(planned);
-        await confirm(options, 'Start these moves?');
-        print();
+        if (!options.json) printMoves(planned);
+        await confirm(options, `Make ${formatCount(planned.moves.length, 'move')}?`);
+        if (!options.json) print();
       }
       await start(api, path, options);
     }),
@@ -98,20 +118,55 @@ export function register(program: Command): void {
   });
   makeDefault(moves, list);
   addClientCommand(moves, 'cancel', {
-    summary: 'Cancel a move that has not switched yet.',
-    examples: ['phxqueue cluster moves cancel 17', 'phxqueue cluster moves cancel 17 --force'],
+    summary: 'Cancel moves that have not switched yet.',
+    details: `A move that has switched ends in its target. The command then fails unless it has --force, as it does if an
+      id is unknown. It cancels the other moves all the same.`,
+    examples: [
+      'phxqueue cluster moves cancel 17 18',
+      'phxqueue cluster moves cancel --all',
+      'phxqueue cluster moves cancel 17 --force',
+    ],
   })
-    .argument('<id>', 'The move.', integerParser(1))
-    .option('--force', 'End the move although one of its stores is lost. The surviving copy serves if it is complete.')
-    .action(async (id: number, options: ClientOptions & { force?: boolean }) => {
-      await withApi(options, (api) => api.request('DELETE', `${PATH}/${id}${options.force ? '?force=true' : ''}`));
-      printResult(options, { id, cancelled: true }, () => print(`Move ${id} is ending.`));
-    });
+    .argument('[ids...]', 'The moves.', (text, earlier: number[] = []) => [...earlier, integerParser(1)(text)])
+    .option('--all', 'Cancel every unfinished move.')
+    .option('--force', 'End a move although one of its stores is lost. The surviving copy serves if it is complete.')
+    .action(cancel);
+}
+
+async function cancel(ids: number[], options: CancelOptions): Promise<void> {
+  const { all = false, force } = options;
+  if (all === ids.length > 0) throw new UsageError('give either the ids of moves or --all');
+  if (ids.length === 1) {
+    const [id] = ids;
+    await withApi(options, (api) => api.request('DELETE', `${PATH}/${id}${force ? '?force=true' : ''}`));
+    const outcome = force ? 'is ending. If it had switched, its partition stays in the target' : 'is ending';
+    return printResult(options, { id, cancelled: true }, () => print(`Move ${id} ${outcome}.`));
+  }
+  const body = all ? { all, force } : { ids, force };
+  const reply = await withApi(options, (api) => api.request<CancellationJson>('POST', `${PATH}/cancel`, { body }));
+  const { cancelled, switched, not_found } = reply;
+  printResult(options, reply, () => {
+    print(`Cancelled ${formatCount(cancelled.length, 'move')}.`);
+    for (const id of switched) print(`Move ${id} has switched, so it ends in its target.`);
+    for (const id of not_found) print(`There is no move ${id}: it may have ended.`);
+  });
+  if (not_found.length > 0 || (switched.length > 0 && !force)) process.exitCode = 1;
+}
+
+function describeLoss(queue: string, { started_empty }: MovesJson, { dryRun }: MoveOptions): string {
+  if (started_empty === undefined) return `The server does not say which partitions of queue "${queue}" are lost.`;
+  if (started_empty.length === 0) return `Queue "${queue}" has no lost partition to start empty.`;
+  const partitions = `${started_empty.length === 1 ? 'partition' : 'partitions'} ${started_empty.join(', ')}`;
+  return `${dryRun ? 'Would start' : 'Started'} ${partitions} of queue "${queue}" empty. The earlier messages are lost.`;
 }
 
 function addMoveOptions(command: Command): Command {
   return command
-    .option('--rate <bytes>', 'The most bytes of a backlog to copy per second. (default: 8MiB)', parseBytes)
+    .option(
+      '--rate <bytes>',
+      'The most bytes of a backlog to copy per second, also in moves that have begun. (default: 8MiB)',
+      parseBytes,
+    )
     .option('--dry-run', 'Only plan and check the moves.')
     .option('--wait', 'Show the progress until the moves have ended.');
 }
@@ -120,11 +175,28 @@ function plan(api: Api, path: string, { rate }: MoveOptions): Promise<MovesJson>
   return api.request('POST', path, { body: { dry_run: true, bytes_per_s: rate } });
 }
 
-async function start(api: Api, path: string, options: MoveOptions, fields: object = {}): Promise<void> {
-  const body = { ...fields, dry_run: options.dryRun, bytes_per_s: options.rate };
-  const started = await api.request<MovesJson>('POST', path, { body });
-  printResult(options, started, () => printMoves(started));
-  if (!options.wait || options.dryRun) return;
+/** `printEffects` tells people what the command has done besides starting moves. */
+async function start(
+  api: Api,
+  path: string,
+  options: MoveOptions,
+  fields: object = {},
+  printEffects?: (reply: MovesJson) => void,
+): Promise<void> {
+  const { rate, dryRun, wait } = options;
+  const started = await api.request<MovesJson>('POST', path, {
+    body: { ...fields, dry_run: dryRun, bytes_per_s: rate },
+  });
+  printResult(options, started, () => {
+    printEffects?.(started);
+    printMoves(started);
+  });
+  const has_other_rate = ({ phase, bytes_per_s = rate }: Partial<MoveJson>): boolean =>
+    (phase === 'waiting' || phase === 'copying') && bytes_per_s !== rate;
+  if (rate !== undefined && started.moves.some(has_other_rate))
+    printWarning('the moves that had begun keep their rate, because store 1 runs an older release');
+  if (wait && dryRun) printWarning('--wait is ignored, because --dry-run starts no moves');
+  if (!wait || dryRun) return;
   const moves = started.moves.filter(({ phase }) => phase !== 'cancelling');
   await untilEnded(api, moves);
   for (const queue of new Set(moves.map((move) => move.queue))) {
@@ -170,9 +242,11 @@ function printMoves({ moves, left_out }: MovesJson): void {
     move.to,
     move.phase,
     copiedOf(move),
+    // A node of release 0.4.0 does not send the rate.
+    move.bytes_per_s ? `${formatBytes(move.bytes_per_s)}/s` : null,
   ]);
   if (rows.length === 0) print('No moves.');
-  else printTable(['MOVE', 'QUEUE', 'PARTITION', 'FROM', 'TO', 'PHASE', 'COPIED'], rows);
+  else printTable(['MOVE', 'QUEUE', 'PARTITION', 'FROM', 'TO', 'PHASE', 'COPIED', 'RATE'], rows);
   for (const { id, problem } of moves) if (problem !== undefined) print(printable(`Move ${id} is held up: ${problem}`));
   if (left_out) print(`${left_out} further moves are beyond the limit. Run the command again afterwards.`);
 }

@@ -79,6 +79,11 @@ export interface Notes {
   readonly queue_uid?: number;
   /** The count of a step whose record is stored by a later command. */
   readonly count?: number;
+  /** The partitions that a start of moves has started empty. */
+  readonly started_empty?: readonly number[];
+  /** The ids of the moves that a cancellation has found. */
+  readonly cancelled?: readonly number[];
+  readonly switched?: readonly number[];
 }
 
 /** Reads the notes of a record. They are JSON in `detail`, which replicas of every release store without reading. */

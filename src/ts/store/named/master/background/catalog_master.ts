@@ -1,4 +1,4 @@
-import { PhxError } from '../../../../errors.js';
+import { errorMessage, PhxError } from '../../../../errors.js';
 import type {
   CatalogCommand,
   ChangeRecord,
@@ -6,6 +6,7 @@ import type {
   KeyEntry,
   MovesChange,
   QueueEntry,
+  QueueProblem,
 } from '../../../../protocol/messages.js';
 import { checkAwaited } from '../../../../protocol/queues/change_stamp.js';
 import { QueueError } from '../../../../protocol/queues/errors.js';
@@ -20,7 +21,7 @@ import { countOf } from '../../replicated/changes/records.js';
 import { FullDiskAllowance, fullDiskError } from '../catalog/allowance.js';
 import { followFiles } from '../catalog/changes.js';
 import { Directory } from '../catalog/directory.js';
-import { admit, type ChangeStep, refused } from '../change_admission.js';
+import { admit, type ChangeStep, type Notes, notesOf, refused, withNotes } from '../change_admission.js';
 import { BackgroundTasks } from './background.js';
 
 /** A request waits this long for a partition to accept its new settings. The sweep continues afterwards. */
@@ -41,8 +42,15 @@ export interface Change {
   readonly created: boolean;
 }
 
-/** A change of the moves, with the entry if a partition gets another placement. Null changes nothing. */
-export type MovesDecision = { readonly moves: Init<MovesChange>; readonly queue?: QueueEntry } | null;
+/**
+ * A change of the moves, with the entry if a partition gets another placement. Without `moves` it changes nothing.
+ * `notes` is what every attempt of the request is to be told.
+ */
+export type MovesDecision = {
+  readonly moves?: Init<MovesChange> | undefined;
+  readonly queue?: QueueEntry;
+  readonly notes?: Notes;
+} | null;
 
 /** Refuses an update of an outdated version. It gets no record, because the caller continues the same change. */
 export class VersionError extends QueueError {
@@ -62,6 +70,8 @@ export class CatalogMaster {
   readonly #allowance: FullDiskAllowance;
   /** The installations in progress, by the version that they install. */
   readonly #installing = new Map<number, Promise<void>>();
+  /** The stored entries whose installation has failed, with the error, or that no request is installing, with ''. */
+  readonly #delayed = new WeakMap<QueueEntry, string>();
   /** The tail of the queue of catalog writes. Each decides on the state that the one before it has left. */
   #writes: Promise<unknown> = Promise.resolve();
   #waiting = 0;
@@ -125,19 +135,43 @@ export class CatalogMaster {
     });
   }
 
-  /** Records what `decide` returns. It works on a full disk too, because a move is a way to free that disk. */
-  changeMoves(decide: (directory: Directory) => MovesDecision, step = UNSTAMPED): Promise<void> {
+  /**
+   * Records what `decide` returns, and resolves to the notes of the first attempt. It works on a full disk too, because
+   * a move is a way to free that disk.
+   */
+  changeMoves(decide: (directory: Directory) => MovesDecision, step = UNSTAMPED): Promise<Notes> {
     this.#checkLoad();
     return this.#serially(async () => {
       const directory = this.directory();
       const based_on = directory.catalog.version;
       const { earlier, record } = admit(this.#context, CATALOG_GROUP, step);
-      if (earlier !== undefined) return void countOf(earlier);
-      const decided = await this.#decide(step, record, () => decide(directory));
-      if (decided === null) return this.#writeRecord(step, record, based_on);
-      if (step !== UNSTAMPED) this.#allowance.require();
-      const queue = decided.queue && { ...decided.queue, version: based_on + 1 };
-      await this.#write({ based_on, queue, moves: decided.moves, change: record });
+      if (earlier !== undefined) {
+        // This repeats a refusal.
+        countOf(earlier);
+        return notesOf(earlier);
+      }
+      const { moves, queue, notes } = (await this.#decide(step, record, () => decide(directory))) ?? {};
+      const change = record && notes ? withNotes(record, notes) : record;
+      if (moves === undefined) await this.#writeRecord(step, change, based_on);
+      else {
+        if (step !== UNSTAMPED) this.#allowance.require();
+        await this.#write({ based_on, queue: queue && { ...queue, version: based_on + 1 }, moves, change });
+      }
+      return notes ?? {};
+    });
+  }
+
+  /** The changes that have failed to reach a partition, or that a restore or an earlier master has left unfinished. */
+  unfinishedChanges(): QueueProblem[] {
+    const { catalog } = this.directory();
+    return [...catalog.pending].flatMap((queue) => {
+      const entry = catalog.get(queue);
+      const delay = entry && (this.#delayed.get(entry) ?? (this.#installing.has(entry.version) ? undefined : ''));
+      if (delay === undefined) return [];
+      return {
+        queue,
+        problem: `A change of queue "${queue}" has not reached every partition${delay && `: ${delay}`}.`,
+      };
     });
   }
 
@@ -148,7 +182,9 @@ export class CatalogMaster {
     this.#allowance.refresh();
     for (const name of catalog.pending) {
       const entry = catalog.get(name);
-      if (entry !== undefined) this.#tasks.start(name, () => this.#finish(entry));
+      if (entry === undefined) continue;
+      if (!this.#installing.has(entry.version) && !this.#delayed.has(entry)) this.#delayed.set(entry, '');
+      this.#tasks.start(name, () => this.#finish(entry));
     }
     for (const { pub_id } of this.#context.options.view().pubs) {
       const name = `pub-${pub_id}`;
@@ -227,8 +263,16 @@ export class CatalogMaster {
   /** Installs an entry that is not ready, or joins the installation in progress. */
   #finish(entry: QueueEntry): Promise<void> {
     const { version } = entry;
+    const noteFailure = (error: unknown): never => {
+      const stored = this.#catalog.get(entry.name);
+      if (stored?.version === version) this.#delayed.set(stored, errorMessage(error));
+      throw error;
+    };
     const installing =
-      this.#installing.get(version) ?? this.#install(entry).finally(() => this.#installing.delete(version));
+      this.#installing.get(version) ??
+      this.#install(entry)
+        .catch(noteFailure)
+        .finally(() => this.#installing.delete(version));
     this.#installing.set(version, installing);
     return installing;
   }

@@ -29,11 +29,21 @@ const REMOTE_STEPS = ['thaw', 'drop', 'open', 'records', 'state', 'complete', 'a
 /** A copy of a partition in any store. */
 export type CopyAddress = PartitionAddress & Pick<QueueTarget, 'queue_uid' | 'cluster_id'>;
 
+/** The failure of a call for a copy whose store has not answered. */
+export class SilentStoreError extends QueueError {
+  readonly store_id: number;
+
+  constructor(store_id: number, cause: unknown) {
+    super('unavailable', `store ${store_id} is unavailable: ${errorMessage(cause)}`);
+    this.store_id = store_id;
+  }
+}
+
 /** Asks the master of a copy for its status, after it has applied the step, if one is given. */
 export function callCopy(connection: QueueConnection, copy: CopyAddress, command?: MoveStep): Promise<CopyStatus> {
   return connection.callAddress('MoveStep', copy, { command }, STEP_OPTIONS).catch((error: unknown) => {
     if (!hasReason(error, 'unavailable')) throw error;
-    throw new QueueError('unavailable', `store ${copy.store_id} is unavailable: ${errorMessage(error)}`);
+    throw new SilentStoreError(copy.store_id, error);
   });
 }
 

@@ -18,12 +18,15 @@ import type { Catalog } from '../../replicated/catalog/state.js';
 import type { MoveStep } from '../../replicated/moves/apply.js';
 import { BackgroundTasks } from '../background/background.js';
 import type { CatalogMaster, MovesDecision } from '../background/catalog_master.js';
-import { type CopyAddress, callCopy, checkRoom, isRemovedStore, STEP_OPTIONS } from './copies.js';
+import { type CopyAddress, callCopy, checkRoom, isRemovedStore, SilentStoreError, STEP_OPTIONS } from './copies.js';
+import { type BegunMove, nextMoves } from './turns.js';
 
 /** If a move keeps failing for this long while its partition is frozen, the partition serves again. */
 const FROZEN_STALL_MS = 4_000;
 /** The partition then serves for this long, or a target that fails only after each freeze would keep it frozen. */
 const THAWED_MS = 30_000;
+/** A move is stuck if its last step has failed, and it has not advanced for this long. */
+const STUCK_MS = 5_000;
 /** A target does not answer while it decodes a state. A slow machine manages this much of it in a millisecond. */
 const DECODED_BYTES_PER_MS = 10_000;
 
@@ -33,13 +36,15 @@ interface Progress {
   total_bytes: number;
   is_frozen: boolean;
   problem: string;
+  /** The store that did not answer the last step, or 0. */
+  silent_store: number;
   /** By the local monotonic clock: when the move last advanced. */
   advanced_ms: number;
   /** By the same clock: no freeze may start before this time. */
   thawed_until_ms: number;
 }
 
-/** Runs the moves in the order of their ids. A store takes part in one copy at a time, which bounds its load. */
+/** Runs the moves in the order of their ids, as turns.ts allows. A move that has begun never loses its turn. */
 export class MoveDriver {
   readonly #context: QueueContext;
   readonly #connection: QueueConnection;
@@ -58,6 +63,13 @@ export class MoveDriver {
   /** The longest time for which a move has had its turn without advancing. */
   get stalled_ms(): number {
     return Math.max(0, ...Array.from(this.#progress.values(), ({ advanced_ms }) => this.#now() - advanced_ms));
+  }
+
+  /** How long the move of a partition has not advanced. Infinite if the partition has no move that could help it. */
+  stalledMsOf(queue_uid: number, index: number): number {
+    const move = this.#catalog.moves.of(queue_uid, index);
+    if (move === undefined) return Number.POSITIVE_INFINITY;
+    return this.#now() - (this.#progress.get(move.id)?.advanced_ms ?? this.#now());
   }
 
   /** The unfinished moves, or none if this replica is not the catalog's master. */
@@ -79,26 +91,33 @@ export class MoveDriver {
   /** Starts the moves whose turn it is. */
   sweep(): void {
     for (const id of this.#progress.keys()) if (this.#find(id) === undefined) this.#progress.delete(id);
-    const busy = new Set<number>();
+    const [begun, waiting]: [BegunMove[], Move[]] = [[], []];
     for (const move of this.#moves()) {
-      const { id, phase, from_store, to_store, is_forced, size } = move;
-      if (phase === 'copying' && !is_forced && this.#entryOf(move) !== undefined) {
-        const must_wait = busy.has(from_store) || busy.has(to_store);
-        // A waiting move reserves its stores too. A move that has begun thus keeps its turn under every later master.
-        busy.add(from_store).add(to_store);
-        if (must_wait) continue;
+      const progress = this.#progress.get(move.id);
+      const copies = move.phase === 'copying' && !move.is_forced && this.#entryOf(move) !== undefined;
+      if (copies && progress !== undefined) {
+        const is_stuck = progress.problem !== '' && this.#now() - progress.advanced_ms >= STUCK_MS;
+        begun.push({ move, is_stuck, silent_store: progress.silent_store });
       }
-      const progress = this.#progress.get(id) ?? {
-        copied_bytes: 0,
-        total_bytes: size?.disk_bytes ?? 0,
-        is_frozen: false,
-        problem: '',
-        advanced_ms: this.#now(),
-        thawed_until_ms: 0,
-      };
-      this.#progress.set(id, progress);
-      this.#tasks.start(id, () => this.#drive(id, progress));
+      if (copies && progress === undefined) waiting.push(move);
+      else this.resume(move);
     }
+    for (const move of nextMoves(begun, waiting)) this.resume(move);
+  }
+
+  /** Drives a move, whether or not it is its turn. */
+  resume({ id, size }: Move): void {
+    const progress = this.#progress.get(id) ?? {
+      copied_bytes: 0,
+      total_bytes: size?.disk_bytes ?? 0,
+      is_frozen: false,
+      problem: '',
+      silent_store: 0,
+      advanced_ms: this.#now(),
+      thawed_until_ms: 0,
+    };
+    this.#progress.set(id, progress);
+    this.#tasks.start(id, () => this.#drive(id, progress));
   }
 
   async #drive(id: number, progress: Progress): Promise<void> {
@@ -108,8 +127,10 @@ export class MoveDriver {
         else if (move.phase === 'switched') await this.#finish(move);
         else await this.#undo(move);
         if (this.#now() >= progress.thawed_until_ms) progress.problem = '';
+        progress.silent_store = 0;
       } catch (error) {
         progress.problem = errorMessage(error);
+        progress.silent_store = error instanceof SilentStoreError ? error.store_id : 0;
         if (move.phase !== 'copying' || !(error instanceof QueueError)) throw error;
         if (error.reason === 'invalid_argument') await this.#cancel(move, error.message);
         else if (!(await this.#giveUpFreeze(move, progress))) throw error;
@@ -203,8 +224,8 @@ export class MoveDriver {
   }
 
   /** Changes the catalog, unless the move has changed since the caller read it. */
-  #change(move: Move, decide: (catalog: Catalog) => MovesDecision): Promise<void> {
-    return this.#master.changeMoves(({ catalog }) =>
+  async #change(move: Move, decide: (catalog: Catalog) => MovesDecision): Promise<void> {
+    await this.#master.changeMoves(({ catalog }) =>
       catalog.moves.by_id.get(move.id) === move ? decide(catalog) : null,
     );
   }

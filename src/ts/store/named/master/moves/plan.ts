@@ -53,6 +53,20 @@ export function planMoves(
   return balance(partitions, shares, (store_id) => drained_store === 0 || store_id === drained_store);
 }
 
+/** Whether a request concerns an unfinished move. A rebalancing concerns all of them. */
+export function isMeantBy({ queue, drained_store }: StartMovesRequest, move: Move): boolean {
+  return queue === '' ? drained_store === 0 || move.from_store === drained_store : move.queue === queue;
+}
+
+/** The unfinished moves to which a request gives another rate, with that rate. */
+export function withNewRate({ moves }: Catalog, request: StartMovesRequest): Move[] {
+  const { bytes_per_s } = request;
+  return [...moves.by_id.values()]
+    .filter((move) => bytes_per_s !== 0 && move.bytes_per_s !== bytes_per_s)
+    .filter((move) => move.phase === 'copying' && isMeantBy(request, move))
+    .map((move) => ({ ...move, bytes_per_s }));
+}
+
 function locate({ moves }: Catalog, entries: readonly QueueEntry[]): Located[] {
   const moving = new Map(Array.from(moves.by_id.values(), (move) => [`${move.queue_uid} ${move.index}`, move]));
   return entries.flatMap((entry) =>

@@ -5,9 +5,9 @@
 
 import type {
   CancelMoveRequest,
+  CancelMoveResponse,
   CopyRequest,
   CopyStatus,
-  CountResponse,
   Init,
   LocateRequest,
   LocateResponse,
@@ -38,14 +38,15 @@ import type { Catalog } from '../../replicated/catalog/state.js';
 import type { Partition } from '../../replicated/leases/partition.js';
 import { outOfStep } from '../../replicated/moves/arrival.js';
 import type { Handlers } from '../../service.js';
-import { type CatalogMaster, type MovesDecision, requireQueue } from '../background/catalog_master.js';
+import { type CatalogMaster, requireQueue } from '../background/catalog_master.js';
 import type { Reconciler } from '../background/reconciler.js';
 import type { Directory } from '../catalog/directory.js';
 import type { StoreShare } from '../catalog/placement.js';
 import { admit } from '../change_admission.js';
+import { cancelMany, cancelOne } from './cancel.js';
 import { type CopyAddress, callCopy, checkCopy, checkRoom, isRemovedStore, moveStep, STEP_OPTIONS } from './copies.js';
 import { MoveDriver } from './driver.js';
-import { planMoves } from './plan.js';
+import { isMeantBy, planMoves, withNewRate } from './plan.js';
 import { CopyResolver } from './resolver.js';
 import { Upload } from './upload.js';
 
@@ -55,6 +56,12 @@ const HOLD_MS_MAX = 60_000;
 /** The most partitions that are measured at once. */
 const MEASURES_MAX = 32;
 
+/** New moves, and the number of further ones that the limit has left out. */
+interface Plan {
+  readonly moves: Move[];
+  readonly left_out: number;
+}
+
 /** The methods of moves. */
 export type MoveMethod =
   | 'StartMoves'
@@ -63,13 +70,14 @@ export type MoveMethod =
   | 'ConfirmStores'
   | 'LocatePartition'
   | 'MoveStep'
-  | 'CopyPartition';
+  | 'CopyPartition'
+  | 'CheckQueues';
 
 /** The part of one replica in moving partitions. */
 export class MoveService {
   readonly driver: MoveDriver;
   readonly resolver: CopyResolver;
-  readonly handlers: Pick<Handlers, MoveMethod> = {
+  readonly handlers: Pick<Handlers, Exclude<MoveMethod, 'CheckQueues'>> = {
     StartMoves: (_target, request) => this.#start(request),
     CancelMove: (_target, request) => this.#cancel(request),
     ListMoves: (_target, { hold_ms }) => {
@@ -115,35 +123,73 @@ export class MoveService {
     if (request.bytes_per_s !== 0) checkInteger('bytes_per_s', request.bytes_per_s, MOVE_BYTES_PER_S.min);
     const step = { stamp: change, name: `StartMoves ${queue} ${drained_store}` };
     this.#directory();
-    if (dry_run) {
-      const { moves, left_out } = await this.#prepare(request);
-      return { left_out, moves: moves.map((move) => ({ move, phase: 'planned', total_bytes: move.size?.disk_bytes })) };
-    }
+    if (dry_run) return this.#dryRun(request);
     const is_repeated = admit(this.#context, CATALOG_GROUP, step).earlier !== undefined;
+    const started_empty: number[] = [];
+    const failure = (error: unknown): unknown =>
+      error instanceof QueueError && started_empty.length > 0
+        ? new QueueError(
+            error.reason,
+            `the lost partitions (${started_empty}) have started empty, but ${error.message}`,
+          )
+        : error;
     // A refusal gets a record too, so that a late copy of the request starts nothing.
     const plan = is_repeated
       ? null
-      : await this.#prepare(request).catch((error: unknown) =>
-          error instanceof QueueError && !error.retryable ? error : Promise.reject(error),
+      : await this.#prepare(request, started_empty).catch((error: unknown) =>
+          error instanceof QueueError && !error.retryable ? error : Promise.reject(failure(error)),
         );
-    await this.#master.changeMoves(({ catalog }) => {
-      if (plan instanceof QueueError) throw plan;
-      return plan === null || plan.moves.length === 0 ? null : { moves: { put: this.#numbered(catalog, plan.moves) } };
+    const notes = await this.#master.changeMoves(({ catalog }) => {
+      try {
+        if (plan instanceof QueueError) throw plan;
+        const put = plan === null ? [] : [...withNewRate(catalog, request), ...this.#numbered(catalog, plan.moves)];
+        return {
+          moves: put.length === 0 ? undefined : { put },
+          ...(started_empty.length > 0 && { notes: { started_empty } }),
+        };
+      } catch (error) {
+        throw failure(error);
+      }
     }, step);
     this.#directory();
     this.driver.sweep();
-    const isMeant = ({ move }: MoveReport): boolean =>
-      queue === '' ? drained_store === 0 || move?.from_store === drained_store : move?.queue === queue;
-    return { moves: this.driver.reports().filter(isMeant), left_out: plan instanceof QueueError ? 0 : plan?.left_out };
+    return {
+      moves: this.driver.reports().filter(({ move }) => move !== undefined && isMeantBy(request, move)),
+      left_out: plan instanceof QueueError ? 0 : plan?.left_out,
+      started_empty: notes.started_empty,
+    };
   }
 
-  /** Plans and measures the moves of a request, and checks that their targets have room. They have no ids yet. */
-  async #prepare(request: StartMovesRequest): Promise<{ moves: Move[]; left_out: number }> {
-    let planned = planMoves(this.#directory(), this.#stores(), request);
-    if (request.accept_loss && !request.dry_run) {
-      await this.#startMissingEmpty(request);
-      planned = planMoves(this.#directory(), this.#stores(), request);
-    }
+  /** Lists the unfinished moves whose rate the request would change, and the moves that it would start. */
+  async #dryRun(request: StartMovesRequest): Promise<Init<MovesResponse>> {
+    const started_empty = await this.#findLost(request);
+    const { moves, left_out } = await this.#plan(request, started_empty);
+    const changed = new Map(withNewRate(this.#directory().catalog, request).map((move) => [move.id, move]));
+    const running = this.driver.reports().flatMap((report): MoveReport[] => {
+      const move = changed.get(report.move?.id ?? 0);
+      return move === undefined ? [] : [{ ...report, move }];
+    });
+    const planned = moves.map((move) => ({ move, phase: 'planned', total_bytes: move.size?.disk_bytes }));
+    return { moves: [...running, ...planned], left_out, started_empty };
+  }
+
+  /** Starts the lost partitions empty if the request accepts that, adds them to `started_empty`, and plans the moves. */
+  async #prepare(request: StartMovesRequest, started_empty: number[]): Promise<Plan> {
+    const lost = await this.#findLost(request);
+    // The loss cannot be undone, so a request that is going to be refused must fail before it.
+    if (lost.length > 0) await this.#plan(request, lost);
+    for (const index of lost) await this.#startEmpty(request, index, () => started_empty.push(index));
+    return this.#plan(request, []);
+  }
+
+  /**
+   * Plans and measures the moves of a request, and checks that their targets have room. They have no ids yet. The
+   * partitions with the indexes `lost` count as empty.
+   */
+  async #plan(request: StartMovesRequest, lost: readonly number[]): Promise<Plan> {
+    const planned = planMoves(this.#directory(), this.#stores(), request).filter(
+      ({ entry, index }) => !lost.includes(index) || !isRemovedStore(this.#context, placementOf(entry, index).store_id),
+    );
     const { catalog } = this.#directory();
     const { cluster_id } = catalog;
     const first_number = nextNumber(catalog);
@@ -159,6 +205,7 @@ export class MoveService {
     const stores = moves.flatMap((move) => [sourceOf(move), destinationOf(move)]);
     await this.#connection.levels.check('moves', STEP_OPTIONS, stores);
     const measure = async (move: Move): Promise<void> => {
+      if (lost.includes(move.index)) return;
       const { state, size } = await this.#statusOf({ cluster_id, ...move, ...sourceOf(move) });
       const partition = `partition ${move.index} of queue "${move.queue}"`;
       checkArgument(state !== 'absent', `the data of ${partition} is missing: restore it, or accept its loss`);
@@ -178,7 +225,7 @@ export class MoveService {
   /** Gives planned moves their ids and partition numbers. Throws QueueError if another change has overtaken the plan. */
   #numbered(catalog: Catalog, moves: readonly Move[]): Move[] {
     const [first_number, stores] = [nextNumber(catalog), this.#stores()];
-    if (first_number + moves.length >= 2 ** 31)
+    if (moves.length > 0 && first_number + moves.length >= 2 ** 31)
       throw new QueueError('too_many_partitions', 'no partition number is left');
     return moves.map((move, at) => {
       const entry = catalog.get(move.queue);
@@ -199,26 +246,45 @@ export class MoveService {
     return callCopy(this.#connection, copy);
   }
 
-  async #startMissingEmpty({ queue: name, stores: [store_id = 0] }: StartMovesRequest): Promise<void> {
+  /** The indexes of the partitions whose data is missing, if the request accepts their loss. */
+  async #findLost({ queue: name, accept_loss }: StartMovesRequest): Promise<number[]> {
+    if (!accept_loss) return [];
+    const directory = this.#directory();
+    const entry = requireQueue(directory, name, 0);
+    const { queue_uid, cluster_id } = entry;
+    const lost: number[] = [];
+    for (const index of entry.partitions.keys()) {
+      // The target of a move may still have the data.
+      if (directory.catalog.moves.of(queue_uid, index) !== undefined) continue;
+      const { state } = await this.#statusOf({ ...placementOf(entry, index), queue_uid, cluster_id });
+      if (state === 'absent') lost.push(index);
+    }
+    return lost;
+  }
+
+  /** Calls `onRecorded` once the loss is final, because the installation that follows may fail. */
+  async #startEmpty(request: StartMovesRequest, index: number, onRecorded: () => void): Promise<void> {
+    const [name, store_id = 0] = [request.queue, request.stores[0]];
     const entry = requireQueue(this.#directory(), name, 0);
     const { queue_uid, cluster_id } = entry;
-    for (const index of entry.partitions.keys()) {
-      const placement = placementOf(entry, index);
-      if ((await this.#statusOf({ ...placement, queue_uid, cluster_id })).state !== 'absent') continue;
-      const is_removed = isRemovedStore(this.#context, placement.store_id);
-      const address = is_removed ? { store_id, queue_id: nextNumber(this.#directory().catalog) } : placement;
-      await this.#replace(name, queue_uid, { ...placement, ...address, starts_empty: true });
-      this.#context.options.logger.warn({ queue: name, partition: index }, 'starting a lost partition empty');
-      await this.#master.change(name, (directory) => ({
-        ...requireQueue(directory, name, queue_uid),
-        state: EntryState.UPDATING,
-      }));
-    }
+    const placement = placementOf(entry, index);
+    // The catalog may have found a surviving copy during the planning.
+    if ((await this.#statusOf({ ...placement, queue_uid, cluster_id })).state !== 'absent') return;
+    const is_removed = isRemovedStore(this.#context, placement.store_id);
+    const address = is_removed ? { store_id, queue_id: nextNumber(this.#directory().catalog) } : placement;
+    await this.#replace(name, queue_uid, { ...placement, ...address, starts_empty: true });
+    if (!placementOf(requireQueue(this.#directory(), name, queue_uid), index).starts_empty) return;
+    onRecorded();
+    this.#context.options.logger.warn({ queue: name, partition: index }, 'starting a lost partition empty');
+    await this.#master.change(name, (directory) => ({
+      ...requireQueue(directory, name, queue_uid),
+      state: EntryState.UPDATING,
+    }));
   }
 
   /** Gives a partition that is not moving a new placement and epoch, if it still has the epoch of `placement`. */
-  #replace(name: string, queue_uid: number, placement: Placement): Promise<void> {
-    return this.#master.changeMoves((directory) => {
+  async #replace(name: string, queue_uid: number, placement: Placement): Promise<void> {
+    await this.#master.changeMoves((directory) => {
       const [entry, { moves, version }] = [requireQueue(directory, name, queue_uid), directory.catalog];
       if (placementOf(entry, placement.index).epoch !== placement.epoch || moves.of(queue_uid, placement.index))
         return null;
@@ -227,22 +293,18 @@ export class MoveService {
     });
   }
 
-  async #cancel({ id, force, change }: CancelMoveRequest): Promise<Init<CountResponse>> {
+  async #cancel(request: CancelMoveRequest): Promise<Init<CancelMoveResponse>> {
+    const { id, ids, all, change } = request;
+    checkInteger('the number of ids', ids.length, 0, MOVES_MAX);
     this.#directory();
-    const decide = ({ catalog }: Directory): MovesDecision => {
-      const move = catalog.moves.by_id.get(id);
-      if (move === undefined) throw new QueueError('move_not_found', `there is no move ${id}: it may have ended`);
-      if (force) return move.is_forced ? null : { moves: { put: [{ ...move, is_forced: true }] } };
-      if (move.phase === 'copying') return { moves: { put: [{ ...move, phase: 'cancelling' }] } };
-      if (move.phase === 'cancelling') return null;
-      throw new QueueError(
-        'queue_in_use',
-        `move ${id} has switched to store ${move.to_store}: move the queue back instead`,
-      );
-    };
-    await this.#master.changeMoves(decide, { stamp: change, name: `CancelMove ${id}` });
+    const cancel = id === 0 && (all || ids.length > 0) ? cancelMany : cancelOne;
+    const step = { stamp: change, name: `CancelMove ${id}` };
+    const { cancelled, switched } = await this.#master.changeMoves(
+      ({ catalog }) => cancel(catalog.moves, request),
+      step,
+    );
     this.driver.sweep();
-    return {};
+    return { cancelled, switched };
   }
 
   async #locate(queue_uid: number, { queue, index, survivor }: LocateRequest): Promise<Init<LocateResponse>> {
@@ -251,7 +313,10 @@ export class MoveService {
     // After a restore, the catalog may list a queue under another name.
     const entry =
       named?.queue_uid === queue_uid ? named : catalog.entries().find((each) => each.queue_uid === queue_uid);
-    const is_moving = catalog.moves.of(queue_uid, index) !== undefined;
+    const move = catalog.moves.of(queue_uid, index);
+    const is_moving = move !== undefined;
+    // The caller has a frozen or an arriving copy, so an earlier master may have begun this move out of turn.
+    if (is_moving) this.driver.resume(move);
     // The caller deletes the frozen copy of a queue that is not listed.
     if (entry === undefined && (catalog.cluster_id === 0 || !this.#reconciler.is_done))
       throw new QueueError('unavailable', `the restored catalog does not list queue "${queue}" yet`);
@@ -280,7 +345,7 @@ export class MoveService {
     this.#uploads.set(partition, upload);
     let status: CopyStatus | undefined;
     try {
-      status = await upload.advance(may_freeze);
+      status = await upload.advance(may_freeze, move.bytes_per_s);
       return status;
     } finally {
       if (status?.state !== 'arriving' && this.#uploads.get(partition) === upload) this.#uploads.delete(partition);

@@ -52,6 +52,7 @@ export class Upload {
   /** The target's last reply. */
   #status: CopyStatus = decode('CopyStatus', new Uint8Array(0));
   #may_freeze = false;
+  #bytes_per_s: number;
   #paused_until_ms = 0;
   /** The number of instances that the next search covers. */
   #span: number;
@@ -65,6 +66,7 @@ export class Upload {
     move: Move,
   ) {
     this.move = move;
+    this.#bytes_per_s = move.bytes_per_s;
     this.#context = context;
     this.#connection = connection;
     this.#reader = reader;
@@ -76,7 +78,9 @@ export class Upload {
   }
 
   /** Works for a while, and resolves to the status of the target. A repeated request joins the turn in progress. */
-  advance(may_freeze: boolean): Promise<CopyStatus> {
+  advance(may_freeze: boolean, bytes_per_s: number): Promise<CopyStatus> {
+    if (bytes_per_s > this.#bytes_per_s) this.#pause(0);
+    this.#bytes_per_s = bytes_per_s;
     this.#may_freeze = may_freeze;
     this.#turn ??= this.#takeTurn().finally(() => {
       this.#turn = null;
@@ -162,9 +166,9 @@ export class Upload {
   }
 
   async *#sendRecords(locations: readonly RecordLocation[], is_throttled: boolean): AsyncGenerator<void> {
-    const { bytes_per_s } = this.move;
     const isBacklog = ({ instance }: LogPlace): boolean => is_throttled && instance <= this.#backlog_through;
     for (let start = 0; start < locations.length; ) {
+      const bytes_per_s = this.#bytes_per_s;
       const batch: RecordLocation[] = [];
       let [bytes, backlog_bytes] = [0, 0];
       for (const location of locations.slice(start, start + COMMAND_RECORDS_MAX)) {

@@ -70,6 +70,15 @@ export class PushClaims {
     return holder?.groups.get(key);
   }
 
+  /** The current reports that say that a receiver is down, by group key. */
+  downReports(now_ms: number): Map<string, PushReport> {
+    const down = new Map<string, PushReport>();
+    for (const { groups, until_ms } of this.#holders.values()) {
+      for (const [key, report] of groups) if (until_ms > now_ms && report?.is_down) down.set(key, report);
+    }
+    return down;
+  }
+
   /** Where the gateways listen that were running at the last claim. */
   endpoints(): GatewayEndpoint[] {
     return Array.from(this.#holders.values(), ({ endpoint }) => endpoint);

@@ -5,6 +5,7 @@
 import type {
   ClaimPushesRequest,
   ClaimPushesResponse,
+  DownReceiver,
   GroupEntry,
   Init,
   PushResponse,
@@ -50,6 +51,17 @@ export class PushMethods {
   constructor(context: QueueContext, master: CatalogMaster) {
     this.#context = context;
     this.#master = master;
+  }
+
+  /** The groups that are not paused, and whose gateways have last reported that their receivers are down. */
+  downReceivers(): DownReceiver[] {
+    const reports = this.#claims.downReports(this.#context.options.environment.monotonic_ms());
+    if (reports.size === 0) return [];
+    return [...this.#pushGroups(this.#master.directory())].flatMap(([key, { queue, group }]) =>
+      !group.paused && reports.get(key)?.revision === group.push?.revision
+        ? { queue: queue.name, group: group.name }
+        : [],
+    );
   }
 
   async #set(request: SetPushRequest): Promise<Init<PushResponse>> {
