@@ -46,6 +46,11 @@ const FEATURE_LEVELS = {
   last_scheduled_message: [4, "keeping a schedule's last message"],
 
   // Release 0.5.0
+  history_from_end: [5, 'keeping a message for history_ms after its end'],
+  lasting_dedup_ids: [5, 'finding every unfinished message of a dedup_id'],
+  free_replacement: [5, 'replacing a message in a full queue'],
+  guarded_cancel: [5, 'refusing to cancel a message whose replacement will run'],
+  purge_of_delayed: [5, 'purging the delayed messages of one of several groups'],
   moving_shares: [5, 'moving the shares of a limit between partitions'],
   group_updates: [5, "changing some of a group's settings"],
   kept_push_headers: [5, 'keeping the headers of a push'],
