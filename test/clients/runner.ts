@@ -35,10 +35,10 @@ export interface Server {
   readonly client: Client;
 }
 
-/** Reads all cases. Each title begins with the name of its file. */
-export function readCases(): Case[] {
-  return readdirSync(FOLDER).flatMap((file) =>
-    parse(readFileSync(`${FOLDER}/${file}`, 'utf8')).map((each: Case) => ({
+/** Reads all cases of a folder. Each title begins with the name of its file. */
+export function readCases(folder = FOLDER): Case[] {
+  return readdirSync(folder).flatMap((file) =>
+    parse(readFileSync(`${folder}/${file}`, 'utf8')).map((each: Case) => ({
       ...each,
       title: `${file.replace('.yml', '')}: ${each.title}`,
     })),
