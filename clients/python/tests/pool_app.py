@@ -3,10 +3,12 @@
 import asyncio
 import multiprocessing
 import os
+import signal
 import sqlite3
 import subprocess
 import sys
 import time
+from multiprocessing import shared_memory
 
 import phxqueue
 
@@ -69,3 +71,22 @@ async def forward(messages):
     message = messages[0]
     message.send_on_ack(texts, "next", delay_ms=3_600_000)
     await message.ack([each.body for each in messages])
+
+
+def decorated(message):
+    """Like the wrapper of an ordinary decorator, this returns the coroutine of an async function."""
+
+    async def handle():
+        await message.progress(1)
+        return message.attempt
+
+    return handle()
+
+
+async def interrupt(message):
+    raise KeyboardInterrupt
+
+
+def crash_with_shared_memory(message):
+    os.write(1, f"{shared_memory.SharedMemory(create=True, size=16).name}\n".encode())
+    os.kill(os.getpid(), signal.SIGKILL)

@@ -70,3 +70,10 @@ def test_finished_messages_are_listed_newest_first_with_their_times(queue):
     finished = list(queue.peek(outcome="acknowledged", order="desc"))
     assert [each["id"] for each in finished] == [last.id, done.id]
     assert all(each["started_at"] <= each["finished_at"] for each in finished)
+
+
+def test_a_message_is_aborted_by_its_dedup_id(queue):
+    selector = {"dedup_id": "doc-7", "key": "doc-7", "tenant": "acme"}
+    _, last = (queue.send(version, dedup_mode="replace", delay_ms=60_000, **selector) for version in (1, 2))
+    aborted = queue.abort(**selector)
+    assert (aborted["id"], aborted["groups"][0]["outcome"]) == (last.id, "aborted")

@@ -9,15 +9,18 @@ import sys
 from pathlib import Path
 
 import pytest
-from support import TIMEOUT_MS, TIMEOUT_S, full_tier, status, until, until_extended
+from support import TIMEOUT_MS, TIMEOUT_S, full_tier, status, until, until_extended, until_state
+
+from phxqueue import PhxQueueError
+from phxqueue._files import read_authorities, read_key
 
 
 @pytest.fixture
 def start(url, queue, tmp_path):
     pools = []
 
-    def start(handler, *flags):
-        command = [sys.executable, "-m", "phxqueue", "work", handler, "--queue", queue.name, *flags]
+    def start(*arguments):
+        command = [sys.executable, "-m", "phxqueue", "work", "--queue", queue.name, *arguments]
         path = os.pathsep.join([str(Path(__file__).parent), *sys.path])
         env = {**os.environ, "PHXQUEUE_URL": url, "QUEUE": queue.name, "PYTHONPATH": path}
         pipe = subprocess.PIPE
@@ -143,9 +146,61 @@ def test_a_server_that_is_down_does_not_fail_the_start(start):
         (["pool_app:wiat", "--processes=2"], "the module pool_app has no 'wiat'", 1),
         (["pool_app:wait", "--queue=pool_app:client"], "must be a queue", 1),
         (["pool_app:wait", "--processes=0"], "must be an integer from 1 to 1024", 2),
+        (["pool_app:wait", "--pool", "4"], "unrecognized arguments: --pool", 2),
     ],
 )
 def test_a_pool_that_cannot_start_says_why_and_fails(start, arguments, text, exit_status):
     pool = start(*arguments)
     assert text in pool.communicate(timeout=TIMEOUT_S)[1]
     assert pool.returncode == exit_status
+
+
+def test_an_async_handler_behind_a_decorator_runs_in_its_first_attempt_also_after_two_dashes(start, queue):
+    start("--concurrency=2", "--", "pool_app:decorated")
+    assert queue.result(queue.send(1).id, timeout_ms=TIMEOUT_MS) == 1
+
+
+def test_a_keyboard_interrupt_that_an_async_handler_raises_costs_an_attempt(start, queue):
+    sent = queue.send(1, retry={"max_attempts": 1})
+    start("pool_app:interrupt")
+    assert until_state(queue, sent, "dead")["reason"] == "KeyboardInterrupt"
+
+
+@pytest.mark.skipif(not os.path.isdir("/dev/shm"), reason="this system does not list shared memory as files")
+def test_the_shared_memory_of_a_process_that_dies_is_removed(start, queue):
+    queue.send(1)
+    name = start("pool_app:crash_with_shared_memory").stdout.readline().strip()
+    assert name
+    until(lambda: not os.path.exists(f"/dev/shm/{name}"))
+
+
+def test_a_module_can_patch_the_standard_library_with_gevent(start, queue):
+    pool = start("pool_gevent_app:fetch")
+    assert queue.result(queue.send(1).id, timeout_ms=TIMEOUT_MS) is True
+    pool.terminate()
+    assert finish(pool) == 0
+
+
+@pytest.mark.parametrize("handler", ["block_loop", pytest.param("wait_async", marks=full_tier)])
+def test_one_signal_stops_a_pool_whose_handler_has_timed_out_and_still_runs(start, queue, handler):
+    sent = queue.send("never", retry={"max_attempts": 1})
+    pool = start(f"pool_app:{handler}", "--timeout-ms=500")
+    until_state(queue, sent, "dead")
+    pool.terminate()
+    assert finish(pool) == 0
+
+
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "utf-16-le", "utf-16-be"])
+@pytest.mark.parametrize("text", ["key\r\n", '"key"\n', "# the workers\nkey # until May\n"])
+def test_a_key_file_may_have_the_forms_that_the_command_line_accepts(tmp_path, text, encoding):
+    (tmp_path / "key").write_bytes(text.encode(encoding))
+    assert read_key(str(tmp_path / "key")) == "key"
+
+
+@pytest.mark.parametrize("read", [read_key, read_authorities])
+def test_a_file_that_is_missing_or_empty_is_refused(tmp_path, read):
+    with pytest.raises(PhxQueueError, match="cannot read"):
+        read(str(tmp_path / "file"))
+    (tmp_path / "file").touch()
+    with pytest.raises(PhxQueueError, match=r"is empty|no valid certificate"):
+        read(str(tmp_path / "file"))

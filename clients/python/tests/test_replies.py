@@ -3,10 +3,11 @@
 import asyncio
 import contextlib
 import json
+import threading
 
 import httpx
 import pytest
-from support import PATIENT, TIMEOUT_MS, status, stored, until
+from support import PATIENT, TIMEOUT_MS, status, stored, until, until_state
 
 import phxqueue
 from phxqueue import PhxQueueError
@@ -197,3 +198,84 @@ def test_a_redirect_is_named_and_not_followed(url, queue, intercept):
     intercept(queue.name, lambda *_: httpx.Response(308, headers={"location": f"{url}/healthz"}))
     with pytest.raises(PhxQueueError, match=f"redirect to {url}/healthz"):
         queue.info()
+
+
+@pytest.mark.parametrize("method", ["work", "work_batch"])
+def test_acks_that_wait_for_room_take_no_slot_and_hold_back_only_their_keys(client, queue, intercept, method):
+    other, is_full, handled = client.create_queue(f"{queue.name}-other"), [True], []
+    full = {**UNAVAILABLE, "code": "store_full"}
+    intercept("/ack", lambda body, _: is_full and "send" in str(body) and httpx.Response(503, json=full))
+    queue.send_batch({"body": f"{key}{number}", "key": key} for key in "abcde" for number in (1, 2))
+    plain = queue.send("plain")
+
+    def handle(given):
+        for message in given if method == "work_batch" else [given]:
+            handled.append(message.body)
+            if message.body.endswith("1"):
+                message.send_on_ack(other, message.body)
+        return "result"
+
+    options = {"size": 2} if method == "work_batch" else {"concurrency": 2}
+    getattr(queue, method)(handle, per_key=2, on_error=lambda *_: None, **options)
+    queue.result(plain.id, timeout_ms=TIMEOUT_MS)
+    assert queue.group().info()["acknowledged"] == 1
+    is_full.clear()
+    until(lambda: queue.group().info()["acknowledged"] == 11)
+    assert len(handled) == 11
+
+
+def test_a_message_is_postponed_if_too_many_acks_wait_for_room(queue, intercept, monkeypatch):
+    monkeypatch.setattr(phxqueue._room, "_ACKS_MAX", 1)
+    intercept("/ack", lambda *_: httpx.Response(503, json={**UNAVAILABLE, "code": "store_full"}))
+    queue.work(lambda message: message.send_on_ack(queue, "next"), on_error=lambda *_: None)
+    queue.send_batch([{"body": 1}, {"body": 2}])
+    info = until(lambda: (found := queue.group().info())["delayed"] == 1 and found)
+    assert (info["in_flight"], info["failed"]) == (1, 0)
+
+
+def test_an_ack_with_a_result_shares_no_request_with_one_that_has_follow_ups(queue, intercept):
+    queue.send_batch([{"body": 1}, {"body": 2}])
+    bodies = intercept("/ack", lambda *_: None)
+    first, second = queue.receive(2, wait_ms=60_000)
+    first.send_on_ack(queue, "next")
+    first._lease.choose("ack")
+    second._lease.choose("ack", {"result": "1"})
+    first._session.call(lambda: phxqueue._session.release_all([first._lease, second._lease])).result()
+    assert [len(body["acks"]) for body in bodies] == [1, 1]
+
+
+@pytest.fixture
+def lose_reply(monkeypatch):
+    """Loses the reply to the first receive. Further receives find no server until the returned event is set."""
+    forward, lost, is_back = httpx.AsyncHTTPTransport.handle_async_request, [], threading.Event()
+
+    async def handle(transport, request):
+        if is_back.is_set() or not request.url.path.endswith("/receive"):
+            return await forward(transport, request)
+        if not lost:
+            lost.append(await (await forward(transport, request)).aread())
+        raise httpx.ReadError("the network is down")
+
+    monkeypatch.setattr(httpx.AsyncHTTPTransport, "handle_async_request", handle)
+    return is_back
+
+
+def test_a_delivery_that_is_lost_in_an_outage_longer_than_the_time_limit_is_recovered(url, queue, lose_reply):
+    sent = queue.send(1)
+    with phxqueue.Client(url, timeout_ms=1_000) as client:
+        with pytest.raises(PhxQueueError, match="unreachable"):
+            client.queue(queue.name).receive()
+        until_state(queue, sent, "in_flight")
+        lose_reply.set()
+        assert until_state(queue, sent, "ready")["attempts"] == 0
+
+
+def test_a_lost_delivery_that_is_aborted_before_its_recovery_does_not_start(queue, lose_reply, monkeypatch):
+    monkeypatch.setattr(phxqueue._lease, "_CONFIRMED_S", TIMEOUT_MS)
+    sent, started = queue.send(1), []
+    queue.work(started.append)
+    until_state(queue, sent, "in_flight")
+    queue.abort(sent.id)
+    lose_reply.set()
+    assert until_state(queue, sent, "settled")["outcome"] == "aborted"
+    assert started == []

@@ -247,3 +247,12 @@ def test_an_extension_tells_a_handler_that_its_queue_or_group_is_deleted(queue, 
         message.extend()
     assert message.aborted.is_set()
     assert message.abort_reason.code == "lease_lost"
+
+
+def test_a_keyboard_interrupt_that_a_blocking_handler_raises_costs_an_attempt(queue):
+    def interrupt(_):
+        raise KeyboardInterrupt
+
+    sent = queue.send(1, retry={"max_attempts": 2})
+    queue.work(interrupt, on_error=lambda *_: None)
+    assert until_state(queue, sent, "dead")["reason"] == "KeyboardInterrupt"

@@ -25,7 +25,8 @@ def blocking(client: phxqueue.Client) -> None:
         assert_type(message.ack(), None)
     lines.work_batch(lambda messages: assert_type(messages[0].body, str), size=500, per_key=10)
     assert_type(lines.group("audit").purge(tenant="acme"), int)
-    assert_type(next(lines.dead_letters(reason="declined")), dict[str, Any])
+    assert_type(next(lines.dead_letters(reason="declined")), phxqueue.StoredMessage[str])
+    assert_type(lines.abort(dedup_id="order-1").body, str)
     assert_type(client.queue("orders", schema=Order), phxqueue.Queue[Order])
     assert_type(client.create_queue("orders", schema=TypeAdapter(list[Order])), phxqueue.Queue[list[Order]])
 

@@ -1,6 +1,6 @@
 """The Python client of PhxQueue. Start with `connect`, or with `connect_async` in asyncio."""
 
-from ._bodies import BYTES, JSON, TEXT, BatchMessage, Codec, MessageOptions, RetryOptions
+from ._bodies import BYTES, JSON, TEXT, BatchMessage, Codec, MessageOptions, RetryOptions, StoredMessage
 from ._client import AsyncClient, Client, ConnectOptions, connect, connect_async
 from ._errors import NonRetryableError, PhxQueueError, Suspended
 from ._group import AsyncGroup, Group
@@ -37,6 +37,7 @@ __all__ = [
     "SentMessage",
     "Step",
     "StepContext",
+    "StoredMessage",
     "Suspended",
     "Worker",
     "connect",

@@ -1,13 +1,16 @@
 """The command `python -m phxqueue work`, which runs a handler in a pool of processes."""
 
 import argparse
+import itertools
 import os
+import re
 import signal
 import sys
 from collections.abc import Callable
 
 from . import _limits as limits
-from ._pool import STOP_SIGNALS, Pool
+from ._files import read_variable
+from ._pool import SOCKET_VARIABLE, STOP_SIGNALS, Pool
 from ._pool_process import run_process
 
 _PROCESSES_MAX = 1_024
@@ -31,7 +34,7 @@ def _parse() -> argparse.Namespace:
     work = commands.add_parser("work", help="run a handler in a pool of processes", description=_DESCRIPTION)
 
     def add(flag: str, name: str, text: str, variable: str) -> None:
-        work.add_argument(flag, metavar=name, default=os.environ.get(variable) or None, help=f"{text} ({variable})")
+        work.add_argument(flag, metavar=name, default=read_variable(variable), help=f"{text} ({variable})")
 
     def add_number(flag: str, low: int, high: int, text: str, default: int | None = None) -> None:
         work.add_argument(flag, metavar="N", type=_integer(low, high), default=default, help=text)
@@ -55,8 +58,6 @@ def _parse() -> argparse.Namespace:
     add("--url", "URLS", "the servers, separated by commas; default: http://127.0.0.1:7400", "PHXQUEUE_URL")
     add("--api-key-file", "FILE", "a file that holds the API key", "PHXQUEUE_API_KEY_FILE")
     add("--ca-file", "FILE", "the certificate authorities for https URLs", "PHXQUEUE_CA_FILE")
-    # The pool passes each of its processes the descriptor of a socket.
-    work.add_argument("--pool-socket", type=int, help=argparse.SUPPRESS)
     arguments = parser.parse_args()
     if os.name != "posix":
         parser.error("the pool needs a POSIX system, such as Linux or macOS")
@@ -65,13 +66,22 @@ def _parse() -> argparse.Namespace:
     return arguments
 
 
+def _importing_command(arguments: argparse.Namespace) -> list[str]:
+    """Returns a command that imports the application before this package, so that gevent can patch `ssl` in time."""
+    options = itertools.takewhile(lambda option: not re.match(r"-[bBdEiIOPqsSuvx]*m", option), sys.orig_argv[1:])
+    references = [reference for reference in (arguments.handler, arguments.queue) if ":" in reference]
+    modules = [reference.partition(":")[0] for reference in references]
+    program = f"import runpy; [*map(__import__, {modules!r})]; runpy.run_module('phxqueue', run_name='__main__')"
+    return [sys.executable, *options, "-c", program, *sys.argv[1:]]
+
+
 def main() -> int:
     """Runs the pool or one of its processes, and returns the exit status."""
     arguments = _parse()
-    if arguments.pool_socket is not None:
-        return run_process(arguments)
+    if descriptor := os.environ.pop(SOCKET_VARIABLE, None):
+        return run_process(arguments, int(descriptor))
     stop_s = limits.to_seconds("--stop-timeout-ms", arguments.stop_timeout_ms, may_be_zero=True)
-    return Pool([sys.executable, *sys.orig_argv[1:]], arguments.processes, stop_s).run()
+    return Pool([sys.executable, *sys.orig_argv[1:]], _importing_command(arguments), arguments.processes, stop_s).run()
 
 
 if __name__ == "__main__":

@@ -1,6 +1,7 @@
 """Converts bodies and their options to the JSON of the HTTP API, and back."""
 
 import base64
+import functools
 import json
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
@@ -9,6 +10,7 @@ from typing import TYPE_CHECKING, Any, Generic, Literal, Protocol, TypedDict
 
 from . import _limits as limits
 from ._errors import PhxQueueError, argument_error
+from ._json import Json, to_json
 
 if TYPE_CHECKING:
     from typing_extensions import TypeVar
@@ -20,20 +22,6 @@ else:
     Body = TypeVar("Body")
 
 _Checked = TypeVar("_Checked", covariant=True)
-
-Json = dict[str, Any]
-
-_UNICODE_JSON = json.JSONEncoder(separators=(",", ":"), allow_nan=False, ensure_ascii=False)
-_ASCII_JSON = json.JSONEncoder(separators=(",", ":"), allow_nan=False)
-
-
-def to_json(value: object) -> bytes:
-    """Encodes a value as JSON that JavaScript can parse, which rules out NaN and Infinity."""
-    try:
-        return _UNICODE_JSON.encode(value).encode()
-    except UnicodeEncodeError:
-        # JSON can hold an unpaired surrogate only as an escape.
-        return _ASCII_JSON.encode(value).encode()
 
 
 @dataclass(frozen=True)
@@ -175,6 +163,36 @@ def bytes_of(message: Json) -> bytes:
     """Returns the stored bytes of a message's body."""
     text: str | None = message.get("body")
     return base64.b64decode(message["body_base64"]) if text is None else text.encode()
+
+
+def decode_body(codec: Codec[Body], message: Json) -> Body:
+    """Returns the body of a message of the HTTP API, or raises `invalid_body`."""
+    try:
+        return codec.decode(bytes_of(message))
+    except Exception as cause:
+        raise PhxQueueError("invalid_body", f"the queue's codec cannot decode the body: {cause}") from cause
+
+
+class StoredMessage(dict[str, Any], Generic[Body]):
+    """A message and its status, as a dictionary in the form of the HTTP API. Its attribute `body` is decoded."""
+
+    def __init__(self, fields: Json, codec: Codec[Body]) -> None:
+        super().__init__(fields)
+        self._codec = codec
+
+    @functools.cached_property
+    def body(self) -> Body:
+        """The body that a handler would get. Reading it raises `invalid_body` if the codec or schema refuses it."""
+        return decode_body(self._codec, self)
+
+    @property
+    def data(self) -> bytes:
+        """The body, byte for byte as it was sent."""
+        return bytes_of(self)
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        # A codec cannot be pickled, and a cache or another process must still be able to take a status.
+        return dict, (dict(self),)
 
 
 def _encode_body(codec: Codec[Body], body: Body) -> Json:

@@ -110,21 +110,28 @@ ReadPage = Callable[[str | None], Future[dict[str, Any]]]
 """Requests the page of messages after a cursor, or the first one."""
 
 
-class listing(Generic[Params]):
-    """Decorates a method that lists messages. It returns an iterator, which is asynchronous in an `Awaiting`."""
+class listing(Generic[Params, Result]):
+    """Decorates a method that lists messages. It returns an iterator, which is asynchronous in an `Awaiting`.
 
-    def __init__(self, start: Callable[Concatenate[Any, Params], ReadPage]) -> None:
+    The method returns the function that reads a page, and one that converts each message.
+    """
+
+    def __init__(
+        self, start: Callable[Concatenate[Any, Params], tuple[ReadPage, Callable[[dict[str, Any]], Result]]]
+    ) -> None:
         @functools.wraps(start)
         def iterate(instance: object, /, *args: Any, **kwargs: Any) -> object:
-            read = start(instance, *args, **kwargs)
-            return await_pages(read) if isinstance(instance, Awaiting) else block_on_pages(read)
+            read, convert = start(instance, *args, **kwargs)
+            if isinstance(instance, Awaiting):
+                return (convert(message) async for message in await_pages(read))
+            return (convert(message) for message in block_on_pages(read))
 
         self._iterate: Any = iterate
 
     @overload
-    def __get__(self, instance: Blocking, owner: type) -> Callable[Params, Iterator[dict[str, Any]]]: ...
+    def __get__(self, instance: Blocking, owner: type) -> Callable[Params, Iterator[Result]]: ...
     @overload
-    def __get__(self, instance: Awaiting, owner: type) -> Callable[Params, AsyncIterator[dict[str, Any]]]: ...
+    def __get__(self, instance: Awaiting, owner: type) -> Callable[Params, AsyncIterator[Result]]: ...
     @overload
     def __get__(self, instance: None, owner: type) -> Callable[..., Any]: ...
     def __get__(self, instance: object, owner: type) -> Any:

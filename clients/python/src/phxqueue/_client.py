@@ -9,10 +9,11 @@ from concurrent.futures import Future
 from typing import TYPE_CHECKING, Any, Literal, TypedDict
 from urllib.parse import quote
 
-from ._bodies import JSON, Body, Codec, Json, Schema, choose_codec, to_json
+from ._bodies import JSON, Body, Codec, Schema, choose_codec
 from ._calls import Awaiting, Blocking, block_on, operation, wait_on
 from ._errors import PhxQueueError, argument_error
 from ._io import backoff, now
+from ._json import Json, to_json
 from ._limits import check_name, to_seconds
 from ._queue import AsyncQueue, BaseQueue, Queue, finished
 from ._session import Session

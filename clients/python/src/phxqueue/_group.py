@@ -7,9 +7,10 @@ from datetime import datetime
 from typing import TYPE_CHECKING, Any, TypedDict
 from urllib.parse import urlencode
 
-from ._bodies import Json, to_instant
+from ._bodies import to_instant
 from ._calls import Awaiting, Blocking, operation
 from ._errors import PhxQueueError, argument_error
+from ._json import Json
 from ._limits import check_name
 
 if TYPE_CHECKING:

@@ -14,14 +14,18 @@ from typing import Any
 
 from . import _tracing as tracing
 from ._errors import FULL_CODES, PhxQueueError, closed_error, is_final, is_suspension, logger, members_of
-from ._io import backoff, spawn, wake
-from ._lease import Lease, keep_all
+from ._io import any_done, backoff, spawn, wake
+from ._lease import Lease, keep_all, renew_all
 from ._message import BaseMessage, result_fields, to_reason
+from ._room import WaitingAcks
 from ._runners import Abandoned, LoopRunner, Runner
 from ._session import Session
+from ._starts import CallTimer, Stall
 
 # How many more calls of `on_error` than handlers may run at once. A batch must not get a thread for each message.
 _EXTRA_REPORTS_MAX = 32
+# How long a message is postponed if its follow-ups have no room, and the worker cannot keep it.
+_NO_ROOM_DELAY_MS = 30_000
 
 
 @dataclass(frozen=True)
@@ -50,14 +54,16 @@ class Job:
 class Held:
     """A message that a worker holds."""
 
-    __slots__ = ("finished", "key", "lease", "message")
+    __slots__ = ("finished", "key", "later", "lease", "message")
 
     def __init__(self, lease: Lease, message: BaseMessage[Any]) -> None:
         self.lease = lease
         self.message = message
         # Messages with equal values here must be handled in order.
         self.key: object = lease if message.key is None else (message.tenant, message.key)
-        # Resolving this future stops the wait for the handler.
+        # The next message of the key, if the worker holds it too.
+        self.later: Held | None = None
+        # Resolving this future stops the wait for the handler, or for the earlier messages of the key.
         self.finished: asyncio.Future[None] | None = None
 
 
@@ -71,6 +77,9 @@ class Handling:
         self.running: set[Held] = set()
         self.unsettled = 0
         self.reports = 0
+        self.waiting_acks = WaitingAcks()
+        self.stall = Stall(session, runner, is_closing)
+        self._stopped: asyncio.Future[None] = session.io.loop.create_future()
         self._session = session
         self._job = job
         self._runner = runner
@@ -83,6 +92,7 @@ class Handling:
     def hold(self, lease: Lease) -> Held:
         """Takes charge of a message, which must then be passed to `handle`."""
         held = Held(lease, self._job.wrap(lease))
+        held.message._report = self.report
         lease.is_in_batch = self._job.batching is not None
         lease.on_abort.append(lambda: self._report_loss(held))
         self.running.add(held)
@@ -92,7 +102,9 @@ class Handling:
     async def handle_one(self, held: Held) -> None:
         """Does what `handle` does for a single message, at a lower cost."""
         await keep_all([held.lease])
-        if self._may_start(held):
+        if held.lease.needs_confirmation:
+            await self._confirm([[held]])
+        if self._may_start(held) and not self.stall.is_active:
             await self._call_handler([held])
         self.running.remove(held)
         self._changes.notify()
@@ -103,17 +115,23 @@ class Handling:
 
         Once a message is not acknowledged, the later ones of its key are given back.
         """
+        _link_keys(calls)
         await keep_all([held.lease for call in calls for held in call])
         if turn is not None:
             await turn
         # By key: the last settlement that may be something other than an ack.
         doubts: dict[object, asyncio.Task[bool]] = {}
         stopped_keys: set[object] = set()
-        for call in calls:
+        confirmed_index = 0
+        for index, call in enumerate(calls):
             for held in call:
-                if held.key in doubts and not await doubts[held.key]:
+                if held.key in doubts and not await self._may_follow(held, doubts[held.key]):
                     held.lease.choose("release")
-            if any(map(self._may_start, call)):
+            if any(held.lease.needs_confirmation for held in call):
+                # One request also covers the calls that are likely to start before its reply is out of date.
+                await self._confirm(calls[index : index + 2 * (index - confirmed_index) + 1])
+                confirmed_index = index
+            if any(map(self._may_start, call)) and not self.stall.is_active:
                 await self._call_handler(call)
             for held in call:
                 self.running.remove(held)
@@ -125,6 +143,10 @@ class Handling:
                 if is_failure:
                     stopped_keys.add(held.key)
             self._changes.notify()
+
+    def stop(self) -> None:
+        """Ends the waits for a confirmation and for room, once the worker is closing."""
+        wake(self._stopped)
 
     def interrupt(self) -> None:
         """Stops waiting for the handlers, and gives their messages back."""
@@ -167,15 +189,32 @@ class Handling:
     def _may_start(self, held: Held) -> bool:
         return not self._is_closing() and held.lease.choice is None and held.message.abort_reason is None
 
+    async def _may_follow(self, held: Held, earlier: asyncio.Task[bool]) -> bool:
+        """Waits for the settlement of an earlier message of the key, unless that waits for room."""
+        if not earlier.done() and held.lease not in self.waiting_acks:
+            held.finished = self._session.io.loop.create_future()
+            ends: list[asyncio.Future[Any]] = [earlier, held.finished]
+            await asyncio.wait(ends, return_when=asyncio.FIRST_COMPLETED)
+        return held.lease not in self.waiting_acks and earlier.done() and earlier.result()
+
+    async def _confirm(self, calls: list[list[Held]]) -> None:
+        """Asks whether messages that have waited are still wanted. If no server can say, they start anyway."""
+        if waiting := [held for call in calls for held in call if self._may_start(held)]:
+            await any_done(math.inf, spawn(renew_all([held.lease for held in waiting])), self._stopped)
+
     async def _call_handler(self, call: list[Held]) -> None:
         """Waits until each lease has a choice. The inner functions run where the handler does."""
         loop, job = self._session.io.loop, self._job
         finished: asyncio.Future[None] = loop.create_future()
         started: list[Held] = []
         end_span: tracing.End | None = None
+        leases = [held.lease for held in call]
+        timer = CallTimer(leases, job.timeout_s, self.stall, finished, lambda: self._time_out(started or call))
 
         def run() -> object:
             nonlocal end_span
+            if not timer.start():
+                raise Abandoned
             started.extend(self._select(call))
             if not started:
                 raise Abandoned
@@ -188,6 +227,11 @@ class Handling:
 
         def done(result: object, error: BaseException | None) -> None:
             call[0].lease.task = None
+            if error is not None and not timer.has_started:
+                # A handler that has not run, for example for lack of a thread, has not failed.
+                if not isinstance(error, Abandoned | asyncio.CancelledError):
+                    self._session.io.post(self.stall.begin, error)
+                error = Abandoned()
             workflows = [held.message._workflow for held in started if held.message._workflow is not None]
             try:
                 for workflow in workflows:
@@ -209,9 +253,6 @@ class Handling:
             held.finished = finished
             if cancel is not None:
                 held.lease.on_abort.append(cancel)
-        if job.timeout_s == math.inf:
-            return await finished
-        timer = loop.call_later(job.timeout_s, lambda: None if finished.done() else self._time_out(started or call))
         await finished
         timer.cancel()
 
@@ -243,10 +284,10 @@ class Handling:
         action, fields = "nack", {}
         if error is None:
             keeps_result = self._job.batching is None and first.json.get("keep_results") and not first.choice
-            action, fields = "ack", result_fields(result) if keeps_result else {}
+            action, fields = "ack", result_fields(result, call[0].message._report_omission) if keeps_result else {}
             for held in call:
                 held.message._on_late_call = self.report
-        elif isinstance(error, Abandoned | KeyboardInterrupt):
+        elif isinstance(error, Abandoned):
             action = "release"
         elif isinstance(error, asyncio.CancelledError) and (
             stop_reason := next((held.lease.abort_reason for held in call if held.lease.abort_reason), None)
@@ -269,6 +310,7 @@ class Handling:
         error = PhxQueueError("handler_timeout", problem)
         if messages := [held.message for held in call if held.lease.abort_reason is None]:
             self.report(error, *messages)
+        self._session.has_timed_out = True
         _give_up(call, "nack", error)
 
     async def _finish(self, held: Held, earlier: asyncio.Task[bool] | None) -> bool:
@@ -287,6 +329,7 @@ class Handling:
             return False
         finally:
             lease.drop()
+            self.waiting_acks.discard(lease)
             self.unsettled -= 1
             self._changes.notify()
 
@@ -305,8 +348,34 @@ class Handling:
                     self.report(error, held.message)
                 if error.code not in FULL_CODES:
                     lease.choose("nack", {"reason": to_reason(error.with_traceback(None))})
-                elif not await self._changes.until(lambda: self._is_closing() or lease.abort_reason, pause_s):
+                elif not self._wait_for_room(held):
+                    lease.choose("release", {"delay_ms": _NO_ROOM_DELAY_MS})
+                elif not await any_done(pause_s, self._stopped) and lease.abort_reason is None:
                     lease.choose(*choice)
+
+    def _wait_for_room(self, held: Held) -> bool:
+        """Frees the slots of a message and of the later ones of its key. Returns False if too many wait already."""
+        if held.lease in self.waiting_acks:
+            return True
+        if self.waiting_acks.is_full:
+            return False
+        each: Held | None = held
+        while each is not None:
+            self.waiting_acks.add(each.lease)
+            if each.finished is not None:
+                wake(each.finished)
+            each = each.later
+        self._changes.notify()
+        return True
+
+
+def _link_keys(calls: list[list[Held]]) -> None:
+    last: dict[object, Held] = {}
+    for call in calls:
+        for held in call:
+            if earlier := last.get(held.key):
+                earlier.later = held
+            last[held.key] = held
 
 
 def _is_own_abort(held: Held, error: BaseException) -> bool:

@@ -19,6 +19,7 @@ from collections.abc import Callable, Coroutine, Iterator
 from concurrent.futures import Future, InvalidStateError
 from typing import Any, Generic, TypeVar
 
+from ._addresses import arrange_addresses
 from ._errors import closed_error
 from ._greenlets import confine_to_greenlet
 
@@ -159,7 +160,7 @@ class _Loop(asyncio.SelectorEventLoop):
         except RuntimeError:
             # Python starts no thread while it exits.
             look_up()
-        return await asyncio.wrap_future(found)
+        return arrange_addresses.get()(await asyncio.wrap_future(found))
 
 
 def is_io_work() -> bool:

@@ -5,9 +5,9 @@ import math
 import threading
 from collections.abc import Callable
 
-from ._bodies import Json
 from ._errors import PhxQueueError, argument_error, is_transient
 from ._io import now, spawn
+from ._json import Json
 from ._limits import ACK_SENDS_MAX, LEASE_MS_MAX
 from ._settler import Outcome, Settler
 
@@ -17,6 +17,8 @@ _DUE_SHARE = 2 / 3
 _FRESH_SHARE = 1 / 4
 # The pause after a failed extension, as a share of the lease.
 _RETRY_SHARE = 1 / 6
+# A handler starts only this soon after a reply about its lease, because only a reply tells of an abort or a cancel.
+_CONFIRMED_S = 0.1
 
 
 class Lease:
@@ -27,6 +29,8 @@ class Lease:
         self.lease_ms = lease_ms
         # The lease cannot expire before this time. A reply may have waited in the network for long.
         self.until = asked_at + lease_ms / 1000
+        # When the worker last asked for the state of the lease and got a reply, or gave up on one.
+        self.confirmed_at = now()
         # The action that ends the lease, and its fields. The first choice wins.
         self.choice: tuple[str, Json] | None = None
         self.sends: list[Json] = []
@@ -72,6 +76,11 @@ class Lease:
     def is_kept(self) -> bool:
         """Whether a worker extends the lease."""
         return self._timer is not None and not self._timer.cancelled()
+
+    @property
+    def needs_confirmation(self) -> bool:
+        """Whether the message may have been aborted or cancelled while it has waited for its handler."""
+        return now() - self.confirmed_at > _CONFIRMED_S and self.choice is None and self.abort_reason is None
 
     def withdraw(self) -> None:
         """Replaces the choice with a release, unless its request has begun."""
@@ -181,6 +190,7 @@ class Lease:
             except PhxQueueError:
                 # The failure shows when the lease is lost. Until then the timer tries again.
                 pass
+            self.confirmed_at = now()
 
     async def _set_deadline(self, lease_ms: int, if_deadline: int = 0, **fields: str) -> int:
         """Returns the server's deadline of the lease if it stays longer than `lease_ms`, and otherwise 0."""
@@ -206,11 +216,26 @@ class Lease:
         raise error
 
 
+def read_leases(settler: Settler, path: str, reply: Json, asked_at: float) -> list[Lease]:
+    """Converts the reply to a receive."""
+    match reply:
+        case {"messages": []}:
+            return []
+        case {"messages": [{"receipt": str()}, *_] as messages, "lease_ms": int(lease_ms)}:
+            return [Lease(settler, path, json, lease_ms, asked_at) for json in messages]
+    raise PhxQueueError("bad_reply", "the reply to a receive lacks its messages or their leases", outcome_unknown=True)
+
+
+async def renew_all(leases: list[Lease]) -> None:
+    """Extends leases in one request, whose reply tells of aborts and lost leases. It never fails."""
+    await asyncio.gather(*(lease._renew() for lease in leases))
+
+
 async def keep_all(leases: list[Lease]) -> None:
     """Extends leases until `drop`. It returns once enough of each lease is left, or the lease is lost."""
     new = [lease for lease in leases if not lease.is_kept]
-    if renewals := [lease._renew() for lease in new if lease._left_share() < _FRESH_SHARE]:
-        await asyncio.gather(*renewals)
+    if short := [lease for lease in new if lease._left_share() < _FRESH_SHARE]:
+        await renew_all(short)
     for lease in new:
         lease._watch(0)
         if lease._left_share() <= 0:

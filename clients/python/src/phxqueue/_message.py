@@ -12,10 +12,11 @@ from functools import cached_property
 from typing import TYPE_CHECKING, Generic, TypeVar
 
 from . import _limits as limits
-from ._bodies import Body, Codec, Json, MessageOptions, bytes_of, encode_message, to_json
+from ._bodies import Body, Codec, MessageOptions, bytes_of, decode_body, encode_message
 from ._calls import Awaiting, Blocking, eager_operation, wait_on
 from ._errors import PhxQueueError, argument_error, logger, members_of
 from ._io import complete
+from ._json import Json, to_json, well_formed
 from ._lease import Lease
 from ._session import Session
 from ._steps import AsyncStep, Step
@@ -38,6 +39,8 @@ class BaseMessage(Generic[Body]):
 
     # It exists once the application has used `step`.
     _workflow: Workflow | None = None
+    # A worker sets this, so that its `on_error` learns of a result that is not stored.
+    _report: Callable[[BaseException, BaseMessage[Body]], None] | None = None
     # The worker sets this once the handler has returned.
     _on_late_call: Callable[[BaseException, BaseMessage[Body]], None] | None = None
 
@@ -72,10 +75,7 @@ class BaseMessage(Generic[Body]):
     def body(self) -> Body:
         """The decoded body. Reading it raises `invalid_body` if the codec refuses it."""
         if self._decoded is None:
-            try:
-                self._decoded = (self._codec.decode(self.data),)
-            except Exception as cause:
-                raise PhxQueueError("invalid_body", f"the queue's codec cannot decode the body: {cause}") from cause
+            self._decoded = (decode_body(self._codec, self._lease.json),)
         return self._decoded[0]
 
     @property
@@ -141,7 +141,7 @@ class BaseMessage(Generic[Body]):
     @eager_operation
     def ack(self, result: object = None) -> Future[None]:
         """Reports that the message is handled. A result is stored as JSON, even if the queue has no `keep_results`."""
-        return self._settle("ack", result_fields(result))
+        return self._settle("ack", result_fields(result, self._report_omission))
 
     @eager_operation
     def nack(self, reason: object = None, *, delay_ms: int | None = None, dead: bool = False) -> Future[None]:
@@ -189,6 +189,12 @@ class BaseMessage(Generic[Body]):
             problem = f"the handler has returned before {call}, which is skipped: wait for its tasks and threads"
             self._session.io.post(report, argument_error(problem), self)
 
+    def _report_omission(self, error: PhxQueueError) -> None:
+        if self._report is None:
+            logger.warning("%r: %s", self, error)
+        else:
+            self._session.io.post(self._report, error, self)
+
     def _watch_abort(self, notify: Callable[[], object]) -> None:
         self._lease.on_signal.append(notify)
         if self.abort_reason is not None:
@@ -229,18 +235,23 @@ class AsyncMessage(BaseMessage[Body], Awaiting):
             self._lease.on_signal.remove(notify)
 
 
-def result_fields(value: object) -> Json:
+def result_fields(value: object, on_omitted: Callable[[PhxQueueError], None]) -> Json:
     """The fields with which an ack stores a result. A value that cannot be stored must not repeat the job."""
+
+    def omit(why: str, problem: str, cause: Exception | None = None) -> Json:
+        error = PhxQueueError("result_omitted", f"the message is acknowledged, but its result {problem}")
+        error.__cause__ = cause
+        on_omitted(error)
+        return {"result_omitted": why}
+
     if value is None:
         return {}
     try:
         text = to_json(value)
     except Exception as cause:
-        logger.warning("the message is acknowledged, but its result cannot be encoded: %s", cause)
-        return {"result_omitted": "not_encodable"}
+        return omit("not_encodable", f"cannot be encoded: {cause}", cause)
     if len(text) > limits.RESULT_BYTES_MAX:
-        logger.warning("the message is acknowledged, but its result exceeds %d bytes", limits.RESULT_BYTES_MAX)
-        return {"result_omitted": "too_large"}
+        return omit("too_large", f"exceeds {limits.RESULT_BYTES_MAX} bytes")
     return {"result": text.decode()}
 
 
@@ -261,4 +272,4 @@ def to_reason(error: object) -> str:
 
 
 def _cut(text: str, bytes_max: int) -> str:
-    return text.encode(errors="replace")[:bytes_max].decode(errors="ignore")
+    return well_formed(text).encode()[:bytes_max].decode(errors="ignore")

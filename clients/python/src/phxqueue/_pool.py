@@ -19,10 +19,14 @@ from ._session import CLOSE_GRACE_S
 
 READY = b"r"
 """A process tells the pool that its worker has started."""
+IMPORT_FIRST = b"i"
+"""A process tells the pool that the handler's module must be imported before the client, and then exits."""
 DRAIN = b"d"
 """The pool tells a process to finish its running handlers and exit."""
 RELEASE = b"x"
 """The pool tells a process to release its messages and exit."""
+SOCKET_VARIABLE = "PHXQUEUE_POOL_SOCKET"
+"""The environment variable in which each process gets the descriptor of its socket to the pool."""
 STOP_SIGNALS = (signal.SIGTERM, signal.SIGINT)
 LOG_FORMAT = "%(asctime)s %(levelname)s %(name)s[%(process)d] %(message)s"
 
@@ -48,12 +52,13 @@ class _Slot:
         self.socket, other = socket.socketpair()
         self.socket.setblocking(False)
         with other:
-            # In a session of its own, a Ctrl-C reaches neither the process nor those that its handlers start.
+            # In a process group of its own, a Ctrl-C reaches neither the process nor those that its handlers start.
             self.process = subprocess.Popen(
-                [*command, f"--pool-socket={other.fileno()}"],
+                command,
                 stdin=subprocess.DEVNULL,
+                env={**os.environ, SOCKET_VARIABLE: str(other.fileno())},
                 pass_fds=[other.fileno()],
-                start_new_session=True,
+                preexec_fn=os.setpgrp,
             )
         logger.info("started process %d", self.process.pid)
 
@@ -68,13 +73,13 @@ class _Slot:
             with contextlib.suppress(ProcessLookupError, PermissionError):
                 os.killpg(self.process.pid, signal.SIGKILL)
 
-    def clear(self) -> bool:
-        """Cleans up after a process that has ended, and returns whether its worker had started."""
+    def clear(self) -> bytes:
+        """Cleans up after a process that has ended, and returns what it has told the pool."""
         self.kill()
         self.process = None
         with self.socket, contextlib.suppress(OSError):
-            return self.socket.recv(1) == READY
-        return False
+            return self.socket.recv(1)
+        return b""
 
     def postpone(self) -> float:
         """Sets the time of the next start, and returns the pause."""
@@ -88,8 +93,9 @@ class _Slot:
 class Pool:
     """Keeps a number of processes running until a signal stops it."""
 
-    def __init__(self, command: list[str], size: int, stop_s: float) -> None:
+    def __init__(self, command: list[str], importing_command: list[str], size: int, stop_s: float) -> None:
         self._command = command
+        self._importing_command = importing_command
         self._slots = [_Slot() for _ in range(size)]
         self._stop_s = stop_s
         self._stopped_at = self._release_at = self._kill_at = math.inf
@@ -160,11 +166,14 @@ class Pool:
 
     def _replace(self, slot: _Slot, pid: int, status: int) -> None:
         end = f"process {pid} ended with {f'signal {-status}' if status < 0 else f'status {status}'}"
-        was_ready = slot.clear()
+        report = slot.clear()
+        was_ready = report == READY
         if self._is_stopping:
             if was_ready and status != 0:
                 logger.warning("%s", end)
                 self._status = 1
+        elif report == IMPORT_FIRST:
+            self._command = self._importing_command
         elif slot.is_first and not was_ready:
             # A wrong name or a broken module must fail the deployment, and not look like a running pool.
             logger.error("%s before its worker had started", end)

@@ -16,8 +16,8 @@ from ._bodies import (
     BatchMessage,
     Body,
     Codec,
-    Json,
     MessageOptions,
+    StoredMessage,
     decode_result,
     encode_message,
     split_message,
@@ -28,6 +28,7 @@ from ._errors import PhxQueueError, argument_error, closed_error
 from ._group import AsyncGroup, Group
 from ._handling import Batching, Job
 from ._io import any_done, now, spawn
+from ._json import Json, to_json, well_formed
 from ._lease import Lease
 from ._limits import check_name, check_range, to_seconds
 from ._message import STACK_HEADING, AsyncMessage, BaseMessage, Message
@@ -45,6 +46,7 @@ if TYPE_CHECKING:
     from ._client import BaseClient
 
 Delivery = TypeVar("Delivery", bound=BaseMessage[Any])
+_Listing = tuple[ReadPage, Callable[[Json], StoredMessage[Body]]]
 
 _HANDLER_TIMEOUT_MS = 15 * 60_000
 
@@ -148,9 +150,14 @@ class BaseQueue(Generic[Body]):
     @operation
     def get(
         self, id: str | None = None, *, dedup_id: str | None = None, key: str | None = None, tenant: str | None = None
-    ) -> Future[Json]:
+    ) -> Future[StoredMessage[Body]]:
         """Reads a message and its status in each group. Name it by its id, or by the options that it was sent with."""
-        return self._client._session.request("GET", self._locate(id, dedup_id, key, tenant))
+        session, target = self._client._session, self._locate(id, dedup_id, key, tenant)
+
+        async def read() -> StoredMessage[Body]:
+            return self._to_stored(await session.transport.request("GET", target))
+
+        return session.call(read)
 
     @operation
     def result(
@@ -184,13 +191,29 @@ class BaseQueue(Generic[Body]):
         return session.call(wait, is_poll=True)
 
     @operation
-    def abort(self, id: str, *, group: str | None = None, reason: str | None = None) -> Future[Json]:
-        """Ends a waiting message, or asks the handler of a running one to stop. Returns what `get` does.
+    def abort(
+        self,
+        id: str | None = None,
+        *,
+        dedup_id: str | None = None,
+        key: str | None = None,
+        tenant: str | None = None,
+        group: str | None = None,
+        reason: str | None = None,
+    ) -> Future[StoredMessage[Body]]:
+        """Ends a waiting message, or asks the handler of a running one to stop. Names and returns it as `get` does.
 
         It applies to all groups by default. A handler that acknowledges the message anyway keeps its result.
         """
-        request = _given(group=group, reason=reason)
-        return self._client._session.request("POST", f"{self._path}/messages/{check_name(id)}/abort", request)
+        session, target = self._client._session, self._locate(id, dedup_id, key, tenant)
+        request = to_json(_given(group=group, reason=None if reason is None else well_formed(str(reason))))
+
+        async def abort() -> StoredMessage[Body]:
+            found = check_name(id or (await session.transport.request("GET", target))["id"])
+            path = f"{self._path}/messages/{found}/abort"
+            return self._to_stored(await session.transport.request("POST", path, request))
+
+        return session.call(abort)
 
     @operation
     def signal(
@@ -239,7 +262,7 @@ class BaseQueue(Generic[Body]):
         order: Literal["asc", "desc"] | None = None,
         key: str | None = None,
         tenant: str | None = None,
-    ) -> ReadPage:
+    ) -> _Listing[Body]:
         """Lists a group's messages in one state, by default the ready ones, without leasing them.
 
         `outcome` and `order="desc"` list finished messages, by the time at which they became ready.
@@ -247,9 +270,9 @@ class BaseQueue(Generic[Body]):
         return self._pages("messages", group=group, state=state, outcome=outcome, order=order, key=key, tenant=tenant)
 
     @listing
-    def dead_letters(self, *, group: str | None = None, reason: str | None = None) -> ReadPage:
+    def dead_letters(self, *, group: str | None = None, reason: str | None = None) -> _Listing[Body]:
         """Lists the dead letters of one group or of all. `reason` is a text that their last error contains."""
-        return self._pages("dead-letters", group=group, reason=reason)
+        return self._pages("dead-letters", group=group, reason=reason and well_formed(reason))
 
     @operation
     def redrive_dead_letters(self, **selection: Unpack[DeadLetterSelection]) -> Future[int]:
@@ -320,9 +343,14 @@ class BaseQueue(Generic[Body]):
             call.future.on_end = spans.end
         return session.send(self._path, call)
 
-    def _pages(self, route: str, **filter: object) -> ReadPage:
-        path = f"{self._path}/{route}"
-        return lambda after: self._client._session.request("GET", f"{path}?{_query(after=after, **filter)}")
+    def _pages(self, route: str, **filter: object) -> _Listing[Body]:
+        def read(after: str | None) -> Future[Json]:
+            return self._client._session.request("GET", f"{self._path}/{route}?{_query(after=after, **filter)}")
+
+        return read, self._to_stored
+
+    def _to_stored(self, message: Json) -> StoredMessage[Body]:
+        return StoredMessage(message, self._codec)
 
     def _locate(self, id: str | None, dedup_id: str | None, key: str | None, tenant: str | None) -> str:
         """Returns the URL of a message, up to and including its query."""
@@ -384,9 +412,9 @@ class BaseQueue(Generic[Body]):
         concurrency, on_error = options.get("concurrency", 1), options.get("on_error")
         check_range("concurrency", concurrency, 1, limits.CONCURRENCY_MAX // (batching.size if batching else 1))
         timeout_s = to_seconds("timeout_ms", options.get("timeout_ms", _HANDLER_TIMEOUT_MS))
-        if runner is ThreadRunner and (inspect.iscoroutinefunction(handler) or inspect.iscoroutinefunction(on_error)):
+        check_handler(handler, is_batch=batching is not None, is_blocking=runner is ThreadRunner)
+        if runner is ThreadRunner and inspect.iscoroutinefunction(on_error):
             raise TypeError(NOT_BLOCKING)
-        _check_function("the handler", handler, "messages" if batching else "message")
         if on_error is not None:
             _check_function("on_error", on_error, "error", "message")
         session = self._client._session
@@ -507,6 +535,13 @@ def _check_options(options: LeaseOptions, known: type) -> tuple[str, Json]:
         check_range("per_key", per_key, 1, limits.BATCH_MESSAGES_MAX)
     group = check_name(options.get("group", "default"))
     return group, _given(group=group, lease_ms=lease_ms, per_key=per_key)
+
+
+def check_handler(handler: Callable[..., object], *, is_batch: bool, is_blocking: bool) -> None:
+    """Raises a TypeError for a handler that can never succeed."""
+    if is_blocking and inspect.iscoroutinefunction(handler):
+        raise TypeError(NOT_BLOCKING)
+    _check_function("the handler", handler, "messages" if is_batch else "message")
 
 
 def _check_function(name: str, function: Callable[..., object], *parameters: str) -> None:

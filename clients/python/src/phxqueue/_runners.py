@@ -2,6 +2,7 @@
 
 import asyncio
 import inspect
+import signal
 import threading
 from collections.abc import Callable
 from contextvars import Context
@@ -94,10 +95,12 @@ class LoopRunner:
 
         def finish(task: "asyncio.Task[Any]") -> None:
             self._tasks.discard(task)
-            if not task.cancelled():
-                done(None if task.exception() else task.result(), task.exception())
-            else:
+            if task.cancelled():
                 done(None, Abandoned() if self._sentinel.done() else asyncio.CancelledError())
+            elif isinstance(task.exception(), KeyboardInterrupt) and _gets_ctrl_c():
+                done(None, Abandoned())
+            else:
+                done(None if task.exception() else task.result(), task.exception())
 
         if not self._post(begin):
             self._on_loop_end()
@@ -106,6 +109,12 @@ class LoopRunner:
 
     def close(self) -> None:
         self._post(self._sentinel.cancel)
+
+
+def _gets_ctrl_c() -> bool:
+    """Whether a KeyboardInterrupt on this thread may come from a signal, and not from the handler's own code."""
+    is_main = threading.current_thread() is threading.main_thread()
+    return is_main and signal.getsignal(signal.SIGINT) is signal.default_int_handler
 
 
 def block_on_call(call: Call) -> Any:

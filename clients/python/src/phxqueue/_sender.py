@@ -8,10 +8,10 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from ._bodies import Json, to_json
 from ._calls import ObservedFuture
 from ._errors import PhxQueueError, from_problem, is_transient, with_outcome
 from ._io import backoff, complete, now
+from ._json import Json, to_json
 from ._limits import BATCH_MESSAGES_MAX
 from ._transport import Transport
 

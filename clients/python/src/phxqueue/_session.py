@@ -7,6 +7,7 @@ import atexit
 import concurrent.futures
 import contextlib
 import functools
+import math
 import os
 import socket
 import sys
@@ -17,11 +18,12 @@ from collections.abc import Callable, Coroutine
 from concurrent.futures import Future
 from typing import TYPE_CHECKING, Any, TypeVar
 
-from ._bodies import Json, to_json
 from ._errors import PhxQueueError, closed_error, logger
 from ._io import Changes, IoThread, any_done, complete, io_thread, now, spawn
-from ._lease import Lease
+from ._json import Json, to_json
+from ._lease import Lease, read_leases
 from ._logs import flush_logs
+from ._recovery import Recovery
 from ._sender import SendCall, Sender
 from ._settler import Settler
 from ._transport import Settings, Transport
@@ -40,8 +42,6 @@ CLOSE_GRACE_S = 3
 
 # How long a program that exits without `close` waits for its handlers.
 _EXIT_S = 10
-# How long an interrupted receive searches for the leases that it may have been granted.
-_RECOVERY_S = 5
 # The number of senders from which the idle ones are forgotten.
 _SENDERS_MAX = 1024
 
@@ -60,18 +60,21 @@ class Session:
         self.io = io_thread()
         self.name = new_worker_name()
         self.transport = Transport(settings, self.io.loop)
+        self.settler = Settler(self.transport, self.start)
         self.changes = Changes()
         self.workers: set[WorkerLoop] = set()
         self.is_closing = False
         # Whether a worker has a message that may crash the process, and whether all workers stop receiving for it.
         self.is_isolating = False
         self.is_paused = False
+        # Whether a handler has exceeded its time limit, and so may never end.
+        self.has_timed_out = False
         self._is_closed = False
         self._closing: asyncio.Task[None] | None = None
         self._tasks: set[asyncio.Task[Any]] = set()
         self._polls: weakref.WeakSet[asyncio.Task[Any]] = weakref.WeakSet()
         self._senders: dict[str, Sender] = {}
-        self._settler = Settler(self.transport, self.start)
+        self._recovery = Recovery(self)
         self._received: list[Lease] = []
         self._received_max = 0
         _sessions.add(self)
@@ -133,22 +136,32 @@ class Session:
         return task
 
     async def lease(self, path: str, fields: Json) -> list[Lease]:
-        """Leases messages. A cancellation costs no message an attempt."""
+        """Leases messages. A cancellation or a lost reply costs no message an attempt."""
         fields = {**fields, "request_id": str(uuid.uuid4())}
         wait_s = fields["wait_ms"] / 1000
-        began = now()
+        began, was_repeated = now(), False
 
         def body(repeated: bool) -> bytes:
+            nonlocal was_repeated
+            was_repeated = repeated
             wait_ms = max(0, round((began + wait_s - now()) * 1000))
             return to_json({**fields, "repeated": repeated, "wait_ms": wait_ms})
 
         try:
-            return self._leases(
-                path, await self.transport.request("POST", f"{path}/receive", body, wait_s=wait_s), began
-            )
+            reply = await self.transport.request("POST", f"{path}/receive", body, wait_s=wait_s)
+            leases = read_leases(self.settler, path, reply, began)
         except asyncio.CancelledError:
-            await asyncio.shield(self.start(self._release_unseen(path, fields)))
+            await asyncio.shield(self.start(self._recovery.search_now(path, fields)))
             raise
+        except PhxQueueError as error:
+            if error.outcome_unknown:
+                self._recovery.search_later(path, fields)
+            raise
+        if was_repeated:
+            # These may be the leases of an earlier attempt, and the reply does not say if they were aborted since.
+            for lease in leases:
+                lease.confirmed_at = -math.inf
+        return leases
 
     async def receive(self, path: str, fields: Json) -> list[Lease]:
         """Leases messages for a caller that settles them itself."""
@@ -162,23 +175,6 @@ class Session:
     def _open_leases(self) -> list[Lease]:
         # A lease may have started up to a minute after its receive did.
         return [lease for lease in self._received if lease.choice is None and lease.until + 60 > now()]
-
-    def _leases(self, path: str, reply: Json, asked_at: float) -> list[Lease]:
-        match reply:
-            case {"messages": []}:
-                return []
-            case {"messages": [{"receipt": str()}, *_] as messages, "lease_ms": int(lease_ms)}:
-                return [Lease(self._settler, path, json, lease_ms, asked_at) for json in messages]
-        raise PhxQueueError("bad_reply", "the reply to a receive lacks its messages or their leases")
-
-    async def _release_unseen(self, path: str, fields: Json) -> None:
-        """The reply may have been in flight when the client hung up. Repeating the request returns the same leases."""
-        body = to_json({**fields, "max": 1, "wait_ms": 0})
-        with contextlib.suppress(PhxQueueError):
-            reply = await self.transport.request(
-                "POST", f"{path}/receive", body, until=now() + _RECOVERY_S, fail_fast=True
-            )
-            await release_all(self._leases(path, reply, now()))
 
     def _add_send(self, path: str, call: SendCall) -> None:
         if self._is_closed:
@@ -210,6 +206,7 @@ class Session:
     async def _drain(self) -> None:
         for worker in self.workers:
             worker.stop()
+        self.changes.notify()
         # Handlers may still send.
         await self.changes.until(lambda: not self.workers)
         if not self.transport.fails_fast:

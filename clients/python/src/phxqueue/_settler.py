@@ -7,9 +7,9 @@ from collections import deque
 from collections.abc import Callable, Coroutine
 from typing import Any
 
-from ._bodies import Json, to_json
 from ._errors import PhxQueueError, from_problem, is_transient, with_outcome
 from ._io import backoff, now
+from ._json import Json, to_json
 from ._limits import BATCH_MESSAGES_MAX
 from ._transport import Transport
 
@@ -43,7 +43,8 @@ class Settler:
         self._transport = transport
         self._start = start
         # The receipts that can share a request, by its path and by its JSON up to the list of receipts.
-        self._waiting: dict[tuple[str, bytes], deque[_Pending]] = {}
+        # Acks with follow-ups stay apart, because a server without room may refuse their whole request.
+        self._waiting: dict[tuple[str, bytes, bool], deque[_Pending]] = {}
         self._slots: weakref.WeakValueDictionary[str, asyncio.Semaphore] = weakref.WeakValueDictionary()
 
     def add(self, path: str, receipt: str, fields: Json, on_result: Callable[[Json], None] | None = None) -> Outcome:
@@ -58,14 +59,14 @@ class Settler:
         else:
             head, pending = to_json(fields)[:-1] + b',"receipts":[', _Pending(to_json(receipt))
         pending.on_result = on_result
-        if (path, head) not in self._waiting:
-            self._waiting[path, head] = deque()
-            self._start(self._drain(path, head))
-        self._waiting[path, head].append(pending)
+        if (kind := (path, head, "send" in fields)) not in self._waiting:
+            self._waiting[kind] = deque()
+            self._start(self._drain(kind))
+        self._waiting[kind].append(pending)
         return pending.outcome
 
-    async def _drain(self, path: str, head: bytes) -> None:
-        waiting = self._waiting[path, head]
+    async def _drain(self, kind: tuple[str, bytes, bool]) -> None:
+        (path, head, _), waiting = kind, self._waiting[kind]
         slots = self._slots.setdefault(path, asyncio.Semaphore(_REQUESTS_MAX))
         while waiting:
             until = now() + self._transport.timeout_s
@@ -79,7 +80,7 @@ class Settler:
             ):
                 batch.append(waiting.popleft())
             self._start(self._send(path, head, batch, until)).add_done_callback(lambda _: slots.release())
-        del self._waiting[path, head]
+        del self._waiting[kind]
 
     async def _send(self, path: str, head: bytes, batch: list[_Pending], until: float) -> None:
         pauses = backoff()

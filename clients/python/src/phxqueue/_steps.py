@@ -13,9 +13,10 @@ from typing import TYPE_CHECKING, Any, TypeVar, overload
 from urllib.parse import urlencode
 
 from . import _limits as limits
-from ._bodies import BatchMessage, Json, decode_result, encode_message, split_message, to_json
+from ._bodies import BatchMessage, decode_result, encode_message, split_message
 from ._calls import await_pages, block_on_pages
 from ._errors import PhxQueueError, StepValueError, argument_error
+from ._json import Json, to_json
 from ._runners import await_call, block_on_call
 from ._tracing import SendSpans
 from ._workflow import StepCall, Workflow, decode_value, encode_value
@@ -197,8 +198,9 @@ class Step(BaseStep):
     def run(self, name: str, function: Callable[..., Any]) -> Any:
         """Calls `function` unless its value is recorded. It may run twice if the worker dies meanwhile.
 
-        The value may have 64 KiB. It passes through JSON on the first run too, so a tuple comes back as a list, and
-        a dataclass as a dictionary. A value that cannot be recorded raises a `NonRetryableError`.
+        The value may have 64 KiB. It passes through JSON on the first run too, so a tuple comes back as a list, a
+        dataclass or a pydantic model as a dictionary, and a datetime, UUID or Decimal as a string. A value that cannot
+        be recorded raises a `NonRetryableError`.
         """
         return _finish(self._run(name, function))
 

@@ -15,9 +15,10 @@ from typing import Any
 
 import httpx
 
-from ._bodies import Json
+from ._addresses import Addresses, arrange_addresses
 from ._errors import PhxQueueError, argument_error, closed_error, from_problem, is_transient, logger, with_outcome
 from ._io import any_done, backoff, now, spawn, wake
+from ._json import Json
 
 # The statuses with which a proxy reports that the server behind it is busy or away. 52x are Cloudflare's.
 _PROXY_STATUSES = frozenset({408, 429, 502, 503, 504, 520, 521, 522, 523, 524})
@@ -61,6 +62,8 @@ class _Attempt:
         self.method, self.path, self.headers, self.body = method, path, headers, body
         self.may_have_applied = False
         self.retry_after_s = 0.0
+        # The IP address of the connection, once there is one.
+        self.address: str | None = None
         # httpcore does not close a connection whose TLS handshake is cancelled.
         self.opening: Any = None
         self.is_given_up = False
@@ -68,6 +71,7 @@ class _Attempt:
     async def trace(self, event: str, details: Json) -> None:
         if event == "connection.connect_tcp.complete":
             self.opening = details["return_value"]
+            self.address = self.opening.get_extra_info("server_addr")[0]
             # anyio can swallow a cancellation that arrives together with the connection.
             if self.is_given_up:
                 raise asyncio.CancelledError
@@ -77,21 +81,23 @@ class _Attempt:
 
 
 class _Server:
-    """One server and the connections to it."""
+    """One URL and the connections to it."""
 
     def __init__(self, url: httpx.URL, tls: ssl.SSLContext) -> None:
         self.url = str(url).rstrip("/")
         self.is_down = False
         self.is_closed = False
-        self.answered_at = -math.inf
+        self.addresses = Addresses()
         self.clock_offset_ms = time.time() * 1000 - now() * 1000
         self._tls = tls
         # One pool for each connection: a shared pool scans all its connections in every request.
-        self._idle: list[httpx.AsyncHTTPTransport] = []
+        self._idle: list[tuple[str | None, httpx.AsyncHTTPTransport]] = []
 
     async def send(self, attempt: _Attempt) -> Any:
-        """Returns the content of the reply, or the error."""
-        connection = self._idle.pop() if self._idle else httpx.AsyncHTTPTransport(self._tls, limits=_CONNECTION_LIMITS)
+        """Returns the content of the reply, or the error. It prefers the attempt's address, if that has one."""
+        wanted = attempt.address
+        arrange_addresses.set(lambda found: self.addresses.arrange(found, wanted))
+        attempt.address, connection = self._take_connection(wanted)
         is_reusable = False
         try:
             url, trace = self.url + attempt.path, {"trace": attempt.trace}
@@ -112,7 +118,7 @@ class _Server:
             return error
         finally:
             if is_reusable:
-                self._idle.append(connection)
+                self._idle.append((attempt.address, connection))
             else:
                 await connection.aclose()
             if attempt.opening is not None:
@@ -125,11 +131,27 @@ class _Server:
     async def close(self) -> None:
         self.is_closed = True
         while self._idle:
-            await self._idle.pop().aclose()
+            await self._idle.pop()[1].aclose()
+
+    async def leave(self, address: str | None) -> None:
+        """Makes the next requests try the other addresses of the host name first."""
+        if address is None or len(self.addresses.known) < 2:
+            return
+        self.addresses.failed_at[address] = now()
+        left = [connection for at, connection in self._idle if at == address]
+        self._idle = [each for each in self._idle if each[0] != address]
+        for connection in left:
+            await connection.aclose()
+
+    def _take_connection(self, wanted: str | None) -> tuple[str | None, httpx.AsyncHTTPTransport]:
+        for index in reversed(range(len(self._idle))):
+            if wanted in (None, self._idle[index][0]):
+                return self._idle.pop(index)
+        return None, httpx.AsyncHTTPTransport(self._tls, limits=_CONNECTION_LIMITS)
 
     def _read(self, attempt: _Attempt, reply: httpx.Response, content: bytearray) -> Any:
         status = reply.status_code
-        self.answered_at = now()
+        self.addresses.answered_at[attempt.address] = now()
         with contextlib.suppress(KeyError, ValueError):
             self.clock_offset_ms = int(reply.headers["phxqueue-time"]) - now() * 1000
         with contextlib.suppress(KeyError, ValueError, OverflowError):
@@ -174,6 +196,10 @@ class Transport:
         """The server that gets the next request."""
         return self._settings.urls[self._current]
 
+    @property
+    def _address_count(self) -> int:
+        return sum(len(server.addresses.known) or 1 for server in self._servers)
+
     async def request(
         self,
         method: str,
@@ -208,7 +234,7 @@ class Transport:
                 age_ms = math.ceil((now() - (earlier or began)) * 1000) if is_unknown or earlier else 0
                 headers = {**headers, "phxqueue-change": f"id={change_id}, {sent}, age={age_ms}"}
             attempt = _Attempt(method, path, headers, body(is_unknown) if callable(body) else body)
-            outcome = await self._send(server, attempt, limit_s, probes=wait_s > 0 and len(self._servers) > 1)
+            outcome = await self._send(server, attempt, limit_s, probes=wait_s > 0)
             if not isinstance(outcome, PhxQueueError):
                 server.is_down = False
                 return outcome
@@ -222,11 +248,15 @@ class Transport:
             is_throttled = outcome.status == 429
             if not is_throttled and self._current == index:
                 self._current = (index + 1) % len(self._servers)
+            if not is_throttled:
+                await server.leave(attempt.address)
             attempts += 1
             has_tried_all = attempts % len(self._servers) == 0
             pause_s = max(next(pauses), attempt.retry_after_s) if is_throttled or has_tried_all else 0
             answers = [failure for failure in failures.values() if failure.status is not None]
             are_all_down = has_tried_all and all(failure.code == "unreachable" for failure in failures.values())
+            # A connection that cannot be opened has already tried every address of its name.
+            are_all_down &= attempt.address is None or attempts >= self._address_count
             is_hopeless = (fail_fast or self.fails_fast) and are_all_down
             if is_hopeless or (is_unknown and not repeatable) or now() + pause_s >= until:
                 raise with_outcome(answers[-1] if answers else _unreachable(list(failures.values())), is_unknown)
@@ -234,7 +264,7 @@ class Transport:
                 server.is_down = True
                 logger.warning("server does not answer, retrying: %s", outcome.detail)
             # The servers may be slow and not stuck, so each round gives them more time.
-            if has_tried_all and any(failure.code == "timeout" for failure in failures.values()):
+            if attempts % self._address_count == 0 and any(each.code == "timeout" for each in failures.values()):
                 patience_s *= 2
             await self.pause(pause_s)
         raise closed_error(is_unknown)
@@ -266,16 +296,20 @@ class Transport:
             while not await any_done(min(probe_s, due - now()), sending, self._closed):
                 if now() >= due or not probes:
                     return server.silence(attempt, "timeout", f"no reply within {round(limit_s * 1000)} ms")
-                if now() - server.answered_at >= probe_s and not await self._probe(server, sending, due):
+                quiet_s = now() - server.addresses.answered_at.get(attempt.address, -math.inf)
+                should_probe = quiet_s >= probe_s and self._address_count > 1
+                if should_probe and not await self._probe(server, sending, due, attempt.address):
                     return server.silence(attempt, "timeout", "no reply to a probe")
             return sending.result() if sending.done() else closed_error(attempt.may_have_applied)
         finally:
             attempt.is_given_up = True
             sending.cancel()
 
-    async def _probe(self, server: _Server, poll: "asyncio.Task[Any]", due: float) -> bool:
+    async def _probe(self, server: _Server, poll: "asyncio.Task[Any]", due: float, address: str | None = None) -> bool:
         """A frozen server looks like one that has no messages, so only another request can tell them apart."""
-        probe = spawn(server.send(attempt := _Attempt("GET", "/healthz", self._settings.headers)))
+        attempt = _Attempt("GET", "/healthz", self._settings.headers)
+        attempt.address = address
+        probe = spawn(server.send(attempt))
         try:
             return await any_done(min(self._settings.failover_s, due - now()), probe, poll, self._closed)
         finally:

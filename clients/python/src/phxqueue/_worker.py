@@ -61,6 +61,7 @@ class WorkerLoop:
         """Stops receiving for good."""
         self._is_stopped = True
         self._end_poll()
+        self._handling.stop()
         self._changes.notify()
 
     def interrupt(self) -> None:
@@ -86,10 +87,10 @@ class WorkerLoop:
 
     def _free_slots(self) -> int:
         self._awaits_isolation &= self.session.is_isolating
-        if self.session.is_paused or self._awaits_isolation:
+        if self.session.is_paused or self._awaits_isolation or self._handling.stall.is_active:
             return 0
         # A handler's slot is free before its ack is confirmed, so the ack and the next receive travel together.
-        concurrency, unsettled = self._job.concurrency, self._handling.unsettled
+        concurrency, unsettled = self._job.concurrency, self._handling.unsettled - len(self._handling.waiting_acks)
         if batching := self._job.batching:
             has_room = self._batches < concurrency and unsettled <= (2 * concurrency - 1) * batching.size
             return batching.size if has_room else 0

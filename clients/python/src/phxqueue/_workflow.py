@@ -8,7 +8,6 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import contextvars
-import dataclasses
 import inspect
 import itertools
 import json
@@ -19,10 +18,10 @@ from concurrent.futures import Future
 from typing import TYPE_CHECKING, Any
 
 from . import _limits as limits
-from ._bodies import Json, to_json
 from ._calls import Awaiting, block_on, wait_on
 from ._errors import FULL_CODES, PhxQueueError, Suspended, argument_error, logger
 from ._io import backoff, complete, now
+from ._json import Json, to_json
 
 if TYPE_CHECKING:
     from ._message import BaseMessage
@@ -376,20 +375,10 @@ class Workflow:
             await self._session.transport.pause(next(pauses))
 
 
-class _ValueEncoder(json.JSONEncoder):
-    """A step often returns a dataclass without meaning to, as in `lambda: emails.send(...)`."""
-
-    def default(self, o: Any) -> Any:
-        return dataclasses.asdict(o) if dataclasses.is_dataclass(type(o)) else super().default(o)
-
-
-_VALUE_JSON = _ValueEncoder(separators=(",", ":"), allow_nan=False, ensure_ascii=False)
-
-
 def encode_value(owner: str, value: object) -> str:
     """Converts the value of a step or a signal to JSON text."""
     try:
-        text = _VALUE_JSON.encode(value).encode(errors="backslashreplace")
+        text = to_json(value)
     except Exception as cause:
         raise argument_error(f"the value of {owner} cannot be encoded as JSON: {cause}") from cause
     if len(text) > limits.STEP_VALUE_BYTES_MAX:

@@ -1,0 +1,57 @@
+"""Encodes bodies, results, progress reports, signals and the values of steps, so that all accept the same types."""
+
+import dataclasses
+import enum
+import json
+from datetime import date, time
+from decimal import Decimal
+from typing import Any
+from uuid import UUID
+
+Json = dict[str, Any]
+
+_TEXT_TYPES = (date, time, UUID, Decimal)
+
+
+def _convert(value: Any) -> object:
+    """Gives a value that JSON lacks the form that pydantic gives it, so that a worker with a schema can read it."""
+    if serializer := getattr(type(value), "__pydantic_serializer__", None):
+        return serializer.to_python(value, mode="json", by_alias=True, round_trip=True)
+    if dataclasses.is_dataclass(type(value)):
+        return {field.name: getattr(value, field.name) for field in dataclasses.fields(value)}
+    if isinstance(value, enum.Enum):
+        return value.value
+    if isinstance(value, date | time):
+        return value.isoformat().replace("+00:00", "Z")
+    if isinstance(value, _TEXT_TYPES):
+        return str(value)
+    raise TypeError(f"JSON has no value of type {type(value).__name__}")
+
+
+def _convert_with_keys(value: object) -> object:
+    if isinstance(value, dict):
+        return {_convert_with_keys(key): _convert_with_keys(each) for key, each in value.items()}
+    if isinstance(value, list | tuple):
+        return [_convert_with_keys(each) for each in value]
+    return value if isinstance(value, str | int | float | None) else _convert_with_keys(_convert(value))
+
+
+_ENCODER = json.JSONEncoder(separators=(",", ":"), allow_nan=False, ensure_ascii=False, default=_convert)
+
+
+def to_json(value: object) -> bytes:
+    """Encodes a value as JSON that JavaScript can parse, which rules out NaN and Infinity."""
+    try:
+        text = _ENCODER.encode(value)
+    except TypeError as error:
+        # The encoder converts only values, and refuses a key such as a UUID.
+        if not str(error).startswith("keys must be"):
+            raise
+        text = _ENCODER.encode(_convert_with_keys(value))
+    # JSON can hold an unpaired surrogate only as an escape.
+    return text.encode(errors="backslashreplace")
+
+
+def well_formed(text: str) -> str:
+    """Replaces each unpaired surrogate, such as half an emoji, with U+FFFD."""
+    return text.encode("utf-16", "surrogatepass").decode("utf-16", "replace")

@@ -1,0 +1,67 @@
+"""Gives back the messages of receives whose replies may have been lost. It runs on the I/O thread."""
+
+from __future__ import annotations
+
+import asyncio
+from collections import deque
+from typing import TYPE_CHECKING
+
+from ._errors import PhxQueueError
+from ._io import backoff, now
+from ._json import Json, to_json
+from ._lease import read_leases
+
+if TYPE_CHECKING:
+    from ._session import Session
+
+# The time limit of one search for the leases of a receive.
+_SEARCH_S = 5
+# The most receives of one queue that await a search. The leases of further ones expire.
+_RECEIVES_MAX = 1_000
+
+
+class Recovery:
+    """Repeating a receive returns the same leases. Without that, they would block their keys until they expire."""
+
+    def __init__(self, session: Session) -> None:
+        self._session = session
+        self._receives: dict[str, deque[Json]] = {}
+
+    async def search_now(self, path: str, fields: Json) -> None:
+        """Makes one search, and continues in the background if that fails."""
+        if not await self._search(path, fields):
+            self.search_later(path, fields)
+
+    def search_later(self, path: str, fields: Json) -> None:
+        """Keeps searching until a server answers, or the client closes."""
+        if self._session.is_closing:
+            return
+        if path not in self._receives:
+            self._receives[path] = deque()
+            self._session.start(self._run(path))
+        if len(self._receives[path]) < _RECEIVES_MAX:
+            self._receives[path].append(fields)
+
+    async def _run(self, path: str) -> None:
+        session, receives, pauses = self._session, self._receives[path], backoff(0.25, 2)
+        while receives:
+            if await self._search(path, receives[0]):
+                receives.popleft()
+            elif session.is_closing:
+                break
+            else:
+                await session.changes.until(lambda: session.is_closing, next(pauses))
+        del self._receives[path]
+
+    async def _search(self, path: str, fields: Json) -> bool:
+        """Returns False if another search may do better."""
+        session, body = self._session, to_json({**fields, "max": 1, "wait_ms": 0})
+        try:
+            reply = await session.transport.request(
+                "POST", f"{path}/receive", body, until=now() + _SEARCH_S, fail_fast=True
+            )
+            leases = read_leases(session.settler, path, reply, now())
+        except PhxQueueError as error:
+            return not error.retryable
+        outcomes = await asyncio.gather(*(lease.settle() for lease in leases), return_exceptions=True)
+        return not any(isinstance(each, PhxQueueError) and each.retryable for each in outcomes)

@@ -1,0 +1,109 @@
+"""Watches whether the calls of a worker's handler start, and end in time. It runs on the I/O thread."""
+
+import asyncio
+import contextvars
+import math
+import threading
+from collections.abc import Callable
+
+from ._errors import logger
+from ._io import now, spawn
+from ._lease import Lease, renew_all
+from ._runners import Runner
+from ._session import Session
+
+# While a call waits for a blocked event loop, the worker asks this often whether its messages have been aborted.
+_CHECK_S = 0.25
+# After this long, it gives them back. The time doubles until a call starts, so that a slow loop still gets messages.
+_WAIT_S = 2
+
+
+class Stall:
+    """Keeps a worker from receiving while its runner cannot start handlers, which leaves the messages to others."""
+
+    def __init__(self, session: Session, runner: Runner, is_closing: Callable[[], bool]) -> None:
+        self.is_active = False
+        self.is_closing = is_closing
+        self.wait_s: float = _WAIT_S
+        self._session = session
+        self._runner = runner
+
+    def begin(self, cause: object) -> None:
+        """Starts a stall, which lasts until the runner has run a function."""
+        if not self.is_active and not self.is_closing():
+            logger.warning("cannot start a handler, giving its messages back: %s", cause)
+            self.is_active = True
+            self.wait_s *= 2
+            self._session.io.loop.call_later(_CHECK_S, self._probe)
+
+    def _probe(self) -> None:
+        if not self.is_closing():
+            post = self._session.io.post
+            self._runner.start(lambda: None, lambda _, error: post(self._end, error), contextvars.Context())
+
+    def _end(self, error: BaseException | None) -> None:
+        if error is not None:
+            self._session.io.loop.call_later(_CHECK_S, self._probe)
+        else:
+            self.is_active = False
+            self._session.changes.notify()
+
+
+class CallTimer:
+    """Times one call. The handler's time counts from its start, so a message that waits cannot time out."""
+
+    def __init__(
+        self,
+        leases: list[Lease],
+        timeout_s: float,
+        stall: Stall,
+        finished: "asyncio.Future[None]",
+        on_timeout: Callable[[], object],
+    ) -> None:
+        self._leases = leases
+        self._timeout_s = timeout_s
+        self._stall = stall
+        self._finished = finished
+        self._on_timeout = on_timeout
+        self._started_at = math.inf
+        self._give_up_at = now() + stall.wait_s
+        # Either the handler takes this lock and starts, or the timer takes it and gives the messages back.
+        self._claim = threading.Lock()
+        self._timer = finished.get_loop().call_later(min(_CHECK_S, timeout_s), self._check)
+
+    @property
+    def has_started(self) -> bool:
+        """Whether `start` has succeeded."""
+        return self._started_at < math.inf
+
+    def start(self) -> bool:
+        """Runs where the handler does. Returns False if it is too late."""
+        if self._claim.acquire(blocking=False):
+            self._started_at, self._stall.wait_s = now(), _WAIT_S
+        return self.has_started
+
+    def cancel(self) -> None:
+        """Stops the timer."""
+        self._timer.cancel()
+
+    def _check(self) -> None:
+        if self._finished.done():
+            return
+        if not self.has_started:
+            self._check_wait()
+        elif now() >= (due := self._started_at + self._timeout_s):
+            self._on_timeout()
+        elif due < math.inf:
+            self._timer = self._finished.get_loop().call_at(due, self._check)
+
+    def _check_wait(self) -> None:
+        if (now() >= self._give_up_at or self._stall.is_closing()) and self._claim.acquire(blocking=False):
+            for lease in self._leases:
+                lease.choose("release")
+            self._finished.set_result(None)
+            self._stall.begin("the event loop is blocked")
+            return
+        if stale := [lease for lease in self._leases if lease.needs_confirmation]:
+            spawn(renew_all(stale))
+        # A handler that starts meanwhile may have a shorter time limit.
+        self._timer = self._finished.get_loop().call_later(min(_CHECK_S, max(self._timeout_s, 0.01)), self._check)

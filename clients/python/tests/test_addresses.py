@@ -1,0 +1,39 @@
+"""A host name with several addresses, of which the first accepts connections and never answers."""
+
+import socket
+
+import httpx
+import pytest
+from support import TIMEOUT_MS
+
+import phxqueue
+
+
+@pytest.fixture(params=[(socket.AF_INET, "127.0.0.2"), (socket.AF_INET6, "::1")], ids=["IPv4", "IPv6"])
+def name(request, url, monkeypatch):
+    """The URL of the server, under a name that also has a frozen address."""
+    (family, frozen), port, look_up = request.param, httpx.URL(url).port, socket.getaddrinfo
+
+    def find(host, *args, **options):
+        hosts = (frozen, "127.0.0.1") if host in ("localhost", b"localhost") else (host,)
+        return [entry for each in hosts for entry in look_up(each, *args, **options)]
+
+    try:
+        listener = socket.create_server((frozen, port), family=family)
+    except OSError:
+        pytest.skip(f"this system lacks the loopback address {frozen}")
+    monkeypatch.setattr(socket, "getaddrinfo", find)
+    with listener:
+        yield f"http://localhost:{port}"
+
+
+def test_a_send_goes_on_to_the_next_address(name, queue):
+    with phxqueue.Client(name, timeout_ms=TIMEOUT_MS, failover_ms=100) as client:
+        assert queue.get(client.queue(queue.name).send(1).id).body == 1
+
+
+def test_a_long_poll_goes_on_to_the_next_address_before_its_wait_is_over(name, queue, caplog):
+    sent = queue.send(1)
+    with phxqueue.Client(name, timeout_ms=TIMEOUT_MS, failover_ms=100) as client:
+        assert [message.id for message in client.queue(queue.name).receive(wait_ms=60_000)] == [sent.id]
+    assert "no reply to a probe" in caplog.text
