@@ -54,6 +54,7 @@ const FEATURE_LEVELS = {
   moving_shares: [5, 'moving the shares of a limit between partitions'],
   group_updates: [5, "changing some of a group's settings"],
   kept_push_headers: [5, 'keeping the headers of a push'],
+  counts_of_moves: [5, 'recording the counts of a partition that moves'],
 } as const satisfies Record<string, readonly [level: number, subject: string]>;
 
 /** The name of a feature that needs a feature level. */
