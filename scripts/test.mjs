@@ -37,7 +37,7 @@ const PARTS = {
   'sim-moves': /^sim_moves\//,
   cluster: /^cluster\//,
   campaign: /^campaign\//,
-  limits: /^serve\/(full_disk|isolation|memory|memory_budget|paxos_first|workflow_memory)$/,
+  limits: /^serve\/(full_disk|isolation|many_queues|memory|memory_budget|paxos_first|workflow_memory)$/,
   serve: /^serve\//,
   operations: /^(backup|restore|security|tls|deploy)\//,
   compat: /^compat\//,

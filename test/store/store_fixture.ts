@@ -3,6 +3,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import type { ExecutionContext } from 'ava';
+import { Registry } from 'prom-client';
 import { freePorts } from '../../harness/free_ports.js';
 import { lineLogger } from '../../src/ts/common/logger.js';
 import { loadStoreConf } from '../../src/ts/config/server/server_conf.js';
@@ -46,6 +47,8 @@ export class StoreCluster {
   /** The log lines of all replicas, each prefixed with the replica's index and the level: `0 WARN ...`. */
   readonly lines: string[] = [];
   readonly fatal: unknown[] = [];
+  /** The metrics of each replica since its last start. */
+  readonly registries = new Map<number, Registry>();
   readonly #stores = new Map<number, Store>();
 
   private constructor(folder: string, addresses: readonly Address[]) {
@@ -86,7 +89,9 @@ export class StoreCluster {
   async startOne(replica: number, options: Pick<StoreOptions, 'openLog' | 'registry'> = {}): Promise<Store> {
     const conf = loadStoreConf(this.confPath(replica));
     const logger = lineLogger((level, line) => this.lines.push(`${replica} ${level.toUpperCase()} ${line}`));
-    const store = await startStore(conf, { ...options, logger, onFatal: (error) => this.fatal.push(error) });
+    const { registry = new Registry() } = options;
+    this.registries.set(replica, registry);
+    const store = await startStore(conf, { ...options, registry, logger, onFatal: (error) => this.fatal.push(error) });
     this.#stores.set(replica, store);
     return store;
   }
