@@ -50,6 +50,7 @@ const FEATURE_LEVELS = {
   lasting_dedup_ids: [5, 'finding every unfinished message of a dedup_id'],
   free_replacement: [5, 'replacing a message in a full queue'],
   guarded_cancel: [5, 'refusing to cancel a message whose replacement will run'],
+  moves_at_level_5: [5, 'taking a partition from a store at feature level 5'],
   purge_of_delayed: [5, 'purging the delayed messages of one of several groups'],
   moving_shares: [5, 'moving the shares of a limit between partitions'],
   group_updates: [5, "changing some of a group's settings"],
