@@ -14,15 +14,19 @@ export type PartitionCounts = Omit<PartitionStats, 'groups'> & { groups: Replica
 
 /** The counts of a partition of a named queue, or of the lease groups of a pub. */
 export function partitionStats(partition: Partition, wall_ms: number): PartitionCounts {
-  const { sent, unconsumed_bytes: bytes, expired } = partition;
   const groups = Array.from(partition.groups.values(), (group) => groupStats(partition, group, wall_ms));
+  return { groups, ...ownStats(partition, wall_ms) };
+}
+
+/** The counts of a partition without those of its groups. */
+export function ownStats(partition: Partition, wall_ms: number): Omit<PartitionStats, 'groups'> {
+  const { sent, unconsumed_bytes: bytes, expired } = partition;
   const { count: waiting_sends, oldest_ms } = partition.waiting_sends;
   const [history_bytes, history_since_ms] = [historyBytes(partition), oldestInHistory(partition)?.time_ms ?? 0];
   return {
     sent,
     bytes,
     expired,
-    groups,
     history_bytes,
     history_since_ms,
     waiting_sends,
