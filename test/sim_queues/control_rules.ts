@@ -45,8 +45,9 @@ export class ControlRules {
   readonly #jobs = new Map<string, Job>();
   /** By message id and group. */
   readonly #runs = new Map<string, Run>();
-  /** By group: the most messages that each partition has had in flight. */
-  readonly #peaks = new Map<string, number[]>();
+  /** By group: the messages in flight in each partition. */
+  readonly #in_flight = new Map<string, number[]>();
+  readonly #last_instances = new Map<number, number>();
   /** By the receipt of an ack: the ids of the messages that it has sent. */
   readonly #sends = new Map<string, Set<string>>();
   /** When the queue was empty, before its replay. */
@@ -61,12 +62,28 @@ export class ControlRules {
   applied({ queue, index, groups }: Partition): void {
     if (queue.name !== JOBS) return;
     for (const { entry, unsettled } of groups.values()) {
-      const peaks = this.#peaks.get(entry.name) ?? [0, 0];
-      peaks[index] = Math.max(peaks[index] ?? 0, unsettled.in_flight.size);
-      this.#peaks.set(entry.name, peaks);
       for (const { id, lease } of unsettled.in_flight.values()) {
         const { leases } = this.#run(formatMessageId(queue, { index, id }), entry.name);
         if (!leases.has(lease)) leases.set(lease, this.#history.now_ms);
+      }
+    }
+  }
+
+  /** Call this after each instance. The first replica to apply an instance shows what is in flight at this moment. */
+  instanceApplied(paxos_group: number, instance: number, partitions: Iterable<Partition>): void {
+    if (instance <= (this.#last_instances.get(paxos_group) ?? 0)) return;
+    this.#last_instances.set(paxos_group, instance);
+    for (const { queue, index, groups, shares } of partitions) {
+      if (queue.name !== JOBS) continue;
+      if (shares !== null) this.#history.world.sometimes('a share of concurrency moves');
+      for (const { entry, unsettled } of groups.values()) {
+        const counts = this.#in_flight.get(entry.name) ?? [0, 0];
+        counts[index] = unsettled.in_flight.size;
+        this.#in_flight.set(entry.name, counts);
+        const sum = counts.reduce((one, other) => one + other);
+        if (sum > this.#concurrency)
+          this.#history.violate('concurrency exceeded', `${entry.name} has ${counts} in flight`);
+        if (sum === this.#concurrency) this.#history.world.sometimes('a group reaches its concurrency');
       }
     }
   }
@@ -137,12 +154,6 @@ export class ControlRules {
 
   finish(): void {
     const history = this.#history;
-    for (const [group, peaks] of this.#peaks) {
-      const sum = peaks.reduce((one, other) => one + other);
-      // The partitions do not know of each other, so their peaks could have coincided.
-      if (sum > this.#concurrency) history.violate('concurrency exceeded', `${group} had ${peaks} in flight`);
-      if (sum === this.#concurrency) history.world.sometimes('a group reaches its concurrency');
-    }
     for (const [name, run] of this.#runs) this.#checkRun(name, run);
     const jobs = [...this.#jobs.values()].sort((one, other) => history.addressOf(one).id - history.addressOf(other).id);
     for (const series of groupBy(jobs, ({ id, dedup_id }) => dedup_id || id).values()) {

@@ -131,6 +131,7 @@ export class QueueApplication implements Application {
   applied(replica: Replica, group: number, instance: number, commands: readonly Command[]): void {
     this.#replicas.applied(replica, group, instance, commands);
     this.#scheduled.applied(replica, group);
+    this.#controlled.rules.instanceApplied(group, instance, replica.store.features(group).partitions.values());
   }
 
   heal(): void {

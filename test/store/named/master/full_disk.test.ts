@@ -142,6 +142,7 @@ test('after every command has been repeated on a full disk, a drain, a purge and
     forwarded: [['no write', () => ({ target: WAITING_SEND, through: UNKNOWN_ID })]],
     delete_source: [['no write', () => 'first']],
     forget_source: [['store_full', () => ({ id: 'second', change: change() })]],
+    share: [['store_full', (round) => ({ round, limit: 1, share: 1 })]],
     // These two may use the space for carrying forward, so they come after the drain.
     tick: [],
     carry: [],

@@ -61,6 +61,8 @@ const RULES: Rules = {
   replay: () => 'change',
   reschedule: () => 'change',
   lease: () => 'paced',
+  // A partition whose share of `concurrency` is 0 cannot drain.
+  share: () => 'paced',
   purge_matching: () => 'paced',
   cancel: () => 'paced',
   abort: () => 'paced',

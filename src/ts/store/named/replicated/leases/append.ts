@@ -10,6 +10,7 @@ import { noteLastMessage } from '../schedules/last_messages.js';
 import type { CommandContext } from './command.js';
 import type { SeriesEnd } from './control/unique_ids.js';
 import { digestText } from './digests.js';
+import { MAX_BYTES_ID } from './limit_shares.js';
 import { DEDUP_IDS_MAX, SEND_STATE_BYTES_MAX, STATE_BYTES_MAX } from './limits.js';
 import type { Partition } from './partition.js';
 import { storeReturned } from './returns.js';
@@ -20,6 +21,18 @@ export interface SendState {
   /** The sequence numbers of the producers. */
   readonly sequences: GroupSequences;
   readonly state_bytes: number;
+}
+
+/** Refuses a send that does not fit in its partition's share of `max_bytes`. */
+export class MaxBytesError extends QueueError {
+  /** The space that the send needs. */
+  readonly bytes: number;
+
+  constructor({ queue, settings }: Partition, bytes: number) {
+    const remedy = 'consume or purge messages, or raise max_bytes';
+    super('queue_full', `queue "${queue.name}" has no space within ${settings.max_bytes} bytes: ${remedy}`);
+    this.bytes = bytes;
+  }
 }
 
 /** The kind of a send: an application's messages, forwarded dead letters or waiting sends, or copies of a pub's items. */
@@ -168,7 +181,7 @@ export function checkSend(
   });
   if (new_bytes === 0) return originals;
   if (producer !== null) checkRemembered(state.sequences, partition, producer, send, wall_ms);
-  const share = settings.max_bytes / settings.partitions;
+  const share = partition.shareOf(MAX_BYTES_ID);
   // A forwarded message that could never fit would block all later ones, so it needs only a partition that is not full.
   const is_oversized = kind === 'forwarded' && send.messages.length === 1 && new_bytes > share;
   // Like any redrive, a return from a dead-letter queue may exceed the limit.
@@ -178,11 +191,7 @@ export function checkSend(
     !send.is_awaited &&
     partition.unconsumed_bytes + (is_oversized ? 1 : new_bytes) > share
   ) {
-    const remedy = 'consume or purge messages, or raise max_bytes';
-    throw new QueueError(
-      'queue_full',
-      `queue "${queue.name}" has no space within ${settings.max_bytes} bytes: ${remedy}`,
-    );
+    throw new MaxBytesError(partition, is_oversized ? 1 : new_bytes);
   }
   if (new_digests.size > 0 && dedup.count + new_digests.size > DEDUP_IDS_MAX) {
     const problem = `a partition of queue "${queue.name}" already remembers ${DEDUP_IDS_MAX} dedup ids`;

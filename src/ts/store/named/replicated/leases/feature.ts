@@ -50,6 +50,8 @@ export interface PartitionResults {
   readonly purge_matching: Purged;
   readonly step: StepResult;
   readonly release_journals: null;
+  /** False if the step was refused. */
+  readonly share: boolean;
   /** 1 if the command created a schedule. */
   readonly schedule: number;
   /** The others give the number of affected messages. */
@@ -188,6 +190,7 @@ function applyToPartition(
   if (send?.schedule !== undefined) return applyScheduledSend(features, partition, send, send.schedule, now);
   if (send !== undefined) return appendMessages(state, partition, send, now);
   if (command.tick !== undefined) return tick(partition, command.tick.history_bytes_max, now);
+  if (command.share !== undefined) return partition.setShare(command.group_id, command.share);
   if (carry !== undefined) return relocate(partition, carry, now);
   if (command.cancel !== 0) return partition.cancel(command.cancel) ? 1 : 0;
   const { forwarded, drop_sends, ack_with_sends, delete_source, forget_source } = command;

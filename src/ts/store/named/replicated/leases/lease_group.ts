@@ -21,10 +21,10 @@ export interface MessageSource {
   readonly messages: MessageTable;
   /** The feature level of the command that is being applied. */
   readonly level: number;
-  /** The position of the partition among those of its queue. */
-  readonly index: number;
   /** Null until a command has needed it. */
   readonly control: JobControl | null;
+  /** The part of a group's `concurrency` that the partition may use. */
+  shareOf(group_id: number): number;
   /** Returns a position that is higher than all earlier ones. */
   newPosition(): number;
   /** Returns `control`, and creates it if necessary. */

@@ -6,6 +6,7 @@ import {
   type PartitionConfig,
   type QueueEntry,
   type QueueSettings,
+  type ShareCommand,
 } from '../../../../protocol/messages.js';
 import { QueueError } from '../../../../protocol/queues/errors.js';
 import { settingsOf } from '../../../../protocol/queues/settings.js';
@@ -23,12 +24,15 @@ import { SharedBacklog } from './lanes/shared_backlog.js';
 import type { LeaseGroup, MessageSource } from './lease_group.js';
 import { Level2Group } from './level_2/level_2_group.js';
 import { type GroupPair, upgradeGroups } from './level_2/upgrade.js';
+import { equalShare, LimitShares, MAX_BYTES_ID } from './limit_shares.js';
 import { STATE_WEIGHTS } from './limits.js';
 import { type MessageRef, movedRef } from './message_ref.js';
 import { MessageTable, type RecordCopy, type Relocatable, TableId } from './message_table.js';
 
 /** The bit of the encoded number of sources that announces the control state. */
 const HAS_CONTROL = 2 ** 31;
+/** The bit that announces the shares of the queue's limits. */
+const HAS_SHARES = 2 ** 28;
 
 /** The cost in steps that each group adds to making a message ready. */
 const ENTER_COST = 1 / 8;
@@ -68,6 +72,8 @@ export class Partition implements MessageSource {
   readonly waiting_sends = new WaitingSends(this);
   /** Null until a schedule has used the partition. */
   schedules: Schedules | null = null;
+  /** Null while no round of balancing has set a share. */
+  shares: LimitShares | null = null;
   control: JobControl | null = null;
   /** For a pub: the items up to this cursor were there before a first group that started at the latest. */
   copied_after = 0;
@@ -130,6 +136,27 @@ export class Partition implements MessageSource {
   /** A position that is higher than all positions so far. */
   get end_position(): number {
     return this.#last_position + 1;
+  }
+
+  /** The `concurrency` of a group, or the queue's `max_bytes` for `MAX_BYTES_ID`. 0 means unlimited. */
+  limitOf(group_id: number): number {
+    return group_id === MAX_BYTES_ID ? this.settings.max_bytes : this.group(group_id).settings.concurrency;
+  }
+
+  /** The part of `limitOf` that this partition may use. */
+  shareOf(group_id: number): number {
+    const limit = this.limitOf(group_id);
+    const { partitions } = this.settings;
+    const initial =
+      group_id === MAX_BYTES_ID ? Math.floor(limit / partitions) : equalShare(limit, partitions, this.index);
+    return this.shares?.of(group_id, limit) ?? initial;
+  }
+
+  /** Applies a step of a round of balancing, and returns whether it was accepted. */
+  setShare(group_id: number, command: ShareCommand): boolean {
+    if (command.limit !== this.limitOf(group_id)) return false;
+    this.shares ??= new LimitShares();
+    return this.shares.apply(group_id, command, this.shareOf(group_id));
   }
 
   newPosition(): number {
@@ -202,6 +229,7 @@ export class Partition implements MessageSource {
       group.configure(entry, settings);
       this.groups.set(entry.group_id, group);
     }
+    for (const group_id of earlier.keys()) this.shares?.forget(group_id);
     for (const deleted of earlier.values()) if (deleted instanceof LaneGroup) deleted.dropAll();
     if ([...earlier.values()].some(({ dead, workflows }) => dead.count > 0 || workflows !== null))
       this.control?.startSweep();
@@ -332,7 +360,7 @@ export class Partition implements MessageSource {
    * Writes `queue_id i32 | PartitionConfig | last position, copied_through, sent, expired, end of the history without
    * groups, copied_after: 6 x u64 | sources u32 | sources x (name, sequence u64)`, and then the messages, the delayed
    * messages, the `dedup_id`s, from level 3 on the shared backlog, and each group. From level 3 on, the durable
-   * sources, the waiting sends and the schedules follow. If the top bit of `sources` is set, the control state is last.
+   * sources, the waiting sends and the schedules follow. High bits of `sources` announce the control state and then the shares.
    */
   encode(writer: SectionWriter): void {
     writer.reserve(4);
@@ -340,7 +368,7 @@ export class Partition implements MessageSource {
     writer.reserve(52);
     writer.u64(this.#last_position).u64(this.copied_through).u64(this.sent).u64(this.expired);
     writer.u64(this.#groupless_history_end).u64(this.copied_after);
-    writer.u32(this.sources.size + (this.control === null ? 0 : HAS_CONTROL));
+    writer.u32(this.sources.size + (this.control === null ? 0 : HAS_CONTROL) + (this.shares === null ? 0 : HAS_SHARES));
     for (const [name, sequence] of this.sources) {
       writer.sized(Buffer.from(name)).reserve(8);
       writer.u64(sequence);
@@ -351,6 +379,7 @@ export class Partition implements MessageSource {
       for (const part of [this.durable_sources, this.waiting_sends, this.returning]) part.encode(writer);
     if (this.has_lanes) Schedules.encode(this.schedules, writer);
     this.control?.encode(writer);
+    this.shares?.encode(writer);
   }
 
   /** `new_number` replaces the `queue_id` of a partition that has moved. Throws LOG_CORRUPT. */
@@ -364,7 +393,7 @@ export class Partition implements MessageSource {
     partition.#groupless_history_end = reader.u64();
     partition.copied_after = reader.u64();
     const sources = reader.u32();
-    for (let left = sources % HAS_CONTROL; left > 0; left -= 1) {
+    for (let left = sources % HAS_SHARES; left > 0; left -= 1) {
       partition.sources.set(Buffer.from(reader.sized()).toString(), reader.u64());
     }
     const { messages, delayed, dedup, shared, groups } = partition;
@@ -373,6 +402,7 @@ export class Partition implements MessageSource {
       for (const part of [partition.durable_sources, partition.waiting_sends, partition.returning]) part.decode(reader);
     if (has_lanes) partition.schedules = Schedules.decode(reader);
     if (sources >= HAS_CONTROL) partition.useControl().decode(reader);
+    if (sources & HAS_SHARES) partition.shares = LimitShares.decode(reader);
     return partition;
   }
 

@@ -23,7 +23,7 @@ export interface MessageStatus {
   readonly ref: MessageRef;
   /** Set if the group is done with the message. */
   readonly outcome?: MessageOutcome;
-  readonly waiting_for?: 'delay' | 'retry' | 'key' | 'tenant' | 'pause' | 'worker' | WaitKind;
+  readonly waiting_for?: 'delay' | 'retry' | 'key' | 'tenant' | 'pause' | 'concurrency' | 'worker' | WaitKind;
   /** By the wall clock: the end of the delay, the backoff or the lease. */
   readonly due_ms?: number;
   /** The last failed attempts, oldest first. */
@@ -176,15 +176,16 @@ function readyReason(
   ref: MessageRef,
   delivery: Delivery | undefined,
   { clock_ms }: Times,
-): 'key' | 'tenant' | 'pause' | 'worker' {
+): 'key' | 'tenant' | 'pause' | 'concurrency' | 'worker' {
   if (group.entry.paused) return 'pause';
-  if (!(group instanceof LaneGroup) || group.is_behind) return delivery?.previous ? 'key' : 'worker';
+  const if_eligible = group instanceof LaneGroup && group.free_slots <= 0 ? 'concurrency' : 'worker';
+  if (!(group instanceof LaneGroup) || group.is_behind) return delivery?.previous ? 'key' : if_eligible;
   const { scheduler } = group;
   if (!scheduler.isEligible(ref.lane, ref.position)) return 'key';
   const tenant = scheduler.tenantOf(ref.lane);
   return tenant !== undefined && (scheduler.isSaturated(tenant) || scheduler.allowedAt(tenant) > clock_ms)
     ? 'tenant'
-    : 'worker';
+    : if_eligible;
 }
 
 function settledStatus(group: LeaseGroup | undefined, id: number, shared: readonly MessageRef[]): Progress | undefined {

@@ -84,11 +84,9 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
   }
 
   /** The number of further leases that this partition's share of `concurrency` allows. */
-  get #free_slots(): number {
-    const { concurrency, partitions } = this.settings;
-    if (concurrency === 0) return NONE;
-    const share = Math.floor(concurrency / partitions) + Number(this.source.index < concurrency % partitions);
-    return share - this.unsettled.in_flight.size;
+  get free_slots(): number {
+    if (this.settings.concurrency === 0) return NONE;
+    return this.source.shareOf(this.entry.group_id) - this.unsettled.in_flight.size;
   }
 
   settledBefore(): number {
@@ -112,7 +110,7 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
   }
 
   available(has_space: boolean): number {
-    return this.entry.paused || !this.#canLease(has_space) ? 0 : Math.min(this.scheduler.available, this.#free_slots);
+    return this.entry.paused || !this.#canLease(has_space) ? 0 : Math.min(this.scheduler.available, this.free_slots);
   }
 
   backlogFrom(position: number): Iterable<MessageRef>[] {
@@ -306,7 +304,7 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
     if (state === DeliveryState.IN_FLIGHT) delivery.expiries = 0;
     if (state !== DeliveryState.WAITING || (previous !== null && previous.state !== DeliveryState.IN_FLIGHT)) return;
     const tenant = this.scheduler.tenantOf(lane);
-    if (tenant === undefined || this.scheduler.isSaturated(tenant) || this.#free_slots <= 0) return;
+    if (tenant === undefined || this.scheduler.isSaturated(tenant) || this.free_slots <= 0) return;
     // When an earlier lease of the same key expired, this message was taken back and its attempt was refunded.
     if (previous !== null || delivery.expiries === 0) delivery.attempts += 1;
     delivery.expiries = 0;
@@ -414,7 +412,7 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
 
   #canLease(has_space: boolean): boolean {
     const { in_flight, retry_count } = this.unsettled;
-    if (this.#free_slots <= 0) return false;
+    if (this.free_slots <= 0) return false;
     // Wait for `catchUp`: an unscheduled message may have a higher priority, or belong to the tenant that is next.
     if (this.#unscheduled_taken.count > 0 || (this.is_behind && this.source.messages.lane_count > 0)) return false;
     return has_space ? in_flight.size < UNSETTLED_MAX : in_flight.size + retry_count < DRAINING_LEASES_MAX;
