@@ -172,6 +172,23 @@ tests:
         exp_samples:
           - { labels: '{alertname="PhxQueueNodeDown"}', value: 1 }
 
+  - name: wrong clocks raise their alerts, which end with the fault
+    interval: 1m
+    input_series:
+      - { series: 'phxqueue_clock_offset_seconds{job="phxqueue", instance="db1"}', values: 0x10 -600x10 0x30 }
+      - { series: 'phxqueue_clock_agreed{job="phxqueue", instance="db1"}', values: 1x10 0x10 1x30 }
+      - { series: 'phxqueue_time_ahead_seconds{job="phxqueue", instance="db1"}', values: 0x10 600x10 0x30 }
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples:
+          - { labels: '{alertname="PhxQueueClockDiffers"}', value: 1 }
+          - { labels: '{alertname="PhxQueueNoAgreedTime"}', value: 1 }
+          - { labels: '{alertname="PhxQueueTimeAhead"}', value: 1 }
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 30m
+        exp_samples: []
+
   - name: a healthy store hides no fault of another store, and a busier store makes no node lag
     interval: 1m
     input_series:

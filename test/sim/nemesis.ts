@@ -1,4 +1,5 @@
 /** Fault injection for the simulator. */
+import { WALL_START_MS } from './faults.js';
 import type { Machine } from './machine.js';
 import { eraseSectorOfOne, flipBits } from './rot.js';
 import type { World } from './world.js';
@@ -11,6 +12,7 @@ const DELAY_LEADER_CHANCE = 0.5;
 const SLOW_DISK_MEAN_MS = 1_000;
 const FULL_DISK_MEAN_MS = 2_000;
 const CLOCK_SET_MS = 10_000;
+const YEAR_MS = 365 * 86_400_000;
 
 /** Injects the faults of the plan at random times. Some of them target the leader of Paxos group 0. */
 export class Nemesis {
@@ -32,9 +34,7 @@ export class Nemesis {
     this.#repeat(faults.clog_mean_ms, () => this.#clog());
     this.#repeat(faults.pause_mean_ms, () => this.#pause());
     this.#repeat(faults.sleep_mean_ms, () => this.#sleep());
-    this.#repeat(faults.clock_set_mean_ms, () => {
-      this.#randomMachine().setWallClock(this.#world.random.between(-CLOCK_SET_MS, CLOCK_SET_MS));
-    });
+    this.#repeat(faults.clock_set_mean_ms, () => this.#setClock());
     this.#repeat(faults.slow_disk_mean_ms, () => this.#slowDisk());
     this.#repeat(faults.full_disk_mean_ms, () => this.#fullDisk());
     this.#repeat(faults.bit_flip_mean_ms, () => flipBits(this.#world));
@@ -63,6 +63,19 @@ export class Nemesis {
 
   #leader(): Machine | undefined {
     return this.#world.machines.find(({ process }) => process?.leads(0) === true);
+  }
+
+  #setClock(): void {
+    const { random, plan, machines, timeline } = this.#world;
+    if (plan.wrong_clocks.length === 0) {
+      this.#randomMachine().setWallClock(random.between(-CLOCK_SET_MS, CLOCK_SET_MS));
+      return;
+    }
+    const machine = random.pick(machines.filter(({ id }) => plan.wrong_clocks.includes(id)));
+    const error_ms = random.pick([0, CLOCK_SET_MS, YEAR_MS, YEAR_MS]) * random.between(-1, 1);
+    machine.setWallClock(WALL_START_MS + timeline.now_ms + error_ms - machine.wall_ms());
+    if (Math.abs(error_ms) > CLOCK_SET_MS && machine.process?.isMaster(0) === true)
+      this.#world.sometimes(`the clock of a master is far ${error_ms > 0 ? 'ahead' : 'behind'}`);
   }
 
   #crash(): void {

@@ -6,7 +6,32 @@ const OUTCOMES = 'store/named/replicated/leases/outcomes.js';
 const GROUP_CONTROL = 'store/named/replicated/leases/control/group_control.js';
 const RETURNS = 'store/named/replicated/leases/returns.js';
 
+const AGREED_CLOCK = 'paxos/clocks/agreed_clock.js';
+
 export const MUTANTS: readonly Mutant[] = [
+  {
+    name: 'a master follows its own clock',
+    violation: /expired early:/,
+    seeds: { sim_queues: 1 },
+    changes: [
+      { file: 'store/named/context.js', from: 'log.clock?.now_ms()', to: 'undefined' },
+      { file: 'store/shared/store_time.js', from: 'clock === undefined', to: 'true' },
+    ],
+  },
+  {
+    name: 'a master follows its own clock while no majority agrees',
+    violation: /delivered early:/,
+    seeds: { sim_queues: 1 },
+    changes: [{ file: AGREED_CLOCK, from: 'this.#lacksNewPeers(now_ms)', to: 'true' }],
+  },
+  {
+    name: 'a master notices a step of its clock only at the next comparison',
+    violation: /dedup_id forgotten early:/,
+    seeds: { sim_queues: 1 },
+    changes: [
+      { file: AGREED_CLOCK, from: ' || Math.abs(wall_ms - now_ms - this.#own.first_offset_ms) > STEP_MS', to: '' },
+    ],
+  },
   {
     name: 'the catalog keeps no record of its changes',
     violation: /change applied twice:/,

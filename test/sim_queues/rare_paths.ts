@@ -87,6 +87,8 @@ const RARE_PATHS: readonly string[] = [
   'nack: lost',
   'release: applied',
   'release: lost',
+  'the clock of a master is far ahead',
+  'the clock of a master is far behind',
   'the machine of a master sleeps',
   'the send of an ack is received',
   'waiting sends are dropped',

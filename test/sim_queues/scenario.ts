@@ -3,6 +3,7 @@
  * of their faults, and production clients on a faulty RPC network. The clients record what they observe (history.ts).
  * After healing, a client drains all queues, and checker.ts judges the record. This file assembles the parts.
  */
+
 import type { Environment } from '../../src/ts/common/environment.js';
 import type { PaxosNode } from '../../src/ts/paxos/node.js';
 import type { Command } from '../../src/ts/paxos/replicated_log.js';
@@ -30,6 +31,7 @@ import { produce } from './senders.js';
 import { drawServerSettings, Server, type ServerSettings } from './server.js';
 import { Statuses } from './statuses.js';
 import { StreamWorker } from './subscribers.js';
+import { TimedQueue } from './timed.js';
 import { SimulatedWorkflows } from './workflows/simulated.js';
 
 /** The default length of the phase with faults. */
@@ -63,6 +65,7 @@ export class QueueApplication implements Application {
   readonly #controlled: ControlledQueue;
   readonly #workflows: SimulatedWorkflows;
   readonly #statuses: Statuses;
+  readonly #timed: TimedQueue;
   readonly #drain = new Drain();
   #is_prepared: boolean;
 
@@ -79,6 +82,7 @@ export class QueueApplication implements Application {
     this.#controlled = new ControlledQueue(this.#history);
     this.#workflows = new SimulatedWorkflows(this.#history);
     this.#statuses = new Statuses(this.#history);
+    this.#timed = new TimedQueue(this.#history);
     this.#is_prepared = world.random.chance(EARLY_FAULTS_CHANCE);
   }
 
@@ -91,6 +95,7 @@ export class QueueApplication implements Application {
     const consumers = this.#world.random.integer(2, 4);
     this.#scheduled.start(clients);
     this.#returning.start(clients);
+    this.#timed.start(clients);
     this.#controlled.start(clients);
     this.#workflows.startIn(clients);
     clients.run('setup', async (client) => {
@@ -146,13 +151,22 @@ export class QueueApplication implements Application {
       await this.#statuses.observeAll(client);
     });
     this.#clients.run('returns drain', (client) => this.#returning.drain(client));
+    this.#clients.run('timed drain', (client) => this.#timed.drain(client));
     this.#clients.run('controls drain', (client) => this.#controlled.drain(client));
     this.#clients.run('workflows drain', (client) => this.#workflows.drain(client));
     this.#clients.run('schedule drain', (client) => this.#scheduled.drain(client));
   }
 
   unfinished(): string | null {
-    const parts = [this.#drain, this.#statuses, this.#scheduled, this.#returning, this.#controlled, this.#workflows];
+    const parts = [
+      this.#drain,
+      this.#statuses,
+      this.#timed,
+      this.#scheduled,
+      this.#returning,
+      this.#controlled,
+      this.#workflows,
+    ];
     return parts.find(({ unfinished }) => unfinished !== null)?.unfinished ?? this.#replicas.unfinished();
   }
 

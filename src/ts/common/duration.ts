@@ -36,7 +36,11 @@ export function formatDuration(duration_ms: number): string {
 /** Formats the time between two instants to a tenth of its largest unit, such as "1.5m", if both are known. */
 export function formatElapsed(from: string | undefined, to: string | undefined): string | undefined {
   if (from === undefined || to === undefined) return undefined;
-  const elapsed_ms = Math.max(0, Date.parse(to) - Date.parse(from));
+  return formatRoughly(Math.max(0, Date.parse(to) - Date.parse(from)));
+}
+
+/** Formats a duration to a tenth of its largest unit, such as "1.5m". */
+export function formatRoughly(elapsed_ms: number): string {
   const [unit, unit_ms] = TIME_UNITS.find(([, each_ms]) => elapsed_ms >= each_ms) ?? ['ms', 1];
   return `${Math.round((10 * elapsed_ms) / unit_ms) / 10}${unit}`;
 }

@@ -2,6 +2,7 @@
 
 import { parseDuration, TIME_UNITS } from '../common/duration.js';
 import { STACK_HEADING, withoutStack } from '../common/error_text.js';
+import { clusterNow } from './change_stamp.js';
 
 /** Stands for a value that is unknown or does not apply. */
 export const NONE = '–';
@@ -63,7 +64,7 @@ export function sentence(text: string): string {
 
 /** How far an instant is from now: "in 1m 30s" or "2h 5m ago". */
 export function formatDistance(instant: string): string {
-  const ahead_ms = Date.parse(instant) - Date.now();
+  const ahead_ms = Date.parse(instant) - clusterNow();
   return ahead_ms > 0 ? `in ${formatAge(ahead_ms)}` : `${formatAge(-ahead_ms)} ago`;
 }
 

@@ -1,5 +1,7 @@
 /** The API key of this browser tab, and what it may do. The server enforces the rights; the console only hides actions. */
+
 import type { Grant, Identity, Queue } from './api_types.js';
+import { noteClusterTime } from './change_stamp.js';
 import { SharedState } from './shared_state.js';
 
 const STORAGE_NAME = 'phxqueue.api_key';
@@ -24,6 +26,7 @@ export function storedSecret(): string | null {
 /** Starts a session. The secret is null while keys are off. */
 export function signIn(identity: Identity, secret: string | null): void {
   if (secret !== null && identity.key !== null) sessionStorage.setItem(STORAGE_NAME, secret);
+  noteClusterTime(Date.parse(identity.time));
   session.set({ state: 'signed_in', ...identity });
 }
 

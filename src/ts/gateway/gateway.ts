@@ -120,13 +120,15 @@ export async function startGateway(options: GatewayOptions): Promise<Gateway> {
   const required = options.keys?.required === true || !isLoopback(host);
   const keys = new ClusterKeys({ ...options.keys, required, rpc: key_rpc, topology, logger });
   const auth = new Auth(keys, logger);
+  const { clock } = keys;
   const context: GatewayContext = {
-    client: new QueueClient({ topology, tls: peer_tls, own_replica, ownStore }),
+    clock,
+    client: new QueueClient({ topology, tls: peer_tls, own_replica, ownStore, environment: clock.environment }),
     peer_tls,
     topology,
     logger,
     pubs: new PubSender(options.pubs, logger, peer_tls),
-    traffic: new Traffic(limits.in_flight_bytes_max),
+    traffic: new Traffic(limits.in_flight_bytes_max, clock),
     routes: [...ROUTES, OPENAPI_ROUTE, streamRoute(), ...keyRoutes(keys), ...(options.routes ?? [])],
     guard: auth,
   };

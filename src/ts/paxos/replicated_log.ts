@@ -2,6 +2,7 @@
  * The interface between Paxos and a replicated service (the store or the lock service). The service proposes commands
  * to a `ReplicatedLog` and implements a `StateMachine` that applies them.
  */
+import type { AgreedClock } from './clocks/agreed_clock.js';
 
 /** One command of a chosen value. All replicas apply the same commands in the same order. */
 export interface Command {
@@ -89,6 +90,8 @@ export interface ReplicatedLog {
    * that bootstrapped the cluster know it; on a replica that joined later it is 0.
    */
   readonly initial_level?: number;
+  /** The wall time on which the voters agree. Without it, the service follows the local clock. */
+  readonly clock?: Pick<AgreedClock, 'now_ms' | 'continueFrom' | 'is_starting' | 'source'>;
 
   /** The current mastership. For a consistent read, check it before the read and again after computing the reply. */
   mastership(group: number): Mastership;

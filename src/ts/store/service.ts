@@ -44,6 +44,7 @@ import { addReply, getReply, refusalReply } from './numbered/reply.js';
 import { checkStore, type Refusal, refusal } from './shared/admission.js';
 import { cursorFromWire } from './shared/cursor.js';
 import type { ProposeGate } from './shared/propose_gate.js';
+import { storeTime } from './shared/store_time.js';
 import type { QueueState, StoreStateMachine } from './state/state_machine.js';
 
 /** Logged with a refusal whose cause an operator can fix. */
@@ -201,7 +202,8 @@ export class StoreService {
 
   async #add(body: Uint8Array, replication: Replication): Promise<RpcAnswer> {
     const { log, machine, checkAdd, hasSpace, admitRetry, gate } = replication;
-    const dependencies = { view: this.view, log, machine, checkAdd, hasSpace, admitRetry, gate, now_ms: Date.now };
+    const now_ms = (): number => storeTime(replication);
+    const dependencies = { view: this.view, log, machine, checkAdd, hasSpace, admitRetry, gate, now_ms };
     const added = await addItems(body, dependencies);
     if ('redirect' in added) return this.#refuse('Add', added, body);
     if (added.first_cursor === null) {
@@ -239,7 +241,7 @@ export class StoreService {
       long_polls,
       takeovers: this.#takeovers,
       sessions: this.#sessions,
-      wall_ms: Date.now,
+      wall_ms: () => storeTime(replication),
       caller,
       budget,
       now_ms: () => performance.now(),

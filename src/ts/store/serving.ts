@@ -18,6 +18,7 @@ import type { MembersService } from './admin/members.js';
 import type { StoreConfiguration } from './config/configuration.js';
 import { serveKeyRequests } from './keys/key_recovery.js';
 import type { StoreMetrics } from './metrics.js';
+import { clockReport, observeClock } from './named/clock_report.js';
 import { memoryLimits } from './named/memory/limits.js';
 import { observeNamedQueues } from './named/metrics.js';
 import { observeMoves } from './named/move_metrics.js';
@@ -113,6 +114,7 @@ export class StoreServing implements Serving {
     };
     this.#key_requests = serveKeyRequests(options.data_dir, this.named_queues.connection, logger);
     observeNamedQueues(options.metrics.replica, this.named_queues);
+    observeClock(options.metrics.replica, this.named_queues.context);
     observeMoves(options.metrics.replica, this.named_queues.moves.driver);
   }
 
@@ -203,7 +205,8 @@ export class StoreServing implements Serving {
     const memory = { budget_bytes, ...memoryLimits(budget_bytes), ...this.named_queues.context.memory.status() };
     const catalog_problem = this.named_queues.reconciler.problem() || undefined;
     const health = this.named_queues.health.status();
-    return { memory, catalog_problem, ...health, ...storeStatus({ machine, cursor_sync, view, stranded }) };
+    const clock = clockReport(this.named_queues.context);
+    return { memory, clock, catalog_problem, ...health, ...storeStatus({ machine, cursor_sync, view, stranded }) };
   }
 
   /** Replicates pending acknowledgements while this replica is still the master. */

@@ -1,4 +1,5 @@
 /** Calls every route that a complete gateway registers with every kind of key that it must refuse. */
+
 import { subscribe, unsubscribe } from 'node:diagnostics_channel';
 import test, { type ExecutionContext } from 'ava';
 import type { FastifyInstance, RouteOptions } from 'fastify';
@@ -7,6 +8,7 @@ import { checkRouteRule } from '../../../src/ts/gateway/http/route_rules.js';
 import { newSecret, RIGHTS, type Right } from '../../../src/ts/protocol/queues/keys.js';
 import { assertEventually } from '../../support/waiting.js';
 import { HOUR_MS } from '../fixture.js';
+import { advanceClusterTime } from './cluster_time.js';
 import { ADMIN, addKeyedGateway, type KeyedApi, send, startStore } from './fixture.js';
 
 /**
@@ -73,7 +75,7 @@ test.serial('every route refuses every key without its right, and nothing change
   const revoked = await api.newKey({ admin: '*' });
   await api.admin(`DELETE /v1/keys/${revoked.id}`);
   const expired = await api.newKey({ admin: '*' }, { expires_at: new Date(Date.now() + HOUR_MS) });
-  api.clock.wall_ahead_ms = 2 * HOUR_MS;
+  await advanceClusterTime(api.gateway, 2 * HOUR_MS);
   const invalid = {
     no: null,
     'a malformed': 'secret',

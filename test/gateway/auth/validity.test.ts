@@ -1,10 +1,12 @@
 /** Revocation, expiry, request rates, and gateways that cannot refresh their keys. */
+
 import { once } from 'node:events';
 import { request } from 'node:http';
 import test from 'ava';
 import { KEYS_STALE_MS } from '../../../src/ts/gateway/auth/key_cache.js';
 import { until } from '../../support/waiting.js';
 import { HOUR_MS } from '../fixture.js';
+import { advanceClusterTime } from './cluster_time.js';
 import { ADMIN, addKeyedGateway, type KeyedApi, type Reply, startStore } from './fixture.js';
 
 /** Starts a long poll on a new queue, and resolves once it waits. It would end with status 200 by itself. */
@@ -27,11 +29,19 @@ test.serial('a revocation ends the long polls of that key on another gateway, an
   t.like(await one.admin('POST /v1/queues/a/receive'), { messages: [{ attempt: 1 }] });
 });
 
+test.serial("a gateway's wrong clock does not end a key", async (t) => {
+  const api = await addKeyedGateway(t, await startStore(t));
+  const { secret } = await api.newKey({ receive: '*' }, { expires_at: new Date(Date.now() + HOUR_MS) });
+  api.clock.wall_ahead_ms = 2 * HOUR_MS;
+  await api.gateway.keys.cache.refresh();
+  t.like(await api.call(secret, 'GET /v1/whoami'), { status: 200, body: { key: { state: 'active' } } });
+});
+
 test.serial('an expiry ends a long poll', async (t) => {
   const api = await addKeyedGateway(t, await startStore(t));
   const { secret } = await api.newKey({ receive: '*' }, { expires_at: new Date(Date.now() + HOUR_MS) });
   const { reply } = await startPoll(api, secret, 'a');
-  api.clock.wall_ahead_ms = HOUR_MS;
+  await advanceClusterTime(api.gateway, HOUR_MS);
   t.like(await reply, { status: 401, body: { detail: 'the API key is expired: use another one' } });
 });
 

@@ -1,7 +1,9 @@
 /** What a gateway tells and asks the nodes, which are scripted here. */
+
 import test, { type ExecutionContext } from 'ava';
 import { lineLogger, SILENT_LOGGER } from '../../../src/ts/common/logger.js';
 import { ClusterLists } from '../../../src/ts/gateway/api/cluster_lists.js';
+import { ClusterClock } from '../../../src/ts/gateway/cluster_clock.js';
 import { watchPeerTopology } from '../../../src/ts/gateway/process/peer_topology.js';
 import {
   decodeJson,
@@ -34,7 +36,7 @@ async function startNode(t: ExecutionContext, is_member: boolean) {
 test('announces a changed store list to the nodes, but no map of a cluster that has always had one store', async (t) => {
   const { port, requests } = await startNode(t, true);
   const topology = () => topologyOfNodes([{ ip: host, port }]);
-  await ClusterLists.use({ topology, peer_tls: undefined }, async (lists) => {
+  await ClusterLists.use({ topology, peer_tls: undefined, clock: new ClusterClock() }, async (lists) => {
     await lists.announce({});
     await lists.announce({ store_list: { ...lists.map.store_list, version: 1 } });
   });

@@ -136,13 +136,13 @@ test('an error hides a credential that the end of its excerpt cuts', (t) => {
 test('a receiver is down after ten consecutive failures, but not if they are all of one message', (t) => {
   const health = new ReceiverHealth();
   const fail = (ids: string): boolean => {
-    for (const id of ids) health.failed(id, { status: 500, summary: 'HTTP 500' }, false);
+    for (const id of ids) health.failed(id, { status: 500, summary: 'HTTP 500' }, false, 1);
     return health.is_down;
   };
   t.deepEqual([fail('a'.repeat(20)), fail('b')], [false, true]);
-  health.succeeded();
+  health.succeeded(1);
   t.deepEqual([fail('abcdefghi'), fail('a')], [false, true]);
-  health.failed('a', { status: 422, summary: 'HTTP 422' }, true);
+  health.failed('a', { status: 422, summary: 'HTTP 422' }, true, 1);
   t.deepEqual([health.is_down, fail('abcdefghi'), fail('a')], [false, false, true], 'a rejection ends an outage');
 });
 
@@ -213,7 +213,7 @@ test('a stored secret without padding can be declared again, and its status has 
   }
   const health = new ReceiverHealth(secret);
   t.is(health.report().last_error, 'warning: bad secret padding');
-  health.failed('a', { status: 401, summary: 'HTTP 401' }, false);
+  health.failed('a', { status: 401, summary: 'HTTP 401' }, false, 1);
   t.is(health.report().last_error, 'warning: bad secret padding; HTTP 401');
   t.is(new ReceiverHealth(`${secret}=`).report().last_error, '');
 });
@@ -241,7 +241,7 @@ test.serial(
     const filter = new AddressFilter({ allow: [], has_keys: false, cluster_addresses: [], cluster_ports: [] });
     const client = new WebhookClient(decode('PushAssignment', Buffer.alloc(0)), settings, filter);
     const message = { id: '1', key: '', body: Buffer.alloc(1), attempt: 1, first_received_at_ms: 1 };
-    await new Promise((resolve) => client.post(message, resolve));
+    await new Promise((resolve) => client.post(message, Date.now(), resolve));
     net.setDefaultAutoSelectFamilyAttemptTimeout(5_000);
     await new Promise((resolve) => new Connector(undefined).connect(new URL(given.url), (...all) => resolve(all)));
     t.deepEqual(limits, [1_000, 5_000]);

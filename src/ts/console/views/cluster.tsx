@@ -1,11 +1,13 @@
 /** The stores and nodes of the cluster, the masters of its Paxos groups, and the result of reconciliation. */
+
 import type { JSX } from 'preact';
+import { CLOCK_AGREEMENT_MS } from '../../common/clock_limits.js';
 import type { ClusterJson, NodeJson, ReconciliationJson, StoreJson } from '../api_types.js';
 import { Badge, Empty, Loaded, Notice } from '../components/feedback.js';
 import { Card, Facts, PageTitle } from '../components/layout.js';
 import { type Column, Count, Table } from '../components/table.js';
 import { Health, Verdict } from '../components/verdict.js';
-import { formatBytes, NONE, nodeName, plural, sentence } from '../format.js';
+import { formatAge, formatBytes, NONE, nodeName, plural, sentence } from '../format.js';
 import { useGet } from '../resource.js';
 import { Memory } from './memory.js';
 import { Moves } from './moves.js';
@@ -78,6 +80,7 @@ function nodeColumns(has_several_stores: boolean): (Column<NodeJson> | false)[] 
     { label: 'Version', cell: ({ version }) => version ?? NONE },
     { label: 'Master of', kind: 'number', cell: ({ leads }) => plural(leads, 'Paxos group') },
     { label: 'Lag (entries)', kind: 'number', cell: ({ lag }) => <Count value={lag} /> },
+    { label: 'Clock', cell: ({ clock }) => <Clock clock={clock} /> },
     { label: 'Disk', cell: ({ disk }) => <Disk disk={disk} /> },
     { label: 'Memory', cell: ({ memory }) => <Memory memory={memory} /> },
   ];
@@ -87,6 +90,13 @@ function nodeColumns(has_several_stores: boolean): (Column<NodeJson> | false)[] 
 function Notes({ notes }: { notes: readonly (readonly [string, string])[] }): JSX.Element | null {
   if (notes.length === 0) return null;
   return <Facts facts={notes.map(([address, text]) => [nodeName(address), sentence(text)])} />;
+}
+
+function Clock({ clock }: Pick<NodeJson, 'clock'>): JSX.Element {
+  if (clock === null) return <span>{NONE}</span>;
+  const { source, offset_ms } = clock;
+  if (Math.abs(offset_ms) <= CLOCK_AGREEMENT_MS) return <span>{source === 'none' ? 'No majority' : 'Agrees'}</span>;
+  return <Badge tone="bad">{`${formatAge(Math.abs(offset_ms))} ${offset_ms > 0 ? 'ahead' : 'behind'}`}</Badge>;
 }
 
 function Disk({ disk }: Pick<NodeJson, 'disk'>): JSX.Element {

@@ -1,8 +1,10 @@
 /** Lists, creates and revokes API keys. */
+
 import type { JSX } from 'preact';
 import { useState } from 'preact/hooks';
 import { request } from '../api.js';
 import type { Key } from '../api_types.js';
+import { clusterNow } from '../change_stamp.js';
 import { DialogButton, FormDialog, SecretDialog } from '../components/dialog.js';
 import { Badge, Empty, Loaded } from '../components/feedback.js';
 import { Field, type FieldReader, VERBATIM } from '../components/fields.js';
@@ -127,7 +129,7 @@ function NewKey(): JSX.Element {
         queues: field(`queues-${row}`).trim(),
         group: field(`group-${row}`).trim() || undefined,
       })),
-      ...(lifetime_ms !== null && { expires_at: new Date(Date.now() + lifetime_ms).toISOString() }),
+      ...(lifetime_ms !== null && { expires_at: new Date(clusterNow() + lifetime_ms).toISOString() }),
       ...(field('rate') !== '' && { rate_per_s: Number(field('rate')) }),
     });
     return <SecretDialog title={`Created the key ${name}`} secret={secret} />;

@@ -1,7 +1,9 @@
 /** One message: its properties, its timeline in each group, and its body. */
+
 import { Fragment, type JSX } from 'preact';
 import { queuePath, request } from '../api.js';
 import type { Message, MessageStatus, Queue } from '../api_types.js';
+import { clusterNow } from '../change_stamp.js';
 import { DialogButton, FormDialog } from '../components/dialog.js';
 import { act, Loaded } from '../components/feedback.js';
 import { Field, type FieldReader, TimeField } from '../components/fields.js';
@@ -91,7 +93,7 @@ function StatusActions({ queue, id, status }: { queue: Queue; id: string; status
   const dialog = (
     <FormDialog title="Move the time of the message" verb="Move" submit={move}>
       <p>A retry or a wait moves for this group only. The delay with which a message was sent moves for all groups.</p>
-      <TimeField label="New time" name="time" initial={due_at ?? Date.now()} />
+      <TimeField label="New time" name="time" initial={due_at ?? clusterNow()} />
     </FormDialog>
   );
   const runNow = (): Promise<string> => reschedule({ delay_ms: 0 }, 'The message is due now.');

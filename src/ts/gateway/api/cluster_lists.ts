@@ -1,6 +1,5 @@
 /** Reads and changes the member lists and the store list of a `phxqueue serve` cluster, for their routes. */
 import { setTimeout as delay } from 'node:timers/promises';
-import { PROCESS_ENVIRONMENT } from '../../common/environment.js';
 import {
   type ClusterMap,
   digestOfMap,
@@ -49,7 +48,7 @@ export const MemberStates = Type.Array(
   }),
 );
 
-type Context = Pick<GatewayContext, 'topology' | 'peer_tls'>;
+type Context = Pick<GatewayContext, 'topology' | 'peer_tls' | 'clock'>;
 
 /** The calls of one request to the nodes of the cluster. */
 export class ClusterLists {
@@ -57,10 +56,12 @@ export class ClusterLists {
   /** The newest map that any node knew when the request began. */
   readonly map: ClusterMap;
   readonly #topology: Context['topology'];
+  readonly #clock: Context['clock'];
   /** The nodes that answered then. */
   readonly #running: readonly RpcAddress[];
 
-  private constructor(rpc: RpcClient, map: ClusterMap, running: readonly RpcAddress[], topology: Context['topology']) {
+  private constructor(rpc: RpcClient, map: ClusterMap, running: readonly RpcAddress[], { topology, clock }: Context) {
+    this.#clock = clock;
     this.#running = running;
     this.rpc = rpc;
     this.map = map;
@@ -68,13 +69,14 @@ export class ClusterLists {
   }
 
   /** Reads the cluster map, and runs `work` with it. Rejects with ApiError if there is no cluster to ask. */
-  static async use<T>({ topology, peer_tls }: Context, work: (lists: ClusterLists) => Promise<T>): Promise<T> {
+  static async use<T>(context: Context, work: (lists: ClusterLists) => Promise<T>): Promise<T> {
+    const { topology, peer_tls } = context;
     const rpc = new RpcClient({ tls: peer_tls });
     try {
       const addresses = topology().stores.flatMap(({ addrs }) => addrs);
       const replies = await Promise.all(addresses.map((address) => askMember(rpc, address, {}, LIST_TIMEOUT_MS)));
       const running = addresses.filter((_, index) => replies[index] !== null);
-      return await work(new ClusterLists(rpc, await mapOfReplies(rpc, addresses, replies), running, topology));
+      return await work(new ClusterLists(rpc, await mapOfReplies(rpc, addresses, replies), running, context));
     } finally {
       await rpc.close();
     }
@@ -134,11 +136,11 @@ export class ClusterLists {
         if (signal.aborted || timeout_ms <= 0) throw new QueueError('unavailable', detail, true);
         const node = `${address.ip} ${address.port}`;
         const attempt = { timeout_ms, offset_ms: offsets.get(node) ?? 0, outcome_unknown };
-        const request = { ...wanted, stamp: stampOf(change, PROCESS_ENVIRONMENT, attempt) };
+        const request = { ...wanted, stamp: stampOf(change, this.#clock.environment, attempt) };
         const reply = await callJson<Reply | ChangeRefusal>(this.rpc, address, method, request, timeout_ms);
         if (reply !== null && !isRefusal(reply)) return reply;
         if (reply !== null && reply.code !== 'unavailable') throw new ApiError(reply.code, reply.detail);
-        if (reply?.now_ms !== undefined) offsets.set(node, reply.now_ms - Date.now());
+        if (reply?.now_ms !== undefined) offsets.set(node, reply.now_ms - this.#clock.now_ms());
         outcome_unknown = true;
         detail = reply?.detail ?? detail;
       }

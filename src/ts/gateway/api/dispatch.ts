@@ -38,7 +38,7 @@ export async function runRoute(
   params: object,
   url: string,
 ): Promise<unknown> {
-  const { client, topology, peer_tls, logger, pubs, traffic, routes, guard } = context;
+  const { client, topology, peer_tls, logger, pubs, traffic, routes, guard, clock } = context;
   const { access } = route;
   const { headers } = request;
   const caller = await admit(context, route, request, params);
@@ -65,7 +65,7 @@ export async function runRoute(
   if (route.body !== undefined || bytes.length > 0) validate(request, route.body ?? NO_FIELDS, body, 'field');
   // biome-ignore format: one line for each source
   const call = {
-    client, topology, peer_tls, logger, pubs, traffic, routes, guard,
+    client, topology, peer_tls, logger, pubs, traffic, routes, guard, clock,
     params, query, body, bytes, headers, caller, exchange,
   };
   return access === 'public' ? route.handle(call) : guard.run(route, call, route.handle);

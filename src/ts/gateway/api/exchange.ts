@@ -149,6 +149,11 @@ export abstract class Exchange {
     return undefined;
   }
 
+  /** The cluster's time. */
+  protected get now_ms(): number {
+    return this.#traffic.clock.now_ms();
+  }
+
   /** Throws QueueError if a send or receive began before this queue was created, as far as its client says when. */
   abstract checkQueue(queue: QueueEntry): void;
 

@@ -2,12 +2,14 @@
  * Defines an entry of the route table (routes.ts): an operation whose input and result are JSON values. Its schemas give
  * its validation, its types and its part of the OpenAPI document.
  */
+
 import type { IncomingHttpHeaders } from 'node:http';
 import type { Socket } from 'node:net';
 import type { Logger } from '../../common/logger.js';
 import type { TlsSettings } from '../../common/net/tls_settings.js';
 import type { Topology } from '../../store_client/queues/connection.js';
 import type { QueueClient } from '../../store_client/queues/queue_client.js';
+import type { ClusterClock } from '../cluster_clock.js';
 import type { Caller, OperationCall, Right } from './operation.js';
 import type { PubSender } from './pub_sender.js';
 import type { Static, TObject, TSchema } from './schema.js';
@@ -44,6 +46,8 @@ export interface Guard {
 /** The parts of a gateway that routes and plugins use. */
 export interface GatewayContext {
   readonly client: QueueClient;
+  /** The gateway reads no other wall clock. */
+  readonly clock: ClusterClock;
   readonly topology: () => Topology;
   /** The option `tls` of every `RpcClient` that calls the stores. */
   readonly peer_tls: TlsSettings | undefined;

@@ -19,12 +19,12 @@ export const SCHEDULE_PREVIEW_ROUTE: Route = route({
   params: QueueParams,
   query: Type.Object({ cron, timezone, every_ms }),
   replies: { 200: Type.Object({ next_runs: SCHEDULE_FIELDS.next_runs }) },
-  async handle({ query }) {
+  async handle({ query, clock }) {
     const name = 'preview';
     const definition = definitionFromJson(name, { ...query, message: { body: '' } });
     checkDefinition(definition);
     checkClearTimes(definition.times);
-    const next_ms = firstRun(definition.times, Date.now());
+    const next_ms = firstRun(definition.times, clock.now_ms());
     const entry = decode('ScheduleEntry', encode('ScheduleEntry', { name, definition, next_ms }));
     return { next_runs: scheduleJson(entry, false).next_runs };
   },

@@ -1,5 +1,7 @@
 /** Tracks the requests in flight, to bound their memory, to notice clients that hang up, and to close gracefully. */
+
 import { FairBudget } from '../../common/fair_budget.js';
+import { ClusterClock } from '../cluster_clock.js';
 import type { Exchange } from './exchange.js';
 import { overloaded } from './problem.js';
 
@@ -24,6 +26,8 @@ export class Traffic {
   readonly small_sends = new FairBudget<string>(SMALL_SEND_LIMITS);
   /** For `Exchange`: the receives that wait for messages, by queue. */
   readonly waits = new FairBudget<string>(WAIT_LIMITS);
+  /** For `Exchange`: the clock that tells whether a request is late. */
+  readonly clock: ClusterClock;
   /** The number of open streams. */
   streams = 0;
   /** The number of replies on all streams that are not written yet. */
@@ -36,7 +40,8 @@ export class Traffic {
   #is_closing = false;
   #onDrained: (() => void) | undefined;
 
-  constructor(bytes_max: number) {
+  constructor(bytes_max: number, clock = new ClusterClock()) {
+    this.clock = clock;
     this.#bytes_max = bytes_max;
     // Senders cannot starve workers, one queue cannot starve another, and small requests keep a quarter.
     const large = { bytes_max: (bytes_max * 3) / 8, owner_bytes_max: bytes_max / 4 };

@@ -8,6 +8,7 @@ import { isSecret, SECRET_RULE, stateOfKey } from '../../protocol/queues/keys.js
 import type { RpcClient } from '../../rpc/client/client.js';
 import { QueueConnection, type Topology } from '../../store_client/queues/connection.js';
 import { ApiError } from '../api/problem.js';
+import { ClusterClock } from '../cluster_clock.js';
 import { type KeyOptions, offerFirstKey } from './first_key.js';
 import { KeyCache, keysUnavailable } from './key_cache.js';
 
@@ -26,6 +27,8 @@ export class ClusterKeys {
   /** Not shared with queues, because the short timeouts of the watch would make their calls avoid a busy master. */
   readonly connection: QueueConnection;
   readonly cache: KeyCache;
+  /** The cluster's time, which arrives with the keys. */
+  readonly clock: ClusterClock;
   /**
    * Resolves once keys are on and the first key is in its file, or at once if this gateway does not require keys. It
    * also resolves after `close`.
@@ -40,8 +43,9 @@ export class ClusterKeys {
       const remedy = 'make one with "openssl rand -hex 32"';
       throw new PhxError('CONFIG', `PHXQUEUE_ADMIN_KEY ${SECRET_RULE}: ${remedy}`);
     }
-    this.connection = new QueueConnection({ rpc, topology, environment });
-    this.cache = new KeyCache(this.connection, logger);
+    this.clock = new ClusterClock(environment);
+    this.connection = new QueueConnection({ rpc, topology, environment: this.clock.environment });
+    this.cache = new KeyCache(this.connection, logger, this.clock);
     this.#is_required = options.required ?? false;
     this.#is_established = !this.#is_required;
     this.established = this.#establish(options, logger);
@@ -88,7 +92,7 @@ export class ClusterKeys {
     if (key === null)
       return this.are_required ? new ApiError('unauthorized', 'this cluster now needs an API key') : null;
     const current = this.cache.get(key.id);
-    const state = current === undefined ? 'revoked' : stateOfKey(current, this.connection.environment.wall_ms());
+    const state = current === undefined ? 'revoked' : stateOfKey(current, this.clock.now_ms());
     return state === 'active' ? null : new ApiError('unauthorized', `the API key is ${state}: use another one`);
   }
 

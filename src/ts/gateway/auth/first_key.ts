@@ -37,7 +37,7 @@ export interface KeyOptions {
 /** The parts of a gateway that turning keys on needs. */
 export interface FirstKeyContext {
   readonly cache: Pick<KeyCache, 'refresh' | 'is_enabled' | 'get'>;
-  readonly connection: Pick<QueueConnection, 'callCatalog'>;
+  readonly connection: Pick<QueueConnection, 'callCatalog' | 'environment'>;
   readonly logger: Logger;
 }
 
@@ -54,7 +54,7 @@ export async function offerFirstKey(
   if (admin_key !== undefined) {
     if (!cache.is_enabled) await offer(context, admin_key);
     const key = cache.get(keyIdOf(digestOf(admin_key)));
-    if (key === undefined || stateOfKey(key, Date.now()) !== 'active') {
+    if (key === undefined || stateOfKey(key, context.connection.environment.wall_ms()) !== 'active') {
       logger.warn(
         'PHXQUEUE_ADMIN_KEY is not a valid key of this cluster; it applies only when keys are first turned on',
       );

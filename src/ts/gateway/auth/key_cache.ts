@@ -5,6 +5,7 @@ import type { KeyEntry } from '../../protocol/messages.js';
 import { QueueError } from '../../protocol/queues/errors.js';
 import { KEY_WATCH_MS_MAX } from '../../protocol/queues/keys.js';
 import type { QueueConnection } from '../../store_client/queues/connection.js';
+import type { ClusterClock } from '../cluster_clock.js';
 
 /** A gateway stops using its keys this long after the catalog's master last confirmed them. */
 export const KEYS_STALE_MS = 30_000;
@@ -35,6 +36,7 @@ export class KeyCache {
   #onEnabled: () => void = () => undefined;
   readonly #connection: QueueConnection;
   readonly #logger: Logger;
+  readonly #clock: ClusterClock | undefined;
   readonly #stopping = new AbortController();
   #snapshot: Snapshot = { revision: 0, version: 0, keys: new Map() };
   /** When the latest successful request was sent, by the monotonic clock. */
@@ -44,7 +46,9 @@ export class KeyCache {
   #is_refresh_queued = false;
   #is_loading_patiently = false;
 
-  constructor(connection: QueueConnection, logger: Logger) {
+  /** `clock` is told the time of each reply. */
+  constructor(connection: QueueConnection, logger: Logger, clock?: ClusterClock) {
+    this.#clock = clock;
     this.#connection = connection;
     this.#logger = logger;
     this.enabled = new Promise((resolve) => {
@@ -134,7 +138,8 @@ export class KeyCache {
     const [known, sent_ms] = [this.#snapshot, this.#connection.environment.monotonic_ms()];
     const request = { revision: known.revision, wait_ms };
     const options = { timeout_ms, signal: this.#stopping.signal };
-    const { revision, version, keys } = await this.#connection.callCatalog('WatchKeys', request, options);
+    const { revision, version, keys, time_ms } = await this.#connection.callCatalog('WatchKeys', request, options);
+    this.#clock?.observe(time_ms, sent_ms);
     this.#confirmed_ms = Math.max(this.#confirmed_ms, sent_ms);
     // The replies to the watch and to a refresh can overtake each other.
     if (this.#snapshot !== known && version < this.#snapshot.version) return;

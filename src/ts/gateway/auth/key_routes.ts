@@ -64,7 +64,12 @@ const NewKey = Type.Object(
   { ...KEY_FIELDS, secret: Type.String({ description: 'The bearer token. The cluster cannot show it again.' }) },
   { title: 'NewKey' },
 );
-const Identity = Type.Object({ keys_enabled: Type.Boolean(), key: Type.Nullable(Key), grants: Grants });
+const Identity = Type.Object({
+  keys_enabled: Type.Boolean(),
+  key: Type.Nullable(Key),
+  grants: Grants,
+  time: Type.String({ format: 'date-time', description: "The cluster's time." }),
+});
 
 /** An API key, without its secret. */
 export type Key = Static<typeof Key>;
@@ -72,7 +77,7 @@ export type Key = Static<typeof Key>;
 export type Identity = Static<typeof Identity>;
 
 /** Builds the routes. */
-export function keyRoutes({ cache, connection }: ClusterKeys): Route[] {
+export function keyRoutes({ cache, connection, clock }: ClusterKeys): Route[] {
   return [
     route({
       method: 'GET',
@@ -83,7 +88,13 @@ export function keyRoutes({ cache, connection }: ClusterKeys): Route[] {
       replies: { 200: Identity },
       handle(call) {
         const { key, grants } = callerOf(call);
-        return { keys_enabled: key !== null, key: key && keyJson(key), grants: grants.map(grantTerms) };
+        const now_ms = clock.now_ms();
+        return {
+          keys_enabled: key !== null,
+          key: key && keyJson(key, now_ms),
+          grants: grants.map(grantTerms),
+          time: formatInstant(now_ms),
+        };
       },
     }),
     route({
@@ -97,7 +108,7 @@ export function keyRoutes({ cache, connection }: ClusterKeys): Route[] {
         if (callerOf(call).key === null) return { keys: [] };
         await cache.refresh();
         const keys = cache.entries().sort((one, other) => one.created_at_ms - other.created_at_ms);
-        return { keys: keys.map(keyJson) };
+        return { keys: keys.map((key) => keyJson(key, clock.now_ms())) };
       },
     }),
     route({
@@ -147,7 +158,7 @@ export function keyRoutes({ cache, connection }: ClusterKeys): Route[] {
         }
         // An attempt of this very request may have created the key and lost its reply.
         const is_new = created || call.body.secret === undefined;
-        return new Reply({ ...keyJson(key), secret }, { status: is_new ? 201 : 200, is_secret: true });
+        return new Reply({ ...keyJson(key, clock.now_ms()), secret }, { status: is_new ? 201 : 200, is_secret: true });
       },
     }),
     route({
@@ -182,12 +193,12 @@ function idOf(caller_key: KeyEntry | null): string {
   throw new ApiError('keys_disabled', 'keys are off in this cluster: start a node with --require-keys first');
 }
 
-function keyJson(key: KeyEntry): object {
+function keyJson(key: KeyEntry, now_ms: number): object {
   const { id, name, grants, expires_at_ms, rate_per_s, created_at_ms, created_by, revoked_at_ms } = key;
   return {
     id,
     name,
-    state: stateOfKey(key, Date.now()),
+    state: stateOfKey(key, now_ms),
     grants: grants.map(grantTerms),
     expires_at: expires_at_ms === 0 ? null : formatInstant(expires_at_ms),
     rate_per_s: rate_per_s || null,

@@ -9,9 +9,10 @@ export const LAG_MAX = 1_000;
 const NAMED_MAX = 3;
 
 type Health = ClusterJson['health'];
+type Masters = Omit<StoreJson, 'time_ahead_ms'>;
 
 /** The ids of the stores that refuse some or all requests. */
-export function failedStores(nodes: readonly NodeJson[], stores: readonly StoreJson[]): number[] {
+export function failedStores(nodes: readonly NodeJson[], stores: readonly Masters[]): number[] {
   return stores.filter((store) => outageOf(store, nodes) !== null).map(({ store_id }) => store_id);
 }
 
@@ -21,7 +22,7 @@ export function failedStores(nodes: readonly NodeJson[], stores: readonly StoreJ
  */
 export function healthOf(
   nodes: readonly NodeJson[],
-  stores: readonly StoreJson[],
+  stores: readonly Masters[],
   empty_stores: readonly number[] = [],
 ): Health {
   const harmless: string[] = [];
@@ -94,7 +95,7 @@ function healthOfMembers(members: readonly NodeJson[]): Health {
   };
 }
 
-function outageOf({ store_id, masters }: StoreJson, nodes: readonly NodeJson[]): string | null {
+function outageOf({ store_id, masters }: Masters, nodes: readonly NodeJson[]): string | null {
   const voters = nodes.filter((node) => node.store_id === store_id && isMember(node) && node.role !== 'learner');
   const reachable = voters.filter(({ state }) => state !== 'unreachable');
   const isMajority = (part: readonly NodeJson[]): boolean => 2 * part.length > voters.length;

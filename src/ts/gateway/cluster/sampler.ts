@@ -45,7 +45,7 @@ export class Sampler {
   }
 
   /** Appends a sample to the history. */
-  async sample(): Promise<void> {
+  async sample(now_ms = Date.now()): Promise<void> {
     const { read_ms, has_master, total, queues } = await this.#read();
     const elapsed_s = Math.max(1, read_ms - (this.#sampled_ms ?? read_ms - SAMPLE_MS)) / 1_000;
     const traffic = this.#counts.takeTraffic();
@@ -60,7 +60,7 @@ export class Sampler {
       total: sampleOf(total, traffic.total),
       queues: new Map(Array.from(queues, ([name, counts]) => [name, sampleOf(counts, traffic.queues.get(name))])),
     };
-    this.history.record(Date.now(), has_master ? this.#last.total : null, this.#last.queues);
+    this.history.record(now_ms, has_master ? this.#last.total : null, this.#last.queues);
   }
 
   async #readAll() {

@@ -19,6 +19,15 @@ const NODE = Type.Object({
   engine: Type.Nullable(text('The log engine: native or portable.')),
   leads: count('The number of Paxos groups whose master the node is.'),
   lag: Type.Nullable(count('The log entries that the node has yet to apply, in its slowest Paxos group.')),
+  clock: Type.Nullable(
+    Type.Object({
+      source: Type.Enum(['own', 'majority', 'none'], {
+        description:
+          'The clock that the node uses. With `none`, no majority agrees, and the last known time continues.',
+      }),
+      offset_ms: count("How far the node's clock is ahead of the time that it uses."),
+    }),
+  ),
   disk: Type.Nullable(
     Type.Object({
       log_bytes: Type.Integer(),
@@ -47,6 +56,7 @@ const STORE = Type.Object({
   }),
   feature_level: Type.Nullable(Type.Integer()),
   feature_level_max: Type.Nullable(count('The highest level that all nodes support; null unless all answered.')),
+  time_ahead_ms: count("How far the time of one of the store's Paxos groups is ahead of its clocks, at most."),
 });
 
 /** The reply of `GET /v1/cluster`. */

@@ -1,7 +1,9 @@
 /** Combines the status pages of all replicas into the reply of `GET /v1/cluster`. */
+
 import { type Addr, type CheckQueuesResponse, decode, encode, type StoppedCopy } from '../../protocol/messages.js';
 import { callReplica } from '../../store_client/operator/replica_call.js';
 import { fetchStatus, type ReplicaStatus, type StoreTarget } from '../../store_client/operator/status.js';
+import { clockProblems } from './clocks.js';
 import { failedStores, healthOf, webhookWarnings, withProblems, withQueues } from './health.js';
 import type { ClusterJson, NodeJson, StoreJson } from './schemas.js';
 import { siteWarnings } from './sites.js';
@@ -90,11 +92,13 @@ async function readStore(target: StoreTarget): Promise<StoreReport> {
   const lowest = (field: 'feature_level' | 'feature_level_max'): number | null =>
     running.length === 0 ? null : Math.min(...running.map((each) => each[field]));
   const feature_level_max = running.length === replicas.length ? lowest('feature_level_max') : null;
+  const time_ahead_ms = Math.max(0, ...running.flatMap(({ clock }) => clock?.groups_ahead_ms ?? []));
+  const store = { store_id, masters, feature_level: lowest('feature_level'), feature_level_max, time_ahead_ms };
   return {
     target,
     nodes,
-    store: { store_id, masters, feature_level: lowest('feature_level'), feature_level_max },
-    problems: running.flatMap(({ catalog_problem }) => catalog_problem || []),
+    store,
+    problems: [...running.flatMap(({ catalog_problem }) => catalog_problem || []), ...clockProblems(store, nodes)],
     stopped_copies: running.flatMap(({ stopped_copies }) => stopped_copies),
     catalog_master: target.addresses[replicas.findIndex(({ leads_catalog }) => leads_catalog)],
   };
@@ -121,6 +125,7 @@ function ownReport(status: ReplicaStatus): Omit<NodeJson, 'store_id' | 'replica'
     version,
     feature_level_max: status.groups.length === 0 ? null : status.feature_level_max,
     engine,
+    clock: status.clock && { source: status.clock.source, offset_ms: status.clock.offset_ms },
     disk: log_bytes === null ? null : { log_bytes, free_bytes, total_bytes, full },
     memory: status.memory && memoryJson(status.memory),
   };

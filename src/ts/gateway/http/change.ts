@@ -36,7 +36,7 @@ export const CHANGE_HEADERS = Type.Object({
 });
 
 /** Starts the change that a request of the API or of an AWS SDK asks for. Rejects if its caller no longer waits. */
-export async function beginChange(reply: FastifyReply): Promise<ChangeOptions> {
+export async function beginChange(reply: FastifyReply, clock: () => number): Promise<ChangeOptions> {
   const { request } = reply;
   // A process that was paused reads a request one turn of the event loop before it reads the end of the connection.
   await nextTurn();
@@ -48,7 +48,7 @@ export async function beginChange(reply: FastifyReply): Promise<ChangeOptions> {
   const text = headers['phxqueue-change'];
   if (text === undefined) return { change: unstampedChange(request), signal: gone.signal };
   const stamp = parseStamp(String(text));
-  const [now_ms, monotonic_ms] = [Date.now(), performance.now()];
+  const [now_ms, monotonic_ms] = [clock(), performance.now()];
   reply.header('phxqueue-time', now_ms);
   checkAwaited(stamp, now_ms);
   const change = {
@@ -61,10 +61,9 @@ export async function beginChange(reply: FastifyReply): Promise<ChangeOptions> {
 }
 
 /** Implements `Exchange.checkQueue`. Earlier releases ignore the header of a send or receive, so it may be malformed. */
-export function checkStampedQueue(reply: FastifyReply, queue: QueueEntry): void {
+export function checkStampedQueue(reply: FastifyReply, queue: QueueEntry, now_ms: number): void {
   const [, , sent, , age] = STAMP.exec(String(reply.request.headers['phxqueue-change'])) ?? [];
   if (sent === undefined) return;
-  const now_ms = Date.now();
   checkSameQueue(queue, Number(age), now_ms);
   // This is a late copy, or its sender's clock is behind. A sender that still waits corrects its clock and tries again.
   if (!isCreatedAfter(queue, Number(sent) - Number(age), now_ms)) return;

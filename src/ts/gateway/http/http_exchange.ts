@@ -68,11 +68,11 @@ export class HttpExchange extends Exchange {
   }
 
   checkQueue(queue: QueueEntry): void {
-    checkStampedQueue(this.reply, queue);
+    checkStampedQueue(this.reply, queue, this.now_ms);
   }
 
   override beginChange(): Promise<ChangeOptions> {
-    return beginChange(this.reply);
+    return beginChange(this.reply, () => this.now_ms);
   }
 
   /** A failure before the first part still gets a problem document. */

@@ -96,7 +96,9 @@ export async function startHostedGateway(settings: GatewaySettings, host: Gatewa
   });
   push.start(gateway);
   const timer = setInterval(() => {
-    sampler.sample().catch((error: unknown) => logger.error({ error: errorStack(error) }, 'cannot sample the queues'));
+    sampler
+      .sample(gateway.keys.clock.now_ms())
+      .catch((error: unknown) => logger.error({ error: errorStack(error) }, 'cannot sample the queues'));
   }, SAMPLE_MS);
   return {
     ...gateway,

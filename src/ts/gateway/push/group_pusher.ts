@@ -230,7 +230,7 @@ export class GroupPusher {
   #post(held: Held, is_probe: boolean): void {
     const [webhook, began_ms] = [this.#webhook, performance.now()];
     this.#requests += 1;
-    held.request = webhook.post(held.message, (reply) => {
+    held.request = webhook.post(held.message, this.#context.client.now_ms(), (reply) => {
       held.request = null;
       this.#requests -= 1;
       const elapsed_ms = performance.now() - began_ms;
@@ -248,7 +248,7 @@ export class GroupPusher {
   #succeeded(held: Held, elapsed_ms: number): void {
     this.#leases.ack(held);
     if (this.#health.is_down) this.#context.logger.info({ ...this.#labels }, 'the push receiver is up again');
-    this.#health.succeeded();
+    this.#health.succeeded(this.#context.client.now_ms());
     this.#prefetch.requestTook(elapsed_ms);
   }
 
@@ -257,7 +257,7 @@ export class GroupPusher {
     // A reply under replaced settings says nothing about the present receiver.
     const is_current = webhook.settings.revision === this.#webhook.settings.revision;
     const was_down = this.#health.is_down;
-    if (is_current) this.#health.failed(held.message.id, reply, is_probe);
+    if (is_current) this.#health.failed(held.message.id, reply, is_probe, this.#context.client.now_ms());
     if (was_down && !this.#health.is_down)
       this.#context.logger.info({ ...this.#labels }, 'the push receiver is up again');
     if (this.#health.is_down && !was_down) {

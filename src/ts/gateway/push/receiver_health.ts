@@ -34,16 +34,21 @@ export class ReceiverHealth {
     return this.#outage_failures >= DOWN_AFTER_FAILURES && this.#have_several_failed;
   }
 
-  succeeded(): void {
+  succeeded(now_ms: number): void {
     this.#failures = 0;
-    this.#last_success_ms = Date.now();
+    this.#last_success_ms = now_ms;
     this.#endOutage();
   }
 
   /** Records a failed request. `is_probe` tells a probe from a request that began before the receiver counted as down. */
-  failed(message_id: string, { status, summary }: Pick<WebhookReply, 'status' | 'summary'>, is_probe: boolean): void {
+  failed(
+    message_id: string,
+    { status, summary }: Pick<WebhookReply, 'status' | 'summary'>,
+    is_probe: boolean,
+    now_ms: number,
+  ): void {
     this.#failures += 1;
-    this.#last_failure_ms = Date.now();
+    this.#last_failure_ms = now_ms;
     this.#last_error = summary.slice(0, REPORTED_ERROR_LENGTH_MAX).replace(/[^ -~]/g, '?');
     if (REJECTIONS.has(status)) {
       this.#endOutage();

@@ -70,11 +70,11 @@ export class WebhookClient {
   }
 
   /** Starts a request, and returns the means to cancel it. `onEnd` is called once, and never before this returns. */
-  post(message: PushedMessage, onEnd: (reply: WebhookReply) => void): Pick<ReplyReader, 'cancel'> {
-    const reader = new ReplyReader(this.settings.timeout_ms, (reply) => queueMicrotask(() => onEnd(reply)));
+  post(message: PushedMessage, now_ms: number, onEnd: (reply: WebhookReply) => void): Pick<ReplyReader, 'cancel'> {
+    const reader = new ReplyReader(this.settings.timeout_ms, now_ms, (reply) => queueMicrotask(() => onEnd(reply)));
     if (this.#refusal !== null) reader.cancel(this.#refusal);
     else {
-      const headers = this.#headers.of(message, Date.now());
+      const headers = this.#headers.of(message, now_ms);
       this.#pool.dispatch({ method: 'POST', path: this.#path, headers, body: message.body }, reader);
     }
     return reader;

@@ -74,6 +74,7 @@ export function failureReason({ summary, body }: WebhookReply, hidden: readonly 
 export class ReplyReader implements Dispatcher.DispatchHandler {
   readonly #onEnd: (reply: WebhookReply) => void;
   readonly #timer: NodeJS.Timeout;
+  readonly #clock_offset_ms: number;
   #body_timer: NodeJS.Timeout | undefined;
   #controller: Dispatcher.DispatchController | undefined;
   #status = 0;
@@ -82,7 +83,9 @@ export class ReplyReader implements Dispatcher.DispatchHandler {
   #bytes = 0;
   #has_ended = false;
 
-  constructor(timeout_ms: number, onEnd: (reply: WebhookReply) => void) {
+  /** `now_ms` is the cluster's time. */
+  constructor(timeout_ms: number, now_ms: number, onEnd: (reply: WebhookReply) => void) {
+    this.#clock_offset_ms = now_ms - performance.now();
     this.#onEnd = onEnd;
     this.#timer = setTimeout(() => this.cancel(`no reply within ${timeout_ms} ms`), timeout_ms);
   }
@@ -102,7 +105,11 @@ export class ReplyReader implements Dispatcher.DispatchHandler {
   onResponseStart(_controller: Dispatcher.DispatchController, status: number, headers: IncomingHttpHeaders): void {
     if (status < 200 || this.#has_ended) return;
     this.#status = status;
-    if (!isSuccess(status)) this.#retry_after_ms = parseRetryAfter(String(headers['retry-after']).trim(), Date.now());
+    if (!isSuccess(status)) {
+      // A date in Retry-After is on the receiver's clock.
+      const now_ms = Date.parse(String(headers['date'])) || performance.now() + this.#clock_offset_ms;
+      this.#retry_after_ms = parseRetryAfter(String(headers['retry-after']).trim(), now_ms);
+    }
     if (status === 204 || headers['content-length'] === '0') return;
     this.#body_timer = setTimeout(() => this.cancel('the reply is too slow'), BODY_MS_MAX);
   }

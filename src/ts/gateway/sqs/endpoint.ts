@@ -41,7 +41,7 @@ const QUERY_REFUSAL =
 
 /** Adds the SQS endpoint to a gateway. */
 export async function sqsEndpoint(app: FastifyInstance, context: GatewayContext, auth: Auth): Promise<void> {
-  const { client, pubs, traffic, logger } = context;
+  const { client, pubs, traffic, logger, clock } = context;
   const queues = new Queues(client.catalog);
   const moves = new MoveRunner(context, queues);
 
@@ -52,7 +52,7 @@ export async function sqsEndpoint(app: FastifyInstance, context: GatewayContext,
     exchange.may_send = true;
     let body: Promise<Buffer> | undefined;
     const readBody = (): Promise<Buffer> => (body ??= exchange.readBody(REQUEST_BYTES_MAX));
-    const readCredential = (): Credential => credentialOf(request, readBody);
+    const readCredential = (): Credential => credentialOf(request, readBody, clock.now_ms());
     const caller = await auth.identify(request, `sqs:${operation}`, Object(request.params), readCredential);
     const bytes = await readBody();
     const size = await measureJsonBody(bytes, {});
@@ -80,6 +80,8 @@ export async function sqsEndpoint(app: FastifyInstance, context: GatewayContext,
           if (failure.name === 'InternalFailure')
             logger.error({ error: errorStack(error) }, 'cannot handle an SQS request');
           if (error instanceof RateLimitError) reply.header('retry-after', error.retry_after_s);
+          // The AWS SDKs correct their clocks by this header, which Node.js would fill from the local clock.
+          reply.header('date', new Date(clock.now_ms()).toUTCString());
           return Buffer.from(errorText(reply, failure));
         });
       if (traffic.is_closing) reply.header('connection', 'close');
@@ -115,8 +117,8 @@ function isQueryProtocol({ headers }: FastifyRequest): boolean {
   );
 }
 
-function credentialOf(request: FastifyRequest, readBody: () => Promise<Buffer>): Credential {
-  const signature = readSignature(request.raw, Date.now());
+function credentialOf(request: FastifyRequest, readBody: () => Promise<Buffer>, now_ms: number): Credential {
+  const signature = readSignature(request.raw, now_ms);
   const verify = async (digest: Uint8Array): Promise<boolean> => {
     signature.verify(digest, await readBody());
     return true;

@@ -38,7 +38,8 @@ const StartMessageMoveTask = action(
     checkParameter(sources.length > 0, 'the source must be the dead-letter queue of another queue');
     const { groups } = await context.client.admin.statsOf(entry);
     const to_move = groups.find((group) => group.name === DEFAULT_GROUP)?.ready ?? 0;
-    const times = { started_at_ms: Date.now(), reported_at_ms: Date.now() };
+    const now_ms = context.clock.now_ms();
+    const times = { started_at_ms: now_ms, reported_at_ms: now_ms };
     const options = await call.exchange.beginChange();
     const task: MoveTask = {
       // A repeated request gets the handle of the task that its first attempt started.
@@ -51,7 +52,7 @@ const StartMessageMoveTask = action(
       ...times,
     };
     const decide = (queue: SqsQueue): QueueChange => {
-      const others = tasksOf(queue).filter(({ id }) => id !== task.id);
+      const others = tasksOf(queue, now_ms).filter(({ id }) => id !== task.id);
       checkParameter(!others.some(isActive), 'a task is already running for this queue: wait for it, or cancel it');
       return { moves: [task, ...others].slice(0, TASKS_MAX) };
     };
@@ -68,7 +69,7 @@ const ListMessageMoveTasks = action(
   sourceOf,
   async (call, { MaxResults = 1 }) => {
     const { name, site } = call;
-    const tasks = tasksOf(await requireQueue(call, name)).slice(0, MaxResults);
+    const tasks = tasksOf(await requireQueue(call, name), call.context.clock.now_ms()).slice(0, MaxResults);
     const Results = tasks.map((task) => ({
       TaskHandle: task.status === 'RUNNING' ? handleOf(name, task) : undefined,
       Status: task.status,
@@ -94,11 +95,16 @@ const CancelMessageMoveTask = action(
   },
   async (call, { TaskHandle }) => {
     const { queues, name } = call;
-    const task = tasksOf(await requireQueue(call, name)).find((each) => handleOf(name, each) === TaskHandle);
+    const now_ms = call.context.clock.now_ms();
+    const task = tasksOf(await requireQueue(call, name), now_ms).find((each) => handleOf(name, each) === TaskHandle);
     if (task === undefined || !isActive(task)) throw noTask();
     const cancel = (each: MoveTask): MoveTask =>
       each.id === task.id && isActive(each) ? { ...each, status: 'CANCELLING' } : each;
-    await queues.update(name, (queue) => ({ moves: tasksOf(queue).map(cancel) }), await call.exchange.beginChange());
+    await queues.update(
+      name,
+      (queue) => ({ moves: tasksOf(queue, now_ms).map(cancel) }),
+      await call.exchange.beginChange(),
+    );
     return { ApproximateNumberOfMessagesMoved: task.moved };
   },
 );

@@ -45,8 +45,8 @@ export function isActive({ status }: MoveTask): boolean {
 }
 
 /** Returns the tasks of a queue, newest first. Those that have lost their gateway have failed. */
-export function tasksOf({ moves }: SqsQueue): MoveTask[] {
-  const isLost = (task: MoveTask): boolean => isActive(task) && Date.now() - task.reported_at_ms > SILENCE_MS_MAX;
+export function tasksOf({ moves }: SqsQueue, now_ms: number): MoveTask[] {
+  const isLost = (task: MoveTask): boolean => isActive(task) && now_ms - task.reported_at_ms > SILENCE_MS_MAX;
   return moves.map((task) => (isLost(task) ? { ...task, status: 'FAILED', failure: GATEWAY_STOPPED } : task));
 }
 
@@ -138,7 +138,9 @@ export class MoveRunner {
   /** Records changes of a task that is still active, and resolves to its status. */
   async #report({ source, task }: Move, changes: Partial<MoveTask>): Promise<MoveTask['status'] | undefined> {
     const change = (each: MoveTask): MoveTask =>
-      each.id === task.id && isActive(each) ? { ...each, ...changes, reported_at_ms: Date.now() } : each;
+      each.id === task.id && isActive(each)
+        ? { ...each, ...changes, reported_at_ms: this.#context.clock.now_ms() }
+        : each;
     const { moves } = await this.#queues.update(source, (queue) => ({ moves: queue.moves.map(change) }));
     return moves.find(({ id }) => id === task.id)?.status;
   }

@@ -36,7 +36,7 @@ export const ReceiveMessage: Action = queueAction('receive', RECEIVE, async (cal
   const messages = await receiveMessages(call, call.name, options);
   if (messages.length === 0) return {};
   // A repeated attempt must get the same handles, so they cannot hold the present time.
-  const now_ms = options.request_id === undefined ? Date.now() : 0;
+  const now_ms = options.request_id === undefined ? call.context.clock.now_ms() : 0;
   return { Messages: messages.map((message) => messageJson(call, input, message, now_ms)) };
 });
 

@@ -46,8 +46,9 @@ function deleteAll(call: SqsCall, entries: readonly Structure<typeof DELETE>[]):
     isFifo(name) ? new SqsError('InvalidParameterValueException', 'the receipt handle has expired') : DONE;
   return runValid(entries, handleOf, async (handles) => {
     const outcomes = new Map<Handle, Outcome>();
+    const now_ms = call.context.clock.now_ms();
     // The store accepts a late ack, and only the store knows whether a lease was extended.
-    const late = isFifo(name) ? handles.filter((each) => Date.now() >= each.received_at_ms + each.lease_ms) : [];
+    const late = isFifo(name) ? handles.filter((each) => now_ms >= each.received_at_ms + each.lease_ms) : [];
     for (const handle of late) if ((await stateOf(call, handle)) === 'ready') outcomes.set(handle, expired());
     const live = handles.filter((handle) => !outcomes.has(handle));
     const errors = await settle(call, name, 'ack', receiptsOf(live), { any_lease: !isFifo(name) });
@@ -61,7 +62,8 @@ function deleteAll(call: SqsCall, entries: readonly Structure<typeof DELETE>[]):
 function changeAll(call: SqsCall, entries: readonly Structure<typeof CHANGE>[]): Promise<Outcome[]> {
   const { name } = call;
   const any_lease = !isFifo(name);
-  return runValid(entries, changeOf, async (changes) => {
+  const read = (entry: Structure<typeof CHANGE>): Change => changeOf(entry, call.context.clock.now_ms());
+  return runValid(entries, read, async (changes) => {
     await call.queues.recent(name);
     const outcomes = new Map<Change, Outcome>();
     // A nack takes back the later messages of its group, so the extensions and the later nacks go first.
@@ -111,10 +113,10 @@ function handleOf({ ReceiptHandle }: Structure<typeof DELETE>): Handle {
   return parseHandle(required('ReceiptHandle', ReceiptHandle));
 }
 
-function changeOf(entry: Structure<typeof CHANGE>): Change {
+function changeOf(entry: Structure<typeof CHANGE>, now_ms: number): Change {
   const handle = handleOf(entry);
   const visibility_s = required('VisibilityTimeout', entry.VisibilityTimeout);
-  const used_s = handle.received_at_ms === 0 ? 0 : Math.floor((Date.now() - handle.received_at_ms) / 1_000);
+  const used_s = handle.received_at_ms === 0 ? 0 : Math.floor((now_ms - handle.received_at_ms) / 1_000);
   const left_s = Math.min(VISIBILITY_S_MAX, Math.max(0, VISIBILITY_S_MAX - used_s));
   const rule = `must be from 0 to ${left_s}, because a delivery lasts at most ${VISIBILITY_S_MAX} seconds`;
   checkParameter(visibility_s >= 0 && visibility_s <= left_s, `VisibilityTimeout ${rule}`);

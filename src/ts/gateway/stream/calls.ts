@@ -72,7 +72,7 @@ export class StreamExchange extends Exchange {
 
   checkQueue(queue: QueueEntry): void {
     const { age_ms } = this.part;
-    if (age_ms !== undefined) checkSameQueue(queue, age_ms, Date.now());
+    if (age_ms !== undefined) checkSameQueue(queue, age_ms, this.now_ms);
   }
 
   override decodeBody(bytes: Buffer): DecodedBody | undefined {

@@ -1,6 +1,6 @@
 /** Maps in-memory property names to the JSON keys of the node records (on disk) and of the handshake (on the wire). */
 import { REPLICAS_MAX } from '../core/member_ids.js';
-import { type InitialMembers, isCount, type NodeReport } from './node_report.js';
+import { type ClockReading, type InitialMembers, isCount, type NodeReport } from './node_report.js';
 import type { KnownPeer, OwnRecord } from './types.js';
 
 type Field = keyof NodeReport | keyof OwnRecord | keyof KnownPeer;
@@ -20,6 +20,7 @@ const JSON_KEYS: Readonly<Record<Field, string>> = {
   initial_level: 'initial_level',
   level_max: 'level_max',
   was_damaged: 'damaged',
+  clock: 'clock',
 };
 
 const RANDOM_ID = /^[0-9a-f]{16}$/;
@@ -37,16 +38,22 @@ export function decodeFields(json: object): Partial<Record<Field, unknown>> {
 /** Returns the report in a parsed JSON value, or null if a field is missing or invalid. */
 export function decodeReport(json: unknown): NodeReport | null {
   if (typeof json !== 'object' || json === null) return null;
-  const { level_max, was_damaged, ...fields } = decodeFields(json);
+  const { level_max, was_damaged, clock, ...fields } = decodeFields(json);
   const { incarnation, boot_count, boot_id, durable_progress, agreed_members, initial_members, member_id } = fields;
   if (!isRandomId(incarnation) || !isRandomId(boot_id)) return null;
   if (!isMemberListOrNull(agreed_members) || !isMemberListOrNull(initial_members)) return null;
   if (!isCount(boot_count) || boot_count < 1 || !isCount(durable_progress)) return null;
   if (member_id !== null && !(isCount(member_id) && member_id >= 1)) return null;
   const basic = { incarnation, boot_count, boot_id, durable_progress, agreed_members, initial_members, member_id };
-  const report: NodeReport = was_damaged === true ? { was_damaged, ...basic } : basic;
+  const timed = isClockReading(clock) ? { clock, ...basic } : basic;
+  const report: NodeReport = was_damaged === true ? { was_damaged, ...timed } : timed;
   if (level_max === undefined) return report;
   return isCount(level_max) ? { level_max, ...report } : null;
+}
+
+function isClockReading(value: unknown): value is ClockReading {
+  const { wall_ms, monotonic_ms, agreed_ms = 0 } = Object(value);
+  return [wall_ms, monotonic_ms, agreed_ms].every(Number.isSafeInteger);
 }
 
 /** Whether a value is a valid incarnation or boot id. */

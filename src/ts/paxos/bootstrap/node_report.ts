@@ -34,6 +34,17 @@ export interface NodeReport {
   readonly level_max?: number;
   /** Set while a replica whose log was damaged looks for its cluster. The quarantined log may hold that cluster's data. */
   readonly was_damaged?: true;
+  /** Releases before 0.5.0 omit it. */
+  readonly clock?: ClockReading;
+}
+
+/** The clocks of a replica at the time of its report, in whole milliseconds. */
+export interface ClockReading {
+  readonly wall_ms: number;
+  /** Orders the reports of one process. */
+  readonly monotonic_ms: number;
+  /** The wall time that the replica believes, if it knows one. */
+  readonly agreed_ms?: number;
 }
 
 /** Whether two lists name the same incarnation for every replica. */

@@ -59,7 +59,8 @@ export class KeyMethods {
     if (wait_ms > 0 && this.#master.directory().catalog.keys.revision === revision) await this.#wait(wait_ms);
     // `directory` checks the master's lease after the wait, so a deposed master never confirms stale keys.
     const { version, keys } = this.#master.directory().catalog;
-    return { revision: keys.revision, version, keys: keys.revision === revision ? [] : keys.entries() };
+    const time_ms = Math.floor(this.#context.options.environment.wall_ms());
+    return { revision: keys.revision, version, time_ms, keys: keys.revision === revision ? [] : keys.entries() };
   }
 
   #wait(wait_ms: number): Promise<void> {

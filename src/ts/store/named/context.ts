@@ -23,6 +23,7 @@ import type { Findings } from '../shared/findings.js';
 import { groupOfQueue } from '../shared/paxos_group.js';
 import type { ProposeGate } from '../shared/propose_gate.js';
 import type { MemoryLimits } from '../shared/replica_resources.js';
+import { withStoreTime } from '../shared/store_time.js';
 import type { StoreStateMachine } from '../state/state_machine.js';
 import { FullDiskGate } from './master/full_disk.js';
 import { SendThrottle } from './master/methods/send_throttle.js';
@@ -120,6 +121,7 @@ export type CommandTarget = Pick<QueueTarget, 'queue_uid' | 'queue_id'> & { read
 
 /** Gives the parts of the named queue service access to the replicated state, its clocks and its log. */
 export class QueueContext {
+  /** The wall clock of its `environment` is the store's time, and not the local one. */
   readonly options: NamedQueuesOptions;
   readonly workers: Workers;
   readonly holders = new Holders();
@@ -135,7 +137,7 @@ export class QueueContext {
   readonly #clocks = new Map<number, GroupClock>();
 
   constructor(options: NamedQueuesOptions) {
-    this.options = options;
+    this.options = { ...options, environment: withStoreTime(options.environment, options) };
     this.workers = new Workers(options.environment);
     this.#process_id = options.environment.random() % 2 ** 32;
     for (let paxos_group = 0; paxos_group < options.log.groups; paxos_group += 1) this.resetClock(paxos_group);
@@ -194,15 +196,20 @@ export class QueueContext {
   }
 
   /**
-   * The current times of a Paxos group. Its wall time never goes back: while the local clock is behind it, it advances
-   * at half speed, so that delays still end and the local clock catches up.
+   * The current times of a Paxos group. Its wall time never goes back: while the agreed time is behind it, it advances
+   * at half speed, so that delays still end and the agreed time catches up.
    */
   now(paxos_group: number): Times {
     const state = this.state(paxos_group);
     const clock_ms = Math.max(this.#clocks.get(paxos_group)?.now_ms() ?? 0, state.clock_ms);
+    const { log, environment } = this.options;
+    const agreed_ms = log.clock?.now_ms();
+    // Without an agreed time, each Paxos group continues from its own, because another one's may be ahead.
+    if (agreed_ms === null && state.wall_ms > 1)
+      return { clock_ms, wall_ms: state.wall_ms + clock_ms - state.clock_ms };
     // Halving the difference instead would round down to 0 if a command came every millisecond.
     const wall_ms_min = state.wall_ms + Math.floor(clock_ms / 2) - Math.floor(state.clock_ms / 2);
-    return { clock_ms, wall_ms: Math.floor(Math.max(this.options.environment.wall_ms(), wall_ms_min)) };
+    return { clock_ms, wall_ms: Math.floor(Math.max(agreed_ms ?? environment.wall_ms(), wall_ms_min)) };
   }
 
   /** Checks that a request is addressed to this store. Throws QueueError. */
@@ -219,6 +226,8 @@ export class QueueContext {
   checkMaster(paxos_group: number): void {
     const refused = checkMaster(this.options.view(), this.options.log, paxos_group);
     if (refused !== null) throw new RefusalError(refused);
+    // The replicated time is as old as the last command, so a delay that began at it would end early.
+    if (this.options.log.clock?.is_starting) throw new RefusalError(refusal(RetCode.NO_MASTER));
   }
 
   /** Returns the partition that a request is for. Throws unless this replica is its master. */

@@ -7,6 +7,7 @@ import type { StoreConfiguration } from '../config/configuration.js';
 import type { StoreView } from '../config/store_view.js';
 import { store_events } from '../events.js';
 import type { StoreMetrics } from '../metrics.js';
+import { storeTime } from '../shared/store_time.js';
 import type { StoreStateMachine } from '../state/state_machine.js';
 import { Releaser } from './delayed/releaser.js';
 import { backlogs } from './get/backlogs.js';
@@ -61,6 +62,7 @@ export class NumberedQueues {
     this.#options = options;
     this.#running = running;
     const now_ms = (): number => performance.now();
+    const wall_ms = (): number => storeTime({ log: node, machine });
     const view = (): StoreView => configuration.view;
     this.reconciler = new Reconciler({ log: node, machine, logger, now_ms, onFatal: fail });
     this.replayer = new Replayer({
@@ -71,7 +73,7 @@ export class NumberedQueues {
       isFor: (queue_id, group, pub_ids) => configuration.view.isFor(queue_id, group, pub_ids),
       onFatal: fail,
     });
-    this.#releaser = new Releaser({ log: node, machine, logger, hasSpace, now_ms: Date.now, view, onFatal: fail });
+    this.#releaser = new Releaser({ log: node, machine, logger, hasSpace, now_ms: wall_ms, view, onFatal: fail });
     this.#absent_groups = new AbsentGroups({ log: node, logger, now_ms });
     this.stranded = new StrandedItems({
       log: node,
@@ -174,7 +176,7 @@ export class NumberedQueues {
       held_queues: this.#options.heldQueues(),
       limits: retentionLimits(topic, node.groups),
       appliedThrough: (group) => node.appliedThrough(group),
-      now_ms: Date.now(),
+      now_ms: storeTime({ log: node, machine }),
       low_on_space: log.low_on_space,
     };
   }

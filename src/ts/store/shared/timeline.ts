@@ -28,6 +28,11 @@ export class Timeline {
     return this.#samples.length;
   }
 
+  /** The latest time of an append, or 0. */
+  get newest_ms(): number {
+    return this.#newest_ms;
+  }
+
   /** The size of all recorded appends. */
   get bytes(): number {
     return this.#bytes;

@@ -121,6 +121,14 @@ export class StoreStateMachine implements StateMachine {
     return this.#groups.reduce((sum, { features }) => sum + read(features), 0);
   }
 
+  /** The latest wall time in the state and in the retained log, or 0. */
+  get newest_ms(): number {
+    const times = this.#groups.map(({ timeline, features }) =>
+      Math.max(timeline.newest_ms, features.partitions.wall_ms),
+    );
+    return Math.max(...times);
+  }
+
   /** The state of a queue, or undefined if no command or Get has used the queue. */
   queue(queue_id: number): QueueState | undefined {
     return this.#queues.get(queue_id);

@@ -104,6 +104,8 @@ function parsePage(page: unknown) {
     stopped_copies: asArray(fields['stopped_copies']).map(parseStoppedCopy),
     /** Null for releases before 0.3.0, and while the replica reads its log. */
     memory: fields['memory'] === undefined ? null : parseMemory(fields['memory']),
+    /** Null for releases before 0.5.0, and while the replica reads its log. */
+    clock: fields['clock'] === undefined ? null : parseClock(fields['clock']),
   };
 }
 
@@ -126,6 +128,15 @@ function parseMemory(value: unknown) {
     heap_bytes_max: asNumber(fields['heap_bytes_max']) ?? Number.MAX_SAFE_INTEGER,
     largest_queue: typeof fields['largest_queue'] === 'string' ? fields['largest_queue'] : null,
     full_queues: asArray(fields['full_queues']).map(String),
+  };
+}
+
+function parseClock(value: unknown) {
+  const fields = asObject(value);
+  return {
+    source: (['majority', 'none'] as const).find((each) => each === fields['source']) ?? ('own' as const),
+    offset_ms: asNumber(fields['offset_ms']) ?? 0,
+    groups_ahead_ms: asArray(fields['groups_ahead_ms']).map((each) => asNumber(each) ?? 0),
   };
 }
 

@@ -142,6 +142,11 @@ export class QueueClient {
     return this.catalog.withQueue(name, { signal }, (queue) => watchLeases(this.#waiting, queue, receipts, signal));
   }
 
+  /** The wall clock of the client's environment. */
+  now_ms(): number {
+    return this.#connection.environment.wall_ms();
+  }
+
   /** The name by which clients know the node of `own_replica`, if that option is set. */
   get node_name(): string | undefined {
     return this.#own_replica && nodeNameOf(this.#own_replica);

@@ -439,7 +439,7 @@ test("a target takes over the source's wall clock, counter floor and knowledge o
   source.state.sequences = new GroupSequences({ ...SEQUENCE_LIMITS, producers_max: 1 });
   for (const body of ['a', 'b']) await run(sendAll(cluster.connect(), 'jobs', message(body)));
   const [from, to] = [source.machine.features(0), target.machine.features(0)];
-  const ahead_ms = clock.wall_ms() + HOUR_MS;
+  const ahead_ms = clock.wall_ms() + 30_000;
   from.partitions.wall_ms = ahead_ms;
   from.counter_floor.floor = 500;
   from.changes.forgotten_ms = 600;

@@ -1,7 +1,9 @@
 /** The commands that manage API keys. */
+
 import { type Command, Option } from 'commander';
 import { UsageError } from '../../../common/command_line.js';
 import { withApi } from '../api.js';
+import { clusterTime } from '../cluster_time.js';
 import { addClientCommand, addCommand, type ClientOptions } from '../command.js';
 import { print, printError, printResult, printTable } from '../output.js';
 import { collect, parseDurationOption } from '../values.js';
@@ -82,10 +84,12 @@ async function createKey(name: string, options: CreateOptions): Promise<void> {
     throw new UsageError('give the key a right with --send, --receive, --read, --monitor or --admin');
   const { expires, rate } = options;
   if (rate !== undefined && !(rate > 0 && Number.isFinite(rate))) throw new UsageError('--rate must be above 0');
-  const expires_at = expires === undefined ? undefined : new Date(Date.now() + expires);
-  // A request that brings its own secret can be repeated after a lost reply.
-  const body = { name, grants, expires_at, rate_per_s: rate, secret: newSecret() };
-  printSecret(options, await withApi(options, (api) => api.request('POST', '/v1/keys', { body })));
+  await withApi(options, async (api) => {
+    const expires_at = expires === undefined ? undefined : new Date((await clusterTime(api)) + expires);
+    // A request that brings its own secret can be repeated after a lost reply.
+    const body = { name, grants, expires_at, rate_per_s: rate, secret: newSecret() };
+    printSecret(options, await api.request('POST', '/v1/keys', { body }));
+  });
 }
 
 function grantOf(right: string, pattern: string): Key['grants'][number] {

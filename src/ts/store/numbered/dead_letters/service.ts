@@ -8,6 +8,7 @@ import type { RpcAnswer } from '../../../rpc/server/server.js';
 import type { StoreView } from '../../config/store_view.js';
 import { checkDestination, checkMaster, type Refusal, refusal } from '../../shared/admission.js';
 import { groupOfQueue } from '../../shared/paxos_group.js';
+import { storeTime } from '../../shared/store_time.js';
 import type { StoreStateMachine } from '../../state/state_machine.js';
 import { CONSUMER_GROUP_MAX } from '../queue/cursors.js';
 import { refusalReply } from '../reply.js';
@@ -71,7 +72,7 @@ export class DeadLetterService {
     if (bytes > view.dead_letter_bytes_max / log.groups) return refused(refusal(RetCode.SIZE_TOO_LARGE));
     // On SIZE_TOO_LARGE the consumer writes the dead letters to its local file and continues.
     if (!admitRetry(group, body.length)) return refused(refusal(RetCode.SIZE_TOO_LARGE));
-    const failed = await this.#propose(group, encodeBury(Date.now(), items));
+    const failed = await this.#propose(group, encodeBury(storeTime({ log, machine }), items));
     return failed ?? { result: RetCode.OK, body: [encode('BuryResponse', { redirect_addr: {} })] };
   }
 

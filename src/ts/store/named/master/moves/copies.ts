@@ -1,4 +1,6 @@
 /** Reads and changes the copies of partitions: those of this store directly, and those of other stores by RPC. */
+import { TIME_DIFFERENCE_MS_MAX } from '../../../../common/clock_limits.js';
+import { formatRoughly } from '../../../../common/duration.js';
 import { errorMessage } from '../../../../errors.js';
 import type {
   CompletedPlacement,
@@ -57,6 +59,19 @@ export async function checkRoom(
   checkFit(target.store_id, sizes, room);
 }
 
+/**
+ * Throws unless the Paxos groups of a move's two copies have about the same time. The target would otherwise expire the
+ * partition's messages early, or adopt the later time and expire its own.
+ */
+export function checkTimes({ from_store, to_store }: Move, source: CopyStatus, target: CopyStatus): void {
+  const ahead_ms = source.time_ms - target.time_ms;
+  if (source.time_ms === 0 || target.time_ms === 0 || Math.abs(ahead_ms) <= TIME_DIFFERENCE_MS_MAX) return;
+  const [later, earlier] = ahead_ms > 0 ? [from_store, to_store] : [to_store, from_store];
+  const problem = `the time of store ${later} is ${formatRoughly(Math.abs(ahead_ms))} ahead of that of store ${earlier}`;
+  const remedy = 'correct the wrong clocks, and then run "phxqueue cluster reset-time"';
+  throw new QueueError('unavailable', `the move waits, because ${problem}: ${remedy}`);
+}
+
 /** Whether a store has been removed from the cluster. */
 export function isRemovedStore({ options }: QueueContext, store_id: number): boolean {
   return options.view().removed_stores?.includes(store_id) === true;
@@ -82,7 +97,8 @@ export async function moveStep(
     checkStep(target, command);
     await context.apply(target, 'move', command);
   }
-  return { room, ...statusOfCopy(context, target) };
+  const time_ms = context.now(context.paxosGroupOf(target)).wall_ms;
+  return { room, time_ms, ...statusOfCopy(context, target) };
 }
 
 /** Applies an install. A partition that has moved is never created by it, unless an operator has accepted the loss. */

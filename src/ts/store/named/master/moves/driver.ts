@@ -18,7 +18,15 @@ import type { Catalog } from '../../replicated/catalog/state.js';
 import type { MoveStep } from '../../replicated/moves/apply.js';
 import { BackgroundTasks } from '../background/background.js';
 import type { CatalogMaster, MovesDecision } from '../background/catalog_master.js';
-import { type CopyAddress, callCopy, checkRoom, isRemovedStore, SilentStoreError, STEP_OPTIONS } from './copies.js';
+import {
+  type CopyAddress,
+  callCopy,
+  checkRoom,
+  checkTimes,
+  isRemovedStore,
+  SilentStoreError,
+  STEP_OPTIONS,
+} from './copies.js';
 import { type BegunMove, nextMoves } from './turns.js';
 
 /** If a move keeps failing for this long while its partition is frozen, the partition serves again. */
@@ -158,9 +166,9 @@ export class MoveDriver {
     if (source.state === 'frozen' && !progress.is_frozen)
       await this.#call(move, from, { step: 'thaw', epoch: move.epoch - 1 });
     // A silent target also delays the source's reply, so only a direct call shows which of them has failed.
-    const asks_target = !progress.is_frozen && (progress.copied_bytes === 0 || progress.problem !== '');
-    if (asks_target && (await this.#call(move, to))?.state === 'absent')
-      await checkRoom(this.#connection, to, [source.size]);
+    const target = progress.is_frozen ? null : await this.#call(move, to);
+    if (target !== null) checkTimes(move, source, target);
+    if (target?.state === 'absent') await checkRoom(this.#connection, to, [source.size]);
     const request = { move, may_freeze: this.#now() >= Math.max(this.#held_until_ms, progress.thawed_until_ms) };
     const { state, copied_bytes } = await this.#connection.callAddress('CopyPartition', from, request, STEP_OPTIONS);
     if (progress.is_frozen || copied_bytes !== progress.copied_bytes) progress.advanced_ms = this.#now();
