@@ -196,7 +196,12 @@ test('no file imports its own code through a cycle', (t) => {
 });
 
 test('the modules that the console shares with the server import nothing but each other', (t) => {
-  const shared = new Set(['common/api_limits.ts', 'common/duration.ts', 'common/queue_settings.ts']);
+  const shared = new Set([
+    'common/api_limits.ts',
+    'common/duration.ts',
+    'common/error_text.ts',
+    'common/queue_settings.ts',
+  ]);
   const used = CODE_IMPORTS.filter(({ from, to }) => from.startsWith('console/') && shared.has(to));
   t.is(new Set(used.map(({ to }) => to)).size, shared.size);
   const reachable = new Set([...shared, 'common/feature_levels.ts']);

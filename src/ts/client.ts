@@ -2,21 +2,22 @@
 
 export type { LogFields, Logger, LogMethod } from './common/logger.js';
 export { type BodyCodec, type BodyOptions, type BodySchema, bytesCodec, textCodec } from './sdk/body.js';
-export { type Client, type ConnectOptions, connect } from './sdk/client.js';
+export { Client, type ConnectOptions, connect } from './sdk/client.js';
 export type { CreateQueueOptions } from './sdk/create_queue.js';
 export { NonRetryableError, PhxQueueError } from './sdk/errors.js';
 export { type HandleEvent, queue_events, type SendEvent } from './sdk/events.js';
-export type { Group } from './sdk/group.js';
+export { Group } from './sdk/group.js';
 export type { PushInfo, PushOptions } from './sdk/push.js';
-export type { Queue, ReceiveOptions } from './sdk/queue.js';
+export { Queue, type ReceiveOptions } from './sdk/queue.js';
 export type { ScheduleInfo, ScheduleOptions } from './sdk/schedules.js';
 export type { MessageOptions } from './sdk/sending/outgoing.js';
 export { type BatchMessage, SendBatchError, type SendOptions } from './sdk/sending/send_calls.js';
 export type { SentMessage } from './sdk/sending/send_request.js';
-export type { Source, SourceInfo, SourceSendOptions, SourceSendResult } from './sdk/sending/source.js';
+export { Source, type SourceInfo, type SourceSendOptions, type SourceSendResult } from './sdk/sending/source.js';
 export type {
   DeadLetterOptions,
   DeadLetterSelection,
+  GroupChanges,
   GroupInfo,
   GroupSettings,
   ListedMessage,
@@ -47,7 +48,13 @@ export type { TlsOptions } from './sdk/transport/connector.js';
 export type { Outcome } from './sdk/wire.js';
 export type { ChildMessage, ChildOutcome, JoinResult } from './sdk/workflows/children.js';
 export type { AsJson, SpawnOptions, Step, StepContext, WaitOptions } from './sdk/workflows/step.js';
-export type { AckOptions, Message, MessageOrigin, NackOptions, StoredMessage } from './sdk/working/message.js';
+export {
+  type AckOptions,
+  Message,
+  type MessageOrigin,
+  type NackOptions,
+  StoredMessage,
+} from './sdk/working/message.js';
 export type {
   BatchHandler,
   BatchOptions,

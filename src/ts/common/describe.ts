@@ -1,5 +1,7 @@
 /** Describes arbitrary values for error messages, logs and dead letters. No function here throws. */
+
 import { inspect, types } from 'node:util';
+import { cutToLength } from './error_text.js';
 
 /** The most errors in one description: the thrown one, its causes and the members of aggregates. */
 const ERRORS_MAX = 8;
@@ -14,7 +16,7 @@ const BRIEF = { depth: 0, breakLength: Number.POSITIVE_INFINITY, maxStringLength
 
 /** Describes a refused value so that its type shows: `10`, `the string "10"`, `10n` or `[ 10 ]`. */
 export function describeValue(value: unknown): string {
-  if (typeof value === 'string') return `the string ${JSON.stringify(value.slice(0, BRIEF.maxStringLength))}`;
+  if (typeof value === 'string') return `the string ${JSON.stringify(cutToLength(value, BRIEF.maxStringLength))}`;
   return attempt(() => inspect(value, BRIEF));
 }
 
@@ -55,7 +57,7 @@ export function describeStacks(error: unknown): string {
     for (let value = error; isError(value) && !seen.has(value) && seen.size < ERRORS_MAX; value = value.cause) {
       seen.add(value);
       const frames = String(value.stack).match(FRAME)?.slice(0, FRAMES_MAX);
-      const [heading = ''] = String(value).slice(0, BRIEF.maxStringLength).split('\n');
+      const [heading = ''] = cutToLength(String(value), BRIEF.maxStringLength).split('\n');
       if (frames !== undefined) stacks.push([heading, ...frames].join('\n'));
     }
   } catch {

@@ -9,6 +9,12 @@ export function withoutStack(text: string): string {
   return at === -1 ? text : text.slice(0, at);
 }
 
+/** Like `slice(0, length_max)`, but it leaves out a character, such as an emoji, that the cut would halve. */
+export function cutToLength(text: string, length_max: number): string {
+  const splits_pair = (text.codePointAt(length_max - 1) ?? 0) > 0xffff;
+  return text.slice(0, splits_pair ? length_max - 1 : length_max);
+}
+
 /** The longest beginning of a text that fits into `bytes_max` bytes of UTF-8. */
 export function cutText(text: string, bytes_max: number): string {
   // A UTF-16 unit takes at most three bytes, so a short text needs no measuring.

@@ -114,12 +114,19 @@ function toGenerated(name: MessageName, message: object): object {
   for (const [field, kind, omitted] of SCHEMAS[name].fields) {
     const value = source[field];
     if (value === undefined || value === omitted) continue;
-    if (kind === 'same' || kind === 'i64') target[field] = value;
+    if (kind === 'same') target[field] = toWellFormed(value);
+    else if (kind === 'i64') target[field] = value;
     else if (kind === 'u64') target[field] = toLong(value as bigint);
     else if ('one' in kind) target[field] = toGenerated(kind.one, value as object);
     else target[field] = (value as object[]).map((element) => toGenerated(kind.list, element));
   }
   return target;
+}
+
+/** In a short text, protobufjs writes half of a surrogate pair as bytes that are not UTF-8. */
+function toWellFormed(value: unknown): unknown {
+  if (typeof value === 'string') return value.toWellFormed();
+  return Array.isArray(value) && typeof value[0] === 'string' ? value.map(toWellFormed) : value;
 }
 
 function toBigint(value: Long | number): bigint {

@@ -2,7 +2,7 @@
 import { isUtf8 } from 'node:buffer';
 import { isDeepStrictEqual } from 'node:util';
 import { errorMessage } from '../errors.js';
-import { PhxQueueError } from './errors.js';
+import { PhxQueueError, warnOnce } from './errors.js';
 import { toJsonBody } from './json_body.js';
 import type { MessageJson } from './wire.js';
 
@@ -50,7 +50,10 @@ export const bytesCodec: BodyCodec<Uint8Array> = { encode: (bytes) => bytes, dec
 export const textCodec: BodyCodec<string> = { encode: (text) => Buffer.from(text), decode: toText };
 
 /** A body as the HTTP API carries it. */
-type BodyJson = Pick<MessageJson, 'body' | 'body_base64'>;
+interface BodyJson {
+  readonly body?: string | undefined;
+  readonly body_base64?: string | undefined;
+}
 
 /** An encoded body, with its size before any escaping. */
 export interface EncodedBody extends BodyJson {
@@ -96,11 +99,15 @@ export class BodyFormat<Input, Body> {
 
   /** Refuses a body that encoding changes so much that a worker with the same schema would make it a dead letter. */
   #checkAsReceived(body: Input, encoded: EncodedBody): EncodedBody | Promise<EncodedBody> {
+    // A process that only sends needs no `decode`.
+    if (this.#codec && typeof this.#codec.decode !== 'function') return encoded;
     let received: unknown;
     try {
       received = this.#parse(encoded);
     } catch (cause) {
-      throw bodyError('cannot be decoded again', cause);
+      // Its `decode` may also be a placeholder that throws.
+      warnOnce('decode', bodyError('is sent, but this codec cannot decode it again', cause).message);
+      return encoded;
     }
     if (isDeepStrictEqual(received, body)) return encoded;
     return whenChecked(this.#validate(received), ({ error }) => {

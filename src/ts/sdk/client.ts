@@ -1,14 +1,16 @@
 /** The SDK: a client of the HTTP API. It imports nothing of the server. docs/guide/sdk.md is its guide. */
+import { describeValue } from '../common/describe.js';
 import { type Logger, lineLogger } from '../common/logger.js';
-import { NameCheck, type NamesOf, timeoutOption } from '../common/option_check.js';
+import { editDistance } from '../common/nearest.js';
 import type { BodyOptions } from './body.js';
 import { type CreateQueueOptions, createQueue } from './create_queue.js';
-import { PhxQueueError, warnOnce } from './errors.js';
+import { argumentError, PhxQueueError } from './errors.js';
+import { ignoreOption, OptionReader, optionsObject, readTimeout } from './options.js';
 import { Queue } from './queue.js';
 import { Session } from './session.js';
 import type { QueueInfo } from './settings.js';
 import type { TlsOptions } from './transport/connector.js';
-import { TRANSPORTS } from './transport/stream_opener.js';
+import { TRANSPORTS, type TransportName } from './transport/stream_opener.js';
 import { FAILOVER_MS, TIMEOUT_MS, Transport } from './transport/transport.js';
 import { toCamelCase } from './wire.js';
 import type { CloseOptions } from './working/worker_options.js';
@@ -42,16 +44,18 @@ export interface ConnectOptions {
   readonly transport?: 'auto' | 'stream' | 'http' | undefined;
 }
 
-const CONNECT_NAMES: NamesOf<ConnectOptions> = {
-  apiKey: true,
-  tls: true,
-  logger: true,
-  timeoutMs: true,
-  failoverMs: true,
-  transport: true,
-};
-const CONNECT_CHECK = new NameCheck('connect option', CONNECT_NAMES);
-const QUEUE_CHECK = new NameCheck('queue option', { codec: true, schema: true });
+const CONNECT_OPTIONS = new OptionReader<ConnectOptions>('connect', {
+  apiKey: 'value',
+  tls: 'value',
+  logger: 'value',
+  timeoutMs: 'number',
+  failoverMs: 'number',
+  transport: TRANSPORTS,
+});
+const QUEUE_OPTIONS = new OptionReader<Partial<Record<'codec' | 'schema', unknown>>>('queue', {
+  codec: 'value',
+  schema: 'value',
+});
 
 /** A worker that fails silently, for example on a misspelled queue, would be hard to debug. */
 const STDERR_LOGGER = lineLogger((level, line) => {
@@ -69,14 +73,11 @@ export async function connect(
   urls: string | URL | readonly (string | URL)[],
   options: ConnectOptions = {},
 ): Promise<Client> {
-  CONNECT_CHECK.check(options);
-  const { apiKey, tls, logger = STDERR_LOGGER } = options;
-  // Release 0.2.0 ignored this option, so a program may pass the `transport` of its logger along with the others.
-  const is_foreign = !TRANSPORTS.includes(options.transport ?? 'auto');
-  if (is_foreign) warnOnce('transport', `transport is ignored, because it must be one of ${TRANSPORTS.join(', ')}`);
-  const name = is_foreign ? 'auto' : (options.transport ?? 'auto');
-  const timeoutMs = timeoutOption('timeoutMs', options.timeoutMs, TIMEOUT_MS);
-  const failoverMs = timeoutOption('failoverMs', options.failoverMs, FAILOVER_MS);
+  const read = CONNECT_OPTIONS.read(options);
+  const { apiKey, tls, logger = STDERR_LOGGER } = read;
+  const name = transportOf(read);
+  const timeoutMs = readTimeout('timeoutMs', read.timeoutMs, TIMEOUT_MS);
+  const failoverMs = readTimeout('failoverMs', read.failoverMs, FAILOVER_MS);
   const transport = new Transport(urls, { apiKey, tls, logger, timeoutMs, failoverMs, transport: name });
   try {
     const request = { query: { limit: 1, counts: false }, failFast: true };
@@ -87,6 +88,16 @@ export async function connect(
     throw error;
   }
   return new Client(new Session(transport, logger));
+}
+
+/** Release 0.2.0 ignored this option, so a program may pass the `transport` of its logger. Only a misspelling is refused. */
+function transportOf({ transport = 'auto' }: ConnectOptions): TransportName {
+  if (TRANSPORTS.includes(transport)) return transport;
+  const expected = `one of ${TRANSPORTS.join(', ')}`;
+  if (typeof transport === 'string' && TRANSPORTS.some((name) => editDistance(transport.toLowerCase(), name) <= 1)) {
+    throw argumentError(`transport must be ${expected}, not ${describeValue(transport)}`);
+  }
+  return ignoreOption('transport', transport, expected) ?? 'auto';
 }
 
 /** The connection to a server or cluster. One client serves a whole process, and an idle one does not keep it alive. */
@@ -105,15 +116,16 @@ export class Client {
 
   /**
    * Creates a queue unless it exists, so every process may call this when it starts. If a given setting differs from the
-   * existing queue's, `ifExists` decides; by default the call rejects with `queue_exists`.
+   * existing queue's, `ifExists` decides; by default the call rejects with `queue_exists`. The result of `Queue.info`
+   * serves as options too, and gives a queue with the same settings and groups.
    */
   async createQueue<Input = unknown, Body = Input, Result = unknown>(
     name: string,
-    options: CreateQueueOptions & BodyOptions<Input, Body> = {},
+    options: (CreateQueueOptions | QueueInfo) & BodyOptions<Input, Body> = {},
   ): Promise<Queue<Input, Body, Result>> {
-    const { codec, schema, ...settings } = options;
-    await createQueue(this.#session, name, settings);
-    return this.queue(name, { codec, schema });
+    const given = optionsObject('createQueue', options, true);
+    await createQueue(this.#session, name, given);
+    return this.queue(name, { codec: given.codec, schema: given.schema });
   }
 
   /** Returns the object for a queue that exists. It makes no request. */
@@ -121,8 +133,7 @@ export class Client {
     name: string,
     options: BodyOptions<Input, Body> = {},
   ): Queue<Input, Body, Result> {
-    QUEUE_CHECK.check(options);
-    return new Queue(this.#session, name, options);
+    return new Queue(this.#session, name, QUEUE_OPTIONS.read(options));
   }
 
   /** Lists the queues that the API key has a right on, sorted by name. */
@@ -145,7 +156,7 @@ export class Client {
    * are not settled, waits for the calls in progress, and closes the connections. A handler must not await this.
    * Calls that are still in progress 3 s after `timeoutMs` fail with `closed`.
    */
-  close(options?: CloseOptions): Promise<void> {
+  async close(options?: CloseOptions): Promise<void> {
     return this.#session.close(options);
   }
 }

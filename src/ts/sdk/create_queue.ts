@@ -1,14 +1,16 @@
 /** `Client.createQueue`, which any number of processes may call at the same time. */
 import { Backoff } from '../common/backoff.js';
 import { describeValue } from '../common/describe.js';
+import { asChoice, asNumber } from '../common/option_values.js';
 import { argumentError, PhxQueueError } from './errors.js';
 import type { Session } from './session.js';
 import type { NewQueueSettings } from './settings.js';
+import { settingsRequest } from './settings_options.js';
 import { RETRY_BACKOFF } from './transport/transport.js';
 import { pause } from './waiting.js';
-import { pathOf, toSnakeCase } from './wire.js';
+import { pathOf } from './wire.js';
 
-const IF_EXISTS: readonly unknown[] = ['fail', 'keep', 'update'];
+const IF_EXISTS: readonly string[] = ['fail', 'keep', 'update'];
 /** How often a call starts over, which takes about 30 s in all. */
 const RESTARTS_MAX = 28;
 
@@ -24,23 +26,25 @@ export interface CreateQueueOptions extends NewQueueSettings {
 }
 
 /** Creates the queue, or treats the existing one as `ifExists` says. */
-export async function createQueue(session: Session, name: string, options: CreateQueueOptions): Promise<void> {
-  const { ifExists = 'fail', ...settings } = options;
-  if (!IF_EXISTS.includes(ifExists)) {
+export async function createQueue(session: Session, name: string, options: object): Promise<void> {
+  const { if_exists, codec: _codec, schema: _schema, groups, stores, ...changes } = settingsRequest(options, 'queue');
+  const ifExists = asChoice(if_exists, IF_EXISTS) ?? 'fail';
+  if (!IF_EXISTS.some((each) => each === ifExists)) {
     throw argumentError(`ifExists must be 'fail', 'keep' or 'update', not ${describeValue(ifExists)}`);
   }
+  const body = { ...changes, groups: listOf(groups, (group) => group), stores: listOf(stores, asNumber) };
   const backoff = new Backoff(RETRY_BACKOFF);
   for (let restarts = 0; ; restarts += 1) {
     try {
       // The server creates or compares in one step, so no other process can come between the two.
-      return void (await session.request('PUT', pathOf(name), { body: toSnakeCase(settings) }));
+      return void (await session.request('PUT', pathOf(name), { body }));
     } catch (error) {
       if (ifExists === 'fail' || !hasCode(error, 'queue_exists')) throw error;
     }
     try {
       return void (await (ifExists === 'keep'
         ? session.request('GET', pathOf(name))
-        : update(session, name, settings)));
+        : update(session, name, changes, body.groups)));
     } catch (error) {
       if (restarts === RESTARTS_MAX || !hasCode(error, 'queue_not_found')) throw error;
     }
@@ -49,16 +53,21 @@ export async function createQueue(session: Session, name: string, options: Creat
   }
 }
 
-async function update(
-  session: Session,
-  name: string,
-  { groups = [], stores: _fixed, ...settings }: NewQueueSettings,
-): Promise<void> {
-  const request = { body: toSnakeCase(settings) };
-  const queue = await session.request<{ groups: { name: string }[] }>('PATCH', pathOf(name), request);
+/** The server has accepted the form of `groups`. */
+async function update(session: Session, name: string, body: object, groups: unknown = []): Promise<void> {
+  const queue = await session.request<{ groups: { name: string }[] }>('PATCH', pathOf(name), { body });
+  const names = (groups as (string | { name: string })[]).map((group) =>
+    typeof group === 'string' ? group : group.name,
+  );
   // Creating a group that exists would remove the settings that it overrides.
-  const missing = groups.filter((group) => !queue.groups.some((each) => each.name === group));
+  const missing = names.filter((group) => !queue.groups.some((each) => each.name === group));
   for (const group of missing) await session.request('PUT', pathOf(name, 'groups', group), { body: {} });
+}
+
+/** Converts a collection, such as a `Set`, to an array. The server refuses any other value. */
+function listOf(value: unknown, convert: (element: unknown) => unknown): unknown {
+  const is_list = typeof value === 'object' && value !== null && Symbol.iterator in value;
+  return is_list ? Array.from(value as Iterable<unknown>, convert) : (value ?? undefined);
 }
 
 function hasCode(error: unknown, code: string): boolean {

@@ -1,8 +1,18 @@
+import { asChoice } from '../common/option_values.js';
 import { argumentError, PhxQueueError } from './errors.js';
+import { OptionReader, optionsObject } from './options.js';
 import type { PushInfo, PushOptions } from './push.js';
 import type { Session } from './session.js';
-import type { GroupInfo, NewGroupSettings, PurgeFilter, TenantInfo } from './settings.js';
+import type { GroupChanges, GroupInfo, NewGroupSettings, PurgeFilter, TenantInfo } from './settings.js';
+import { settingsRequest } from './settings_options.js';
 import { formatInstant, pathOf, toCamelCase, toSnakeCase } from './wire.js';
+
+const TENANTS_OPTIONS = new OptionReader<{ readonly limit?: number }>('tenants', { limit: 'number' });
+// biome-ignore format: the options share lines.
+const PUSH_OPTIONS = new OptionReader<PushOptions>('push', {
+  url: 'value', secret: 'value', rotateSecret: 'boolean', rotationMs: 'number', headers: 'record', concurrency: 'number',
+  timeoutMs: 'number',
+}, 'forward');
 
 /** Manages one group of a queue. Each group receives every message, and its workers share them. */
 export class Group {
@@ -19,9 +29,34 @@ export class Group {
     this.#path = pathOf(queue, 'groups', name);
   }
 
-  /** Creates the group. If it exists, this replaces all settings that it overrides. */
+  /**
+   * Creates the group. If it exists, this replaces all settings that it overrides, and logs a warning if that removes
+   * any. To change some of them, use `update` or `ifExists: 'update'`.
+   */
   async create(settings: NewGroupSettings = {}): Promise<GroupInfo> {
-    return toCamelCase(await this.#session.request('PUT', this.#path, { body: toSnakeCase(settings) }));
+    const { start, if_exists, ...rest } = settingsRequest(optionsObject('create', settings, true), 'group');
+    const mode = asChoice(if_exists, ['replace', 'update']);
+    // A server before release 0.5.0 replaces, and does not know the field.
+    const body = {
+      ...rest,
+      start: asChoice(start, ['earliest', 'latest']),
+      if_exists: mode === 'replace' ? undefined : mode,
+    };
+    const info = toCamelCase<GroupInfo>(await this.#session.request('PUT', this.#path, { body }));
+    if (info.removedOverrides !== undefined && mode === undefined) {
+      const fields = { queue: this.#queue, group: this.name, removed: info.removedOverrides.join(', ') };
+      this.#session.logger.warn(fields, "group.create has removed overrides: use group.update, or ifExists: 'update'");
+    }
+    return info;
+  }
+
+  /**
+   * Changes only the given settings, in one step. Null removes an override. It also takes the result of `info`, and
+   * then changes the settings that differ from those in effect. It needs feature level 5.
+   */
+  async update(settings: GroupChanges): Promise<GroupInfo> {
+    const body = settingsRequest(optionsObject('update', settings, true), 'group update');
+    return toCamelCase(await this.#session.request('PATCH', this.#path, { body }));
   }
 
   /** Reads the group's settings and counts. */
@@ -52,13 +87,14 @@ export class Group {
         fields.every((name) => !(name in filter) || typeof filter[name] === 'string')
       : typeof filter !== 'string';
     if (!is_valid) throw argumentError('the filter of a purge needs a tenant or a key, and both must be strings');
-    return (
-      await this.#session.request<{ count: number }>('POST', `${this.#path}/purge`, is_filter ? { body: filter } : {})
-    ).count;
+    // JSON would leave out inherited fields, and the purge would then discard everything.
+    const options = is_filter ? { body: { ...filter, tenant: filter.tenant, key: filter.key } } : {};
+    return (await this.#session.request<{ count: number }>('POST', `${this.#path}/purge`, options)).count;
   }
 
   /** Reads the tenants that have the most messages in the group, largest backlog first. `limit` is at most 1,000. */
-  async tenants({ limit = 100 }: { readonly limit?: number } = {}): Promise<TenantInfo[]> {
+  async tenants(options: { readonly limit?: number } = {}): Promise<TenantInfo[]> {
+    const { limit = 100 } = TENANTS_OPTIONS.read(options);
     const [path, query] = [pathOf(this.#queue, 'tenants'), { group: this.name, limit }];
     return (await this.#session.request<{ tenants: object[] }>('GET', path, { query })).tenants.map((json) =>
       toCamelCase(json),
@@ -73,15 +109,14 @@ export class Group {
 
   /**
    * Makes the server deliver the group's messages to a URL, as signed POST requests, or replaces the push settings.
-   * Workers cannot receive from the group meanwhile.
+   * Workers cannot receive from the group meanwhile. It also takes the result of `pushInfo`, and then keeps the headers.
    */
   async push(options: PushOptions): Promise<PushInfo> {
     if (typeof options?.url !== 'string' && !(options?.url instanceof URL)) {
       throw argumentError("push needs options with a URL, such as { url: 'https://example.com/hook' }");
     }
-    // As JSON, a Headers or a Map would be empty.
-    if (Symbol.iterator in Object(options.headers)) throw argumentError('headers must be a plain object');
-    return toCamelCase(await this.#session.request('PUT', `${this.#path}/push`, { body: toSnakeCase(options) }));
+    const body = toSnakeCase(PUSH_OPTIONS.read(options));
+    return toCamelCase(await this.#session.request('PUT', `${this.#path}/push`, { body }));
   }
 
   /** Reads the push settings and the state of the receiver. Resolves to null if the group does not push. */

@@ -1,7 +1,7 @@
 /** The options and results of the calls that manage schedules, and their JSON forms. */
-import type { NamesOf } from '../common/option_check.js';
-import type { BodyFormat } from './body.js';
-import { argumentError, strictOptions } from './errors.js';
+import { type BodyFormat, bytesOf } from './body.js';
+import { argumentError } from './errors.js';
+import { OptionReader, optionsObject } from './options.js';
 import { type MessageOptions, toOutgoing } from './sending/outgoing.js';
 import { type MessageJson, type Outcome, toCamelCase } from './wire.js';
 
@@ -60,6 +60,7 @@ export interface ScheduleInfo {
     readonly bodyBase64?: string;
     readonly key?: string;
     readonly headers?: Readonly<Record<string, string>>;
+    readonly headersBase64?: Readonly<Record<string, string>>;
     readonly priority?: number;
     readonly tenant?: string;
   };
@@ -76,20 +77,33 @@ export interface ScheduleJson
   readonly message?: Partial<MessageJson>;
 }
 
-const SCHEDULE_NAMES: NamesOf<ScheduleOptions> = {
-  ...{ cron: true, timezone: true, everyMs: true, missed: true, overlap: true },
-  ...{ body: true, key: true, headers: true, priority: true, tenant: true },
-};
+/** The options of a schedule, or a `ScheduleInfo` with changes. */
+type Declaration<Input> = Partial<ScheduleOptions<Input> & Omit<ScheduleInfo, keyof ScheduleOptions> & { id: string }>;
+
+// biome-ignore format: one line each for the times, the message, and the rest of a `ScheduleInfo`
+const SCHEDULE_OPTIONS = new OptionReader<Declaration<unknown>>('schedule', {
+  cron: 'value', timezone: 'value', everyMs: 'number', missed: ['latest', 'all', 'none'], overlap: ['queue', 'skip'],
+  body: 'exact', key: 'value', headers: 'value', priority: 'value', tenant: 'value', message: 'value', paused: 'boolean',
+  name: 'value', id: 'value', nextRuns: 'value', lastRun: 'value', lastOutcome: 'value', missedRuns: 'value', warning: 'value',
+}, 'refuse');
 
 /** Converts the options of a schedule to the body of its request. Rejects with `invalid_argument` or `invalid_body`. */
 export async function scheduleRequest<Input, Body>(
-  options: ScheduleOptions<Input>,
+  given: ScheduleOptions<Input> | ScheduleInfo,
   format: BodyFormat<Input, Body>,
 ): Promise<object> {
-  strictOptions('schedule', SCHEDULE_NAMES, options);
-  const { cron, timezone, everyMs: every_ms, missed, overlap, body, ...message } = options;
-  if (body === undefined) throw argumentError('a schedule needs a body, such as null or {}');
-  return { cron, timezone, every_ms, missed, overlap, message: toOutgoing(await format.encode(body), message).json };
+  const options = SCHEDULE_OPTIONS.read<Declaration<Input>>(given);
+  const { cron, timezone, everyMs: every_ms, missed, overlap, paused, body } = options;
+  // The message of a `ScheduleInfo` is already encoded. The options beside it take precedence.
+  const stored: NonNullable<ScheduleInfo['message']> = optionsObject('message', options.message, true);
+  const kept = { body: stored.body, body_base64: stored.bodyBase64 };
+  if (body === undefined && (kept.body ?? kept.body_base64) === undefined) {
+    throw argumentError('a schedule needs a body, such as null or {}');
+  }
+  const encoded = body === undefined ? { bytes: bytesOf(kept).length, ...kept } : await format.encode(body);
+  const { json } = toOutgoing(encoded, { ...stored, ...options });
+  const headers_base64 = options.headers === undefined ? stored.headersBase64 : undefined;
+  return { cron, timezone, every_ms, missed, overlap, paused, message: { headers_base64, ...json } };
 }
 
 /** Converts a schedule of a reply. */

@@ -10,7 +10,7 @@ import type { RequestOptions, Transport } from './transport/transport.js';
 import { ConditionVariable, onAbort } from './waiting.js';
 import { Isolation } from './working/isolation.js';
 import type { Lease } from './working/lease.js';
-import type { CloseOptions, Worker } from './working/worker_options.js';
+import { type CloseOptions, closeTimeoutOf, type Worker } from './working/worker_options.js';
 
 /** The number of links from which the idle ones are forgotten. */
 const LINKS_CLEANUP_MIN = 256;
@@ -135,9 +135,10 @@ export class Session {
 
   /** See `Client.close`. A later call can set a shorter `timeoutMs`. */
   close(options?: CloseOptions): Promise<void> {
-    const stopped = Promise.all([...this.workers].map((worker) => worker.close(options)));
+    const timeoutMs = closeTimeoutOf(options);
+    const stopped = Promise.all([...this.workers].map((worker) => worker.close({ timeoutMs })));
     this.#closing ??= this.#close(stopped);
-    void this.#endAfter(options?.timeoutMs ?? Number.POSITIVE_INFINITY);
+    void this.#endAfter(timeoutMs);
     return this.#closing;
   }
 

@@ -116,7 +116,16 @@ export interface NewGroupSettings extends Partial<GroupSettings> {
    * @default 'earliest'
    */
   readonly start?: 'earliest' | 'latest';
+  /**
+   * What to do if the group exists. `replace` removes the overrides that this call does not repeat, and `update` keeps
+   * them. `update` needs feature level 5.
+   * @default 'replace'
+   */
+  readonly ifExists?: 'replace' | 'update' | undefined;
 }
+
+/** The changes of `Group.update`. Null removes an override, so that the group follows its queue again. */
+export type GroupChanges = { readonly [Name in keyof GroupSettings]?: GroupSettings[Name] | null | undefined };
 
 /** A group with the settings that are in effect. Its counts are missing while a partition does not answer. */
 export interface GroupInfo extends GroupSettings {
@@ -124,6 +133,8 @@ export interface GroupInfo extends GroupSettings {
   readonly paused: boolean;
   /** True while the group pushes its messages to a URL. */
   readonly pushes?: boolean;
+  /** Set by `Group.create`: the settings whose overrides the call has removed, by their names in the HTTP API. */
+  readonly removedOverrides?: readonly string[];
   readonly ready?: number;
   readonly inFlight?: number;
   readonly delayed?: number;

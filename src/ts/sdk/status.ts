@@ -2,11 +2,12 @@
 import { RECEIVE_WAIT_MS_MAX } from '../common/api_limits.js';
 import { describeValue } from '../common/describe.js';
 import { withoutStack } from '../common/error_text.js';
-import { NameCheck, type NamesOf, timeoutOption } from '../common/option_check.js';
+import { NameCheck } from '../common/option_check.js';
 import { now, startTimeLimit } from './clock.js';
 import { abortError, argumentError, asPhxQueueError, PhxQueueError } from './errors.js';
+import { OptionReader, readTimeout } from './options.js';
 import { OUTBOX_ID, translateId } from './outbox_ids.js';
-import { MESSAGE_NAMES, tolerate } from './sending/outgoing.js';
+import { MESSAGE_NAMES, tenantOf } from './sending/outgoing.js';
 import type { Session } from './session.js';
 import type { PeekOptions } from './settings.js';
 import { onAbort, pause } from './waiting.js';
@@ -173,13 +174,16 @@ export interface FoundJson extends MessageJson {
   readonly groups: readonly StatusJson[];
 }
 
-const RESULT_NAMES: NamesOf<ResultOptions> = { group: true, timeoutMs: true, signal: true };
+const RESULT_OPTIONS = new OptionReader<ResultOptions>('result', {
+  group: 'value',
+  timeoutMs: 'number',
+  signal: 'signal',
+});
 const SELECTOR_CHECK = new NameCheck('message selector', MESSAGE_NAMES);
 /** The number of calls of `result` in progress. */
 const waits_of = new WeakMap<Session, number>();
 /** How often `result` asks the database whether the relay has sent a row. */
 const OUTBOX_POLL_MS = 200;
-const RESULT_CHECK = new NameCheck('result option', RESULT_NAMES);
 
 /** Returns the path and the query that name a message. */
 export function locateMessage(
@@ -191,7 +195,7 @@ export function locateMessage(
     throw argumentError(`name the message by its id or by { dedupId }, not by ${describeValue(which)}`);
   }
   SELECTOR_CHECK.check(which);
-  const { dedupId: dedup_id, key, tenant } = tolerate(which);
+  const [dedup_id, key, tenant] = [which.dedupId, which.key ?? undefined, tenantOf(which)];
   return [pathOf(queue, 'messages', 'by-dedup-id'), { dedup_id, key, tenant }];
 }
 
@@ -257,9 +261,8 @@ export async function awaitResult<Result>(
   which: string | DedupSelector,
   options: ResultOptions,
 ): Promise<Result> {
-  RESULT_CHECK.check(options);
-  const { group = 'default', signal } = options;
-  const timeout_ms = timeoutOption('timeoutMs', options.timeoutMs, RESULT_TIMEOUT_MS);
+  const { group = 'default', timeoutMs, signal } = RESULT_OPTIONS.read(options);
+  const timeout_ms = readTimeout('timeoutMs', timeoutMs, RESULT_TIMEOUT_MS);
   let [path, query] = locateMessage(queue, which);
   if (signal?.aborted) throw abortError(signal);
   const poll = new AbortController();

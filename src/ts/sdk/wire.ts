@@ -100,10 +100,15 @@ export function toSnakeCase(options: object): object {
   return Object.fromEntries(Object.entries(options).map(([name, value]) => [rename(name), value]));
 }
 
+/** Converts the name of a field of the HTTP API to the SDK's. */
+export function toCamelName(name: string): string {
+  return name.replace(/_(.)/g, (_, letter: string) => letter.toUpperCase());
+}
+
 /** Converts a reply to the type that the caller states: names become camelCase, and instants become dates. */
 export function toCamelCase<Result>(json: object): Result {
   const entries = Object.entries(json).map(([name, value]) => [
-    name.replace(/_(.)/g, (_, letter: string) => letter.toUpperCase()),
+    toCamelName(name),
     name.endsWith('_at') || name === 'history_since'
       ? new Date(value)
       : name === 'groups'
@@ -115,7 +120,10 @@ export function toCamelCase<Result>(json: object): Result {
 
 /** Formats the option `name` as an RFC 3339 time. */
 export function formatInstant(name: string, at: Date | number): string {
-  const date = new Date(typeof at === 'bigint' ? Number.NaN : at);
+  const given: unknown = at;
+  // A shorter text of digits is a year to `Date`. It would also read null and a boolean as a time in 1970.
+  const is_count = typeof given === 'bigint' || (typeof given === 'string' && /^\d{10,}$/.test(given));
+  const date = new Date(is_count ? Number(given) : given === null || typeof given === 'boolean' ? Number.NaN : at);
   const at_ms = date.getTime();
   if (Number.isNaN(at_ms)) {
     throw argumentError(`${name} must be a valid Date, or milliseconds since 1970, not ${describeValue(at)}`);

@@ -121,6 +121,10 @@ async function run(command: Json): Promise<unknown> {
   switch (call) {
     case 'create_queue':
       return void (await client.createQueue(command.queue, camel(options)));
+    case 'create_group':
+      return toSnakeCase(await queue.group(command.group).create(camel(options)));
+    case 'update_group':
+      return toSnakeCase(await queue.group(command.group).update(camel(options)));
     case 'send':
       return queue.send(body, camel(options));
     case 'send_batch':

@@ -126,6 +126,10 @@ export const CASES: Readonly<Record<string, Case>> = {
   deleteQueue: reverses(['PUT ', {}], ['DELETE '], { refusals: ['queue_not_found'] }),
 
   putGroup: reverses(['PUT /groups/other', { max_attempts: 8 }], ['PUT /groups/other', { max_attempts: 7 }]),
+  updateGroup: reverses(
+    ['PATCH /groups/default', { max_attempts: 8 }],
+    ['PATCH /groups/default', { max_attempts: null }],
+  ),
   deleteGroup: reverses(['PUT /groups/other', {}], ['DELETE /groups/other'], { refusals: ['group_not_found'] }),
   pauseGroup: reverses(['POST /groups/default/resume'], ['POST /groups/default/pause']),
   resumeGroup: reverses(['POST /groups/default/pause'], ['POST /groups/default/resume']),

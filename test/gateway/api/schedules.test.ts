@@ -127,7 +127,7 @@ test('the SDK refuses a schedule that is declared wrongly', async (t) => {
   t.teardown(() => client.close());
   const queue = client.queue(await api.newQueue());
   const mistakes: [options: unknown, message: RegExp][] = [
-    ['0 3 * * *', /must be its options/],
+    ['0 3 * * *', /options of schedule must be an object/],
     [undefined, /must be its options/],
     [{ cron: '0 3 * * *' }, /needs a body/],
     [{ cron: '0 3 * * *', timeZone: 'Europe/Berlin', body: 1 }, /"timeZone"; did you mean "timezone"/],

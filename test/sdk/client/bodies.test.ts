@@ -47,8 +47,8 @@ test('refuses a body that the schema accepts only before it is encoded', async (
   await t.notThrowsAsync(encode({ due }, { schema: z.object({ due: z.coerce.date() }) }));
   const codec = { encode: (at: Date) => Buffer.from(at.toJSON()), decode: (bytes: Buffer) => new Date(String(bytes)) };
   await t.notThrowsAsync(encode(due, { schema: z.date(), codec }));
-  await t.throwsAsync(encode(due, { schema: z.date(), codec: { ...codec, decode: JSON.parse } }), {
-    message: /cannot be decoded again/,
+  await t.throwsAsync(encode(due, { schema: z.date(), codec: { ...codec, decode: String as never } }), {
+    code: 'invalid_body',
   });
 });
 

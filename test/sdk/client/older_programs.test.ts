@@ -83,7 +83,7 @@ test('connect ignores a transport that it does not know', async (t) => {
 
 test('a send ignores its own kinds of dedupMode, maxDelayMs and retry, and applies the real ones', async (t) => {
   const queue = await (await open(t, url)).createQueue(newName(), SETTINGS);
-  const own = [{ dedupMode: 'strict', retry: 3 }, { maxDelayMs: 5, retry: { retries: 3 } }, { retry: null }];
+  const own = [{ dedupMode: 1, retry: 3 }, { maxDelayMs: false, retry: true }, { retry: null }];
   await queue.sendBatch(own.map((options) => ({ body: 'own', ...(options as object) })));
   const options = { dedupId: 'd', dedupMode: 'replace', delayMs: 3_600_000, retry: { maxAttempts: 1 } } as const;
   await queue.send('old', options);
@@ -113,17 +113,5 @@ test('children, follow-ups and schedules take the same tenants as a send', async
     parent?.sendOnAck(queue, 3, options);
     await parent?.ack();
     t.like(await queue.receive({ waitMs: TEST_TIMEOUT_MS / 2 }), [expected]);
-  }
-});
-
-test('children, follow-ups and schedules refuse the invalid options that a send ignores for older programs', async (t) => {
-  const queue = await (await open(t, url)).createQueue(newName(), SETTINGS);
-  const refusal = { code: 'invalid_argument' };
-  for (const options of [{ priority: 'high' }, { tenant: { id: 1 } }] as object[]) {
-    await t.throwsAsync(queue.schedule('daily', { everyMs: 86_400_000, body: 0, ...options }), refusal);
-    await queue.send(1);
-    const [parent] = await queue.receive();
-    t.throws(() => parent?.sendOnAck(queue, 3, options), refusal);
-    await t.throwsAsync(async () => parent?.step.spawn('child', queue, [{ body: 2, ...options }]), refusal);
   }
 });

@@ -170,7 +170,7 @@ test('abort ends a message that is ready, delayed or waiting for a retry', async
 test('abort takes a dedupId, and refuses options that could widen it', async (t) => {
   const jobs = await (await open(t, url)).createQueue(newName(), { dedupWindowMs: 1, ...SETTINGS });
   const { id } = await jobs.send(1, { dedupId: 'once', dedupMode: 'pending' });
-  for (const options of ['a reason', null, { grup: 'audit' }, { reason: new Error('no text') }]) {
+  for (const options of ['a reason', { group: null }, { grup: 'audit' }, { reason: new Error('no text') }]) {
     await t.throwsAsync(jobs.abort(id, options as never), { code: 'invalid_argument' });
   }
   await t.throwsAsync(jobs.abort(undefined as never), { code: 'invalid_argument' });

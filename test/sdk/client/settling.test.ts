@@ -56,7 +56,7 @@ test('a nack with invalid options fails the attempt with the valid ones, awaited
       { delayMs: -1, dead: true },
       { delay_ms: undefined, dead: true },
     ],
-    [{ delayMs: '5' }, { delay_ms: undefined, dead: false }],
+    [{ delayMs: '5s' }, { delay_ms: undefined, dead: false }],
     [{ dead: 'no' }, { reason: 'PhxQueueError: dead must be true or false, not the string "no"', dead: false }],
   ];
   for (const [options, fields] of cases) {

@@ -101,14 +101,7 @@ test('purges one tenant, one key of a tenant, or one key without a tenant', asyn
     [await group.purge({ tenant: 'a' }), await group.purge({ tenant: 'b', key: 'k' }), await group.purge({ key: 'k' })],
     [4, 2, 2],
   );
-  for (const filter of [
-    {},
-    { tenant: undefined },
-    { tenant: undefined, key: 'l' },
-    { tenant: '' },
-    { tenants: 'b' },
-    'b',
-  ]) {
+  for (const filter of [{}, { tenant: undefined }, { tenant: undefined, key: 'l' }, { tenants: 'b' }, 'b']) {
     await t.throwsAsync(group.purge(filter as never), { code: 'invalid_argument' });
   }
   t.deepEqual((await readyBodies(queue)).sort(), ['b/l', 'b/l', 'undefined/l', 'undefined/l']);
@@ -124,10 +117,7 @@ test('refuses an invalid priority, tenant or limit, and names the field', async 
     { tenant: 'é'.repeat(129) },
   ]) {
     const [field = ''] = Object.keys(options);
-    // The SDK ignores an empty tenant, as release 0.2.0 did.
-    if (options.tenant !== '') {
-      await t.throwsAsync(async () => queue.send(1, options), { code: 'invalid_argument', message: new RegExp(field) });
-    }
+    await t.throwsAsync(async () => queue.send(1, options), { code: 'invalid_argument', message: new RegExp(field) });
     const body = JSON.stringify({ messages: [{ body: '1', ...options }] });
     const reply = await fetch(`${url}/v1/queues/${queue.name}/messages`, {
       method: 'POST',

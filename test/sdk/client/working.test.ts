@@ -277,18 +277,18 @@ test('received and listed messages show their binary headers', async (t) => {
   }
 });
 
-test('a number that is given as text is refused as a string', async (t) => {
+test('a text that is no number is refused as a string', async (t) => {
   const { queue } = await newQueue(t);
   await queue.send(1);
   const [message] = await queue.receive();
   const calls = [
-    ...['concurrency', 'leaseMs', 'perKey'].map((name) => async () => queue.work(String, { [name]: '10' })),
-    ...['max', 'waitMs', 'leaseMs', 'perKey'].map((name) => () => queue.receive({ [name]: '10' })),
-    async () => message?.extend('10' as never),
-    async () => message?.nack({ delayMs: '10' as never }),
-    () => queue.send(1, { delayMs: '10' as never }),
+    ...['concurrency', 'leaseMs', 'perKey'].map((name) => async () => queue.work(String, { [name]: '10s' })),
+    ...['max', 'waitMs', 'leaseMs', 'perKey'].map((name) => () => queue.receive({ [name]: '10s' })),
+    async () => message?.extend('10s' as never),
+    async () => message?.nack({ delayMs: '10s' as never }),
+    () => queue.send(1, { delayMs: '10s' as never }),
   ];
-  for (const call of calls) await t.throwsAsync(call, { message: /not the string "10"/ });
+  for (const call of calls) await t.throwsAsync(call, { message: /not the string "10s"/ });
 });
 
 test('workBatch fills its batches from a backlog, and lets a handler settle some messages itself', async (t) => {

@@ -12,7 +12,7 @@ import { formatBytes } from '../table.js';
 import type { Cell } from './output.js';
 import { integerParser, parseBytes, parseDurationOption } from './values.js';
 
-/** Commander cannot hold null as an option's value, so a setting that is turned off holds this word. */
+/** Commander cannot hold null as an option's value, so this word stands for it. */
 const NONE = 'none';
 
 /** A flag that sets one field. */
@@ -39,6 +39,16 @@ const KINDS: Record<EditableSetting['kind'], Pick<Setting, 'parse' | 'format'> &
 
 /** The settings that a group may override. */
 export const GROUP_SETTINGS: readonly Setting[] = OVERRIDABLE_SETTINGS.map(flagOf);
+
+/** The same for a change of some overrides, in which the word `queue` removes one and `none` turns a limit off. */
+export const GROUP_CHANGES: readonly Setting[] = GROUP_SETTINGS.map((setting) => ({
+  ...setting,
+  parse(text) {
+    if (text === 'queue') return NONE;
+    const value = setting.parse(text);
+    return value === NONE ? 0 : value;
+  },
+}));
 
 /** The settings of a queue that can change after its creation, except its tags. */
 export const QUEUE_SETTINGS: readonly Setting[] = EDITABLE_SETTINGS.map(flagOf);

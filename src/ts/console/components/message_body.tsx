@@ -1,5 +1,6 @@
 import type { JSX } from 'preact';
 import { useMemo, useState } from 'preact/hooks';
+import { cutToLength } from '../../common/error_text.js';
 import type { Message } from '../api_types.js';
 import { bytesOf, formatHex, formatJson } from '../body_format.js';
 import { formatBytes } from '../format.js';
@@ -49,7 +50,7 @@ export function MessageBody({ message }: { message: Message }): JSX.Element {
         <pre class={format === 'Hex' ? 'body hex' : 'body'} tabIndex={0}>
           {pieces?.map(({ kind, text: part }) =>
             kind === 'plain' ? part : <span class={`json-${kind}`}>{part}</span>,
-          ) ?? (is_cut ? text.slice(0, SHOWN_CHARACTERS_MAX) : text)}
+          ) ?? (is_cut ? cutToLength(text, SHOWN_CHARACTERS_MAX) : text)}
         </pre>
       )}
       {is_cut && (

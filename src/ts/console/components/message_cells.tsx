@@ -1,5 +1,7 @@
 /** The parts of a message that the lists of messages and of dead letters both show. */
+
 import type { JSX } from 'preact';
+import { cutToLength } from '../../common/error_text.js';
 import { queuePath } from '../api.js';
 import type { Message } from '../api_types.js';
 import { formatDistance, formatTime } from '../format.js';
@@ -28,7 +30,7 @@ export function MessageLink({ queue, id }: { queue: string; id: string }): JSX.E
 
 /** The beginning of a message's body. */
 export function BodyPreview({ message: { body } }: { message: Message }): JSX.Element {
-  return <code>{body === undefined ? '(binary)' : body.slice(0, PREVIEW_CHARACTERS_MAX) || '(empty)'}</code>;
+  return <code>{body === undefined ? '(binary)' : cutToLength(body, PREVIEW_CHARACTERS_MAX) || '(empty)'}</code>;
 }
 
 /** A time in the browser's time zone, with UTC as its tooltip. */

@@ -11,10 +11,12 @@ import { may } from '../session.js';
 import { GroupActions } from './group_actions.js';
 import { PushCard } from './push.js';
 import { PushForm } from './push_form.js';
+import { EditGroupSettings } from './settings.js';
 import { Tenants } from './tenants.js';
 
 /** The view of a group that consumes by lease. */
-export function GroupView({ queue: { name: queue, groups }, name }: { queue: Queue; name: string }): JSX.Element {
+export function GroupView({ queue: info, name }: { queue: Queue; name: string }): JSX.Element {
+  const { name: queue, groups } = info;
   const group = groups.find((each) => each.name === name && each.consumes_by === 'lease');
   if (group === undefined)
     return <Empty title="Not found">The queue has no group {name} that consumes by lease.</Empty>;
@@ -26,7 +28,13 @@ export function GroupView({ queue: { name: queue, groups }, name }: { queue: Que
           Group {name}
           {group.paused && <Badge tone="neutral">Paused</Badge>}
         </h2>
-        {may('admin', queue) && <GroupActions queue={queue} group={group} />}
+        {may('admin', queue) && (
+          <GroupActions queue={queue} group={group}>
+            <DialogButton class="small" dialog={<EditGroupSettings queue={info} group={group} />}>
+              Edit settings
+            </DialogButton>
+          </GroupActions>
+        )}
       </div>
       <CountTiles counts={group} />
       {group.pushes ? <PushCard queue={queue} group={name} /> : <Workers queue={queue} group={name} />}

@@ -1,5 +1,5 @@
 /** The actions on a group, with their dialogs. */
-import type { JSX } from 'preact';
+import type { ComponentChildren, JSX } from 'preact';
 import { queuePath, request } from '../api.js';
 import type { Group } from '../api_types.js';
 import { DialogButton, FormDialog } from '../components/dialog.js';
@@ -16,8 +16,8 @@ interface GroupProps {
   readonly group: Group;
 }
 
-/** The buttons that pause, replay, purge and delete a group. */
-export function GroupActions({ queue, group }: GroupProps): JSX.Element {
+/** The buttons that pause, replay, purge and delete a group, after any further ones in `children`. */
+export function GroupActions({ queue, group, children }: GroupProps & { children?: ComponentChildren }): JSX.Element {
   const { name, paused } = group;
   const toggle = async (): Promise<string> => {
     await request('POST', queuePath(queue, 'groups', name, paused ? 'resume' : 'pause'));
@@ -25,6 +25,7 @@ export function GroupActions({ queue, group }: GroupProps): JSX.Element {
   };
   return (
     <div class="actions">
+      {children}
       <button type="button" class="small" onClick={act(toggle)}>
         {paused ? 'Resume' : 'Pause'}
       </button>

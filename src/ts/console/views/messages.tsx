@@ -1,8 +1,10 @@
 /** Browses and searches the messages of a queue. Nothing here takes a lease. */
+
 import type { JSX } from 'preact';
 import { useState } from 'preact/hooks';
 import { DEFAULT_PRIORITY } from '../../common/api_limits.js';
 import { formatElapsed } from '../../common/duration.js';
+import { cutToLength } from '../../common/error_text.js';
 import { queuePath, withQuery } from '../api.js';
 import type { ListedMessage, Queue } from '../api_types.js';
 import { Empty, Loaded, Notice } from '../components/feedback.js';
@@ -33,7 +35,7 @@ const FINISHED_COLUMNS: readonly Column<ListedMessage>[] = [
   {
     label: 'Result',
     kind: 'wide',
-    cell: ({ result }) => <div class="reason brief neutral">{result?.slice(0, RESULT_CHARACTERS_MAX)}</div>,
+    cell: ({ result }) => <div class="reason brief neutral">{cutToLength(result ?? '', RESULT_CHARACTERS_MAX)}</div>,
   },
 ];
 

@@ -137,6 +137,38 @@ function EditSettings({ queue }: { queue: Queue }): JSX.Element {
   );
 }
 
+/** The dialog that changes the settings that a group overrides. */
+export function EditGroupSettings({ queue, group }: { queue: Queue; group: Group }): JSX.Element {
+  const overrideOf = (setting: (typeof OVERRIDABLE_SETTINGS)[number]): string =>
+    group[setting.name] === queue[setting.name] ? '' : textOf(setting, group[setting.name] ?? 0);
+  const submit = async (field: FieldReader): Promise<string> => {
+    const changed = OVERRIDABLE_SETTINGS.filter((setting) => field(setting.name).trim() !== overrideOf(setting));
+    const values = changed.map((setting) => {
+      const text = field(setting.name).trim();
+      return [setting.name, text === '' ? null : parseSetting(setting, text)];
+    });
+    await request('PATCH', queuePath(queue.name, 'groups', group.name), Object.fromEntries(values));
+    return 'Saved the settings.';
+  };
+  return (
+    <FormDialog title={`Settings of the group ${group.name}`} verb="Save" submit={submit}>
+      <p>An empty field follows the queue, and 0 turns a limit off. Write durations as 500ms, 30s, 10m, 2h or 7d.</p>
+      <div class="field-grid">
+        {OVERRIDABLE_SETTINGS.map((setting) => (
+          <Field
+            key={setting.name}
+            label={setting.label}
+            name={setting.name}
+            title={meaningOf(setting)}
+            defaultValue={overrideOf(setting)}
+            placeholder={textOf(setting, queue[setting.name]) || 'None'}
+          />
+        ))}
+      </div>
+    </FormDialog>
+  );
+}
+
 function DeleteQueue({ queue }: { queue: string }): JSX.Element {
   const submit = async (): Promise<string> => {
     await request('DELETE', queuePath(queue));

@@ -3,6 +3,7 @@
  * of the chain, to the dead letters. `RetryBuffer` keeps them in order and repeats failed attempts.
  */
 
+import { cutToLength } from '../../common/error_text.js';
 import type { Logger } from '../../common/logger.js';
 import type { TopicFiles } from '../../config/global_config.js';
 import { servesPub } from '../../config/topic.js';
@@ -184,7 +185,7 @@ export class Retry {
 
 /** Returns the reason for a dead letter: the last handler failure, and why there is no further retry. */
 function reasonOf({ failure = 'the handler returned ERROR' }: DeliveredItem, error: EnqueueError): string {
-  return `${failure.slice(0, FAILURE_CHARS_MAX)}; ${error.message}`;
+  return `${cutToLength(failure, FAILURE_CHARS_MAX)}; ${error.message}`;
 }
 
 /** Whether the pub has a queue, on a store that accepts items, for an item with this `count`. */

@@ -1,10 +1,14 @@
 /** The routes that manage the groups of a queue. */
-import type { QueueEntry } from '../../protocol/messages.js';
+import { bySetting, type GroupSettingName, OVERRIDABLE_SETTINGS } from '../../common/queue_settings.js';
+import type { GroupEntry, QueueEntry } from '../../protocol/messages.js';
 import { DEFAULT_GROUP } from '../../protocol/queues/settings.js';
+import type { CallOptions } from '../../store_client/queues/connection.js';
 import type { QueueClient } from '../../store_client/queues/queue_client.js';
 import { Count, instant, Name, Next, PAGE_QUERY, parseInstant, QueueParams, shortText } from './fields.js';
 import { ApiError, invalidField } from './problem.js';
 import {
+  checkSameName,
+  differingSettings,
   GROUP_FIELDS,
   GROUP_SETTINGS,
   Group,
@@ -13,8 +17,8 @@ import {
   readCounts,
   settingsFromJson,
 } from './queue_json.js';
-import { Reply, type Route, route } from './route.js';
-import { type Static, Type } from './schema.js';
+import { type Call, Reply, type Route, route } from './route.js';
+import { type Static, type TUnsafe, Type } from './schema.js';
 
 const URL = '/v1/queues/:queue/groups/:group';
 const ADMIN = { right: 'admin', on_queue: true } as const;
@@ -22,6 +26,15 @@ const GroupParams = Type.Object({ queue: Name, group: Name });
 const CountedGroup = Type.Object(
   { count: Count, ...GROUP_FIELDS },
   { description: 'The group, and the number of messages that the request affected.' },
+);
+
+const Paused = Type.Boolean({ description: 'Pauses or resumes the group. Without it, the group stays as it is.' });
+const GROUP_CHANGES = bySetting<Record<GroupSettingName, TUnsafe<number | null>>>(
+  OVERRIDABLE_SETTINGS,
+  ({ name, is_nullable }) => {
+    const schema = Reflect.get(GROUP_SETTINGS, name);
+    return is_nullable ? schema : Type.Nullable(schema);
+  },
 );
 
 const putGroup = route({
@@ -34,6 +47,11 @@ const putGroup = route({
   body: Type.Object(
     Type.AllOptional({
       start: Type.Enum(['earliest', 'latest'], { default: 'earliest', description: 'Where a new group starts.' }),
+      if_exists: Type.Enum(['replace', 'update'], {
+        default: 'replace',
+        description: 'With `update`, an existing group keeps the overrides that the request does not name.',
+      }),
+      paused: Paused,
       ...GROUP_SETTINGS,
       ...IGNORED_GROUP_FIELDS,
     }),
@@ -41,15 +59,42 @@ const putGroup = route({
   replies: { 200: Group, 201: Group },
   async handle(call) {
     const { client, params, body } = call;
-    const { start = 'earliest', ...overrides } = body;
-    const settings = { start, ...settingsFromJson(overrides) };
-    const { queue, created } = await client.catalog.putGroup(
-      params.queue,
-      params.group,
-      settings,
-      await call.exchange.beginChange(),
-    );
-    return new Reply(await describe(client, queue, params.group), { status: created ? 201 : 200 });
+    const { start = 'earliest', if_exists, paused, ...json } = body;
+    checkSameName(json, params.group);
+    const overrides = settingsFromJson(json);
+    const options = await call.exchange.beginChange();
+    const before = overridesOf(await client.catalog.getQueue(params.queue, options), params.group);
+    const { queue, created } = await (if_exists === 'update'
+      ? client.catalog.updateGroup(params.queue, params.group, { overrides, start }, options)
+      : client.catalog.putGroup(params.queue, params.group, { start, ...overrides }, options));
+    const removed_overrides = before.filter((name) => !overridesOf(queue, params.group).includes(name));
+    const group = await describe(client, await applyPause(call, queue, paused, options), params.group);
+    const reply = removed_overrides.length === 0 ? group : { ...group, removed_overrides };
+    return new Reply(reply, { status: created ? 201 : 200 });
+  },
+});
+
+const updateGroup = route({
+  method: 'PATCH',
+  url: URL,
+  name: 'updateGroup',
+  summary: 'Change the given settings of a group. Null removes an override, so that the group follows its queue',
+  access: ADMIN,
+  params: GroupParams,
+  body: Type.Object(Type.AllOptional({ paused: Paused, ...GROUP_CHANGES, ...IGNORED_GROUP_FIELDS })),
+  replies: { 200: Group },
+  async handle(call) {
+    const { client, params, body } = call;
+    checkSameName(body, params.group);
+    const options = await call.exchange.beginChange();
+    // A reply shows the settings in effect. Passing it back must not turn those of the queue into overrides.
+    const present =
+      'consumes_by' in body && settingsInEffect(await client.catalog.getQueue(params.queue), params.group);
+    const changes = Object.entries(differingSettings(body, present || {}));
+    const removed = changes.flatMap(([name, value]) => (value === null ? [name] : []));
+    const overrides = settingsFromJson(Object.fromEntries(changes.filter(([, value]) => value !== null)));
+    const { queue } = await client.catalog.updateGroup(params.queue, params.group, { overrides, removed }, options);
+    return describe(client, await applyPause(call, queue, body.paused, options), params.group);
   },
 });
 
@@ -181,6 +226,7 @@ const listTenants = route({
 /** The routes of this file. */
 export const GROUP_ROUTES: readonly Route[] = [
   putGroup,
+  updateGroup,
   getGroup,
   deleteGroup,
   pauseRoute('pause', 'Stop the deliveries to a group'),
@@ -190,8 +236,31 @@ export const GROUP_ROUTES: readonly Route[] = [
   listTenants,
 ];
 
+/** Pauses or resumes a group if the request asks for another state than the group has. */
+async function applyPause(
+  { client, params }: Call<Static<typeof GroupParams>>,
+  queue: QueueEntry,
+  paused: boolean | undefined,
+  options: CallOptions,
+): Promise<QueueEntry> {
+  if (paused === undefined || paused === findGroup(queue, params.group).paused) return queue;
+  return client.catalog.setPaused(params.queue, params.group, paused, options);
+}
+
+function overridesOf({ groups }: QueueEntry, name: string): readonly string[] {
+  return groups.find((each) => each.name === name)?.overrides?.fields ?? [];
+}
+
+function settingsInEffect(queue: QueueEntry, name: string): Static<typeof Group> {
+  return groupJson(queue, findGroup(queue, name), undefined);
+}
+
 async function describe(client: QueueClient, queue: QueueEntry, name: string): Promise<Static<typeof Group>> {
+  return groupJson(queue, findGroup(queue, name), await readCounts(client, queue));
+}
+
+function findGroup(queue: QueueEntry, name: string): GroupEntry {
   const group = queue.groups.find((each) => each.name === name);
   if (group === undefined) throw new ApiError('group_not_found', `queue "${queue.name}" has no group "${name}"`);
-  return groupJson(queue, group, await readCounts(client, queue));
+  return group;
 }

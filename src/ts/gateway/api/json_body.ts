@@ -19,6 +19,8 @@ export const AT_ONCE_BYTES_MAX = 512 * 1024;
 const JSON_TYPES = /^(?:application\/(?:(?:[\w.-]+\+)?json|x-www-form-urlencoded)|text\/plain)\s*(?:;|$)/i;
 /** Valid UTF-8 can contain an unpaired surrogate only as an escape. */
 const ESCAPED_SURROGATE = /\\u[dD][89a-fA-F]/;
+/** A worker's report must not fail because its text was cut in the middle of a character. The half becomes U+FFFD. */
+const REPORT_FIELDS = /^(?:reason|progress|acks\[\d+]\.result)$/;
 const BYTE_ORDER_MARK = Buffer.from('\ufeff');
 
 /** Checks that a body is safe to parse. Returns its size, with an allowance for each value. Fails with ApiError. */
@@ -92,8 +94,7 @@ function invalidJson(error: unknown): ApiError {
 }
 
 function checkUnicode(value: unknown, path = ''): void {
-  // A nack must not fail because an error's text was cut in the middle of a character.
-  if (path === 'reason' || isUnicode(value)) return;
+  if (REPORT_FIELDS.test(path) || isUnicode(value)) return;
   if (typeof value === 'string')
     throw invalidField(path || 'body', 'must be valid Unicode, but has an unpaired surrogate');
   for (const [name, member] of Object.entries(value as object)) {

@@ -1,5 +1,7 @@
 /** Errors as RFC 9457 problem documents. docs/reference/errors.md explains each code. */
+
 import { STATUS_CODES } from 'node:http';
+import { cutToLength } from '../../common/error_text.js';
 import { PhxError } from '../../errors.js';
 import { QueueError, type QueueErrorReason } from '../../protocol/queues/errors.js';
 import { StoreDownError } from '../../store_client/queues/store_outages.js';
@@ -131,7 +133,7 @@ export function invalidField(field: string, rule: string): ApiError {
 /** Extends the path of a field, as in `messages[2].key`. A long name is cut. */
 export function memberPath(path: string, name: string, is_index = false): string {
   if (is_index) return `${path}[${name}]`;
-  const shown = name.length > 80 ? `${name.slice(0, 80)}...` : name;
+  const shown = name.length > 80 ? `${cutToLength(name, 80)}...` : name;
   return path === '' ? shown : `${path}.${shown}`;
 }
 

@@ -14,7 +14,7 @@ import { settingsOf } from '../../protocol/queues/settings.js';
 import type { QueueStats } from '../../store_client/queues/admin_client.js';
 import type { QueueClient } from '../../store_client/queues/queue_client.js';
 import { Count, formatInstant, instant, Name } from './fields.js';
-import { Problem, problemOf } from './problem.js';
+import { invalidField, Problem, problemOf } from './problem.js';
 import { type Static, type TSchema, type TUnsafe, Type } from './schema.js';
 
 /** How long a reply waits for the counts of a queue. */
@@ -52,6 +52,9 @@ export const GROUP_FIELDS = {
     discarded: Count,
   }),
   counts_error: CountsError,
+  removed_overrides: Type.Optional(
+    Type.Array(Type.String(), { description: 'Set by a PUT that has removed overrides: the names of their settings.' }),
+  ),
 };
 
 const WITHOUT_COUNTS = 'If a partition does not answer, `counts_error` replaces the counts.';
@@ -85,27 +88,33 @@ export const Queue = Type.Object(
   { title: 'Queue', description: `A queue. ${WITHOUT_COUNTS}` },
 );
 
-/**
- * Programs pass a reply back as settings, after they have removed the other fields that they know. A request therefore
- * accepts and ignores every field that replies have gained since release 0.2.0.
- */
-function ignoredFields(fields: object, names: readonly string[]): object {
-  const description = 'Ignored, so that the settings in a reply can be passed back.';
-  const listed = Object.entries(fields).filter(([name]) => names.includes(name));
-  return Object.fromEntries(listed.map(([name, schema]) => [name, { ...schema, description }]));
+/** Programs edit a reply and pass it back. This returns the fields of a reply, except the `writable` ones, as ignored. */
+export function ignoredFields(fields: object, writable: readonly string[]): object {
+  const description = 'Ignored, so that a reply can be passed back.';
+  const listed = Object.entries(fields).filter(([name]) => !writable.includes(name));
+  return Type.AllOptional(Object.fromEntries(listed.map(([name, schema]) => [name, { ...schema, description }])));
 }
 
 /** The fields of a queue that a request may repeat without effect. */
-export const IGNORED_QUEUE_FIELDS = ignoredFields(Queue.properties, [
-  'placement',
-  'history_bytes',
-  'history_since',
-  'waiting_sends',
-  'oldest_waiting_send_age_ms',
-]);
+export const IGNORED_QUEUE_FIELDS = ignoredFields(Queue.properties, Object.keys(QUEUE_SETTINGS));
 
 /** The fields of a group that a request may repeat without effect. */
-export const IGNORED_GROUP_FIELDS = ignoredFields(GROUP_FIELDS, ['pushes', 'failed']);
+export const IGNORED_GROUP_FIELDS = ignoredFields(GROUP_FIELDS, ['paused', ...Object.keys(GROUP_SETTINGS)]);
+
+/** Throws ApiError if a request tries to rename. A whole reply may be passed on to another queue or group. */
+export function checkSameName(body: object, name: string): void {
+  if (!('name' in body) || body.name === name || 'placement' in body || 'consumes_by' in body) return;
+  throw invalidField('name', 'cannot be changed');
+}
+
+/** The settings in a group's JSON that differ from those in `base`. */
+export function differingSettings<Json extends Partial<Record<GroupSettingName, unknown>>>(
+  group: Json,
+  base: Partial<Record<GroupSettingName, unknown>>,
+): Partial<Pick<Json, GroupSettingName>> {
+  const differing = OVERRIDABLE_SETTINGS.filter(({ name }) => group[name] !== base[name]);
+  return bySetting(differing, ({ name }) => Reflect.get(group, name));
+}
 
 /** The counts of a queue, the reason why they are missing, or undefined if they are not wanted. */
 export type Counts = QueueStats | QueueError | undefined;

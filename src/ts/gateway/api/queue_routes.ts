@@ -14,6 +14,9 @@ import { ApiError } from './problem.js';
 import {
   COUNTS_WAIT_MS,
   type Counts,
+  checkSameName,
+  differingSettings,
+  Group,
   IGNORED_QUEUE_FIELDS,
   QUEUE_SETTINGS,
   Queue,
@@ -59,24 +62,35 @@ const createQueue = route({
   body: Type.Object(
     Type.AllOptional({
       ...QUEUE_SETTINGS,
-      groups: Type.Array(Name, { default: ['default'], description: `At most ${GROUPS_MAX} groups.` }),
+      ...IGNORED_QUEUE_FIELDS,
+      groups: Type.Array(Type.Union([Name, Group]), {
+        default: ['default'],
+        description: `At most ${GROUPS_MAX} groups. A new queue also takes over the settings of a group from a reply.`,
+      }),
       stores: Type.Array(StoreId, {
         minItems: 1,
         maxItems: PARTITIONS_MAX,
         description: 'The stores that share the partitions evenly. By default, all stores share them by weight.',
       }),
-      ...IGNORED_QUEUE_FIELDS,
     }),
   ),
   replies: { 200: Queue, 201: Queue },
   async handle(call) {
     const { client, caller, params } = call;
-    const { groups, stores, ...json } = call.body;
+    const { groups: listed, stores, ...json } = call.body;
+    checkSameName(json, params.queue);
+    const groups = listed?.map((group) => (typeof group === 'string' ? group : group.name));
     const settings = { ...settingsFromJson(json), ...(groups !== undefined && { groups }), ...(stores && { stores }) };
     if (!caller.may('admin', params.queue)) return describe(client, await confirmQueue(call, params.queue, settings));
     if (json.dead_letter_queue) requireRight(caller, 'send', json.dead_letter_queue);
     const options = await call.exchange.beginChange();
-    const { queue, created } = await client.catalog.createQueue(params.queue, settings, options);
+    let { queue, created } = await client.catalog.createQueue(params.queue, settings, options);
+    for (const group of created ? (listed ?? []) : []) {
+      if (typeof group === 'string') continue;
+      const overrides = settingsFromJson(differingSettings(group, queueJson(queue, undefined)));
+      if (Object.keys(overrides).length === 0) continue;
+      ({ queue } = await client.catalog.putGroup(params.queue, group.name, overrides, options));
+    }
     return new Reply(await describe(client, queue), { status: created ? 201 : 200 });
   },
 });
@@ -103,6 +117,7 @@ const updateQueue = route({
   replies: { 200: Queue },
   async handle(call) {
     const { client, caller, params, body } = call;
+    checkSameName(body, params.queue);
     if (body.dead_letter_queue) requireRight(caller, 'send', body.dead_letter_queue);
     const settings = settingsFromJson(body);
     return describe(

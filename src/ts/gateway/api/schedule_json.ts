@@ -13,10 +13,11 @@ import {
 } from '../../protocol/queues/schedules.js';
 import { NEVER_MS, timetableOf } from '../../protocol/queues/timetable.js';
 import { warningOfTimes } from '../../protocol/queues/unclear_times.js';
-import { Count, formatInstant, instant, Name, Priority, shortText, TenantName } from './fields.js';
+import { Count, formatInstant, instant, Name } from './fields.js';
 import { messageJson } from './message_json.js';
+import { ignoredFields } from './queue_json.js';
 import { type Static, Type } from './schema.js';
-import { CONTENT_FIELDS, toMessage } from './send_routes.js';
+import { CONTENT_FIELDS, OPTION_SCHEMAS, toMessage } from './send_routes.js';
 
 /** The number of runs that a reply shows in advance. */
 const NEXT_RUNS = 5;
@@ -24,8 +25,14 @@ const NEXT_RUNS = 5;
 const ScheduleMessage = Type.Object(
   {
     ...CONTENT_FIELDS,
-    key: Type.Optional(shortText("The default is the schedule's name, so its runs are handled in order.")),
-    ...Type.AllOptional({ priority: Priority, tenant: TenantName }),
+    ...Type.AllOptional({
+      key: {
+        ...OPTION_SCHEMAS.key,
+        description: "The default is the schedule's name, so its runs are handled in order.",
+      },
+      priority: OPTION_SCHEMAS.priority,
+      tenant: OPTION_SCHEMAS.tenant,
+    }),
   },
   { description: 'The message of each run, of up to 64 KiB. It needs either `body` or `body_base64`.' },
 );
@@ -59,14 +66,6 @@ const POLICIES = {
   }),
 };
 
-/** The schema of a schedule in a request. */
-export const NewSchedule = Type.Object({
-  ...TIMES,
-  message: ScheduleMessage,
-  ...Type.AllOptional(POLICIES),
-  last_outcome: Type.Optional(Type.String({ description: 'Ignored, so that a reply can be passed back.' })),
-});
-
 /** The fields of a schedule in a reply. */
 export const SCHEDULE_FIELDS = {
   name: Name,
@@ -87,6 +86,17 @@ export const SCHEDULE_FIELDS = {
 
 /** The schema of a schedule in a reply. */
 export const Schedule = Type.Object(SCHEDULE_FIELDS, { title: 'Schedule' });
+
+/** The schema of a schedule in a request. */
+export const NewSchedule = Type.Object({
+  ...ignoredFields({ id: Type.String(), ...SCHEDULE_FIELDS }, []),
+  ...TIMES,
+  message: ScheduleMessage,
+  ...Type.AllOptional({
+    ...POLICIES,
+    paused: Type.Boolean({ description: 'Pauses or resumes the schedule. Without it, the schedule stays as it is.' }),
+  }),
+});
 
 /** Converts and checks the schedule of a request, and fills in its defaults. Throws ApiError or QueueError. */
 export function definitionFromJson(name: string, json: Static<typeof NewSchedule>): ScheduleDefinition {

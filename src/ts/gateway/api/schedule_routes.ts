@@ -25,12 +25,11 @@ const putSchedule = route({
   async handle(call) {
     const { queue, schedule: name } = call.params;
     const definition = definitionFromJson(name, call.body);
-    const { schedule, created } = await call.client.schedules.put(
-      queue,
-      name,
-      definition,
-      await call.exchange.beginChange(),
-    );
+    const { schedules } = call.client;
+    const options = await call.exchange.beginChange();
+    const { schedule: stored, created } = await schedules.put(queue, name, definition, options);
+    const { paused = stored.paused } = call.body;
+    const schedule = paused === stored.paused ? stored : await schedules.setPaused(queue, name, paused, options);
     return new Reply(scheduleJson(schedule, true), { status: created ? 201 : 200 });
   },
 });

@@ -20,7 +20,7 @@ import type {
 export type { Static, TObject, TSchema, TUnsafe };
 
 /** Further keywords of a schema, such as `description` or `maximum`. */
-type Keywords = Readonly<Record<string, unknown>>;
+type Keywords = Readonly<Record<string | symbol, unknown>>;
 
 const OPTIONAL = new WeakSet<object>();
 

@@ -1,4 +1,6 @@
 /** The routes that send messages. */
+import { readField } from '../../common/message_check.js';
+import { FIELD_NAMES } from '../../common/message_fields.js';
 import { DELAY_MS_MAX } from '../../protocol/limits.js';
 import { BATCH_MESSAGES_MAX, BODY_BYTES_MAX } from '../../protocol/queues/limits.js';
 import { FIELD_SCHEMAS, parseInstant, QueueParams, shortText } from './fields.js';
@@ -7,6 +9,7 @@ import { invalidField, memberPath, Problem, problemOf } from './problem.js';
 import { type Route, route } from './route.js';
 import { type Static, Type } from './schema.js';
 import { type ApiMessage, checkMessageAt, send, sendOne } from './send.js';
+import { READ_VALUE } from './validation.js';
 
 /** Maximum size of the JSON text of a send. Escapes and base64 make it larger than the messages. */
 export const SEND_JSON_BYTES_MAX = 32 * 1024 * 1024;
@@ -18,12 +21,20 @@ const SEND = { right: 'send', on_queue: true } as const;
 export const CONTENT_FIELDS = Type.AllOptional({
   body: Type.String(),
   body_base64: Type.String({ description: 'The body as padded base64, instead of `body`.' }),
-  headers: Type.Record(Type.String()),
+  headers: Type.Record(Type.String(), { [READ_VALUE]: (value: unknown) => readField('headers', value) }),
   headers_base64: Type.Record(Type.String(), { description: 'Headers whose values are bytes.' }),
 });
 
+/** The options of a message in a request. They also take what a value plainly means, such as a number as text. */
+export const OPTION_SCHEMAS = Object.fromEntries(
+  FIELD_NAMES.map((name) => [
+    name,
+    { ...FIELD_SCHEMAS[name], [READ_VALUE]: (value: unknown) => readField(name, value) },
+  ]),
+) as unknown as typeof FIELD_SCHEMAS;
+
 const MESSAGE_OPTIONS = Type.AllOptional({
-  ...FIELD_SCHEMAS,
+  ...OPTION_SCHEMAS,
   handle_id: Type.Integer({
     minimum: 0,
     maximum: 2 ** 31 - 1,
@@ -150,10 +161,9 @@ function headersOf({ headers, headers_base64 }: Static<typeof NewMessage>, path:
   return all;
 }
 
-function deliverAtMs({ deliver_at, delay_ms }: Static<typeof NewMessage>, path: string): number | undefined {
+function deliverAtMs({ deliver_at }: Static<typeof NewMessage>, path: string): number | undefined {
   if (deliver_at === undefined) return undefined;
   const field = memberPath(path, 'deliver_at');
-  if (delay_ms !== undefined) throw invalidField(field, 'must not be set together with delay_ms');
   const at_ms = parseInstant(deliver_at, field);
   if (at_ms > Date.now() + DELAY_MS_MAX) throw invalidField(field, 'must be at most 366 days ahead');
   // The store reads 0 as "no time", which would apply the queue's default delay.

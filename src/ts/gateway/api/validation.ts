@@ -1,5 +1,6 @@
 /** Checks the parts of a request against their schemas, and explains the first violation. */
 import { nearestName } from '../../common/nearest.js';
+import { isRecord } from '../../common/option_values.js';
 import { ApiError, invalidField, memberPath } from './problem.js';
 import { type TObject, Type } from './schema.js';
 
@@ -19,6 +20,9 @@ export const VALIDATOR_OPTIONS = {
 /** The schema of a part for which a route has none. */
 export const NO_FIELDS = Type.Object({});
 
+/** The key of a function in a field's schema, which returns what a value that does not fit the schema plainly means. */
+export const READ_VALUE = Symbol('read value');
+
 /** A longer name cannot be a misspelling, and comparing it would be slow. */
 const NAME_LENGTH_MAX = 80;
 
@@ -37,12 +41,36 @@ export interface SchemaCompiler {
   compileValidationSchema(schema: never): { (value: unknown): boolean; readonly errors?: unknown };
 }
 
-/** Throws ApiError unless `value` fits `schema`. The schema is compiled on first use, which keeps start-up short. */
+/**
+ * Throws ApiError unless `value` fits `schema`, if need be after the conversions of `READ_VALUE`, which change `value`.
+ * The schema is compiled on first use, which keeps start-up short.
+ */
 export function validate(compiler: SchemaCompiler, schema: TObject, value: unknown, noun: string): void {
   const check = compiler.compileValidationSchema(schema as never);
   if (check(value)) return;
+  // A request that fits as it is does not pay for this.
+  readValues(schema, value);
+  if (check(value)) return;
   const [violation] = (check.errors ?? []) as readonly Violation[];
   throw violation === undefined ? new ApiError('invalid_argument', `a ${noun} is invalid`) : explain(violation, noun);
+}
+
+/** The keywords of a schema that `readValues` follows. */
+interface NestedSchema {
+  readonly items?: NestedSchema;
+  readonly properties?: object;
+  readonly [READ_VALUE]?: (value: unknown) => unknown;
+}
+
+function readValues({ items, properties = {} }: NestedSchema, value: unknown): void {
+  if (items?.properties !== undefined && Array.isArray(value)) for (const item of value) readValues(items, item);
+  if (!isRecord(value)) return;
+  for (const [name, schema] of Object.entries(properties) as [string, NestedSchema][]) {
+    if (value[name] === undefined) continue;
+    const read = schema[READ_VALUE];
+    if (read === undefined) readValues(schema, value[name]);
+    else Reflect.set(value, name, read(value[name]));
+  }
 }
 
 /** Parses the query of a URL, with numbers and booleans where `schema` expects them. Throws ApiError. */

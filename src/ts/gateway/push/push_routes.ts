@@ -12,6 +12,7 @@ import {
 } from '../../protocol/queues/push.js';
 import { Count, formatInstant, instant, Name } from '../api/fields.js';
 import { ApiError, invalidField } from '../api/problem.js';
+import { ignoredFields } from '../api/queue_json.js';
 import { Reply, type Route, route } from '../api/route.js';
 import { type Static, Type } from '../api/schema.js';
 import type { PushService } from './push_service.js';
@@ -22,7 +23,7 @@ const DEFAULTS = { concurrency: 10, timeout_ms: 30_000 };
 const RANDOM_SECRET_BYTES = 32;
 const GroupParams = Type.Object({ queue: Name, group: Name });
 
-const PushBody = Type.Object({
+const PUSH_SETTINGS = {
   url: Type.String({ description: 'The http or https URL that gets each message as a POST request.' }),
   ...Type.AllOptional({
     secret: Type.String({
@@ -50,7 +51,7 @@ const PushBody = Type.Object({
       description: 'A request without a reply after this time has failed.',
     }),
   }),
-});
+};
 
 const Push = Type.Object(
   {
@@ -76,6 +77,15 @@ const Push = Type.Object(
   { title: 'Push', description: "A group's push settings, and what its present gateway knows about the receiver." },
 );
 
+const PushBody = Type.Object({
+  ...ignoredFields(Push.properties, []),
+  ...PUSH_SETTINGS,
+  header_count: Type.Optional({
+    ...Count,
+    description: 'If this is above 0 and `headers` is absent, as in a reply, the group keeps its headers.',
+  }),
+});
+
 /** The JSON form of a group's push settings and state. */
 export type PushJson = Static<typeof Push>;
 
@@ -91,16 +101,18 @@ export function pushRoutes(service: PushService): Route[] {
     body: PushBody,
     replies: { 200: Push },
     async handle(call) {
-      const { url, secret, rotate_secret, rotation_ms, headers = {}, ...limits } = call.body;
+      const { url, secret, rotate_secret, rotation_ms, headers = {}, header_count = 0 } = call.body;
+      const { concurrency = DEFAULTS.concurrency, timeout_ms = DEFAULTS.timeout_ms } = call.body;
+      const keeps_headers = header_count > 0 && call.body.headers === undefined;
       if (secret === '') throw invalidField('secret', 'must not be empty: leave it out to get one');
       if (secret !== undefined && rotate_secret) throw invalidField('rotate_secret', 'cannot be combined with secret');
       const credentials = { secret, headers: Object.entries(headers).map(([name, value]) => ({ name, value })) };
-      const push = { url, credentials, ...DEFAULTS, ...limits };
+      const push = { url, credentials, concurrency, timeout_ms };
       checkPushSettings(push);
       const refusal = await service.refusalOf(new URL(url));
       if (refusal !== null) throw invalidField('url', `is refused: ${refusal}`);
       const random_secret = SECRET_PREFIX + randomBytes(RANDOM_SECRET_BYTES).toString('base64');
-      const request = { ...call.params, push, random_secret, rotate_secret, rotation_ms };
+      const request = { ...call.params, push, random_secret, rotate_secret, rotation_ms, keeps_headers };
       const reply = await call.client.catalog.setPush(request, await call.exchange.beginChange());
       service.refresh();
       // Some receivers accept a secret with wrong padding. The others need this form, which gives the same signatures.

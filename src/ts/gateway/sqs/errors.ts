@@ -1,4 +1,5 @@
 /** The errors of SQS, and their relation to the errors of queues and of the gateway. */
+import { cutToLength } from '../../common/error_text.js';
 import { ApiError, type ProblemCode, problemOf } from '../api/problem.js';
 
 /** The prefix of the older error codes. */
@@ -96,5 +97,5 @@ export function required<Value>(name: string, value: Value | undefined): Value {
 
 /** Quotes the beginning of a text from a request, for an error message. */
 export function quoted(text: string): string {
-  return JSON.stringify(text.slice(0, 100));
+  return JSON.stringify(cutToLength(text, 100));
 }

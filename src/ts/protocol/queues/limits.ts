@@ -1,5 +1,6 @@
 /** The limits of named queues and their checks, which both stores and clients use. */
-import { BATCH_BYTES_MAX, BATCH_MESSAGES_MAX, KEY_BYTES_MAX } from '../../common/api_limits.js';
+import { BATCH_BYTES_MAX, BATCH_MESSAGES_MAX } from '../../common/api_limits.js';
+import { checkText, type ErrorStyle } from '../../common/message_check.js';
 import { QueueError } from './errors.js';
 
 export * from '../../common/api_limits.js';
@@ -11,18 +12,15 @@ export const PUB_PARTITIONS_MAX = 4_096;
 /** The longest wait of a Lease request. It is short, because an aborted receive must wait for the request's outcome. */
 export const LEASE_WAIT_MS_MAX = 25;
 
-const UNPAIRED_SURROGATE = /\p{Surrogate}/u;
+/** Makes the check of a message throw QueueError. */
+export const QUEUE_ERRORS: ErrorStyle = {
+  nameOf: (field) => field,
+  toError: (code, message, field) => new QueueError(code, message, false, field),
+};
 
 /** Throws `invalid_argument` unless `text` fits the limit on keys and is valid Unicode. */
 export function checkKey(name: string, text: string): void {
-  if (text === '') return;
-  // A UTF-16 unit takes at most three bytes, so a short text needs no measuring.
-  if (text.length > KEY_BYTES_MAX / 3 && Buffer.byteLength(text) > KEY_BYTES_MAX) {
-    throw new QueueError('invalid_argument', `${name} must not exceed ${KEY_BYTES_MAX} bytes`, false, name);
-  }
-  // UTF-8 encodes every unpaired surrogate alike, which would make different texts equal.
-  if (UNPAIRED_SURROGATE.test(text))
-    throw new QueueError('invalid_argument', `${name} must be valid Unicode`, false, name);
+  if (text !== '') checkText(name, text, QUEUE_ERRORS);
 }
 
 /** Throws `request_too_large` if a request has too many messages or receipts, or too many bytes of messages. */

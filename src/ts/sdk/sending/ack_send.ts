@@ -3,7 +3,8 @@
 import { NameCheck } from '../../common/option_check.js';
 import type { EncodedBody } from '../body.js';
 import { queue_events } from '../events.js';
-import { MESSAGE_NAMES, type MessageOptions, type Outgoing, toOutgoing } from './outgoing.js';
+import { optionsObject } from '../options.js';
+import { copyOptions, MESSAGE_NAMES, type MessageOptions, type Outgoing, toOutgoing } from './outgoing.js';
 import type { SendDestination } from './send_calls.js';
 
 const OPTIONS_CHECK = new NameCheck('sendOnAck option', MESSAGE_NAMES);
@@ -14,8 +15,9 @@ const OUTCOME = Promise.resolve({ id: '', duplicate: false });
 export function toAckSend<Input>(
   to: Omit<SendDestination<Input>, 'sender'>,
   body: Input,
-  given: MessageOptions,
+  options: MessageOptions,
 ): object | Promise<object> {
+  const given = optionsObject('sendOnAck', options);
   OPTIONS_CHECK.check(given);
   const finish = ({ json }: Outgoing): object => ({ queue: to.queue, ...json });
   const outgoing = toForwarded(to, body, given);
@@ -33,13 +35,11 @@ export function toForwarded<Input>(
   given: MessageOptions,
 ): Outgoing | Promise<Outgoing> {
   // The copy keeps later changes of the options out of a message whose schema is still running.
-  const options = { ...given };
-  if (queue_events.send.active) {
-    const headers = { ...given.headers };
-    queue_events.send.publish({ queue, url, key: given.key, headers, outcome: OUTCOME });
-    options.headers = headers;
-  }
-  const finish = (encoded: EncodedBody): Outgoing => toOutgoing(encoded, options);
+  const options = copyOptions(given);
+  const { key, headers } = options;
+  if (queue_events.send.active) queue_events.send.publish({ queue, url, key, headers, outcome: OUTCOME });
+  const sent = Object.keys(headers).length > 0 ? options : { ...options, headers: undefined };
+  const finish = (encoded: EncodedBody): Outgoing => toOutgoing(encoded, sent);
   const encoded = encode(body);
   return encoded instanceof Promise ? encoded.then(finish) : finish(encoded);
 }

@@ -1,12 +1,20 @@
 /** Checks a message before it joins a request, where an invalid one would fail the messages of other callers. */
 
 import { describeValue } from '../../common/describe.js';
-import { type FieldName, isDedupMode, RETRY_FIELDS, SENT_FIELDS, type WithAll } from '../../common/message_fields.js';
+import {
+  checkFields,
+  checkSizes,
+  type ErrorStyle,
+  readField,
+  sizeOfHeader,
+  type UncheckedFields,
+} from '../../common/message_check.js';
 import type { NamesOf } from '../../common/option_check.js';
+import { asNumber, asRecord, isRecord } from '../../common/option_values.js';
 import type { EncodedBody } from '../body.js';
-import { argumentError, PhxQueueError, warnOnce } from '../errors.js';
-import { BODY_BYTES_MAX, checkRange, HEADER_OVERHEAD_BYTES, HEADERS_BYTES_MAX, KEY_BYTES_MAX } from '../limits.js';
-import { formatInstant } from '../wire.js';
+import { argumentError, PhxQueueError, strictOptions } from '../errors.js';
+import { ignoreOption } from '../options.js';
+import { formatInstant, toCamelName } from '../wire.js';
 
 /** The options of one message. */
 export interface MessageOptions {
@@ -15,7 +23,7 @@ export interface MessageOptions {
    * @default no order
    */
   readonly key?: string | undefined;
-  /** Metadata of up to 64 KiB, such as a W3C `traceparent`. */
+  /** Metadata of up to 64 KiB, such as a W3C `traceparent`. A `Map` or `Headers` works too. */
   readonly headers?: Readonly<Record<string, string>> | undefined;
   /**
    * Delays the delivery, by at most 366 days.
@@ -80,6 +88,11 @@ const RETRY_NAMES: NamesOf<NonNullable<MessageOptions['retry']>> = {
   backoffMaxMs: true,
 };
 
+const SDK_ERRORS: ErrorStyle = {
+  nameOf: toCamelName,
+  toError: (code, message) => new PhxQueueError(code, message),
+};
+
 /** A checked message. */
 export interface Outgoing {
   /** The message as the HTTP API takes it. */
@@ -92,59 +105,50 @@ export interface Outgoing {
   readonly bytes: number;
 }
 
-/** Throws `invalid_argument` or `message_too_large`. */
+/** Reads and checks the options of every kind of send. Throws `invalid_argument` or `message_too_large`. */
 export function toOutgoing({ body, body_base64, bytes }: EncodedBody, options: MessageOptions): Outgoing {
-  const { key, dedupId: dedup_id, delayMs: delay_ms, deliverAt, priority } = options;
-  const tenant = Number.isSafeInteger(options.tenant) ? String(options.tenant) : (options.tenant ?? undefined);
-  checkInteger('priority', priority, SENT_FIELDS.priority.schema);
-  const headers = options.headers && { ...options.headers };
-  checkInteger('delayMs', delay_ms, SENT_FIELDS.delay_ms.schema);
-  if (delay_ms !== undefined && deliverAt !== undefined) throw argumentError('set either delayMs or deliverAt');
-  const deliver_at = deliverAt === undefined ? undefined : formatInstant('deliverAt', deliverAt);
-  const header_bytes = headers === undefined ? 0 : sizeOfHeaders(headers);
-  checkSize('the body', bytes, BODY_BYTES_MAX);
-  checkSize('the headers', header_bytes, HEADERS_BYTES_MAX);
+  const deliver_at = options.deliverAt ?? undefined;
   const dedup_mode = dedupModeOf(options);
-  const max_delay_ms = maxDelayOf(options, dedup_mode);
-  const retry = retryOf(options);
-  // biome-ignore format: the fields share a line.
   const json = {
-    body, body_base64, key, headers, delay_ms, deliver_at, dedup_id, dedup_mode, max_delay_ms, priority, tenant, retry,
+    body,
+    body_base64,
+    key: options.key ?? undefined,
+    headers: headersOf(options),
+    delay_ms: readField('delay_ms', options.delayMs),
+    deliver_at: deliver_at === undefined ? undefined : formatInstant('deliverAt', deliver_at),
+    dedup_id: options.dedupId ?? undefined,
+    // A server before release 0.4.0 does not know the field.
+    dedup_mode: dedup_mode === 'window' ? undefined : dedup_mode,
+    max_delay_ms: maxDelayOf(options),
+    priority: priorityOf(options),
+    tenant: tenantOf(options),
+    retry: retryOf(options),
   };
-  return {
-    json: json satisfies WithAll<FieldName>,
-    bytes: bytes + header_bytes + sizeOfKey('key', key) + sizeOfKey('dedupId', dedup_id) + sizeOfKey('tenant', tenant),
-  };
+  checkFields(json, SDK_ERRORS);
+  const header_bytes = json.headers === undefined ? 0 : checkHeaders(json.headers);
+  checkSizes(bytes, header_bytes, SDK_ERRORS);
+  return { json, bytes: bytes + header_bytes + sizeOf(json.key) + sizeOf(json.dedup_id) + sizeOf(json.tenant) };
 }
 
 /**
- * Release 0.2.0 ignored `priority` and `tenant`, so a program may pass its own values under these names. A value of
- * another type is ignored, except for a tenant beside a `dedupId`: the ids of different customers would collide. A value
- * of the right type that is out of range would be misread, and is refused. An empty tenant means none.
+ * Copies the options, with headers that the caller may add to. A spread would lose the options that are inherited, such
+ * as the getters of a class, and the entries of a `Map`.
  */
-export function tolerate(options: MessageOptions = {}): MessageOptions {
-  const { priority, tenant }: { readonly priority?: unknown; readonly tenant?: unknown } = options;
-  const is_own_priority = priority !== undefined && typeof priority !== 'number';
-  const is_numbered = Number.isSafeInteger(tenant);
-  const is_own_tenant =
-    tenant === null ||
-    tenant === '' ||
-    is_numbered ||
-    (tenant !== undefined && typeof tenant !== 'string' && options.dedupId === undefined);
-  if (!is_own_priority && !is_own_tenant) return options;
-  if (is_own_priority && priority !== null) {
-    warnOnce('priority', `priority is ignored, because it must be a number, not ${describeValue(priority)}`);
-  }
-  if (is_own_tenant && !is_numbered && tenant !== null) {
-    warnOnce('tenant', `tenant is ignored, because it must be a non-empty string, not ${describeValue(tenant)}`);
-  }
-  // A spread would lose the options that are inherited, such as the getters of a class.
-  const all = Object.fromEntries(Object.keys(MESSAGE_NAMES).map((name) => [name, Reflect.get(options, name)]));
-  return {
-    ...all,
-    priority: is_own_priority ? undefined : options.priority,
-    tenant: is_numbered ? String(tenant) : is_own_tenant ? undefined : options.tenant,
-  };
+export function copyOptions(options: MessageOptions): MessageOptions & { readonly headers: Record<string, string> } {
+  const { key, delayMs, deliverAt, dedupId, dedupMode, maxDelayMs, retry, priority, tenant } = options;
+  const headers = headersOf(options) ?? {};
+  const copy = { key, headers, delayMs, deliverAt, dedupId, dedupMode, maxDelayMs, retry, priority, tenant };
+  return copy satisfies Record<keyof MessageOptions, unknown>;
+}
+
+/**
+ * Reads the tenant. A value of another type is ignored, except beside a `dedupId`, where the check refuses it: the ids
+ * of different customers would collide.
+ */
+export function tenantOf({ tenant: given, dedupId }: MessageOptions): string | undefined {
+  const tenant = readField('tenant', given) as string | undefined;
+  if (tenant === undefined || typeof tenant === 'string' || (dedupId ?? undefined) !== undefined) return tenant;
+  return ignoreOption('tenant', tenant, 'a string');
 }
 
 /**
@@ -156,67 +160,63 @@ export function scopedKeyOf({ json }: Outgoing): string | undefined {
   return key === undefined || tenant === undefined ? key : `${tenant.length}:${tenant}${key}`;
 }
 
-function dedupModeOf({ dedupMode, dedupId }: MessageOptions): string | undefined {
-  if (!isDedupMode(dedupMode)) return ignore('dedupMode', dedupMode, "must be 'window', 'pending' or 'replace'");
-  if (dedupMode === 'window') return undefined;
-  if (dedupId === undefined) throw argumentError(`the dedupMode '${dedupMode}' needs a dedupId`);
-  return dedupMode;
+/** Release 0.2.0 ignored this option, so a program may have its own kind of priority, such as 'high'. */
+function priorityOf(options: MessageOptions): unknown {
+  const priority = readField('priority', options.priority);
+  return priority === undefined || typeof priority === 'number'
+    ? priority
+    : ignoreOption('priority', priority, 'a number');
 }
 
-function maxDelayOf({ maxDelayMs }: MessageOptions, dedup_mode: string | undefined): number | undefined {
-  if (typeof maxDelayMs !== 'number' || dedup_mode !== 'replace') {
-    return ignore('maxDelayMs', maxDelayMs, "must be a number, and needs the dedupMode 'replace'");
-  }
-  checkInteger('maxDelayMs', maxDelayMs, SENT_FIELDS.max_delay_ms.schema);
-  return maxDelayMs;
+function dedupModeOf(options: MessageOptions): string | undefined {
+  const mode = readField('dedup_mode', options.dedupMode);
+  return mode === undefined || typeof mode === 'string' ? mode : ignoreOption('dedupMode', mode, 'a string');
 }
 
-function retryOf({ retry }: MessageOptions): object | undefined {
+function maxDelayOf(options: MessageOptions): unknown {
+  const delay = readField('max_delay_ms', options.maxDelayMs);
+  const is_meant = delay === undefined || typeof delay === 'number' || typeof delay === 'string';
+  return is_meant ? delay : ignoreOption('maxDelayMs', delay, 'a number');
+}
+
+function retryOf(options: MessageOptions): UncheckedFields['retry'] {
+  const retry = asRecord(options.retry);
   if (retry === undefined) return undefined;
-  const isSetting = ([name, value]: [string, unknown]): boolean =>
-    Object.hasOwn(RETRY_NAMES, name) && (value === undefined || typeof value === 'number');
-  if (typeof retry !== 'object' || retry === null || !Object.entries(retry).every(isSetting)) {
-    return ignore('retry', retry, 'may have only the numbers maxAttempts, backoffMinMs and backoffMaxMs');
-  }
-  const { maxAttempts: max_attempts, backoffMinMs: backoff_min_ms, backoffMaxMs: backoff_max_ms } = retry;
-  if ((max_attempts ?? backoff_min_ms ?? backoff_max_ms) === undefined) return undefined;
-  checkInteger('retry.maxAttempts', max_attempts, RETRY_FIELDS.max_attempts);
-  checkInteger('retry.backoffMinMs', backoff_min_ms, RETRY_FIELDS.backoff_min_ms);
-  checkInteger('retry.backoffMaxMs', backoff_max_ms, RETRY_FIELDS.backoff_max_ms);
-  return { max_attempts, backoff_min_ms, backoff_max_ms };
+  if (!isRecord(retry)) return ignoreOption('retry', retry, 'an object such as { maxAttempts: 3 }');
+  const { maxAttempts, backoffMinMs, backoffMaxMs } = strictOptions<NonNullable<MessageOptions['retry']>>(
+    'retry',
+    RETRY_NAMES,
+    retry,
+  );
+  if ((maxAttempts ?? backoffMinMs ?? backoffMaxMs ?? undefined) === undefined) return undefined;
+  return {
+    max_attempts: asNumber(maxAttempts),
+    backoff_min_ms: asNumber(backoffMinMs),
+    backoff_max_ms: asNumber(backoffMaxMs),
+  };
 }
 
-/** A program for release 0.3.0 may pass its own value under the name of a later option. */
-function ignore(name: string, value: unknown, rule: string): undefined {
-  if (value !== undefined && value !== null) warnOnce(name, `${name} is ignored, because it ${rule}`);
+/** Returns a copy, whose values `checkHeaders` checks. */
+function headersOf(options: MessageOptions): Record<string, string> | undefined {
+  const headers = asRecord(options.headers);
+  if (headers === undefined) return undefined;
+  if (isRecord(headers) || Array.isArray(headers)) return { ...headers } as Record<string, string>;
+  return ignoreOption('headers', headers, 'an object or a Map');
 }
 
-function checkInteger(name: string, value: number | undefined, range: { minimum: number; maximum: number }): void {
-  checkRange(name, value, range.minimum, range.maximum);
-}
-
-function sizeOfKey(name: string, text: string | undefined): number {
-  if (text === undefined) return 0;
-  const bytes = typeof text === 'string' ? Buffer.byteLength(text) : 0;
-  if (bytes === 0 || bytes > KEY_BYTES_MAX) {
-    const given = bytes === 0 ? describeValue(text) : `one of ${bytes}`;
-    throw argumentError(`${name} must be a string of 1 to ${KEY_BYTES_MAX} bytes, not ${given}`);
-  }
-  return bytes;
-}
-
-function sizeOfHeaders(headers: Readonly<Record<string, string>>): number {
+/** Returns their size. In a value that was cut, it replaces half of a character, as the encoding of a text body does. */
+function checkHeaders(headers: Record<string, string>): number {
   let bytes = 0;
   for (const [name, value] of Object.entries(headers)) {
     if (typeof value !== 'string') {
       throw argumentError(`the header ${JSON.stringify(name)} must be a string, not ${describeValue(value)}`);
     }
-    bytes += HEADER_OVERHEAD_BYTES + Buffer.byteLength(name) + Buffer.byteLength(value);
+    if (!value.isWellFormed()) headers[name] = value.toWellFormed();
+    bytes += sizeOfHeader(name, Buffer.byteLength(value), SDK_ERRORS);
   }
   return bytes;
 }
 
-function checkSize(part: string, bytes: number, bytes_max: number): void {
-  if (bytes <= bytes_max) return;
-  throw new PhxQueueError('message_too_large', `${part} of a message may have ${bytes_max} bytes, but has ${bytes}`);
+function sizeOf(text: string | undefined): number {
+  return text === undefined ? 0 : Buffer.byteLength(text);
 }

@@ -1,8 +1,9 @@
 import { NameCheck } from '../../common/option_check.js';
 import type { EncodedBody } from '../body.js';
-import { PhxQueueError } from '../errors.js';
+import { argumentError, PhxQueueError } from '../errors.js';
 import { queue_events } from '../events.js';
-import { MESSAGE_NAMES, type MessageOptions, type Outgoing, tolerate, toOutgoing } from './outgoing.js';
+import { OptionReader, optionsObject, readSignal } from '../options.js';
+import { copyOptions, MESSAGE_NAMES, type MessageOptions, type Outgoing, toOutgoing } from './outgoing.js';
 import type { SentMessage } from './send_request.js';
 import type { Outcomes, QueueSender } from './sender.js';
 
@@ -35,6 +36,7 @@ export class SendBatchError extends PhxQueueError {
 
 const SEND_NAMES = new NameCheck('send option', { signal: true, ...MESSAGE_NAMES });
 const BATCH_NAMES = new NameCheck('message field', { body: true, ...MESSAGE_NAMES });
+const BATCH_OPTIONS = new OptionReader<Pick<SendOptions, 'signal'>>('sendBatch', { signal: 'signal' });
 
 /** The queue to which a call sends. */
 export interface SendDestination<Input> {
@@ -47,10 +49,11 @@ export interface SendDestination<Input> {
 }
 
 /** Sends one message. */
-export function sendOne<Input>(to: SendDestination<Input>, body: Input, options: SendOptions): Promise<SentMessage> {
+export function sendOne<Input>(to: SendDestination<Input>, body: Input, given: SendOptions): Promise<SentMessage> {
+  const options = optionsObject('send', given);
   SEND_NAMES.check(options);
   const first = ([outcome]: Outcomes): Promise<SentMessage> => outcome ?? Promise.reject(new Error('no outcome'));
-  const outcomes = submit(to, [body], [options], options.signal);
+  const outcomes = submit(to, [body], [options], readSignal(options.signal));
   return outcomes instanceof Promise ? outcomes.then(first) : first(outcomes);
 }
 
@@ -58,8 +61,11 @@ export function sendOne<Input>(to: SendDestination<Input>, body: Input, options:
 export async function sendMany<Input>(
   to: SendDestination<Input>,
   messages: readonly BatchMessage<Input>[],
-  signal: AbortSignal | undefined,
+  options: Pick<SendOptions, 'signal'>,
 ): Promise<SentMessage[]> {
+  const misplaced = Object.keys(MESSAGE_NAMES).find((name) => (Object(options)[name] ?? undefined) !== undefined);
+  if (misplaced !== undefined) throw argumentError(`sendBatch takes ${misplaced} in each message, not for the batch`);
+  const { signal } = BATCH_OPTIONS.read(options);
   for (const message of messages) BATCH_NAMES.check(message);
   const bodies = messages.map(({ body }) => body);
   const outcomes = await submit(to, bodies, messages, signal);
@@ -85,12 +91,12 @@ function submit<Input>(
     start = resolve;
   });
   const traced = options.map((each, at) => {
-    const headers = { ...each.headers };
+    const copy = copyOptions(each);
     const outcome = started.then((outcomes) => outcomes[at] ?? Promise.reject(new Error('no outcome')));
     outcome.catch(() => undefined);
-    const event = { queue: to.queue, url: to.url, key: each.key, headers, outcome };
+    const event = { queue: to.queue, url: to.url, key: copy.key, headers: copy.headers, outcome };
     queue_events.send.publish(event);
-    return { ...each, headers };
+    return copy;
   });
   start(new Promise((resolve) => resolve(to.sender.add(prepare(to, bodies, traced), signal))));
   return started;
@@ -106,10 +112,10 @@ function prepare<Input>(
     const encoded = encode(body);
     if (encoded instanceof Promise) {
       const rest = bodies.slice(at + 1).map(async (each) => encode(each));
-      const finish = (each: EncodedBody, offset: number): Outgoing => toOutgoing(each, tolerate(options[at + offset]));
+      const finish = (each: EncodedBody, offset: number): Outgoing => toOutgoing(each, options[at + offset] ?? {});
       return Promise.all([encoded, ...rest]).then((all) => ready.concat(all.map(finish)));
     }
-    ready.push(toOutgoing(encoded, tolerate(options[at])));
+    ready.push(toOutgoing(encoded, options[at] ?? {}));
   }
   return ready;
 }

@@ -1,8 +1,9 @@
 import { describeValue } from '../../common/describe.js';
-import { NameCheck, type NamesOf } from '../../common/option_check.js';
+import { NameCheck } from '../../common/option_check.js';
 import type { EncodedBody } from '../body.js';
 import { argumentError, asPhxQueueError, fromProblem, PhxQueueError } from '../errors.js';
 import { checkRange, KEY_BYTES_MAX } from '../limits.js';
+import { OptionReader } from '../options.js';
 import type { Session } from '../session.js';
 import { pathOf, type ResultJson, resultsOf, toCamelCase } from '../wire.js';
 import { MESSAGE_NAMES, toOutgoing } from './outgoing.js';
@@ -38,9 +39,13 @@ export interface SourceInfo {
   readonly partitions: readonly number[];
 }
 
-const SEND_NAMES: NamesOf<SourceSendOptions> = { firstSequence: true, previousSequence: true, signal: true };
+const SEND_OPTIONS = new OptionReader<SourceSendOptions>('source', {
+  firstSequence: 'number',
+  previousSequence: 'number',
+  signal: 'signal',
+});
+const DELETE_OPTIONS = new OptionReader<{ force?: boolean | undefined }>('delete', { force: 'boolean' });
 const MESSAGE_CHECK = new NameCheck('message field', { body: true, ...MESSAGE_NAMES });
-const SEND_CHECK = new NameCheck('source option', SEND_NAMES);
 
 /** A sender that numbers its messages. The queue recognizes a repeated number until the source is deleted. */
 export class Source<Input = unknown> {
@@ -76,9 +81,8 @@ export class Source<Input = unknown> {
    * call before you send higher numbers.
    */
   async send(messages: readonly BatchMessage<Input>[], options: SourceSendOptions): Promise<SourceSendResult[]> {
-    const { firstSequence: first_sequence, previousSequence: previous_sequence, signal } = options ?? {};
+    const { firstSequence: first_sequence, previousSequence: previous_sequence, signal } = SEND_OPTIONS.read(options);
     if (first_sequence === undefined) throw argumentError('a source needs the option firstSequence');
-    SEND_CHECK.check(options);
     checkRange('firstSequence', first_sequence, 1, 2 ** 52);
     checkRange('previousSequence', previous_sequence, 0, first_sequence - 1);
     const source = { id: this.id, first_sequence, previous_sequence };
@@ -109,10 +113,11 @@ export class Source<Input = unknown> {
    * relay then sends its kept rows again.
    */
   async delete(options?: { readonly force?: boolean | undefined }): Promise<void> {
+    const { force } = DELETE_OPTIONS.read(options);
     try {
-      await this.#session.request('DELETE', this.#path, options?.force === true ? { query: { force: true } } : {});
+      await this.#session.request('DELETE', this.#path, force === true ? { query: { force: true } } : {});
     } catch (error) {
-      if (options?.force !== true || asPhxQueueError(error).code !== 'invalid_argument') throw error;
+      if (force !== true || asPhxQueueError(error).code !== 'invalid_argument') throw error;
       // A node of 0.3.0 does not know the parameter.
       await this.delete();
     }

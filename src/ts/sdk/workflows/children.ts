@@ -71,7 +71,9 @@ export async function spawnChildren<Input, Body>(
     if (typeof child !== 'object' || child === null || !('body' in child)) {
       throw argumentError(`each child must be an object such as { body }, not ${describeValue(child)}`);
     }
-    if (child.dedupId !== undefined) throw argumentError('a child cannot have a dedupId: spawn stores it once anyway');
+    if ((child.dedupId ?? undefined) !== undefined) {
+      throw argumentError('a child cannot have a dedupId: spawn stores it once anyway');
+    }
     CHILD_CHECK.check(child);
     const outgoing = await toForwarded(destination, child.body, child);
     const is_full = messages.length === BATCH_MESSAGES_MAX || (bytes > 0 && bytes + outgoing.bytes > PART_BYTES_MAX);

@@ -4,9 +4,11 @@
  */
 import { createHash } from 'node:crypto';
 import { describeValue } from '../../common/describe.js';
+import { asNumber } from '../../common/option_values.js';
 import { errorMessage } from '../../errors.js';
-import { argumentError, NonRetryableError, strictOptions } from '../errors.js';
+import { argumentError, NonRetryableError } from '../errors.js';
 import { checkRange, DELAY_MS_MAX } from '../limits.js';
+import { OptionReader } from '../options.js';
 import type { Queue } from '../queue.js';
 import { type ChildMessage, type JoinResult, spawnChildren, toJoinResult } from './children.js';
 import type { Execution } from './execution.js';
@@ -85,6 +87,9 @@ export interface Step {
   join<Result = unknown>(name: string, options?: WaitOptions): Promise<JoinResult<Result>>;
 }
 
+const SPAWN_OPTIONS = new OptionReader<SpawnOptions>('spawn', { group: 'value' }, 'refuse');
+const WAIT_OPTIONS = new OptionReader<WaitOptions>('wait', { timeoutMs: 'number' }, 'refuse');
+
 /** Returns the `step` of one delivery. */
 export function newStep(execution: Execution): Step {
   return {
@@ -94,8 +99,7 @@ export function newStep(execution: Execution): Step {
     waitFor: (name, options = {}) =>
       execution.start(name, 'signal', () => execution.wait(name, 'signal', timeoutOf(options)), decodeValue<never>),
     spawn(name, queue, messages, options = {}) {
-      const spawn = () =>
-        spawnChildren(execution, name, queue, messages, strictOptions('spawn', { group: true }, options).group);
+      const spawn = () => spawnChildren(execution, name, queue, messages, SPAWN_OPTIONS.read(options).group);
       return execution.start(name, 'spawn', spawn, Number);
     },
     join(name, options = {}) {
@@ -121,11 +125,11 @@ async function runAction(execution: Execution, name: string, action: unknown): P
 }
 
 function sleep(execution: Execution, name: string, duration_ms: number): Promise<string | undefined> {
-  return execution.wait(name, 'time', toDuration('durationMs', duration_ms ?? Number.NaN));
+  return execution.wait(name, 'time', toDuration('durationMs', asNumber(duration_ms ?? Number.NaN) as number));
 }
 
 function timeoutOf(options: WaitOptions): number | undefined {
-  return toDuration('timeoutMs', strictOptions('wait', { timeoutMs: true }, options).timeoutMs);
+  return toDuration('timeoutMs', WAIT_OPTIONS.read(options).timeoutMs);
 }
 
 /** A handler that waits until a date computes a negative duration when it wakes. */

@@ -1,9 +1,11 @@
 /** The messages that applications see. */
 import { DEFAULT_PRIORITY } from '../../common/api_limits.js';
 import { describeValue } from '../../common/describe.js';
+import { asNumber } from '../../common/option_values.js';
 import { bytesOf, type DecodedBody } from '../body.js';
 import { argumentError, PhxQueueError } from '../errors.js';
 import { ACK_SENDS_MAX, checkRange, DELAY_MS_MAX, LEASE_MS_MAX } from '../limits.js';
+import { OptionReader } from '../options.js';
 import type { Queue } from '../queue.js';
 import type { MessageOptions } from '../sending/outgoing.js';
 import type { Session } from '../session.js';
@@ -46,6 +48,9 @@ export interface NackOptions {
    */
   readonly dead?: boolean | undefined;
 }
+
+const ACK_OPTIONS = new OptionReader<AckOptions>('ack', { result: 'exact' });
+const NACK_OPTIONS = new OptionReader<NackOptions>('nack', { delayMs: 'number', reason: 'value', dead: 'boolean' });
 
 /** The content of a message in a queue. */
 export class StoredMessage<Body = unknown> {
@@ -185,7 +190,9 @@ export class Message<Body = unknown> extends StoredMessage<Body> {
 
   /** Reports that the message is handled. It rejects after any call of `nack` or `release`, even a failed one. */
   ack(options?: AckOptions): Promise<void> {
-    return this.#watch(this.#lease.settle('ack', resultFields(options?.result, this.#onFailure)));
+    const result = options === undefined ? undefined : ACK_OPTIONS.read(options).result;
+    const fields = result === undefined ? undefined : resultFields(result, (error) => this.#reportOmission(error));
+    return this.#watch(this.#lease.settle('ack', fields));
   }
 
   /**
@@ -219,7 +226,7 @@ export class Message<Body = unknown> extends StoredMessage<Body> {
    * minimum in a worker's handler.
    */
   extend(leaseMs?: number): Promise<void> {
-    return this.#watch(this.#extend(leaseMs));
+    return this.#watch(this.#extend(asNumber(leaseMs) as number | undefined));
   }
 
   /** Gives the message back without counting an attempt. */
@@ -229,12 +236,18 @@ export class Message<Body = unknown> extends StoredMessage<Body> {
 
   /** Like `release`, but the message and the later ones of its key wait for `delayMs`. */
   postpone(delayMs: number): Promise<void> {
-    return this.#watch(this.#postpone(delayMs));
+    return this.#watch(this.#postpone(asNumber(delayMs) as number));
   }
 
   /** Reports how far the handler has got, as a value of up to 1 KiB of JSON, and extends the lease. */
   progress(value: unknown): Promise<void> {
     return this.#watch(this.#progress(value));
+  }
+
+  /** A message from `receive` has no `onError`. */
+  #reportOmission(error: PhxQueueError): void {
+    if (this.#onFailure !== undefined) this.#onFailure(error);
+    else this.#session.logger.warn({ queue: this.queue, id: this.id, error: error.message }, 'result is not stored');
   }
 
   async #postpone(delayMs: number): Promise<void> {
@@ -252,9 +265,9 @@ export class Message<Body = unknown> extends StoredMessage<Body> {
     return this.#lease.report(toProgress(value));
   }
 
-  async #nack(options: NackOptions | null): Promise<void> {
-    const { delayMs, reason: given, dead } = options ?? {};
-    const reason = given === undefined || given === null ? undefined : toReason(given);
+  async #nack(options: NackOptions): Promise<void> {
+    const { delayMs, reason: given, dead } = NACK_OPTIONS.read(options);
+    const reason = given === undefined ? undefined : toReason(given);
     try {
       checkRange('delayMs', delayMs, 0, DELAY_MS_MAX);
       if (dead !== undefined && typeof dead !== 'boolean') {

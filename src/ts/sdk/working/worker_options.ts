@@ -1,4 +1,7 @@
 /** The public types of workers. */
+import { describeValue } from '../../common/describe.js';
+import { argumentError } from '../errors.js';
+import { OptionReader } from '../options.js';
 import type { Message } from './message.js';
 
 // biome-ignore lint/suspicious/noConfusingVoidType: a handler that postpones its message returns what that call returns
@@ -84,6 +87,15 @@ export interface CloseOptions {
    * @default no limit besides each worker's `timeoutMs`
    */
   readonly timeoutMs?: number | undefined;
+}
+
+const CLOSE_OPTIONS = new OptionReader<CloseOptions>('close', { timeoutMs: 'number' });
+
+/** Reads the time limit of a `close`, which is Infinity if there is none. Throws `invalid_argument`. */
+export function closeTimeoutOf(options: CloseOptions | undefined): number {
+  const { timeoutMs = Number.POSITIVE_INFINITY } = CLOSE_OPTIONS.read<CloseOptions>(options);
+  if (typeof timeoutMs === 'number') return timeoutMs;
+  throw argumentError(`timeoutMs must be a number of milliseconds, not ${describeValue(timeoutMs)}`);
 }
 
 /** A running `Queue.work` or `Queue.workBatch`. It keeps the process alive until it is closed. */

@@ -35,6 +35,15 @@ export interface NewGroupSettings extends Partial<GroupSettings> {
   readonly start?: 'earliest' | 'latest';
 }
 
+/** A change of some overrides of a group. */
+export interface GroupUpdate {
+  readonly overrides: Partial<GroupSettings>;
+  /** The settings in which the group follows its queue again. */
+  readonly removed?: readonly string[];
+  /** If this is set, a missing group is created, and starts there. */
+  readonly start?: 'earliest' | 'latest';
+}
+
 /** A queue after a change, and whether the change created the queue or the group. */
 export interface ChangedQueue {
   readonly queue: QueueEntry;
@@ -149,6 +158,28 @@ export class CatalogClient {
     return this.#remember(queue, await this.#connection.callCatalog('PutGroup', { queue, group }, options));
   }
 
+  /** Changes some overrides of a group in one step, and keeps the others. */
+  async updateGroup(
+    queue: string,
+    name: string,
+    { overrides, removed = [], start }: GroupUpdate,
+    options?: CallOptions,
+  ): Promise<ChangedQueue> {
+    checkName('queue', queue);
+    checkOverrides(overrides);
+    // An older store would ignore the new fields, and remove the other overrides.
+    await this.#connection.levels.check('group_updates', options, [await this.#connection.findCatalog(options ?? {})]);
+    const group = { name, starts_at_latest: start === 'latest', overrides: await this.#patchOf(overrides, options) };
+    const request = {
+      queue,
+      group,
+      keeps_overrides: true,
+      removed_overrides: removed,
+      must_exist: start === undefined,
+    };
+    return this.#remember(queue, await this.#connection.callCatalog('PutGroup', request, options));
+  }
+
   /** Stops or resumes the deliveries to a group. Its workers can still settle the messages that they hold. */
   async setPaused(queue: string, name: string, paused: boolean, options?: CallOptions): Promise<QueueEntry> {
     checkName('queue', queue);
@@ -161,6 +192,11 @@ export class CatalogClient {
     request: ArgumentsOf<'SetPush'> & { readonly queue: string },
     options?: CallOptions,
   ): Promise<PushResponse> {
+    if (request.keeps_headers) {
+      await this.#connection.levels.check('kept_push_headers', options, [
+        await this.#connection.findCatalog(options ?? {}),
+      ]);
+    }
     const reply = await this.#connection.callCatalog('SetPush', request, options);
     this.#cache.delete(request.queue);
     return reply;

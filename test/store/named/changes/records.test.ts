@@ -76,6 +76,15 @@ const setPaused =
   (paused: boolean): Step =>
   ({ catalog }) =>
     catalog.setPaused('jobs', 'default', paused);
+
+test('a store below feature level 5 gets no update of a group, which an older one would take for a replacement', async (t) => {
+  const { client, run, state } = await start(t, { level: 4 });
+  const before = await state();
+  const update = client.catalog.updateGroup('jobs', 'default', { overrides: { max_attempts: 3 } });
+  t.like(await t.throwsAsync(run(update)), { reason: 'upgrade_required' });
+  t.deepEqual(await state(), before);
+});
+
 const addDeadLetter: Step = (client) => settleAll(client, 'nack');
 
 /** The method, its description, the change, and a later change that a late copy would spoil. */

@@ -1,12 +1,13 @@
 /** `phxqueue group`: manages the groups of a queue. */
 import { type Command, InvalidArgumentError, Option } from 'commander';
 import { BATCH_MESSAGES_MAX } from '../../../common/api_limits.js';
+import { UsageError } from '../../../common/command_line.js';
 import { formatCount } from '../../table.js';
 import { queuePath, withApi } from '../api.js';
 import { addClientCommand, addCommand, type ClientOptions, type CommandHelp } from '../command.js';
 import { type ConfirmOptions, confirm, yesOption } from '../confirm.js';
-import { print, printable, printError, printResult, printTable, withElapsedTime } from '../output.js';
-import { addSettings, GROUP_SETTINGS, givenSettings } from '../settings.js';
+import { print, printable, printError, printResult, printTable, printWarning, withElapsedTime } from '../output.js';
+import { addSettings, GROUP_CHANGES, GROUP_SETTINGS, givenSettings } from '../settings.js';
 import { integerParser, parseDurationOption, parseTime } from '../values.js';
 import { addPushCommands } from './push.js';
 
@@ -29,7 +30,8 @@ export function register(program: Command): void {
 
   const create = add('create', {
     summary: 'Create a group.',
-    details: "Its settings override the queue's. If the group exists, they replace all of its earlier overrides.",
+    details: `Its settings override the queue's. If the group exists, they replace all of its earlier overrides, unless
+      you pass --if-exists update.`,
     examples: ['phxqueue group create orders billing', 'phxqueue group create orders audit --start latest --rate 10'],
   }).addOption(
     new Option('--start <position>', 'Start at the oldest kept message (the default) or with the next one.').choices([
@@ -37,13 +39,42 @@ export function register(program: Command): void {
       'latest',
     ]),
   );
+  create.addOption(
+    new Option('--if-exists <action>', 'Replace all overrides (the default), or update the given ones.').choices([
+      'replace',
+      'update',
+    ]),
+  );
   addSettings(create, GROUP_SETTINGS).action(
-    async (queue: string, group: string, options: ClientOptions & { start?: string }) => {
-      const body = { start: options.start, ...givenSettings(create, GROUP_SETTINGS) };
-      const reply = await withApi(options, (api) => api.request('PUT', queuePath(queue, 'groups', group), { body }));
+    async (queue: string, group: string, options: ClientOptions & { start?: string; ifExists?: string }) => {
+      const body = { start: options.start, if_exists: options.ifExists, ...givenSettings(create, GROUP_SETTINGS) };
+      const path = queuePath(queue, 'groups', group);
+      const reply = await withApi(options, (api) =>
+        api.request<{ removed_overrides?: string[] }>('PUT', path, { body }),
+      );
+      if (reply.removed_overrides !== undefined && options.ifExists === undefined) {
+        printWarning(
+          `removed the overrides of ${reply.removed_overrides.join(', ')}; "phxqueue group update" keeps them`,
+        );
+      }
       printResult(options, reply, () => print(`The group ${group} of ${queue} is ready.`));
     },
   );
+
+  const update = add('update', {
+    summary: 'Change some settings of a group, and keep the others.',
+    details: 'The value `queue` removes an override, so that the group follows its queue again.',
+    examples: [
+      'phxqueue group update orders billing --rate 100',
+      'phxqueue group update orders billing --max-attempts queue',
+    ],
+  });
+  addSettings(update, GROUP_CHANGES).action(async (queue: string, group: string, options: ClientOptions) => {
+    const body = givenSettings(update, GROUP_CHANGES);
+    if (Object.keys(body).length === 0) throw new UsageError('give at least one setting to change');
+    const reply = await withApi(options, (api) => api.request('PATCH', queuePath(queue, 'groups', group), { body }));
+    printResult(options, reply, () => print(`Updated the group ${group} of ${queue}.`));
+  });
 
   add('delete', {
     summary: 'Delete a group with its leases and dead letters.',

@@ -5,7 +5,14 @@ import { type Command, Option } from 'commander';
 import { BATCH_MESSAGES_MAX, BODY_BYTES_MAX, PRIORITY_MAX } from '../../../common/api_limits.js';
 import { Backoff, pause } from '../../../common/backoff.js';
 import { UsageError } from '../../../common/command_line.js';
-import { DedupMode, RETRY_FIELDS } from '../../../common/message_fields.js';
+import {
+  checkFields,
+  DEDUP_MODES,
+  type ErrorStyle,
+  readField,
+  type UncheckedFields,
+} from '../../../common/message_check.js';
+import { RETRY_FIELDS } from '../../../common/message_fields.js';
 import { fromProblem, isTransient, type Problem } from '../../../sdk/errors.js';
 import { formatCount } from '../../table.js';
 import { type Api, queuePath, withApi } from '../api.js';
@@ -20,6 +27,13 @@ const BATCH_HEADER_BYTES_MAX = 4 * 1024 * 1024;
 /** How long a request is repeated while the server reports some of its messages as retryable. */
 const RETRY_MS_MAX = 30_000;
 const RETRY_BACKOFF = { first_ms: 100, longest_ms: 2_000 };
+
+/** Makes the check of a message name the flag of a field, such as `--max-delay` for `max_delay_ms`. */
+const USAGE_ERRORS: ErrorStyle = {
+  nameOf: (field) =>
+    field === 'deliver_at' ? '--at' : `--${field.replace(/^retry\.|_ms$/g, '').replaceAll('_', '-')}`,
+  toError: (_code, message) => new UsageError(message),
+};
 
 interface SendOptions extends ClientOptions {
   readonly key?: string;
@@ -72,7 +86,9 @@ export function register(program: Command): void {
       new Option(
         '--dedup-mode <mode>',
         '`pending` ignores sends until the message is settled, and `replace` replaces one that waits.',
-      ).choices(Object.keys(DedupMode)),
+      )
+        .choices(DEDUP_MODES)
+        .argParser(String),
     )
     .option('--max-delay <duration>', 'With `replace`: the longest delay since the first send.', parseDurationOption)
     .option(
@@ -91,14 +107,12 @@ export function register(program: Command): void {
     .action(async (queue: string, given: string | undefined, options: SendOptions) => {
       const body = given === '-' ? undefined : given;
       if (options.lines && body !== undefined) throw new UsageError('--lines reads standard input, so give no body');
-      if (options.dedupMode && options.dedupId === undefined) throw new UsageError('--dedup-mode needs --dedup-id');
-      if (options.maxDelay !== undefined && options.dedupMode !== 'replace') {
-        throw new UsageError('--max-delay needs --dedup-mode replace');
-      }
+      const fields = fieldsOf(options);
+      checkFields(fields, USAGE_ERRORS);
       if (body === undefined) claimInput('the body');
       if (body === undefined && process.stdin.isTTY) printError('Reading standard input; end it with Ctrl-D.');
       await withApi(options, (api) => {
-        const send = sender(api, queue, options);
+        const send = sender(api, queue, { headers: options.header, ...fields });
         return options.lines ? sendLines(send, options) : sendOne(send, body, options);
       });
     });
@@ -155,15 +169,25 @@ async function sendLines(send: Send, options: SendOptions): Promise<void> {
   if (!options.json) print(`Sent ${formatCount(sent, 'message')}.`);
 }
 
-/** Numbers the messages, so that the server recognises a repeated request. */
-function sender(api: Api, queue: string, options: SendOptions): Send {
-  const { key, header: headers, delay: delay_ms, at: deliver_at, priority, tenant } = options;
-  const { dedupId: dedup_id, dedupMode: dedup_mode, maxDelay: max_delay_ms } = options;
+function fieldsOf(options: SendOptions): UncheckedFields {
   const { maxAttempts: max_attempts, backoffMin: backoff_min_ms, backoffMax: backoff_max_ms } = options;
   const has_retry = (max_attempts ?? backoff_min_ms ?? backoff_max_ms) !== undefined;
-  const retry = has_retry ? { max_attempts, backoff_min_ms, backoff_max_ms } : undefined;
+  return {
+    key: options.key,
+    delay_ms: options.delay,
+    deliver_at: options.at,
+    dedup_id: options.dedupId,
+    dedup_mode: readField('dedup_mode', options.dedupMode),
+    max_delay_ms: options.maxDelay,
+    priority: options.priority,
+    tenant: readField('tenant', options.tenant),
+    retry: has_retry ? { max_attempts, backoff_min_ms, backoff_max_ms } : undefined,
+  };
+}
+
+/** Numbers the messages, so that the server recognises a repeated request. */
+function sender(api: Api, queue: string, fields: object): Send {
   const path = queuePath(queue, 'messages');
-  const fields = { key, headers, delay_ms, deliver_at, dedup_id, dedup_mode, max_delay_ms, priority, tenant, retry };
   const id = crypto.randomUUID();
   let sequence = 1;
   return async (bodies) => {

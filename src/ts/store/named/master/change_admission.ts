@@ -1,4 +1,5 @@
 /** A master's checks of an administrative request, just before it proposes the change. */
+import { cutToLength } from '../../../common/error_text.js';
 import type { ChangeRecord, ChangeStamp, QueueTarget } from '../../../protocol/messages.js';
 import { beganBefore, checkAwaited, FORGOTTEN_CHANGE, mayBeForgotten } from '../../../protocol/queues/change_stamp.js';
 import { QueueError } from '../../../protocol/queues/errors.js';
@@ -98,7 +99,7 @@ export function withNotes(record: ChangeRecord, notes: Notes): ChangeRecord {
 
 /** The record of a refused step. Without it, a late copy could succeed once the cause of the refusal is gone. */
 export function refused(record: ChangeRecord, { reason, message, field }: QueueError): ChangeRecord {
-  return { ...record, reason, detail: message.slice(0, DETAIL_LENGTH_MAX), field: field ?? '' };
+  return { ...record, reason, detail: cutToLength(message, DETAIL_LENGTH_MAX), field: field ?? '' };
 }
 
 /**

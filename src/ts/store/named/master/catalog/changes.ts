@@ -105,6 +105,20 @@ export function putGroup(directory: Directory, entry: QueueEntry, group: GroupEn
   return withNewGroup(entry, { ...NEW_GROUP, name, starts_at_latest, overrides });
 }
 
+/** Like `putGroup`, but an existing group keeps the overrides that are neither listed in `group` nor `removed`. */
+export function updateGroup(
+  directory: Directory,
+  entry: QueueEntry,
+  group: GroupEntry,
+  removed: readonly string[],
+): QueueEntry {
+  const present = fromPatch(entry.groups.find(({ name }) => name === group.name)?.overrides);
+  const kept = Object.entries(present).filter(([name]) => !removed.includes(name));
+  const merged = { ...Object.fromEntries(kept), ...fromPatch(group.overrides) };
+  const overrides = { values: { ...DEFAULT_SETTINGS, ...merged }, fields: Object.keys(merged) };
+  return putGroup(directory, entry, { ...group, overrides });
+}
+
 /** Pauses or resumes a group. */
 export function pauseGroup(entry: QueueEntry, group: GroupEntry, paused: boolean): QueueEntry {
   return group.paused === paused ? entry : withGroup(entry, { ...group, paused });

@@ -116,8 +116,14 @@ export function catalogMethods(context: QueueContext, master: CatalogMaster): Pi
       return { queues, next, has_catalog, ...levelsOf(context.options.log) };
     },
     async PutGroup(target, request) {
-      const decide = (directory: Directory, entry: QueueEntry, group: GroupEntry): QueueEntry =>
-        context.memory.checkEntry(entry, changes.putGroup(directory, entry, group));
+      const { keeps_overrides, removed_overrides, must_exist } = request;
+      const decide = (directory: Directory, entry: QueueEntry, group: GroupEntry): QueueEntry => {
+        if (must_exist) changes.findGroup(entry, group.name, target.group_id);
+        const after = keeps_overrides
+          ? changes.updateGroup(directory, entry, group, removed_overrides)
+          : changes.putGroup(directory, entry, group);
+        return context.memory.checkEntry(entry, after);
+      };
       return reply(await changeGroup('PutGroup', target, request, decide));
     },
     async PauseGroup(target, request) {

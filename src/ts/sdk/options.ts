@@ -1,0 +1,126 @@
+/**
+ * Reads the options of a call. A value that plainly means something applies, and a wrong one is refused, here or by the
+ * check of its range. docs/guide/sdk.md states the rules.
+ */
+import { describeValue } from '../common/describe.js';
+import { NameCheck, timeoutOption } from '../common/option_check.js';
+import { asBoolean, asChoice, asNumber, asRecord } from '../common/option_values.js';
+import { argumentError, strictOptions, warnOnce } from './errors.js';
+
+/**
+ * The type of an option, or the texts that it may be. A `value` is taken as it is. For an `exact` one, not even null
+ * means "absent": it is a valid body, and a variable that is unset by mistake must not widen a change to all groups.
+ */
+export type OptionKind =
+  | 'number'
+  | 'boolean'
+  | 'record'
+  | 'function'
+  | 'signal'
+  | 'value'
+  | 'exact'
+  | readonly string[];
+
+/** The kind of every option of `Options`. The compiler refuses a table that lacks a name or has an extra one. */
+export type KindsOf<Options> = Readonly<Record<Options extends unknown ? keyof Options : never, OptionKind>>;
+
+/**
+ * What happens to an unknown name. Calls that earlier releases let pass `warn`, because programs pass their own objects
+ * as options. With `forward` the server gets the option, and refuses it unless its release knows it.
+ */
+type UnknownNames = 'warn' | 'refuse' | 'forward';
+
+/** Reads the options of one call of the SDK. */
+export class OptionReader<Options extends object> {
+  readonly #call: string;
+  readonly #kinds: readonly [string, OptionKind][];
+  readonly #names: Readonly<Record<string, true>>;
+  readonly #unknown: UnknownNames;
+  readonly #check: NameCheck;
+
+  constructor(call: string, kinds: KindsOf<Options>, unknown: UnknownNames = 'warn') {
+    this.#call = call;
+    this.#kinds = Object.entries(kinds);
+    this.#names = Object.fromEntries(this.#kinds.map(([name]) => [name, true]));
+    this.#unknown = unknown;
+    this.#check = new NameCheck(`${call} option`, this.#names);
+  }
+
+  /** Returns a copy that has no absent options. It includes inherited ones, such as the getters of a class. */
+  read<Given extends Options>(options: Given | null | undefined): Given {
+    const given = optionsObject(this.#call, options, this.#unknown !== 'warn');
+    if (this.#unknown === 'warn') this.#check.check(given);
+    if (this.#unknown === 'refuse') strictOptions<object>(this.#call, this.#names, given);
+    const copy: Record<string, unknown> = this.#unknown === 'forward' ? { ...given } : {};
+    for (const [name, kind] of this.#kinds) {
+      const value = readValue(name, kind, Reflect.get(given, name));
+      if (value !== undefined) copy[name] = value;
+      else if (name in copy) delete copy[name];
+    }
+    return copy as Given;
+  }
+}
+
+/**
+ * Returns the options argument of a call as an object. Any other value is refused if `is_strict`, and otherwise ignored
+ * with a warning, because a method that serves as a callback gets further arguments, such as an index.
+ */
+export function optionsObject<Given extends object>(
+  call: string,
+  options: Given | null | undefined,
+  is_strict = false,
+): Partial<Given> {
+  const given = asRecord(options) ?? {};
+  if (typeof given === 'object' && !Array.isArray(given) && !('then' in given) && !isSignal(given)) return given;
+  const problem = `the options of ${call} must be an object, not ${describeValue(options)}`;
+  if (is_strict) throw argumentError(problem);
+  warnOnce(`options of ${call}`, `${problem}, so they are ignored`);
+  return {};
+}
+
+/** Reads the option `signal`. Throws `invalid_argument` for anything but a signal, such as its controller. */
+export function readSignal(signal: unknown): AbortSignal | undefined {
+  if (!signal || isSignal(signal)) return (signal || undefined) as AbortSignal | undefined;
+  throw argumentError(`signal must be an AbortSignal, not ${describeValue(signal)}`);
+}
+
+/** Reads a time limit, for which 0 and Infinity mean none. NaN, as from an unset variable, gives a warning. */
+export function readTimeout(name: string, given: unknown, default_ms: number): number {
+  if (given === undefined || given === '') return default_ms;
+  if (typeof given !== 'number' && typeof given !== 'string') {
+    return ignoreOption(name, given, 'a number of milliseconds') ?? default_ms;
+  }
+  const timeout_ms = Number(given);
+  if (timeout_ms >= 0 || Number.isNaN(given)) return timeoutOption(name, timeout_ms, default_ms);
+  throw argumentError(`${name} must be a number of milliseconds, or 0 for no limit, not ${describeValue(given)}`);
+}
+
+/** Warns of a value of a wholly other type, which an older program may keep under the name of a later option. */
+export function ignoreOption(name: string, value: unknown, expected: string): undefined {
+  warnOnce(name, `${name} is ignored, because it must be ${expected}, not ${describeValue(value)}`);
+}
+
+function readValue(name: string, kind: OptionKind, value: unknown): unknown {
+  if (value === undefined || kind === 'exact') return value;
+  if (value === null) return undefined;
+  switch (kind) {
+    case 'number':
+      return asNumber(value);
+    case 'boolean':
+      return asBoolean(value);
+    case 'record':
+      return asRecord(value);
+    case 'function':
+      return typeof value === 'function' ? value : ignoreOption(name, value, 'a function');
+    case 'signal':
+      return readSignal(value);
+    case 'value':
+      return value;
+    default:
+      return asChoice(value, kind);
+  }
+}
+
+function isSignal(value: unknown): boolean {
+  return typeof Object(value).addEventListener === 'function';
+}

@@ -1,0 +1,31 @@
+/** Converts the settings that an application passes to the fields of the HTTP API. */
+
+import { asBoolean, asNumber, asRecord, isRecord } from '../common/option_values.js';
+import { OVERRIDABLE_SETTINGS, SETTINGS, type Setting } from '../common/queue_settings.js';
+import { argumentError } from './errors.js';
+import { toCamelName, toSnakeCase } from './wire.js';
+
+/** The body of a request that creates or changes a queue or a group. The server refuses the names that it does not know. */
+export function settingsRequest(settings: object, scope: 'queue' | 'group' | 'group update'): Record<string, unknown> {
+  const json: Record<string, unknown> = { ...toSnakeCase(settings) };
+  for (const setting of scope === 'queue' ? SETTINGS : OVERRIDABLE_SETTINGS) {
+    // A setting may also be inherited, such as the getter of a class.
+    const value: unknown = setting.name in json ? json[setting.name] : Reflect.get(settings, toCamelName(setting.name));
+    const has_null = setting.is_nullable === true || scope === 'group update';
+    json[setting.name] = value === null && has_null ? null : readSetting(setting, value);
+    // JSON would turn such a number into null, which turns a limit off or removes an override.
+    if (typeof value === 'number' && (Number.isNaN(value) || (!Number.isFinite(value) && scope === 'group update'))) {
+      throw argumentError(`${toCamelName(setting.name)} must be a finite number, not ${value}`);
+    }
+  }
+  // The groups of a `QueueInfo` are objects.
+  if (Array.isArray(json['groups']))
+    json['groups'] = json['groups'].map((each) => (isRecord(each) ? toSnakeCase(each) : each));
+  return json;
+}
+
+function readSetting({ kind }: Setting, value: unknown): unknown {
+  if (kind === 'tags') return asRecord(value);
+  if (kind === 'boolean') return asBoolean(value);
+  return kind === 'queue' ? (value ?? undefined) : asNumber(value);
+}

@@ -1,0 +1,161 @@
+/** The options of the calls other than sends, the settings of groups, and replies that are passed back. */
+import test from 'ava';
+import { Client, Queue } from '../../../src/ts/client.js';
+import { cutToLength } from '../../../src/ts/common/error_text.js';
+import { SILENT_LOGGER } from '../../../src/ts/common/logger.js';
+import type { Seen } from './fake_server.js';
+import { all, gate, newName, open, SETTINGS, sharedServer } from './fixture.js';
+
+const url = await sharedServer();
+const REFUSAL = { code: 'invalid_argument' };
+
+/** Lets a test pass what a JavaScript program could. */
+const untyped = (value: unknown): Seen['body'] => value;
+
+test('exports Client and Queue as classes', async (t) => {
+  const client = await open(t, url);
+  t.true(client instanceof Client);
+  t.true(client.queue('emails') instanceof Queue);
+});
+
+test('settings take numbers and booleans as text, collections, and null for an absent value', async (t) => {
+  const given = { leaseMs: '5000', keepResults: 'TRUE', maxAttempts: null, tags: new Map([['a', 'b']]) };
+  const queue = await (await open(t, url)).createQueue(newName(), untyped({ ...given, groups: new Set(['g']) }));
+  t.like(await queue.info(), { leaseMs: 5_000, keepResults: true, maxAttempts: 5, tags: { a: 'b' } });
+  t.like(await queue.group('g').create(untyped({ start: 'Latest', ratePerS: '0.5' })), { ratePerS: 0.5 });
+});
+
+test('refuses NaN as a setting, which JSON would turn into "unlimited"', async (t) => {
+  const queue = await (await open(t, url)).createQueue(newName(), { ratePerS: 10 });
+  await t.throwsAsync(queue.update({ ratePerS: Number.NaN }), REFUSAL);
+  await t.throwsAsync(queue.group().update({ maxAttempts: Number.POSITIVE_INFINITY }), REFUSAL);
+});
+
+test('receive, nack and peek take numbers as text, other letter cases and null', async (t) => {
+  const queue = await (await open(t, url)).createQueue(newName(), SETTINGS);
+  await queue.sendBatch([{ body: 1 }, { body: 2 }]);
+  const [first, second] = await queue.receive(untyped({ max: '2', group: null, signal: null }));
+  await first?.nack(untyped({ delayMs: '3600000', dead: null }));
+  await second?.nack(untyped({ dead: 'true' }));
+  t.like(await all(queue.peek(untyped({ state: 'DELAYED', tenant: null }))), [{ body: 1 }]);
+  t.like(await all(queue.deadLetters(untyped({ group: null }))), [{ body: 2 }]);
+});
+
+test('refuses values that are meant for an option but wrong', async (t) => {
+  const queue = await (await open(t, url)).createQueue(newName(), SETTINGS);
+  t.throws(() => queue.work(() => undefined, untyped({ timeoutMs: '5s' })), REFUSAL);
+  t.throws(() => queue.work(() => undefined, untyped({ signal: new AbortController() })), REFUSAL);
+  await t.throwsAsync(queue.sendBatch([{ body: 1 }], untyped({ delayMs: 5 })), REFUSAL);
+  await t.throwsAsync(open(t, url, untyped({ transport: 'htp' })), REFUSAL);
+  await t.throwsAsync(queue.abort((await queue.send(1)).id, untyped({ group: null })), REFUSAL);
+});
+
+test('a close with a timeoutMs of null waits for the handler', async (t) => {
+  const queue = await (await open(t, url)).createQueue(newName(), SETTINGS);
+  const [started, ending] = [gate(), gate()];
+  const { id } = await queue.send(1);
+  const worker = queue.work(() => {
+    started.open();
+    return ending.opened;
+  });
+  await started.opened;
+  const closing = worker.close(untyped({ timeoutMs: null }));
+  // These round trips outlast a timer of no duration.
+  for (let count = 0; count < 5; count += 1) await queue.info();
+  ending.open();
+  await closing;
+  t.like((await queue.get(id)).groups, [{ outcome: 'acknowledged' }]);
+});
+
+test('group.update changes only the settings that it names, and null removes an override', async (t) => {
+  const queue = await (await open(t, url)).createQueue(newName(), { ratePerS: 50 });
+  const group = queue.group('audit');
+  await group.create({ maxAttempts: 10 });
+  await Promise.all([group.update({ ratePerS: 100 }), group.update({ concurrency: 5 })]);
+  t.like(await group.info(), { maxAttempts: 10, ratePerS: 100, concurrency: 5 });
+  t.like(await group.update({ maxAttempts: null, ratePerS: null }), { maxAttempts: 5, ratePerS: 50, concurrency: 5 });
+  await queue.update({ maxAttempts: 7 });
+  t.like(await group.info(), { maxAttempts: 7 });
+});
+
+test('group.update creates no group, and renames none', async (t) => {
+  const queue = await (await open(t, url)).createQueue(newName());
+  await t.throwsAsync(queue.group('missing').update({ ratePerS: 1 }), { code: 'group_not_found' });
+  await t.throwsAsync(queue.group().update(untyped({ name: 'other' })), REFUSAL);
+});
+
+test("group.create keeps the other overrides with ifExists: 'update', and otherwise says what it removes", async (t) => {
+  const warnings: unknown[] = [];
+  const logger = { ...SILENT_LOGGER, warn: (fields: unknown) => void warnings.push(fields) };
+  const group = (await (await open(t, url, { logger })).createQueue(newName())).group('audit');
+  await group.create({ maxAttempts: 10, ifExists: 'update' });
+  t.like(await group.create({ ratePerS: 100, ifExists: 'update' }), { maxAttempts: 10, ratePerS: 100 });
+  t.like(await group.create({ ratePerS: 100 }), { maxAttempts: 5, removedOverrides: ['max_attempts'] });
+  t.like(warnings, [{ removed: 'max_attempts' }]);
+});
+
+test('the info of a queue can be passed back whole, and copies the queue with its groups', async (t) => {
+  const client = await open(t, url);
+  const queue = await client.createQueue(newName(), { leaseMs: 5_000 });
+  await queue.group('audit').create({ maxAttempts: 10 });
+  await queue.send('job');
+  const info = await queue.info();
+  t.like(await queue.update({ ...info, maxAttempts: 9 }), { leaseMs: 5_000, maxAttempts: 9 });
+  t.like(await (await client.createQueue(queue.name, { ...info, ifExists: 'update' })).info(), { maxAttempts: 5 });
+  const copy = await client.createQueue(newName(), info);
+  t.like(await copy.group('audit').info(), { leaseMs: 5_000, maxAttempts: 10 });
+});
+
+test("the info of a group can be passed back, and does not turn the queue's settings into overrides", async (t) => {
+  const queue = await (await open(t, url)).createQueue(newName(), { ratePerS: 50 });
+  const group = queue.group();
+  await group.update({ ratePerS: 0 });
+  await group.update({ ...(await group.info()), maxAttempts: 9 });
+  await queue.update({ leaseMs: 7_000 });
+  const info = await group.info();
+  t.like(info, { ratePerS: null, maxAttempts: 9, leaseMs: 7_000 });
+  t.like(await queue.group('copy').create(untyped({ ...info, paused: true })), { maxAttempts: 9, paused: true });
+});
+
+test('a schedule can be passed back whole, with its warning, its message and its pause', async (t) => {
+  const queue = await (await open(t, url)).createQueue(newName());
+  await queue.schedule('daily', { cron: '0 3 * * *', timezone: 'PST', body: 'old', priority: 7, headers: { a: 'b' } });
+  const info = await queue.pauseSchedule('daily');
+  t.truthy(info.warning);
+  t.like(await queue.schedule('copy', { ...info, cron: '0 4 * * *' }), { paused: true, message: info.message });
+  t.like(await queue.schedule('daily', { ...info, body: 'new' }), { message: { body: '"new"', priority: 7 } });
+  const path = `${url}/v1/queues/${queue.name}/schedules/daily`;
+  const headers = { 'content-type': 'application/json' };
+  t.is((await fetch(path, { method: 'PUT', headers, body: await (await fetch(path)).text() })).status, 200);
+});
+
+test('a sender with a schema needs no decode in its codec', async (t) => {
+  const schema = { '~standard': { validate: (value: unknown) => ({ value }) } };
+  const codec = untyped({ encode: (body: unknown) => Buffer.from(JSON.stringify(body)) });
+  const client = await open(t, url);
+  const queue = await client.createQueue(newName(), { codec, schema });
+  t.is((await client.queue(queue.name).get((await queue.send('order')).id)).body, 'order');
+});
+
+test('half an emoji becomes one replacement character, in a reason and in a header', async (t) => {
+  const cut = 'too slow 🐢'.slice(0, 10);
+  const queue = await (await open(t, url)).createQueue(newName());
+  const { id } = await queue.send(1, { headers: { note: cut } });
+  const { groups, headers } = await queue.abort(id, { reason: cut });
+  t.like(groups, [{ reason: 'too slow \ufffd' }]);
+  t.deepEqual(headers, { note: 'too slow \ufffd' });
+});
+
+test('cuts a text before an emoji that does not fit', (t) => {
+  t.is(cutToLength('too slow 🐢', 10), 'too slow ');
+  t.is(cutToLength('too slow 🐢', 11), 'too slow 🐢');
+});
+
+test('logs a result that cannot be stored, also for a message from receive', async (t) => {
+  const lines: unknown[] = [];
+  const logger = { ...SILENT_LOGGER, warn: (_: unknown, line?: string) => void lines.push(line) };
+  const queue = await (await open(t, url, { logger })).createQueue(newName(), SETTINGS);
+  await queue.send(1);
+  await (await queue.receive())[0]?.ack({ result: new Map([[1, 2]]) });
+  t.deepEqual(lines, ['result is not stored']);
+});
