@@ -56,6 +56,7 @@ const FEATURE_LEVELS = {
   group_updates: [5, "changing some of a group's settings"],
   kept_push_headers: [5, 'keeping the headers of a push'],
   counts_of_moves: [5, 'recording the counts of a partition that moves'],
+  time_resets: [5, 'setting the time back'],
 } as const satisfies Record<string, readonly [level: number, subject: string]>;
 
 /** The name of a feature that needs a feature level. */
