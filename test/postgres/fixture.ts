@@ -1,15 +1,19 @@
 /** One PostgreSQL server for each test file, and a database with the schema for each test. */
+import { readFileSync } from 'node:fs';
 import test, { type ExecutionContext } from 'ava';
 import pg from 'pg';
-import { POSTGRES, PostgresServer } from '../../harness/postgres.js';
+import { freePorts } from '../../harness/free_ports.js';
+import { findProgram, POSTGRES, PostgresServer } from '../../harness/postgres.js';
 import { assert } from '../../src/ts/errors.js';
-import type { Client, Queue } from '../../src/ts/index.js';
+import type { Client, Message, Queue } from '../../src/ts/index.js';
 import { outbox, type Relay, type RelayOptions } from '../../src/ts/postgres.js';
 import { readyBodies } from '../sdk/client/fixture.js';
 import { fullTest } from '../support/tiers.js';
-import { until } from '../support/waiting.js';
+import { TEST_TIMEOUT_MS, until } from '../support/waiting.js';
 
 type Run = (t: ExecutionContext) => Promise<void>;
+
+const PGBOUNCER = findProgram('pgbouncer');
 
 let shared: Promise<PostgresServer> | undefined;
 let databases = 0;
@@ -31,6 +35,37 @@ export function postgresTest(title: string, run: Run): void {
 /** Declares a serial test that needs PostgreSQL, and runs only under `npm run test:full`. `missing` skips it. */
 export function fullPostgresTest(title: string, run: Run, missing?: string): void {
   declareTest(title, run, fullTest, missing);
+}
+
+/** Declares a test of the full tier that needs PgBouncer. */
+export function poolerTest(title: string, run: Run): void {
+  fullPostgresTest(title, run, PGBOUNCER === undefined ? 'PgBouncer' : undefined);
+}
+
+/** Starts PgBouncer as a transaction pooler, and resolves to its URL. It ends with the server. */
+export async function startPooler(postgres: PostgresServer, connections: number): Promise<string> {
+  const [port] = await freePorts(1);
+  const config = `[databases]
+postgres = host=127.0.0.1 port=${postgres.port}
+[pgbouncer]
+listen_addr = 127.0.0.1
+listen_port = ${port}
+unix_socket_dir =
+auth_type = md5
+auth_file = ${postgres.writeFile('users', `"postgres" "${postgres.password}"\n`)}
+pool_mode = transaction
+default_pool_size = ${connections}
+server_round_robin = 1
+`;
+  await postgres.spawn(PGBOUNCER ?? '', [postgres.writeFile(`pgbouncer-${port}.ini`, config)], /process up/);
+  return postgres.url('postgres', port);
+}
+
+/** Receives the next message of a queue. */
+export async function receiveOne(queue: Queue<number>, group?: string): Promise<Message<number>> {
+  const [message] = await queue.receive({ group, waitMs: TEST_TIMEOUT_MS / 2 });
+  assert(message !== undefined, 'a message is ready');
+  return message;
 }
 
 /** The file's server. No test stops it, so it needs no syncs. */
@@ -55,6 +90,11 @@ export async function newDatabase(): Promise<string> {
   await admin.connect();
   await admin.query(`create database ${name}`).finally(() => admin.end());
   return server.url(name);
+}
+
+/** The statement with which an earlier release installs or migrates the schema. */
+export function releasedSchema(release: '0.3.0' | '0.4.0'): string {
+  return readFileSync(`test/fixtures/release_${release.replaceAll('.', '_')}/postgres_schema.sql`, 'utf8');
 }
 
 /** Opens a pool that the test ends. */

@@ -1,20 +1,22 @@
 /** The `sendOnAck` messages of `inbox.once`. No test of this file runs a relay. */
-import { readFileSync } from 'node:fs';
 import type { ExecutionContext } from 'ava';
 import type pg from 'pg';
-import { assert } from '../../src/ts/errors.js';
 import type { Message, Queue } from '../../src/ts/index.js';
 import { inbox, outbox } from '../../src/ts/postgres.js';
 import { problem, proxy } from '../sdk/client/fake_server.js';
 import { newName, open, range, readyBodies, SETTINGS } from '../sdk/client/fixture.js';
-import { assertEventually, TEST_TIMEOUT_MS, until } from '../support/waiting.js';
-import { assertNumbers, begin, countRows, installedPool, newDatabase, openPool, postgresTest } from './fixture.js';
-
-async function receiveOne(queue: Queue<number>): Promise<Message<number>> {
-  const [message] = await queue.receive({ waitMs: TEST_TIMEOUT_MS / 2 });
-  assert(message !== undefined, 'a message is ready');
-  return message;
-}
+import { assertEventually, until } from '../support/waiting.js';
+import {
+  assertNumbers,
+  begin,
+  countRows,
+  installedPool,
+  newDatabase,
+  openPool,
+  postgresTest,
+  receiveOne,
+  releasedSchema,
+} from './fixture.js';
 
 function forwardTo(pool: pg.Pool, target: Queue<number>): (message: Message<number>) => Promise<void> {
   return inbox.once(pool, (message: Message<number>) => {
@@ -147,6 +149,12 @@ export function followUpCases(url: string): void {
     })(await receiveOne(orders));
     await assertEventually(t, () => readyBodies(small), ['a', 'c']);
     t.like(await outbox.failed(pool), [{ queue: small.name, code: 'message_too_large' }]);
+    // A relay could take it to another cluster, so it returns to the workers.
+    await small.update({ maxBytes: 1_000_000 });
+    t.is(await outbox.retry(pool, small.name), 1);
+    t.is(await countRows(pool, 'phxqueue.outbox'), 0);
+    (await open(t, url)).queue<number>(orders.name).work(inbox.once(pool, () => undefined));
+    await assertEventually(t, async () => (await readyBodies(small)).length, 3);
   });
 
   postgresTest('expired follow-ups are deleted, and their source with the last of them', async (t) => {
@@ -172,7 +180,7 @@ export function followUpCases(url: string): void {
     async (t) => {
       const [database, { orders, shipments }] = [await newDatabase(), await setUp(t)];
       const [owner, pool] = [openPool(t, database), openPool(t, database, { options: '-c role=worker' })];
-      await owner.query(readFileSync('test/fixtures/release_0_3_0/postgres_schema.sql', 'utf8'));
+      await owner.query(releasedSchema('0.3.0'));
       await owner.query(`create role worker; grant usage on schema phxqueue to worker;
       grant select, insert, update, delete on all tables in schema phxqueue to worker`);
       await orders.sendBatch([{ body: 1 }, { body: 8 }]);

@@ -1,21 +1,14 @@
 /** `inbox.once`. */
 import type { ExecutionContext } from 'ava';
 import pg from 'pg';
-import { assert } from '../../src/ts/errors.js';
-import type { Message, Queue } from '../../src/ts/index.js';
+import type { Message } from '../../src/ts/index.js';
 import { type InboxHandler, inbox } from '../../src/ts/postgres.js';
 import { gate, newName, open, readyBodies, SETTINGS } from '../sdk/client/fixture.js';
 import { assertEventually, TEST_TIMEOUT_MS, until } from '../support/waiting.js';
-import { countRows, installedPool, postgresTest } from './fixture.js';
+import { countRows, installedPool, postgresTest, receiveOne } from './fixture.js';
 
 async function book({ body, group }: Message<number>, tx: pg.PoolClient): Promise<void> {
   await tx.query('insert into bookings values ($1, $2)', [body, group]);
-}
-
-async function receiveOne(queue: Queue<number>, group?: string): Promise<Message<number>> {
-  const [message] = await queue.receive({ group, waitMs: TEST_TIMEOUT_MS / 2 });
-  assert(message !== undefined, 'a message is ready');
-  return message;
 }
 
 /** Declares the tests. `url` is that of the PhxQueue server. */
@@ -183,38 +176,12 @@ export function inboxCases(url: string): void {
     t.is(await countRows(pool, 'bookings'), 1);
   });
 
-  postgresTest("a handler's own transactions are part of the inbox's", async (t) => {
+  postgresTest('a message is not acknowledged if a handler of release 0.4.0 has committed a part of it', async (t) => {
     const { pool, queue } = await setUp(t);
-    await queue.send(1);
-    const message = await receiveOne(queue);
-    const insert = (number: number): string => `insert into bookings values (${number})`;
-    const run = (statements: string[], error?: Error) =>
-      inbox.once(pool, async (_: Message<number>, tx) => {
-        for (const text of statements) await tx.query({ text });
-        if (error !== undefined) throw error;
-      })(message);
-    const error = new Error('declined');
-    await t.throwsAsync(run(['BEGIN', insert(1), 'COMMIT;'], error), { is: error });
-    await t.throwsAsync(run([insert(2), 'end work', insert(3)], error), { is: error });
-    await t.throwsAsync(run([insert(4), 'rollback', insert(5)]), { code: 'rolled_back' });
-    await run([insert(6), 'begin read only', 'commit', 'start transaction', insert(7), 'rollback', insert(8)]);
-    t.deepEqual((await pool.query('select number from bookings order by 1')).rows, [{ number: 6 }, { number: 8 }]);
-  });
-
-  postgresTest('a message is not acknowledged if its handler has committed a part and then failed', async (t) => {
-    const { pool, queue } = await setUp(t);
-    await queue.sendBatch([{ body: 1 }, { body: 2 }]);
-    const handler = inbox.once(pool, async ({ body }: Message<number>, tx) => {
-      await tx.query(`begin; insert into bookings values (${body}); commit`);
-      if (body === 1) throw new Error('declined');
-    });
-    const [failing, finishing] = [await receiveOne(queue), await receiveOne(queue)].sort((a, b) => a.body - b.body);
-    assert(failing !== undefined && finishing !== undefined, 'both messages are received');
-    await t.throwsAsync(handler(failing), { message: 'declined' });
-    await t.throwsAsync(handler(failing), { code: 'partly_committed' });
-    await handler(finishing);
-    await handler(finishing);
-    t.is(await countRows(pool, 'bookings'), 2);
+    const { id } = await queue.send(1);
+    const insert = `insert into phxqueue.inbox values ($1, $2, 'default', 'infinity', '{"unfinished":true}')`;
+    await pool.query(insert, [id, queue.name]);
+    await t.throwsAsync(inbox.once(pool, book)(await receiveOne(queue)), { code: 'partly_committed' });
   });
 
   postgresTest('a handler that returns after a request to abort commits, unless its lease is lost too', async (t) => {

@@ -1,8 +1,6 @@
 /** The relay through crashes and restores of PostgreSQL and of the cluster, and behind a transaction pooler. */
 import { join } from 'node:path';
 import type { ExecutionContext } from 'ava';
-import { freePorts } from '../../harness/free_ports.js';
-import { findProgram } from '../../harness/postgres.js';
 import { ServeCluster } from '../../harness/serve_cluster.js';
 import { addStore, startFirstNode, startJoining } from '../../harness/serve_stores.js';
 import type { Client } from '../../src/ts/index.js';
@@ -19,12 +17,12 @@ import {
   fullPostgresTest,
   installedPool,
   ownPostgres,
+  poolerTest,
   sendNumbers,
+  startPooler,
   startRelay,
   untilRelayed,
 } from './fixture.js';
-
-const PGBOUNCER = findProgram('pgbouncer');
 
 async function setUp(t: ExecutionContext, settings?: Record<string, string>) {
   const [postgres, cluster] = await Promise.all([ownPostgres(t, settings), ServeCluster.start()]);
@@ -210,40 +208,22 @@ fullPostgresTest('a relay that was frozen beyond its lease repeats nothing when 
   await assertNumbers(t, queue, 20_000);
 });
 
-fullPostgresTest(
-  'two relays and the inbox work behind a transaction pooler',
-  async (t) => {
-    const { postgres, client, queue } = await setUp(t);
-    const [port] = await freePorts(1);
-    const config = `[databases]
-postgres = host=127.0.0.1 port=${postgres.port}
-[pgbouncer]
-listen_addr = 127.0.0.1
-listen_port = ${port}
-unix_socket_dir =
-auth_type = md5
-auth_file = ${postgres.writeFile('users', `"postgres" "${postgres.password}"\n`)}
-pool_mode = transaction
-default_pool_size = 3
-server_round_robin = 1
-`;
-    await postgres.spawn(PGBOUNCER ?? '', [postgres.writeFile('pgbouncer.ini', config)], /process up/);
-    const pool = await installedPool(t, postgres.url('postgres', port));
-    // A relay that was left to listen must work too.
-    const relays = [false, true].map((listen) => startRelay(t, pool, client, { listen }).relay);
-    for (const first of [1, 101]) {
-      for (let number = first; number < first + 100; number += 1) await sendNumbers(pool, 'orders', number, number);
-      await untilRelayed(pool);
-      const active = relays.filter((relay) => relay.active);
-      t.is(active.length, 1);
-      await active[0]?.close();
-    }
-    await assertNumbers(t, queue, 200);
-    queue.work(
-      inbox.once(pool, () => undefined),
-      { concurrency: 7 },
-    );
-    await assertEventually(t, () => countRows(pool, 'phxqueue.inbox'), 200);
-  },
-  PGBOUNCER === undefined ? 'PgBouncer' : undefined,
-);
+poolerTest('two relays and the inbox work behind a transaction pooler', async (t) => {
+  const { postgres, client, queue } = await setUp(t);
+  const pool = await installedPool(t, await startPooler(postgres, 3));
+  // A relay that was left to listen must work too.
+  const relays = [false, true].map((listen) => startRelay(t, pool, client, { listen }).relay);
+  for (const first of [1, 101]) {
+    for (let number = first; number < first + 100; number += 1) await sendNumbers(pool, 'orders', number, number);
+    await untilRelayed(pool);
+    const active = relays.filter((relay) => relay.active);
+    t.is(active.length, 1);
+    await active[0]?.close();
+  }
+  await assertNumbers(t, queue, 200);
+  queue.work(
+    inbox.once(pool, () => undefined),
+    { concurrency: 7 },
+  );
+  await assertEventually(t, () => countRows(pool, 'phxqueue.inbox'), 200);
+});

@@ -1,5 +1,4 @@
 /** The schema of release 0.3.0, and the schema under other tools and settings. */
-import { readFileSync } from 'node:fs';
 import type pg from 'pg';
 import { inbox, outbox } from '../../src/ts/postgres.js';
 import { newName, open, range, readyBodies, SETTINGS } from '../sdk/client/fixture.js';
@@ -10,12 +9,13 @@ import {
   newDatabase,
   openPool,
   postgresTest,
+  releasedSchema,
   sendNumbers,
   startRelay,
   untilRelayed,
 } from './fixture.js';
 
-const SCHEMA_0_3_0 = readFileSync('test/fixtures/release_0_3_0/postgres_schema.sql', 'utf8');
+const SCHEMA_0_3_0 = releasedSchema('0.3.0');
 
 /** The signatures of the functions, and the columns of the tables and views. */
 async function namesOf(pool: pg.Pool): Promise<string[]> {
@@ -142,7 +142,7 @@ export function schemaCases(url: string): void {
     t.is(await countRows(pool, 'phxqueue.version where version = 1'), 1);
     await outbox.install(pool);
     await outbox.install(guest);
-    t.is(await countRows(pool, 'phxqueue.version where version = 2'), 1);
+    t.is(await countRows(pool, 'phxqueue.version where version = 3'), 1);
     t.is(warnings.filter((code) => code === 'PHXQUEUE_SCHEMA_OUTDATED').length, 1);
   });
 

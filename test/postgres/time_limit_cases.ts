@@ -1,13 +1,29 @@
 /** A database that does not answer. */
 import { once } from 'node:events';
 import { type AddressInfo, createServer, type Socket } from 'node:net';
-import type pg from 'pg';
+import pg from 'pg';
+import { Registry } from 'prom-client';
 import { assert } from '../../src/ts/errors.js';
-import { queryInTime } from '../../src/ts/postgres/connections.js';
+import { outboxMetrics } from '../../src/ts/metrics.js';
+import { MetricsPage } from '../../src/ts/ops/metrics_page.js';
+import { queryInTime, takeConnection } from '../../src/ts/postgres/connections.js';
 import { inbox, outbox } from '../../src/ts/postgres.js';
-import { newName, open } from '../sdk/client/fixture.js';
+import { gate, newName, open } from '../sdk/client/fixture.js';
 import { until } from '../support/waiting.js';
-import { begin, countRows, installedPool, newDatabase, openPool, postgresTest, startRelay } from './fixture.js';
+import {
+  begin,
+  countRows,
+  installedPool,
+  newDatabase,
+  openPool,
+  ownPostgres,
+  poolerTest,
+  postgresTest,
+  receiveOne,
+  sharedPostgres,
+  startPooler,
+  startRelay,
+} from './fixture.js';
 
 /** Declares the tests. `url` is that of the PhxQueue server. */
 export function timeLimitCases(url: string): void {
@@ -48,6 +64,77 @@ export function timeLimitCases(url: string): void {
     await relay.close();
     const waiting = "pg_stat_activity where datname = current_database() and wait_event_type = 'Lock'";
     await until('no query waits for the lock', async () => (await countRows(pool, waiting)) === 0);
+  });
+
+  poolerTest('a query that is given up also ends in the database behind a transaction pooler', async (t) => {
+    const [postgres, client] = [await ownPostgres(t), await open(t, url)];
+    const pool = await installedPool(t, postgres.url());
+    const hasty = openPool(t, await startPooler(postgres, 10), { query_timeout: 1_000 });
+    const queue = await client.createQueue<number>(newName());
+    await queue.send(1);
+    await pool.query('create table bookings ()');
+    await (await begin(t, pool)).query('lock bookings, phxqueue.outbox');
+    await t.throwsAsync(outbox.status(hasty), { message: /timeout/ });
+    const handle = inbox.once(hasty, (_, tx) => tx.query('select from bookings'));
+    await t.throwsAsync(handle(await receiveOne(queue)), { message: /timeout/ });
+    const waiting = "pg_stat_activity where wait_event_type = 'Lock'";
+    await until('no query waits for the lock', async () => (await countRows(pool, waiting)) === 0);
+  });
+
+  postgresTest('a connection stays open until the server has taken the request to cancel its query', async (t) => {
+    // AuthenticationOk, BackendKeyData and ReadyForQuery
+    const welcome = 'R\0\0\0\x08\0\0\0\0K\0\0\0\x0c\0\0\0\x01\0\0\0\x02Z\0\0\0\x05I';
+    const [cancelled, sockets] = [gate<number>(), [] as Socket[]];
+    const server = createServer((socket) => {
+      const is_first = sockets.push(socket.on('error', () => undefined)) === 1;
+      socket.once('data', () => {
+        if (is_first) return socket.write(welcome);
+        cancelled.open(pool.totalCount);
+        return socket.end();
+      });
+    });
+    await once(server.listen(0, '127.0.0.1'), 'listening');
+    t.teardown(() => void server.close());
+    const { port } = server.address() as AddressInfo;
+    const pool: pg.Pool = openPool(t, `postgres://nobody@127.0.0.1:${port}/none`, { query_timeout: 10 });
+    await t.throwsAsync(outbox.status(pool), { message: /timeout/ });
+    t.is(await cancelled.opened, 1);
+    await until('the connection is closed', () => sockets[0]?.closed === true);
+  });
+
+  postgresTest('a call that has waited for a full pool gives up a connection that is never answered', async (t) => {
+    const silent = createServer((socket) => socket.on('error', () => undefined).resume());
+    await once(silent.listen(0, '127.0.0.1'), 'listening');
+    t.teardown(() => void silent.close());
+    const { port, password } = await sharedPostgres();
+    const pool = new pg.Pool({ host: '127.0.0.1', port, user: 'postgres', password, max: 1 });
+    t.teardown(() => pool.end());
+    const only = await pool.connect();
+    const waiting = takeConnection(pool, true);
+    pool.options.port = (silent.address() as AddressInfo).port;
+    only.release(true);
+    await t.throwsAsync(waiting, { message: /timeout/ });
+  });
+
+  postgresTest('a handler that waits for a busy pool stops waiting when its lease ends', async (t) => {
+    const [pool, client] = [await installedPool(t, undefined, { max: 1 }), await open(t, url)];
+    const queue = await client.createQueue<number>(newName());
+    await begin(t, pool);
+    const [handle, ended] = [inbox.once(pool, () => t.fail('the handler has started')), gate<unknown>()];
+    queue.work((message) => handle(message).catch(ended.open), { timeoutMs: 10, onError() {} });
+    await queue.send(1);
+    t.like(await ended.opened, { code: 'handler_timeout' });
+  });
+
+  postgresTest('a scrape waits for one query of a silent database, and the next one asks again', async (t) => {
+    let queries = 0;
+    const answer = async () => ({ rows: [{ json: '[]' }] });
+    const registry = new Registry();
+    outboxMetrics(registry, { query: () => (++queries === 1 ? new Promise(() => undefined) : answer()) });
+    const page = new MetricsPage(registry);
+    t.regex(await page.text(), /^phxqueue_outbox_up 0$/m);
+    t.is(queries, 1);
+    t.regex(await page.text(), /^phxqueue_outbox_up 1$/m);
   });
 
   postgresTest('a query has a time limit with an older pg, which ignores the limit of a single query', async (t) => {

@@ -1,37 +1,75 @@
 /** Takes connections from a pool and ends them, so that a silent database is never awaited for ever. */
+import type { EventEmitter } from 'node:events';
 import { connect } from 'node:net';
 import type { Pool, PoolClient, QueryResult } from 'pg';
-import { startTimeLimit } from '../sdk/clock.js';
+import { now, startTimeLimit, startTimer, stopTimer } from '../sdk/clock.js';
+import { pause } from '../sdk/waiting.js';
 
 /** The limits for a pool that sets no `connectionTimeoutMillis` or `query_timeout`. */
 const CONNECT_MS_MAX = 10_000;
 const QUERY_MS_MAX = 30_000;
 /** The code of CancelRequest in PostgreSQL's protocol. */
 const CANCEL_REQUEST = 80_877_102;
+/** The limit for cancelling a query, and then for closing its connection. */
 const CANCEL_MS_MAX = 2_000;
+/** A request to cancel has no effect if it overtakes its query, so it is repeated while the query runs. */
+const CANCELS_MAX = 3;
+const CANCEL_PAUSE_MS = 50;
 
-/** What the JavaScript client of `pg` knows of its session. */
-interface Backend {
+/** What the JavaScript client of `pg` knows of its session. The native client, or an older one, lacks some of it. */
+interface ClientInternals {
   readonly host?: string;
   readonly port?: number;
   readonly processID?: number | null;
   readonly secretKey?: number | null;
   readonly readyForQuery?: boolean;
+  readonly connection?: EventEmitter & {
+    readonly parsedStatements?: Readonly<Record<string, string>>;
+    readonly stream?: { destroy(): void };
+  };
+  getTransactionStatus?(): string | null;
+}
+
+/** By pool: the number of our calls that wait for a connection. */
+const WAITING = new WeakMap<Pool, { count: number }>();
+
+/** Shows the parts of a client that its type leaves out. */
+export function internalsOf(client: PoolClient): ClientInternals {
+  return client as ClientInternals;
 }
 
 /** Takes a connection within a time limit. With `may_queue`, the wait for a busy pool has no limit of ours. */
 export function takeConnection(pool: Pool, may_queue = false): Promise<PoolClient> {
-  if (!pool.listeners('acquire').includes(coverHandover)) pool.on('acquire', coverHandover);
-  const { options } = pool;
+  const waiting = WAITING.get(pool) ?? watchPool(pool);
+  const is_queued = may_queue && (pool.idleCount > 0 || pool.totalCount >= pool.options.max);
+  waiting.count += 1;
+  return (is_queued ? pool.connect() : withConnectLimit(pool, () => pool.connect())).finally(() => {
+    waiting.count -= 1;
+  });
+}
+
+/** The pool reads this option before `start` returns. Unlike a timer of ours, it can close the socket and free its place. */
+function withConnectLimit<Result>({ options }: Pool, start: () => Result): Result {
   const limit_ms = options.connectionTimeoutMillis;
-  if (limit_ms || (may_queue && (pool.idleCount > 0 || pool.totalCount >= options.max))) return pool.connect();
-  // The pool reads this option before `connect` returns. Unlike a timer of ours, it can close the socket and free its place.
-  options.connectionTimeoutMillis = CONNECT_MS_MAX;
+  options.connectionTimeoutMillis = limit_ms || CONNECT_MS_MAX;
   try {
-    return pool.connect();
+    return start();
   } finally {
     options.connectionTimeoutMillis = limit_ms;
   }
+}
+
+function watchPool(pool: Pool): { count: number } {
+  const waiting = { count: 0 };
+  WAITING.set(pool, waiting);
+  pool.on('acquire', coverHandover);
+  // A full pool opens a connection for a waiting call later, when a place is free. That needs the limit too.
+  const open: unknown = Reflect.get(pool, 'newClient');
+  if (typeof open !== 'function') return waiting;
+  const newClient = (...args: unknown[]): unknown =>
+    waiting.count > 0 ? withConnectLimit(pool, () => open.apply(pool, args)) : open.apply(pool, args);
+  Object.defineProperty(pool, 'newClient', { value: newClient, configurable: true, writable: true });
+  return waiting;
 }
 
 /** The pool removes its listener before the taker can add one, so an error in the same read would end the process. */
@@ -39,6 +77,13 @@ function coverHandover(client: PoolClient): void {
   const ignore = (): void => undefined;
   client.on('error', ignore);
   process.nextTick(() => client.off('error', ignore));
+}
+
+/** Waits for a query, and rejects after `limit_ms` as `pg` does. */
+export function inTime<Result>(query: Promise<Result>, limit_ms: number): Promise<Result> {
+  return new Promise((resolve, reject) => {
+    query.finally(startTimeLimit(() => reject(new Error('Query read timeout')), limit_ms)).then(resolve, reject);
+  });
 }
 
 /** Runs a query within the pool's time limit, or else within `limit_ms`. After a failure, discard the connection. */
@@ -50,28 +95,73 @@ export function queryInTime(
   limit_ms = QUERY_MS_MAX,
 ): Promise<QueryResult> {
   const query = { text, values, query_timeout: pool.options.query_timeout || limit_ms };
-  return new Promise((resolve, reject) => {
-    // Older versions of pg 8 ignore the `query_timeout` of a single query.
-    const cancelLimit = startTimeLimit(() => reject(new Error('Query read timeout')), query.query_timeout);
-    client.query(query).finally(cancelLimit).then(resolve, reject);
-  });
+  // Older versions of pg 8 ignore the `query_timeout` of a single query.
+  return inTime(client.query(query), query.query_timeout);
 }
 
-/** Closes a connection, and cancels its query. The server would not notice the close while that query waits for a lock. */
-export function discard(pool: Pool, client: PoolClient): void {
+/**
+ * Like `queryInTime`, but runs the statement in a transaction of its own at read committed. At serializable, its reads
+ * would make the application's transactions fail. At repeatable read, it would miss the work of those it waits for.
+ *
+ * Both statements share one query, so that a frozen process holds no lock, and a pooler keeps them together. Such a query
+ * cannot have parameters, so the values become literals. `text` must have `$1`, `$2` and so on only as parameters.
+ */
+export async function queryAlone(
+  pool: Pool,
+  client: PoolClient,
+  text: string,
+  values: unknown[] = [],
+  limit_ms?: number,
+): Promise<QueryResult> {
+  const statement = text.replace(/\$(\d+)/g, (_, number: string) => literalOf(values[Number(number) - 1]));
+  const both = `set transaction isolation level read committed; ${statement}`;
+  return lastResult(await queryInTime(pool, client, both, [], limit_ms));
+}
+
+/** Like a parameter, a quoted literal takes its type from its place. The prefix E makes it independent of settings. */
+function literalOf(value: unknown): string {
+  if (value === null || value === undefined) return 'null';
+  const quoteElement = (element: unknown): string => `"${String(element).replace(/["\\]/g, '\\$&')}"`;
+  const text = Array.isArray(value) ? `{${value.map(quoteElement).join()}}` : String(value);
+  return `E'${text.replace(/['\\]/g, '$&$&')}'`;
+}
+
+/** For a text of several statements, `pg` resolves to an array. */
+export function lastResult(results: QueryResult | QueryResult[]): QueryResult {
+  return Array.isArray(results) ? results.reduce((_, result) => result) : results;
+}
+
+/**
+ * Cancels a connection's query, and then closes it. The server would not notice the close while that query waits for a
+ * lock, and a pooler passes a request to cancel on only while the connection is open. The promise never rejects.
+ */
+export async function discard(pool: Pool, client: PoolClient): Promise<void> {
+  const internals = internalsOf(client);
   // With a stream of the application's own, the host and the port may mean nothing.
-  if (pool.options.stream === undefined) cancelQuery(client as Backend);
+  const isRunning = (): boolean => pool.options.stream === undefined && internals.readyForQuery === false;
+  const end_ms = now() + CANCEL_MS_MAX;
+  for (let cancels = 0; cancels < CANCELS_MAX && isRunning() && now() < end_ms; cancels += 1) {
+    if (!(await cancelQuery(internals, end_ms - now()))) break;
+    if (isRunning()) await pause(CANCEL_PAUSE_MS);
+  }
   client.release(true);
+  // `pg` waits for the server to close its side, which a silent one never does.
+  startTimer(() => internals.connection?.stream?.destroy(), CANCEL_MS_MAX)?.unref();
 }
 
-function cancelQuery({ host, port, processID, secretKey, readyForQuery }: Backend): void {
-  if (readyForQuery !== false || host === undefined || port === undefined) return;
-  if (typeof processID !== 'number' || typeof secretKey !== 'number') return;
+/** Resolves to whether the server has taken the request, which it shows by closing the socket. */
+async function cancelQuery({ host, port, processID, secretKey }: ClientInternals, limit_ms: number): Promise<boolean> {
+  if (host === undefined || port === undefined) return false;
+  if (typeof processID !== 'number' || typeof secretKey !== 'number') return false;
   const request = Buffer.alloc(16);
   for (const [at, word] of [request.length, CANCEL_REQUEST, processID, secretKey].entries()) {
     request.writeInt32BE(word | 0, 4 * at);
   }
   const socket = host.startsWith('/') ? connect(`${host}/.s.PGSQL.${port}`) : connect(port, host);
-  const close = (): void => void socket.destroy();
-  socket.on('error', close).setTimeout(CANCEL_MS_MAX, close).resume().write(request);
+  const timer = startTimer(() => socket.destroy(), limit_ms);
+  socket.on('error', () => undefined).resume();
+  socket.write(request);
+  await new Promise((resolve) => socket.once('close', resolve));
+  stopTimer(timer);
+  return socket.readableEnded;
 }

@@ -2,7 +2,7 @@
 import type { Pool } from 'pg';
 import { describeValue } from '../common/describe.js';
 import { argumentError } from '../sdk/errors.js';
-import { discard, queryInTime, takeConnection } from './connections.js';
+import { discard, queryAlone, takeConnection } from './connections.js';
 
 /** The longest time for which the outbox and the inbox keep a row: about 10 years. */
 export const KEEP_MS_MAX = 3_660 * 24 * 3_600_000;
@@ -27,22 +27,26 @@ export function checkPool(call: string, pool: object): void {
   throw argumentError(`${call} needs a pg.Pool, because it takes its own connection`);
 }
 
-/** Runs a query. On a pool it has time limits. A single connection belongs to the caller, who sets its limits. */
+/**
+ * Runs a statement. On a pool it runs at read committed, and has time limits. A single connection belongs to the caller,
+ * who sets its limits and its transaction.
+ */
 export async function runQuery(
   database: Queryable,
   text: string,
   values: unknown[] = [],
+  limit_ms?: number,
 ): Promise<{ readonly rows: unknown[] }> {
   if (!('totalCount' in database && 'options' in database)) return database.query(text, values);
   const pool = database as unknown as Pool;
   const client = await takeConnection(pool);
   client.on('error', ignoreError);
   try {
-    const result = await queryInTime(pool, client, text, values);
+    const result = await queryAlone(pool, client, text, values, limit_ms);
     client.off('error', ignoreError).release();
     return result;
   } catch (error) {
-    discard(pool, client);
+    void discard(pool, client);
     throw error;
   }
 }
@@ -61,9 +65,14 @@ export async function mayInsert(database: Queryable, table: string): Promise<boo
   return (await selectRows<{ may: boolean | null }>(database, select, [table]))[0]?.may === true;
 }
 
+/** The SQLSTATE of an error from PostgreSQL, or the code of another error. */
+export function codeOf(error: unknown): unknown {
+  return error instanceof Error && 'code' in error ? error.code : undefined;
+}
+
 /** Throws the error of one of our own statements, and says what to do if the schema is missing. */
 export function rethrowWithRemedy(error: unknown): never {
-  if (error instanceof Error && 'code' in error && MISSING_CODES.includes(error.code)) {
+  if (error instanceof Error && MISSING_CODES.includes(codeOf(error))) {
     error.message += ': call outbox.install(pool) first';
   }
   throw error;

@@ -5,8 +5,8 @@ import { BATCH_JSON_BYTES_MAX, BY_INDEX, LOCK_CLASS } from './relay_functions.js
 /** The SQL for the id of a new source. A gateway deletes such a source only with `force`. */
 export const NEW_SOURCE = "'phxqueue-inbox-' || gen_random_uuid()";
 
-/** The SQL that creates the table and its function. */
-export const FOLLOW_UP_FUNCTIONS: string = `
+/** The SQL that creates the table, as in version 2 of the schema. */
+export const FOLLOW_UP_TABLE: string = `
 create table phxqueue.follow_ups (
   id bigint generated always as identity primary key,
   message_id text not null,
@@ -27,9 +27,19 @@ create index on phxqueue.follow_ups (message_id);
 create index on phxqueue.follow_ups (from_queue) where not is_sent;
 create index on phxqueue.follow_ups (expires_at) where is_sent;
 create index on phxqueue.follow_ups (from_queue, source, sequence) where is_sent;
+`;
 
--- Returns the next follow-ups to send to a queue, and numbers new ones only if every numbered one is sent.
-create function phxqueue.next_follow_ups(name text, rows_max integer) returns json language plpgsql ${BY_INDEX} as $$
+/** The SQL that lets several clusters share the table. The rows of release 0.4.0 have the number 0. */
+export const CLUSTER_COLUMNS: string = `
+alter table phxqueue.follow_ups add column cluster integer not null default 0;
+alter table phxqueue.failed add column cluster integer, add column from_queue text;
+`;
+
+/** The SQL that creates or replaces the functions. */
+export const FOLLOW_UP_FUNCTIONS: string = `
+-- Returns the next follow-ups to send to a cluster's queue, and numbers new ones only if every numbered one is sent.
+create or replace function phxqueue.next_follow_ups(name text, rows_max integer, cluster_number integer)
+returns json language plpgsql ${BY_INDEX} as $$
 declare
   batch json;
   latest phxqueue.follow_ups;
@@ -40,7 +50,8 @@ begin
   loop
     -- After a restore, the rows of many batches are unsent again. The numbers of one request must be consecutive.
     with oldest as (
-      select source, sequence from phxqueue.follow_ups where queue = name and not is_sent and sequence is not null
+      select source, sequence from phxqueue.follow_ups where queue = name and cluster = cluster_number
+        and not is_sent and sequence is not null
       order by sequence limit 1
     ), head as (
       select * from (
@@ -53,10 +64,11 @@ begin
       'messages', (select json_agg(message order by sequence) from head), 'is_last', is_last,
       'previous', coalesce((
         select case when f.source = oldest.source then f.sequence end from phxqueue.follow_ups f
-        where f.queue = name and f.is_sent and f.sequence < oldest.sequence order by f.sequence desc limit 1), 0))
+        where f.queue = name and f.cluster = cluster_number and f.is_sent and f.sequence < oldest.sequence order by f.sequence desc limit 1), 0))
     into batch from oldest;
     if batch is not null then return batch; end if;
-    select * into latest from phxqueue.follow_ups where queue = name and is_sent order by sequence desc limit 1;
+    select * into latest from phxqueue.follow_ups where queue = name and cluster = cluster_number
+        and is_sent order by sequence desc limit 1;
     -- The gap skips the numbers of rows that were set aside, and the clock skips those that a restore has taken back.
     start := greatest(latest.sequence + ${BATCH_MESSAGES_MAX}, extract(epoch from clock_timestamp()) * 1000000);
     -- A source is deleted with its last row, so one that is about to expire gets no more.
@@ -68,14 +80,22 @@ begin
     update phxqueue.follow_ups f set source = latest.source, epoch = phxqueue.epoch(), sequence = start + place
     from (
       select id, bytes, row_number() over (order by id) as place, sum(bytes) over (order by id) as total
-      from (select id, bytes from phxqueue.follow_ups where queue = name and not is_sent and sequence is null
+      from (select id, bytes from phxqueue.follow_ups where queue = name and cluster = cluster_number
+        and not is_sent and sequence is null
         order by sequence, id limit rows_max) waiting
     ) head where f.id = head.id and total <= greatest(head.bytes, ${BATCH_JSON_BYTES_MAX});
     if not found then return null; end if;
-    is_last := not exists (select from phxqueue.follow_ups where queue = name and not is_sent and sequence is null);
+    is_last := not exists (select from phxqueue.follow_ups where queue = name and cluster = cluster_number
+        and not is_sent and sequence is null);
   end loop;
 end $$;
 
--- The function has its caller's rights.
-grant execute on function phxqueue.next_follow_ups, phxqueue.epoch to public;
+-- The workers of release 0.4.0 call this one.
+create or replace function phxqueue.next_follow_ups(name text, rows_max integer) returns json language sql as $$
+  select phxqueue.next_follow_ups(name, rows_max, 0)
+$$;
+
+-- The functions have their caller's rights.
+grant execute on function phxqueue.next_follow_ups(text, integer), phxqueue.next_follow_ups(text, integer, integer),
+  phxqueue.epoch to public;
 `;

@@ -11,35 +11,46 @@ import type { Lease } from '../sdk/working/lease.js';
 import { Message } from '../sdk/working/message.js';
 import { resultFields } from '../sdk/working/outcome.js';
 import { work_listeners } from '../sdk/working/worker.js';
-import { discard, queryInTime, takeConnection } from './connections.js';
-import { checkPool, ignoreError, KEEP_MS_MAX, type Queryable, rethrowWithRemedy, selectRows } from './database.js';
-import { FollowUps } from './follow_ups.js';
-import { nestTransactions } from './nested_transactions.js';
+import { takeConnection } from './connections.js';
+import {
+  checkPool,
+  codeOf,
+  ignoreError,
+  KEEP_MS_MAX,
+  type Queryable,
+  rethrowWithRemedy,
+  selectRows,
+} from './database.js';
+import { FollowUpSenders } from './follow_up_senders.js';
+import type { FollowUps } from './follow_ups.js';
+import { InboxConnection } from './inbox_connection.js';
+import { install } from './install.js';
 import { CHUNK_ROWS_MAX } from './relay_functions.js';
-import { install, OUTBOX_ID_HEADER } from './schema.js';
+import { OUTBOX_ID_HEADER } from './schema.js';
 
 /** The shortest time between two searches for old rows by one handler. */
 const CLEANUP_MS = 60_000;
-/** The limit for the inbox's own statements. It is long, because a claim waits for another delivery's handler. */
-const STATEMENT_MS_MAX = 120_000;
+/** How often a delivery tries to claim its row, if other deliveries commit or delete it meanwhile. */
+const CLAIMS_MAX = 5;
 const ROW = 'message_id = $1 and queue = $2 and group_name = $3';
-/** The `ack` of a row while its handler runs. Others see it if the handler has committed the transaction itself. */
+/** The `ack` of a row while its handler runs. Others see it if a handler of release 0.4.0 has run COMMIT itself. */
 const UNFINISHED = '{"unfinished":true}';
 const CLAIM = `insert into phxqueue.inbox (message_id, queue, group_name, expires_at, ack)
   values ($1, $2, $3, now() + $4 * interval '1 ms', '${UNFINISHED}') on conflict do nothing
-  returning current_setting('role') as role, txid_current()::text as xid`;
-/** Sets the role for the rest of the transaction, and returns the one before and the transaction's access mode. */
+  returning current_setting('role') as role, txid_current()::text as xid,
+    current_setting('standard_conforming_strings') as standard_strings`;
+/** Sets the role for the rest of the transaction, and returns the one before. */
 const SWAP_ROLE = `with old as materialized (select current_setting('role') as role)
-  select role, set_config('role', $1, true), current_setting('transaction_read_only') as read_only from old`;
+  select role, set_config('role', $1, true) from old`;
 /** Updates the claimed row. A plain update would search the table, which makes serializable handlers fail each other. */
 const FINISH = `insert into phxqueue.inbox (message_id, queue, group_name, expires_at)
-  select $1::text, $2::text, $3::text, now()
-  where txid_current()::text = $5 or exists (select from phxqueue.inbox where ${ROW} and ack::text = '${UNFINISHED}')
+  select $1::text, $2::text, $3::text, now() where txid_current()::text = $5
   on conflict (message_id, queue, group_name) do update set ack = nullif($4::text, '{}')::json`;
 /** PostgreSQL's code for a statement in a transaction that has failed. */
 const IN_FAILED_TRANSACTION = '25P02';
+const SERIALIZATION_FAILURE = '40001';
 const DELETE_OLD = `delete from phxqueue.inbox where ctid = any(array(
-  select ctid from phxqueue.inbox where expires_at < now() limit ${CHUNK_ROWS_MAX} for update skip locked))`;
+  select ctid from phxqueue.inbox where expires_at < now() limit ${CHUNK_ROWS_MAX} for update skip locked)) returning 1`;
 
 /** Handles one message. Its queries on `tx` commit if it returns, and roll back if it throws. */
 export type InboxHandler<Body = unknown, Result = unknown> = (
@@ -92,6 +103,13 @@ interface StoredAck {
   readonly follow_ups?: string[] | undefined;
 }
 
+/** What `CLAIM` returns. */
+interface Claim {
+  readonly role: string;
+  readonly xid: string;
+  readonly standard_strings: string;
+}
+
 /** The end of a transaction. */
 interface Handled<Result> extends Pick<StoredAck, 'follow_ups'> {
   readonly result: Result;
@@ -120,39 +138,35 @@ function once<Body, Result>(
     if (!(message instanceof Message)) {
       throw argumentError('inbox.once needs a message from a client of the same package, phxqueue or phxqueue-client');
     }
-    const sender = FollowUps.of(pool, Message.sessionOf(message), message.queue);
+    const senders = FollowUpSenders.of(pool, Message.sessionOf(message), message.queue);
     // `message.signal` also fires at a request to abort, after which the handler decides whether to commit.
-    const { loss_signal } = Message.leaseOf(message);
+    const { loss_signal, json } = Message.leaseOf(message);
     // The first use of the signal asks the server to report a revoked lease at once.
     void message.signal;
-    const tx = await takeConnection(pool, true);
-    tx.on('error', ignoreError);
-    // A handler that released the connection would pass its open transaction to the pool's next user.
-    const { release } = tx;
-    tx.release = ignoreError;
-    let handled: Handled<Result>;
-    try {
+    const connection = new InboxConnection(pool, await takeUnlessAborted(pool, loss_signal));
+    const work = async (): Promise<[Handled<Result>, FollowUps | undefined]> => {
       if (now() >= cleanup_at_ms) {
         cleanup_at_ms = now() + Math.min(keepMs, CLEANUP_MS);
-        const { rowCount } = await queryInTime(pool, tx, DELETE_OLD).catch(rethrowWithRemedy);
-        if (rowCount === CHUNK_ROWS_MAX) cleanup_at_ms = 0;
+        const { rows } = await connection.outside.query(DELETE_OLD).catch(rethrowWithRemedy);
+        if (rows.length === CHUNK_ROWS_MAX) cleanup_at_ms = 0;
       }
-      handled = await unlessAborted(transact(pool, tx, message, handler, keepMs, sender), loss_signal);
-      Object.assign(tx, { release }).off('error', ignoreError).release();
-    } catch (error) {
-      // Closing the connection rolls back. After a plain rollback, a handler that still runs would write without the inbox.
-      discard(pool, Object.assign(tx, { release }));
+      const sender = await senders.forDelivery(connection.outside, message.queue, json.receipt);
+      return [await transact(pool, connection, message, handler, keepMs, sender), sender];
+    };
+    const [handled, sender] = await unlessAborted(work(), loss_signal).catch((error: unknown) => {
+      connection.close();
       throw error;
-    }
+    });
+    connection.release();
     noteRowUser(Message.leaseOf(message), pool, handler);
-    if (handled.follow_ups !== undefined) {
+    if (handled.follow_ups !== undefined && sender !== undefined) {
       if (handled.is_repeated) await sender.takeBackLost(rowOf(message));
       await sender.send(handled.follow_ups);
     }
     return handled.result;
   };
   // A worker that has died may have left follow-ups of a message that never returns.
-  work_listeners.set(handle, (session, queue) => FollowUps.of(pool, session, queue));
+  work_listeners.set(handle, (session, queue) => FollowUpSenders.of(pool, session, queue));
   return handle;
 }
 
@@ -169,6 +183,15 @@ function noteRowUser(lease: Lease, pool: Pool, handler: unknown): void {
   ROW_USERS.set(lease, users);
 }
 
+/** The wait for a busy pool ends with the lease. */
+function takeUnlessAborted(pool: Pool, signal: AbortSignal): Promise<PoolClient> {
+  const taking = takeConnection(pool, true);
+  return unlessAborted(taking, signal).catch((error: unknown) => {
+    taking.then((client) => client.release(), ignoreError);
+    throw error;
+  });
+}
+
 /** A handler that hangs must not keep its locks, for which the next delivery would wait. */
 function unlessAborted<Result>(work: Promise<Result>, signal: AbortSignal): Promise<Result> {
   return new Promise((resolve, reject) => {
@@ -182,21 +205,20 @@ function unlessAborted<Result>(work: Promise<Result>, signal: AbortSignal): Prom
 async function callHandler<Body, Result>(
   handler: InboxHandler<Body, Result>,
   message: Message<Body>,
-  tx: PoolClient,
+  connection: InboxConnection,
 ): Promise<Result> {
   Object.defineProperty(message, 'ack', { value: refuseAck, configurable: true });
   const lease = Message.leaseOf(message);
   const step = lease.execution?.calling_step;
   // A step refuses waits by itself, and the handler may wait beside it.
   if (step === undefined) lease.cannot_wait_in ??= 'inbox.once';
-  const stopNesting = nestTransactions(tx, () => {
+  const checkStep = (): void => {
     if ((lease.execution?.calling_step ?? step) === step) return;
     throw argumentError('a step that uses tx would stay recorded after a rollback: call inbox.once inside the step');
-  });
+  };
   try {
-    return await handler(message, tx);
+    return await connection.lend((tx) => handler(message, tx), checkStep);
   } finally {
-    stopNesting();
     if (lease.cannot_wait_in === 'inbox.once') lease.cannot_wait_in = undefined;
     Reflect.deleteProperty(message, 'ack');
   }
@@ -208,68 +230,78 @@ function refuseAck(): never {
   );
 }
 
+/** Opens the transaction with a new row of the inbox, or else reads the row that an earlier delivery has committed. */
+async function claim(
+  connection: InboxConnection,
+  row: string[],
+  keep_ms: number,
+): Promise<Claim | { ack: StoredAck | null }> {
+  for (let claims = 0; claims < CLAIMS_MAX; claims += 1) {
+    await connection.begin();
+    try {
+      // This waits for the transaction of another delivery of the same message.
+      const [claimed] = (await connection.query(CLAIM, [...row, keep_ms])).rows;
+      if (claimed !== undefined) return claimed;
+    } catch (error) {
+      // Above read committed, this is how PostgreSQL reports that the other delivery has committed.
+      if (codeOf(error) !== SERIALIZATION_FAILURE) rethrowWithRemedy(error);
+    }
+    await connection.rollback();
+    const select = `select ack from phxqueue.inbox where ${ROW}`;
+    const [found] = await selectRows<{ ack: StoredAck | null }>(connection.outside, select, row);
+    if (found !== undefined) return found;
+  }
+  throw new PhxQueueError('rolled_back', "other transactions keep changing the message's row in phxqueue.inbox");
+}
+
 async function transact<Body, Result>(
   pool: Pool,
-  tx: PoolClient,
+  connection: InboxConnection,
   message: Message<Body>,
   handler: InboxHandler<Body, Result>,
   keep_ms: number,
-  sender: FollowUps,
+  sender: FollowUps | undefined,
 ): Promise<Handled<Result>> {
   const lease = Message.leaseOf(message);
   const row = rowOf(message);
-  const query = (text: string, values?: unknown[]) => queryInTime(pool, tx, text, values, STATEMENT_MS_MAX);
-  await query('begin');
-  // This waits for the transaction of another delivery of the same message.
-  const { rowCount, rows } = await query(CLAIM, [...row, keep_ms]).catch(rethrowWithRemedy);
-  if (rowCount === 0) {
-    const [found] = await selectRows<{ ack: StoredAck | null }>(
-      { query },
-      `select ack from phxqueue.inbox where ${ROW}`,
-      row,
-    );
-    await query('rollback');
-    if (found?.ack?.unfinished) throw partlyCommittedError(row[0]);
-    const { sends, follow_ups, result } = found?.ack ?? {};
+  const claimed = await claim(connection, row, keep_ms);
+  if ('ack' in claimed) {
+    if (claimed.ack?.unfinished) throw partlyCommittedError(row[0]);
+    const { sends, follow_ups, result } = claimed.ack ?? {};
     if (sends !== undefined || follow_ups !== undefined) lease.sends = sends;
     return { result: result && JSON.parse(result), follow_ups, is_repeated: true };
   }
-  const result = await callHandler(handler, message, tx);
+  connection.standard_strings = claimed.standard_strings === 'on';
+  const result = await callHandler(handler, message, connection);
   // A handler that has given its message back expects to be called again.
   if (!lease.may_ack) {
-    await query('rollback');
+    await connection.rollback();
     return { result };
   }
+  await connection.checkHandler().catch(explainCaught);
   // The handler may have switched to a role without rights on our tables, as for row-level security.
-  const { role: own_role, xid }: { role: string; xid: string } = rows[0];
-  const { role: handler_role, read_only } = (await query(SWAP_ROLE, [own_role]).catch(explainCaught)).rows[0];
+  const { role: handler_role } = (await connection.query(SWAP_ROLE, [claimed.role]).catch(explainCaught)).rows[0];
   // The value of a step must survive a crash after the commit. The sends are then the workflow's, and wait for its ack.
   const is_step = lease.execution?.calling_step !== undefined;
   const sends = is_step ? undefined : lease.sends && (await Promise.all(lease.sends));
   const kept = is_step
     ? { result: encodeValue('inbox.once in a step', result) }
     : lease.json.keep_results && resultFields(result);
-  if (read_only === 'on') {
-    // A transaction cannot become writable again, so a second one finishes the row, as after a handler's own COMMIT.
-    await query(SWAP_ROLE, [handler_role]);
-    await query('commit; begin');
-    await query(SWAP_ROLE, [own_role]);
-  }
-  const follow_ups = sends && (await sender.store({ query }, row, sends, keep_ms).catch(explainCaught));
+  if (sends && !sender) FollowUpSenders.of(pool, Message.sessionOf(message), message.queue).reportMissingTable();
+  const follow_ups = sends && (await sender?.store(connection, row, sends, keep_ms));
   if (follow_ups !== undefined) lease.sends = undefined;
   const stored = follow_ups === undefined ? { sends } : { follow_ups };
   const ack = JSON.stringify({ ...stored, ...kept });
-  const finished = await query(FINISH, [...row, ack, xid]).catch(explainCaught);
+  const finished = await connection.query(FINISH, [...row, ack, claimed.xid]);
   if (finished.rowCount === 0) throw new PhxQueueError('rolled_back', 'the handler has rolled its transaction back');
   // Deferred triggers run at the commit.
-  if (handler_role !== own_role) await query(SWAP_ROLE, [handler_role]);
-  // PostgreSQL answers the commit of a failed transaction with a rollback, and no error.
-  if ((await query('commit')).command === 'COMMIT') return { result, follow_ups };
+  if (handler_role !== claimed.role) await connection.query(SWAP_ROLE, [handler_role]);
+  if (await connection.commit()) return { result, follow_ups };
   throw caughtError();
 }
 
 function explainCaught(error: unknown): never {
-  throw error instanceof Error && 'code' in error && error.code === IN_FAILED_TRANSACTION ? caughtError() : error;
+  throw codeOf(error) === IN_FAILED_TRANSACTION ? caughtError() : error;
 }
 
 /** The primary key of a message's row in the inbox. Each step of a workflow has its own row. */

@@ -1,44 +1,179 @@
-/** Keeps the transactions that a handler opens inside the transaction of the inbox. */
-import type { PoolClient } from 'pg';
+/** Runs the transactions that a handler opens as savepoints in the transaction of the inbox. */
+import { randomBytes } from 'node:crypto';
+import type { QueryResult } from 'pg';
+import { PhxQueueError } from '../sdk/errors.js';
+import { codeOf } from './database.js';
+import type { Statement } from './sql_lexer.js';
 
-const BEGIN = /^\s*(?:begin|start\s+transaction)\b[\w\s,]*(?:;\s*)?$/i;
-const COMMIT = /^\s*(?:commit|end)(?:\s+(?:work|transaction))?\s*(?:;\s*)?$/i;
-const ROLLBACK = /^\s*(?:rollback|abort)(?:\s+(?:work|transaction))?\s*(?:;\s*)?$/i;
-const SAVEPOINT = 'savepoint phxqueue_handler';
+/**
+ * PostgreSQL runs the query of a cursor WITH HOLD at the commit, and this one fails. While the cursor is open, no
+ * statement can therefore commit the transaction, by whatever way it reaches the server.
+ */
+export const OPEN_GUARD = `declare phxqueue_guard cursor with hold for
+  select current_setting('only the inbox may commit its transaction')`;
 
-/** Turns the statements BEGIN, COMMIT and ROLLBACK on `tx` into savepoints, until the returned function is called. */
-export function nestTransactions(tx: PoolClient, beforeQuery: () => void): () => void {
-  let depth = 0;
-  let has_committed = false;
-  const translate = (text: string): string => {
-    if (BEGIN.test(text)) {
-      depth += 1;
-      // Within a transaction, BEGIN just applies its modes, or refuses them.
-      return `${SAVEPOINT}; ${text}`;
+/** The codes for a statement that PostgreSQL refuses within a transaction, such as VACUUM or a procedure's COMMIT. */
+const NEEDS_OWN_TRANSACTION: readonly unknown[] = ['25001', '2D000'];
+const ENDING = /^\w+(?: work| transaction)?(?: and (?:no chain|(chain)))?$/;
+
+/** What a statement does to the transaction. */
+export type Effect = 'begin' | 'commit' | 'rollback' | 'savepoint' | 'set_mode' | 'close_all' | 'unsupported' | 'none';
+
+/** Classifies a statement by its first tokens. */
+export function effectOf({ head, text }: Statement): Effect {
+  const [first, second, third] = head;
+  if (first === 'begin' || first === 'start') return 'begin';
+  if (first === 'savepoint' || first === 'release') return 'savepoint';
+  if (first === 'rollback' && (second === 'to' || third === 'to')) return 'savepoint';
+  if (first === 'commit' || first === 'end') return ENDING.test(head.join(' ')) ? 'commit' : 'unsupported';
+  if (first === 'rollback' || first === 'abort') return ENDING.test(head.join(' ')) ? 'rollback' : 'unsupported';
+  // A prepared statement may have the name "transaction".
+  if (first === 'prepare' && second === 'transaction' && third === "'") return 'unsupported';
+  if (first === 'close' && second === 'all') return 'close_all';
+  const sets_mode = (first === 'set' && head.includes('transaction')) || /transaction_read_only/i.test(text);
+  return sets_mode ? 'set_mode' : 'none';
+}
+
+/** A transaction that the handler has begun. */
+interface Level {
+  readonly savepoint: string;
+  /** The handler's BEGIN, with its modes. */
+  readonly begin: string;
+  /** Whether it follows other statements of its text, which PostgreSQL would make a part of it. */
+  readonly is_late: boolean;
+  has_new_mode: boolean;
+}
+
+/** The transactions of one call of a handler. Its owner runs one statement at a time. */
+export class NestedTransactions {
+  /** Why the attempt must not commit. The handler's queries still run, so that it can throw an error of its own. */
+  failure: PhxQueueError | undefined;
+  readonly #send: (text: string) => Promise<QueryResult>;
+  readonly #levels: Level[] = [];
+  /** No savepoint of the handler can have this name. */
+  readonly #name = `phxqueue_${randomBytes(8).toString('hex')}`;
+  #savepoints = 0;
+  /** Whether a savepoint surrounds the handler's savepoints and modes outside its transactions. Its release ends them. */
+  #has_base = false;
+  #has_guard = true;
+  #has_committed = false;
+  /** Whether a statement has run outside the handler's transactions since the last of them ended. */
+  #has_bare_statement = false;
+  /** The same, for the current text alone. */
+  #has_bare_statement_in_text = false;
+
+  /** `send` runs a text of ours, and resolves to the result of its last statement. */
+  constructor(send: (text: string) => Promise<QueryResult>) {
+    this.#send = send;
+  }
+
+  /** The statements that commit the inbox's transaction. */
+  get commit_sql(): string {
+    return this.#has_guard ? 'close phxqueue_guard; commit' : 'commit';
+  }
+
+  /** Makes the attempt fail, and returns an error for the handler. */
+  fail(problem: string, cause?: unknown): PhxQueueError {
+    const error = new PhxQueueError('rolled_back', problem, { cause });
+    this.failure ??= error;
+    return error;
+  }
+
+  /** Notes that the next statement is the first of its text. */
+  startText(): void {
+    this.#has_bare_statement_in_text = false;
+  }
+
+  /** Runs a statement. `sendAsGiven` sends it with the handler's values and options. */
+  async run(statement: Statement, sendAsGiven: () => Promise<QueryResult>): Promise<QueryResult> {
+    const effect = effectOf(statement);
+    if (effect === 'unsupported') {
+      throw this.fail(`a handler of inbox.once cannot run this form of ${statement.head[0]?.toUpperCase()}`);
     }
-    const is_commit = COMMIT.test(text);
-    if (!is_commit && !ROLLBACK.test(text)) return text;
-    has_committed ||= is_commit;
+    if (effect === 'begin' || effect === 'commit' || effect === 'rollback') return this.#translate(statement, effect);
+    const level = this.#levels.at(-1);
+    if (level === undefined) {
+      this.#has_bare_statement = true;
+      this.#has_bare_statement_in_text = true;
+      if (!this.#has_base && (effect === 'savepoint' || effect === 'set_mode')) {
+        await this.#send(`savepoint ${this.#name}`);
+        this.#has_base = true;
+      }
+    } else if (effect === 'set_mode') {
+      level.has_new_mode = true;
+    }
+    try {
+      const result = await sendAsGiven();
+      if (effect === 'close_all') this.#has_guard = false;
+      return result;
+    } catch (error) {
+      if (NEEDS_OWN_TRANSACTION.includes(codeOf(error))) {
+        this.fail("a statement of the handler cannot run within the inbox's transaction", error);
+      }
+      throw error;
+    }
+  }
+
+  /** Throws unless the handler's work may commit. Afterwards the transaction is writable. */
+  async finish(): Promise<void> {
+    if (this.#levels.length > 0) this.fail('the handler has returned without COMMIT or ROLLBACK for its BEGIN');
+    if (this.failure !== undefined) throw this.failure;
+    if (this.#has_base) await this.#send(`release ${this.#name}`);
+  }
+
+  async #translate({ head, text }: Statement, effect: 'begin' | 'commit' | 'rollback'): Promise<QueryResult> {
+    const command = (head[0] === 'start' ? 'start' : effect).toUpperCase();
+    try {
+      const result = await (effect === 'begin'
+        ? this.#begin(text, this.#has_bare_statement_in_text && this.#levels.length === 0)
+        : this.#end(effect, ENDING.exec(head.join(' '))?.[1] !== undefined));
+      return Object.assign(result, { command, rowCount: null, rows: [], fields: [] });
+    } catch (error) {
+      // The handler and the savepoints would disagree on which transaction is open.
+      this.fail(`the handler's ${command} has failed, so its transaction cannot commit`, error);
+      throw error;
+    }
+  }
+
+  async #begin(begin: string, is_late: boolean): Promise<QueryResult> {
+    // Each level has its own name, so its end fails if the handler has destroyed it through an older savepoint.
+    this.#savepoints += 1;
+    const savepoint = `${this.#name}_${this.#savepoints}`;
+    await this.#send(`savepoint ${savepoint}`);
+    this.#levels.push({ savepoint, begin, is_late, has_new_mode: false });
+    // Within a transaction, BEGIN just applies its modes, or refuses them.
+    return this.#send(begin);
+  }
+
+  async #end(effect: 'commit' | 'rollback', is_chained: boolean): Promise<QueryResult> {
+    const level = this.#levels.at(-1);
+    if (is_chained && (level === undefined || level.has_new_mode)) {
+      throw this.fail('in a handler of inbox.once, AND CHAIN needs a BEGIN that has all modes of the transaction');
+    }
+    const result = await (level === undefined ? this.#endWithoutBegin(effect) : this.#endLevel(level, effect));
+    this.#has_committed ||= effect === 'commit';
+    this.#has_bare_statement = false;
+    this.#has_bare_statement_in_text = false;
+    return is_chained && level !== undefined ? this.#begin(level.begin, false) : result;
+  }
+
+  async #endLevel({ savepoint, is_late }: Level, effect: 'commit' | 'rollback'): Promise<QueryResult> {
+    if (effect === 'rollback' && is_late) {
+      this.fail('the handler has rolled back a transaction whose BEGIN followed other statements in one query');
+    }
+    const result = await this.#send(`${effect === 'rollback' ? `rollback to ${savepoint}; ` : ''}release ${savepoint}`);
+    this.#levels.pop();
+    return result;
+  }
+
+  #endWithoutBegin(effect: 'commit' | 'rollback'): Promise<QueryResult> {
+    // A ROLLBACK in a `finally` block follows the COMMIT of its transaction, and has nothing to undo.
+    if (effect === 'rollback' && this.#has_committed && !this.#has_bare_statement) return this.#send('select');
+    const had_base = this.#has_base;
+    this.#has_base = false;
+    if (effect === 'commit') return this.#send(had_base ? `release ${this.#name}` : 'select');
+    this.fail('the handler has rolled its transaction back');
     // The chained transaction catches the handler's later writes, which would otherwise commit one by one.
-    if (depth === 0) return has_committed ? 'select' : 'rollback and chain';
-    depth -= 1;
-    return is_commit ? `release ${SAVEPOINT}` : `rollback to ${SAVEPOINT}; release ${SAVEPOINT}`;
-  };
-  const translateQuery = (query: unknown): unknown => {
-    beforeQuery();
-    if (typeof query === 'string') return translate(query);
-    if (typeof query !== 'object' || query === null || 'submit' in query) return query;
-    if (!('text' in query) || typeof query.text !== 'string') return query;
-    const text = translate(query.text);
-    // A prepared query cannot have two statements.
-    return text === query.text ? query : { ...query, text, name: undefined, queryMode: undefined };
-  };
-  const [original, own] = [tx.query, Object.getOwnPropertyDescriptor(tx, 'query')];
-  const value = (query: unknown, ...rest: unknown[]): unknown =>
-    Reflect.apply(original, tx, [translateQuery(query), ...rest]);
-  Object.defineProperty(tx, 'query', { value, configurable: true, writable: true });
-  return () => {
-    if (own === undefined) Reflect.deleteProperty(tx, 'query');
-    else Object.defineProperty(tx, 'query', own);
-  };
+    return this.#send(`rollback and chain; ${OPEN_GUARD}`);
+  }
 }

@@ -6,9 +6,10 @@ import { Queue } from '../sdk/queue.js';
 import type { MessageOptions, Outgoing } from '../sdk/sending/outgoing.js';
 import { sendOne } from '../sdk/sending/send_calls.js';
 import { checkQueryable, type Queryable, rethrowWithRemedy } from './database.js';
+import { INSTALL_SQL, install } from './install.js';
 import { attach, messageId } from './message_ids.js';
 import { OutboxRelay, type Relay, type RelayOptions } from './relay.js';
-import { checkQueueName, INSTALL_SQL, install, OUTBOX_ID_HEADER } from './schema.js';
+import { checkQueueName, OUTBOX_ID_HEADER } from './schema.js';
 import { type FailedOptions, type FailedRow, failed, type OutboxStatus, retry, status } from './status.js';
 
 const JSON_FORMAT = new BodyFormat<unknown, unknown>({});
@@ -20,7 +21,8 @@ export interface Outbox {
   /**
    * Creates the schema `phxqueue`, with the tables of the outbox and the inbox, and the SQL function `phxqueue.send`.
    * It migrates an older schema that the role owns, and leaves a current one alone, so every process may call it.
-   * If another role owns an older schema, it emits the process warning `PHXQUEUE_SCHEMA_OUTDATED`.
+   * If another role owns an older schema, or a long transaction locks it, it emits the process warning
+   * `PHXQUEUE_SCHEMA_OUTDATED`.
    */
   install(database: Queryable): Promise<void>;
   /** The statement that `install` runs, for a migration tool. */
@@ -48,7 +50,7 @@ export interface Outbox {
   status(database: Queryable): Promise<OutboxStatus[]>;
   /** Lists the rows that are set aside, oldest first. */
   failed(database: Queryable, options?: FailedOptions): Promise<FailedRow[]>;
-  /** Returns a queue's rows that are set aside to the outbox, and resolves to their number. */
+  /** Returns a queue's rows that are set aside to the outbox, or to their workers if they are follow-ups. It resolves to their number. */
   retry(database: Queryable, queue: string): Promise<number>;
 }
 

@@ -74,6 +74,11 @@ const RELAY_NAMES: NamesOf<RelayOptions> = {
 };
 const RELAY_CHECK = new NameCheck('relay option', RELAY_NAMES);
 
+/** The value may come from the environment, where "false" would count as true. */
+function listenOf({ listen = true }: { readonly listen?: unknown }): boolean {
+  return typeof listen === 'string' ? !/^(?:false|0|off|no|)$/i.test(listen) : Boolean(listen ?? true);
+}
+
 /** A queue whose last step has failed. */
 interface Failure {
   readonly backoff: Backoff;
@@ -102,12 +107,13 @@ export class OutboxRelay implements Relay {
   #closing: Promise<void> | undefined;
 
   constructor(options: RelayOptions) {
-    const { pool, client, keepMs = 7 * 24 * 3_600_000, pollMs = 200, listen = true } = options ?? {};
+    const { pool, client, keepMs = 7 * 24 * 3_600_000, pollMs = 200 } = options ?? {};
     checkPool('outbox.relay', pool);
     if (!(client instanceof Client)) throw argumentError('the client of outbox.relay must be the awaited connect()');
     RELAY_CHECK.check(options);
     checkRange('keepMs', keepMs, 0, KEEP_MS_MAX);
     checkRange('pollMs', pollMs, 1, POLL_MS_MAX);
+    const listen = listenOf(options);
     if (pool.options.max === 1) throw argumentError('outbox.relay keeps one connection, so its pool needs a max of 2');
     attach(pool, client);
     const session = Client.sessionOf(client);
@@ -141,7 +147,7 @@ export class OutboxRelay implements Relay {
     const release = this.#connection.query('delete from phxqueue.relay where holder = $1', [this.#context.id]);
     void release.catch(ignoreError).then(() => released.abort());
     await pause(CLOSE_GRACE_MS, released.signal);
-    this.#connection.close();
+    await this.#connection.close();
     this.#context.session.workers.delete(this);
   }
 
@@ -270,7 +276,7 @@ export class OutboxRelay implements Relay {
     const { onError } = this.#options;
     const log = (cause: unknown, phrase: string): void =>
       this.#context.session.logger.warn({ queue, error: describeError(cause) }, phrase);
-    if (onError === undefined) log(error, line);
+    if (typeof onError !== 'function') log(error, line);
     else new Promise((resolve) => resolve(onError(error, queue))).catch((cause) => log(cause, 'onError failed'));
   }
 }

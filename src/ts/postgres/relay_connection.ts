@@ -1,6 +1,6 @@
 import type { Pool, PoolClient } from 'pg';
 import { closedError } from '../sdk/errors.js';
-import { discard, queryInTime, takeConnection } from './connections.js';
+import { discard, queryAlone, takeConnection } from './connections.js';
 import { ignoreError, type Queryable } from './database.js';
 import { WAKE_CHANNEL } from './schema.js';
 
@@ -11,6 +11,7 @@ export class RelayConnection implements Queryable {
   #client: PoolClient | undefined;
   #last_query: Promise<unknown> = Promise.resolve();
   #is_closed = false;
+  #discarded: Promise<unknown> = Promise.resolve();
 
   /** With `onWake`, the connection listens for commits. */
   constructor(pool: Pool, onWake: ((queue: string) => void) | undefined) {
@@ -26,10 +27,11 @@ export class RelayConnection implements Queryable {
   }
 
   /** Closes the connection. The query in progress and all later ones fail. */
-  close(): void {
+  async close(): Promise<void> {
     if (!this.#is_closed) this.#pool.off('error', ignoreError);
     this.#is_closed = true;
     this.#drop(this.#client);
+    await this.#discarded;
   }
 
   async #run(text: string, values: unknown[]): Promise<{ rows: unknown[] }> {
@@ -54,7 +56,7 @@ export class RelayConnection implements Queryable {
 
   async #send(client: PoolClient, text: string, values: unknown[]): Promise<{ rows: unknown[] }> {
     try {
-      return await queryInTime(this.#pool, client, text, values);
+      return await queryAlone(this.#pool, client, text, values);
     } catch (error) {
       this.#drop(client);
       throw error;
@@ -65,6 +67,6 @@ export class RelayConnection implements Queryable {
   #drop(client: PoolClient | undefined): void {
     if (client === undefined || client !== this.#client) return;
     this.#client = undefined;
-    discard(this.#pool, client);
+    this.#discarded = discard(this.#pool, client);
   }
 }

@@ -1,4 +1,6 @@
 /** What an operator sees of the outbox. It needs no running relay. */
+import { NameCheck, type NamesOf } from '../common/option_check.js';
+import { argumentError } from '../sdk/errors.js';
 import { checkRange } from '../sdk/limits.js';
 import { checkQueryable, type Queryable, selectRows } from './database.js';
 import { checkQueueName } from './schema.js';
@@ -38,6 +40,9 @@ export interface FailedOptions {
   readonly max?: number | undefined;
 }
 
+const FAILED_NAMES: NamesOf<FailedOptions> = { queue: true, max: true };
+const FAILED_CHECK = new NameCheck('outbox.failed option', FAILED_NAMES);
+
 /** See `Outbox.status`. */
 export async function status(database: Queryable): Promise<OutboxStatus[]> {
   checkQueryable('outbox.status', database);
@@ -45,11 +50,17 @@ export async function status(database: Queryable): Promise<OutboxStatus[]> {
 }
 
 /** See `Outbox.failed`. */
-export async function failed(database: Queryable, { queue, max = 100 }: FailedOptions = {}): Promise<FailedRow[]> {
+export async function failed(database: Queryable, options: FailedOptions = {}): Promise<FailedRow[]> {
   checkQueryable('outbox.failed', database);
+  if (typeof options !== 'object')
+    throw argumentError('the options of outbox.failed must be an object, such as { queue }');
+  FAILED_CHECK.check(options);
+  const { queue, max = 100 } = options;
+  // Any other value would match no row, as if nothing had failed.
+  if (typeof queue === 'object' && queue !== null) checkQueueName(queue);
   checkRange('max', max, 1, LISTED_ROWS_MAX);
   const select = `select queue, message, code, error, failed_at as "failedAt" from phxqueue.failed
-    where $1::text is null or queue = $1 order by id limit $2`;
+    where $1::text is null or queue = $1 order by created_at, id limit $2`;
   const rows = await selectRows<FailedRow>(database, select, [queue ?? null, max]);
   return rows.map((row) => ({ ...row, failedAt: new Date(row.failedAt) }));
 }

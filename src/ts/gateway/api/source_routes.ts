@@ -1,5 +1,6 @@
-/** The routes that show and forget durable sources. */
+/** The routes that show and forget durable sources, and tell a source's sender which cluster it has reached. */
 import { QueueError } from '../../protocol/queues/errors.js';
+import { formatClusterId } from '../../protocol/queues/ids.js';
 import type { SourceState } from '../../store_client/queues/source_client.js';
 import { Count, Name, QueueParams, shortText } from './fields.js';
 import { invalidField } from './problem.js';
@@ -76,8 +77,25 @@ const deleteSource = route({
   },
 });
 
+const getQueueCluster = route({
+  method: 'GET',
+  url: '/v1/queues/:queue/cluster',
+  name: 'getQueueCluster',
+  summary: 'Show which cluster has a queue',
+  access: { right: 'any', on_queue: true },
+  params: QueueParams,
+  replies: {
+    200: Type.Object({
+      cluster_id: Type.String({
+        description: 'A random id, which a restore from a backup keeps. It is not the `--cluster-id` of a restore.',
+      }),
+    }),
+  },
+  handle: async ({ client, params }) => ({ cluster_id: formatClusterId(await client.catalog.getQueue(params.queue)) }),
+});
+
 /** The routes of this file. */
-export const SOURCE_ROUTES: readonly Route[] = [listSources, getSource, deleteSource];
+export const SOURCE_ROUTES: readonly Route[] = [listSources, getSource, deleteSource, getQueueCluster];
 
 function sourceJson({ id, partitions }: SourceState): Static<typeof Source> {
   return { id, stored_through: Math.min(...partitions), highest_sequence: Math.max(...partitions), partitions };

@@ -69,6 +69,11 @@ export function receiptFormatter(
   return (id, lease) => `${prefix}.${id.toString(RADIX)}.${lease.toString(RADIX)}`;
 }
 
+/** Returns the first part of a queue's receipts, by which the PostgreSQL inbox tells clusters apart. */
+export function formatClusterId({ cluster_id }: QueueEntry): string {
+  return cluster_id.toString(RADIX);
+}
+
 /** Returns null unless `text` is a receipt from this queue of this cluster. */
 export function parseReceipt(queue: QueueEntry, text: string): Receipt | null {
   if (!RECEIPT.test(text)) return null;

@@ -1,0 +1,60 @@
+/** Two clusters whose workers share one database. */
+import type { ExecutionContext } from 'ava';
+import type pg from 'pg';
+import { ServeCluster } from '../../harness/serve_cluster.js';
+import type { Client, Message } from '../../src/ts/index.js';
+import { inbox, outbox } from '../../src/ts/postgres.js';
+import { problem, proxy } from '../sdk/client/fake_server.js';
+import { newName, open, readyBodies, SETTINGS } from '../sdk/client/fixture.js';
+import { assertEventually, until } from '../support/waiting.js';
+import { countRows, newDatabase, openPool, postgresTest, receiveOne, releasedSchema } from './fixture.js';
+
+/** Declares the tests. `url` is that of the PhxQueue server. */
+export function clusterCases(url: string): void {
+  const [orders, receipts] = [newName(), newName()];
+  const forward = (pool: pg.Pool, client: Client) =>
+    inbox.once(pool, (message: Message<number>) =>
+      message.sendOnAck(client.queue(receipts), message.body, { key: 'a' }),
+    );
+
+  /** Handles a new message in a worker that then stops. If it `is_cut_off`, its follow-up stays in the database. */
+  async function handleOne(t: ExecutionContext, pool: pg.Pool, cluster: string, number: number, is_cut_off = false) {
+    const faulty = await proxy(t, cluster, ({ path }, pass) =>
+      is_cut_off && path.endsWith(`${receipts}/messages`) ? problem(409, 'conflict') : pass(),
+    );
+    const client = await open(t, faulty.url);
+    const queue = client.queue<number>(orders);
+    await queue.send(number);
+    const message = await receiveOne(queue);
+    await forward(pool, client)(message);
+    const sent = `phxqueue.follow_ups where is_sent and message ->> 'body' = '${number}'`;
+    if (!is_cut_off) await until('the follow-up is sent', async () => (await countRows(pool, sent)) === 1);
+    await message.ack();
+    await client.close();
+  }
+
+  postgresTest('a follow-up reaches only its own cluster, also one from before the migration', async (t) => {
+    const other = await ServeCluster.start();
+    t.teardown(() => other.close());
+    const [pool, blue, green] = [openPool(t, await newDatabase()), await open(t, url), await open(t, other.url)];
+    for (const client of [blue, green]) for (const name of [orders, receipts]) await client.createQueue(name, SETTINGS);
+    await pool.query(releasedSchema('0.4.0'));
+    await handleOne(t, pool, url, 1);
+    await handleOne(t, pool, url, 2, true);
+    await outbox.install(pool);
+
+    await handleOne(t, pool, other.url, 101);
+    await handleOne(t, pool, other.url, 102, true);
+    await handleOne(t, pool, url, 3);
+    await handleOne(t, pool, url, 4, true);
+    // These workers get no message, so they have to ask which cluster they have reached.
+    green.queue<number>(orders).work(forward(pool, green));
+    await assertEventually(t, () => readyBodies(green.queue(receipts)), [101, 102]);
+    // A worker of release 0.4.0 finds the rows of the first cluster alone.
+    const { rows } = await pool.query('select phxqueue.next_follow_ups($1, 100) as batch', [receipts]);
+    t.like(rows[0].batch, { messages: [{ body: '4' }] });
+    blue.queue<number>(orders).work(forward(pool, blue));
+    await assertEventually(t, () => readyBodies(blue.queue(receipts)), [1, 2, 3, 4]);
+    t.deepEqual(await readyBodies(green.queue(receipts)), [101, 102]);
+  });
+}
