@@ -19,7 +19,7 @@ const RULES: Readonly<Record<string, string>> = {
   public: 'getHealth getReadiness',
   'any on some queue': 'listQueues whoami getOpenApi openStream',
   'monitor on some queue': 'getStats getMetrics',
-  any: 'createQueue getQueue getGroup',
+  any: 'createQueue getQueue getQueueCluster getGroup',
   send: 'sendMessages sendRaw listSources getSource deleteSource signalMessage signalMessageByDedupId',
   receive: 'receive ack nack extend release recordStep suspend spawn',
   read: 'listMessages getMessage getMessageByDedupId listDeadLetters listChildren',
