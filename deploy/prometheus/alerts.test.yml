@@ -189,6 +189,23 @@ tests:
         eval_time: 30m
         exp_samples: []
 
+  - name: a node that is cut off raises its own alert, and none for its outdated counts
+    interval: 1m
+    input_series:
+      - { series: 'phxqueue_store_master_replica{job="phxqueue", instance="db1", group="0"}', values: 1x30 }
+      - { series: 'phxqueue_store_master_replica{job="phxqueue", instance="db2", group="0"}', values: 0x30 }
+      - { series: 'phxqueue_cluster_store_down{job="phxqueue", instance="db2", store_id="2"}', values: 1x30 }
+      - { series: 'phxqueue_queue_memory_full{job="phxqueue", instance="db2", queue="a"}', values: 1x30 }
+      - series: 'phxqueue_group_oldest_ready_age_seconds{job="phxqueue", instance="db2", queue="a", group="g"}'
+        values: 0+60x30
+      - series: 'phxqueue_queue_oldest_waiting_send_age_seconds{job="phxqueue", instance="db2", queue="a"}'
+        values: 0+60x30
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 25m
+        exp_samples:
+          - { labels: '{alertname="PhxQueueNodeCutOff"}', value: 1 }
+
   - name: a healthy store hides no fault of another store, and a busier store makes no node lag
     interval: 1m
     input_series:

@@ -8,9 +8,15 @@ groups:
         for: 1m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} is down, or cannot reach a majority."
+          summary: "{{ $labels.instance }} is down, or does not answer its scrapes."
           runbook: docs/operations/cluster.md#if-a-node-does-not-become-ready
-      # With API keys, the survivors of a lost majority stop serving metrics after 30 s.
+      - alert: PhxQueueNodeCutOff
+        expr: max by (job, instance) (phxqueue_store_master_replica) == 0
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} knows no master, so it probably cannot reach a majority."
+          runbook: docs/operations/recovery.md#no-master
       - alert: PhxQueueMajorityDown
         expr: avg by (job) (up{job=~"phxqueue.*"}) <= 0.5
         for: 1m
@@ -18,8 +24,12 @@ groups:
         annotations:
           summary: "No majority of the nodes of {{ $labels.job }} answers."
           runbook: docs/operations/recovery.md#no-master
+      # What a node without a master reports about others may be out of date, so this rule and some later ones omit it.
       - alert: PhxQueueStoreDown
-        expr: max by (job, store_id) (phxqueue_cluster_store_down) == 1
+        expr: |
+          max by (job, store_id) (
+            phxqueue_cluster_store_down unless on (job, instance) (phxqueue_store_master_replica == 0)
+          ) == 1
         for: 1m
         labels: { severity: critical }
         annotations:
@@ -142,7 +152,10 @@ groups:
     rules:
       # The nodes of a store report the same counts, so these rules take the maximum. Adjust the age to your queues.
       - alert: PhxQueueMessagesWaiting
-        expr: max by (job, queue, group) (phxqueue_group_oldest_ready_age_seconds) > 600
+        expr: |
+          max by (job, queue, group) (
+            phxqueue_group_oldest_ready_age_seconds unless on (job, instance) (phxqueue_store_master_replica == 0)
+          ) > 600
         for: 5m
         labels: { severity: warning }
         annotations:
@@ -156,14 +169,20 @@ groups:
           summary: "A partition does not serve. The cluster's status names its queue."
           runbook: docs/operations/monitoring.md#cluster-status
       - alert: PhxQueueMemoryFull
-        expr: max by (job, queue) (phxqueue_queue_memory_full) > 0
+        expr: |
+          max by (job, queue) (
+            phxqueue_queue_memory_full unless on (job, instance) (phxqueue_store_master_replica == 0)
+          ) > 0
         for: 1m
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.queue }} has used up its share of the memory, and refuses sends."
           runbook: docs/operations/capacity.md#a-queue-has-used-up-its-memory
       - alert: PhxQueueSendsWaiting
-        expr: max by (job, queue) (phxqueue_queue_oldest_waiting_send_age_seconds) > 300
+        expr: |
+          max by (job, queue) (
+            phxqueue_queue_oldest_waiting_send_age_seconds unless on (job, instance) (phxqueue_store_master_replica == 0)
+          ) > 300
         for: 1m
         labels: { severity: warning }
         annotations:
@@ -174,7 +193,7 @@ groups:
         expr: increase((max by (job, store_id, queue, group) (phxqueue_group_dead_lettered_total))[15m:1m]) > 0
         labels: { severity: warning }
         annotations:
-          summary: "Messages of {{ $labels.queue }} have failed all attempts in the group {{ $labels.group }}."
+          summary: "Messages of {{ $labels.queue }} have become dead letters in the group {{ $labels.group }}."
           runbook: docs/guide/retries.md#redrive-dead-letters
       - alert: PhxQueueMessagesExpired
         expr: |
