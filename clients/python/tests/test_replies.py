@@ -279,3 +279,14 @@ def test_a_lost_delivery_that_is_aborted_before_its_recovery_does_not_start(queu
     lose_reply.set()
     assert until_state(queue, sent, "settled")["outcome"] == "aborted"
     assert started == []
+
+
+def test_a_worker_repeats_an_ack_beyond_the_time_limit_of_a_call_while_the_lease_lasts(url, queue, intercept):
+    sent, errors = queue.send(1), []
+    intercept("/ack", lambda *_: not errors and httpx.Response(503, json=UNAVAILABLE))
+    with phxqueue.Client(url, timeout_ms=1_000) as client:
+        worker = client.queue(queue.name).work(
+            lambda message: message.attempt, on_error=lambda error, message: message and errors.append(error)
+        )
+        assert queue.result(sent.id, timeout_ms=TIMEOUT_MS) == 1
+        worker.close()

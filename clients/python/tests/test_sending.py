@@ -162,7 +162,7 @@ def test_bad_input_raises_a_clear_error_and_sends_nothing(client, queue):
         ({"delay_ms": 1.5}, "delay_ms must be an integer"),
         ({"deliver_at": datetime(2030, 1, 1)}, "time zone"),
         ({"deliver_at": datetime.now(timezone.utc), "delay_ms": 1}, "either"),
-        ({"headers": [("a", "b")]}, "mapping"),
+        ({"headers": ["ab"]}, "mapping"),
         ({"dedup_id": "d", "dedup_mode": "latest"}, "dedup_mode must be"),
         ({"dedup_mode": "pending"}, "needs a dedup_id"),
         ({"dedup_id": "d", "max_delay_ms": 1}, "needs the dedup_mode 'replace'"),

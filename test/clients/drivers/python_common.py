@@ -111,6 +111,10 @@ def call(client, command, handle, handle_batch):
     match command["call"]:
         case "create_queue":
             return client.create_queue(command["queue"], **options)
+        case "create_group":
+            return queue.group(command["group"]).create(**options)
+        case "update_group":
+            return queue.group(command["group"]).update(**options)
         case "send":
             return queue.send(body, **options)
         case "send_batch":

@@ -10,6 +10,7 @@ from collections.abc import Callable
 
 from . import _limits as limits
 from ._files import read_variable
+from ._options import to_seconds
 from ._pool import SOCKET_VARIABLE, STOP_SIGNALS, Pool
 from ._pool_process import run_process
 
@@ -80,7 +81,7 @@ def main() -> int:
     arguments = _parse()
     if descriptor := os.environ.pop(SOCKET_VARIABLE, None):
         return run_process(arguments, int(descriptor))
-    stop_s = limits.to_seconds("--stop-timeout-ms", arguments.stop_timeout_ms, may_be_zero=True)
+    stop_s = to_seconds("--stop-timeout-ms", arguments.stop_timeout_ms, may_be_zero=True)
     return Pool([sys.executable, *sys.orig_argv[1:]], _importing_command(arguments), arguments.processes, stop_s).run()
 
 

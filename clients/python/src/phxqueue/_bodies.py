@@ -5,12 +5,13 @@ import functools
 import json
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
-from datetime import datetime, timezone
+from datetime import datetime
 from typing import TYPE_CHECKING, Any, Generic, Literal, Protocol, TypedDict
 
 from . import _limits as limits
 from ._errors import PhxQueueError, argument_error
 from ._json import Json, to_json
+from ._options import as_mapping, as_tenant, as_text, read_choice, read_integer, to_instant
 
 if TYPE_CHECKING:
     from typing_extensions import TypeVar
@@ -120,8 +121,8 @@ def encode_message(codec: Codec[Body], body: Body, options: Mapping[str, Any]) -
     for name, value in options.items():
         if name not in MessageOptions.__optional_keys__:
             raise TypeError(f"{name!r} is not an option of a message: use {', '.join(MessageOptions.__annotations__)}")
-        if value is not None:
-            message[name] = _encode_option(name, value)
+        if value is not None and (encoded := _encode_option(name, value)) is not None:
+            message[name] = encoded
     if "delay_ms" in message and "deliver_at" in message:
         raise argument_error("set either delay_ms or deliver_at")
     if message.get("dedup_mode") == "window":
@@ -150,13 +151,6 @@ def decode_result(status: Json) -> Any:
     except ValueError:
         # A worker that uses the HTTP API may store any text.
         return status["result"]
-
-
-def to_instant(name: str, value: object) -> str:
-    """Converts a time for the HTTP API."""
-    if not isinstance(value, datetime) or value.utcoffset() is None:
-        raise argument_error(f"{name} must be a datetime with a time zone, not {value!r}")
-    return value.astimezone(timezone.utc).isoformat(timespec="milliseconds")
 
 
 def bytes_of(message: Json) -> bytes:
@@ -209,31 +203,51 @@ def _encode_body(codec: Codec[Body], body: Body) -> Json:
 
 
 def _encode_option(name: str, value: object) -> object:
-    if name == "priority":
-        limits.check_range(name, value, 0, limits.PRIORITY_MAX)
-    elif name in ("delay_ms", "max_delay_ms"):
-        limits.check_range(name, value, 0, limits.DELAY_MS_MAX)
-    elif name == "dedup_mode":
-        if value not in ("window", "pending", "replace"):
-            raise argument_error(f"dedup_mode must be 'window', 'pending' or 'replace', not {value!r}")
-    elif name == "retry":
-        if not isinstance(value, Mapping) or not value.keys() <= RetryOptions.__optional_keys__:
-            raise argument_error(f"retry may have {', '.join(RetryOptions.__annotations__)}, but is {value!r}")
-        for setting, number in value.items():
-            low, high = (1, limits.ATTEMPTS_MAX) if setting == "max_attempts" else (0, limits.DELAY_MS_MAX)
-            limits.check_range(setting, number, low, high)
-        return dict(value)
-    elif name == "deliver_at":
-        return to_instant(name, value)
-    elif name == "headers":
-        if not isinstance(value, Mapping):
-            raise argument_error(f"headers must be a mapping, not {value!r}")
-        sizes = [_size("a header's name", header) + _size(f"the header {header!r}", value[header]) for header in value]
-        _check_size("the headers", sum(sizes) + len(sizes) * limits.HEADER_OVERHEAD_BYTES, limits.HEADERS_BYTES_MAX)
-        return dict(value)
-    elif not 1 <= (size := _size(name, value)) <= limits.KEY_BYTES_MAX:
+    """Returns None if the value means that the option is absent."""
+    match name:
+        case "priority":
+            return read_integer(name, value, 0, limits.PRIORITY_MAX)
+        case "delay_ms" | "max_delay_ms":
+            return read_integer(name, value, 0, limits.DELAY_MS_MAX)
+        case "dedup_mode":
+            return read_choice(name, value, ("window", "pending", "replace"), "window")
+        case "retry":
+            return _encode_retry(value) or None
+        case "deliver_at":
+            return to_instant(name, value)
+        case "headers":
+            return _encode_headers(as_mapping(value))
+        case "tenant":
+            return None if value == "" else _check_key(name, as_tenant(value))
+    return _check_key(name, as_text(value))
+
+
+def _encode_retry(retry: object) -> Json:
+    if not isinstance(retry, Mapping) or not retry.keys() <= RetryOptions.__optional_keys__:
+        raise argument_error(f"retry may have {', '.join(RetryOptions.__annotations__)}, but is {retry!r}")
+    encoded = {}
+    for name, value in retry.items():
+        low, high = (1, limits.ATTEMPTS_MAX) if name == "max_attempts" else (0, limits.DELAY_MS_MAX)
+        if value is not None:
+            encoded[name] = read_integer(name, value, low, high)
+    return encoded
+
+
+def _encode_headers(headers: object) -> Json:
+    if not isinstance(headers, dict):
+        raise argument_error(f"headers must be a mapping, not {headers!r}")
+    if "" in headers:
+        raise argument_error("every header needs a name")
+    encoded = {name: as_text(value) for name, value in headers.items() if value is not None}
+    sizes = [_size("a header's name", name) + _size(f"the header {name!r}", text) for name, text in encoded.items()]
+    _check_size("the headers", sum(sizes) + len(sizes) * limits.HEADER_OVERHEAD_BYTES, limits.HEADERS_BYTES_MAX)
+    return encoded
+
+
+def _check_key(name: str, text: object) -> object:
+    if not 1 <= (size := _size(name, text)) <= limits.KEY_BYTES_MAX:
         raise argument_error(f"{name} must have 1 to {limits.KEY_BYTES_MAX} bytes, but has {size}")
-    return value
+    return text
 
 
 def _size(name: str, text: object) -> int:

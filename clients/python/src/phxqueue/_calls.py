@@ -5,9 +5,10 @@ An operation checks its arguments on the caller's thread, hands the work to the 
 
 import asyncio
 import functools
+import inspect
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterator
 from concurrent.futures import Future
-from typing import Any, Concatenate, Generic, ParamSpec, TypeVar, overload
+from typing import Any, Concatenate, Generic, ParamSpec, TypeVar, cast, overload
 
 from ._io import is_io_work, mailbox_of, wake
 
@@ -104,6 +105,21 @@ class eager_operation(operation[Params, Result]):
             return waiting
 
         return awaiting
+
+
+def takes_reply(method: Callable[Params, Result]) -> Callable[Params, Result]:
+    """Lets a first argument replace the `name` in a reply that is passed back, as in `create_queue("copy", **info)`."""
+
+    def call(self: object, /, *args: Any, **kwargs: Any) -> Any:
+        if args:
+            kwargs.pop("name", None)
+        return cast(Any, method)(self, *args, **kwargs)
+
+    async def call_async(*args: Any, **kwargs: Any) -> Any:
+        return await call(*args, **kwargs)
+
+    wrapper: Callable[..., Any] = call_async if inspect.iscoroutinefunction(method) else call
+    return functools.wraps(method)(wrapper)
 
 
 ReadPage = Callable[[str | None], Future[dict[str, Any]]]

@@ -10,11 +10,12 @@ from typing import TYPE_CHECKING, Any, Literal, TypedDict
 from urllib.parse import quote
 
 from ._bodies import JSON, Body, Codec, Schema, choose_codec
-from ._calls import Awaiting, Blocking, block_on, operation, wait_on
+from ._calls import Awaiting, Blocking, block_on, operation, takes_reply, wait_on
 from ._errors import PhxQueueError, argument_error
 from ._io import backoff, now
 from ._json import Json, to_json
-from ._limits import check_name, to_seconds
+from ._limits import check_name
+from ._options import read_choice, read_settings, to_seconds
 from ._queue import AsyncQueue, BaseQueue, Queue, finished
 from ._session import Session
 from ._transport import Settings, headers_for, parse_urls
@@ -139,9 +140,9 @@ class BaseClient:
 
         return session.call(read_pages)
 
-    def _create(self, queue: BaseQueue[Any], if_exists: IfExists, settings: Json) -> Future[None]:
-        if if_exists not in ("fail", "keep", "update"):
-            raise argument_error(f"if_exists must be 'fail', 'keep' or 'update', not {if_exists!r}")
+    def _create(self, queue: BaseQueue[Any], if_exists: str, settings: Json) -> Future[None]:
+        if_exists = read_choice("if_exists", if_exists, ("fail", "keep", "update"), "fail")
+        settings = read_settings(settings)
         session, path, body = self._session, queue._path, to_json(settings)
         transport = session.transport
 
@@ -150,8 +151,9 @@ class BaseClient:
             existing = {group["name"] for group in (await transport.request("PATCH", path, to_json(changes)))["groups"]}
             # Creating a group that exists would remove the settings that it overrides.
             for group in settings.get("groups", []):
-                if group not in existing:
-                    await transport.request("PUT", f"{path}/groups/{check_name(group)}", b"{}")
+                # The groups in the result of `info` are dictionaries.
+                if (name := group["name"] if isinstance(group, dict) else group) not in existing:
+                    await transport.request("PUT", f"{path}/groups/{check_name(name)}", b"{}")
 
         async def create() -> None:
             until = now() + transport.timeout_s
@@ -195,6 +197,7 @@ class Client(BaseClient, Blocking):
         """
         return Queue(self, name, choose_codec(codec, schema))
 
+    @takes_reply
     def create_queue(
         self,
         name: str,
@@ -207,7 +210,8 @@ class Client(BaseClient, Blocking):
         """Creates a queue with settings of the HTTP API, unless it exists. Every process may call this at its start.
 
         If a given setting differs from the existing queue's, `if_exists` decides: `fail` raises `queue_exists`, `keep`
-        uses the queue as it is, and `update` changes the settings and adds the missing groups.
+        uses the queue as it is, and `update` changes the settings and adds the missing groups. The settings may be the
+        result of `Queue.info`.
         """
         queue = self.queue(name, codec=codec, schema=schema)
         block_on(self._create(queue, if_exists, settings))
@@ -228,6 +232,7 @@ class AsyncClient(BaseClient, Awaiting):
         """Returns the object for a queue that exists. See `Client.queue`."""
         return AsyncQueue(self, name, choose_codec(codec, schema))
 
+    @takes_reply
     async def create_queue(
         self,
         name: str,

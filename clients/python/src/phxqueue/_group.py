@@ -7,11 +7,11 @@ from datetime import datetime
 from typing import TYPE_CHECKING, Any, TypedDict
 from urllib.parse import urlencode
 
-from ._bodies import to_instant
 from ._calls import Awaiting, Blocking, operation
-from ._errors import PhxQueueError, argument_error
-from ._json import Json
+from ._errors import PhxQueueError, argument_error, logger
+from ._json import Json, to_json
 from ._limits import check_name
+from ._options import as_number, read_settings, to_instant
 
 if TYPE_CHECKING:
     from typing_extensions import Unpack
@@ -40,8 +40,34 @@ class BaseGroup:
 
     @operation
     def create(self, /, **settings: Any) -> Future[Json]:
-        """Creates the group with settings of the HTTP API. If it exists, this replaces all that it overrides."""
-        return self._client._session.request("PUT", self._path, settings)
+        """Creates the group with settings of the HTTP API.
+
+        If it exists, this replaces all settings that it overrides, and logs a warning if that removes any. To change
+        some of them, use `update` or `if_exists="update"`.
+        """
+        session, fields = self._client._session, read_settings(settings)
+        warns = "if_exists" not in fields
+        if fields.get("if_exists") == "replace":
+            # A server before release 0.5.0 replaces, and does not know the field.
+            del fields["if_exists"]
+        body = to_json(fields)
+
+        async def create() -> Json:
+            info = await session.transport.request("PUT", self._path, body)
+            if warns and (removed := info.get("removed_overrides")):
+                remedy = 'use group.update, or if_exists="update"'
+                logger.warning("group.create has removed the overrides %s of %s: %s", removed, self.name, remedy)
+            return info
+
+        return session.call(create)
+
+    @operation
+    def update(self, /, **settings: Any) -> Future[Json]:
+        """Changes only the given settings, in one step. None removes an override. It needs feature level 5.
+
+        It also takes the result of `info`, and then changes the settings that differ from those in effect.
+        """
+        return self._client._session.request("PATCH", self._path, read_settings(settings, keeps_none=True))
 
     @operation
     def info(self) -> Future[Json]:
@@ -74,7 +100,8 @@ class BaseGroup:
     @operation
     def tenants(self, limit: int = 100) -> Future[list[Json]]:
         """Reads the tenants that have the most messages in the group, largest backlog first."""
-        session, query = self._client._session, urlencode({"group": self.name, "limit": limit})
+        count = 100 if limit is None else as_number("limit", limit)
+        session, query = self._client._session, urlencode({"group": self.name, "limit": count})
 
         async def read() -> list[Json]:
             return list((await session.transport.request("GET", f"{self._queue_path}/tenants?{query}"))["tenants"])
@@ -84,7 +111,7 @@ class BaseGroup:
     @operation
     def push(self, /, url: str, **settings: Any) -> Future[Json]:
         """Makes the server deliver the group's messages to a URL, or replaces the push settings."""
-        return self._client._session.request("PUT", f"{self._path}/push", {"url": url, **settings})
+        return self._client._session.request("PUT", f"{self._path}/push", read_settings({"url": url, **settings}))
 
     @operation
     def push_info(self) -> Future[Json | None]:

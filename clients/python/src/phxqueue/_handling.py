@@ -13,8 +13,8 @@ from dataclasses import dataclass
 from typing import Any
 
 from . import _tracing as tracing
-from ._errors import FULL_CODES, PhxQueueError, closed_error, is_final, is_suspension, logger, members_of
-from ._io import any_done, backoff, spawn, wake
+from ._errors import FULL_CODES, PhxQueueError, closed_error, is_final, is_suspension, is_transient, logger, members_of
+from ._io import any_done, backoff, now, spawn, wake
 from ._lease import Lease, keep_all, renew_all
 from ._message import BaseMessage, result_fields, to_reason
 from ._room import WaitingAcks
@@ -190,7 +190,7 @@ class Handling:
         return not self._is_closing() and held.lease.choice is None and held.message.abort_reason is None
 
     async def _may_follow(self, held: Held, earlier: asyncio.Task[bool]) -> bool:
-        """Waits for the settlement of an earlier message of the key, unless that waits for room."""
+        """Waits for the settlement of an earlier message of the key, unless that has been refused."""
         if not earlier.done() and held.lease not in self.waiting_acks:
             held.finished = self._session.io.loop.create_future()
             ends: list[asyncio.Future[Any]] = [earlier, held.finished]
@@ -334,7 +334,10 @@ class Handling:
             self._changes.notify()
 
     async def _settle(self, held: Held) -> None:
-        """While the sends of an ack have no room, this keeps the lease, so that the handler need not run twice."""
+        """Keeps trying while the sends of an ack have no room, or while no server answers and the lease lasts.
+
+        Giving up would block the message's key until the lease expires, and then cost an attempt.
+        """
         lease = held.lease
         choice = lease.choice or ("release", {})
         for attempt, pause_s in enumerate(backoff(0.02)):
@@ -343,17 +346,22 @@ class Handling:
             except PhxQueueError as error:
                 # The lease keeps its choice, unless the server has refused the sends of an ack.
                 if lease.choice is not None:
-                    raise
+                    may_wait = is_transient(error) and now() < lease.until and self._free_slot(held)
+                    if not may_wait or await any_done(pause_s, self._stopped):
+                        raise
+                    if attempt == 0:
+                        self.report(error, held.message)
+                    continue
                 if attempt == 0 or error.code not in FULL_CODES:
                     self.report(error, held.message)
                 if error.code not in FULL_CODES:
                     lease.choose("nack", {"reason": to_reason(error.with_traceback(None))})
-                elif not self._wait_for_room(held):
+                elif not self._free_slot(held):
                     lease.choose("release", {"delay_ms": _NO_ROOM_DELAY_MS})
                 elif not await any_done(pause_s, self._stopped) and lease.abort_reason is None:
                     lease.choose(*choice)
 
-    def _wait_for_room(self, held: Held) -> bool:
+    def _free_slot(self, held: Held) -> bool:
         """Frees the slots of a message and of the later ones of its key. Returns False if too many wait already."""
         if held.lease in self.waiting_acks:
             return True

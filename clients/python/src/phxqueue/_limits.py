@@ -1,7 +1,6 @@
 """The limits of the HTTP API that the client checks itself."""
 
 import contextlib
-import math
 import re
 
 from ._errors import argument_error
@@ -29,18 +28,17 @@ STEP_VALUE_BYTES_MAX = 64 * 1024
 _NAME = re.compile(r"[\w-][\w.-]*", re.ASCII)
 
 
-def check_range(name: str, value: object, low: int, high: int) -> None:
-    """Raises `invalid_argument` unless the value is an integer in the range."""
-    if not isinstance(value, int) or isinstance(value, bool) or not low <= value <= high:
-        raise argument_error(f"{name} must be an integer from {low} to {high}, not {value!r}")
-
-
 def check_name(name: object) -> str:
     """Returns a name or an id that can be part of a URL, or raises `invalid_argument`."""
     if isinstance(name, str) and (match := _NAME.fullmatch(name)):
         return match.group()
     rule = 'use A-Z, a-z, 0-9, ".", "_" and "-", and do not begin with a dot'
     raise argument_error(f"{name!r} is not a valid name or id: {rule}")
+
+
+def check_group(name: object) -> str:
+    """Returns the group that an option names. None means the default."""
+    return "default" if name is None else check_name(name)
 
 
 def check_step_name(name: object) -> str:
@@ -56,12 +54,3 @@ def check_signal_name(name: object) -> str:
     if name in (".", ".."):
         raise argument_error(f"{name!r} cannot name a signal, because it cannot be part of a URL")
     return check_step_name(name)
-
-
-def to_seconds(name: str, limit_ms: float | None, *, may_be_zero: bool = False) -> float:
-    """Converts a time limit. None means no limit, and so does 0 unless it is a limit of its own."""
-    if limit_ms is None:
-        return math.inf
-    if not isinstance(limit_ms, int | float) or isinstance(limit_ms, bool) or not limit_ms >= 0:
-        raise argument_error(f"{name} must be a number of milliseconds, or None for no limit, not {limit_ms!r}")
-    return limit_ms / 1000 if limit_ms or may_be_zero else math.inf

@@ -18,6 +18,7 @@ from ._errors import PhxQueueError, argument_error, logger, members_of
 from ._io import complete
 from ._json import Json, to_json, well_formed
 from ._lease import Lease
+from ._options import read_flag, read_integer
 from ._session import Session
 from ._steps import AsyncStep, Step
 from ._tracing import SendSpans
@@ -146,10 +147,11 @@ class BaseMessage(Generic[Body]):
     @eager_operation
     def nack(self, reason: object = None, *, delay_ms: int | None = None, dead: bool = False) -> Future[None]:
         """Reports a failure. The message is retried after `delay_ms` or the group's backoff, unless it is `dead`."""
-        fields: Json = {"dead": bool(dead)} if reason is None else {"dead": bool(dead), "reason": to_reason(reason)}
+        fields: Json = {"dead": read_flag("dead", dead)}
+        if reason is not None:
+            fields["reason"] = to_reason(reason)
         if delay_ms is not None:
-            limits.check_range("delay_ms", delay_ms, 0, limits.DELAY_MS_MAX)
-            fields["delay_ms"] = delay_ms
+            fields["delay_ms"] = read_integer("delay_ms", delay_ms, 0, limits.DELAY_MS_MAX)
         return self._settle("nack", fields)
 
     @eager_operation
@@ -160,14 +162,12 @@ class BaseMessage(Generic[Body]):
     @eager_operation
     def postpone(self, delay_ms: int) -> Future[None]:
         """Like `release`, but the message and the later ones of its key wait for `delay_ms`."""
-        limits.check_range("delay_ms", delay_ms, 0, limits.DELAY_MS_MAX)
-        return self._settle("release", {"delay_ms": delay_ms})
+        return self._settle("release", {"delay_ms": read_integer("delay_ms", delay_ms, 0, limits.DELAY_MS_MAX)})
 
     @eager_operation
     def extend(self, lease_ms: int | None = None) -> Future[None]:
         """Moves the end of the lease to `lease_ms` from now. The default is the lease's first duration."""
-        duration_ms = self._lease.lease_ms if lease_ms is None else lease_ms
-        limits.check_range("lease_ms", duration_ms, 1, limits.LEASE_MS_MAX)
+        duration_ms = read_integer("lease_ms", lease_ms, 1, limits.LEASE_MS_MAX, self._lease.lease_ms)
         return self._session.call(lambda: self._lease.extend(duration_ms))
 
     @eager_operation

@@ -13,25 +13,27 @@ from urllib.parse import quote, urlencode
 
 from . import _limits as limits
 from ._bodies import (
+    BYTES,
     BatchMessage,
     Body,
     Codec,
     MessageOptions,
     StoredMessage,
+    bytes_of,
     decode_result,
     encode_message,
     split_message,
-    to_instant,
 )
-from ._calls import Awaiting, Blocking, ReadPage, block_on, listing, operation, wait_on
+from ._calls import Awaiting, Blocking, ReadPage, block_on, listing, operation, takes_reply, wait_on
 from ._errors import PhxQueueError, argument_error, closed_error
 from ._group import AsyncGroup, Group
 from ._handling import Batching, Job
 from ._io import any_done, now, spawn
 from ._json import Json, to_json, well_formed
 from ._lease import Lease
-from ._limits import check_name, check_range, to_seconds
+from ._limits import check_group, check_name
 from ._message import STACK_HEADING, AsyncMessage, BaseMessage, Message
+from ._options import as_boolean, as_choice, as_tenant, as_text, read_integer, read_settings, to_instant, to_seconds
 from ._runners import NOT_BLOCKING, LoopRunner, Runner, ThreadRunner
 from ._sender import SendCall, SentMessage
 from ._session import POLL_MS, POLL_S_MIN, release_all
@@ -49,6 +51,8 @@ Delivery = TypeVar("Delivery", bound=BaseMessage[Any])
 _Listing = tuple[ReadPage, Callable[[Json], StoredMessage[Body]]]
 
 _HANDLER_TIMEOUT_MS = 15 * 60_000
+# None is a valid body.
+_NO_BODY: Any = object()
 
 
 class LeaseOptions(TypedDict, total=False):
@@ -83,6 +87,19 @@ class DeadLetterSelection(TypedDict, total=False):
     all: bool
     group: str
     """The default is every group."""
+
+
+class ScheduleReply(TypedDict, total=False):
+    """The further fields of a schedule in a reply, which `schedule` takes back. It applies only the first two."""
+
+    message: Json
+    paused: bool
+    id: str
+    next_runs: list[str]
+    last_run: str | None
+    last_outcome: str
+    missed_runs: int
+    warning: str
 
 
 class BaseWorker:
@@ -176,7 +193,7 @@ class BaseQueue(Generic[Body]):
         in its place. The call raises `message_failed`, `message_not_found`, `result_omitted` or `timeout`.
         """
         target, limit_s = self._locate(id, dedup_id, key, tenant), to_seconds("timeout_ms", timeout_ms)
-        session, group = self._client._session, check_name(group)
+        session, group = self._client._session, check_group(group)
 
         async def wait() -> Any:
             polling = spawn(self._await_outcome(session.transport, target, group, now() + limit_s))
@@ -206,7 +223,7 @@ class BaseQueue(Generic[Body]):
         It applies to all groups by default. A handler that acknowledges the message anyway keeps its result.
         """
         session, target = self._client._session, self._locate(id, dedup_id, key, tenant)
-        request = to_json(_given(group=group, reason=None if reason is None else well_formed(str(reason))))
+        request = to_json(_given(group=group, reason=_as_reason(reason)))
 
         async def abort() -> StoredMessage[Body]:
             found = check_name(id or (await session.transport.request("GET", target))["id"])
@@ -233,7 +250,7 @@ class BaseQueue(Generic[Body]):
         """
         path = self._locate(id, dedup_id, key, tenant).partition("?")[0]
         path += f"/signals/{quote(limits.check_signal_name(name), safe='')}"
-        request = _given(dedup_id=dedup_id, key=key, tenant=tenant) if id is None else {}
+        request = _selector(dedup_id, key, tenant) if id is None else {}
         return self._client._session.request(
             "POST", path, {**request, "value": encode_value(f'signal "{name}"', value)}
         )
@@ -249,7 +266,7 @@ class BaseQueue(Generic[Body]):
     ) -> Future[Json]:
         """Moves the time of a delayed or retrying message. `delay_ms=0` runs it now. Other messages give `conflict`."""
         instant = None if deliver_at is None else to_instant("deliver_at", deliver_at)
-        request = _given(delay_ms=delay_ms, deliver_at=instant, group=group)
+        request = read_settings({"delay_ms": delay_ms, "deliver_at": instant, "group": group})
         return self._client._session.request("POST", f"{self._path}/messages/{check_name(id)}/reschedule", request)
 
     @listing
@@ -265,14 +282,15 @@ class BaseQueue(Generic[Body]):
     ) -> _Listing[Body]:
         """Lists a group's messages in one state, by default the ready ones, without leasing them.
 
-        `outcome` and `order="desc"` list finished messages, by the time at which they became ready.
+        `outcome` and `order="desc"` list finished messages.
         """
-        return self._pages("messages", group=group, state=state, outcome=outcome, order=order, key=key, tenant=tenant)
+        choices = {"state": as_choice(state), "outcome": as_choice(outcome), "order": as_choice(order)}
+        return self._pages("messages", group=group, key=as_text(key), tenant=as_tenant(tenant), **choices)
 
     @listing
     def dead_letters(self, *, group: str | None = None, reason: str | None = None) -> _Listing[Body]:
         """Lists the dead letters of one group or of all. `reason` is a text that their last error contains."""
-        return self._pages("dead-letters", group=group, reason=reason and well_formed(reason))
+        return self._pages("dead-letters", group=group, reason=_as_reason(reason))
 
     @operation
     def redrive_dead_letters(self, **selection: Unpack[DeadLetterSelection]) -> Future[int]:
@@ -291,8 +309,8 @@ class BaseQueue(Generic[Body]):
 
     @operation
     def update(self, /, **settings: Any) -> Future[Json]:
-        """Changes the given settings."""
-        return self._client._session.request("PATCH", self._path, settings)
+        """Changes the given settings. They may be the result of `info`."""
+        return self._client._session.request("PATCH", self._path, read_settings(settings))
 
     @operation
     def delete(self) -> Future[Json]:
@@ -300,10 +318,11 @@ class BaseQueue(Generic[Body]):
         return self._client._session.request("DELETE", self._path, repeatable=False)
 
     @operation
+    @takes_reply
     def schedule(
         self,
         name: str,
-        body: Body,
+        body: Body = _NO_BODY,
         *,
         cron: str | None = None,
         timezone: str | None = None,
@@ -314,14 +333,19 @@ class BaseQueue(Generic[Body]):
         headers: Mapping[str, str] | None = None,
         priority: int | None = None,
         tenant: str | None = None,
+        **reply: Unpack[ScheduleReply],
     ) -> Future[Json]:
         """Creates or changes a schedule, which sends `body` at each run. It needs either `cron` or `every_ms`.
 
-        Every process may declare the same schedule at its start.
+        Every process may declare the same schedule at its start. The call also takes a schedule of `schedules`, as in
+        `schedule(**found)`. A body or an option beside its `message` takes precedence.
         """
-        options = {"key": key, "headers": headers, "priority": priority, "tenant": tenant}
-        request = _given(cron=cron, timezone=timezone, every_ms=every_ms, missed=missed, overlap=overlap)
-        request["message"] = encode_message(self._codec, body, options)
+        if unknown := reply.keys() - ScheduleReply.__optional_keys__:
+            raise TypeError(f"{min(unknown)!r} is not an option of a schedule")
+        times = {"cron": cron, "timezone": timezone, "every_ms": every_ms, "missed": missed, "overlap": overlap}
+        request = read_settings({**times, "paused": reply.get("paused")})
+        options = _given(key=key, headers=headers, priority=priority, tenant=tenant)
+        request["message"] = self._schedule_message(body, options, reply.get("message") or {})
         return self._client._session.request("PUT", f"{self._path}/schedules/{check_name(name)}", request)
 
     @operation
@@ -343,6 +367,20 @@ class BaseQueue(Generic[Body]):
             call.future.on_end = spans.end
         return session.send(self._path, call)
 
+    def _schedule_message(self, body: Body, options: Json, stored: Json) -> Json:
+        """`stored` is the message of a reply, which is already encoded."""
+        content: Json = {name: stored[name] for name in ("body", "body_base64", "headers_base64") if name in stored}
+        merged = {**{name: value for name, value in stored.items() if name not in content}, **options}
+        if body is not _NO_BODY:
+            message = encode_message(self._codec, body, merged)
+        elif "body" in content or "body_base64" in content:
+            message = encode_message(BYTES, bytes_of(content), merged)
+        else:
+            raise TypeError("a schedule needs a body, such as None or {}")
+        if "headers_base64" in content and "headers" not in options:
+            message["headers_base64"] = content["headers_base64"]
+        return message
+
     def _pages(self, route: str, **filter: object) -> _Listing[Body]:
         def read(after: str | None) -> Future[Json]:
             return self._client._session.request("GET", f"{self._path}/{route}?{_query(after=after, **filter)}")
@@ -358,7 +396,7 @@ class BaseQueue(Generic[Body]):
             raise argument_error("name the message either by its id or by its dedup_id")
         if id is not None:
             return f"{self._path}/messages/{check_name(id)}?"
-        return f"{self._path}/messages/by-dedup-id?{_query(dedup_id=dedup_id, key=key, tenant=tenant)}&"
+        return f"{self._path}/messages/by-dedup-id?{_query(**_selector(dedup_id, key, tenant))}&"
 
     async def _await_outcome(self, transport: Transport, target: str, group: str, until: float) -> Json:
         while True:
@@ -383,8 +421,8 @@ class BaseQueue(Generic[Body]):
     ) -> Generator[Future[list[Delivery]]]:
         """Starts a receive, and releases its messages if the caller stops waiting although the reply has arrived."""
         group, fields = _check_options(options, LeaseOptions)
-        check_range("max", max, 1, limits.BATCH_MESSAGES_MAX)
-        check_range("wait_ms", wait_ms, 0, limits.RECEIVE_WAIT_MS_MAX)
+        max = read_integer("max", max, 1, limits.BATCH_MESSAGES_MAX, 1)
+        wait_ms = read_integer("wait_ms", wait_ms, 0, limits.RECEIVE_WAIT_MS_MAX, 0)
         session, fields = self._client._session, {**fields, "max": max, "wait_ms": wait_ms}
         leases: list[Lease] = []
 
@@ -409,8 +447,11 @@ class BaseQueue(Generic[Body]):
         batching: Batching | None = None,
     ) -> WorkerLoop:
         group, fields = _check_options(options, WorkOptions)
-        concurrency, on_error = options.get("concurrency", 1), options.get("on_error")
-        check_range("concurrency", concurrency, 1, limits.CONCURRENCY_MAX // (batching.size if batching else 1))
+        concurrency_max, on_error = (
+            limits.CONCURRENCY_MAX // (batching.size if batching else 1),
+            options.get("on_error"),
+        )
+        concurrency = read_integer("concurrency", options.get("concurrency"), 1, concurrency_max, 1)
         timeout_s = to_seconds("timeout_ms", options.get("timeout_ms", _HANDLER_TIMEOUT_MS))
         check_handler(handler, is_batch=batching is not None, is_blocking=runner is ThreadRunner)
         if runner is ThreadRunner and inspect.iscoroutinefunction(on_error):
@@ -505,6 +546,11 @@ def _given(**fields: object) -> Json:
     return {name: value for name, value in fields.items() if value is not None}
 
 
+def _selector(dedup_id: str | None, key: str | None, tenant: str | None) -> Json:
+    """Reads these options as a send does, so that the same values find the message."""
+    return _given(dedup_id=as_text(dedup_id), key=as_text(key), tenant=as_tenant(tenant) or None)
+
+
 def _query(**fields: object) -> str:
     """`urlencode` alone would write the name of an enum's member, whereas JSON has its value."""
     given = _given(**fields)
@@ -515,13 +561,17 @@ def _check_selection(selection: Mapping[str, Any]) -> Json:
     # A variable that is None by mistake must not widen the selection.
     if None in selection.values() or isinstance(selection.get("ids"), str):
         raise argument_error(f"a selection takes a list as ids, and no None, not {selection!r}")
-    return {name: list(value) if name == "ids" else value for name, value in selection.items()}
+    readers: dict[str, Callable[[Any], object]] = {"ids": list, "all": as_boolean, "reason": _as_reason}
+    return {name: readers[name](value) if name in readers else value for name, value in selection.items()}
+
+
+def _as_reason(reason: object) -> object:
+    return well_formed(reason) if isinstance(reason, str) else reason
 
 
 def _check_batching(size: int, wait_ms: int) -> Batching:
-    check_range("size", size, 1, limits.HANDLER_BATCH_MAX)
-    check_range("wait_ms", wait_ms, 0, limits.LEASE_MS_MAX)
-    return Batching(size, wait_ms / 1000)
+    size = read_integer("size", size, 1, limits.HANDLER_BATCH_MAX, 100)
+    return Batching(size, read_integer("wait_ms", wait_ms, 0, limits.LEASE_MS_MAX, 0) / 1000)
 
 
 def _check_options(options: LeaseOptions, known: type) -> tuple[str, Json]:
@@ -530,10 +580,10 @@ def _check_options(options: LeaseOptions, known: type) -> tuple[str, Json]:
         if name not in known.__annotations__:
             raise TypeError(f"{name!r} is not an option: use {', '.join(known.__annotations__)}")
     if (lease_ms := options.get("lease_ms")) is not None:
-        check_range("lease_ms", lease_ms, 1, limits.LEASE_MS_MAX)
+        lease_ms = read_integer("lease_ms", lease_ms, 1, limits.LEASE_MS_MAX)
     if (per_key := options.get("per_key")) is not None:
-        check_range("per_key", per_key, 1, limits.BATCH_MESSAGES_MAX)
-    group = check_name(options.get("group", "default"))
+        per_key = read_integer("per_key", per_key, 1, limits.BATCH_MESSAGES_MAX)
+    group = check_group(options.get("group"))
     return group, _given(group=group, lease_ms=lease_ms, per_key=per_key)
 
 

@@ -1,4 +1,4 @@
-"""Keeps count of the messages of one worker whose acks wait for room for their follow-ups."""
+"""Keeps count of the messages of one worker whose settlements wait for a server, or for room for follow-ups."""
 
 from ._lease import Lease
 
@@ -8,7 +8,7 @@ _SIZE_MAX = 64 * 1024 * 1024
 
 
 class WaitingAcks:
-    """These messages keep their leases but take no slot, because only the other messages can make room."""
+    """These messages keep their leases but take no slot, so that the worker goes on with the others, which may make room."""
 
     def __init__(self) -> None:
         self._sizes: dict[Lease, int] = {}

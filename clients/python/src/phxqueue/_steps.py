@@ -17,6 +17,7 @@ from ._bodies import BatchMessage, decode_result, encode_message, split_message
 from ._calls import await_pages, block_on_pages
 from ._errors import PhxQueueError, StepValueError, argument_error
 from ._json import Json, to_json
+from ._options import as_number, read_integer
 from ._runners import await_call, block_on_call
 from ._tracing import SendSpans
 from ._workflow import StepCall, Workflow, decode_value, encode_value
@@ -147,7 +148,7 @@ class BaseStep:
         # Another client may belong to another cluster, or have another API key.
         if getattr(queue, "_client", None) is not workflow.message._client:
             raise argument_error(f"spawn needs a queue of the same client as the message, not {queue!r}")
-        target = {"queue": queue.name, "group": limits.check_name(group)}
+        target = {"queue": queue.name, "group": limits.check_group(group)}
         is_async = workflow.is_async and isinstance(messages, AsyncIterable)
 
         async def perform(call: StepCall) -> str:
@@ -279,10 +280,9 @@ def _finish(coroutine: Coroutine[Any, Any, Value]) -> Value:
 
 def _to_duration(name: str, given_ms: Any) -> int:
     """A handler that waits until a date computes a negative duration when it wakes."""
-    is_number = type(given_ms) is int or (isinstance(given_ms, float) and math.isfinite(given_ms))
-    rounded_ms: int = max(0, math.ceil(given_ms)) if is_number else given_ms
-    limits.check_range(name, rounded_ms, 0, limits.DELAY_MS_MAX)
-    return rounded_ms
+    number = as_number(name, given_ms)
+    is_number = type(number) is int or (isinstance(number, float) and math.isfinite(number))
+    return read_integer(name, max(0, math.ceil(number)) if is_number else given_ms, 0, limits.DELAY_MS_MAX)
 
 
 def _needs_argument(function: Callable[..., object]) -> bool:

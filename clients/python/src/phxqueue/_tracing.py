@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, Any, Protocol
 
+from ._options import as_mapping
+
 if TYPE_CHECKING:
     import httpx
 
@@ -37,10 +39,11 @@ class SendSpans:
 
     def start(self, options: Mapping[str, Any]) -> Mapping[str, Any]:
         """Starts the span of the next message, and returns its options with the span's headers."""
-        given = options.get("headers")
-        if tracer is None or not isinstance(given, Mapping | None):
+        if tracer is None:
             return options
-        headers = dict(given or {})
+        headers = {} if options.get("headers") is None else as_mapping(options["headers"])
+        if not isinstance(headers, dict):
+            return {**options, "headers": headers}
         self.ends.append(tracer.send(self._queue, self._url, headers))
         return {**options, "headers": headers}
 

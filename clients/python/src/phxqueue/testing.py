@@ -13,7 +13,7 @@ import subprocess
 from collections.abc import Iterator
 
 from ._client import Client, connect
-from ._limits import check_range
+from ._options import read_integer
 
 __all__ = ["Server", "start_server"]
 
@@ -61,7 +61,7 @@ def start_server(*, port: int = 0) -> Server:
     It needs Node.js and the npm package `phxqueue`, either in the project or with its command on the PATH. The server
     has a temporary data folder, and stops when the caller's process ends.
     """
-    check_range("port", port, 0, 65_535)
+    port = read_integer("port", port, 0, 65_535, 0)
     if (node := shutil.which("node")) is None:
         raise RuntimeError("the test server needs Node.js, but `node` is not on the PATH")
     files = [os.path.realpath(file) for file in ("package.json", shutil.which("phxqueue"), __file__) if file]
