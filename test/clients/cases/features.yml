@@ -80,3 +80,9 @@
     - { http: GET /v1/queues/$q, until: { max_attempts: 5 } }
     - { call: create_queue, options: { max_attempts: 77, groups: [audit], if_exists: update } }
     - { http: GET /v1/queues/$q, until: { max_attempts: 77, groups: [{}, {}] } }
+
+- title: an update of a group changes only the settings that it names, and null removes an override
+  steps:
+    - { call: create_group, group: audit, options: { max_attempts: 10, lease_ms: 7000 } }
+    - { call: update_group, group: audit, options: { rate_per_s: 100 }, returns: { max_attempts: 10, rate_per_s: 100 } }
+    - { call: update_group, group: audit, options: { rate_per_s: null }, returns: { lease_ms: 7000, rate_per_s: null } }

@@ -8,7 +8,7 @@ _SIZE_MAX = 64 * 1024 * 1024
 
 
 class WaitingAcks:
-    """These messages keep their leases but take no slot, so that the worker goes on with the others, which may make room."""
+    """These messages keep their leases but take no slot, because handling the others may make room."""
 
     def __init__(self) -> None:
         self._sizes: dict[Lease, int] = {}
