@@ -91,7 +91,8 @@ export class ControlRules {
   /** Records the answer to a send that began at this time. */
   stored(id: string, dedup_id: string, began_ms: number): void {
     if (this.#jobs.has(id) && dedup_id.startsWith('pending')) this.#history.world.sometimes('a pending id is taken');
-    if (GROUPS.every((group) => this.#run(id, group).acknowledged_ms < began_ms))
+    const isOver = ({ acknowledged_ms, aborted_ms }: Run): boolean => Math.min(acknowledged_ms, aborted_ms) < began_ms;
+    if (GROUPS.every((group) => isOver(this.#run(id, group))))
       this.#history.violate('duplicate of a settled message', `a send got the id of job ${id}`);
     this.#see({ id, dedup_id });
   }

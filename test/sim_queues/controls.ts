@@ -106,7 +106,7 @@ export class ControlledQueue {
     client.trace(`begins to abort the job ${id} in ${groups}`);
     this.rules.aborting(id, groups);
     const aborting = client.queues.status.abort(JOBS, id, { reason: 'unwanted', ...scope }, client.options());
-    const found = await unlessPassing(aborting, 'message_not_found');
+    const found = await unlessPassing(aborting, 'message_not_found', 'message_finished');
     if (found !== undefined)
       this.rules.aborted(
         id,

@@ -12,10 +12,16 @@ const KINDS = {
   numbers: 'first',
   /** By the key of an administrative change. */
   changed: 'first',
+  /** By partition, sender and sequence number: a send with `pending` has been answered. */
+  answered: 'second',
   /** By message. */
   leased: 'first',
   /** By job: its position while a replay has yet to clear its journal. */
   replayed: 'first',
+  /** By job: when it last ended from level 5 on. */
+  finished: 'first',
+  /** By partition: a tick has limited the size of its history. */
+  trimmed: 'always',
   /** By job: the lease that it had when it was aborted. */
   aborted_lease: 'first',
   /** By job: the labels of the children of its present journal, separated by spaces. */

@@ -1,5 +1,6 @@
 /** Watches every command that the stores apply, and passes it to the rules with the views before and after it. */
 
+import { hasFeature } from '../../../src/ts/common/feature_levels.js';
 import { DedupMode } from '../../../src/ts/common/message_fields.js';
 import { decode, type PartitionCommand, type SendResponse } from '../../../src/ts/protocol/messages.js';
 import type { StampedCommand } from '../../../src/ts/store/named/replicated/leases/command.js';
@@ -152,7 +153,9 @@ export class Observer {
       const [id = 0, message] = [result.ids[at], decode('QueueMessage', record)];
       const [name, run] = [messageOf({ partition, id }), headerOf(message, 'scheduled-for')];
       const series = dedup_mode === DedupMode.replace ? String(dedup_digest) : '';
-      const content = { label: `${Buffer.from(message.body)}${run}`, is_run: run !== '', series, ...message };
+      const is_unique = dedup_mode !== DedupMode.window && hasFeature(partition.level, 'lasting_dedup_ids');
+      const unique = is_unique ? String(dedup_digest) : '';
+      const content = { label: `${Buffer.from(message.body)}${run}`, is_run: run !== '', series, unique, ...message };
       if (result.duplicates[at]) {
         if (id !== 0 && dedup_mode === DedupMode.pending) this.facts.add('stored', content.label);
         continue;

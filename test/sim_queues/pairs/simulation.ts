@@ -10,6 +10,7 @@ import { OPERATOR_ACTIONS } from './operators.js';
 import { checkCauses } from './rules/causes.js';
 import { checkBacklogs, checkLeases } from './rules/delivery.js';
 import { checkArrivals, followDeadLetters, noteSends } from './rules/forwarding.js';
+import { checkHistory, checkPending } from './rules/lifetimes.js';
 import { checkRuns, noteSettledRuns } from './rules/schedules.js';
 import { checkChildren, checkJournals, checkWaits } from './rules/workflows.js';
 import { type Backup, backUp, restart, restore, upgrade } from './stores.js';
@@ -21,7 +22,7 @@ const ACTIONS_PER_RUN = 300;
 // biome-ignore format: the names share lines. Later rules use the facts that earlier ones have noted.
 const RULES = [
   noteSends, checkCauses, checkLeases, checkBacklogs, checkArrivals, followDeadLetters,
-  checkChildren, checkJournals, checkWaits, checkRuns, noteSettledRuns,
+  checkChildren, checkJournals, checkWaits, checkRuns, noteSettledRuns, checkHistory, checkPending,
 ];
 
 const STORE_ACTIONS: Record<string, [number, Action]> = {

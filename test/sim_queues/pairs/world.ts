@@ -42,7 +42,7 @@ export class World {
     this.cluster.serve_topology = { catalog_store: 1, removed_stores: [] };
     this.cluster.history_bytes_max = this.random.pick([3_000, 2 ** 30, 2 ** 30]);
     this.#disturbCalls();
-    const level = this.random.pick([2, 3, 4, 4]);
+    const level = this.random.pick([2, 3, 4, 5]);
     for (const store_id of [1, 2]) {
       const store = this.cluster.addStore(store_id);
       store.log.level = level;

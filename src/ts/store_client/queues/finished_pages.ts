@@ -1,4 +1,4 @@
-/** Lists a group's finished messages. It merges the partitions by the time at which their messages became ready. */
+/** Lists a group's finished messages. It merges the partitions by the times that they give their messages. */
 import type { StoredMessage } from '../../protocol/messages.js';
 import { checkArgument } from '../../protocol/queues/errors.js';
 import { BATCH_BYTES_MAX } from '../../protocol/queues/limits.js';
@@ -9,7 +9,7 @@ import { eachPartition } from './each_partition.js';
 import { type ListOptions, listedMessage, type MessagePage, sizeOfStored } from './message_pages.js';
 
 /** A place in the list. A page token has its three numbers, joined by hyphens. */
-type Place = readonly [ready_ms: number, index: number, position: number];
+type Place = readonly [time_ms: number, index: number, cursor: number];
 
 /** Reads one page. */
 export async function readFinishedPage(
@@ -29,7 +29,7 @@ export async function readFinishedPage(
   const pages = await eachPartition(queue, (index) => {
     // Within one millisecond, the partitions follow each other.
     const from_ms = after_ms > 0 && step * (index - after_index) < 0 ? after_ms + step : after_ms;
-    const start = index === after_index ? { after: after_position } : { from_ms };
+    const start = index === after_index ? { after: after_position, from_ms } : { from_ms };
     const request = { state: 'settled', key, tenant, outcome, descending, limit, ...start };
     return connection.callPartition('ListMessages', { queue, index, group_id }, request, options);
   });

@@ -1,4 +1,5 @@
 /** Nothing ends or repeats without a cause, and every operation has the effect that the manual gives it. */
+import { hasFeature } from '../../../../src/ts/common/feature_levels.js';
 import { SettleAction } from '../../../../src/ts/protocol/queues/methods.js';
 import { tenantOf } from '../../../../src/ts/store/named/replicated/leases/lanes/lane.js';
 import type { Operation } from '../coverage.js';
@@ -53,7 +54,8 @@ export function causesOfEnd(change: Change, job: Job, { facts, contents }: Obser
   const { purge, purge_matching: filter } = command;
   const matches =
     filter?.tenant_hash === tenantOf(status.ref.lane) && [0, status.ref.key_hash].includes(filter.key_hash);
-  add((purge || matches) && (job.is_due || partition.groups.size === 1), 'purge', 'purged', !filter);
+  const covers_delayed = partition.groups.size === 1 || hasFeature(now.level, 'purge_of_delayed');
+  add((purge || matches) && (job.is_due || covers_delayed), 'purge', 'purged', !filter);
   add(command.cancel === id, 'cancel', 'purged', true);
   add(command.returns?.take.includes(id) && !is_running, 'redrive', 'purged');
   add(command.abort?.id === id && !is_running, 'abort', 'aborted', true);

@@ -37,10 +37,13 @@ test('neither the backlog nor the history of a large queue costs a small one its
   await run(sendUntilFull(client, 'large'));
   await clock.advance(2_000);
   await run(settleAll(client, 'large'));
-  await clock.advance(2_000);
+  await clock.advance(4_000);
   const { total } = store.queues.context.memory.accounts;
   const history_bytes_max = HISTORY_SHARE * 2 * MIB;
-  t.true(total.history_bytes <= history_bytes_max && total.history_bytes > 0.9 * history_bytes_max);
+  t.true(
+    total.history_bytes <= history_bytes_max && total.history_bytes > 0.9 * history_bytes_max,
+    `${total.history_bytes} bytes`,
+  );
   t.is(await run(client.admin.replay('small', 'default', 0)), 2_000);
 });
 

@@ -120,9 +120,10 @@ const RULES: Rules = {
     const trims = history_bytes_max >= 0 && historyBytes(partition()) > history_bytes_max;
     return trims || hasExpiredData(partition(), now) ? 'always' : 'carry';
   },
-  purge({ forget_dedup_ids }, { partition, group }) {
-    const { groups, delayed, dedup } = partition();
-    const has_messages = group().ledger.open_count > 0 || (groups.size === 1 && delayed.table.count > 0);
+  purge({ forget_dedup_ids }, { context, command, partition, group }) {
+    const { groups, dedup } = partition();
+    const covers_delayed = groups.size === 1 || context.hasFeature(context.paxosGroupOf(command), 'purge_of_delayed');
+    const has_messages = group().ledger.open_count > 0 || (covers_delayed && partition().delayedCount(group()) > 0);
     return has_messages || (forget_dedup_ids && dedup.count > 0) ? 'always' : { result: 0 };
   },
   dead_letters({ redrive, ids, positions, before }, { group }) {

@@ -67,7 +67,8 @@ export function usageOf(partition: Partition): Usage {
     heap_bytes += unsettled.count * UNSETTLED_HEAP_BYTES + leases.size * STATE_WEIGHTS.ended_lease;
     usage.dead_bytes += dead.state_bytes + reasons.state_bytes;
   }
-  for (const { scheduler, outcomes, unsettled, dead } of shared?.groups ?? []) {
+  for (const { scheduler, outcomes, unsettled, dead, ends } of shared?.groups ?? []) {
+    history_bytes += history_share * (ends?.state_bytes ?? 0);
     heap_bytes += scheduler.state_bytes;
     // The tables of errors and results do not tell which of their rows belong to history or to dead letters.
     const bytes_each = outcomes.state_bytes / Math.max(1, history_count + unsettled.count + dead.count);

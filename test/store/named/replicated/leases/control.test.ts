@@ -5,43 +5,9 @@ import { AfterGapMachine } from '../../../../../src/ts/store/backup/after_gap.js
 import { StoreRenewal } from '../../../../../src/ts/store/backup/renewal.js';
 import { TwoCutMachine } from '../../../../../src/ts/store/backup/two_cuts.js';
 import { mix } from '../../../../../src/ts/store/named/replicated/leases/digests.js';
-import { statusesOf } from '../../../../../src/ts/store/named/replicated/leases/status.js';
 import { timeToNextTimer } from '../../../../../src/ts/store/named/replicated/leases/tick.js';
-import { bodies, COMMAND_OFFSET, keyed, LEASE_MS, type Leased, type Message, START_MS, TestQueue } from './fixture.js';
-
-const TWO_GROUPS = [{ group_id: 1 }, { group_id: 2 }];
-const DAY_MS = 86_400_000;
-
-class Jobs extends TestQueue {
-  /** Sends one message, and returns its id. */
-  add(body: string, fields: Partial<Message> = {}): number {
-    return this.send([{ body, ...fields }]).ids[0] ?? 0;
-  }
-
-  /** Group 0 means all groups. */
-  abort(id = 0, group_id = 0, reason = ''): number {
-    return this.apply('abort', { id, reason: Buffer.from(reason) }, { group_id });
-  }
-
-  status(id = 0, group_index = 0) {
-    return statusesOf(this.partition, id, this)[group_index]?.status;
-  }
-
-  outcomes(id = 0) {
-    return statusesOf(this.partition, id, this).map(({ status }) => status.outcome);
-  }
-
-  replay(group_id = 1): number {
-    return this.apply('replay', { since_ms: 0 }, { group_id });
-  }
-
-  redrive(group_id = 1): number {
-    return this.apply('dead_letters', { redrive: true, before: this.partition.end_position }, { group_id });
-  }
-}
-
-const replacing = (fields: Partial<Message> = {}) => ({ dedup_id: 'd', dedup_mode: 'replace', ...fields }) as const;
-const PENDING = { dedup_id: 'd', dedup_mode: 'pending' } as const;
+import { bodies, COMMAND_OFFSET, keyed, LEASE_MS, type Leased, type Message, START_MS } from './fixture.js';
+import { DAY_MS, Jobs, PENDING, replacing, TWO_GROUPS } from './jobs.js';
 
 test('a queue that uses no control has no state for it', (t) => {
   const queue = new Jobs();
@@ -244,7 +210,7 @@ test('a pending id is taken until every group has settled its message, whatever 
   queue.drain(2);
   const second = queue.add('c', PENDING);
   // The first message leaves the history, which must not free the id of the second.
-  queue.tick();
+  queue.tick(2 * DAY_MS);
   t.deepEqual([second > 1, queue.outcomes(1), queue.add('d', PENDING)], [true, [], second]);
 });
 
@@ -285,7 +251,7 @@ test('the last message of a series runs, and the others name it', (t) => {
   t.deepEqual([queue.drain(1), queue.replay(1)], [['k0', 'k4'], 2]);
   queue.update({}, [...TWO_GROUPS, { group_id: 3 }]);
   for (const group_id of [1, 2, 3]) t.deepEqual(queue.drain(group_id), ['k0', 'k4']);
-  queue.tick(DAY_MS);
+  queue.tick(2 * DAY_MS);
   t.is(queue.partition.control?.state_bytes, 0);
 });
 
@@ -533,7 +499,7 @@ test('in random histories, no ended message starts, no key runs twice at once, a
       for (const _ of [1, 2]) [queue.tick(100), queue.drain(group_id)];
       queue.apply('dead_letters', { before: queue.partition.end_position }, { group_id });
     }
-    for (const _ of [1, 2]) queue.tick(DAY_MS);
+    for (const _ of [1, 2]) queue.tick(2 * DAY_MS);
     t.deepEqual([queue.partition.messages.count, queue.partition.control?.state_bytes], [0, 0], `seed ${seed}`);
   }
 });

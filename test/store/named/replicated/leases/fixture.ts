@@ -91,6 +91,11 @@ export function level3Replica(): Replica {
   return Object.assign(new Replica(), { level: 3 });
 }
 
+/** A replica of a cluster that is still at feature level 4. */
+export function level4Replica(): Replica {
+  return Object.assign(new Replica(), { level: 4 });
+}
+
 /** A message to send. Replicas never decode a record, so the body alone serves as one. */
 export interface Message {
   readonly body: string;

@@ -9,6 +9,7 @@ import {
   LEASE_MS,
   level2Replica,
   level3Replica,
+  level4Replica,
   Replica,
   refusalOf,
   START_MS,
@@ -210,11 +211,11 @@ test('purges everything but the dead letters from the only group', (t) => {
   t.like(queue.counts(), { ready: 0, in_flight: 0, delayed: 0, dead: 1, discarded: 5 });
 });
 
-test('purges neither the other groups nor the delayed messages that they need', (t) => {
+test('a purge leaves the other groups their messages, also the delayed ones', (t) => {
   const { queue } = inEveryState(TWO_GROUPS);
-  t.is(queue.apply('purge', {}), 4);
+  t.is(queue.apply('purge', {}), 5);
   queue.advance(100);
-  t.deepEqual([queue.drain(1), queue.drain(2).length], [['delayed'], 7]);
+  t.deepEqual([queue.drain(1), queue.drain(2).length], [[], 7]);
 });
 
 test('forgets the dedup_ids in a purge only on request', (t) => {
@@ -351,7 +352,8 @@ test('a replay revokes the lease of a redriven message without an original, and 
 });
 
 test('a replay delivers a message that was redriven twice once, also after its first copy has left the history', (t) => {
-  const queue = withLostOriginal('before');
+  // From level 5 on, the first copy stays for as long as the second.
+  const queue = withLostOriginal('before', level4Replica());
   queue.nack(queue.receive(), { dead: true });
   queue.apply('dead_letters', { redrive: true, ids: [1] });
   queue.drain();

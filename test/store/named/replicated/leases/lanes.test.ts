@@ -146,12 +146,13 @@ test.serial('a purge of a tenant keeps a dead letter that is redriven between it
   t.deepEqual(queue.drain(), ['dead']);
 });
 
-test.serial('a purge of a tenant keeps the messages that fall due meanwhile if the queue has another group', (t) => {
+test.serial('a purge of a tenant leaves another group the messages that fall due meanwhile', (t) => {
   const queue = new TestQueue({}, [{ group_id: 1 }, { group_id: 2 }]);
   fill(queue, 2 * INSTANCE_STEPS_MAX, () => ({ body: 'old', tenant: 'acme' }));
   queue.send([{ body: 'delayed', tenant: 'acme', delay_ms: 1_000 }]);
   purgeAcme(queue, () => queue.tick(1_000));
-  t.deepEqual(queue.drain(), ['delayed']);
+  t.deepEqual(queue.drain(), []);
+  t.is(queue.drain(2).at(-1), 'delayed');
 });
 
 test.serial('a purge and a change of a limit do not sort the tenants that have not been served', (t) => {

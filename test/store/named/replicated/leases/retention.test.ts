@@ -1,9 +1,9 @@
 /** The expiry of unconsumed messages, and the history that stays for replays. */
 import test from 'ava';
 import { historyBytes } from '../../../../../src/ts/store/named/replicated/leases/history.js';
-import { RECORD_OVERHEAD_BYTES } from '../../../../../src/ts/store/named/replicated/leases/limits.js';
+import { END_PRECISION_MS, RECORD_OVERHEAD_BYTES } from '../../../../../src/ts/store/named/replicated/leases/limits.js';
 import { hasExpiredData } from '../../../../../src/ts/store/named/replicated/leases/tick.js';
-import { bodies, keyed, START_MS, TestQueue } from './fixture.js';
+import { bodies, keyed, level4Replica, START_MS, TestQueue } from './fixture.js';
 
 function replayAll(queue: TestQueue): string[] {
   queue.apply('replay', { since_ms: 0 });
@@ -67,8 +67,8 @@ test('notices that a replayed message has expired while a newer redriven one is 
   t.false(hasExpiredData(queue.partition, queue));
 });
 
-test('keeps acknowledged messages for history_ms, and then frees their log', (t) => {
-  const queue = new TestQueue({ history_ms: 1_000 });
+test('at level 4, keeps messages for history_ms after they became ready, and then frees their log', (t) => {
+  const queue = new TestQueue({ history_ms: 1_000 }, undefined, level4Replica());
   queue.send(['old']);
   queue.advance(1);
   queue.send(['new']);
@@ -124,7 +124,7 @@ test('still treats acknowledged messages as history after the last group is dele
   queue.update({ lease_ms: 5 });
   t.is(queue.partition.unconsumed_bytes, 'leased'.length);
   queue.send(['afterwards']);
-  queue.advance(1_000);
+  queue.advance(1_000 + END_PRECISION_MS);
   t.true(hasExpiredData(queue.partition, queue));
   t.is(queue.tick().size, 0);
   queue.update({}, [{ group_id: 2 }]);

@@ -25,6 +25,7 @@ import type { KeyMethod } from '../../../keys/key_methods.js';
 import type { QueueContext } from '../../context.js';
 import type { RecordReader } from '../../record_reader.js';
 import { countOf } from '../../replicated/changes/records.js';
+import { checkNotReplaced } from '../../replicated/leases/replacements.js';
 import type { Handlers } from '../../service.js';
 import { admitForGroup, refused } from '../change_admission.js';
 import type { WaitingSendMethod } from '../forwarding/waiting_send_methods.js';
@@ -114,6 +115,7 @@ export function adminMethods(context: QueueContext, reader: RecordReader): Pick<
       const partition = context.partition(target);
       // A message never returns and its id is never reused, so a repetition is harmless and needs no record.
       if (change !== undefined) checkAwaited(change, context.options.environment.wall_ms());
+      checkNotReplaced(partition, id);
       const count = await context.apply(target, 'cancel', id);
       if (count === 0) throw messageNotFound(partition);
       return { count };

@@ -58,8 +58,8 @@ export async function listMessages(
     bytes += textsOf(status).reduce((sum, { length }) => sum + length, ref.length);
     if (page.length === limit || (page.length > 0 && bytes > BATCH_BYTES_MAX)) end = Math.min(end, ref.position);
     if (ref.position >= end) break;
-    // A message that this group has aborted may still be delayed for the others.
-    if (status.outcome === 'aborted') continue;
+    // A message that this group has aborted or purged may still be delayed for the others.
+    if (status.outcome === 'aborted' || status.outcome === 'purged') continue;
     // A dead letter may have been removed while the search read the errors.
     if (state !== 'dead' || group?.dead.has(ref.position) === true) page.push(reporter.report(group, status));
   }

@@ -25,6 +25,7 @@ import { checkSend } from '../../replicated/leases/append.js';
 import { digestOf, digestText } from '../../replicated/leases/digests.js';
 import { laneOf, scopedKeyHash, tenantHash } from '../../replicated/leases/lanes/lane.js';
 import type { Partition } from '../../replicated/leases/partition.js';
+import { freedBy } from '../../replicated/leases/replacements.js';
 import { plainWork, workOf } from './send_throttle.js';
 import { checkDurableSource } from './source_methods.js';
 import type { Watches } from './watches.js';
@@ -171,16 +172,20 @@ async function proposeNow(
   command: SendCommand,
   onProposed?: () => void,
 ): Promise<SendResponse> {
-  const { gate, view, hasSpace } = context.options;
+  const { gate, view, hasSpace, log } = context.options;
   const paxos_group = context.paxosGroupOf(partition);
   // The replicas check again. This check keeps the bodies of refused sends out of the log.
-  const originals = checkSend(context.state(paxos_group), partition, command, context.now(paxos_group).wall_ms);
+  const { wall_ms } = context.now(paxos_group);
+  const originals = checkSend(context.state(paxos_group), partition, command, wall_ms, log.featureLevel(paxos_group));
   if (!hasSpace(paxos_group)) throw new QueueError('store_full', 'the disks of the store are full: free some space');
   if (gate.isStuck(paxos_group, view().propose_wait_threshold_ms)) {
     throw new RefusalError(refusal(RetCode.PROPOSE_FAST_REJECT));
   }
   // A repeated send must learn that its messages are stored, also if the queue has become full since.
-  const held_bytes = originals.includes(undefined) ? context.memory.beginSend(partition, command) : 0;
+  const held_bytes =
+    originals.includes(undefined) && !onlyReplaces(partition, command, originals, wall_ms)
+      ? context.memory.beginSend(partition, command)
+      : 0;
   const proposal = gate.begin(paxos_group);
   try {
     const stored = context.apply(targetOf(partition), 'send', command);
@@ -190,6 +195,19 @@ async function proposeNow(
     gate.end(paxos_group, proposal);
     context.memory.endSend(partition, held_bytes);
   }
+}
+
+/** Whether each new message takes the place of another, which becomes history. Such a send needs no further memory. */
+function onlyReplaces(
+  partition: Partition,
+  { messages }: SendCommand,
+  originals: readonly unknown[],
+  wall_ms: number,
+): boolean {
+  if (messages[originals.indexOf(undefined)]?.dedup_mode !== DedupMode.replace) return false;
+  return (
+    freedBy(partition, messages, originals, wall_ms).count === originals.filter((each) => each === undefined).length
+  );
 }
 
 /** `queue_full` invites a retry, which could never succeed for such a message. */

@@ -53,7 +53,7 @@ export function groupStats(partition: Partition, group: LeaseGroup, wall_ms: num
     group_id: group.entry.group_id,
     ready: group.backlog_count + ready.size + blocked.size,
     in_flight: in_flight.size,
-    delayed: partition.delayed.table.count + backoff.size,
+    delayed: partition.delayedCount(group) + backoff.size,
     dead: group.dead.count,
     oldest_ready_age_ms: Math.max(0, wall_ms - Math.min(...ready_times)),
     received: group.leases.issued,

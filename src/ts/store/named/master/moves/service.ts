@@ -203,7 +203,13 @@ export class MoveService {
         return { queue: entry.name, queue_uid: entry.queue_uid, index, bytes_per_s, ...route, ...start };
       });
     const stores = moves.flatMap((move) => [sourceOf(move), destinationOf(move)]);
-    await this.#connection.levels.check('moves', STEP_OPTIONS, stores);
+    const { levels } = this.#connection;
+    await levels.check('moves', STEP_OPTIONS, stores);
+    // The source checks again before it sends the state, because its level may rise meanwhile.
+    for (const move of new Map(moves.map((each) => [`${each.from_store} ${each.to_store}`, each])).values()) {
+      if (!lost.includes(move.index) && (await levels.has('moves_at_level_5', STEP_OPTIONS, [sourceOf(move)])))
+        await levels.check('moves_at_level_5', STEP_OPTIONS, [destinationOf(move)]);
+    }
     const measure = async (move: Move): Promise<void> => {
       if (lost.includes(move.index)) return;
       const { state, size } = await this.#statusOf({ cluster_id, ...move, ...sourceOf(move) });

@@ -21,7 +21,7 @@ import { outOfStep, stateChecksum } from '../../replicated/moves/arrival.js';
 import { encodeMovedState } from '../../replicated/moves/moved_state.js';
 import { comparePlaces, type LogPlace } from '../../replicated/moves/record_map.js';
 import { notesOf } from '../change_admission.js';
-import { callCopy, checkRoom } from './copies.js';
+import { callCopy, checkRoom, STEP_OPTIONS } from './copies.js';
 import { sizeOfPartition } from './room.js';
 
 /** The limits of one command. It always has space for one record. */
@@ -121,6 +121,7 @@ export class Upload {
         continue;
       }
       if (bytes > FROZEN_COMMANDS_MAX * this.#command_bytes && rounds < CATCH_UP_ROUNDS_MAX) continue;
+      await this.#checkTargetLevel();
       if (this.#may_freeze) await this.#context.apply(this.#source, 'move', { step: 'freeze', epoch: move.epoch });
       else yield this.#pause(TURN_MS);
     }
@@ -129,6 +130,8 @@ export class Upload {
       yield* this.#sendRecords(records, false);
       is_done = is_all;
     }
+    // The level may have risen just before the freeze. From here on, no command changes the partition.
+    await this.#checkTargetLevel();
     let [offset, checksum] = [0, 0];
     for (const state of inPieces(this.#encodeState(), STATE_FACTOR * this.#command_bytes)) {
       checksum = stateChecksum(checksum, state);
@@ -187,6 +190,12 @@ export class Upload {
       if (this.#status.records !== offset + batch.length) throw outOfStep();
       yield;
     }
+  }
+
+  /** Rejects with `upgrade_required` if the partition may have state that the target's feature level does not allow. */
+  async #checkTargetLevel(): Promise<void> {
+    if (!this.#context.hasFeature(this.#paxos_group, 'moves_at_level_5')) return;
+    await this.#connection.levels.check('moves_at_level_5', STEP_OPTIONS, [destinationOf(this.move)]);
   }
 
   #encodeState(): Uint8Array[] {

@@ -1,10 +1,9 @@
-/** Lists the messages of the history that a group has finished with, by the time at which they became ready. */
+/** Lists the messages of the history that a group has finished with, in the order of their ends. */
 import type { Init, ListMessagesRequest, MessagesResponse, QueueTarget } from '../../../../protocol/messages.js';
 import { checkArgument, checkInteger } from '../../../../protocol/queues/errors.js';
 import { BATCH_BYTES_MAX } from '../../../../protocol/queues/limits.js';
 import { OUTCOMES } from '../../../../protocol/queues/methods.js';
 import type { QueueContext } from '../../context.js';
-import { PositionSet } from '../../replicated/leases/collections/position_set.js';
 import type { Times } from '../../replicated/leases/command.js';
 import { scopedKeyHash, tenantHash, tenantOf } from '../../replicated/leases/lanes/lane.js';
 import { LaneGroup } from '../../replicated/leases/lanes/lane_group.js';
@@ -12,12 +11,13 @@ import type { LeaseGroup } from '../../replicated/leases/lease_group.js';
 import type { MessageRef } from '../../replicated/leases/message_ref.js';
 import type { Partition } from '../../replicated/leases/partition.js';
 import { type MessageStatus, statusOf } from '../../replicated/leases/status.js';
+import { type Place, placesOf } from './finished_order.js';
 import { type Report, type Reporter, textsOf } from './reports.js';
 
 /** Maximum number of messages that one request examines. A page may therefore be short. */
 const EXAMINED_MAX = 3_000;
-
-const NO_POSITIONS = new PositionSet();
+/** A place that has no candidate counts as this much of a message, because it needs no read. */
+const SKIPPED_COST = 1 / 32;
 
 /** Handles a checked ListMessages request for the state "settled". */
 export async function listFinished(
@@ -35,52 +35,29 @@ export async function listFinished(
   const { queue, settings } = partition;
   const [key_hash, tenant_hash] = [scopedKeyHash(key, tenant, queue.nonce), tenantHash(tenant, queue.nonce)];
   const now = context.now(context.paxosGroupOf(target));
-  const [page, refs]: [Report[], MessageRef[]] = [[], []];
+  const [page, places]: [Report[], Place[]] = [[], []];
   let [examined, bytes] = [0, 0];
-  let last: MessageRef | undefined;
+  let last: Place | undefined;
   let has_more = false;
-  for (const ref of candidates(partition, group, request)) {
+  for (const place of placesOf(partition, group, request)) {
+    const ref = place.position === 0 ? undefined : partition.messages.get(place.position);
     const is_selected =
-      (key === '' || ref.key_hash === key_hash) && (tenant === '' || tenantOf(ref.lane) === tenant_hash);
+      ref && (key === '' || ref.key_hash === key_hash) && (tenant === '' || tenantOf(ref.lane) === tenant_hash);
     const status = is_selected ? finishedStatus(partition, group, ref, outcome, now) : undefined;
-    if (status !== undefined) bytes += textsOf(status).reduce((sum, { length }) => sum + length, ref.length);
+    if (status !== undefined) bytes += textsOf(status).reduce((sum, { length }) => sum + length, status.ref.length);
     // The client merges the pages of all partitions, so they share the limit on size.
     const is_full = page.length === limit || (page.length > 0 && bytes > BATCH_BYTES_MAX / settings.partitions);
-    has_more = is_full || examined === EXAMINED_MAX;
+    has_more = is_full || examined >= EXAMINED_MAX;
     if (has_more) break;
-    examined += 1;
-    last = ref;
+    examined += ref === undefined ? SKIPPED_COST : 1;
+    last = place;
     if (status === undefined) continue;
     page.push(reporter.report(group, status));
-    refs.push(ref);
+    places.push(place);
   }
   const read = await reporter.read(target, page, page.length);
-  const messages = read.map((each, at) => ({ position: refs[at]?.position, ready_ms: refs[at]?.time_ms, ...each }));
-  return has_more ? { messages, next: last?.position, next_ms: last?.time_ms } : { messages };
-}
-
-/** The references that may have the requested outcome, from the start of the page on. */
-function candidates(
-  { messages, shared, control }: Partition,
-  group: LeaseGroup | undefined,
-  { after, from_ms, descending, outcome }: ListMessagesRequest,
-): Iterable<MessageRef> {
-  const step = descending ? -1 : 1;
-  const positionAt = (time_ms: number): number => messages.firstSince(time_ms)?.position ?? Number.POSITIVE_INFINITY;
-  const first = descending
-    ? positionAt(from_ms === 0 ? Number.POSITIVE_INFINITY : from_ms + 1) - 1
-    : positionAt(from_ms);
-  const from = after === 0 ? first : after + step;
-  if (!(group instanceof LaneGroup)) return messages.select(from, step, NO_POSITIONS, false);
-  const { purged, expired, skipped } = group.outcomes.bulk;
-  const indexes: Readonly<Record<string, PositionSet>> = {
-    aborted: group.control?.aborted ?? NO_POSITIONS,
-    replaced: control?.replaced ?? NO_POSITIONS,
-    // These sets lack the messages that have ended after a redrive.
-    ...(shared?.redriven.count === 0 && { purged, expired, skipped }),
-  };
-  const index = indexes[outcome];
-  return messages.select(from, step, index ?? group.waiting, index !== undefined);
+  const messages = read.map((each, at) => ({ position: places[at]?.cursor, ready_ms: places[at]?.time_ms, ...each }));
+  return has_more ? { messages, next: last?.cursor, next_ms: last?.time_ms } : { messages };
 }
 
 /** The status of a message, if this is its first reference and it has the wanted outcome. '' stands for any outcome. */

@@ -24,7 +24,7 @@ import type { Partition } from '../../replicated/leases/partition.js';
 import type { Forwarder } from '../background/forwarder.js';
 import { firstRefs } from '../forwarding/backlog.js';
 import { RETURN_MESSAGES_MAX } from '../forwarding/return_backlog.js';
-import { prepare, proposeSend } from '../methods/send.js';
+import { dedupDigest, prepare, proposeSend } from '../methods/send.js';
 import { workOf } from '../methods/send_throttle.js';
 import { takeStep } from './scan.js';
 
@@ -86,6 +86,7 @@ async function proposeReturned(
   // The partition's entry lists only the first of its partitions, but an id may name any of them.
   const queue = { ...partition.queue, partitions: new Array(partition.index + 1) };
   const returned: { ids: number[]; group_ids: number[] } = { ids: [], group_ids: [] };
+  const keeps_dedup_ids = context.hasFeature(context.paxosGroupOf(target), 'lasting_dedup_ids');
   const prepareAt = (message: QueueMessage, at: number): SentMessage => {
     const { origin } = message;
     const sequence = sequences[at] ?? 0;
@@ -98,7 +99,10 @@ async function proposeReturned(
     returned.ids.push(address.id);
     returned.group_ids.push(group.group_id);
     const copy = forwardedCopy(message, undefined, origin.sent_at_ms, origin.dedup_id || undefined);
-    return prepare(partition, copy, sequence);
+    const prepared = prepare(partition, copy, sequence);
+    if (keeps_dedup_ids && origin.dedup_id !== '')
+      prepared.dedup_digest = dedupDigest(partition, { ...message, dedup_id: origin.dedup_id });
+    return prepared;
   };
   const list = request.messages;
   const messages = hasManyHeaders(request) ? await mapInTurns(list, prepareAt) : list.map(prepareAt);

@@ -15,6 +15,8 @@ import type { QueueContext } from '../../context.js';
 import type { RecordReader } from '../../record_reader.js';
 import { countOf } from '../../replicated/changes/records.js';
 import { idsWithDigest } from '../../replicated/leases/append.js';
+import { checkNotReplaced } from '../../replicated/leases/replacements.js';
+import { statusesOf } from '../../replicated/leases/status.js';
 import type { Handlers } from '../../service.js';
 import type { Forwarder } from '../background/forwarder.js';
 import { admitInPartition } from '../change_admission.js';
@@ -104,6 +106,8 @@ export class StatusMethods {
       const stored = hasRoomForDetails(context, target) ? Buffer.from(cutText(reason, REASON_BYTES_MAX)) : undefined;
       await context.apply(target, 'abort', { id, reason: stored, change: record });
     }
+    // This comes last, because a send may have replaced the message just before the abort.
+    checkNotReplaced(context.partition(target), id, target.group_id);
     return this.#reporter.reportAll(context.partition(target), id);
   }
 
@@ -126,7 +130,10 @@ export class StatusMethods {
     const { earlier, record } = admitInPartition(context, partition, { stamp: change, name });
     if (earlier !== undefined) return countOf(earlier);
     if (this.#reporter.reportAll(partition, id).length === 0) throw messageNotFound(partition);
-    return context.apply(target, 'reschedule', { id, due_ms: deliver_at_ms || wall_ms + delay_ms, change: record });
+    const due_ms = deliver_at_ms || wall_ms + delay_ms;
+    const count = await context.apply(target, 'reschedule', { id, due_ms, change: record });
+    if (count === 0) checkNotReplaced(context.partition(target), id, target.group_id);
+    return count;
   }
 }
 
@@ -140,9 +147,14 @@ export function idOfRequest(
   for (const field of ['dedup_id', 'key', 'tenant'] as const) checkKey(field, request[field]);
   const partition = context.partition(target);
   const { settings, queue } = partition;
-  const { wall_ms } = context.now(context.paxosGroupOf(target));
-  const ids = idsWithDigest(partition, dedupDigest(partition, request), wall_ms);
-  const id = ids.length > 1 ? (ids.find((each) => partition.isUnsettled(each)) ?? ids[0]) : ids[0];
+  const now = context.now(context.paxosGroupOf(target));
+  const digest = dedupDigest(partition, request);
+  const ids = idsWithDigest(partition, digest, now.wall_ms);
+  const id =
+    ids.find((each) => partition.willRun(each)) ??
+    ids.find((each) => statusesOf(partition, each, now).length > 0) ??
+    partition.control?.earlier.findLast(digest) ??
+    ids[0];
   if (id !== undefined) return id;
   const problem = `queue "${queue.name}" has stored no message with this dedup_id in the last ${settings.dedup_window_ms} ms`;
   throw new QueueError('message_not_found', `${problem}: check the message's key and tenant, or use its id`);

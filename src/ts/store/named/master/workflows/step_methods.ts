@@ -19,6 +19,7 @@ import type { RecordReader } from '../../record_reader.js';
 import { countOf } from '../../replicated/changes/records.js';
 import { digestOf } from '../../replicated/leases/digests.js';
 import type { MessageRef } from '../../replicated/leases/message_ref.js';
+import { checkNotReplaced } from '../../replicated/leases/replacements.js';
 import { statusesOf } from '../../replicated/leases/status.js';
 import { checkSignal, checkStep, endsWait, type StepResult } from '../../replicated/workflows/apply.js';
 import { admitInPartition } from '../change_admission.js';
@@ -84,6 +85,7 @@ export async function signalMessage(
   const id = idOfRequest(context, target, request);
   checkInteger('id', id, 1);
   if (statusesOf(partition, id, context.now(paxos_group)).length === 0) throw messageNotFound(partition);
+  checkNotReplaced(partition, id);
   if (!partition.has_lanes) throw new QueueError('unavailable', 'the partition is being upgraded');
   const command = { id, name_hash: hashOf(name), record: encode('JournalEntry', { name, value }), change };
   if (checkSignal(partition, command).length > 0 && !endsWait(partition, command))

@@ -1,5 +1,6 @@
 /** Stores the messages of a send, without duplicates. A send that exceeds a limit stores nothing. */
 
+import { hasFeature } from '../../../../common/feature_levels.js';
 import { DedupMode } from '../../../../common/message_fields.js';
 import type { SequenceRun } from '../../../../protocol/add_sequences.js';
 import type { SendCommand, SendResponse, SentMessage } from '../../../../protocol/messages.js';
@@ -8,11 +9,11 @@ import type { GroupSequences } from '../../../shared/producer_sequences.js';
 import { checkRemembered } from '../changes/repeated_send.js';
 import { noteLastMessage } from '../schedules/last_messages.js';
 import type { CommandContext } from './command.js';
-import type { SeriesEnd } from './control/unique_ids.js';
 import { digestText } from './digests.js';
 import { MAX_BYTES_ID } from './limit_shares.js';
 import { DEDUP_IDS_MAX, SEND_STATE_BYTES_MAX, STATE_BYTES_MAX } from './limits.js';
 import type { Partition } from './partition.js';
+import { findReplaceable, freedBy } from './replacements.js';
 import { storeReturned } from './returns.js';
 import { StepBudget } from './step_budget.js';
 
@@ -141,6 +142,7 @@ export function checkSend(
   partition: Partition,
   send: SendCommand,
   wall_ms: number,
+  level = partition.level,
 ): (Original | undefined)[] {
   const { dedup, settings, queue } = partition;
   const kind = kindOf(send);
@@ -153,6 +155,9 @@ export function checkSend(
   const new_digests = new Map<string, Original>();
   let new_unique: Map<string, Original> | undefined;
   let new_bytes = 0;
+  // Below level 5, a running message counts although it has been aborted.
+  const isPending = (id: number): boolean =>
+    hasFeature(level, 'lasting_dedup_ids') ? partition.willRun(id) : partition.isUnsettled(id);
   const originals = send.messages.map(({ record, sequence, dedup_digest, dedup_mode }, index) => {
     if (stored_through !== undefined && sequence <= stored_through) return 0;
     const resent = cursorOf?.(sequence);
@@ -161,13 +166,14 @@ export function checkSend(
       throw new QueueError('sequence_settled', detail);
     }
     if (resent !== undefined) return resent;
-    const digest = settings.dedup_window_ms === 0 && dedup_mode === DedupMode.window ? '' : digestText(dedup_digest);
+    // A returned message has its digest only so that later sends can find it.
+    const has_no_window = settings.dedup_window_ms === 0 || send.returned !== undefined;
+    const digest = has_no_window && dedup_mode === DedupMode.window ? '' : digestText(dedup_digest);
     if (dedup_mode !== DedupMode.window) {
       new_unique ??= new Map();
       if (dedup_mode === DedupMode.pending) {
         const in_send = new_unique.get(digest) ?? new_digests.get(digest);
-        const original =
-          in_send ?? idsWithDigest(partition, dedup_digest, wall_ms).find((id) => partition.isUnsettled(id));
+        const original = in_send ?? idsWithDigest(partition, dedup_digest, wall_ms).find(isPending);
         if (original !== undefined) return original;
       }
       new_unique.set(digest, { index });
@@ -184,14 +190,18 @@ export function checkSend(
   const share = partition.shareOf(MAX_BYTES_ID);
   // A forwarded message that could never fit would block all later ones, so it needs only a partition that is not full.
   const is_oversized = kind === 'forwarded' && send.messages.length === 1 && new_bytes > share;
+  const may_free = new_unique !== undefined && hasFeature(level, 'free_replacement');
+  const freed_bytes = may_free ? freedBy(partition, send.messages, originals, wall_ms).bytes : 0;
+  const added_bytes = is_oversized ? Math.min(1, new_bytes - freed_bytes) : new_bytes - freed_bytes;
   // Like any redrive, a return from a dead-letter queue may exceed the limit.
   if (
     settings.max_bytes > 0 &&
     send.returned === undefined &&
     !send.is_awaited &&
-    partition.unconsumed_bytes + (is_oversized ? 1 : new_bytes) > share
+    added_bytes > 0 &&
+    partition.unconsumed_bytes + added_bytes > share
   ) {
-    throw new MaxBytesError(partition, is_oversized ? 1 : new_bytes);
+    throw new MaxBytesError(partition, added_bytes);
   }
   if (new_digests.size > 0 && dedup.count + new_digests.size > DEDUP_IDS_MAX) {
     const problem = `a partition of queue "${queue.name}" already remembers ${DEDUP_IDS_MAX} dedup ids`;
@@ -205,11 +215,13 @@ export function checkSend(
   return originals;
 }
 
-/** The ids of the newest message of each mode that was sent with a `dedup_id`, in descending order. */
+/** The ids of the newest message of each mode with a `dedup_id`, and of earlier ones that may run, in descending order. */
 export function idsWithDigest({ dedup, control, settings }: Partition, digest: Uint8Array, wall_ms: number): number[] {
   const in_window = dedup.find(digestText(digest), wall_ms - settings.dedup_window_ms);
-  const unique = [DedupMode.pending, DedupMode.replace].map((mode) => control?.unique.find(digest, mode));
-  return [in_window, ...unique].filter((id) => id !== undefined).sort((one, other) => other - one);
+  const unique = Object.values(DedupMode).map((mode) => control?.unique.find(digest, mode));
+  return [in_window, ...unique, ...(control?.earlier.findOpen(digest) ?? [])]
+    .filter((id) => id !== undefined)
+    .sort((one, other) => other - one);
 }
 
 /**
@@ -238,24 +250,19 @@ function store(
   else partition.makeReady(ref);
   if (earlier !== undefined) replaced.push(earlier.id);
   if (retry !== undefined) partition.useControl().setRetries(id, retry);
-  if (dedup_mode !== DedupMode.window)
-    partition.useControl().unique.add(id, dedup_digest, dedup_mode, now.wall_ms, earlier);
-  else if (dedup_digest.length > 0 && partition.settings.dedup_window_ms > 0) {
-    partition.dedup.add(digestText(dedup_digest), id, now.wall_ms);
+  if (dedup_digest.length > 0) {
+    const { settings, dedup, level } = partition;
+    const has_window = dedup_mode === DedupMode.window;
+    if (has_window && settings.dedup_window_ms > 0) dedup.add(digestText(dedup_digest), id, now.wall_ms);
+    // A result can be read by its `dedup_id` for as long as the message stays.
+    if (!has_window || (settings.keep_results && hasFeature(level, 'lasting_dedup_ids')))
+      partition.useControl().addDedupId(id, dedup_digest, dedup_mode, earlier);
   }
   if (message.schedule !== '') noteLastMessage(partition, message.schedule, id);
   if (message.parent !== undefined && partition.groups.has(message.parent.child_group_id))
     partition.useControl().useWorkflows().children.add(id, message.sequence, message.parent);
   partition.sent += 1;
   return id;
-}
-
-function findReplaceable(partition: Partition, message: SentMessage, wall_ms: number): SeriesEnd | undefined {
-  const last = partition.control?.unique.findUnleased(message.dedup_digest);
-  if (last === undefined || !partition.isUnsettled(last.id)) return undefined;
-  // A replacement joins the end of the backlog, so constant sends would keep an overdue series from reaching a worker.
-  const is_overdue = message.max_delay_ms >= 0 && wall_ms > last.first_ms + message.max_delay_ms;
-  return is_overdue && partition.delayed.table.firstWithId(last.id) === undefined ? undefined : last;
 }
 
 function producerOf({ producer_id }: SendCommand): string {

@@ -30,6 +30,7 @@ import { type Purged, purgeOnce } from './lanes/purge_matching.js';
 import type { LeaseGroup } from './lease_group.js';
 import { STEP_MESSAGES_MAX } from './limits.js';
 import type { Partition } from './partition.js';
+import { replacedError } from './replacements.js';
 import { applyReturn } from './returns.js';
 import { endDueTimers, settleLeases } from './settle.js';
 import { GroupPartitions } from './state.js';
@@ -192,7 +193,7 @@ function applyToPartition(
   if (command.tick !== undefined) return tick(partition, command.tick.history_bytes_max, now);
   if (command.share !== undefined) return partition.setShare(command.group_id, command.share);
   if (carry !== undefined) return relocate(partition, carry, now);
-  if (command.cancel !== 0) return partition.cancel(command.cancel) ? 1 : 0;
+  if (command.cancel !== 0) return cancel(partition, command.cancel, now);
   const { forwarded, drop_sends, ack_with_sends, delete_source, forget_source } = command;
   if (forwarded?.target !== undefined)
     return partition.waiting_sends.removeThrough(forwarded.target, forwarded.through);
@@ -242,6 +243,13 @@ function applyToPartition(
   }
   assert(dead_letters !== undefined, 'a partition command has an operation');
   return removeDeadLetters(group, dead_letters, now);
+}
+
+/** The master checks too, but a send may replace the message before its command applies. */
+function cancel(partition: Partition, id: number, { level }: CommandContext): number {
+  const replacement_id = hasFeature(level, 'guarded_cancel') && partition.control?.runningReplacementOf(id);
+  if (replacement_id) throw replacedError(partition, replacement_id);
+  return Number(partition.cancel(id));
 }
 
 function abort(partition: Partition, group_id: number, { id, reason }: AbortCommand, now: CommandContext): number {

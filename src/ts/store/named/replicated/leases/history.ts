@@ -1,14 +1,22 @@
-/** A partition's history: the messages that all groups have settled, kept for replays and for status queries. */
+/**
+ * A partition's history: the messages that all groups have settled, kept for replays and for status queries. From
+ * feature level 5 on, `history_ms` counts from a message's last end in any group, and before that from when it became ready.
+ */
+import { hasFeature } from '../../../../common/feature_levels.js';
 import { PositionSet } from './collections/position_set.js';
-import { RECORD_OVERHEAD_BYTES, STEP_MESSAGES_MAX } from './limits.js';
+import type { EndLog } from './end_log.js';
+import { END_PRECISION_MS, RECORD_OVERHEAD_BYTES, STEP_MESSAGES_MAX } from './limits.js';
 import { type MessageRef, MessageSum } from './message_ref.js';
 import type { Partition } from './partition.js';
 import type { StepBudget } from './step_budget.js';
 
+const NEVER = Number.POSITIVE_INFINITY;
 /** At level 2: maximum number of messages that one tick trims for their size. */
 const TRIM_MESSAGES_MAX = 10 * STEP_MESSAGES_MAX;
 /** The cost in steps of removing a message from the history. */
 const TRIM_COST = 0.1;
+/** The cost in steps of releasing an end. */
+const RELEASE_COST = 0.02;
 
 /** The estimated log space that some messages take. */
 export function logBytes({ count, bytes }: MessageSum): number {
@@ -35,54 +43,105 @@ export function historyBytes(partition: Partition): number {
 export function oldestInHistory(partition: Partition, through_ms = Number.POSITIVE_INFINITY): MessageRef | undefined {
   const { messages, shared, history_end } = partition;
   if (shared?.held.count === messages.count) return undefined;
-  const [ref] = shared === null ? [messages.first] : messages.outside(shared.held, through_ms);
+  const [ref] = shared === null ? [messages.first] : messages.outside([shared.held], through_ms);
   return ref !== undefined && ref.position < history_end && ref.time_ms <= through_ms ? ref : undefined;
 }
 
-/** Whether a tick would remove history that is older than `history_ms`, or stop keeping a finished workflow. */
+/** Whether a tick would remove history that is older than `history_ms`, or release the end of a message. */
 export function hasOldHistory(partition: Partition, wall_ms: number): boolean {
-  const through_ms = wall_ms - partition.settings.history_ms;
-  const kept = partition.control?.workflows?.history;
-  if (kept === undefined) return oldestInHistory(partition, through_ms) !== undefined;
-  const [oldest] = removable(partition, through_ms);
-  return kept.oldest_ms <= through_ms || (oldest !== undefined && oldest.position < partition.history_end);
-}
-
-/** From level 3 on: the history up to a time, without the workflows that are kept because they ended later. */
-function removable(
-  { messages, shared, control }: Partition,
-  through_ms = Number.POSITIVE_INFINITY,
-): Iterable<MessageRef> {
-  const kept = control?.workflows?.history.positions;
-  if (shared === null || (messages.first?.time_ms ?? 0) > through_ms) return [];
-  return messages.outside(kept?.count ? new PositionSet().addAll(shared.held).addAll(kept) : shared.held, through_ms);
+  const { settings, shared, control, history_end } = partition;
+  const through_ms = wall_ms - settings.history_ms;
+  if (shared === null) return oldestInHistory(partition, through_ms) !== undefined;
+  if ((control?.workflows?.history.oldest_ms ?? NEVER) <= through_ms) return true;
+  if ((oldestEndLog(partition)?.oldest_ms ?? NEVER) <= through_ms) return true;
+  const [oldest] = removable(partition, readyThrough(partition, wall_ms));
+  return oldest !== undefined && oldest.position < history_end;
 }
 
 /** Removes some of the history that is older than `history_ms` or exceeds `bytes_max`. -1 means no limit on the size. */
 export function trimHistory(partition: Partition, bytes_max: number, wall_ms: number, steps: StepBudget): void {
   const { messages, settings, history_end, shared } = partition;
-  const through_ms = wall_ms - settings.history_ms;
+  const ended_through_ms = wall_ms - settings.history_ms;
   if (shared === null) {
-    trimFront(partition, bytes_max, through_ms);
+    trimFront(partition, bytes_max, ended_through_ms);
     return;
   }
   const workflows = partition.control?.workflows;
-  workflows?.history.release(through_ms);
-  if (shared.held.count === messages.count) return;
+  workflows?.history.release(ended_through_ms);
   let excess_bytes = bytes_max < 0 ? 0 : historyBytes(partition) - bytes_max;
-  if (workflows && excess_bytes > 0) {
+  if (workflows && excess_bytes > 0 && shared.held.count < messages.count) {
     const [oldest] = removable(partition);
     const is_history = oldest !== undefined && oldest.position < history_end;
     workflows.history.release(is_history ? oldest.time_ms : wall_ms);
   }
-  for (const ref of removable(partition, excess_bytes > 0 ? undefined : through_ms)) {
-    if (ref.position >= history_end || (excess_bytes <= 0 && ref.time_ms > through_ms) || !steps.take(TRIM_COST))
-      return;
+  const ready_through_ms = readyThrough(partition, wall_ms);
+  // With excess, the limits lapse until enough has been removed.
+  const limits = {
+    endedThrough: () => (excess_bytes > 0 ? NEVER : ended_through_ms),
+    readyThrough: () => (excess_bytes > 0 ? NEVER : ready_through_ms),
+  };
+  for (const ref of inOrderOfEnds(partition, limits, steps)) {
+    if (ref.position >= history_end || !steps.take(TRIM_COST)) return;
     const journal_bytes = workflows?.journals.ended_bytes ?? 0;
     const outcome_bytes = shared.remove(ref) + journal_bytes - (workflows?.journals.ended_bytes ?? 0);
     if (outcome_bytes > 0) steps.take();
     excess_bytes -= ref.length + RECORD_OVERHEAD_BYTES + outcome_bytes;
   }
+}
+
+/** The last time of becoming ready at which a message without a recorded end has outlived `history_ms`. */
+function readyThrough({ settings: { history_ms }, level }: Partition, wall_ms: number): number {
+  return wall_ms - history_ms - (history_ms > 0 && hasFeature(level, 'history_from_end') ? END_PRECISION_MS : 0);
+}
+
+/** The sets of the positions that must stay: a group holds them, or their ends have not been released. */
+function keptSets({ shared, control }: Partition): PositionSet[] {
+  const logs = shared?.groups.flatMap(({ ends }) => (ends === null ? [] : [ends.positions, ends.unrecorded])) ?? [];
+  const workflows = control?.workflows?.history.positions;
+  // Removing a message may end a workflow. Without the copy, the effect of that would depend on the table's chunks.
+  return [shared?.held ?? [], workflows?.count ? new PositionSet().addAll(workflows) : [], logs].flat();
+}
+
+/** From level 3 on: the messages that nothing keeps, and that became ready up to a time. */
+function removable(partition: Partition, through_ms = NEVER): Iterable<MessageRef> {
+  const { messages, shared } = partition;
+  if (shared?.held.count === messages.count || (messages.first?.time_ms ?? 0) > through_ms) return [];
+  return messages.outside(keptSets(partition), through_ms);
+}
+
+/** The log that has the oldest end of any group. */
+function oldestEndLog({ shared }: Partition): EndLog | undefined {
+  let oldest: EndLog | undefined;
+  for (const { ends } of shared?.groups ?? []) if (ends && ends.oldest_ms < (oldest?.oldest_ms ?? NEVER)) oldest = ends;
+  return oldest;
+}
+
+/**
+ * Iterates over the history within the limits, in the order of the messages' last ends, and releases the ends that it
+ * passes. A message without a recorded end counts from the time at which it became ready. The caller removes each message.
+ */
+function* inOrderOfEnds(
+  partition: Partition,
+  limits: { endedThrough(): number; readyThrough(): number },
+  steps: StepBudget,
+): Generator<MessageRef> {
+  let kept: PositionSet[] | undefined;
+  function* release(before_ms: number): Generator<MessageRef> {
+    for (let log = oldestEndLog(partition); log !== undefined; log = oldestEndLog(partition)) {
+      if (log.oldest_ms >= before_ms || log.oldest_ms > limits.endedThrough() || !steps.take(RELEASE_COST)) return;
+      const position = log.releaseOldest();
+      kept ??= keptSets(partition);
+      const ref =
+        position === 0 || kept.some((set) => set.has(position)) ? undefined : partition.messages.get(position);
+      if (ref !== undefined && ref.time_ms <= limits.readyThrough()) yield ref;
+    }
+  }
+  for (const ref of removable(partition, limits.readyThrough())) {
+    yield* release(ref.time_ms);
+    if (ref.time_ms > limits.readyThrough()) break;
+    yield ref;
+  }
+  yield* release(NEVER);
 }
 
 /**

@@ -21,6 +21,8 @@ export interface MessageSource {
   readonly messages: MessageTable;
   /** The feature level of the command that is being applied. */
   readonly level: number;
+  /** The time of that command on the wall clock. */
+  readonly wall_ms: number;
   /** Null until a command has needed it. */
   readonly control: JobControl | null;
   /** The part of a group's `concurrency` that the partition may use. */
@@ -138,6 +140,11 @@ export abstract class LeaseGroup {
   *tables(): Generator<[table: number, refs: Relocatable]> {
     yield [TableId.DEAD, this.dead];
     yield [TableId.REASONS, this.reasons];
+  }
+
+  /** Whether the group has purged the message at a position of the table of delayed messages. */
+  hasPurgedDelayed(position: number): boolean {
+    return this.source.control?.purged_delays.of(this.entry.group_id)?.has(position) === true;
   }
 
   /** The retry settings of a message: its own, or else the group's. */

@@ -38,6 +38,11 @@ export const RECONCILED_READS_MAX = 20_000;
 export const ENDED_LEASES_MAX = 8_192;
 /** A message is delivered alone once this many of its leases in a row have expired. */
 export const ISOLATE_AFTER_EXPIRIES = 2;
+/**
+ * From level 5 on: the precision with which a group without `keep_results` knows when its messages ended. A message that
+ * ends in order, and within this time of becoming ready, needs no entry in the `EndLog`.
+ */
+export const END_PRECISION_MS = 25;
 /** The estimated log space that a message's commands take besides its record. */
 export const RECORD_OVERHEAD_BYTES = 128;
 

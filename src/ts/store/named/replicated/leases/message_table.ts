@@ -178,14 +178,15 @@ export class MessageTable implements Relocatable {
   }
 
   /**
-   * Iterates over the references that are not in a set, until one of them is later than `through_ms`. The table may
-   * change meanwhile. The set must not have positions that the table lacks.
+   * Iterates over the references that are in none of some sets, until one of them is later than `through_ms`. The table
+   * may change meanwhile. The sets must not have positions that the table lacks.
    */
-  *outside(set: PositionSet, through_ms = Number.POSITIVE_INFINITY): Generator<MessageRef> {
+  *outside(sets: readonly PositionSet[], through_ms = Number.POSITIVE_INFINITY): Generator<MessageRef> {
     for (let from = 0; ; ) {
       const chunk = this.#chunks[this.#chunkWith(RefField.position, from)];
       if (chunk === undefined || chunk.field(0, RefField.time_ms) > through_ms) return;
       const found: MessageRef[] = [];
+      const set = unionIn(chunk, sets);
       if (membersIn(chunk, set) < chunk.count) {
         for (let index = indexWith(chunk, RefField.position, from); index < chunk.count; index += 1) {
           if (!set.has(chunk.field(index, RefField.position))) found.push(chunk.at(index));
@@ -465,6 +466,14 @@ function firstAtLeast(sorted: Float64Array, value: number): number {
 /** The number of a set's members that lie within a chunk. */
 function membersIn(chunk: RefChunk, set: PositionSet): number {
   return set.countIn(chunk.field(0, RefField.position), lastOf(chunk, RefField.position));
+}
+
+/** A set that equals the union of some sets within a chunk. It is one of them unless several have a part of the chunk. */
+function unionIn(chunk: RefChunk, sets: readonly PositionSet[]): PositionSet {
+  const present = sets.filter((set) => membersIn(chunk, set) > 0);
+  const sufficient = present.find((set) => present.length === 1 || membersIn(chunk, set) === chunk.count);
+  const [first, last] = [chunk.field(0, RefField.position), lastOf(chunk, RefField.position)];
+  return sufficient ?? present.reduce((union, set) => union.addAll(set, first, last), new PositionSet());
 }
 
 /** Whether a chunk's positions are consecutive. */

@@ -1,3 +1,4 @@
+import { hasFeature } from '../../../../common/feature_levels.js';
 import { assert } from '../../../../errors.js';
 import {
   decode,
@@ -14,11 +15,13 @@ import type { SectionReader, SectionWriter } from '../../../shared/sections.js';
 import { DurableSources } from '../durable_sources.js';
 import { WaitingSends } from '../forwarding/waiting_sends.js';
 import { Schedules } from '../schedules/state.js';
+import { isUnfinished } from '../workflows/state.js';
 import type { CommandContext } from './command.js';
 import { JobControl } from './control/job_control.js';
 import { DedupWindow } from './dedup_window.js';
 import { DelayedMessages } from './delayed_messages.js';
 import { DeliveryState } from './delivery.js';
+import { EndLog } from './end_log.js';
 import { LaneGroup } from './lanes/lane_group.js';
 import { SharedBacklog } from './lanes/shared_backlog.js';
 import type { LeaseGroup, MessageSource } from './lease_group.js';
@@ -26,11 +29,14 @@ import { Level2Group } from './level_2/level_2_group.js';
 import { type GroupPair, upgradeGroups } from './level_2/upgrade.js';
 import { equalShare, LimitShares, MAX_BYTES_ID } from './limit_shares.js';
 import { STATE_WEIGHTS } from './limits.js';
-import { type MessageRef, movedRef } from './message_ref.js';
+import { type MessageRef, MessageSum, movedRef } from './message_ref.js';
 import { MessageTable, type RecordCopy, type Relocatable, TableId } from './message_table.js';
 
 /** The bit of the encoded number of sources that announces the control state. */
 const HAS_CONTROL = 2 ** 31;
+/** The bits that announce the `level_5_parts` of the control state, and the groups' logs of ends. */
+const HAS_LEVEL_5_CONTROL = 2 ** 30;
+const HAS_ENDS = 2 ** 29;
 /** The bit that announces the shares of the queue's limits. */
 const HAS_SHARES = 2 ** 28;
 
@@ -133,6 +139,11 @@ export class Partition implements MessageSource {
     return end;
   }
 
+  /** Whether the current command's purge of a group covers the delayed messages. */
+  get purges_delayed(): boolean {
+    return this.groups.size === 1 || hasFeature(this.level, 'purge_of_delayed');
+  }
+
   /** A position that is higher than all positions so far. */
   get end_position(): number {
     return this.#last_position + 1;
@@ -192,6 +203,18 @@ export class Partition implements MessageSource {
     );
   }
 
+  /** Whether a message is unsettled and not aborted in a group. Group 0 means any, or the first one of a queue without. */
+  willRun(id: number, group_id = 0): boolean {
+    if (this.groups.size === 0) return this.isUnsettled(id);
+    const groups = group_id === 0 ? [...this.groups.values()] : [this.group(group_id)];
+    return groups.some((group) => !group.control?.isAborted(id) && isUnfinished(this, group, id));
+  }
+
+  /** The number of delayed messages that a group has not purged. */
+  delayedCount({ entry }: LeaseGroup): number {
+    return this.delayed.table.count - (this.control?.purged_delays.of(entry.group_id)?.count ?? 0);
+  }
+
   /** Continues the positions, and so the message ids, after a higher one. */
   skipPositions(through: number): void {
     this.#last_position = through;
@@ -234,6 +257,7 @@ export class Partition implements MessageSource {
     if ([...earlier.values()].some(({ dead, workflows }) => dead.count > 0 || workflows !== null))
       this.control?.startSweep();
     this.#listLaneGroups();
+    this.control?.purged_delays.review();
   }
 
   /** Converts the partition from feature level 2 to level 3. */
@@ -251,11 +275,15 @@ export class Partition implements MessageSource {
     upgradeGroups(pairs, this.messages, shared);
   }
 
-  /** Appends a message to the backlog of every group. */
-  makeReady(ref: MessageRef): void {
-    if (this.shared === null) this.messages.append(ref);
-    else this.shared.append(ref, this.shared.groups);
-    for (const { ledger } of this.groups.values()) ledger.entered.add(ref);
+  /** Appends a message to the backlog of every group, except those that have purged it while it was `delayed`. */
+  makeReady(ref: MessageRef, delayed?: MessageRef): void {
+    const purgers = delayed && this.control?.purged_delays.take(delayed.position);
+    if (purgers?.length) this.#makeReadyWithout(ref, purgers);
+    else {
+      if (this.shared === null) this.messages.append(ref);
+      else this.shared.append(ref, this.shared.groups);
+      for (const { ledger } of this.groups.values()) ledger.entered.add(ref);
+    }
     // A group may have aborted the message while it was delayed.
     if (this.control !== null) for (const { control } of this.groups.values()) control?.endIfAborted(ref.id);
   }
@@ -266,27 +294,50 @@ export class Partition implements MessageSource {
     const cost = 1 + ENTER_COST * (this.shared?.groups.length ?? 0);
     for (const steps = now.steps(); this.delayed.next_due_ms <= wall_ms && steps.take(cost); ) {
       const ref = this.delayed.takeDue(wall_ms);
-      if (ref !== undefined) this.makeReady(movedRef(ref, this.newPosition(), wall_ms));
+      if (ref !== undefined) this.makeReady(movedRef(ref, this.newPosition(), wall_ms), ref);
     }
   }
 
-  /** Discards a group's messages, and returns their number. Delayed messages stay if another group needs them. */
+  /** Discards a group's messages, and returns their number. */
   purge(group: LeaseGroup): number {
-    const delayed = this.groups.size === 1 ? this.delayed.table.sum : null;
-    if (delayed === null) return group.purge();
+    if (!this.purges_delayed || this.delayed.table.count === 0) return group.purge();
+    const { table } = this.delayed;
+    const purged_before = this.control?.purged_delays.of(group.entry.group_id);
+    const delayed = new MessageSum()
+      .merge(table.sum)
+      .merge((purged_before && table.sumOf(purged_before)) ?? new MessageSum(), -1);
     group.ledger.entered.merge(delayed);
     group.ledger.settleAll(delayed, 'discarded');
-    if (delayed.count > 0) this.control?.startSweep();
-    this.delayed.clear();
+    if (this.groups.size > 1) this.useControl().purged_delays.addAll(this.laneGroup(group.entry.group_id));
+    else {
+      this.control?.startSweep();
+      this.control?.purged_delays.clear();
+      this.delayed.clear();
+    }
     return delayed.count + group.purge();
+  }
+
+  /** Discards a delayed message for one group. It stays while another group needs it. */
+  purgeDelayed(group: LaneGroup, ref: MessageRef): void {
+    if (this.groups.size === 1) {
+      this.discardDelayed(ref);
+      return;
+    }
+    group.ledger.entered.add(ref);
+    group.ledger.settle(ref, 'discarded');
+    this.useControl().purged_delays.add(group, ref);
+    group.workflows?.review(ref.id);
+    group.onSettled?.(ref.id);
   }
 
   /** Removes a delayed message for all groups. `is_in_history` means that the caller has added it to the table. */
   discardDelayed(ref: MessageRef, is_in_history = false): void {
-    for (const { ledger } of this.groups.values()) {
-      ledger.entered.add(ref);
-      ledger.settle(ref, 'discarded');
+    for (const group of this.groups.values()) {
+      if (group.hasPurgedDelayed(ref.position)) continue;
+      group.ledger.entered.add(ref);
+      group.ledger.settle(ref, 'discarded');
     }
+    this.control?.purged_delays.take(ref.position);
     this.delayed.remove(ref.position);
     if (!is_in_history) this.control?.forgetIfGone(ref.id);
     this.#announceRemoval(ref.id);
@@ -315,8 +366,12 @@ export class Partition implements MessageSource {
     const [delayed] = this.delayed.table.withId(id);
     if (delayed !== undefined) {
       this.delayed.remove(delayed.position);
-      if (due_ms > now.wall_ms) this.delayed.add(movedRef(delayed, this.newPosition(), due_ms));
-      else this.makeReady(movedRef(delayed, this.newPosition(), now.wall_ms));
+      const moved = movedRef(delayed, this.newPosition(), Math.max(due_ms, now.wall_ms));
+      if (due_ms <= now.wall_ms) this.makeReady(moved, delayed);
+      else {
+        this.delayed.add(moved);
+        this.control?.purged_delays.mark(moved.position, this.control.purged_delays.take(delayed.position));
+      }
       return 1;
     }
     let count = 0;
@@ -368,7 +423,15 @@ export class Partition implements MessageSource {
     writer.reserve(52);
     writer.u64(this.#last_position).u64(this.copied_through).u64(this.sent).u64(this.expired);
     writer.u64(this.#groupless_history_end).u64(this.copied_after);
-    writer.u32(this.sources.size + (this.control === null ? 0 : HAS_CONTROL) + (this.shares === null ? 0 : HAS_SHARES));
+    const level_5_control = this.control?.level_5_parts ?? [];
+    const ends = this.shared?.groups.some((group) => group.ends) ? this.shared.groups.map((group) => group.ends) : [];
+    const level_5_bits = (level_5_control.length > 0 ? HAS_LEVEL_5_CONTROL : 0) + (ends.length > 0 ? HAS_ENDS : 0);
+    writer.u32(
+      this.sources.size +
+        level_5_bits +
+        (this.control === null ? 0 : HAS_CONTROL) +
+        (this.shares === null ? 0 : HAS_SHARES),
+    );
     for (const [name, sequence] of this.sources) {
       writer.sized(Buffer.from(name)).reserve(8);
       writer.u64(sequence);
@@ -379,6 +442,12 @@ export class Partition implements MessageSource {
       for (const part of [this.durable_sources, this.waiting_sends, this.returning]) part.encode(writer);
     if (this.has_lanes) Schedules.encode(this.schedules, writer);
     this.control?.encode(writer);
+    for (const part of level_5_control) part.encode(writer);
+    for (const log of ends) {
+      writer.reserve(4);
+      writer.u32(Number(log !== null));
+      log?.encode(writer);
+    }
     this.shares?.encode(writer);
   }
 
@@ -402,8 +471,27 @@ export class Partition implements MessageSource {
       for (const part of [partition.durable_sources, partition.waiting_sends, partition.returning]) part.decode(reader);
     if (has_lanes) partition.schedules = Schedules.decode(reader);
     if (sources >= HAS_CONTROL) partition.useControl().decode(reader);
+    if (sources & HAS_LEVEL_5_CONTROL) {
+      const { earlier, purged_delays } = partition.useControl();
+      for (const part of [earlier, purged_delays]) part.decode(reader);
+    }
+    for (const group of sources & HAS_ENDS ? (shared?.groups ?? []) : []) {
+      group.ends = reader.u32() === 0 ? null : new EndLog();
+      group.ends?.decode(reader);
+    }
     if (sources & HAS_SHARES) partition.shares = LimitShares.decode(reader);
     return partition;
+  }
+
+  /** The groups that have purged a message counted it as discarded at that time. */
+  #makeReadyWithout(ref: MessageRef, purgers: readonly LaneGroup[]): void {
+    const others = this.shared?.groups.filter((group) => !purgers.includes(group)) ?? [];
+    this.shared?.append(ref, others);
+    for (const { ledger } of others) ledger.entered.add(ref);
+    for (const group of purgers) {
+      group.outcomes.bulk.purged.add(ref.position);
+      this.useControl().of(group).gaps.add(ref.position);
+    }
   }
 
   #newGroup(entry: GroupEntry, settings: QueueSettings): LeaseGroup {

@@ -126,7 +126,7 @@ function controlDetails(group: LeaseGroup | undefined, { ref, state, outcome }: 
   };
 }
 
-/** The status of a message that an abort or a later send has ended. */
+/** The status of a message that an abort or a later send has ended, or a purge before it was due. */
 function endedStatus(
   { control }: Partition,
   group: LeaseGroup | undefined,
@@ -139,6 +139,7 @@ function endedStatus(
   if (abort !== undefined || (group === undefined && control.aborted.has(ref.position))) {
     return { state: 'settled', ref: { ...ref, attempts: abort?.attempts ?? 0 }, outcome: 'aborted' };
   }
+  if (delayed && group?.hasPurgedDelayed(delayed.position)) return { state: 'settled', ref, outcome: 'purged' };
   const replaced_by = control.unique.replacementOf(id);
   return replaced_by === 0 ? undefined : { state: 'settled', ref, outcome: 'replaced', replaced_by };
 }

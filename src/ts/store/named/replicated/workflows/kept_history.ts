@@ -5,7 +5,7 @@ import { RowTable } from '../leases/row_table.js';
 /** The most workflows that one call of `release` examines. */
 const RELEASES_MAX = 1_000;
 
-/** Keeps finished workflows in the history from their ends. Other messages count from the time they became ready. */
+/** At level 4: keeps finished workflows in the history from their ends. From level 5 on, `EndLog` keeps all messages. */
 export class KeptHistory {
   /** The positions that the history must keep. The partition's table has all of them. */
   readonly positions = new PositionSet();

@@ -3,6 +3,7 @@
  * (docs/internals/workflows.md). A partition has none of it until a command needs it. This file keeps that state in step
  * with what happens to the messages.
  */
+import { hasFeature } from '../../../../common/feature_levels.js';
 import { ResultNote } from '../../../../protocol/queues/methods.js';
 import type { ChildEnding } from '../../../../protocol/queues/workflows.js';
 import type { SectionReader, SectionWriter } from '../../../shared/sections.js';
@@ -163,6 +164,7 @@ export class Workflows {
     }
     const { wall_ms } = this.#partition;
     this.journals.save(group, { ...journal, phase: Phase.ended, since_ms: wall_ms });
+    if (hasFeature(this.#partition.level, 'history_from_end')) return;
     const ref = this.#partition.copiesOf(id).at(-1);
     if (ref !== undefined) this.history.keep(id, ref.position, wall_ms);
   }
@@ -182,7 +184,8 @@ export function isUnfinished(partition: Partition, group: LeaseGroup, id: number
   if (group.unsettled.get(id) !== undefined) return true;
   const copies = partition.copiesOf(id);
   if (copies.length > 0) return group.backlogWith(id, copies).length > 0;
-  return partition.delayed.table.firstWithId(id) !== undefined && group.control?.isAborted(id) !== true;
+  const delayed = partition.delayed.table.firstWithId(id);
+  return delayed !== undefined && group.control?.isAborted(id) !== true && !group.hasPurgedDelayed(delayed.position);
 }
 
 /** The result of a message that has just been acknowledged, or the reason for which it has just failed. */

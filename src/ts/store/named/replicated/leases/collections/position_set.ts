@@ -119,8 +119,9 @@ export class PositionSet {
     }
   }
 
-  addAll(other: PositionSet): this {
-    for (const { start, words } of other.#pages) {
+  /** Adds the members of another set. It may leave out those that are not from `first` to `last`. */
+  addAll(other: PositionSet, first = 0, last = NONE): this {
+    for (const { start, words } of other.#pages.slice(other.#indexOf(first), other.#indexOf(last) + 1)) {
       const page = this.#ensurePage(start);
       for (let at = 0; at < WORDS; at += 1) this.#setBits(page, at, words[at] ?? 0);
     }

@@ -22,7 +22,7 @@ export class GroupControl {
   readonly aborts = new RowTable(ABORT);
   /** The positions that a replay leaves out. */
   readonly aborted = new PositionSet();
-  /** The positions that have ever been in `aborted`. An earlier message of their key may still be in the backlog. */
+  /** The positions that an abort or a purge has ended out of turn. An earlier message of their key may still wait. */
   readonly gaps = new PositionSet();
   /** The positions whose journals a replay has yet to clear. */
   readonly replayed = new PositionSet();
@@ -97,6 +97,7 @@ export class GroupControl {
     group.outcomes.acknowledge({ ...ref, attempts }, result, group.isRedriven(ref.position));
     this.dropAbort(id);
     this.finished(id);
+    group.recordEnd(ref);
   }
 
   /** Forgets the abort of a message that has been acknowledged or redriven. */

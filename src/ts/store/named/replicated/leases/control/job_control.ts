@@ -1,8 +1,9 @@
 /**
- * This folder holds the state of feature level 4 that controls single jobs: aborts, unique `dedup_id`s, a message's own
+ * This folder holds the state of feature levels 4 and 5 that controls single jobs: aborts, unique `dedup_id`s, a message's own
  * retry settings and the times of attempts (docs/internals/named-queues.md). A partition has none of it until a command
  * needs it. This file has the part that all groups share.
  */
+import { hasFeature } from '../../../../../common/feature_levels.js';
 import { assert } from '../../../../../errors.js';
 import type { QueueSettings, RetrySettings } from '../../../../../protocol/messages.js';
 import type { SectionReader, SectionWriter } from '../../../../shared/sections.js';
@@ -13,10 +14,15 @@ import { type MessageRef, movedRef, type RecordLocation } from '../message_ref.j
 import type { Partition } from '../partition.js';
 import { RowTable } from '../row_table.js';
 import type { StepBudget } from '../step_budget.js';
+import { partsOf } from './digest_columns.js';
+import { EarlierIds } from './earlier_ids.js';
 import { GroupControl } from './group_control.js';
-import { UniqueIds } from './unique_ids.js';
+import { PurgedDelays } from './purged_delays.js';
+import { type SeriesEnd, UniqueIds } from './unique_ids.js';
 
 const NONE = Number.POSITIVE_INFINITY;
+/** A command follows at most this many replacements of a message. */
+const FOLLOWED_MAX = 1_000;
 /** A message's `RetrySettings`. The key is its id. */
 const RETRIES = { max_attempts: 'attempts', backoff_min_ms: 'time_ms', backoff_max_ms: 'key_hash' } as const;
 
@@ -28,6 +34,8 @@ export class JobControl {
   /** The number of messages that have ever been replaced. */
   replaced_count = 0;
   readonly unique = new UniqueIds();
+  readonly earlier = new EarlierIds();
+  readonly purged_delays: PurgedDelays;
   /** The positions of the replaced messages, which no replay and no new group delivers. */
   readonly replaced = new PositionSet();
   /** The positions of the messages that were aborted for all groups, which no new group delivers. */
@@ -41,18 +49,25 @@ export class JobControl {
 
   constructor(partition: Partition) {
     this.#partition = partition;
+    this.purged_delays = new PurgedDelays(partition);
   }
 
   /** The size with which this state and that of the groups count against `STATE_BYTES_MAX`. */
   get state_bytes(): number {
     let bytes = this.unique.state_bytes + this.replaced.bytes + this.aborted.bytes + this.#retries.state_bytes;
     for (const { control } of this.#groups) bytes += control?.state_bytes ?? 0;
-    return bytes + (this.workflows?.state_bytes ?? 0);
+    return bytes + (this.workflows?.state_bytes ?? 0) + this.earlier.state_bytes + this.purged_delays.state_bytes;
+  }
+
+  /** The parts that exist only from level 5 on, or none if they are all empty. A snapshot has them apart from the rest. */
+  get level_5_parts(): readonly (EarlierIds | PurgedDelays)[] {
+    const parts = [this.earlier, this.purged_delays];
+    return parts.some(({ state_bytes }) => state_bytes > 0) ? parts : [];
   }
 
   /** Whether `sweep` has work. */
   get is_behind(): boolean {
-    return this.#unswept_from !== NONE || this.workflows?.journals.is_behind === true;
+    return this.#unswept_from !== NONE || this.workflows?.journals.is_behind === true || this.purged_delays.is_behind;
   }
 
   get #groups(): readonly LaneGroup[] {
@@ -69,6 +84,34 @@ export class JobControl {
   useWorkflows(): Workflows {
     this.workflows ??= new Workflows(this.#partition);
     return this.workflows;
+  }
+
+  /** Makes a new message the newest of its digest and mode. `replaced` is the message whose place it takes. */
+  addDedupId(id: number, digest: Uint8Array, mode: number, replaced: SeriesEnd | undefined): void {
+    const partition = this.#partition;
+    const previous = this.unique.add(id, digest, mode, partition.wall_ms, replaced);
+    if (previous === undefined || replaced !== undefined || !hasFeature(partition.level, 'lasting_dedup_ids')) return;
+    this.earlier.add(previous.key, previous);
+    if (partition.willRun(previous.key)) this.earlier.open(previous.key);
+  }
+
+  /** Gives a message that comes back from a dead-letter queue its digest again, if the partition has forgotten that. */
+  restoreDedupId(id: number, digest: Uint8Array): void {
+    if (!this.#hasDedupId(id)) this.earlier.add(id, partsOf(digest));
+  }
+
+  /** Notes that a group has finished with a message. */
+  ended(id: number): void {
+    if (this.earlier.isOpen(id) && !this.#partition.willRun(id)) this.earlier.close(id);
+  }
+
+  /** The message that will run in the place of a replaced one, or 0. It is also 0 if the series has become very long. */
+  runningReplacementOf(id: number): number {
+    let last = 0;
+    let next = this.unique.successorOf(id);
+    for (let left = FOLLOWED_MAX; next !== 0 && left > 0; left -= 1)
+      [last, next] = [next, this.unique.successorOf(next)];
+    return last !== 0 && this.#partition.willRun(last) ? last : 0;
   }
 
   /** Gives a message its own retry settings. */
@@ -95,14 +138,19 @@ export class JobControl {
     const [not_due, copies] = [delayed.table.firstWithId(id), messages.withId(id)];
     const isAborted = ({ control }: LaneGroup): boolean => control?.isAborted(id) === true;
     const holds = (each: LaneGroup): boolean => copies.some(({ position }) => each.holds(position));
-    const open = (group ? [group] : this.#groups).filter((each) => !isAborted(each) && (not_due || holds(each)));
+    const isOpen = (each: LaneGroup): boolean => (not_due ? !each.hasPurgedDelayed(not_due.position) : holds(each));
+    const open = (group ? [group] : this.#groups).filter((each) => !isAborted(each) && isOpen(each));
     const is_new = open.length > 0 || this.#groups.length === 0;
     for (const each of open) this.of(each).abort(id, reason);
     if (group !== undefined && !(not_due && this.#groups.every(isAborted))) return is_new;
     if (not_due !== undefined) {
       // A delayed message has no status once it is gone, so it joins the history.
+      const ref = movedRef(not_due, this.#partition.newPosition(), wall_ms);
+      // A replay in a group that has purged it would deliver it before its time.
+      for (const each of this.#groups)
+        if (each.hasPurgedDelayed(not_due.position)) this.of(each).aborted.add(ref.position);
       delayed.remove(not_due.position);
-      this.#partition.makeReady(movedRef(not_due, this.#partition.newPosition(), wall_ms));
+      this.#partition.makeReady(ref, not_due);
     }
     for (const { position } of not_due ? messages.withId(id) : copies) this.aborted.add(position);
     return is_new;
@@ -112,6 +160,7 @@ export class JobControl {
   redriven({ id, position }: MessageRef): void {
     // A restore may have taken back the lease after which the message went to the dead-letter queue.
     this.unique.leased(id);
+    this.earlier.open(id);
     const sets = [this, ...this.#groups.map(({ control }) => control)].flatMap((each) => each?.aborted ?? []);
     const original = sets.some(({ count }) => count > 0) ? this.#partition.messages.firstWithId(id) : undefined;
     for (const set of sets) if (original !== undefined && set.has(original.position)) set.add(position);
@@ -153,10 +202,10 @@ export class JobControl {
     if ((messages.firstWithId(id) ?? delayed.table.firstWithId(id)) === undefined) this.#forget(id);
   }
 
-  /** Forgets the retry settings and the journal of a dropped dead letter, unless the partition still has its message. */
+  /** Forgets the rows and the journal of a dropped dead letter, unless the partition still has its message. */
   deadLetterDropped(id: number): void {
     this.workflows?.review(id);
-    if (this.#retries.has(id)) this.forgetIfGone(id);
+    if (this.#retries.has(id) || this.#hasDedupId(id)) this.forgetIfGone(id);
   }
 
   /** Makes the next ticks look for the rows of messages or groups that were removed all at once. */
@@ -167,8 +216,14 @@ export class JobControl {
   /** Examines one message for each step. */
   sweep(steps: StepBudget): void {
     this.workflows?.journals.sweep(steps);
+    this.purged_delays.sweep(steps);
     if (this.#unswept_from === NONE) return;
-    const tables = [this.#retries.refs, this.unique.newest.refs, ...(this.workflows?.tablesById() ?? [])];
+    const tables = [
+      this.#retries.refs,
+      this.unique.newest.refs,
+      this.earlier.rows.refs,
+      ...(this.workflows?.tablesById() ?? []),
+    ];
     for (const { control } of this.#groups) if (control !== null) tables.push(control.aborts.refs, control.times.refs);
     while (this.#unswept_from !== NONE && steps.take()) {
       const id = Math.min(...tables.map((table) => table.firstFrom(this.#unswept_from)?.position ?? NONE));
@@ -202,14 +257,22 @@ export class JobControl {
     if (reader.u32() !== 0) this.useWorkflows().decode(reader);
   }
 
+  #hasDedupId(id: number): boolean {
+    return this.unique.newest.has(id) || this.earlier.rows.has(id);
+  }
+
   #forget(id: number): void {
     this.workflows?.review(id);
-    this.unique.forget(id);
     for (const { control } of this.#groups) {
       control?.aborts.remove(id);
       control?.times.remove(id);
     }
-    // A dead letter outlasts the history, and needs its settings again after a redrive.
-    if (this.#retries.has(id) && !this.#groups.some(({ dead }) => dead.firstWithId(id))) this.#retries.remove(id);
+    // A dead letter outlasts the history, and needs its settings and its `dedup_id` again after a redrive.
+    const keeps_dedup_id = hasFeature(this.#partition.level, 'lasting_dedup_ids') && this.#hasDedupId(id);
+    const is_dead = (keeps_dedup_id || this.#retries.has(id)) && this.#groups.some(({ dead }) => dead.firstWithId(id));
+    if (!is_dead) this.#retries.remove(id);
+    if (is_dead && keeps_dedup_id) return;
+    this.unique.forget(id);
+    this.earlier.forget(id);
   }
 }

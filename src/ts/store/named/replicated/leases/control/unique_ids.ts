@@ -3,6 +3,7 @@ import type { SectionReader, SectionWriter } from '../../../../shared/sections.j
 import { ENTRY_BYTES, NumberMap } from '../collections/number_map.js';
 import { PositionSet } from '../collections/position_set.js';
 import { type Row, RowTable } from '../row_table.js';
+import { DIGEST, hasDigest, indexKey, partsOf } from './digest_columns.js';
 
 /** The newest message of a series in which each has replaced the one before. */
 export interface SeriesEnd {
@@ -12,18 +13,15 @@ export interface SeriesEnd {
   readonly first_ms: number;
 }
 
-/** The digest of a `dedup_id`, in four parts of 32 bits. */
-const DIGEST = { digest_0: 'offset', digest_1: 'length', digest_2: 'checksum', digest_3: 'attempts' } as const;
 /** The key is the message's id. `mode` is a `DedupMode`, and the next two columns are those of `SeriesEnd`. */
 const NEWEST = { mode: 'key_hash', first_id: 'id', first_ms: 'time_ms', ...DIGEST } as const;
 /** The key is the id of the replaced message. */
 const REPLACED = { first_id: 'id', successor_id: 'key_hash' } as const;
 
-type DigestParts = Record<keyof typeof DIGEST, number>;
-
 /**
- * The `dedup_id`s of the messages that were sent with the mode `pending` or `replace`. An entry lasts as long as the
- * partition has its message. Callers check whether that message is settled, so no outcome has to free an id.
+ * The `dedup_id`s of the messages that were sent with the mode `pending` or `replace`, and from level 5 on those of all
+ * messages of a queue with `keep_results`. An entry lasts as long as the partition has its message. Callers check whether
+ * that message will still run, so no outcome has to free an id.
  */
 export class UniqueIds {
   /** The newest message of each digest and mode. */
@@ -55,19 +53,29 @@ export class UniqueIds {
     return { id: row.key, first_id: row.first_id, first_ms: row.first_ms };
   }
 
-  /** Makes a message the newest of its digest and mode. `replaced` is the message whose place it takes. */
-  add(id: number, digest: Uint8Array, mode: number, wall_ms: number, replaced: SeriesEnd | undefined): void {
+  /**
+   * Makes a message the newest of its digest and mode, and returns the row of the previous one. `replaced` is the message
+   * whose place it takes.
+   */
+  add(
+    id: number,
+    digest: Uint8Array,
+    mode: number,
+    wall_ms: number,
+    replaced: SeriesEnd | undefined,
+  ): Row<typeof NEWEST> | undefined {
     const { first_id = id, first_ms = wall_ms } = replaced ?? {};
     const row = { key: id, mode, first_id, first_ms, ...partsOf(digest) };
     // The index has only 51 bits of a digest, so this may evict the entry of a different `dedup_id`. A later send with
     // that id is then stored instead of being recognised as a duplicate. No message is lost.
-    this.#removeNewest(this.#index.get(indexKey(row, mode)));
+    const previous = this.#removeNewest(this.#index.get(indexKey(row, mode)));
     this.newest.put(row);
     this.#index.set(indexKey(row, mode), id);
     if (mode === DedupMode.replace) this.#unleased.add(id);
-    if (replaced === undefined) return;
+    if (replaced === undefined) return previous;
     this.#replaced.put({ key: replaced.id, first_id, successor_id: id });
     this.#series_ends.set(first_id, id);
+    return previous;
   }
 
   /** Notes that a group has leased a message, which no send may replace from now on. */
@@ -79,6 +87,11 @@ export class UniqueIds {
   replacementOf(id: number): number {
     const row = this.#replaced.get(id);
     return row === undefined ? 0 : Math.max(row.successor_id, this.#series_ends.get(row.first_id));
+  }
+
+  /** The message that directly replaced another one, or 0. Unlike `replacementOf`, all replicas agree on it. */
+  successorOf(id: number): number {
+    return this.#replaced.get(id)?.successor_id ?? 0;
   }
 
   /** Forgets a message that the partition no longer has. */
@@ -105,30 +118,15 @@ export class UniqueIds {
   #rowOf(digest: Uint8Array, mode: number): Row<typeof NEWEST> | undefined {
     const parts = partsOf(digest);
     const row = this.newest.get(this.#index.get(indexKey(parts, mode)));
-    const is_equal = row?.digest_1 === parts.digest_1 && row.digest_2 === parts.digest_2;
-    return is_equal && row.digest_3 === parts.digest_3 ? row : undefined;
+    return hasDigest(row, parts) ? row : undefined;
   }
 
-  #removeNewest(id: number): void {
+  #removeNewest(id: number): Row<typeof NEWEST> | undefined {
     const row = this.newest.get(id);
-    if (row === undefined) return;
+    if (row === undefined) return undefined;
     this.newest.remove(id);
     this.#index.set(indexKey(row, row.mode), 0);
     this.#unleased.delete(id);
+    return row;
   }
-}
-
-function partsOf({ buffer, byteOffset, length }: Uint8Array): DigestParts {
-  const view = new DataView(buffer, byteOffset, length);
-  return {
-    digest_0: view.getUint32(0, true),
-    digest_1: view.getUint32(4, true),
-    digest_2: view.getInt32(8, true),
-    digest_3: view.getUint32(12, true),
-  };
-}
-
-/** A positive safe integer from 51 bits of a digest, and from a mode that is 1 or 2. */
-function indexKey({ digest_0, digest_1 }: DigestParts, mode: number): number {
-  return ((digest_1 >>> 13) * 2 ** 32 + digest_0) * 2 + mode;
 }

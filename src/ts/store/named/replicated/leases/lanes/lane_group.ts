@@ -6,10 +6,17 @@ import { PositionSet } from '../collections/position_set.js';
 import type { CommandContext } from '../command.js';
 import type { GroupControl } from '../control/group_control.js';
 import { type Delivery, DeliveryState } from '../delivery.js';
+import { EndLog } from '../end_log.js';
 import type { LeaseReply } from '../grant.js';
 import { LeaseGroup, type MessageSource } from '../lease_group.js';
 import type { Outcome } from '../ledger.js';
-import { DRAINING_LEASES_MAX, ENDED_LEASES_MAX, RECONCILED_READS_MAX, UNSETTLED_MAX } from '../limits.js';
+import {
+  DRAINING_LEASES_MAX,
+  END_PRECISION_MS,
+  ENDED_LEASES_MAX,
+  RECONCILED_READS_MAX,
+  UNSETTLED_MAX,
+} from '../limits.js';
 import { type MessageRef, MessageSum } from '../message_ref.js';
 import { type Relocatable, TableId } from '../message_table.js';
 import { BULK_OUTCOMES, type Details, NO_DETAILS, Outcomes } from '../outcomes.js';
@@ -23,6 +30,8 @@ const NONE = Number.POSITIVE_INFINITY;
 const SCHEDULE_COST = 0.25;
 /** The cost in steps of finding a message by its id. */
 const SEARCH_COST = 4;
+/** The cost in steps of recording the end of a purged message. */
+const RECORD_COST = 0.05;
 
 /**
  * A lease group from feature level 3 on. Its backlog is a set of positions in the partition's message table.
@@ -38,6 +47,8 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
   readonly taken = new PositionSet();
   readonly scheduler: Scheduler;
   readonly outcomes = new Outcomes();
+  /** Null until a message has ended at a time that its reference does not imply. See `recordEnd`. */
+  ends: EndLog | null = null;
   /**
    * Called with the id of each message that leaves the group, or with 0 after a purge. The callback is local to this
    * replica, so it must neither throw nor change the state.
@@ -65,7 +76,8 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
       taken.bytes +
       this.#unscheduled_taken.bytes +
       scheduler.state_bytes +
-      outcomes.state_bytes
+      outcomes.state_bytes +
+      (this.ends?.state_bytes ?? 0)
     );
   }
 
@@ -87,6 +99,11 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
   get free_slots(): number {
     if (this.settings.concurrency === 0) return NONE;
     return this.source.shareOf(this.entry.group_id) - this.unsettled.in_flight.size;
+  }
+
+  /** Whether the current command records when messages end. */
+  get #keeps_ends(): boolean {
+    return this.settings.history_ms > 0 && hasFeature(this.source.level, 'history_from_end');
   }
 
   settledBefore(): number {
@@ -188,7 +205,37 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
       if (this.outcomes.summary(ref.id)?.ending !== 'open') this.outcomes.clear(ref.id);
       if (this.control?.replayed.delete(position)) this.workflows?.dropJournal(this.entry.group_id, ref.id);
       this.workflows?.countHistory(ref.id);
+      this.source.control?.earlier.open(ref.id);
       this.#schedule(ref);
+    }
+  }
+
+  /**
+   * Records that a message has just ended. If it has ended promptly and in order, the time at which it became ready stands
+   * for its end, so a queue whose workers keep up stores nothing.
+   */
+  recordEnd({ id, position, time_ms }: MessageRef): void {
+    this.source.control?.ended(id);
+    if (!this.#keeps_ends) return;
+    const { messages, wall_ms } = this.source;
+    const [is_exact, is_redriven] = [this.settings.keep_results, this.isRedriven(position)];
+    const is_prompt = wall_ms - time_ms <= END_PRECISION_MS && time_ms > (this.ends?.newest_ms ?? 0);
+    if (is_prompt && !is_exact && !is_redriven && position < this.waiting.first && position < this.taken.first) return;
+    this.ends ??= new EndLog();
+    const ended_ms = is_exact ? wall_ms : Math.ceil(wall_ms / END_PRECISION_MS) * END_PRECISION_MS;
+    this.ends.add(position, ended_ms);
+    // A status and a list use the first reference of a message, so that one has to stay too.
+    const first = is_redriven ? messages.firstWithId(id, position) : undefined;
+    if (first !== undefined) this.ends.add(first.position, ended_ms);
+  }
+
+  /** Records the ends of as many purged messages as `steps` allows. */
+  recordPurged(steps: StepBudget): void {
+    const unrecorded = this.ends?.unrecorded;
+    while (unrecorded?.count && steps.take(this.isRedriven(unrecorded.first) ? SEARCH_COST : RECORD_COST)) {
+      const position = unrecorded.first;
+      unrecorded.delete(position);
+      if (!this.holds(position)) this.recordEnd(this.#shared.at(position));
     }
   }
 
@@ -249,6 +296,10 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
     this.#endAllLeases();
     this.ledger.settleAll(this.#waiting_sum.merge(this.unsettled.sum), 'discarded');
     const purged = this.dropAll();
+    if (this.#keeps_ends && purged.count > 0) {
+      this.ends ??= new EndLog();
+      this.ends.unrecorded.addAll(purged);
+    }
     this.outcomes.bulk.purged.addAll(purged.deleteAll(this.#duplicates()));
     if (this.workflows !== null) this.source.control?.startSweep();
     this.onSettled?.(0);
@@ -326,6 +377,7 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
   forget({ position, id }: MessageRef, is_redriven: boolean): number {
     const { outcomes } = this;
     outcomes.clearBulk(position);
+    this.ends?.forget(position);
     if (!outcomes.has_rows || this.unsettled.get(id) !== undefined) return 0;
     // While the table still has the original message, its status must show how the redriven copy ended.
     if (is_redriven && this.source.messages.firstWithId(id, position) !== undefined) return 0;
@@ -496,7 +548,7 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
   #waitsBehind(position: number): boolean {
     const { chains } = this.#shared;
     let previous = chains.previous(position);
-    // All groups share the chain, so skip the messages that were redriven for others, aborted here, or replaced.
+    // All groups share the chain, so skip the messages that were redriven for others, ended here out of turn, or replaced.
     while (previous !== 0 && !this.waiting.has(previous) && this.#isGap(previous)) previous = chains.previous(previous);
     return previous !== 0 && this.waiting.has(previous);
   }
@@ -562,6 +614,7 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
     const is_redriven = this.isRedriven(ref.position);
     this.#shared.release(ref);
     if (outcome === 'superseded') return;
+    this.recordEnd(ref);
     if (outcome === 'acknowledged') this.control?.dropAbort(ref.id);
     if (outcome === 'acknowledged' || outcome === 'dead_lettered') {
       this.#timedControl()?.finished(ref.id);

@@ -35,8 +35,8 @@ export function purgeOnce(
 
 /**
  * Discards the messages of one tenant or key whose positions lie from `from` to below `before`, oldest first, as far as
- * the steps go. Delayed messages stay if another group needs them. A key that a replay has restarted since an earlier step
- * keeps its messages, because a group relies on a key's backlog having no gaps.
+ * the steps go. Below level 5, delayed messages stay if the queue has another group. A key that a replay has restarted
+ * since an earlier step keeps its messages, because a group relies on a key's backlog having no gaps.
  *
  * A delayed message gets a new position when it falls due or is rescheduled. If the purge covers delayed messages, it
  * therefore continues to the end of the partition, and recognises them there by their ids.
@@ -48,12 +48,12 @@ function purgeMatching(
   steps: StepBudget,
 ): Purged {
   const { tenant_hash, key_hash, from, before } = command;
-  const { delayed, groups } = partition;
+  const { delayed } = partition;
   group.catchUp(steps);
   if (group.is_behind) return { count: 0, next: Math.max(from, 1) };
   const open = new PositionSet().addAll(group.waiting).addAll(group.taken);
   // The items of a pub have no delays, and their ids are cursors.
-  const covers_delayed = groups.size === 1 && partition.queue.pub_id === 0;
+  const covers_delayed = partition.purges_delayed && partition.queue.pub_id === 0;
   const nextDelayed = (position: number): MessageRef | undefined =>
     covers_delayed ? delayed.table.firstFrom(position) : undefined;
   const isCovered = (ref: MessageRef): boolean =>
@@ -64,22 +64,27 @@ function purgeMatching(
     const ref = later !== undefined && (held === undefined || later.position < held.position) ? later : held;
     if (ref === undefined || (ref.position >= before && !covers_delayed)) return { count, next: 0 };
     const is_selected = tenantOf(ref.lane) === tenant_hash && (key_hash === 0 || ref.key_hash === key_hash);
-    const matches = is_selected && isCovered(ref);
+    const matches = is_selected && isCovered(ref) && !group.hasPurgedDelayed(ref.position);
     if (!steps.take(matches ? 1 : EXAMINE_COST)) return { count, next: ref.position };
     if (matches) count += 1;
     if (ref === held) {
       if (matches) discardHeld(partition, group, ref);
       held = ready.next().value;
     } else {
-      if (matches) partition.discardDelayed(ref);
+      if (matches) partition.purgeDelayed(group, ref);
       later = nextDelayed(ref.position + 1);
     }
   }
 }
 
-/** Discards a message. A formerly delayed one may follow newer ones, so it also leaves the history to avoid a gap. */
-function discardHeld({ shared }: Partition, group: LaneGroup, ref: MessageRef): void {
+/**
+ * Discards a message. A formerly delayed one may follow newer ones of its key. It then also leaves the history, or is
+ * marked as a gap if other groups may need it.
+ */
+function discardHeld(partition: Partition, group: LaneGroup, ref: MessageRef): void {
   const leaves_gap = group.isQueuedBehind(ref);
   group.discard(ref, 'discarded');
-  if (leaves_gap) shared?.remove(ref);
+  if (!leaves_gap) return;
+  if (partition.groups.size === 1) partition.shared?.remove(ref);
+  else partition.useControl().of(group).gaps.add(ref.position);
 }

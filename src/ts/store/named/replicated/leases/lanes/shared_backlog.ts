@@ -55,7 +55,7 @@ export class SharedBacklog {
 
   /** Whether `catchUp` has work. */
   get is_behind(): boolean {
-    return this.#dropped.count > 0 || this.groups.some((group) => group.is_behind);
+    return this.#dropped.count > 0 || this.groups.some((group) => group.is_behind || group.ends?.unrecorded.count);
   }
 
   /** Appends a message to the table and to the backlogs of some groups. */
@@ -95,6 +95,7 @@ export class SharedBacklog {
   catchUp(steps: StepBudget): void {
     for (const group of this.groups) group.catchUp(steps);
     if (!this.groups.some((group) => group.is_behind)) this.chains.dropHints();
+    for (const group of this.groups) group.recordPurged(steps);
     while (this.#dropped.count > 0 && steps.take(RELEASE_COST)) {
       const position = this.#dropped.first;
       this.#dropped.delete(position);

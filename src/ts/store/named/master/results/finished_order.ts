@@ -1,0 +1,87 @@
+/**
+ * The order of a list of finished messages in one partition. A message comes at the time of its last end in the group's
+ * `EndLog`. One that has none there comes at the time at which it became ready, and before the ends of that time.
+ */
+import type { ListMessagesRequest } from '../../../../protocol/messages.js';
+import { PositionSet } from '../../replicated/leases/collections/position_set.js';
+import type { EndLog } from '../../replicated/leases/end_log.js';
+import { LaneGroup } from '../../replicated/leases/lanes/lane_group.js';
+import type { LeaseGroup } from '../../replicated/leases/lease_group.js';
+import type { Partition } from '../../replicated/leases/partition.js';
+
+/** The cursor of a recorded end is its number plus this, which is above every position. */
+const FIRST_END_CURSOR = 2 ** 52;
+const LAST = Number.POSITIVE_INFINITY;
+const NO_POSITIONS = new PositionSet();
+
+/** A place in the list. Places are ordered by `time_ms`, and then by `cursor`. */
+export interface Place {
+  readonly time_ms: number;
+  readonly cursor: number;
+  /** The position of a message that may have the requested outcome, or 0 if the place is known to have none. */
+  readonly position: number;
+}
+
+/** Iterates over the places from the start of a page on. The partition must not change meanwhile. */
+export function* placesOf(
+  partition: Partition,
+  group: LeaseGroup | undefined,
+  request: ListMessagesRequest,
+): Generator<Place> {
+  const lane_group = group instanceof LaneGroup ? group : undefined;
+  const index = lane_group && indexOf(partition, lane_group, request.outcome);
+  const ends = lane_group?.ends ?? undefined;
+  const start = startOf(partition, ends, request);
+  const step = request.descending ? -1 : 1;
+  const recorded = ends?.from(start.number, step);
+  let end = recorded?.next().value;
+  function* endsUntil(time_ms: number): Generator<Place> {
+    for (; end && (step > 0 ? end.ended_ms < time_ms : end.ended_ms >= time_ms); end = recorded?.next().value) {
+      const { number, position, ended_ms } = end;
+      const is_candidate = index?.has(position) !== false && ends?.isLast(position, number);
+      yield { time_ms: ended_ms, cursor: FIRST_END_CURSOR + number, position: is_candidate ? position : 0 };
+    }
+  }
+  const set = new PositionSet().addAll(index ?? lane_group?.waiting ?? NO_POSITIONS);
+  if (index === undefined) set.addAll(ends?.positions ?? NO_POSITIONS);
+  else set.deleteAll(ends?.positions ?? NO_POSITIONS);
+  for (const { position, time_ms } of partition.messages.select(start.position, step, set, index !== undefined)) {
+    yield* endsUntil(time_ms);
+    yield { time_ms, cursor: position, position };
+  }
+  yield* endsUntil(step * LAST);
+}
+
+/** The position in the table, and the number in the log of ends, at which a page starts. */
+function startOf(
+  { messages }: Partition,
+  ends: EndLog | undefined,
+  { after, from_ms, descending }: ListMessagesRequest,
+): { position: number; number: number } {
+  const step = descending ? -1 : 1;
+  // Each function gives the first place at or after a time, or in descending order the last place before it.
+  const positionAt = (time_ms: number): number => (messages.firstSince(time_ms)?.position ?? LAST) - Number(descending);
+  const numberAt = (time_ms: number): number => (ends?.numberAt(time_ms) ?? 0) - Number(descending);
+  if (after === 0) {
+    const time_ms = descending ? (from_ms || LAST) + 1 : from_ms;
+    return { position: positionAt(time_ms), number: numberAt(time_ms) };
+  }
+  // Clients of release 0.4.0 send `after` without its time.
+  if (after < FIRST_END_CURSOR)
+    return { position: after + step, number: numberAt(from_ms || (messages.firstFrom(after)?.time_ms ?? LAST)) };
+  const number = after - FIRST_END_CURSOR;
+  const [end] = ends?.from(number, 1) ?? [];
+  return { position: positionAt((from_ms || (end?.ended_ms ?? LAST)) + 1), number: number + step };
+}
+
+/** A set that has the first position of every message with an outcome, if the group has such a set. */
+function indexOf({ shared, control }: Partition, group: LaneGroup, outcome: string): PositionSet | undefined {
+  const { purged, expired, skipped } = group.outcomes.bulk;
+  const indexes: Readonly<Record<string, PositionSet>> = {
+    aborted: group.control?.aborted ?? NO_POSITIONS,
+    replaced: control?.replaced ?? NO_POSITIONS,
+    // These sets lack the messages that have ended after a redrive.
+    ...(shared?.redriven.count === 0 && { purged, expired, skipped }),
+  };
+  return indexes[outcome];
+}

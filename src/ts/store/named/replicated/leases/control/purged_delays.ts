@@ -1,0 +1,129 @@
+import type { SectionReader, SectionWriter } from '../../../../shared/sections.js';
+import { PositionSet } from '../collections/position_set.js';
+import type { LaneGroup } from '../lanes/lane_group.js';
+import type { MessageRef } from '../message_ref.js';
+import type { Partition } from '../partition.js';
+import type { StepBudget } from '../step_budget.js';
+
+/** The cost in steps of removing a delayed message. */
+const REMOVE_COST = 0.25;
+
+/**
+ * From level 5 on: the delayed messages that some groups have purged, and that stay because other groups need them. A
+ * group counts such a message as discarded at the purge, and does not get it when it falls due.
+ */
+export class PurgedDelays {
+  /** By group id: positions in the table of delayed messages. No set is empty. */
+  readonly #by_group = new Map<number, PositionSet>();
+  /** The positions that every group has purged. Ticks remove their messages. */
+  readonly #unneeded = new PositionSet();
+  readonly #partition: Partition;
+
+  constructor(partition: Partition) {
+    this.#partition = partition;
+  }
+
+  /** The size with which the sets count against `STATE_BYTES_MAX`. It is 0 exactly if they are empty. */
+  get state_bytes(): number {
+    let bytes = this.#unneeded.bytes;
+    if (this.#by_group.size > 0) for (const set of this.#by_group.values()) bytes += set.bytes;
+    return bytes;
+  }
+
+  /** Whether `sweep` has work. */
+  get is_behind(): boolean {
+    return this.#unneeded.count > 0;
+  }
+
+  /** The positions that a group has purged, if there are any. */
+  of(group_id: number): PositionSet | undefined {
+    return this.#by_group.get(group_id);
+  }
+
+  /** Marks one message as purged in a group, and removes it if no other group needs it. */
+  add(group: LaneGroup, ref: MessageRef): void {
+    this.mark(ref.position, [group]);
+    this.#removeIfUnneeded(ref.position);
+  }
+
+  /** Marks all delayed messages, of which there must be some, as purged in a group. */
+  addAll({ entry }: LaneGroup): void {
+    this.#by_group.set(entry.group_id, this.#partition.delayed.table.positionsFrom(0));
+    this.review();
+  }
+
+  /** Marks a position as purged in some groups. */
+  mark(position: number, groups: readonly LaneGroup[]): void {
+    for (const { entry } of groups) {
+      const set = this.#by_group.get(entry.group_id) ?? new PositionSet();
+      set.add(position);
+      this.#by_group.set(entry.group_id, set);
+    }
+    if (groups.length > 0 && groups.length === this.#partition.groups.size) this.#unneeded.add(position);
+  }
+
+  /** Forgets a position that leaves the table of delayed messages, and returns the groups that had purged it. */
+  take(position: number): LaneGroup[] {
+    const groups: LaneGroup[] = [];
+    this.#unneeded.delete(position);
+    for (const [group_id, set] of this.#by_group) {
+      if (set.delete(position)) groups.push(this.#partition.laneGroup(group_id));
+      if (set.count === 0) this.#by_group.delete(group_id);
+    }
+    return groups;
+  }
+
+  /** Forgets all positions, after the table of delayed messages has been cleared. */
+  clear(): void {
+    this.#by_group.clear();
+    this.#unneeded.clear();
+  }
+
+  /** Forgets the deleted groups, and finds the messages that all others have purged. */
+  review(): void {
+    const { groups } = this.#partition;
+    for (const group_id of this.#by_group.keys()) if (!groups.has(group_id)) this.#by_group.delete(group_id);
+    const [first, ...others] = this.#by_group.values();
+    this.#unneeded.clear();
+    if (first === undefined || this.#by_group.size < groups.size) return;
+    this.#unneeded.addAll(first);
+    for (const set of others) this.#unneeded.deleteAll(new PositionSet().addAll(first).deleteAll(set));
+  }
+
+  /** Removes some of the messages that no group needs. */
+  sweep(steps: StepBudget): void {
+    while (this.is_behind && steps.take(REMOVE_COST)) {
+      const position = this.#unneeded.first;
+      this.#unneeded.delete(position);
+      this.#removeIfUnneeded(position);
+    }
+  }
+
+  /** Writes `groups u32 | groups x (id u32, set)` and the set of the unneeded positions. */
+  encode(writer: SectionWriter): void {
+    writer.reserve(4);
+    writer.u32(this.#by_group.size);
+    for (const [group_id, set] of this.#by_group) {
+      writer.reserve(4);
+      set.encode(writer.u32(group_id));
+    }
+    this.#unneeded.encode(writer);
+  }
+
+  /** Fills an empty state. Throws LOG_CORRUPT. */
+  decode(reader: SectionReader): void {
+    for (let left = reader.u32(); left > 0; left -= 1) {
+      const set = new PositionSet();
+      this.#by_group.set(reader.u32(), set);
+      set.decode(reader);
+    }
+    this.#unneeded.decode(reader);
+  }
+
+  #removeIfUnneeded(position: number): void {
+    const { groups, delayed } = this.#partition;
+    const ref = delayed.table.get(position);
+    if (ref !== undefined && [...groups.keys()].every((group_id) => this.of(group_id)?.has(position)))
+      this.#partition.discardDelayed(ref);
+  }
+}

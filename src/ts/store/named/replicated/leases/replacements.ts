@@ -1,0 +1,73 @@
+/** The mode `replace`: which message a send replaces, and what a command does with the id of a replaced message. */
+import { DedupMode } from '../../../../common/message_fields.js';
+import type { SentMessage } from '../../../../protocol/messages.js';
+import { QueueError } from '../../../../protocol/queues/errors.js';
+import { formatMessageId } from '../../../../protocol/queues/ids.js';
+import type { SeriesEnd } from './control/unique_ids.js';
+import { digestText } from './digests.js';
+import type { Partition } from './partition.js';
+
+/** What the replacements of a send take out of the backlog. */
+export interface Freed {
+  /** The number of the send's messages that replace another one. */
+  readonly count: number;
+  /** The size by which the replaced messages lower `unconsumed_bytes`. */
+  readonly bytes: number;
+}
+
+/** The message that one with the mode `replace` would replace. */
+export function findReplaceable(partition: Partition, message: SentMessage, wall_ms: number): SeriesEnd | undefined {
+  const last = partition.control?.unique.findUnleased(message.dedup_digest);
+  if (last === undefined || !partition.isUnsettled(last.id)) return undefined;
+  // A replacement joins the end of the backlog, so constant sends would keep an overdue series from reaching a worker.
+  const is_overdue = message.max_delay_ms >= 0 && wall_ms > last.first_ms + message.max_delay_ms;
+  return is_overdue && partition.delayed.table.firstWithId(last.id) === undefined ? undefined : last;
+}
+
+/** What storing some messages would free. `originals` has a value for each duplicate, which is not stored. */
+export function freedBy(
+  partition: Partition,
+  messages: readonly SentMessage[],
+  originals: readonly unknown[],
+  wall_ms: number,
+): Freed {
+  const freed = { count: 0, bytes: 0 };
+  // Without groups, a replaced message keeps counting until the first group has passed it.
+  if (partition.groups.size === 0) return freed;
+  const sizes_in_send = new Map<string, number>();
+  for (const [index, message] of messages.entries()) {
+    if (message.dedup_mode !== DedupMode.replace || originals[index] !== undefined) continue;
+    const digest = digestText(message.dedup_digest);
+    const bytes = sizes_in_send.get(digest) ?? unconsumedSize(partition, findReplaceable(partition, message, wall_ms));
+    sizes_in_send.set(digest, message.record.length);
+    freed.count += Number(bytes > 0);
+    freed.bytes += bytes;
+  }
+  return freed;
+}
+
+/** The refusal of a command that names a replaced message, although another one will run in its place. */
+export function replacedError({ queue, index }: Partition, replacement_id: number): QueueError {
+  const id = formatMessageId(queue, { index, id: replacement_id });
+  const problem = `this message has been replaced by message ${id}, which has not finished`;
+  return new QueueError('message_finished', `${problem}: use that id, or name the message by its dedup_id`);
+}
+
+/** Throws `replacedError` if a message has been replaced by one that will still run. Only a master may call this. */
+export function checkNotReplaced(partition: Partition, id: number, group_id = 0): void {
+  const replacement_id = partition.control?.unique.replacementOf(id) ?? 0;
+  if (replacement_id !== 0 && partition.willRun(replacement_id, group_id))
+    throw replacedError(partition, replacement_id);
+}
+
+/** The size of a replaceable message if it counts in `unconsumed_bytes`, and otherwise 0. */
+function unconsumedSize({ delayed, messages, shared }: Partition, replaceable: SeriesEnd | undefined): number {
+  if (replaceable === undefined) return 0;
+  const not_due = delayed.table.firstWithId(replaceable.id);
+  if (not_due !== undefined) return not_due.length;
+  const ref = messages.firstWithId(replaceable.id);
+  const slowest = shared?.groups.reduce((one, other) =>
+    other.ledger.open_bytes > one.ledger.open_bytes ? other : one,
+  );
+  return ref !== undefined && slowest?.holds(ref.position) ? ref.length : 0;
+}

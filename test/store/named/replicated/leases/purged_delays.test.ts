@@ -1,0 +1,111 @@
+/** A purge of one of several groups, and the messages that are not due yet. */
+import test from 'ava';
+import { scopedKeyHash, tenantHash } from '../../../../../src/ts/store/named/replicated/leases/lanes/lane.js';
+import { bodies, level4Replica, NONCE } from './fixture.js';
+import { DAY_MS, Jobs, PENDING, replacing, TWO_GROUPS } from './jobs.js';
+
+const DELAYED = { tenant: 't', key: 'k', delay_ms: 100 };
+
+function purgeMatching(queue: Jobs, key: string, group_id = 1, before = queue.partition.end_position): number {
+  const command = { tenant_hash: tenantHash('t', NONCE), key_hash: scopedKeyHash(key, 't', NONCE), from: 1, before };
+  return queue.apply('purge_matching', command, { group_id }).count;
+}
+
+function purge(queue: Jobs, group_id = 1): number {
+  return queue.apply('purge', {}, { group_id });
+}
+
+const PURGES: Record<string, (queue: Jobs, group_id?: number) => number> = {
+  'a tenant': (queue, group_id) => purgeMatching(queue, '', group_id),
+  'a key': (queue, group_id) => purgeMatching(queue, 'k', group_id),
+  'a group': purge,
+};
+
+for (const [name, run] of Object.entries(PURGES)) {
+  test(`a purge of ${name} takes a delayed message from its group alone`, (t) => {
+    const queue = new Jobs({}, TWO_GROUPS);
+    const id = queue.add('a', DELAYED);
+    t.is(run(queue), 1);
+    t.is(run(queue), 0, 'a second purge finds nothing');
+    t.deepEqual(queue.outcomes(id), ['purged', undefined]);
+    t.like(queue.counts(1), { delayed: 0, discarded: 1 });
+    t.like(queue.counts(2), { delayed: 1, discarded: 0 });
+    queue.tick(100);
+    t.deepEqual(queue.drain(1), []);
+    t.deepEqual(queue.drain(2), ['a']);
+    t.deepEqual(queue.outcomes(id), ['purged', 'acknowledged']);
+    t.like(queue.counts(1), { ready: 0, discarded: 1 });
+  });
+
+  test(`a purge of ${name} in every group frees a delayed message`, (t) => {
+    const queue = new Jobs({}, TWO_GROUPS);
+    queue.add('a', { ...DELAYED, ...PENDING });
+    for (const group_id of [1, 2]) run(queue, group_id);
+    queue.tick();
+    t.is(queue.partition.unconsumed_bytes, 0);
+    t.is(queue.partition.control?.state_bytes, 0);
+    t.like(queue.counts(1), { discarded: 1 });
+  });
+
+  test(`at level 4, a purge of ${name} leaves a delayed message if there is another group`, (t) => {
+    const queue = new Jobs({}, TWO_GROUPS, level4Replica());
+    queue.add('a', DELAYED);
+    t.is(run(queue), 0);
+  });
+}
+
+const LATER_CHANGES: Record<string, (queue: Jobs, id: number) => unknown> = {
+  'is rescheduled': (queue, id) => queue.apply('reschedule', { id, due_ms: queue.wall_ms + 50 }),
+  'is made ready': (queue, id) => queue.apply('reschedule', { id, due_ms: 0 }),
+  'is aborted and replayed': (queue, id) => [queue.abort(id), queue.replay()],
+  'is cancelled': (queue, id) => queue.apply('cancel', id),
+  'is replaced': (queue) => queue.add('next', { ...replacing(DELAYED), delay_ms: DAY_MS }),
+  'loses its other group': (queue) => queue.update({}, [{ group_id: 1 }]),
+};
+
+for (const [name, change] of Object.entries(LATER_CHANGES)) {
+  test(`a purged delayed message does not come back if it ${name}`, (t) => {
+    const queue = new Jobs({}, TWO_GROUPS);
+    const id = queue.add('a', replacing(DELAYED));
+    purge(queue);
+    change(queue, id);
+    queue.tick(100);
+    t.deepEqual(queue.drain(), []);
+    t.like(queue.counts(), { discarded: 1 });
+    t.is(queue.partition.control?.purged_delays.state_bytes, 0);
+  });
+}
+
+test('a purged delayed message goes with the last group that needed it', (t) => {
+  const queue = new Jobs({}, TWO_GROUPS);
+  queue.add('a', DELAYED);
+  purge(queue);
+  queue.update({}, [{ group_id: 1 }]);
+  queue.tick();
+  t.is(queue.partition.unconsumed_bytes, 0);
+});
+
+test('a purged delayed message holds its pending id only for the other group', (t) => {
+  const queue = new Jobs({}, TWO_GROUPS);
+  const id = queue.add('a', { ...DELAYED, ...PENDING });
+  purge(queue);
+  t.is(queue.add('b', PENDING), id);
+  queue.abort(id, 2);
+  t.not(queue.add('c', PENDING), id);
+});
+
+for (const when of ['before', 'during']) {
+  test(`a key stays in order around a message that is purged and falls due ${when === 'before' ? 'afterwards' : 'meanwhile'}`, (t) => {
+    const queue = new Jobs({}, TWO_GROUPS);
+    const ready = { tenant: 't', key: 'k' };
+    queue.add('purged', DELAYED);
+    const before = queue.partition.end_position;
+    if (when === 'before') purgeMatching(queue, 'k');
+    queue.add('first', ready);
+    queue.tick(100);
+    if (when === 'during') purgeMatching(queue, 'k', 1, before);
+    queue.add('second', ready);
+    t.deepEqual(bodies(queue.receive()), ['first']);
+    t.deepEqual(queue.drain(2), ['first', 'purged', 'second']);
+  });
+}
