@@ -13,10 +13,7 @@ export const MUTANTS: readonly Mutant[] = [
     name: 'a master follows its own clock',
     violation: /expired early:/,
     seeds: { sim_queues: 1 },
-    changes: [
-      { file: 'store/named/context.js', from: 'log.clock?.now_ms()', to: 'undefined' },
-      { file: 'store/shared/store_time.js', from: 'clock === undefined', to: 'true' },
-    ],
+    changes: [{ file: AGREED_CLOCK, from: "if (this.#source === 'own')", to: 'if (true)' }],
   },
   {
     name: 'a master follows its own clock while no majority agrees',

@@ -24,6 +24,11 @@ export interface CreateOptions {
   /** Called after the cuts. It rejects with PhxError if `sets` is no longer the whole cluster. */
   readonly checkSets?: () => Promise<void>;
   readonly signal?: AbortSignal | undefined;
+  /**
+   * The time that the manifest records.
+   * @default the local clock
+   */
+  readonly now_ms?: number;
 }
 
 /**
@@ -31,7 +36,7 @@ export interface CreateOptions {
  * a frame with the reason.
  */
 export async function* createBackup(options: CreateOptions): AsyncGenerator<Uint8Array> {
-  const { sets, rpc, bytes_per_s, checkSets, signal } = options;
+  const { sets, rpc, bytes_per_s, checkSets, signal, now_ms = Date.now() } = options;
   const sources = sets.map((set) => new Source(set, rpc, signal));
   const writer = new FrameWriter();
   let sent_until_ms = 0;
@@ -51,7 +56,7 @@ export async function* createBackup(options: CreateOptions): AsyncGenerator<Uint
     }
   }
   try {
-    const { manifest, order } = await takeCuts(sources);
+    const { manifest, order } = await takeCuts(sources, now_ms);
     await checkSets?.();
     yield writer.header();
     try {
@@ -73,8 +78,11 @@ export async function* createBackup(options: CreateOptions): AsyncGenerator<Uint
  * Every first cut precedes every second cut. A message is removed from one Paxos group only after it has been added to
  * another, so a first cut that lacks the message implies a second cut that has it.
  */
-async function takeCuts(sources: readonly Source[]): Promise<{ manifest: Manifest; order: [Source, BackupGroup][] }> {
-  const began_at = new Date().toISOString();
+async function takeCuts(
+  sources: readonly Source[],
+  now_ms: number,
+): Promise<{ manifest: Manifest; order: [Source, BackupGroup][] }> {
+  const began_at = new Date(now_ms).toISOString();
   await all(sources.map((source) => source.open()));
   const cutAll = async (isIncluded: (group: number) => boolean): Promise<[Source, BackupGroup][]> => {
     const of_sources = sources.map(async (source) => {

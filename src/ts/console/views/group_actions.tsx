@@ -1,7 +1,9 @@
 /** The actions on a group, with their dialogs. */
+
 import type { ComponentChildren, JSX } from 'preact';
 import { queuePath, request } from '../api.js';
 import type { Group } from '../api_types.js';
+import { clusterNow } from '../change_stamp.js';
 import { DialogButton, FormDialog } from '../components/dialog.js';
 import { act } from '../components/feedback.js';
 import { Field, type FieldReader, TimeField } from '../components/fields.js';
@@ -53,7 +55,7 @@ function Replay({ queue, group: { name } }: GroupProps): JSX.Element {
     <FormDialog title={`Replay the group ${name}`} verb="Replay" confirm_name={queue} submit={submit}>
       <p>The group's workers receive again every message since this time that is still in the queue's history.</p>
       <p>A replayed workflow loses its signals and repeats all its steps, even if it is still waiting.</p>
-      <TimeField label="Since" name="since" initial={Date.now() - REPLAY_DEFAULT_MS} />
+      <TimeField label="Since" name="since" initial={clusterNow() - REPLAY_DEFAULT_MS} />
     </FormDialog>
   );
 }

@@ -43,7 +43,8 @@ export const BACKUP_ROUTE = route({
     const rpc = new RpcClient({ tls: peer_tls });
     const checkSets = (): Promise<void> => checkStores(rpc, began_with, topology).then(checkSwitches);
     try {
-      await exchange.replyInParts(CONTENT_TYPE, createBackup({ sets, rpc, bytes_per_s, checkSets, signal }));
+      const now_ms = client.now_ms();
+      await exchange.replyInParts(CONTENT_TYPE, createBackup({ sets, rpc, bytes_per_s, checkSets, signal, now_ms }));
     } catch (error) {
       if (signal.aborted) throw new ApiError('unavailable', 'the backup was interrupted');
       throw error instanceof PhxError ? new ApiError('unavailable', errorMessage(error)) : error;

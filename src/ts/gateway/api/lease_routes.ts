@@ -155,7 +155,9 @@ const ack = route({
     if (receipts !== undefined) return settledReply(await settle(call, call.params.queue, 'ack', receipts, undefined));
     if (acks === undefined) throw invalidField('receipts', 'is required, unless acks is set');
     const input = { acks, results: acks.map(resultOf), bytes: call.bytes.length };
-    return settledReply(await acknowledge(call, call.params.queue, input, toMessage));
+    return settledReply(
+      await acknowledge(call, call.params.queue, input, (json, path) => toMessage(json, path, call.clock)),
+    );
   },
 });
 

@@ -1,8 +1,10 @@
 /** The routes that send messages. */
+
 import { readField } from '../../common/message_check.js';
 import { FIELD_NAMES } from '../../common/message_fields.js';
 import { DELAY_MS_MAX } from '../../protocol/limits.js';
 import { BATCH_MESSAGES_MAX, BODY_BYTES_MAX } from '../../protocol/queues/limits.js';
+import type { ClusterClock } from '../cluster_clock.js';
 import { FIELD_SCHEMAS, parseInstant, QueueParams, shortText } from './fields.js';
 import { fromJson } from './message_json.js';
 import { invalidField, memberPath, Problem, problemOf } from './problem.js';
@@ -102,7 +104,7 @@ const sendJson = route({
   body_bytes_max: SEND_JSON_BYTES_MAX,
   replies: { 200: Type.Object({ results: Type.Array(Type.Union([Sent, Type.Object({ error: Problem })])) }) },
   async handle(call) {
-    const results = await send(call, call.params.queue, call.body, toMessage);
+    const results = await send(call, call.params.queue, call.body, (json, path) => toMessage(json, path, call.clock));
     return {
       results: results.map((result) => (result.error === undefined ? result : { error: problemOf(result.error) })),
     };
@@ -128,16 +130,21 @@ const sendRaw = route({
       const value = call.headers[name];
       if (typeof value === 'string') headers[name] = value;
     }
-    return sendOne(call, call.params.queue, toMessage({ headers, ...call.query }, '', call.bytes));
+    return sendOne(call, call.params.queue, toMessage({ headers, ...call.query }, '', call.clock, call.bytes));
   },
 });
 
 /** The routes of this file. */
 export const SEND_ROUTES: readonly Route[] = [sendJson, sendRaw];
 
-/** Converts and checks the message at `path` of the request. */
-export function toMessage(json: Static<typeof NewMessage>, path: string, body = bodyOf(json, path)): ApiMessage {
-  return checkMessageAt(fromJson(json, body, headersOf(json, path), deliverAtMs(json, path)), path);
+/** Converts and checks the message at `path` of the request. Without `clock`, only the store checks `deliver_at`. */
+export function toMessage(
+  json: Static<typeof NewMessage>,
+  path: string,
+  clock?: ClusterClock,
+  body = bodyOf(json, path),
+): ApiMessage {
+  return checkMessageAt(fromJson(json, body, headersOf(json, path), deliverAtMs(json, path, clock)), path);
 }
 
 function bodyOf({ body, body_base64 }: Static<typeof NewMessage>, path: string): Buffer {
@@ -161,11 +168,16 @@ function headersOf({ headers, headers_base64 }: Static<typeof NewMessage>, path:
   return all;
 }
 
-function deliverAtMs({ deliver_at }: Static<typeof NewMessage>, path: string): number | undefined {
+function deliverAtMs(
+  { deliver_at }: Static<typeof NewMessage>,
+  path: string,
+  clock: ClusterClock | undefined,
+): number | undefined {
   if (deliver_at === undefined) return undefined;
   const field = memberPath(path, 'deliver_at');
   const at_ms = parseInstant(deliver_at, field);
-  if (at_ms > Date.now() + DELAY_MS_MAX) throw invalidField(field, 'must be at most 366 days ahead');
+  if (clock !== undefined && at_ms > clock.now_ms() + DELAY_MS_MAX)
+    throw invalidField(field, 'must be at most 366 days ahead');
   // The store reads 0 as "no time", which would apply the queue's default delay.
   return Math.max(1, at_ms);
 }

@@ -107,7 +107,7 @@ const spawn = route({
     await requireLease(call);
     requireRight(caller, 'send', body.queue);
     if (bytes.length > SMALL_BYTES_MAX) await call.exchange.waitToSend(bytes.length);
-    const read = (each: (typeof body.messages)[number], at: number) => toMessage(each, `messages[${at}]`);
+    const read = (each: (typeof body.messages)[number], at: number) => toMessage(each, `messages[${at}]`, call.clock);
     const messages = call.exchange.is_large_send ? await mapInTurns(body.messages, read) : body.messages.map(read);
     const shares_details = caller.may('read', body.queue, body.group ?? DEFAULT_GROUP);
     return { count: await call.client.workflows.spawn(call.params.queue, { ...body, messages, shares_details }) };

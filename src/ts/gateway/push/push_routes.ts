@@ -118,7 +118,7 @@ export function pushRoutes(service: PushService): Route[] {
       // Some receivers accept a secret with wrong padding. The others need this form, which gives the same signatures.
       if (secret !== undefined && !isPadded(secret))
         reply.secret = SECRET_PREFIX + signingKeyOf(secret).toString('base64');
-      return new Reply(pushJson(call.params, reply), { is_secret: true });
+      return new Reply(pushJson(call.params, reply, call.clock.now_ms()), { is_secret: true });
     },
   });
   const getPush = route({
@@ -129,7 +129,8 @@ export function pushRoutes(service: PushService): Route[] {
     access: { right: 'monitor', on_queue: true },
     params: GroupParams,
     replies: { 200: Push },
-    handle: async ({ client, params }) => pushJson(params, await client.catalog.getPush(params.queue, params.group)),
+    handle: async ({ client, params, clock }) =>
+      pushJson(params, await client.catalog.getPush(params.queue, params.group), clock.now_ms()),
   });
   const deletePush = route({
     method: 'DELETE',
@@ -147,7 +148,11 @@ export function pushRoutes(service: PushService): Route[] {
   return [putPush, getPush, deletePush];
 }
 
-function pushJson(names: Static<typeof GroupParams>, { group, report, secret }: PushResponse): PushJson {
+function pushJson(
+  names: Static<typeof GroupParams>,
+  { group, report, secret }: PushResponse,
+  now_ms: number,
+): PushJson {
   if (group?.push === undefined) {
     throw new ApiError('not_found', `group "${names.group}" of queue "${names.queue}" does not push`);
   }
@@ -162,7 +167,7 @@ function pushJson(names: Static<typeof GroupParams>, { group, report, secret }: 
     state: group.paused ? 'paused' : report === undefined ? 'starting' : running,
     consecutive_failures,
     ...(secret !== '' && { secret }),
-    ...(rotation_ends_ms > Date.now() && { rotation_ends_at: formatInstant(rotation_ends_ms) }),
+    ...(rotation_ends_ms > now_ms && { rotation_ends_at: formatInstant(rotation_ends_ms) }),
     ...(last_success_ms > 0 && { last_success_at: formatInstant(last_success_ms) }),
     ...(last_failure_ms > 0 && { last_failure_at: formatInstant(last_failure_ms) }),
     ...(last_error !== '' && { last_error }),

@@ -69,6 +69,8 @@ function hintOf({ status, headers }: ReplyHead): string {
 /** Reads Retry-After, which holds seconds or a date. */
 function retryAfterMs({ headers }: ReplyHead): number | undefined {
   const text = headers['retry-after'] ?? '';
-  const wait_ms = /^\d+$/.test(text) ? Number(text) * 1000 : Date.parse(text) - Date.now();
+  // A date is on the clock of the reply's sender.
+  const sent_ms = Date.parse(headers.date ?? '') || Date.now();
+  const wait_ms = /^\d+$/.test(text) ? Number(text) * 1000 : Date.parse(text) - sent_ms;
   return Number.isNaN(wait_ms) ? undefined : Math.max(0, wait_ms);
 }

@@ -1,9 +1,11 @@
 /** `phxqueue group`: manages the groups of a queue. */
+
 import { type Command, InvalidArgumentError, Option } from 'commander';
 import { BATCH_MESSAGES_MAX } from '../../../common/api_limits.js';
 import { UsageError } from '../../../common/command_line.js';
 import { formatCount } from '../../table.js';
 import { queuePath, withApi } from '../api.js';
+import { clusterTime } from '../cluster_time.js';
 import { addClientCommand, addCommand, type ClientOptions, type CommandHelp } from '../command.js';
 import { type ConfirmOptions, confirm, yesOption } from '../confirm.js';
 import { print, printable, printError, printResult, printTable, printWarning, withElapsedTime } from '../output.js';
@@ -113,10 +115,9 @@ export function register(program: Command): void {
     ],
   })
     .requiredOption('--since <time>', 'An RFC 3339 time, or a duration before now. Required.', parseSince)
-    .action(async (queue: string, group: string, options: ClientOptions & { since: string }) => {
-      const reply = await post(options, queuePath(queue, 'groups', group, 'replay'), {
-        body: { since: options.since },
-      });
+    .action(async (queue: string, group: string, options: ClientOptions & { since: string | number }) => {
+      const since = typeof options.since === 'string' ? options.since : await instantAgo(options, options.since);
+      const reply = await post(options, queuePath(queue, 'groups', group, 'replay'), { body: { since } });
       printResult(options, reply, () => print(`Replaying ${formatCount(reply.count, 'message')} to ${group}.`));
     });
 
@@ -184,11 +185,14 @@ function post(
   return withApi(options, (api) => withElapsedTime('Waiting for the server', () => api.request('POST', path, request)));
 }
 
-function parseSince(text: string): string {
+async function instantAgo(options: ClientOptions, duration_ms: number): Promise<string> {
+  return new Date(Math.max(0, (await withApi(options, clusterTime)) - duration_ms)).toISOString();
+}
+
+/** Returns an instant as text, or a duration in milliseconds. */
+function parseSince(text: string): string | number {
   try {
-    return text.includes(':')
-      ? parseTime(text)
-      : new Date(Math.max(0, Date.now() - parseDurationOption(text))).toISOString();
+    return text.includes(':') ? parseTime(text) : parseDurationOption(text);
   } catch {
     throw new InvalidArgumentError('Write a duration such as 2h, or a time such as 2030-01-31T09:00:00Z.');
   }
