@@ -74,7 +74,7 @@ export const SENT_FIELDS = {
     schema: {
       type: 'string', enum: Object.keys(DedupMode),
       description: 'How `dedup_id` applies. With `window`, the default, a message is a duplicate within ' +
-        '`dedup_window_ms`, and with `pending` while a group has not settled the original. With `replace`, it takes ' +
+        '`dedup_window_ms`, and with `pending` while a message with the id will still run. With `replace`, it takes ' +
         'the place of an earlier message of that mode that no group has leased.',
     },
   },

@@ -104,7 +104,7 @@ const EDITABLE = {
   history_ms: {
     ...DURATION, default: 24 * 3_600_000, scope: 'queue',
     flag: '--history', label: 'History',
-    description: 'How long a message and its status stay available, counted from when it became ready.',
+    description: 'How long a message and its status stay available after the last group has finished it.',
     details: 'The [limit on all history](#limits-without-an-error) can shorten it.',
   },
   max_bytes: {

@@ -126,7 +126,7 @@ export interface FinishedMessage<Body = unknown, Result = unknown> extends Store
 /** The options with which `Queue.peek` lists finished messages: the state `settled`, or one `outcome`. */
 export type FinishedOptions = Omit<PeekOptions, 'state'> & {
   /**
-   * The order of the times at which the messages became ready. `desc` lists the newest first.
+   * The order in which the group finished the messages. `desc` lists the newest first.
    * @default 'asc'
    */
   readonly order?: 'asc' | 'desc' | undefined;

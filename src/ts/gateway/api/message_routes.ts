@@ -57,7 +57,7 @@ const listMessages = route({
       outcome: Type.Enum(OUTCOMES, { description: 'Selects the finished messages with this outcome.' }),
       order: Type.Enum(['asc', 'desc'], {
         default: 'asc',
-        description: 'Finished messages are sorted by the time at which they became ready.',
+        description: 'Finished messages are sorted by the time at which the group finished them.',
       }),
       key: shortText('Selects the messages with this key. Without `tenant`, they have no tenant.'),
       tenant: shortText('Selects the messages of this tenant.'),

@@ -66,7 +66,7 @@ export class AdminClient {
 
   /**
    * Discards the ready, in-flight and retrying messages of a group, and resolves to their number. Messages that are not
-   * due yet are discarded only if the queue has no other group. Dead letters stay.
+   * due yet stay below feature level 5 if the queue has another group. Dead letters stay.
    */
   purge(
     queue: string,
