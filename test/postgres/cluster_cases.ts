@@ -47,6 +47,15 @@ export function clusterCases(url: string): void {
     await handleOne(t, pool, other.url, 102, true);
     await handleOne(t, pool, url, 3);
     await handleOne(t, pool, url, 4, true);
+    // This worker's address is switched to the other cluster after it has asked which cluster it has reached.
+    const asked = await (await fetch(`${url}/v1/queues/${orders}/cluster`)).json();
+    const paths: string[] = [];
+    const switching = await proxy(t, other.url, ({ path }, pass) =>
+      path.endsWith('/cluster') && paths.push(path) === 1 ? { body: asked } : pass(),
+    );
+    const switched = await open(t, switching.url);
+    switched.queue<number>(orders).work(forward(pool, switched));
+    await until('the worker has asked again', () => paths.length > 1);
     // These workers get no message, so they have to ask which cluster they have reached.
     green.queue<number>(orders).work(forward(pool, green));
     await assertEventually(t, () => readyBodies(green.queue(receipts)), [101, 102]);

@@ -4,6 +4,7 @@ import { clusterCases } from './cluster_cases.js';
 import { disturbanceCases } from './disturbance_cases.js';
 import { followUpCases } from './follow_up_cases.js';
 import { inboxCases } from './inbox_cases.js';
+import { optionCases } from './option_cases.js';
 import { outboxCases } from './outbox_cases.js';
 import { relayCases } from './relay_cases.js';
 import { schemaCases } from './schema_cases.js';
@@ -16,6 +17,7 @@ const url = await sharedServer();
 for (const declare of [
   schemaCases,
   outboxCases,
+  optionCases,
   relayCases,
   inboxCases,
   statementCases,

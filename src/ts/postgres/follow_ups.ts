@@ -152,12 +152,17 @@ export class FollowUps {
    */
   async sweep(from_queues: readonly string[], isConnected: (from_queue: string) => Promise<boolean>): Promise<boolean> {
     // No delivery brings back the follow-ups whose ack was in a backup, so look for them even while nothing is sent.
-    const checks = (await selectRows<SentRow>(this.#pool, this.#sql.last_sent, [from_queues])).map((sent) =>
+    const last_sent = await selectRows<SentRow & { from_queue: string }>(this.#pool, this.#sql.last_sent, [
+      from_queues,
+    ]);
+    if (last_sent[0] !== undefined && !(await isConnected(last_sent[0].from_queue))) return false;
+    const checks = last_sent.map((sent) =>
       this.#rewind(sent).catch((error: unknown) => isQueueRefusal(error) || this.#report(error, sent.queue)),
     );
     await inTime(checks);
     const unsent = await selectRows<{ queue: string; from_queue: string }>(this.#pool, this.#sql.unsent, [from_queues]);
-    if (unsent[0] !== undefined && !(await isConnected(unsent[0].from_queue))) return false;
+    const unchecked = last_sent.length === 0 ? unsent[0] : undefined;
+    if (unchecked !== undefined && !(await isConnected(unchecked.from_queue))) return false;
     for (const { queue } of unsent) {
       this.#pass(queue).catch((error: unknown) => this.#report(error, queue));
     }

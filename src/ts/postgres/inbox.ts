@@ -1,10 +1,10 @@
 /** The inbox: a record of handled messages, which commits in the same transaction as the handler's writes. */
 import { createHash } from 'node:crypto';
 import type { Pool, PoolClient } from 'pg';
-import { NameCheck, type NamesOf } from '../common/option_check.js';
 import { now } from '../sdk/clock.js';
 import { argumentError, PhxQueueError, warnOnce } from '../sdk/errors.js';
 import { checkRange } from '../sdk/limits.js';
+import { OptionReader } from '../sdk/options.js';
 import { onAbort } from '../sdk/waiting.js';
 import { encodeValue } from '../sdk/workflows/values.js';
 import type { Lease } from '../sdk/working/lease.js';
@@ -120,18 +120,16 @@ interface Handled<Result> extends Pick<StoredAck, 'follow_ups'> {
 /** The transactions that have ended in each delivery. */
 const ROW_USERS = new WeakMap<Lease, { pool: Pool; step: string | undefined; handler: unknown }[]>();
 
-const INBOX_NAMES: NamesOf<InboxOptions> = { keepMs: true };
-const INBOX_CHECK = new NameCheck('inbox option', INBOX_NAMES);
+const INBOX_OPTIONS = new OptionReader<InboxOptions>('inbox', { keepMs: 'number' });
 
 function once<Body, Result>(
   pool: Pool,
   handler: InboxHandler<Body, Result>,
   options: InboxOptions = {},
 ): (message: Message<Body>) => Promise<Result> {
-  const { keepMs = 14 * 24 * 3_600_000 } = options;
+  const { keepMs = 14 * 24 * 3_600_000 } = INBOX_OPTIONS.read(options);
   checkPool('inbox.once', pool);
   if (typeof handler !== 'function') throw argumentError('the second argument of inbox.once must be the handler');
-  INBOX_CHECK.check(options);
   checkRange('keepMs', keepMs, 1, KEEP_MS_MAX);
   let cleanup_at_ms = 0;
   const handle = async (message: Message<Body>): Promise<Result> => {

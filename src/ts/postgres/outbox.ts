@@ -1,9 +1,11 @@
 /** The outbox: messages that an application stores in its own PostgreSQL transaction, and a relay sends on. */
 import { randomUUID } from 'node:crypto';
+import { NameCheck } from '../common/option_check.js';
 import { BodyFormat } from '../sdk/body.js';
 import type { Client } from '../sdk/client.js';
+import { optionsObject } from '../sdk/options.js';
 import { Queue } from '../sdk/queue.js';
-import type { MessageOptions, Outgoing } from '../sdk/sending/outgoing.js';
+import { copyOptions, MESSAGE_NAMES, type MessageOptions, type Outgoing } from '../sdk/sending/outgoing.js';
 import { sendOne } from '../sdk/sending/send_calls.js';
 import { checkQueryable, type Queryable, rethrowWithRemedy } from './database.js';
 import { INSTALL_SQL, install } from './install.js';
@@ -13,6 +15,7 @@ import { checkQueueName, OUTBOX_ID_HEADER } from './schema.js';
 import { type FailedOptions, type FailedRow, failed, type OutboxStatus, retry, status } from './status.js';
 
 const JSON_FORMAT = new BodyFormat<unknown, unknown>({});
+const SEND_NAMES = new NameCheck('outbox.send option', MESSAGE_NAMES);
 /** The message is passed as text, because some drivers encode a parameter of the type json once more. */
 const INSERT = 'insert into phxqueue.outbox (queue, message) values ($1, $2::text::json)';
 
@@ -91,7 +94,10 @@ async function send<Input, Body>(
   const add = (ready: Outgoing[] | Promise<Outgoing[]>) =>
     ready instanceof Promise ? ready.then((each) => each.map(insert)) : ready.map(insert);
   const encode = is_object ? Queue.encoderOf(target) : (value: Input) => JSON_FORMAT.encode(value);
-  const headers = { ...options.headers, [OUTBOX_ID_HEADER]: outboxId };
-  await sendOne({ queue, encode, sender: { add } }, body, { ...options, headers });
+  const given = optionsObject('outbox.send', options);
+  SEND_NAMES.check(given);
+  const copy = copyOptions(given);
+  copy.headers[OUTBOX_ID_HEADER] = outboxId;
+  await sendOne({ queue, encode, sender: { add } }, body, copy);
   return { outboxId };
 }

@@ -2,12 +2,12 @@
 import { randomUUID } from 'node:crypto';
 import type { Pool } from 'pg';
 import { Backoff, type BackoffLimits } from '../common/backoff.js';
-import { describeError } from '../common/describe.js';
-import { NameCheck, type NamesOf } from '../common/option_check.js';
+import { describeError, describeValue } from '../common/describe.js';
 import { Client } from '../sdk/client.js';
 import { now, startTimer, stopTimer } from '../sdk/clock.js';
 import { argumentError } from '../sdk/errors.js';
 import { CLOSE_GRACE_MS, checkRange } from '../sdk/limits.js';
+import { OptionReader } from '../sdk/options.js';
 import { pause } from '../sdk/waiting.js';
 import { checkPool, ignoreError, KEEP_MS_MAX, selectRows } from './database.js';
 import { attach } from './message_ids.js';
@@ -64,20 +64,14 @@ export interface Relay {
   close(): Promise<void>;
 }
 
-const RELAY_NAMES: NamesOf<RelayOptions> = {
-  pool: true,
-  client: true,
-  keepMs: true,
-  pollMs: true,
-  listen: true,
-  onError: true,
-};
-const RELAY_CHECK = new NameCheck('relay option', RELAY_NAMES);
-
-/** The value may come from the environment, where "false" would count as true. */
-function listenOf({ listen = true }: { readonly listen?: unknown }): boolean {
-  return typeof listen === 'string' ? !/^(?:false|0|off|no|)$/i.test(listen) : Boolean(listen ?? true);
-}
+const RELAY_OPTIONS = new OptionReader<RelayOptions>('relay', {
+  pool: 'value',
+  client: 'value',
+  keepMs: 'number',
+  pollMs: 'number',
+  listen: 'boolean',
+  onError: 'function',
+});
 
 /** A queue whose last step has failed. */
 interface Failure {
@@ -106,19 +100,22 @@ export class OutboxRelay implements Relay {
   #check_at_ms = 0;
   #closing: Promise<void> | undefined;
 
-  constructor(options: RelayOptions) {
-    const { pool, client, keepMs = 7 * 24 * 3_600_000, pollMs = 200 } = options ?? {};
+  constructor(given: RelayOptions) {
+    const options = RELAY_OPTIONS.read(given);
+    const { pool, client, keepMs = 7 * 24 * 3_600_000, pollMs = 200, listen = true } = options;
     checkPool('outbox.relay', pool);
     if (!(client instanceof Client)) throw argumentError('the client of outbox.relay must be the awaited connect()');
-    RELAY_CHECK.check(options);
     checkRange('keepMs', keepMs, 0, KEEP_MS_MAX);
     checkRange('pollMs', pollMs, 1, POLL_MS_MAX);
-    const listen = listenOf(options);
+    // Any other text would count as true.
+    if (typeof listen === 'string' && listen !== '') {
+      throw argumentError(`listen must be true or false, not ${describeValue(listen)}`);
+    }
     if (pool.options.max === 1) throw argumentError('outbox.relay keeps one connection, so its pool needs a max of 2');
     attach(pool, client);
     const session = Client.sessionOf(client);
     session.checkNotClosing();
-    this.#options = { ...options };
+    this.#options = options;
     this.#poll_ms = pollMs;
     this.#connection = new RelayConnection(pool, listen ? (queue) => this.#onNotification(queue) : undefined);
     this.#context = {
@@ -276,7 +273,7 @@ export class OutboxRelay implements Relay {
     const { onError } = this.#options;
     const log = (cause: unknown, phrase: string): void =>
       this.#context.session.logger.warn({ queue, error: describeError(cause) }, phrase);
-    if (typeof onError !== 'function') log(error, line);
+    if (onError === undefined) log(error, line);
     else new Promise((resolve) => resolve(onError(error, queue))).catch((cause) => log(cause, 'onError failed'));
   }
 }

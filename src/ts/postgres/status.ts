@@ -1,7 +1,7 @@
 /** What an operator sees of the outbox. It needs no running relay. */
-import { NameCheck, type NamesOf } from '../common/option_check.js';
-import { argumentError } from '../sdk/errors.js';
+
 import { checkRange } from '../sdk/limits.js';
+import { OptionReader } from '../sdk/options.js';
 import { checkQueryable, type Queryable, selectRows } from './database.js';
 import { checkQueueName } from './schema.js';
 
@@ -40,8 +40,7 @@ export interface FailedOptions {
   readonly max?: number | undefined;
 }
 
-const FAILED_NAMES: NamesOf<FailedOptions> = { queue: true, max: true };
-const FAILED_CHECK = new NameCheck('outbox.failed option', FAILED_NAMES);
+const FAILED_OPTIONS = new OptionReader<FailedOptions>('outbox.failed', { queue: 'value', max: 'number' });
 
 /** See `Outbox.status`. */
 export async function status(database: Queryable): Promise<OutboxStatus[]> {
@@ -52,12 +51,9 @@ export async function status(database: Queryable): Promise<OutboxStatus[]> {
 /** See `Outbox.failed`. */
 export async function failed(database: Queryable, options: FailedOptions = {}): Promise<FailedRow[]> {
   checkQueryable('outbox.failed', database);
-  if (typeof options !== 'object')
-    throw argumentError('the options of outbox.failed must be an object, such as { queue }');
-  FAILED_CHECK.check(options);
-  const { queue, max = 100 } = options;
-  // Any other value would match no row, as if nothing had failed.
-  if (typeof queue === 'object' && queue !== null) checkQueueName(queue);
+  const { queue, max = 100 } = FAILED_OPTIONS.read(options);
+  // An object, such as a `Queue`, would match no row, as if nothing had failed.
+  if (typeof queue === 'object') checkQueueName(queue);
   checkRange('max', max, 1, LISTED_ROWS_MAX);
   const select = `select queue, message, code, error, failed_at as "failedAt" from phxqueue.failed
     where $1::text is null or queue = $1 order by created_at, id limit $2`;
