@@ -1,7 +1,8 @@
 /**
  * The limits of the WebSocket between the SDK and a gateway, and the frames of its version 1 (proto/stream.proto). The
- * codec is written out here, because protobufjs would be most of the SDK's size.
+ * encoder is written out here, because protobufjs would be most of the SDK's size.
  */
+import { Table } from './table_codec.js';
 
 /** The path of the WebSocket. */
 export const STREAM_PATH = '/v1/stream';
@@ -60,7 +61,6 @@ export interface Frame {
   relayed: boolean;
 }
 
-const [VARINT, FIXED64, BYTES, FIXED32] = [0, 1, 2, 5];
 const Tag = {
   id: 8,
   kind: 16,
@@ -75,7 +75,11 @@ const Tag = {
 const NO_BYTES = Buffer.alloc(0);
 /** Nine tags, each with a number of up to five bytes. */
 const OVERHEAD_BYTES_MAX = 9 * 6;
-const VARINT_BYTES_MAX = 10;
+// biome-ignore format: the fields share lines.
+const FRAME = new Table({
+  id: [1, 'uint'], kind: [2, 'uint'], queue: [3, 'text'], json: [4, 'bytes'], status: [5, 'uint'],
+  retry_after_ms: [6, 'uint'], needs_confirmation: [7, 'bool'], waited_ms: [8, 'uint'], relayed: [9, 'bool'],
+}, [], { is_envelope: true });
 
 /** Encodes a frame. Its numbers must be integers from 0 to 2^32 - 1, and `json` may be a text. */
 export function encodeFrame(frame: Partial<Omit<Frame, 'json'>> & { readonly json?: Buffer | string }): Buffer {
@@ -106,6 +110,8 @@ export function encodeFrame(frame: Partial<Omit<Frame, 'json'>> & { readonly jso
 
 /** Decodes a frame, and skips unknown fields. Its `json` is a view of `bytes`. Returns null for malformed input. */
 export function decodeFrame(bytes: Buffer): Frame | null {
+  const decoded = FRAME.decode(bytes, 'node');
+  if (typeof decoded === 'string') return null;
   const frame = {
     id: 0,
     kind: 0,
@@ -116,34 +122,8 @@ export function decodeFrame(bytes: Buffer): Frame | null {
     needs_confirmation: false,
     waited_ms: 0,
     relayed: false,
+    ...decoded.value,
   };
-  let at = 0;
-  /** Returns -1 for a number that is cut off or too long. */
-  const varint = (): number => {
-    let value = 0;
-    for (let count = 0; count < VARINT_BYTES_MAX && at < bytes.length; count += 1) {
-      const byte = bytes[at++] ?? 0;
-      value += (byte & 0x7f) * 2 ** (7 * count);
-      if (byte < 0x80) return value;
-    }
-    return -1;
-  };
-  while (at < bytes.length) {
-    const tag = varint();
-    const type = tag % 8;
-    const value = type === VARINT || type === BYTES ? varint() : type === FIXED64 ? 8 : type === FIXED32 ? 4 : -1;
-    const start = at;
-    if (type !== VARINT) at += value;
-    if (tag < 8 || value < 0 || at > bytes.length || (tag <= Tag.relayed && value >= 2 ** 32)) return null;
-    if (tag === Tag.id) frame.id = value;
-    else if (tag === Tag.kind) frame.kind = value;
-    else if (tag === Tag.queue) frame.queue = bytes.toString('utf8', start, at);
-    else if (tag === Tag.json) frame.json = bytes.subarray(start, at);
-    else if (tag === Tag.status) frame.status = value;
-    else if (tag === Tag.retry_after_ms) frame.retry_after_ms = value;
-    else if (tag === Tag.needs_confirmation) frame.needs_confirmation = value !== 0;
-    else if (tag === Tag.waited_ms) frame.waited_ms = value;
-    else if (tag === Tag.relayed) frame.relayed = value !== 0;
-  }
-  return frame;
+  const { id, kind, status, retry_after_ms, waited_ms } = frame;
+  return Math.max(id, kind, status, retry_after_ms, waited_ms) < 2 ** 32 ? frame : null;
 }

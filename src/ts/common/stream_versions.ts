@@ -1,4 +1,6 @@
 /** How each version of the stream puts its calls and replies into WebSocket messages (docs/reference/stream.md). */
+import { createHash } from 'node:crypto';
+import { KEY_BYTES_MAX } from './api_limits.js';
 import { decodeFrame, encodeFrame } from './stream_frames.js';
 import { type Reader, Table } from './table_codec.js';
 
@@ -47,10 +49,10 @@ const PART = new Table({
   id: [1, 'uint'], kind: [2, 'uint'], queue: [3, 'text'], payload: [4, 'bytes'], status: [5, 'uint'],
   retry_after_ms: [6, 'uint'], confirm_id: [7, 'uint'], waited_ms: [8, 'uint'], leader: [9, 'text'],
   limit: [10, 'uint'], continues: [11, 'bool'], age_ms: [12, 'uint'],
-});
+}, [], { is_envelope: true });
 
 /** The content of a WebSocket message of version 2. */
-export const PARTS = new Table({ parts: [1, PART, 'list'] }, ['parts']);
+export const PARTS = new Table({ parts: [1, PART, 'list'] }, ['parts'], { is_envelope: true });
 
 const VERSION_1: StreamVersion = {
   number: 1,
@@ -89,17 +91,27 @@ const VERSION_2: StreamVersion = {
   decode(bytes, reader) {
     const decoded = PARTS.decode(bytes, reader);
     const parts = typeof decoded === 'string' ? null : (decoded.value['parts'] as FramePart[]);
-    return parts !== null && parts.length <= PARTS_MAX ? parts : null;
+    return parts !== null && parts.length <= PARTS_MAX && parts.every(hasExactId) ? parts : null;
   },
 };
+
+/** The codec may have lowered the largest id, and a reply must repeat the id of its call. */
+function hasExactId({ id }: FramePart): boolean {
+  return id !== Number.MAX_SAFE_INTEGER;
+}
 
 /** The version that a WebSocket with this subprotocol uses. */
 export function versionOf(protocol: string): StreamVersion {
   return protocol === STREAM_PROTOCOLS[1] ? VERSION_2 : VERSION_1;
 }
 
-/** The `request_id` of a subscription's next delivery: `name` is followed by `name/1`, `name/2` and so on. */
+/**
+ * The `request_id` of a subscription's next delivery: `name` is followed by `name/1`, `name/2` and so on. If that
+ * would exceed the limit of a request id, the SHA-256 of the name replaces the name.
+ */
 export function nextRequestId(request_id: string): string {
   const [, name = request_id, number = '0'] = /^(.*)\/(\d{1,15})$/s.exec(request_id) ?? [];
-  return `${name}/${Number(number) + 1}`;
+  const suffix = `/${Number(number) + 1}`;
+  const fits = Buffer.byteLength(name) + suffix.length <= KEY_BYTES_MAX;
+  return (fits ? name : createHash('sha256').update(name).digest('hex')) + suffix;
 }

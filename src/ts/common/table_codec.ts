@@ -15,7 +15,7 @@ export type FieldType = 'uint' | 'bool' | 'text' | 'bytes' | 'base64' | 'body' |
 /** A field's number and type, and whether it is an array or an object with arbitrary keys. */
 export type FieldEntry = readonly [number: number, type: FieldType, form?: 'list' | 'map'];
 
-/** A node refuses the fields that it does not know, because ignoring one could change a call's meaning. */
+/** In the payload of a call, a node refuses a field that it does not know, because it must not drop an option. */
 export type Reader = 'node' | 'client';
 
 interface Field {
@@ -28,7 +28,10 @@ interface Field {
 
 type Value = Record<string, unknown>;
 
-const [VARINT, FIXED64, BYTES, FIXED32] = [0, 1, 2, 5];
+const [VARINT, FIXED64, BYTES, GROUP_START, GROUP_END, FIXED32] = [0, 1, 2, 3, 4, 5];
+/** The deepest nesting of unknown groups, as in Google's parsers. */
+const GROUP_DEPTH_MAX = 100;
+const MALFORMED = 'it is not protobuf';
 const VARINT_BYTES_MAX = 10;
 /** A length that is not known in advance takes four bytes, which spares moving the content afterwards. */
 const LENGTH_BYTES = 4;
@@ -44,8 +47,15 @@ export class Table {
   readonly by_number: Field[] = [];
   /** The lists and maps that a decoded value has even if they are empty. */
   readonly required: readonly Field[];
+  /** An envelope holds no options, so a node skips its unknown fields, and lowers a number above 2^53 - 1 to that. */
+  readonly is_envelope: boolean;
 
-  constructor(entries: Readonly<Record<string, FieldEntry>>, required: readonly string[] = []) {
+  constructor(
+    entries: Readonly<Record<string, FieldEntry>>,
+    required: readonly string[] = [],
+    { is_envelope = false } = {},
+  ) {
+    this.is_envelope = is_envelope;
     for (const [name, [number, value_type, form]] of Object.entries(entries)) {
       const type = form === 'map' ? new Table({ key: [1, 'text'], value: [2, value_type] }) : value_type;
       const field = {
@@ -77,7 +87,7 @@ export class Table {
   /** Returns the value and its number of fields at all depths, or a text that says what is wrong with the bytes. */
   decode(bytes: Buffer, reader: Reader): { readonly value: Value; readonly count: number } | string {
     const input = new Input(bytes, reader);
-    const value = input.message(this, bytes.length);
+    const value = input.message(this, bytes.length, {});
     return input.problem ?? { value, count: input.count };
   }
 }
@@ -189,37 +199,69 @@ class Input {
     this.#is_node = reader === 'node';
   }
 
-  /** Reads up to the position `end`. After a problem, the result is incomplete. */
-  message(table: Table, end: number): Value {
-    const value: Value = {};
+  /** Adds the fields up to the position `end` to `value`. After a problem, the result is incomplete. */
+  message(table: Table, end: number, value: Value): Value {
     while (this.#at < end && this.problem === undefined) {
       const tag = this.#varint(end);
       const field = table.by_number[Math.floor(tag / 8)];
-      const kind = tag % 8;
-      const size = kind === VARINT || kind === BYTES ? this.#varint(end) : kind === FIXED64 ? 8 : 4;
-      const next = kind === VARINT ? this.#at : this.#at + size;
+      if (field?.tag === tag) {
+        const number = this.#varint(end);
+        const next = tag % 8 === VARINT ? this.#at : this.#at + number;
+        if (next > end) this.problem ??= MALFORMED;
+        else this.#read(value, field, table.is_envelope ? Math.min(number, Number.MAX_SAFE_INTEGER) : number, next);
+        this.#at = next;
+      } else if (field?.form === 'list' && tag % 8 === BYTES) this.#readPacked(value, field, end);
+      else {
+        this.#skip(tag, end, 0);
+        if (this.#is_node && !table.is_envelope) {
+          this.problem ??= `this server knows no field ${Math.floor(tag / 8)} of this type`;
+        }
+      }
       this.count += 1;
-      if (next > end || tag < 8 || (kind > BYTES && kind !== FIXED32)) this.problem ??= 'it is not protobuf';
-      else if (this.#is_node && this.count > VALUES_MAX) this.problem = `it has more than ${VALUES_MAX} values`;
-      else if (field?.tag === tag) this.#read(value, field, size, next);
-      else if (this.#is_node) this.problem ??= `this server knows no field ${Math.floor(tag / 8)} of this type`;
-      this.#at = next;
+      if (this.#is_node && this.count > VALUES_MAX) this.problem ??= `it has more than ${VALUES_MAX} values`;
     }
     for (const { name, form } of table.required) value[name] ??= form === 'list' ? [] : {};
     return value;
   }
 
-  /** `number` is the value of a field of a numeric type. */
+  /** A parser must accept a list of numbers in both encodings, whichever the schema names. */
+  #readPacked(value: Value, field: Field, message_end: number): void {
+    const length = this.#varint(message_end);
+    const end = this.#at + length;
+    if (end > message_end) this.problem ??= MALFORMED;
+    while (this.#at < end && this.problem === undefined) this.#read(value, field, this.#varint(end), end);
+  }
+
+  /** Moves past the content of an unknown field. */
+  #skip(tag: number, end: number, depth: number): void {
+    const kind = tag % 8;
+    let length = kind === FIXED64 ? 8 : kind === FIXED32 ? 4 : 0;
+    if (tag < 8 || kind === GROUP_END || kind > FIXED32 || depth > GROUP_DEPTH_MAX) this.problem ??= MALFORMED;
+    else if (kind === VARINT) this.#varint(end);
+    else if (kind === BYTES) length = this.#varint(end);
+    else if (kind === GROUP_START) {
+      const end_tag = tag - GROUP_START + GROUP_END;
+      for (let inner = this.#varint(end); inner !== end_tag && this.problem === undefined; inner = this.#varint(end)) {
+        this.#skip(inner, end, depth + 1);
+      }
+    }
+    this.#at += length;
+    if (this.#at > end) this.problem ??= MALFORMED;
+  }
+
+  /** `number` is the value of a field of a numeric type. A later value replaces an earlier one, but messages merge. */
   #read(value: Value, { name, type, form }: Field, number: number, end: number): void {
     let member: unknown;
-    if (number > Number.MAX_SAFE_INTEGER) this.problem ??= `${name} is too large`;
+    if (type === 'bool') member = number !== 0;
+    else if (number > Number.MAX_SAFE_INTEGER) this.problem ??= `${name} is too large`;
     else if (type === 'uint') member = number;
-    else if (type === 'bool') member = number !== 0;
-    else if (typeof type === 'object') member = this.message(type, end);
-    else if (type === 'base64') member = this.#bytes.toString('base64', this.#at, end);
+    else if (typeof type === 'object') {
+      const earlier = form === undefined ? (value[name] as Value | undefined) : undefined;
+      member = this.message(type, end, earlier ?? {});
+    } else if (type === 'base64') member = this.#bytes.toString('base64', this.#at, end);
     else if (type === 'bytes' || (type === 'body' && this.#is_node)) member = this.#bytes.subarray(this.#at, end);
     else member = this.#text(end);
-    if (member === null && type === 'body') value[`${name}_base64`] = this.#bytes.toString('base64', this.#at, end);
+    if (type === 'body' && !this.#is_node) this.#setBody(value, member, end);
     else if (member === null) this.problem ??= `${name} is not valid UTF-8`;
     else if (form === undefined) value[name] = member;
     else if (form === 'list') {
@@ -230,6 +272,17 @@ class Input {
       const { key = '', value: entry = '' } = member as { key?: string; value?: unknown };
       // An assignment would treat the key `__proto__` specially.
       Object.defineProperty(value[name], key, { value: entry, enumerable: true, writable: true, configurable: true });
+    }
+  }
+
+  /** Gives a client the body in one of its two forms, and removes an earlier body of the other form. */
+  #setBody(value: Value, text: unknown, end: number): void {
+    if (text === null) {
+      value['body_base64'] = this.#bytes.toString('base64', this.#at, end);
+      if (value['body'] !== undefined) delete value['body'];
+    } else {
+      value['body'] = text;
+      if (value['body_base64'] !== undefined) delete value['body_base64'];
     }
   }
 
@@ -246,7 +299,7 @@ class Input {
       value += (byte & 0x7f) * factor;
       if (byte < 0x80) return value;
     }
-    this.problem ??= 'it is not protobuf';
+    this.problem ??= MALFORMED;
     return 0;
   }
 }

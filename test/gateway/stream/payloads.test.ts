@@ -1,4 +1,6 @@
 /** Compares the codec of version 2 with protobufjs reading proto/stream.proto and with the routes, and fuzzes it. */
+import { createHash } from 'node:crypto';
+import { readdirSync, readFileSync } from 'node:fs';
 import { runInNewContext } from 'node:vm';
 import test from 'ava';
 import protobuf from 'protobufjs';
@@ -171,4 +173,69 @@ test('small parts share a message, and a large call has its own', (t) => {
 
 test('the deliveries of a subscription have numbered request ids', (t) => {
   t.deepEqual(['a', 'a/1', 'a/b/9'].map(nextRequestId), ['a/1', 'a/2', 'a/b/10']);
+});
+
+test('a request id that would grow beyond its limit continues with the hash of its name', (t) => {
+  const name = 'é'.repeat(127);
+  const hash = createHash('sha256').update(name).digest('hex');
+  t.is(nextRequestId(name), `${name}/1`);
+  t.is(nextRequestId(`${name}/9`), `${hash}/10`);
+});
+
+const hex = (digits: string): Buffer => Buffer.from(digits.replaceAll(' ', ''), 'hex');
+
+test('the parts of an embedded message are merged, and the last value of each field wins', (t) => {
+  const { call } = tablesOf(FrameKind.SEND);
+  const first = call.encode({ messages: [{ key: 'a' }], producer: { id: 'old', first_sequence: 1 } });
+  const second = call.encode({ messages: [{ key: 'b' }], producer: { id: 'new', settled_below: 2 } });
+  t.deepEqual(decoded(call, Buffer.concat([first, second])), {
+    messages: [{ key: 'a' }, { key: 'b' }],
+    producer: { id: 'new', first_sequence: 1, settled_below: 2 },
+  });
+});
+
+test('the last body wins, whether or not the earlier one was text', (t) => {
+  const { reply } = tablesOf(FrameKind.RECEIVE);
+  t.deepEqual(decoded(reply, hex('0a06 0a0161 0a01ff'), 'client'), {
+    messages: [{ body_base64: '/w==', headers: {} }],
+  });
+  t.deepEqual(decoded(reply, hex('0a06 0a01ff 0a0161'), 'client'), { messages: [{ body: 'a', headers: {} }] });
+});
+
+test('a list of numbers may be packed, unpacked or both', (t) => {
+  const { reply } = tablesOf(FrameKind.WATCH);
+  t.deepEqual(decoded(reply, hex('0801 0a03 02 ac02 0804'), 'client'), { revoked: [1, 2, 300, 4] });
+  t.is(decoded(reply, hex('0a03 02'), 'client'), 'it is not protobuf');
+});
+
+test('a tag, a length and a number may be longer than necessary, and any number but 0 is true', (t) => {
+  const input = hex('8a8000 818000 67   10 85808080808080808000   40 ffffffffffffffffff01');
+  t.deepEqual(decoded(tablesOf(FrameKind.RECEIVE).call, input), { group: 'g', max: 5, repeated: true });
+});
+
+test('a node skips unknown fields of every wire type around a payload', (t) => {
+  const unknown = hex('a00101 a9010000000000000000 b2010161 bd0100000000 c301 0801 0b0c c401');
+  const part = Buffer.concat([unknown, hex('0807')]);
+  const parts = Buffer.concat([unknown, Buffer.of(10, part.length), part]);
+  t.deepEqual(versionOf('phxqueue.v2').decode(parts, 'node'), [{ id: 7 }]);
+  t.like(versionOf('phxqueue.v1').decode(part, 'node'), [{ id: 7 }]);
+});
+
+test('a group that is not closed, closed by another number or nested too deeply is malformed', (t) => {
+  for (const digits of ['c301', 'c301 cc01', 'c401', `${'c301'.repeat(200)}${'c401'.repeat(200)}`]) {
+    t.is(decoded(PARTS, hex(digits)), 'it is not protobuf', digits);
+  }
+});
+
+test('the largest limit of a subscription is accepted, but an option is never rounded', (t) => {
+  const largest = 'ffffffffffffffffff01';
+  t.deepEqual(decoded(PARTS, hex(`0a0b 50 ${largest}`)), { parts: [{ limit: Number.MAX_SAFE_INTEGER }] });
+  t.is(decoded(tablesOf(FrameKind.RECEIVE).call, hex(`20 ${largest}`)), 'lease_ms is too large');
+});
+
+test('every proto file names its Go package', (t) => {
+  const files = readdirSync('proto', { recursive: true, encoding: 'utf8' }).filter((name) => name.endsWith('.proto'));
+  t.true(files.includes('stream.proto'));
+  for (const name of files)
+    t.regex(readFileSync(`proto/${name}`, 'utf8'), /^option go_package = "\w+\/[\w/]+";$/m, name);
 });

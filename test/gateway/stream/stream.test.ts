@@ -1,5 +1,6 @@
 /** The protocol of /v1/stream, as a client in another language would use it. */
 import { once } from 'node:events';
+import { type IncomingMessage, request } from 'node:http';
 import test from 'ava';
 import {
   encodeFrame,
@@ -106,6 +107,32 @@ test.serial('a client that breaks the protocol is disconnected with a close code
     // The close frame is lost if the server resets a connection that still has unread input.
     t.true([code, 1006].includes(await closed));
   }
+});
+
+/** Resolves to the server's reply to a handshake. */
+function handshake(version: number, protocols: string): Promise<IncomingMessage> {
+  const headers = {
+    connection: 'Upgrade',
+    upgrade: 'websocket',
+    'sec-websocket-key': Buffer.alloc(16).toString('base64'),
+    'sec-websocket-version': String(version),
+    'sec-websocket-protocol': protocols,
+  };
+  return new Promise((resolve, reject) => {
+    const onReply = (reply: IncomingMessage): void => resolve(reply.destroy());
+    request(`${api.url}/v1/stream`, { headers }, onReply).on('upgrade', onReply).on('error', reject).end();
+  });
+}
+
+test.serial('the server selects the newest subprotocol that it speaks, and no other', async (t) => {
+  const selected = async (offered: string) => (await handshake(13, offered)).headers['sec-websocket-protocol'];
+  t.is(await selected('phxqueue.v1, phxqueue.v2'), 'phxqueue.v2');
+  t.is(await selected('phxqueue.v3, phxqueue.v1'), 'phxqueue.v1');
+  t.is(await selected('phxqueue.v3'), undefined);
+});
+
+test.serial('the refusal of another WebSocket version names the version of the server', async (t) => {
+  t.like(await handshake(25, 'phxqueue.v1'), { statusCode: 400, headers: { 'sec-websocket-version': '13' } });
 });
 
 fullTest('a stream with too many calls in progress is closed', async (t) => {

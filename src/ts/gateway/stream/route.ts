@@ -23,6 +23,8 @@ const SILENCE_MS = 5_000;
 const FRAME_OVERHEAD_BYTES = 1024;
 /** The most fragments of one WebSocket message. Each keeps a read buffer in memory. */
 const FRAGMENTS_MAX = 128;
+/** The version of the WebSocket protocol that RFC 6455 defines. */
+const WEB_SOCKET_VERSION = '13';
 
 /**
  * The class of a gateway's requests. Once a server listens for upgrades, Node.js stops parsing at any request with an
@@ -84,6 +86,8 @@ export function streamRoute(): Route {
       assert(call.exchange instanceof HttpExchange, 'a stream begins with an HTTP request');
       const { reply } = call.exchange;
       const { request } = reply;
+      // A refusal must name the version that the server speaks (RFC 6455, 4.4). `ws` writes the reply to a success.
+      reply.header('sec-websocket-version', WEB_SOCKET_VERSION);
       const web_socket = await upgrade(server, request.raw, call.client.node_name);
       reply.hijack();
       if (web_socket === null) return;
@@ -93,10 +97,9 @@ export function streamRoute(): Route {
   });
 }
 
-/** Any other subprotocol means version 1. Release 0.3.0 accepted the first that a client offered. */
+/** Selects the newest version that the client offers. A stream without a subprotocol uses version 1. */
 function chooseProtocol(offered: ReadonlySet<string>): string | false {
-  const [first = false] = offered;
-  return offered.has(STREAM_PROTOCOLS[1]) ? STREAM_PROTOCOLS[1] : first;
+  return STREAM_PROTOCOLS.findLast((protocol) => offered.has(protocol)) ?? false;
 }
 
 /** Resolves to null if the client has hung up. Rejects with ApiError if the request is not a valid upgrade. */
