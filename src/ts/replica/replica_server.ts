@@ -64,6 +64,8 @@ export interface ProcessOptions {
   readonly form_with_majority?: boolean;
   /** Forbids bootstrapping, because the cluster is known to exist. */
   readonly joins_only?: boolean;
+  /** Says that the operator cannot configure the master's lease, so no log line should advise that. */
+  readonly has_fixed_lease?: boolean;
   /** The port to listen on, if the peers reach it under another number, as through a container's port mapping. */
   readonly listen_port?: number | undefined;
   /** Makes the start reject with an AbortError instead of waiting for the replica's host name to resolve. */
@@ -433,7 +435,7 @@ export class ReplicaServer<Machine extends StateMachine> {
     const distances = new DistanceWatch({
       node,
       lease_ms: core.lease_ms,
-      lease_key: `${service}_paxos_master_lease`,
+      lease_key: this.#options.has_fixed_lease === true ? null : `${service}_paxos_master_lease`,
       logger: this.#options.logger,
     });
     this.#watch = watch;
@@ -471,7 +473,7 @@ export class ReplicaServer<Machine extends StateMachine> {
       this.#options.logger.error(
         { data_dir: resolve(conf.data_dir), method },
         'disk is full: transferring leadership to replicas with space. While a majority of the disks is full, new data ' +
-          'is refused with -10319. Free some space; the replica then recovers by itself',
+          'is refused with store_full or -10319. Free some space; the replica then recovers by itself',
       );
     } else {
       this.#options.logger.info({ method }, 'disk has space again: accepting new data');

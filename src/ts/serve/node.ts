@@ -4,6 +4,7 @@
  */
 import { setTimeout as delay } from 'node:timers/promises';
 import { Registry } from 'prom-client';
+import { PROCESS_ENVIRONMENT } from '../common/environment.js';
 import { Credentials } from '../common/net/credentials.js';
 import { PhxError } from '../errors.js';
 import type { EmbeddedGateway } from '../gateway/process/embedded.js';
@@ -14,12 +15,15 @@ import { type RpcAddress, RpcClient } from '../rpc/client/client.js';
 import { topologyOfMap, topologyOfNodes } from '../store_client/operator/cluster_map.js';
 import { rpcAddressOf } from '../store_client/operator/member_list.js';
 import type { Topology } from '../store_client/queues/connection.js';
+import { Reachability } from '../store_client/queues/reachability.js';
 import { DataFolder, mapOfRecord, type NodeRecord } from './data_folder.js';
 import { confirmCluster, findCluster, ownAddress, whyStoreEnded } from './discovery.js';
 import type { NodeStore, startNodeStore } from './node_store.js';
 import { checkPorts, type NodeOptions, type NodeSettings, settingsOf } from './options.js';
 import { readOrFetchRecord } from './record_repair.js';
 
+/** How long a peer may take to answer an echo, including a new connection. */
+const ECHO_TIMEOUT_MS = 2_000;
 const READY_POLL_MS = 20;
 /** How long a removed node keeps running, so that a client that removes it through its own API sees the result. */
 const REMOVED_LINGER_MS = 2_000;
@@ -52,6 +56,7 @@ export class ServeNode {
   #api: EmbeddedGateway | null = null;
   /** The stores to which the gateway forwards requests. */
   #topology: Topology = topologyOfNodes([]);
+  #reachability: Reachability | undefined;
   /** Why the node is not ready, unless the store knows that. */
   #reason: string | null = 'the node is starting';
   #has_left = false;
@@ -76,7 +81,17 @@ export class ServeNode {
       const self = ownAddress(settings, record);
       checkPorts(settings, self);
       const own = self === null ? { ip: await this.#folder.socketPath(), port: 0 } : rpcAddressOf(self);
-      this.#topology = record?.map === undefined ? topologyOfNodes([own]) : topologyOfMap(record.map, own);
+      this.#reachability = new Reachability({
+        own,
+        stores: () => this.#topology.stores,
+        // A node that reads its log has not asked its peers yet, and can still forward requests to them.
+        isReady: () => this.#store?.ready().ok ?? true,
+        echo: (peer) => this.#rpc.call(peer, 'store', 'PHXEcho', new Uint8Array(), { timeout_ms: ECHO_TIMEOUT_MS }),
+        environment: PROCESS_ENVIRONMENT,
+        logger: settings.logger,
+      });
+      const topology = record?.map === undefined ? topologyOfNodes([own]) : topologyOfMap(record.map, own);
+      this.#topology = { reachability: this.#reachability, ...topology };
       const api_settings = {
         own_replica: self === null ? undefined : own,
         keys: settings.keys,
@@ -197,7 +212,7 @@ export class ServeNode {
     const idsOf = ({ stores }: Topology): string => stores.map(({ store_id }) => store_id).join();
     const stores = idsOf(topology);
     if (stores !== idsOf(this.#topology)) this.#settings.logger.info({ stores }, 'the active stores have changed');
-    this.#topology = topology;
+    this.#topology = { reachability: this.#reachability, ...topology };
   }
 
   #fail(error: unknown): void {
@@ -215,6 +230,7 @@ export class ServeNode {
       () => this.#folder.close(),
     ];
     this.#reason = 'the node is stopping';
+    this.#reachability?.close();
     for (const step of steps) await step()?.catch((error: unknown) => this.#fail(error));
     if (this.#failure !== null) throw this.#failure.error;
   }

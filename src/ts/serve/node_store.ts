@@ -22,8 +22,11 @@ import type { NodeSettings } from './options.js';
 import { type ClusterView, identityOf, ListedConfig, storeConf } from './store_config.js';
 import { Stores } from './stores.js';
 
-/** The store's warnings that describe normal steps of a change of members. */
-const EXPECTED_WARNINGS = ['the store membership differs from the configuration', 'joining an existing cluster'];
+/** The levels of the store's warnings that describe normal steps of a change of members. */
+const EXPECTED_WARNINGS: ReadonlyMap<string, keyof Logger> = new Map([
+  ['the store membership differs from the configuration', 'debug'],
+  ['joining an existing cluster', 'info'],
+]);
 
 /** Options of {@link startNodeStore}. */
 export interface NodeStoreOptions {
@@ -139,6 +142,7 @@ export async function startNodeStore(options: NodeStoreOptions): Promise<NodeSto
     logger: storeLogger(logger, () => list.members.length === 1),
     listen_port: settings.peer_listen?.port,
     signal,
+    has_fixed_lease: true,
     joins_only: !mayBootstrap(record),
     onFatal,
   }).catch(async (error: unknown) => {
@@ -173,7 +177,7 @@ function whyNotInCluster(map: ClusterMap, store_id: number): string | null {
 }
 
 /** Lowers routine lines to the debug level. On a single node, that includes all lines about elections and the log. */
-function storeLogger(logger: Logger, isSingle: () => boolean): Logger {
+export function storeLogger(logger: Logger, isSingle: () => boolean): Logger {
   const isRoutine = (message: string): boolean =>
     message !== 'audit' && (isSingle() || message.startsWith('changed members'));
   const method =
@@ -185,7 +189,7 @@ function storeLogger(logger: Logger, isSingle: () => boolean): Logger {
   return {
     debug: method(() => 'debug'),
     info: method((message) => (isRoutine(message) ? 'debug' : 'info')),
-    warn: method((message) => (EXPECTED_WARNINGS.includes(message) ? 'debug' : 'warn')),
+    warn: method((message) => EXPECTED_WARNINGS.get(message) ?? 'warn'),
     error: method(() => 'error'),
   };
 }

@@ -41,3 +41,16 @@ test('warns again if the round trip recovers and then grows again', (t) => {
   }
   t.is(lines.length, 2);
 });
+
+test('advises a shorter distance if the lease cannot be configured', (t) => {
+  const lines: string[] = [];
+  const logger = lineLogger((_level, line) => lines.push(line));
+  const watch = new DistanceWatch({
+    node: { round_trips: new Map([[2, 50]]) },
+    lease_ms: 300,
+    lease_key: null,
+    logger,
+  });
+  for (let poll = 0; poll < 20; poll += 1) watch.poll();
+  t.regex(lines[0] ?? '', /^lease is too short .*; place the nodes of a store closer .* round_trip_ms_max=30$/);
+});

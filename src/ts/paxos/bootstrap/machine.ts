@@ -45,7 +45,8 @@ const JOIN_REASONS: Readonly<Record<Origin, string>> = {
 
 const STUCK_BOOTSTRAP_REMEDY =
   'if this store has never served requests, stop all replicas, empty their data folders and start them again; ' +
-  'otherwise start a majority of them with --form-with-majority (docs/internals/bootstrap.md)';
+  'otherwise start a majority of them with --form-with-majority (docs/internals/bootstrap.md), or use ' +
+  '`phxqueue recover` if they are nodes of `phxqueue serve`';
 
 /** An accepted hello whose reply is delayed until write number `record` is durable. */
 interface PendingReply {

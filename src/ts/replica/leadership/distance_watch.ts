@@ -8,13 +8,14 @@ const ROUND_TRIPS_PER_LEASE = 10;
  * distant one.
  */
 const SAMPLES = 10;
+const PROBLEM = 'lease is too short for the round trip to a peer, so small delays change the master';
 
 /** Options of `DistanceWatch`. */
 export interface DistanceWatchOptions {
   readonly node: Pick<PaxosNode, 'round_trips'>;
   readonly lease_ms: number;
-  /** The configuration key that sets the lease. */
-  readonly lease_key: string;
+  /** The configuration key that sets the lease, or null if the operator cannot set it. */
+  readonly lease_key: string | null;
   readonly logger: Logger;
 }
 
@@ -46,10 +47,11 @@ export class DistanceWatch {
         this.#warned.delete(replica);
       } else if (!this.#warned.has(replica)) {
         this.#warned.add(replica);
-        logger.warn(
-          { replica, round_trip_ms, lease_ms, key: lease_key, recommended_ms },
-          'lease is too short for the round trip to a peer, so small delays change the master; raise it on all replicas',
-        );
+        const fields = { replica, round_trip_ms, lease_ms };
+        if (lease_key === null) {
+          const round_trip_ms_max = lease_ms / ROUND_TRIPS_PER_LEASE;
+          logger.warn({ ...fields, round_trip_ms_max }, `${PROBLEM}; place the nodes of a store closer to each other`);
+        } else logger.warn({ ...fields, key: lease_key, recommended_ms }, `${PROBLEM}; raise it on all replicas`);
       }
     }
   }

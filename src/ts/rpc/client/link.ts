@@ -99,6 +99,11 @@ export class ClientLink {
     });
   }
 
+  /** Ends the link as if its own checks had found the server silent. */
+  abandon(): void {
+    this.#end('silent', 'the server is silent');
+  }
+
   /** Fails the calls in progress with CLOSED. */
   close(): void {
     for (const { finish } of this.#calls.values()) finish(new PhxError('CLOSED', 'the RPC client was closed'));
@@ -166,7 +171,7 @@ export class ClientLink {
       clearInterval(this.#timer);
       this.#timer = undefined;
     } else if (this.#silent_checks >= this.#silent_checks_max - 1) {
-      this.#end('silent', 'the server is silent');
+      this.abandon();
     } else {
       this.#silent_checks += 1;
       if (this.is_open && (was_quiet || !this.#has_sent)) this.#write(0, HEARTBEAT);

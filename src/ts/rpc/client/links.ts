@@ -57,6 +57,11 @@ export class Links {
     };
   }
 
+  /** Fails the calls in progress to replicas that are known to be silent. */
+  abandon(addresses: readonly RpcAddress[]): void {
+    for (const { ip, port } of addresses) this.#replicas.get(formatAddress(ip, port))?.link?.abandon();
+  }
+
   /** Fails the calls in progress with CLOSED, and closes all links. */
   close(): void {
     this.#is_closed = true;

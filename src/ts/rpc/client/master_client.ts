@@ -31,6 +31,8 @@ export interface MasterCall {
   readonly encodeFor: (target: Addr) => Uint8Array;
   /** Extracts the redirect address from the body of a NOT_MASTER reply, or returns null if there is none. */
   readonly redirectOf: (body: Uint8Array) => Addr | null;
+  /** Whether no further replica should be tried after a failed attempt. */
+  readonly isHopeless?: () => boolean;
   readonly signal?: AbortSignal | undefined;
   /** The timeout of each attempt. */
   readonly timeout_ms?: number;
@@ -98,7 +100,7 @@ export class MasterClient {
       if (error !== undefined) {
         if (!isNetworkError(error)) throw error;
         this.markUnreachable(target);
-        if (!mayRetry(call, error) || left === 1 || isExpired(call.until_ms)) throw error;
+        if (!mayRetry(call, error) || left === 1 || isOver(call)) throw error;
         next = this.#nextCandidate(candidates, target);
         continue;
       }
@@ -109,7 +111,7 @@ export class MasterClient {
       }
       // SYS is a general server error. The replica may still be the master, so it stays cached.
       if (response.result !== RetCode.SYS) this.forget(route, target);
-      if (left === 1 || isExpired(call.until_ms)) return response;
+      if (left === 1 || isOver(call)) return response;
       next = this.#redirectTarget(call, response) ?? this.#nextCandidate(candidates, target);
     }
   }
@@ -208,6 +210,10 @@ export function attemptTimeoutMs(until_ms: number, idempotent: boolean): number 
 /** Whether a `performance.now()` deadline leaves no time for an attempt. Timers may fire one millisecond early. */
 export function isExpired(until_ms: number | undefined): boolean {
   return until_ms !== undefined && until_ms - performance.now() < 1;
+}
+
+function isOver({ until_ms, isHopeless }: MasterCall): boolean {
+  return isExpired(until_ms) || isHopeless?.() === true;
 }
 
 function addressKey({ ip, port }: Addr): string {

@@ -18,7 +18,7 @@ const PROBE_TIMEOUT_MS = 4_000;
 const REFUSAL_ADVICE: ReadonlyMap<number, string> = new Map([
   [RetCode.RANGE_TOPIC, 'it serves another topic; check -f and --topic'],
   [RetCode.RANGE_STORE, 'it belongs to another store; check -f and --store'],
-  [RetCode.NO_MASTER, 'it is starting or knows no master; see "store_tool_main status", then try again'],
+  [RetCode.NO_MASTER, 'it is starting or knows no master; check the status of the nodes, then try again'],
   [RetCode.PROPOSE_FAST_REJECT, 'it is busy; try again'],
 ]);
 

@@ -21,6 +21,7 @@ import { isWrongReplica, MasterClient } from '../../rpc/client/master_client.js'
 import { type Change, stampOf } from './change.js';
 import type { DirectAnswer, DirectCalls } from './direct_calls.js';
 import { KnownPlacements } from './known_placements.js';
+import { cutOffError, type Reachability } from './reachability.js';
 import { StoreLevels } from './store_levels.js';
 import { StoreDownError, StoreOutages } from './store_outages.js';
 
@@ -40,6 +41,8 @@ export interface Topology {
   readonly catalog_store?: number | undefined;
   /** Set if stores are added at run time. An id that is in neither list is then a store that will be listed soon. */
   readonly removed_stores?: readonly number[] | undefined;
+  /** Set in a node of `phxqueue serve`. Without it, a call waits for its store until its time limit. */
+  readonly reachability?: Pick<Reachability, 'isCutOff' | 'onCutOff'> | undefined;
 }
 
 /** Options of one operation. */
@@ -156,6 +159,20 @@ export class QueueConnection {
   knownMaster(partition: Pick<QueueTarget, 'store_id' | 'queue_id'>): Addr | null {
     const route = routeOf(partition.store_id, partition.queue_id);
     return this.#direct?.masterOf(partition)?.address ?? this.#masters.cachedMaster(route);
+  }
+
+  /** Whether this node is cut off from all the stores of a queue. */
+  isCutOffFrom(queue: QueueEntry): boolean {
+    const { reachability } = this.topology();
+    if (reachability === undefined) return false;
+    return queue.partitions.every((_, index) =>
+      reachability.isCutOff(this.placements.addressOf(queue, index).store_id),
+    );
+  }
+
+  /** Throws QueueError `unavailable` if `isCutOffFrom`. Only the failure of a whole request makes a client move on. */
+  checkReachable(queue: QueueEntry, outcome_unknown = false): void {
+    if (this.isCutOffFrom(queue)) throw cutOffError(this.placements.addressOf(queue, 0).store_id, outcome_unknown);
   }
 
   /** Calls the master of a partition. */
@@ -335,6 +352,7 @@ export class QueueConnection {
         this.lookForMoves(queue);
         throw new StoreDownError(target.store_id, outcome_unknown);
       }
+      if (this.topology().reachability?.isCutOff(target.store_id)) throw cutOffError(target.store_id, outcome_unknown);
       const began_ms = this.environment.monotonic_ms();
       const limit_ms = Math.min(attempt_ms, Math.max(1, Math.ceil(until_ms - began_ms)));
       if (change !== undefined && began_ms > change.until_ms) {
@@ -421,6 +439,7 @@ export class QueueConnection {
         // The caller retries, because it must know whether an earlier attempt may have taken effect.
         idempotent: false,
         encodeFor: () => body,
+        isHopeless: () => this.topology().reachability?.isCutOff(store_id) === true,
         redirectOf: (failure) => decode('QueueFailure', failure).redirect_addr ?? null,
         signal,
         timeout_ms,

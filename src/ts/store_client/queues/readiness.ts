@@ -197,6 +197,7 @@ export class Readiness {
     }
     if (signal.aborted) return;
     this.#watching.delete(key);
+    if (this.#connection.isCutOffFrom(this.#target.queue)) for (const { wake } of [...this.#waiters]) wake(null);
     for (const [at, index] of indexes.entries()) {
       const [available = 0, next_priority = DEFAULT_PRIORITY] = [reply?.available[at], reply?.priorities[at]];
       if (available > 0) this.#available.set(index, { available, next_priority });

@@ -179,6 +179,7 @@ export class Receiver {
     const wait = { max, since_ms, until_ms: now_ms + wait_ms, signal, master_wait_ms: options.master_wait_ms };
     return this.#catalog.withGroup(name, group, options, async (target) => {
       options.checkQueue?.(target.queue);
+      this.#connection.checkReachable(target.queue);
       // The store checks this too, but only when it is asked for a lease, which a waiting receive does last.
       for (const each of target.queue.groups) if (each.name === group) checkReceiver(each, push_revision);
       const receives = worker === undefined ? undefined : this.#worker_reporter.enter(target, worker);
@@ -218,6 +219,7 @@ export class Receiver {
     for (let reported: number | null = null; leased === undefined; home = undefined) {
       if (home === undefined) {
         const index: number | null = reported ?? (await this.#readinessOf(target).next(wait));
+        if (index === null && wait.signal?.aborted !== true) this.#connection.checkReachable(target.queue, is_in_doubt);
         if (index === null) return this.#leaser.leaseAtEnd(target, request, wait, options);
         leased = await this.#leaser.leaseReported(target, index, request, wait, options);
         reported = null;

@@ -92,6 +92,7 @@ export class PartitionSender {
     this.#count += messages.length;
     const results = new Array<SendResult>(messages.length);
     const parts = splitByPartition(queue, messages, producer?.id ?? this.#producer_id, first_number);
+    let has_failed = false;
     const calls = Array.from(parts, async ([index, part]) => {
       try {
         const { ids, duplicates } = await this.#sendPart(queue, index, part, options);
@@ -105,10 +106,15 @@ export class PartitionSender {
         if (!(error instanceof QueueError) || error.reason === 'queue_not_found') throw error;
         // The send cannot start again with a fresh entry, because other partitions may have stored their parts.
         if (error.reason === 'wrong_store') this.#catalog.forget(queue.name);
+        has_failed = true;
         for (const position of part.positions) results[position] = { error };
       }
     });
     await Promise.all(calls);
+    if (has_failed) {
+      const may_be_stored = results.some(({ error }) => error?.outcome_unknown !== false);
+      this.#connection.checkReachable(queue, may_be_stored);
+    }
     return results;
   }
 

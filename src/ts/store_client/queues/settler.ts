@@ -280,6 +280,8 @@ export class Settler {
       return receipts.map((_, at) => (applied[at] === true ? null : failureOf(at)));
     } catch (error) {
       if (!(error instanceof QueueError)) throw error;
+      // Other parts of the request may have been applied.
+      this.#connection.checkReachable(queue, true);
       return receipts.map(() => error);
     }
   }

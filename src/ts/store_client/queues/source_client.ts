@@ -79,8 +79,9 @@ export class SourceClient {
       }
     });
     const failure = failures.find((each) => each !== undefined);
-    if (failure === undefined) return results;
     const may_be_stored = results.some(({ error }) => error?.outcome_unknown !== false);
+    if (results.some(({ error }) => error !== undefined)) this.#connection.checkReachable(queue, may_be_stored);
+    if (failure === undefined) return results;
     throw new QueueError(failure.reason, failure.message, may_be_stored || failure.outcome_unknown);
   }
 

@@ -95,6 +95,7 @@ export class StatusClient {
             return await this.#toFound(queue, index, reply, options);
         } catch (error) {
           if (!hasReason(error, 'unavailable') || this.#connection.is_closed) throw error;
+          this.#connection.checkReachable(queue);
           await sleep(environment, Math.max(0, Math.min(backoff.next(), until_ms - environment.monotonic_ms())));
         }
       }

@@ -69,6 +69,7 @@ export class Subscriber {
           if (!hasReason(error, 'unavailable', 'overloaded', 'upgrade_required')) throw error;
           is_in_doubt ||= error.outcome_unknown;
           if (error.reason !== 'unavailable' || isOver()) break;
+          this.#connection.checkReachable(partition.queue, is_in_doubt);
           missing_since_ms ??= environment.monotonic_ms();
           if (await this.#findMaster(partition)) missing_since_ms = undefined;
           else if (environment.monotonic_ms() - missing_since_ms > (wait.master_wait_ms ?? Number.POSITIVE_INFINITY)) {
