@@ -36,7 +36,8 @@ A node of \`phxqueue serve\` serves the [store](#store)'s, the [gateway](#gatewa
   configuration. \`method\`, \`result\` and \`reason\` are fixed names.
 - The metrics of [named queues](queues.md#counts), \`phxqueue_queue_*\` and \`phxqueue_group_*\`, differ in two
   ways. Their \`queue\` and \`group\` are the names of a queue (\`pub-N\` for a pub) and a lease group. Their counters are
-  replicated, and count from the creation of that queue or lease group.
+  replicated, and count the events in one store since the creation of that queue or lease group. Their histograms and the
+  metrics of push belong to one process.
 - Deprecated names are still served, for existing dashboards. Some of them are gauges that only ever rise; use their
   \`_total\` counters with \`rate()\`.
 - Servers also export the standard \`process_*\` and \`nodejs_*\` metrics. \`nodejs_eventloop_lag_*\` measures how late a 100 ms

@@ -1,7 +1,8 @@
 import test, { type ExecutionContext } from 'ava';
-import { Counter } from 'prom-client';
+import { Counter, Registry } from 'prom-client';
 import { AdminServer } from '../../src/ts/ops/admin.js';
 import { processMetrics } from '../../src/ts/ops/metrics.js';
+import { StreamedMetric } from '../../src/ts/ops/streamed_metric.js';
 
 interface Page {
   readonly status: number;
@@ -11,8 +12,8 @@ interface Page {
 async function start(
   t: ExecutionContext,
   state: { healthy: boolean; ready: boolean },
+  registry = processMetrics(),
 ): Promise<(path: string) => Promise<Page>> {
-  const registry = processMetrics();
   new Counter({ name: 'items_total', help: 'Items.', registers: [registry] }).inc(3);
   const server = await AdminServer.listen({
     host: '127.0.0.1',
@@ -79,4 +80,12 @@ test('listen throws CONFIG with the address if the port is in use', async (t) =>
   t.teardown(() => first.close());
   const error = await t.throwsAsync(AdminServer.listen({ ...options, port: first.port }), { code: 'CONFIG' });
   t.regex(error.message, /the admin port cannot listen on 127\.0\.0\.1:\d+: .*EADDRINUSE/);
+});
+
+test('a page of metrics that is sent in chunks arrives whole', async (t) => {
+  const registry = new Registry();
+  const read = () => Array.from({ length: 20_000 }, (_, value) => [{ labels: [`queue-${value}`], value }]);
+  new StreamedMetric(registry, { type: 'gauge', name: 'ready', help: 'Ready.', labelNames: ['queue'], read });
+  const get = await start(t, { healthy: true, ready: true }, registry);
+  t.is((await get('/metrics')).text.match(/^ready\{/gm)?.length, 20_000);
 });

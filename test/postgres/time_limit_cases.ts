@@ -1,6 +1,8 @@
 /** A database that does not answer. */
+
 import { once } from 'node:events';
 import { type AddressInfo, createServer, type Socket } from 'node:net';
+import { text as readText } from 'node:stream/consumers';
 import pg from 'pg';
 import { Registry } from 'prom-client';
 import { assert } from '../../src/ts/errors.js';
@@ -132,9 +134,9 @@ export function timeLimitCases(url: string): void {
     const registry = new Registry();
     outboxMetrics(registry, { query: () => (++queries === 1 ? new Promise(() => undefined) : answer()) });
     const page = new MetricsPage(registry);
-    t.regex(await page.text(), /^phxqueue_outbox_up 0$/m);
+    t.regex(await readText(page.parts()), /^phxqueue_outbox_up 0$/m);
     t.is(queries, 1);
-    t.regex(await page.text(), /^phxqueue_outbox_up 1$/m);
+    t.regex(await readText(page.parts()), /^phxqueue_outbox_up 1$/m);
   });
 
   postgresTest('a query has a time limit with an older pg, which ignores the limit of a single query', async (t) => {

@@ -1,6 +1,7 @@
 /** The admin port: health checks for supervisors and load balancers, Prometheus metrics, and a JSON status page. */
 
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http';
+import { pipeline } from 'node:stream/promises';
 import type { Registry } from 'prom-client';
 import { bind } from '../common/net/bind.js';
 import { assert, errorMessage, PhxError } from '../errors.js';
@@ -9,6 +10,10 @@ import { MetricsPage } from './metrics_page.js';
 const HEADER_BYTES_MAX = 8 * 1024;
 const CONNECTIONS_MAX = 64;
 const REQUEST_MS_MAX = 10_000;
+/** A client that reads nothing of the metrics for this long loses its connection, which is one of few. */
+const STALLED_MS = 30_000;
+/** A smaller page of metrics has a Content-Length, which simple clients need. A larger one is sent in chunks. */
+const WHOLE_PAGE_BYTES_MAX = 256 * 1024;
 const PAGES: readonly string[] = ['/healthz', '/readyz', '/metrics', '/status'];
 
 /** The result of a health or readiness check. `reason` explains a failure. */
@@ -34,7 +39,9 @@ export interface AdminOptions {
 interface Page {
   readonly status: number;
   readonly type: string;
-  readonly text: string;
+  readonly text: string | Buffer;
+  /** The parts that follow `text`. */
+  readonly rest?: AsyncIterable<Buffer>;
 }
 
 /** The HTTP server for `/healthz`, `/readyz`, `/metrics` and `/status`. */
@@ -90,7 +97,15 @@ export class AdminServer {
     if (path === '/healthz') return condition(this.#options.health());
     if (path === '/readyz') return condition(this.#options.ready());
     if (path === '/status') return json(this.#status());
-    return { status: 200, type: this.#metrics.type, text: await this.#metrics.text() };
+    const [type, rest] = [this.#options.registry.contentType, this.#metrics.parts()];
+    const parts: Buffer[] = [];
+    for (let bytes = 0; bytes < WHOLE_PAGE_BYTES_MAX; ) {
+      const { value: part } = await rest.next();
+      if (part === undefined) return { status: 200, type, text: Buffer.concat(parts) };
+      parts.push(part);
+      bytes += part.length;
+    }
+    return { status: 200, type, text: Buffer.concat(parts), rest };
   }
 
   #status(): unknown {
@@ -111,8 +126,12 @@ function text(status: number, line: string): Page {
   return { status, type: 'text/plain; charset=utf-8', text: `${line}\n` };
 }
 
-function send(response: ServerResponse, page: Page): void {
-  const body = Buffer.from(page.text);
-  response.writeHead(page.status, { 'Content-Type': page.type, 'Content-Length': body.length });
-  response.end(body);
+function send(response: ServerResponse, { status, type, text, rest }: Page): void {
+  if (rest === undefined) {
+    response.writeHead(status, { 'Content-Type': type, 'Content-Length': Buffer.byteLength(text) }).end(text);
+    return;
+  }
+  response.setTimeout(STALLED_MS).writeHead(status, { 'Content-Type': type }).write(text);
+  // After a failure, the connection closes without the last chunk, so the client knows that the page is incomplete.
+  pipeline(rest, response).catch(() => response.destroy());
 }

@@ -176,14 +176,9 @@ export class ReplicaMetrics {
     collectOnScrape((collect) => new Counter({ name, help, labelNames, registers, collect }), labelNames, read);
   }
 
-  /**
-   * Registers a counter of the replicated state. It has no samples until the replica has caught up: Prometheus would
-   * take a lower value for a reset, and the way back up for new events.
-   */
-  replicatedCounter(name: string, help: string, labelNames: readonly string[], read: ReadValues): void {
-    this.counter(name, help, labelNames, (set) => {
-      if (this.#node?.hasCaughtUp() !== false) read(set);
-    });
+  /** False until the replica has caught up with the masters for the first time since its start. */
+  get has_caught_up(): boolean {
+    return this.#node?.hasCaughtUp() !== false;
   }
 
   /** Registers a gauge that is read at scrape time. */

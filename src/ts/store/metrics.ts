@@ -1,6 +1,7 @@
 /** The store's Prometheus metrics. Dashboards depend on their names, so a released name never changes. */
 import type { Registry } from 'prom-client';
 import { mirrorAsCounter } from '../ops/metrics.js';
+import { type Series, StreamedMetric } from '../ops/streamed_metric.js';
 import type { PaxosNode } from '../paxos/node.js';
 import { ReplicaMetrics } from '../replica/metrics.js';
 import type { StoreView } from './config/store_view.js';
@@ -11,7 +12,7 @@ import { observeReconciliation } from './numbered/reconciliation/metrics.js';
 import type { Reconciler } from './numbered/reconciliation/reconciler.js';
 import type { StrandedItems } from './numbered/retention/stranded_items.js';
 import { sentBySite } from './site_traffic.js';
-import type { StoreStateMachine } from './state/state_machine.js';
+import type { QueueState, StoreStateMachine } from './state/state_machine.js';
 
 /** The components of a running store that are read at each scrape. */
 export interface MetricSources {
@@ -116,30 +117,34 @@ export class StoreMetrics {
   }
 
   #observeQueues({ machine, cursor_sync, long_polls, stranded, view }: MetricSources): void {
-    this.replica.gauge('phxqueue_store_queue_items', 'Items retained in a queue', ['queue'], (set) => {
-      for (const { queue_id, index } of machine.queues()) set(index.items, String(queue_id));
-    });
-    this.replica.gauge(
+    const perQueue = (name: string, help: string, labelNames: string[], seriesOf: (queue: QueueState) => Series[]) => {
+      function* read(): Iterable<Series[]> {
+        for (const queue of [...machine.queues()]) yield seriesOf(queue);
+      }
+      return new StreamedMetric(this.registry, { type: 'gauge', name, help, labelNames, read });
+    };
+    perQueue('phxqueue_store_queue_items', 'Items retained in a queue', ['queue'], ({ queue_id, index }) => [
+      { labels: [String(queue_id)], value: index.items },
+    ]);
+    perQueue(
       'phxqueue_store_backlog_items',
       'Items of a queue that a consumer group has not acknowledged; read it on the master, because other ' +
         'replicas learn of acknowledgements later',
       ['queue', 'consumer_group'],
-      (set) => {
-        for (const { queue_id, consumer_group_id, items } of backlogs(machine, view(), stranded)) {
-          set(items, String(queue_id), String(consumer_group_id));
-        }
-      },
+      (queue) =>
+        backlogs({ queues: () => [queue] }, view(), stranded).map(({ queue_id, consumer_group_id, items }) => ({
+          labels: [String(queue_id), String(consumer_group_id)],
+          value: items,
+        })),
     );
-    this.replica.gauge(
+    perQueue(
       'phxqueue_store_stranded_items',
       'Items of a queue that are still unacknowledged by a consumer group that is no longer configured to ' +
         'read the queue',
       ['queue'],
-      (set) => {
-        for (const queue of machine.queues()) {
-          const items = stranded.count(queue);
-          if (items > 0) set(items, String(queue.queue_id));
-        }
+      (queue) => {
+        const value = stranded.count(queue);
+        return value > 0 ? [{ labels: [String(queue.queue_id)], value }] : [];
       },
     );
     const gauge = (name: string, help: string, read: () => number): void =>

@@ -4,6 +4,7 @@ import { type IncomingHttpHeaders, type IncomingMessage, request } from 'node:ht
 import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import type { ExecutionContext } from 'ava';
+import { Registry } from 'prom-client';
 import { PROCESS_ENVIRONMENT } from '../../../src/ts/common/environment.js';
 import { lineLogger } from '../../../src/ts/common/logger.js';
 import type { KeyOptions } from '../../../src/ts/gateway/auth/first_key.js';
@@ -45,10 +46,6 @@ export function startStore(t: ExecutionContext, options: Partial<StoreClusterOpt
   return StoreCluster.start(t, { replicas: 1, groups: 2, ...options });
 }
 
-async function readStoreMetrics(store: StoreCluster): Promise<string> {
-  return (await fetch(`http://127.0.0.1:${store.store(0).admin_port}/metrics`)).text();
-}
-
 /** Starts a gateway with all routes, and resolves once it has turned keys on, if it requires them. */
 export async function addKeyedGateway(
   t: ExecutionContext,
@@ -70,7 +67,7 @@ export async function addKeyedGateway(
       topology: () => topology,
       logger: lineLogger((level, line) => lines.push(`${level} ${line}`)),
       pubs: { global_config_path: join(store.folder, 'global.conf'), topic: 'test' },
-      metrics: () => readStoreMetrics(store).catch(() => ''),
+      registry: store.registries.get(0) ?? new Registry(),
     },
   );
   t.teardown(() => gateway.close());

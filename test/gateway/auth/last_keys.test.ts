@@ -4,7 +4,7 @@ import test from 'ava';
 import { HOUR_MS } from '../fixture.js';
 import { ADMIN, addKeyedGateway, KEYS_ON, startStore } from './fixture.js';
 
-test('only the keys that could monitor read the status, and nothing else', async (t) => {
+test('only the keys that could monitor read the status and the metrics, and nothing else', async (t) => {
   const store = await startStore(t);
   const last_keys_file = join(store.folder, 'status-keys.json');
   const before = await addKeyedGateway(t, store, { ...KEYS_ON, last_keys_file });
@@ -23,14 +23,16 @@ test('only the keys that could monitor read the status, and nothing else', async
   after.clock.wall_ahead_ms = HOUR_MS;
   const statusesOf = (calls: readonly (readonly [string | null, string])[]): Promise<number[]> =>
     Promise.all(calls.map(async ([secret, path]) => (await after.call(secret, `GET ${path}`)).status));
+  const withStatusPaths = (secrets: readonly (string | null)[]) =>
+    secrets.flatMap((secret) => ['/v1/cluster', '/metrics'].map((path) => [secret, path] as const));
   const [allowed, others] = await Promise.all([
-    statusesOf([ADMIN, monitor.secret].map((secret) => [secret, '/v1/cluster'])),
+    statusesOf(withStatusPaths([ADMIN, monitor.secret])),
     statusesOf([
-      ...[null, ...refused.map(({ secret }) => secret)].map((secret) => [secret, '/v1/cluster'] as const),
-      ...['/metrics', '/v1/stats', '/v1/queues', '/v1/keys'].map((path) => [ADMIN, path] as const),
+      ...withStatusPaths([null, ...refused.map(({ secret }) => secret)]),
+      ...['/v1/stats', '/v1/queues', '/v1/keys'].map((path) => [ADMIN, path] as const),
     ]),
   ]);
-  t.deepEqual(allowed, [200, 200]);
+  t.deepEqual(allowed, [200, 200, 200, 200]);
   t.deepEqual(new Set(others), new Set([503]));
 });
 

@@ -84,22 +84,26 @@ test.serial("a key's request rate limits only that key", async (t) => {
   t.is((await api.admin('GET /v1/queues/a')).sent, 2);
 });
 
-test.serial('a gateway with stale keys answers 503, except for the status, until it has refreshed them', async (t) => {
-  const api = await addKeyedGateway(t, await startStore(t));
-  const { reply } = await startPoll(api, ADMIN, 'a');
-  await api.store.haltAll();
-  api.clock.ahead_ms = KEYS_STALE_MS;
-  const paths = ['/v1/whoami', '/v1/queues', '/v1/stats', '/metrics', '/readyz'];
-  const replies = await Promise.all([reply, ...paths.map((path) => api.call(ADMIN, `GET ${path}`))]);
-  t.deepEqual(new Set(replies.map(({ status }) => status)), new Set([503]));
-  t.is((await api.call(null, 'GET /healthz')).status, 200);
-  t.like(await api.call(ADMIN, 'GET /v1/cluster'), { status: 200, body: { health: { status: 'unavailable' } } });
-  await until('the log line', () => api.lines.some((line) => line.includes('cannot refresh the API keys')));
+test.serial(
+  'a gateway with stale keys answers 503, except for the status and the metrics, until it has refreshed them',
+  async (t) => {
+    const api = await addKeyedGateway(t, await startStore(t));
+    const { reply } = await startPoll(api, ADMIN, 'a');
+    await api.store.haltAll();
+    api.clock.ahead_ms = KEYS_STALE_MS;
+    const paths = ['/v1/whoami', '/v1/queues', '/v1/stats', '/readyz'];
+    const replies = await Promise.all([reply, ...paths.map((path) => api.call(ADMIN, `GET ${path}`))]);
+    t.deepEqual(new Set(replies.map(({ status }) => status)), new Set([503]));
+    t.is((await api.call(null, 'GET /healthz')).status, 200);
+    t.like(await api.call(ADMIN, 'GET /v1/cluster'), { status: 200, body: { health: { status: 'unavailable' } } });
+    t.regex((await api.call(ADMIN, 'GET /metrics')).text, /^phxqueue_api_requests_total/m);
+    await until('the log line', () => api.lines.some((line) => line.includes('cannot refresh the API keys')));
 
-  await api.store.startAll();
-  await until('the keys are fresh', async () => (await api.call(ADMIN, 'GET /v1/whoami')).status === 200);
-  t.is((await api.call(null, 'GET /v1/whoami')).status, 401);
-});
+    await api.store.startAll();
+    await until('the keys are fresh', async () => (await api.call(ADMIN, 'GET /v1/whoami')).status === 200);
+    t.is((await api.call(null, 'GET /v1/whoami')).status, 401);
+  },
+);
 
 test.serial('without a master, only the monitoring routes answer, and only if keys were known to be off', async (t) => {
   const api = await addKeyedGateway(t, await startStore(t), {});

@@ -11,61 +11,61 @@ function partition(queue: string, queue_uid: number, sent: number, stats: Partia
   return decode('PartitionTotals', encode('PartitionTotals', { queue, queue_uid, queue_id: 7, sent, groups }));
 }
 
-test('traffic excludes what came before the first report, and includes all of a new queue', (t) => {
+test('traffic excludes what came before the first report, and includes all of a new queue', async (t) => {
   const counts = new Counts();
-  counts.update(1, 0, [partition('old', 1, 500, { acknowledged: 400 })]);
-  counts.update(1, 0, [partition('old', 1, 510, { acknowledged: 403, failed: 2 }), partition('new', 2, 5)]);
+  await counts.update(1, 0, [partition('old', 1, 500, { acknowledged: 400 })]);
+  await counts.update(1, 0, [partition('old', 1, 510, { acknowledged: 403, failed: 2 }), partition('new', 2, 5)]);
   const { total, queues } = counts.takeTraffic();
   t.deepEqual(total, { sent: 15, acknowledged: 3, failed: 2 });
   t.deepEqual(queues.get('new'), { sent: 5, acknowledged: 0, failed: 0 });
   t.deepEqual(counts.takeTraffic().total, { sent: 0, acknowledged: 0, failed: 0 });
 });
 
-test('neither a deleted queue nor a silent master distorts the traffic', (t) => {
+test('neither a deleted queue nor a silent master distorts the traffic', async (t) => {
   const counts = new Counts();
-  counts.update(1, 0, [partition('deleted', 1, 900), partition('kept', 2, 10)]);
-  counts.update(1, 1, [partition('silent', 3, 700, { ready: 4 })]);
-  counts.update(1, 0, [partition('kept', 2, 12)]);
+  await counts.update(1, 0, [partition('deleted', 1, 900), partition('kept', 2, 10)]);
+  await counts.update(1, 1, [partition('silent', 3, 700, { ready: 4 })]);
+  await counts.update(1, 0, [partition('kept', 2, 12)]);
   t.is(counts.takeTraffic().total.sent, 2);
-  t.deepEqual([...counts.summarize(0).queues.keys()], ['kept', 'silent']);
-  counts.update(1, 1, [partition('silent', 3, 701)]);
+  t.deepEqual([...(await counts.summarize(0)).queues.keys()], ['kept', 'silent']);
+  await counts.update(1, 1, [partition('silent', 3, 701)]);
   t.is(counts.takeTraffic().total.sent, 1);
 });
 
-test('a partition that two pubs share counts for each of them, and once in the totals', (t) => {
+test('a partition that two pubs share counts for each of them, and once in the totals', async (t) => {
   const counts = new Counts();
-  counts.update(1, 0, []);
-  counts.update(1, 0, [partition('pub-1', 0, 6, { ready: 6 }), partition('pub-2', 0, 6, { ready: 6 })]);
-  const [traffic, current] = [counts.takeTraffic(), counts.summarize(0)];
+  await counts.update(1, 0, []);
+  await counts.update(1, 0, [partition('pub-1', 0, 6, { ready: 6 }), partition('pub-2', 0, 6, { ready: 6 })]);
+  const [traffic, current] = [counts.takeTraffic(), await counts.summarize(0)];
   t.deepEqual([traffic.total.sent, traffic.queues.get('pub-2')?.sent], [6, 6]);
   t.deepEqual([current.total.ready, current.queues.get('pub-2')?.ready], [6, 6]);
 });
 
-test('a group is unattended while its messages wait and no worker takes or holds any', (t) => {
+test('a group is unattended while its messages wait and no worker takes or holds any', async (t) => {
   const counts = new Counts();
-  const unattended = (now_ms: number, stats: Partial<GroupStats>) => {
-    counts.update(1, 0, [partition('jobs', 1, 9, { ready: 5, ...stats })]);
-    return counts.summarize(now_ms * UNATTENDED_MS).queues.get('jobs')?.unattended_groups;
+  const unattended = async (now_ms: number, stats: Partial<GroupStats>) => {
+    await counts.update(1, 0, [partition('jobs', 1, 9, { ready: 5, ...stats })]);
+    return (await counts.summarize(now_ms * UNATTENDED_MS)).queues.get('jobs')?.unattended_groups;
   };
-  t.deepEqual(unattended(0, { oldest_ready_age_ms: UNATTENDED_MS }), ['default']);
-  t.deepEqual(unattended(1, { received: 1 }), []);
-  t.deepEqual(unattended(2, { received: 1 }), ['default']);
-  t.deepEqual(unattended(3, { received: 1, in_flight: 1 }), []);
-  t.deepEqual(unattended(4, { received: 1, ready: 0 }), []);
+  t.deepEqual(await unattended(0, { oldest_ready_age_ms: UNATTENDED_MS }), ['default']);
+  t.deepEqual(await unattended(1, { received: 1 }), []);
+  t.deepEqual(await unattended(2, { received: 1 }), ['default']);
+  t.deepEqual(await unattended(3, { received: 1, in_flight: 1 }), []);
+  t.deepEqual(await unattended(4, { received: 1, ready: 0 }), []);
 });
 
-test('the time in which a master is silent does not make its groups unattended', (t) => {
+test('the time in which a master is silent does not make its groups unattended', async (t) => {
   const counts = new Counts();
-  const unattended = (now_ms: number, paxos_groups: readonly number[]) => {
-    for (const each of paxos_groups) counts.update(1, each, [partition('jobs', 1, 9, { ready: 5 * each })]);
-    return counts.summarize(now_ms * UNATTENDED_MS).queues.get('jobs')?.unattended_groups;
+  const unattended = async (now_ms: number, paxos_groups: readonly number[]) => {
+    for (const each of paxos_groups) await counts.update(1, each, [partition('jobs', 1, 9, { ready: 5 * each })]);
+    return (await counts.summarize(now_ms * UNATTENDED_MS)).queues.get('jobs')?.unattended_groups;
   };
-  t.deepEqual(unattended(0, [0, 1]), []);
-  t.deepEqual(unattended(1, [0]), []);
+  t.deepEqual(await unattended(0, [0, 1]), []);
+  t.deepEqual(await unattended(1, [0]), []);
   // The silent partition has no backlog, but a worker may be busy with it.
-  t.deepEqual(unattended(2, [1]), []);
-  t.deepEqual(unattended(2.5, [0, 1]), []);
-  t.deepEqual(unattended(3.5, [0, 1]), ['default']);
+  t.deepEqual(await unattended(2, [1]), []);
+  t.deepEqual(await unattended(2.5, [0, 1]), []);
+  t.deepEqual(await unattended(3.5, [0, 1]), ['default']);
 });
 
 test('the history keeps one hour, marks unknown samples, and spends no memory on idle queues', (t) => {
@@ -122,9 +122,9 @@ test('the most serious problem of a member decides the health verdict', (t) => {
   t.is(verdict([], down, down, down), 'unavailable: No node answers.');
 });
 
-test('the counts that a partition brings from another store are no traffic', (t) => {
+test('the counts that a partition brings from another store are no traffic', async (t) => {
   const counts = new Counts();
-  counts.update(2, 0, []);
-  for (const sent of [500, 503]) counts.update(2, 0, [{ ...partition('jobs', 1, sent), has_moved: true }]);
+  await counts.update(2, 0, []);
+  for (const sent of [500, 503]) await counts.update(2, 0, [{ ...partition('jobs', 1, sent), has_moved: true }]);
   t.is(counts.takeTraffic().total.sent, 3);
 });

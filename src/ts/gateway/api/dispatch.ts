@@ -1,6 +1,7 @@
 /** Takes a request to its operation. The steps are the same over HTTP and on a stream. */
 import type { Exchange } from './exchange.js';
 import { measureJsonBody, parseJsonBody, VALUE_BYTES } from './json_body.js';
+import { LISTING_ROUTES } from './listings.js';
 import type { Caller } from './operation.js';
 import { ApiError } from './problem.js';
 import type { GatewayContext, RequestHead, Route } from './route.js';
@@ -68,5 +69,9 @@ export async function runRoute(
     client, topology, peer_tls, logger, pubs, traffic, routes, guard, clock,
     params, query, body, bytes, headers, caller, exchange,
   };
-  return access === 'public' ? route.handle(call) : guard.run(route, call, route.handle);
+  if (access === 'public') return route.handle(call);
+  if (route.method !== 'GET' || !LISTING_ROUTES.has(route.name)) return guard.run(route, call, route.handle);
+  return guard.run(route, call, () =>
+    traffic.listings.build(`${route.name} ${exchange.queue}`, exchange.signal, () => route.handle(call)),
+  );
 }

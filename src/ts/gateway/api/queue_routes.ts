@@ -4,6 +4,7 @@ import type { QueueEntry } from '../../protocol/messages.js';
 import { hasReason } from '../../protocol/queues/errors.js';
 import { BATCH_MESSAGES_MAX, GROUPS_MAX, PARTITIONS_MAX } from '../../protocol/queues/limits.js';
 import { placedOutside } from '../../protocol/queues/placement.js';
+import { countFitting } from '../../protocol/queues/queue_pages.js';
 import { settingsOf } from '../../protocol/queues/settings.js';
 import type { NewQueueSettings } from '../../store_client/queues/catalog_client.js';
 import type { QueueClient } from '../../store_client/queues/queue_client.js';
@@ -145,22 +146,26 @@ async function describe(client: QueueClient, queue: QueueEntry): Promise<unknown
   return queueJson(queue, await readCounts(client, queue));
 }
 
-/** Reads a page of the queues that the caller has a right on. Not even `next` names any other queue. */
+/**
+ * Reads a page of the queues that the caller has a right on. Not even `next` names any other queue. A page of large
+ * queues ends before its limit, but never before the default limit.
+ */
 async function visiblePage(
   { client, caller }: Call,
   after: string,
   limit: number,
 ): Promise<{ queues: QueueEntry[]; next: string | null }> {
   const visible: QueueEntry[] = [];
-  let position = after;
+  let [position, count] = [after, limit];
   do {
     const page_size = position === after ? Math.min(limit + 1, BATCH_MESSAGES_MAX) : BATCH_MESSAGES_MAX;
     const { queues, next } = await client.catalog.listQueues({ after: position, limit: page_size });
     visible.push(...queues.filter(({ name }) => caller.may('any', name)));
     position = next;
-  } while (position !== '' && visible.length <= limit);
-  const queues = visible.slice(0, limit);
-  return { queues, next: visible.length > limit ? (queues.at(-1)?.name ?? null) : null };
+    count = Math.min(limit, Math.max(PAGE_SIZE, countFitting(visible)));
+  } while (position !== '' && visible.length <= count);
+  const queues = visible.slice(0, count);
+  return { queues, next: visible.length > count ? (queues.at(-1)?.name ?? null) : null };
 }
 
 /** Each queue waits only for its share of the time, so that a dead store does not hide the counts of the others. */

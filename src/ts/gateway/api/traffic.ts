@@ -3,6 +3,7 @@
 import { FairBudget } from '../../common/fair_budget.js';
 import { ClusterClock } from '../cluster_clock.js';
 import type { Exchange } from './exchange.js';
+import { Listings } from './listings.js';
 import { overloaded } from './problem.js';
 
 /**
@@ -28,6 +29,7 @@ export class Traffic {
   readonly waits = new FairBudget<string>(WAIT_LIMITS);
   /** For `Exchange`: the clock that tells whether a request is late. */
   readonly clock: ClusterClock;
+  readonly listings = new Listings();
   /** The number of open streams. */
   streams = 0;
   /** The number of replies on all streams that are not written yet. */

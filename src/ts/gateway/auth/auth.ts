@@ -22,8 +22,11 @@ import { foreignPageProblem } from './origin.js';
 
 const BEARER = /^Bearer +(\S+)$/i;
 const UNKNOWN_KEY = 'this cluster does not know the API key';
-/** The routes that describe only the nodes. A key that was revoked behind a partition learns nothing about queues. */
-const STATUS_ROUTES: ReadonlySet<string> = new Set(['getCluster', 'listMembers', 'listStores']);
+/**
+ * The routes that an operator needs in an outage. A key that was revoked behind a partition learns from them only the
+ * state of the nodes, and the names and counts of the queues that it could monitor before.
+ */
+const STATUS_ROUTES: ReadonlySet<string> = new Set(['getCluster', 'listMembers', 'listStores', 'getMetrics']);
 /** How long a gateway that has just started waits for the current keys before it relies on the remembered ones. */
 const FIRST_KEYS_MS = 1_000;
 

@@ -1,18 +1,16 @@
+import type { MetricsFilter } from '../../ops/metrics_page.js';
 import { pubIdOfName } from '../../protocol/queues/settings.js';
 import type { Caller } from '../api/operation.js';
 
-/** A line about a metric of named queues: its HELP or TYPE comment, or a sample with the name of its queue. */
-const QUEUE_LINE = /^(?:# \w+ phxqueue_(?:queue|group)_|phxqueue_(?:queue|group)_\w+\{queue="([^"]+)")/;
+/** The metrics of named queues. Their first label is the name of a queue. */
+const QUEUE_METRIC = /^phxqueue_(?:queue|group)_/;
 
-/** Reduces a Prometheus page to the queues that the caller may monitor, unless the caller may monitor all. */
-export function visibleMetrics(page: string, caller: Caller): string {
-  if (caller.may('monitor')) return page;
-  const lines = page.split('\n').filter((line) => {
-    const match = QUEUE_LINE.exec(line);
-    const queue = match?.[1];
-    if (queue === undefined) return match !== null;
+/** Selects the metrics of the queues that a caller may monitor. Returns undefined if the caller may monitor all. */
+export function visibleMetrics(caller: Caller): MetricsFilter | undefined {
+  if (caller.may('monitor')) return undefined;
+  return {
+    hasMetric: (name) => QUEUE_METRIC.test(name),
     // The label of a pub is always pub-N, although the grants for its other name apply.
-    return pubIdOfName(queue) === null && caller.may('monitor', queue);
-  });
-  return `${lines.join('\n')}\n`;
+    hasSeries: ([queue = '']) => pubIdOfName(queue) === null && caller.may('monitor', queue),
+  };
 }

@@ -1,4 +1,5 @@
 /** Turns the masters' replies to GetTotals into the counts and the traffic of each queue. */
+import { LONG_TASKS } from '../../common/turn_budget.js';
 import type { GroupStats, PartitionTotals } from '../../protocol/messages.js';
 
 /** A group is unattended once messages have waited this long without a worker taking or holding any. */
@@ -39,7 +40,8 @@ interface Report {
 
 /**
  * Keeps the latest report of each Paxos group. Traffic is the growth of each partition's own counters, so a missing
- * master or a deleted queue does not distort it. Pubs can share partitions, which count once in the totals.
+ * master or a deleted queue does not distort it. Pubs can share partitions, which count once in the totals. The
+ * methods that return a promise let the event loop run, and must not overlap.
  */
 export class Counts {
   /** By store id and Paxos group. */
@@ -51,7 +53,7 @@ export class Counts {
   #waiting = new Map<string, { readonly progress: number; readonly since_ms: number }>();
 
   /** Replaces the report of a Paxos group. */
-  update(store_id: number, paxos_group: number, partitions: readonly PartitionTotals[]): void {
+  async update(store_id: number, paxos_group: number, partitions: readonly PartitionTotals[]): Promise<void> {
     const key = `${store_id} ${paxos_group}`;
     const before = this.#reports.get(key)?.counters;
     const counters = new Map<string, number>();
@@ -66,6 +68,7 @@ export class Counts {
       counters.set(id, value);
     };
     for (const { queue, queue_uid, queue_id, sent, groups, has_moved } of partitions) {
+      if (!LONG_TASKS.hasTimeLeft()) await LONG_TASKS.laterTurn();
       const id = `${queue_uid} ${queue_id}`;
       // The counts that a partition brings from another store are no new traffic.
       has_arrived = has_moved && before?.has(id) !== true;
@@ -92,13 +95,14 @@ export class Counts {
   }
 
   /** Adds up the reports. Call it once after each round of updates. */
-  summarize(now_ms: number): { total: StateCounts; queues: Map<string, QueueCounts> } {
-    const { total, by_queue } = this.#sumGroups();
+  async summarize(now_ms: number): Promise<{ total: StateCounts; queues: Map<string, QueueCounts> }> {
+    const { total, by_queue } = await this.#sumGroups();
     this.#fresh.clear();
     const waited = this.#waiting;
     this.#waiting = new Map();
     const queues = new Map<string, QueueCounts>();
     for (const [queue, groups] of by_queue) {
+      if (!LONG_TASKS.hasTimeLeft()) await LONG_TASKS.laterTurn();
       const counts: QueueCounts = { paused_groups: [], unattended_groups: [], ...noCounts() };
       queues.set(queue, counts);
       for (const [name, group] of groups) {
@@ -119,12 +123,13 @@ export class Counts {
     return { total, queues };
   }
 
-  #sumGroups(): { total: StateCounts; by_queue: Map<string, Map<string, GroupCounts>> } {
+  async #sumGroups(): Promise<{ total: StateCounts; by_queue: Map<string, Map<string, GroupCounts>> }> {
     const total = noCounts();
     const by_queue = new Map<string, Map<string, GroupCounts>>();
     for (const [key, { partitions }] of this.#reports) {
       const counted = new Set<string>();
       for (const { queue, queue_uid, queue_id, groups } of partitions) {
+        if (!LONG_TASKS.hasTimeLeft()) await LONG_TASKS.laterTurn();
         const sums = entryOf(by_queue, queue, () => new Map<string, GroupCounts>());
         for (const { name, paused, deliverable, stats } of groups) {
           if (stats === undefined) continue;

@@ -49,12 +49,15 @@ export class History {
   /** Returns the samples of all queues together, or their sum over the named queues. */
   read(names?: readonly string[]): HistoryJson {
     const rings = names === undefined ? [this.#total] : names.flatMap((name) => this.#queues.get(name)?.ring ?? []);
+    // Ring by ring is many times faster than sample by sample, and a key may see thousands of queues.
+    const sums = new Float64Array(this.#total.length);
+    for (const ring of rings) for (let at = 0; at < sums.length; at += 1) sums[at] = (sums[at] ?? 0) + (ring[at] ?? 0);
     const length = Math.min(this.#count, SAMPLES_MAX);
     const [sent_per_s = [], acknowledged_per_s = [], backlog = [], failed_per_s = []] = FIELDS.map((_, field) =>
       Array.from({ length }, (_value, index) => {
         const at = offsetOf(this.#count - length + index) + field;
         if (Number.isNaN(this.#total[at])) return null;
-        return roundRate(rings.reduce((sum, ring) => sum + (ring[at] ?? 0), 0));
+        return roundRate(sums[at] ?? 0);
       }),
     );
     return {

@@ -1,13 +1,13 @@
-/** Samples the counts of all queues in the background, at the cost of one call per replica. */
+/** Samples the counts of all queues in the background, at the cost of a few calls per replica. */
 
 import { sharedCall } from '../../common/shared_call.js';
-import { decode, encode } from '../../protocol/messages.js';
-import { callReplica } from '../../store_client/operator/replica_call.js';
+import { mapInTurns } from '../../common/turn_budget.js';
 import type { StoreTarget } from '../../store_client/operator/status.js';
 import { Counts, type StateCounts, type Traffic } from './counts.js';
 import { History, IDLE, roundRate, SAMPLE_MS, type Sample } from './history.js';
 import type { QueueSummaryJson } from './schemas.js';
-import { REPORT_TIMEOUT_MS, type Stores, storeTargets } from './stores.js';
+import { type Stores, storeTargets } from './stores.js';
+import { readTotals } from './totals_reader.js';
 
 /** A request gets counts that are at most this old. */
 const REUSE_MS = 500;
@@ -40,7 +40,11 @@ export class Sampler {
     return {
       complete,
       total: { ...total, ...rates(this.#last.total) },
-      queues: Array.from(queues, ([name, counts]) => ({ name, ...counts, ...rates(this.#last.queues.get(name)) })),
+      queues: await mapInTurns([...queues], ([name, counts]) => ({
+        name,
+        ...counts,
+        ...rates(this.#last.queues.get(name)),
+      })),
     };
   }
 
@@ -67,19 +71,25 @@ export class Sampler {
     const read_ms = performance.now();
     const targets = storeTargets(this.#stores);
     const stores = await Promise.all(targets.map((target) => this.#readStore(target)));
+    for (const { store_id, led } of stores) {
+      for (const [paxos_group, partitions] of led) await this.#counts.update(store_id, paxos_group, partitions);
+    }
     this.#counts.keepStores(targets.map(({ ids }) => ids.store_id));
-    const complete = stores.every(({ led, groups }) => led > 0 && led === groups);
-    return { read_ms, complete, has_master: stores.some(({ led }) => led > 0), ...this.#counts.summarize(read_ms) };
+    const complete = stores.every(({ led, groups }) => led.size > 0 && led.size === groups);
+    return {
+      read_ms,
+      complete,
+      has_master: stores.some(({ led }) => led.size > 0),
+      ...(await this.#counts.summarize(read_ms)),
+    };
   }
 
-  /** Resolves to the number of the store's Paxos groups, and of those whose master answered. */
-  async #readStore({ client, ids, addresses }: StoreTarget): Promise<{ groups: number; led: number }> {
-    const request = encode('TargetRequest', { target: ids });
-    const calls = addresses.map((addr) => callReplica(client, addr, 'GetTotals', request, REPORT_TIMEOUT_MS));
-    const replies = (await Promise.all(calls)).flatMap(({ body }) => (body ? [decode('TotalsResponse', body)] : []));
+  /** Resolves to the number of the store's Paxos groups, and to the reports of those whose master answered. */
+  async #readStore(target: StoreTarget) {
+    const answers = await Promise.all(target.addresses.map((address) => readTotals(target, address)));
+    const replies = answers.filter((reply) => reply !== null);
     // Two replicas report the same Paxos group if its master changes between their replies.
-    const led = new Map(replies.flatMap((reply) => reply.led).map((each) => [each.paxos_group, each.partitions]));
-    for (const [paxos_group, partitions] of led) this.#counts.update(ids.store_id, paxos_group, partitions);
-    return { groups: replies[0]?.paxos_groups ?? 0, led: led.size };
+    const led = new Map(replies.flatMap((reply) => [...reply.led]));
+    return { store_id: target.ids.store_id, groups: replies[0]?.paxos_groups ?? 0, led };
   }
 }

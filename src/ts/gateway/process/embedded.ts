@@ -5,7 +5,6 @@
 import type { Registry } from 'prom-client';
 import { type Logger, SILENT_LOGGER } from '../../common/logger.js';
 import type { Condition } from '../../ops/admin.js';
-import { MetricsPage } from '../../ops/metrics_page.js';
 import type { Topology } from '../../store_client/queues/connection.js';
 import type { OwnStore } from '../../store_client/queues/direct_calls.js';
 import { warnOfOpenStores } from './exposure.js';
@@ -45,8 +44,7 @@ export async function startEmbeddedGateway(settings: GatewaySettings, hooks: Gat
       ? { topology: hooks.topology, close: () => undefined }
       : // The store watches the same files, and logs their problems.
         watchFileTopology(hooks.topology, SILENT_LOGGER);
-  const page = new MetricsPage(hooks.registry);
-  const host = { logger, ownStore, health, ready, metrics: () => page.text(), ...stores };
+  const host = { logger, ownStore, health, ready, registry: hooks.registry, ...stores };
   const gateway = await startHostedGateway(settings, host).catch((error: unknown) => {
     stores.close();
     throw error;

@@ -4,6 +4,7 @@ import type { Logger } from '../../common/logger.js';
 import { sharedCall } from '../../common/shared_call.js';
 import { errorStack } from '../../errors.js';
 import type { Condition } from '../../ops/admin.js';
+import { MetricsPage } from '../../ops/metrics_page.js';
 import { tlsMetrics } from '../../ops/tls_metrics.js';
 import { RpcClient } from '../../rpc/client/client.js';
 import type { LastKeys } from '../auth/last_keys.js';
@@ -33,8 +34,12 @@ export type GatewaySettings = Omit<
 };
 
 /** What the hosting process supplies. Without `ready`, the gateway is ready while all masters are known. */
-export interface GatewayHost extends Partial<ProbeSources>, Pick<GatewayOptions, 'topology' | 'pubs' | 'ownStore'> {
+export interface GatewayHost
+  extends Partial<Omit<ProbeSources, 'metrics'>>,
+    Pick<GatewayOptions, 'topology' | 'pubs' | 'ownStore'> {
   readonly logger: Logger;
+  /** The metrics that `/metrics` shows besides those of the gateway. */
+  readonly registry?: Registry;
 }
 
 /** A running gateway with its probes. */
@@ -78,7 +83,7 @@ export async function startHostedGateway(settings: GatewaySettings, host: Gatewa
   const probes: ProbeSources = {
     health: host.health ?? (() => ({ ok: true, reason: '' })),
     ready: isReady,
-    metrics: async () => `${(await host.metrics?.()) ?? ''}\n${await registry.metrics()}`,
+    metrics: new MetricsPage(host.registry ?? new Registry(), registry),
   };
   const gateway: Gateway = await startGateway({
     ...settings,

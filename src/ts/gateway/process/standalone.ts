@@ -38,8 +38,7 @@ export async function startStandaloneGateway(
     'peers' in source
       ? await watchPeerTopology(source.peers, logger, settings.peer_tls)
       : watchFileTopology(source, logger);
-  const registry = processMetrics();
-  const host = { logger, metrics: () => registry.metrics(), ...stores };
+  const host = { logger, registry: processMetrics(), ...stores };
   const gateway = await startHostedGateway(settings, host).catch(async (error: unknown) => {
     await stores.close();
     throw error;

@@ -198,12 +198,14 @@ export function findQueue({ queues }: SqsCall, name: string): Promise<SqsQueue |
 
 /** Lists the matching queues on which the caller has a right. As in SQS, only `MaxResults` asks for a `NextToken`. */
 async function listUrls(
-  { queues, caller, site }: SqsCall,
+  { context, queues, caller, exchange, site }: SqsCall,
   { MaxResults, NextToken = '' }: Structure<typeof PAGE>,
   matches: (entry: QueueEntry) => boolean,
 ): Promise<{ urls: string[]; NextToken: string | undefined }> {
   const count = MaxResults ?? PAGE_SIZE_MAX;
-  const names = await queues.find((entry) => matches(entry) && caller.may('any', entry.name), count + 1, NextToken);
+  const names = await context.traffic.listings.build('sqs', exchange.signal, () =>
+    queues.find((entry) => matches(entry) && caller.may('any', entry.name), count + 1, NextToken),
+  );
   const has_more = MaxResults !== undefined && names.length > count;
   const urls = names.slice(0, count).map((name) => urlOf(site, name));
   return { urls, NextToken: has_more ? names[count - 1] : undefined };

@@ -1,206 +1,220 @@
 /** The Prometheus metrics of named queues. Every replica of a store reports the sums over that store's partitions. */
+import { StreamedMetric, type StreamedMetricOptions } from '../../ops/streamed_metric.js';
+import type { GroupEntry, LocalPlacement } from '../../protocol/messages.js';
 import type { ReplicaMetrics } from '../../replica/metrics.js';
-import { type PartitionCounts, partitionStats } from './master/methods/stats.js';
-import type { Account } from './memory/accounts.js';
-import type { MemoryBudget } from './memory/memory_budget.js';
+import type { QueueContext } from './context.js';
+import { groupStats, ownStats } from './master/methods/stats.js';
+import { BUCKETS_MS } from './master/results/timings.js';
 import type { NamedQueues } from './named_queues.js';
+import { groupSeries, queueSeries, type ReadValue, type StoredQueue } from './queue_series.js';
+import { LaneGroup } from './replicated/leases/lanes/lane_group.js';
+import type { LeaseGroup } from './replicated/leases/lease_group.js';
 import type { Partition } from './replicated/leases/partition.js';
-import type { Workflows } from './replicated/workflows/state.js';
-import { observeTimings } from './timing_metrics.js';
+import { GROUP_COUNTS, PARTITION_COUNTS } from './replicated/moves/event_counts.js';
 
-type Kind = 'gauge' | 'counter';
-type QueueField = Exclude<keyof PartitionCounts, 'groups'>;
+/** A gauge's name and help text, and the share of one partition. The share is undefined if its feature is unused. */
+type GaugeEntry<Subject extends unknown[]> = readonly [string, string, (...subject: Subject) => number | undefined];
 
-/** One partition's share of a series. */
-interface Sample {
-  /** The values of the labels. Names cannot contain a space, so a space separates them. */
-  readonly series: string;
-  /** Tells a queue or a group from an earlier one of the same name. */
-  readonly owner: string;
-  value: number;
-}
-
-const QUEUE_METRICS: readonly (readonly [Kind, string, QueueField, string])[] = [
-  ['counter', 'sent_total', 'sent', 'Messages stored in a named queue, without duplicates'],
-  ['gauge', 'unconsumed_bytes', 'bytes', 'Size of the messages that count against the max_bytes of a named queue'],
+const QUEUE_GAUGES: readonly GaugeEntry<[partition: Partition, wall_ms: number]>[] = [
   [
-    'counter',
-    'expired_without_group_total',
-    'expired',
-    'Messages that outlived retention_ms in a queue without groups',
+    'unconsumed_bytes',
+    'Size of the messages that count against the max_bytes of a named queue',
+    (...at) => ownStats(...at).bytes,
   ],
-  ['gauge', 'history_bytes', 'history_bytes', 'Size of the history of a named queue, with its errors and results'],
-  ['gauge', 'waiting_sends', 'waiting_sends', 'Messages that wait in a named queue to be moved to their target queues'],
   [
-    'gauge',
+    'history_bytes',
+    'Size of the history of a named queue, with its errors and results',
+    (...at) => ownStats(...at).history_bytes,
+  ],
+  [
+    'waiting_sends',
+    'Messages that wait in a named queue to be moved to their target queues',
+    (...at) => ownStats(...at).waiting_sends,
+  ],
+  [
     'oldest_waiting_send_age_seconds',
-    'oldest_waiting_send_age_ms',
     'Time since the oldest waiting send began to wait',
+    (...at) => ownStats(...at).oldest_waiting_send_age_ms / 1_000,
+  ],
+  ['schedules', 'Schedules of a named queue, including paused ones', ({ schedules }) => schedules?.count],
+  [
+    'unfinished_children',
+    'Spawned children without an outcome',
+    ({ control }) => control?.workflows?.spawned.unfinished_count,
   ],
 ];
 
-const GROUP_METRICS: readonly (readonly [Kind, string, keyof PartitionCounts['groups'][number], string])[] = [
-  ['gauge', 'ready', 'ready', 'Messages that wait for a worker of a lease group, or for an earlier one of their key'],
-  ['gauge', 'in_flight', 'in_flight', 'Messages that the workers of a lease group hold'],
-  ['gauge', 'delayed', 'delayed', 'Messages that wait for their delivery time or for a retry'],
-  ['gauge', 'dead', 'dead', 'Dead letters of a lease group'],
-  ['gauge', 'oldest_ready_age_seconds', 'oldest_ready_age_ms', 'Time since the oldest ready message became ready'],
-  ['counter', 'received_total', 'received', 'Leases granted to a lease group'],
-  ['counter', 'acknowledged_total', 'acknowledged', 'Messages that a lease group acknowledged'],
+const GROUP_GAUGES: readonly GaugeEntry<[partition: Partition, group: LeaseGroup, wall_ms: number]>[] = [
   [
-    'counter',
-    'failed_attempts_total',
-    'failed',
-    'Attempts of a lease group that were rejected or whose leases expired',
+    'ready',
+    'Messages that wait for a worker of a lease group, or for an earlier one of their key',
+    (...at) => groupStats(...at).ready,
   ],
-  ['counter', 'dead_lettered_total', 'dead_lettered', 'Messages of a lease group that became dead letters'],
-  ['counter', 'expired_total', 'expired', 'Messages that outlived retention_ms before a lease group settled them'],
+  ['in_flight', 'Messages that the workers of a lease group hold', (...at) => groupStats(...at).in_flight],
+  ['delayed', 'Messages that wait for their delivery time or for a retry', (...at) => groupStats(...at).delayed],
+  ['dead', 'Dead letters of a lease group', (...at) => groupStats(...at).dead],
   [
-    'counter',
-    'discarded_total',
-    'discarded',
-    'Messages of a lease group that were purged, cancelled, aborted or replaced',
+    'oldest_ready_age_seconds',
+    'Time since the oldest ready message became ready',
+    (...at) => groupStats(...at).oldest_ready_age_ms / 1_000,
+  ],
+  [
+    'tenants',
+    'Tenants that have messages in a lease group',
+    (_, group) => (group instanceof LaneGroup ? group.scheduler.tenant_count : undefined),
   ],
 ];
 
-const SCHEDULE_METRICS: readonly (readonly [Kind, string, 'count' | 'sent_runs' | 'missed_runs', string])[] = [
-  ['gauge', 'schedules', 'count', 'Schedules of a named queue, including paused ones'],
-  ['counter', 'schedule_runs_total', 'sent_runs', 'Runs of schedules that sent their message'],
-  [
-    'counter',
-    'schedule_missed_runs_total',
-    'missed_runs',
-    'Runs of schedules that an outage, an overlap or a full queue cost',
-  ],
-];
+const QUEUE_COUNTER_HELP: Readonly<Record<string, string>> = {
+  sent: 'Messages stored in a named queue, without duplicates',
+  expired_without_group: 'Messages that outlived retention_ms in a queue without groups',
+  replaced: 'Messages of a named queue that a later one with the same dedup_id replaced',
+  schedule_runs: 'Runs of schedules that sent their message',
+  schedule_missed_runs: 'Runs of schedules that an outage, an overlap or a full queue cost',
+  steps: 'Steps that the workflows of a named queue have recorded',
+  failed_children: 'Spawned children that ended without an ack',
+} satisfies Record<keyof typeof PARTITION_COUNTS, string>;
 
-const WORKFLOW_METRICS: readonly (readonly [Kind, string, (workflows: Workflows) => number, string])[] = [
-  ['counter', 'steps_total', (each) => each.step_count, 'Steps that the workflows of a named queue have recorded'],
-  ['gauge', 'unfinished_children', (each) => each.spawned.unfinished_count, 'Spawned children without an outcome'],
-  ['counter', 'failed_children_total', (each) => each.failed_child_count, 'Spawned children that ended without an ack'],
-];
+const GROUP_COUNTER_HELP: Readonly<Record<string, string>> = {
+  received: 'Leases granted to a lease group',
+  acknowledged: 'Messages that a lease group acknowledged',
+  failed_attempts: 'Attempts of a lease group that were rejected or whose leases expired',
+  dead_lettered: 'Messages of a lease group that became dead letters',
+  expired: 'Messages that outlived retention_ms before a lease group settled them',
+  discarded: 'Messages of a lease group that were purged, cancelled, aborted or replaced',
+  aborts: 'Messages that were aborted while they waited or ran in a lease group',
+} satisfies Record<keyof typeof GROUP_COUNTS, string>;
+
+const HISTOGRAMS = [
+  ['waiting', 'Time from when a message became ready until its first attempt in a lease group began'],
+  ['running', 'Time from the start of an attempt in a lease group until its ack or nack'],
+] as const;
+
+type Definition = Pick<StreamedMetricOptions, 'type' | 'name' | 'help' | 'buckets'>;
+
+/** Registers metrics with one series for each queue or for each group. */
+interface Registrar {
+  perQueue(definition: Definition, read: ReadValue<[StoredQueue]>): void;
+  perGroup(definition: Definition, read: ReadValue<[StoredQueue, GroupEntry]>): void;
+}
 
 /** Registers the metrics. */
 export function observeNamedQueues(metrics: ReplicaMetrics, { context, status, watches }: NamedQueues): void {
-  const paxos_groups = Array.from({ length: context.options.log.groups }, (_, paxos_group) => paxos_group);
-  let snapshot: (readonly [Partition, PartitionCounts])[] | null = null;
-  // A scrape reads all metrics in one synchronous step, so the counts are computed once for all of them.
-  const allStats = (): (readonly [Partition, PartitionCounts])[] => {
-    if (snapshot !== null) return snapshot;
-    queueMicrotask(() => {
-      snapshot = null;
-    });
-    snapshot = paxos_groups.flatMap((paxos_group) => {
-      const { wall_ms } = context.now(paxos_group);
-      return Array.from(context.state(paxos_group).values(), (each) => [each, partitionStats(each, wall_ms)] as const);
-    });
-    return snapshot;
+  const register = (definition: Definition, labelNames: string[], readAll: StreamedMetricOptions['read']): void => {
+    const name = `phxqueue_${labelNames.at(-1)}_${definition.name}`;
+    // Prometheus would take the lower counts of a replica that catches up for a reset, and their rise for new events.
+    const read = () => (definition.type === 'counter' && !metrics.has_caught_up ? [] : readAll());
+    new StreamedMetric(metrics.registry, { ...definition, name, labelNames, read });
   };
-  const register = (kind: Kind, name: string, help: string, labels: string[], read: () => Iterable<Sample>): void => {
-    let previous = new Map<string, Sample>();
-    metrics[kind === 'counter' ? 'replicatedCounter' : 'gauge'](name, help, labels, (set) => {
-      const totals = combine(read(), name.endsWith('_seconds') ? Math.max : (a, b) => a + b);
-      for (const [series, total] of totals) {
-        // A queue or a group is deleted one partition at a time, and the sum over the rest would look like a reset.
-        const before = previous.get(series);
-        if (kind === 'counter' && before?.owner === total.owner) total.value = Math.max(total.value, before.value);
-        set(total.value, ...series.split(' '));
-      }
-      previous = totals;
-    });
+  const registrar: Registrar = {
+    perQueue: (definition, read) => register(definition, ['queue'], () => queueSeries(context, read)),
+    perGroup: (definition, read) => register(definition, ['queue', 'group'], () => groupSeries(context, read)),
   };
-  for (const [kind, name, field, help] of QUEUE_METRICS) {
-    register(kind, `phxqueue_queue_${name}`, help, ['queue'], () =>
-      allStats().map(([{ queue }, stats]) => ({
-        series: queue.name,
-        owner: `${queue.queue_uid}`,
-        value: field.endsWith('_ms') ? stats[field] / 1_000 : stats[field],
-      })),
-    );
-  }
-  for (const [kind, name, field, help] of SCHEDULE_METRICS) {
-    register(kind, `phxqueue_queue_${name}`, help, ['queue'], () =>
-      allStats().flatMap(([{ queue, schedules }]) =>
-        schedules === null ? [] : { series: queue.name, owner: `${queue.queue_uid}`, value: schedules[field] },
-      ),
-    );
-  }
-  for (const [kind, name, field, help] of GROUP_METRICS) {
-    register(kind, `phxqueue_group_${name}`, help, ['queue', 'group'], () =>
-      allStats().flatMap(([{ queue, groups }, stats]) =>
-        stats.groups.map((each) => ({
-          series: `${queue.name} ${groups.get(each.group_id)?.entry.name}`,
-          owner: `${queue.queue_uid} ${each.group_id}`,
-          value: field === 'oldest_ready_age_ms' ? each[field] / 1_000 : each[field],
-        })),
-      ),
-    );
-  }
-  const replaced_help = 'Messages of a named queue that a later one with the same dedup_id replaced';
-  register('counter', 'phxqueue_queue_replaced_total', replaced_help, ['queue'], () =>
-    allStats().flatMap(([{ queue, control }]) =>
-      control === null ? [] : { series: queue.name, owner: `${queue.queue_uid}`, value: control.replaced_count },
-    ),
-  );
-  const aborts_help = 'Messages that were aborted while they waited or ran in a lease group';
-  register('counter', 'phxqueue_group_aborts_total', aborts_help, ['queue', 'group'], () =>
-    allStats().flatMap(([{ queue, groups }]) =>
-      [...groups.values()].flatMap(({ entry, control }) => {
-        const [series, owner] = [`${queue.name} ${entry.name}`, `${queue.queue_uid} ${entry.group_id}`];
-        return control === null ? [] : { series, owner, value: control.abort_count };
-      }),
-    ),
-  );
-  for (const [kind, name, read, help] of WORKFLOW_METRICS) {
-    register(kind, `phxqueue_queue_${name}`, help, ['queue'], () =>
-      allStats().flatMap(([{ queue, control }]) =>
-        control?.workflows ? { series: queue.name, owner: `${queue.queue_uid}`, value: read(control.workflows) } : [],
-      ),
-    );
-  }
-  observeTimings(metrics.registry, context);
-  const tenants_help = 'Tenants that have messages in a lease group';
-  register('gauge', 'phxqueue_group_tenants', tenants_help, ['queue', 'group'], () =>
-    allStats().flatMap(([{ queue, shared }]) =>
-      (shared?.groups ?? []).map(({ entry, scheduler }) => ({
-        series: `${queue.name} ${entry.name}`,
-        owner: `${queue.queue_uid} ${entry.group_id}`,
-        value: scheduler.tenant_count,
-      })),
-    ),
-  );
+  observeStates(registrar, context);
+  observeCounts(registrar);
+  observeAccounts(registrar);
   const state_help = 'Estimated size of the state of named queues in a Paxos group; sends are refused at 448 MiB';
   metrics.gauge('phxqueue_store_queue_state_bytes', state_help, ['group'], (set) => {
-    for (const paxos_group of paxos_groups) set(context.state(paxos_group).state_bytes, String(paxos_group));
+    for (let paxos_group = 0; paxos_group < context.options.log.groups; paxos_group += 1) {
+      set(context.state(paxos_group).state_bytes, String(paxos_group));
+    }
   });
-  observeMemory(metrics, context.memory);
+  const limit_help = 'Memory for the state of all named queues, on the replica of this store that has the least';
+  metrics.gauge('phxqueue_store_queue_memory_limit_bytes', limit_help, [], (set) =>
+    set(context.memory.limits.state_bytes_max),
+  );
   const waits_help = 'Callers that wait for the outcome of a message';
   metrics.gauge('phxqueue_store_outcome_waits', waits_help, [], (set) => set(status.waits.count));
   const watch_help = 'Watch and Lease requests that wait for messages of named queues';
   metrics.gauge('phxqueue_store_watches', watch_help, [], (set) => set(watches.count));
 }
 
-function observeMemory(metrics: ReplicaMetrics, memory: MemoryBudget): void {
-  const byQueue = (name: string, help: string, read: (account: Account) => number): void =>
-    metrics.gauge(name, help, ['queue'], (set) => {
-      memory.accounts.update();
-      for (const account of memory.accounts.queues.values()) set(read(account), account.name);
+/** An age is the maximum over the partitions, and every other gauge is their sum. */
+function observeStates({ perQueue, perGroup }: Registrar, context: QueueContext): void {
+  const wallMs = (partition: Partition): number => context.now(context.paxosGroupOf(partition)).wall_ms;
+  const mergeOf = (name: string) => (name.endsWith('_seconds') ? Math.max : add);
+  for (const [name, help, read] of QUEUE_GAUGES) {
+    perQueue({ type: 'gauge', name, help }, ({ partitions }) =>
+      combine(partitions, (partition) => read(partition, wallMs(partition)), mergeOf(name)),
+    );
+  }
+  for (const [name, help, read] of GROUP_GAUGES) {
+    perGroup({ type: 'gauge', name, help }, ({ partitions }, { group_id }) => {
+      const readShare = (partition: Partition): number | undefined => {
+        const group = partition.groups.get(group_id);
+        return group && read(partition, group, wallMs(partition));
+      };
+      return combine(partitions, readShare, mergeOf(name));
     });
-  const bytes_help = 'Estimated memory of the state of a named queue, with its history';
-  byQueue('phxqueue_queue_memory_bytes', bytes_help, ({ usage }) => usage.bytes);
-  const full_help = '1 while a named queue has used up its share of the memory, so that its sends are refused';
-  byQueue('phxqueue_queue_memory_full', full_help, ({ is_full }) => Number(is_full));
-  const limit_help = 'Memory for the state of all named queues, on the replica of this store that has the least';
-  metrics.gauge('phxqueue_store_queue_memory_limit_bytes', limit_help, [], (set) => set(memory.limits.state_bytes_max));
+  }
 }
 
-/** Merges the samples of each series into one. */
-function combine(samples: Iterable<Sample>, merge: (a: number, b: number) => number): Map<string, Sample> {
-  const totals = new Map<string, Sample>();
-  for (const sample of samples) {
-    const total = totals.get(sample.series);
-    if (total === undefined) totals.set(sample.series, sample);
-    else total.value = merge(total.value, sample.value);
+/** A counter counts the events in this store, so that a partition that arrives or leaves does not change it. */
+function observeCounts({ perQueue, perGroup }: Registrar): void {
+  for (const [name, read] of Object.entries(PARTITION_COUNTS)) {
+    const definition = { type: 'counter', name: `${name}_total`, help: QUEUE_COUNTER_HELP[name] ?? '' } as const;
+    perQueue(definition, ({ partitions, placements }) =>
+      inThisStore(combine(partitions, read, add), placements, name, 0),
+    );
   }
-  return totals;
+  for (const [name, read] of Object.entries(GROUP_COUNTS)) {
+    const definition = { type: 'counter', name: `${name}_total`, help: GROUP_COUNTER_HELP[name] ?? '' } as const;
+    perGroup(definition, ({ partitions, placements }, { group_id }) => {
+      const readShare = ({ groups }: Partition): number | undefined => {
+        const group = groups.get(group_id);
+        return group && read(group);
+      };
+      return inThisStore(combine(partitions, readShare, add), placements, name, group_id);
+    });
+  }
+}
+
+/** The metrics that each replica measures for itself. The histograms have what it has seen as a master. */
+function observeAccounts({ perQueue, perGroup }: Registrar): void {
+  const bytes_help = 'Estimated memory of the state of a named queue, with its history';
+  perQueue({ type: 'gauge', name: 'memory_bytes', help: bytes_help }, ({ account }) => account.usage.bytes);
+  const full_help = '1 while a named queue has used up its share of the memory, so that its sends are refused';
+  perQueue({ type: 'gauge', name: 'memory_full', help: full_help }, ({ account }) => Number(account.is_full));
+  const buckets = BUCKETS_MS.map((bound_ms) => bound_ms / 1_000);
+  for (const [kind, help] of HISTOGRAMS) {
+    perGroup({ type: 'histogram', name: `${kind}_seconds`, help, buckets }, ({ account }, { group_id }) => {
+      const durations = account.durations.get(group_id)?.[kind];
+      return durations && { counts: durations.counts, sum: durations.sum_ms / 1_000 };
+    });
+  }
+}
+
+/** Takes from a count what partitions have brought along, and adds what partitions have taken away. */
+function inThisStore(
+  count: number | undefined,
+  placements: readonly LocalPlacement[],
+  name: string,
+  group_id: number,
+): number | undefined {
+  let result = count;
+  for (const { counts_at_arrival, counts_at_departure } of placements) {
+    const [brought, taken] = [counts_at_arrival, counts_at_departure].map(
+      (counts) => counts.find((each) => each.group_id === group_id && each.name === name)?.count,
+    );
+    if ((brought ?? taken) !== undefined) result = (result ?? 0) - (brought ?? 0) + (taken ?? 0);
+  }
+  return result;
+}
+
+/** Merges the shares of the partitions. Returns undefined if none has a share. */
+function combine(
+  partitions: readonly Partition[],
+  read: (partition: Partition) => number | undefined,
+  merge: (a: number, b: number) => number,
+): number | undefined {
+  let total: number | undefined;
+  for (const partition of partitions) {
+    const share = read(partition);
+    if (share !== undefined) total = total === undefined ? share : merge(total, share);
+  }
+  return total;
+}
+
+function add(a: number, b: number): number {
+  return a + b;
 }

@@ -1,5 +1,6 @@
 import type { QueueEntry } from '../../../protocol/messages.js';
 import type { QueueContext } from '../context.js';
+import { GroupDurations } from '../master/results/timings.js';
 import type { Partition } from '../replicated/leases/partition.js';
 import { Usage, usageOf } from './usage.js';
 
@@ -9,6 +10,8 @@ export class Account {
   readonly name: string;
   readonly usage = new Usage();
   readonly partitions = new Map<Partition, Usage>();
+  /** By group id. They are kept here, because a histogram must not fall when one of the partitions leaves. */
+  readonly durations = new Map<number, GroupDurations>();
   /** Whether the queue has reached its share, and has not clearly shrunk since. */
   is_full = false;
 
@@ -60,6 +63,21 @@ export class Accounts {
       else this.queues.delete(queue_uid);
     }
     this.#changed.clear();
+  }
+
+  /** Returns the durations of a group. */
+  durationsOf(queue_uid: number, group_id: number): GroupDurations {
+    this.update();
+    const account = this.queues.get(queue_uid);
+    if (account === undefined) return new GroupDurations();
+    const durations = account.durations.get(group_id) ?? new GroupDurations();
+    // Only this call adds groups, so it also forgets the deleted ones.
+    const partitions = [...account.partitions.keys()];
+    for (const id of account.durations.keys()) {
+      if (!partitions.some(({ groups }) => groups.has(id))) account.durations.delete(id);
+    }
+    account.durations.set(group_id, durations);
+    return durations;
   }
 
   #add(account: Account, usage: Usage | undefined, sign: number): void {

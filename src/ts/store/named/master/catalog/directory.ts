@@ -1,3 +1,4 @@
+import { smallest } from '../../../../common/smallest.js';
 import type { GroupEntry, QueueEntry } from '../../../../protocol/messages.js';
 import { EntryState } from '../../../../protocol/queues/methods.js';
 import { withoutCredentials } from '../../../../protocol/queues/push.js';
@@ -38,10 +39,17 @@ export class Directory {
     return entry === undefined || entry.state === EntryState.CREATING ? undefined : this.describe(entry);
   }
 
-  /** The names of all queues that `show` returns, sorted. */
-  names(): string[] {
-    const keys = [...this.catalog.entries().map(({ name }) => name), ...this.#pubs.map((pub) => `pub-${pub.pub_id}`)];
-    return [...new Set(keys)].flatMap((key) => this.show(key)?.name ?? []).sort();
+  /** The first names after `after` of the queues that `show` returns, sorted. */
+  names(after = '', count = Number.POSITIVE_INFINITY): string[] {
+    const names = [...new Set(this.#pubs.flatMap(({ pub_id }) => this.show(`pub-${pub_id}`)?.name ?? []))];
+    for (const entry of this.catalog.entries()) {
+      const is_shown = entry.state !== EntryState.CREATING && entry.state !== EntryState.DELETING;
+      if (is_shown && this.pubOf(entry) === undefined) names.push(entry.name);
+    }
+    return smallest(
+      names.filter((name) => name > after),
+      count,
+    );
   }
 
   pubOf({ pub_id }: QueueEntry): PubView | undefined {

@@ -14,6 +14,7 @@ import type {
 import { checkArgument, checkInteger, QueueError } from '../../../../protocol/queues/errors.js';
 import { BATCH_MESSAGES_MAX } from '../../../../protocol/queues/limits.js';
 import { withoutCredentials } from '../../../../protocol/queues/push.js';
+import { countFitting } from '../../../../protocol/queues/queue_pages.js';
 import { checkConcurrency, featuresOf, fromPatch } from '../../../../protocol/queues/settings.js';
 import type { QueueContext } from '../../context.js';
 import { CATALOG_GROUP } from '../../replicated/catalog/feature.js';
@@ -109,9 +110,10 @@ export function catalogMethods(context: QueueContext, master: CatalogMaster): Pi
     ListQueues(_target, { after, limit }) {
       checkInteger('limit', limit, 0, BATCH_MESSAGES_MAX);
       const directory = master.directory();
-      const names = limit === 0 ? [] : directory.names().filter((name) => name > after);
+      const names = limit === 0 ? [] : directory.names(after, limit + 1);
       const queues = names.slice(0, limit).flatMap((name) => directory.show(name) ?? []);
-      const next = names.length > limit ? names[limit - 1] : '';
+      queues.splice(countFitting(queues));
+      const next = names.length > queues.length ? queues.at(-1)?.name : '';
       const has_catalog = directory.catalog.cluster_id !== 0;
       return { queues, next, has_catalog, ...levelsOf(context.options.log) };
     },

@@ -1,5 +1,6 @@
-/** The GetTotals method: the counts of all partitions that a replica leads, in one reply. */
-import type { Init, PartitionTotals, TotalsResponse } from '../../../../protocol/messages.js';
+/** The GetTotals method: the counts of all partitions that a replica leads. */
+import { smallest } from '../../../../common/smallest.js';
+import type { Init, PartitionTotals, TargetRequest, TotalsResponse } from '../../../../protocol/messages.js';
 import type { PubView } from '../../../config/queue_view.js';
 import { type QueueContext, targetOf } from '../../context.js';
 import { CATALOG_GROUP } from '../../replicated/catalog/feature.js';
@@ -7,22 +8,39 @@ import type { Partition } from '../../replicated/leases/partition.js';
 import { cursorStats, groupStats } from './stats.js';
 import type { Watches } from './watches.js';
 
-/** Reads the counts of the Paxos groups that this replica leads. It scans no messages. */
-export function ledTotals(context: QueueContext, watches: Watches): Init<TotalsResponse> {
+/** A page ends with the queue at which it has this many partitions and groups of partitions. */
+export const TOTALS_PER_PAGE = 2_000;
+
+/** Reads the counts of the Paxos groups that this replica leads, or a page of them. It scans no messages. */
+export function ledTotals(
+  context: QueueContext,
+  watches: Watches,
+  { is_paged, after_queue_uid }: TargetRequest,
+): Init<TotalsResponse> {
   const { log, view } = context.options;
   const { pubs, store_id } = view();
   const led = new Map<number, Init<PartitionTotals>[]>();
   for (let paxos_group = 0; paxos_group < log.groups; paxos_group += 1) {
-    if (!context.leads(paxos_group)) continue;
-    const { wall_ms } = context.now(paxos_group);
-    const totals = Array.from(context.state(paxos_group).values(), (partition) => {
+    if (context.leads(paxos_group)) led.set(paxos_group, []);
+  }
+  const { accounts } = context.memory;
+  accounts.update();
+  const rest = led.size === 0 ? [] : [...accounts.queues.keys()].filter((queue_uid) => queue_uid > after_queue_uid);
+  let [count, last_queue_uid] = [0, 0];
+  for (const queue_uid of is_paged ? smallest(rest, TOTALS_PER_PAGE) : rest) {
+    for (const partition of accounts.queues.get(queue_uid)?.partitions.keys() ?? []) {
+      const paxos_group = context.paxosGroupOf(partition);
       const { name, pub_id } = partition.queue;
       const pub = pubs.find((each) => each.pub_id === pub_id);
-      return leaseTotals(context, watches, partition, pub === undefined ? name : nameOf(context, pub), wall_ms);
-    });
-    led.set(paxos_group, totals);
+      const queue = pub === undefined ? name : nameOf(context, pub);
+      led.get(paxos_group)?.push(leaseTotals(context, watches, partition, queue, context.now(paxos_group).wall_ms));
+      count += 1 + (led.has(paxos_group) ? partition.groups.size : 0);
+    }
+    if (!is_paged || count < TOTALS_PER_PAGE) continue;
+    last_queue_uid = queue_uid;
+    break;
   }
-  for (const pub of pubs) {
+  for (const pub of after_queue_uid === 0 ? pubs : []) {
     for (const address of pub.partitions) {
       if (address.store_id === store_id)
         led.get(context.paxosGroupOf(address))?.push(cursorTotals(context, pub, address.queue_id));
@@ -30,6 +48,7 @@ export function ledTotals(context: QueueContext, watches: Watches): Init<TotalsR
   }
   return {
     paxos_groups: log.groups,
+    last_queue_uid,
     led: Array.from(led, ([paxos_group, partitions]) => ({ paxos_group, partitions })),
   };
 }

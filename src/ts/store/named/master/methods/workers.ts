@@ -1,4 +1,5 @@
 import type { Environment } from '../../../../common/environment.js';
+import { smallest } from '../../../../common/smallest.js';
 import type { QueueTarget } from '../../../../protocol/messages.js';
 import { BATCH_MESSAGES_MAX, checkBatch, checkKey } from '../../../../protocol/queues/limits.js';
 
@@ -14,8 +15,9 @@ type GroupKey = Pick<QueueTarget, 'queue_uid' | 'queue_id' | 'group_id'>;
 export class Workers {
   readonly #environment: Pick<Environment, 'monotonic_ms'>;
   /** By group and name. The entry that expires next comes first. */
-  readonly #entries = new Map<string, { readonly group: string; readonly until_ms: number }>();
-  readonly #counts = new Map<string, number>();
+  readonly #entries = new Map<string, { readonly group: string; readonly name: string; readonly until_ms: number }>();
+  /** By group. */
+  readonly #names = new Map<string, Set<string>>();
 
   constructor(environment: Pick<Environment, 'monotonic_ms'>) {
     this.#environment = environment;
@@ -29,8 +31,8 @@ export class Workers {
     const until_ms = this.#environment.monotonic_ms() + WORKER_KEEP_MS;
     for (const name of names) {
       const key = `${group}/${name}`;
-      if (!this.#entries.delete(key)) this.#counts.set(group, (this.#counts.get(group) ?? 0) + 1);
-      this.#entries.set(key, { group, until_ms });
+      if (!this.#entries.delete(key)) this.#names.set(group, (this.#names.get(group) ?? new Set<string>()).add(name));
+      this.#entries.set(key, { group, name, until_ms });
     }
     this.#expire();
   }
@@ -38,28 +40,22 @@ export class Workers {
   /** The number of workers of a group. */
   count(target: GroupKey): number {
     this.#expire();
-    return this.#counts.get(textOf(target)) ?? 0;
+    return this.#names.get(textOf(target))?.size ?? 0;
   }
 
   /** The first 1,000 names of the workers of a group. */
   names(target: GroupKey): string[] {
     this.#expire();
-    const prefix = `${textOf(target)}/`;
-    const keys = [...this.#entries.keys()].filter((key) => key.startsWith(prefix));
-    return keys
-      .sort()
-      .slice(0, BATCH_MESSAGES_MAX)
-      .map((key) => key.slice(prefix.length));
+    return smallest(this.#names.get(textOf(target)) ?? [], BATCH_MESSAGES_MAX);
   }
 
   #expire(): void {
     const now_ms = this.#environment.monotonic_ms();
-    for (const [key, { group, until_ms }] of this.#entries) {
+    for (const [key, { group, name, until_ms }] of this.#entries) {
       if (until_ms > now_ms && this.#entries.size <= WORKERS_MAX) return;
       this.#entries.delete(key);
-      const left = (this.#counts.get(group) ?? 1) - 1;
-      if (left === 0) this.#counts.delete(group);
-      else this.#counts.set(group, left);
+      const names = this.#names.get(group);
+      if (names?.delete(name) && names.size === 0) this.#names.delete(group);
     }
   }
 }

@@ -22,19 +22,25 @@ export class Durations {
   }
 }
 
-/** How long the messages of one group in one partition have waited and run, while this replica was the master. */
-export class Timings {
+/** How long the messages of one group have waited and run, in the partitions of which this replica was the master. */
+export class GroupDurations {
   /** From becoming ready to the first attempt. */
   readonly waiting = new Durations();
   /** From the start of an attempt to its ack or nack. */
   readonly running = new Durations();
+}
+
+/** Measures the attempts of one group in one partition. */
+export class Timings {
+  readonly #durations: GroupDurations;
   readonly #group: LeaseGroup;
   /** When each later attempt began, by lease number. The replicated state has only the start of the first. */
   #retry_starts = new NumberMap();
   /** The highest lease that has been counted. A repeated request returns leases again. */
   #last_lease = 0;
 
-  constructor(group: LeaseGroup) {
+  constructor(group: LeaseGroup, durations: GroupDurations) {
+    this.#durations = durations;
     this.#group = group;
   }
 
@@ -46,7 +52,7 @@ export class Timings {
       if (lease <= this.#last_lease) continue;
       this.#last_lease = lease;
       if (attempt > 1) this.#retry_starts.set(lease, wall_ms);
-      else this.waiting.add(first_received_at_ms - (unsettled.get(id)?.ready_ms ?? first_received_at_ms));
+      else this.#durations.waiting.add(first_received_at_ms - (unsettled.get(id)?.ready_ms ?? first_received_at_ms));
     }
   }
 
@@ -60,7 +66,7 @@ export class Timings {
     return (applied) => {
       for (let at = 0; at < starts.length; at += 1) {
         const start_ms = starts[at] ?? 0;
-        if (start_ms > 0 && applied[at] === true) this.running.add(Math.max(0, wall_ms - start_ms));
+        if (start_ms > 0 && applied[at] === true) this.#durations.running.add(Math.max(0, wall_ms - start_ms));
       }
     };
   }

@@ -24,6 +24,8 @@ export class SuspendedError extends QueueError {
 /** What one Paxos group knows about partitions that move or have moved. It has nothing on any other partition. */
 export class Placements {
   readonly #placements = new Map<string, LocalPlacement>();
+  /** The same placements, by queue uid. */
+  readonly #of_queues = new Map<number, LocalPlacement[]>();
   readonly #arrivals = new Map<string, Arrival>();
 
   /** The size of the arriving copies in a checkpoint. */
@@ -33,6 +35,10 @@ export class Placements {
 
   values(): Iterable<LocalPlacement> {
     return this.#placements.values();
+  }
+
+  ofQueue(queue_uid: number): readonly LocalPlacement[] {
+    return this.#of_queues.get(queue_uid) ?? [];
   }
 
   arrivals(): Arrival[] {
@@ -45,13 +51,10 @@ export class Placements {
 
   /** Like `find`, but adds a placement with the epoch 0 if there is none. */
   ensure({ queue_uid, queue_id }: CopyId): LocalPlacement {
-    const placement = this.find({ queue_uid, queue_id }) ?? {
-      ...decode('LocalPlacement', new Uint8Array(0)),
-      queue_uid,
-      queue_id,
-    };
-    this.#placements.set(keyOf(placement), placement);
-    return placement;
+    return (
+      this.find({ queue_uid, queue_id }) ??
+      this.#add({ ...decode('LocalPlacement', new Uint8Array(0)), queue_uid, queue_id })
+    );
   }
 
   arrival(id: CopyId): Arrival | undefined {
@@ -88,7 +91,8 @@ export class Placements {
 
   /** Forgets a deleted queue. */
   close(queue_uid: number): void {
-    for (const [key, each] of this.#placements) if (each.queue_uid === queue_uid) this.#placements.delete(key);
+    for (const each of this.ofQueue(queue_uid)) this.#placements.delete(keyOf(each));
+    this.#of_queues.delete(queue_uid);
     for (const { id } of this.arrivals()) if (id.queue_uid === queue_uid) this.removeArrival(id);
   }
 
@@ -106,12 +110,15 @@ export class Placements {
   decode(section: Uint8Array | undefined): void {
     if (section === undefined) return;
     const reader = new SectionReader(section, 'snapshot');
-    for (let left = reader.u32(); left > 0; left -= 1) {
-      const placement = decode('LocalPlacement', reader.sized());
-      this.#placements.set(keyOf(placement), placement);
-    }
+    for (let left = reader.u32(); left > 0; left -= 1) this.#add(decode('LocalPlacement', reader.sized()));
     for (let left = reader.u32(); left > 0; left -= 1) this.addArrival(Arrival.decode(reader));
     reader.end();
+  }
+
+  #add(placement: LocalPlacement): LocalPlacement {
+    this.#placements.set(keyOf(placement), placement);
+    this.#of_queues.set(placement.queue_uid, [...this.ofQueue(placement.queue_uid), placement]);
+    return placement;
   }
 }
 
