@@ -19,6 +19,7 @@ import { DataFolder, folderContents, RECORD_FILES } from '../serve/data_folder.j
 import { refuse } from '../serve/options.js';
 import type { LogEngine, LogRecord } from '../wal/engine.js';
 import { openLog } from '../wal/open.js';
+import { PAUSED_FILE, writePausedList } from './paused_list.js';
 import { type GroupImage, Rebuilder, type Summary } from './rebuild.js';
 import type { Target } from './target.js';
 
@@ -28,7 +29,10 @@ export type { GroupImage, Summary };
 const APPEND_BYTES_MAX = 4 * 1024 * 1024;
 const APPEND_RECORDS_MAX = 16_384;
 /** The files and folders that an interrupted run may have left. */
-const WRITTEN_NAMES = [LOG_FOLDER, ...['identity.json', ...RECORD_FILES].flatMap((name) => [name, `${name}.new`])];
+const WRITTEN_NAMES = [
+  LOG_FOLDER,
+  ...['identity.json', PAUSED_FILE, ...RECORD_FILES].flatMap((name) => [name, `${name}.new`]),
+];
 
 /** Resolves to what {@link writeNewFolder} would write, and writes nothing. */
 export async function inspectImages(target: Target, images: AsyncIterable<GroupImage>): Promise<Summary> {
@@ -52,6 +56,7 @@ export async function writeNewFolder(target: Target, images: AsyncIterable<Group
     const log = await openLog({ engine, folder: join(data_dir, LOG_FOLDER), identity: logIdentity(identity) });
     await writeLog(log, target, images, rebuilder).finally(() => log.close());
     const summary = rebuilder.finish();
+    if (summary.paused !== undefined) await writePausedList(data_dir, summary.paused);
     await writeIdentity(data_dir, identity);
     if (node_record !== undefined) await folder.write(node_record);
     await rm(join(data_dir, INCOMPLETE_MARKER));

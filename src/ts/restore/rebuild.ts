@@ -7,6 +7,7 @@ import { commandsIn } from '../paxos/driver/recovery.js';
 import { encodeLevelRecord, LeveledStateMachine } from '../paxos/features/levels.js';
 import { replicaSetOf } from '../protocol/cluster_map.js';
 import { AfterGapMachine } from '../store/backup/after_gap.js';
+import { type PausedList, RestorePause } from '../store/backup/pause.js';
 import { StoreRenewal } from '../store/backup/renewal.js';
 import { TwoCutMachine } from '../store/backup/two_cuts.js';
 import type { GroupState } from '../store/state/group_state.js';
@@ -40,6 +41,8 @@ export interface GroupImage {
 export interface Summary {
   readonly counts: Readonly<Record<string, number>>;
   readonly warnings: readonly string[];
+  /** Set if the target is to be paused. */
+  readonly paused?: PausedList | undefined;
 }
 
 /** A checkpoint without its Paxos membership. */
@@ -50,6 +53,7 @@ export class Rebuilder {
   readonly #target: Target;
   readonly #raise: (counter: number) => number;
   readonly #renewal: StoreRenewal;
+  readonly #pause: RestorePause | undefined;
   readonly #counts: Record<string, number> = {};
   readonly #missing: Set<number>;
 
@@ -57,7 +61,8 @@ export class Rebuilder {
   constructor(target: Target) {
     this.#target = target;
     this.#raise = counterRaiser(target.cluster_id);
-    this.#renewal = new StoreRenewal(target.id, target.identity.groups, this.#raise);
+    this.#pause = target.paused ? new RestorePause() : undefined;
+    this.#renewal = new StoreRenewal(target.id, target.identity.groups, this.#raise, this.#pause);
     this.#missing = new Set(Array(target.identity.groups).keys());
   }
 
@@ -108,7 +113,11 @@ export class Rebuilder {
   /** Throws LOG_CORRUPT unless every Paxos group has been rebuilt. */
   finish(): Summary {
     if (this.#missing.size > 0) throw new PhxError('LOG_CORRUPT', `Paxos groups ${[...this.#missing]} are missing`);
-    return { counts: this.#counts, warnings: [...this.#renewal.warnings] };
+    return {
+      counts: this.#counts,
+      warnings: [...this.#renewal.warnings],
+      ...(this.#pause && { paused: this.#pause.list }),
+    };
   }
 
   #newMachine(

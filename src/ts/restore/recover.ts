@@ -117,6 +117,7 @@ async function recoverFrom(logs: readonly OldLog[], options: RecoverOptions): Pr
     groups: states.map(({ group, last_instance, unconfirmed, gaps }) => ({ group, last_instance, unconfirmed, gaps })),
     queues,
     counts: summary.counts,
+    ...(summary.paused && { paused: summary.paused }),
     warnings: [...updates.map(({ note }) => note), ...summary.warnings],
     may_be_missing: describeMissing(states, logs, survey),
   };

@@ -36,6 +36,8 @@ export interface Target {
   readonly engine: EngineChoice;
   /** The content of cluster.json, for a node of `phxqueue serve`. */
   readonly node_record?: NodeRecord;
+  /** Pauses every push and schedule. All replicas of a store need the same value. */
+  readonly paused?: boolean | undefined;
 }
 
 /** Returns the id of a new cluster: the time in milliseconds and a random number, as 20 hexadecimal digits. */

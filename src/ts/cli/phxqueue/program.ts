@@ -2,6 +2,7 @@
 import { Command, Help, type Option } from 'commander';
 import { packageVersion } from '../../common/version.js';
 import { addExamples, CLIENT_HEADING } from './command.js';
+import { warnOfRepeatedFlags } from './ignored_flags.js';
 import { addPathParsers } from './input.js';
 
 /** The files in commands/ under their headings in the help. A file that adds subcommands follows their parent. */
@@ -34,6 +35,7 @@ const SECTIONS: Readonly<Record<string, readonly { register(program: Command): v
     await import('./commands/recover.js'),
     await import('./commands/bench.js'),
     await import('./commands/backup.js'),
+    await import('./commands/resume.js'),
   ],
   'Secure a cluster:': [
     // API keys and certificates.
@@ -62,6 +64,7 @@ export function createProgram(): Command {
     for (const { register } of files) register(program);
   }
   addPathParsers(program);
+  warnOfRepeatedFlags(program);
   addHelpCommands(program.commandsGroup('Help:'));
   addExamples(program, [
     'phxqueue serve',

@@ -6,6 +6,7 @@ import { type Catalog, installedEntry } from '../named/replicated/catalog/state.
 import { skipCounters } from '../named/replicated/counter_floor.js';
 import { groupOfQueue } from '../shared/paxos_group.js';
 import type { GroupState } from '../state/group_state.js';
+import type { RestorePause } from './pause.js';
 
 /** The number of queue ids, and of each queue's group ids, that the old cluster may have issued unseen. */
 const ID_GAP = 2 ** 16;
@@ -22,15 +23,17 @@ export class StoreRenewal {
   readonly #store_id: number;
   readonly #groups: number;
   readonly #raise: (counter: number) => number;
+  readonly #pause: RestorePause | undefined;
   #catalog: Catalog | null = null;
   /** The highest queue uid that the catalog had issued. */
   #known_uid_max = 0;
 
-  /** `raise` returns the value at which a counter continues. */
-  constructor(store_id: number, groups: number, raise: (counter: number) => number) {
+  /** `raise` returns the value at which a counter continues. With `pause`, pushes and schedules are paused. */
+  constructor(store_id: number, groups: number, raise: (counter: number) => number, pause?: RestorePause) {
     this.#store_id = store_id;
     this.#groups = groups;
     this.#raise = raise;
+    this.#pause = pause;
   }
 
   /**
@@ -57,7 +60,8 @@ export class StoreRenewal {
     catalog.version = this.#raise(catalog.version);
     for (const entry of catalog.entries()) {
       const based_on = catalog.version;
-      const queue = { ...entry, version: based_on + 1, last_group_id: this.#skipIds(entry.last_group_id) };
+      const renewed = { ...entry, version: based_on + 1, last_group_id: this.#skipIds(entry.last_group_id) };
+      const queue = this.#pause?.pauseEntry(renewed) ?? renewed;
       catalog.apply({ based_on, queue, remove: false, key_change: undefined });
     }
   }
@@ -87,6 +91,7 @@ export class StoreRenewal {
       });
       if (rejoins) placements.ensure({ ...partition.queue, queue_id: partition.queue_id }).is_unconfirmed = true;
     }
+    this.#pause?.pausePartitions(partitions, catalog);
   }
 
   /** The catalog was copied at another time than the partitions, so queues may have been created or deleted between. */

@@ -10,16 +10,20 @@ import type { Target } from '../../../restore/target.js';
 import { tlsFilesOf } from '../../options.js';
 import { formatBytes } from '../../table.js';
 import { addClientCommand, addCommand, type ClientOptions } from '../command.js';
+import { warnIfGiven } from '../ignored_flags.js';
 import { parseFilePath } from '../input.js';
 import { print, printable, printError, printFields, printResult, withProgress } from '../output.js';
 import type { TlsFlags } from '../tls_flags.js';
 import { integerParser, parseBytes } from '../values.js';
 import { parseDataFolder } from '../variables.js';
+import { pausedOption, printPaused } from './resume.js';
 
 /** A backup starts again if the replica that it reads from, or the node that it streams through, fails. */
 const RESTARTS_MAX = 2;
 const RETRY_MS = 500;
 const FILES_HEADING = 'For a deployment from configuration files:';
+const FILES_FLAGS = ['--topic', '--no-locks', '--tls-cert', '--tls-key', '--tls-ca'];
+const API_FLAGS = ['--url', '--api-key', '--api-key-file', '--ca-file'];
 
 /** The flags of `create`, with the default rate filled in. */
 interface CreateFlags extends ClientOptions, Pick<TlsFlags, 'tlsCert' | 'tlsKey' | 'tlsCa'> {
@@ -37,6 +41,7 @@ interface RestoreFlags {
   readonly clusterId?: string;
   readonly store?: number;
   readonly rejoin?: boolean;
+  readonly paused?: boolean;
   readonly json?: boolean;
 }
 
@@ -79,6 +84,7 @@ export function register(program: Command): void {
       nodes of its own. Start the nodes of the later stores with --join and an address of store 1.`,
     examples: [
       'phxqueue backup restore monday.backup --data restored',
+      'phxqueue backup restore monday.backup --data trial --paused',
       'phxqueue backup restore monday.backup --data restored --peers a:7401,b:7401,c:7401 --self a:7401',
       'phxqueue backup restore monday.backup --data restored --store 2 --self d:7401 --rejoin',
       'phxqueue backup restore monday.backup --conf etc/store_server.0.conf',
@@ -90,6 +96,7 @@ export function register(program: Command): void {
     .option('--self <host:port>', 'The address of the node that gets this folder.')
     .option('--store <id>', 'The store that this node gets, if the backup has several.', integerParser(1))
     .option('--rejoin', 'Replace only this store, in the cluster whose other stores still run.')
+    .addOption(pausedOption())
     .addOption(
       new Option(
         '-c, --conf <file>',
@@ -101,7 +108,9 @@ export function register(program: Command): void {
     .action(restore);
 }
 
-async function create(file: string, given: Omit<CreateFlags, 'rate'>): Promise<void> {
+async function create(file: string, given: Omit<CreateFlags, 'rate'>, command: Command): Promise<void> {
+  if (given.config === undefined) warnIfGiven(command, FILES_FLAGS, 'it applies only to --config');
+  else warnIfGiven(command, API_FLAGS, 'with --config the command does not use the HTTP API');
   if (file === '-')
     throw new UsageError('a backup cannot go to standard output: name a file, or write ./- for one named "-"');
   const { RATE_DEFAULT_BYTES_PER_S, RATE_MIN_BYTES_PER_S } = await import('../../../protocol/backup.js');
@@ -176,9 +185,10 @@ async function verify(file: string, flags: { readonly json?: boolean }): Promise
 
 async function restore(file: string, flags: RestoreFlags): Promise<void> {
   const { restoreBackup, storesIn } = await import('../../../restore/from_backup.js');
+  const { pausedFileIn } = await import('../../../restore/paused_list.js');
   const target = await targetOf(flags);
-  const { manifest, counts, warnings } = await withProgress((report) =>
-    restoreBackup(file, { ...target, store: flags.store, rejoin: flags.rejoin }, (phase, at) =>
+  const { manifest, counts, warnings, paused } = await withProgress((report) =>
+    restoreBackup(file, { ...target, store: flags.store, rejoin: flags.rejoin, paused: flags.paused }, (phase, at) =>
       report(describe(phase, at)),
     ),
   );
@@ -193,19 +203,22 @@ async function restore(file: string, flags: RestoreFlags): Promise<void> {
     began_at,
     counts,
     warnings,
+    paused,
   };
+  const same_flags = `${flags.paused ? '--paused ' : ''}--cluster-id ${cluster_id}`;
   printResult(flags, result, () => {
     print(`Restored the backup of ${printable(began_at)} into ${data_dir}.`);
     printFields(Object.entries(counts).map(([name, count]) => [name.replaceAll('_', ' '), count]));
     if (voters > 1 && flags.clusterId === undefined) {
-      print(`Restore the other ${voters - 1} of the ${voters} replicas with --cluster-id ${cluster_id}`);
+      print(`Restore the other ${voters - 1} of the ${voters} replicas with ${same_flags}`);
     }
     const others = flags.conf === undefined ? storesIn(manifest).filter((id) => id !== (flags.store ?? 1)) : [];
     if (flags.rejoin) print('Start each node with --self, and with --join and the address of a node of another store.');
     else if (others.length > 0) {
-      print(`The cluster also needs store ${others.join(', ')}, restored with --store and --cluster-id ${cluster_id}`);
+      print(`The cluster also needs store ${others.join(', ')}, restored with --store and ${same_flags}`);
       print('Start the nodes of the later stores with --self, and with --join and the address of a node of store 1.');
     }
+    if (paused !== undefined) printPaused(pausedFileIn(data_dir), paused);
   });
 }
 

@@ -6,6 +6,7 @@ import type { Target } from '../../../restore/target.js';
 import { addCommand } from '../command.js';
 import { print, printable, printFields, printResult, printTable, withProgress } from '../output.js';
 import { parseDataFolder } from '../variables.js';
+import { pausedOption, printPaused } from './resume.js';
 
 interface Flags {
   readonly data?: string;
@@ -14,6 +15,7 @@ interface Flags {
   readonly clusterId?: string;
   readonly dryRun?: boolean;
   readonly dropUnusable?: boolean;
+  readonly paused?: boolean;
   readonly json?: boolean;
 }
 
@@ -44,19 +46,22 @@ export function register(program: Command): void {
     .option('--cluster-id <id>', 'For the other replicas of a lock server: the id that the first run printed.')
     .option('--dry-run', 'Print the report, and write nothing.')
     .option('--drop-unusable', 'Start a Paxos group empty if no folder has an intact checkpoint of it.')
+    .addOption(pausedOption())
     .option('--json', 'Print JSON for scripts.')
     .action(run);
 }
 
 async function run(folders: string[], flags: Flags): Promise<void> {
   const { dryRun: dry_run = false, dropUnusable: drop_unusable } = flags;
-  const target = await targetOf(flags);
+  const target = { paused: flags.paused, ...(await targetOf(flags)) };
   const { recover } = await import('../../../restore/recover.js');
+  const { pausedFileIn } = await import('../../../restore/paused_list.js');
   const report = await withProgress((onProgress) => recover({ folders, target, dry_run, drop_unusable, onProgress }));
   const written = dry_run ? { data: null, cluster_id: null } : { data: target.data_dir, cluster_id: target.cluster_id };
   printResult(flags, { ...written, ...report }, () => {
     printReport(report);
     print(`\n${dry_run ? 'This was a dry run: nothing was written.' : printable(nextStep(target, report))}`);
+    if (report.paused !== undefined && !dry_run) printPaused(pausedFileIn(target.data_dir), report.paused);
   });
 }
 

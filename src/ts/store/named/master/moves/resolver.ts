@@ -59,7 +59,7 @@ export class CopyResolver {
     const catalog = await this.#connection.findCatalog(STEP_OPTIONS);
     // A catalog below that level has never moved a partition, and may not know the method.
     if (own.frozen_for === 0 && !(await this.#connection.levels.has('moves', STEP_OPTIONS, [catalog]))) {
-      return this.#apply(own, { step: 'confirm' });
+      return this.#confirm(own, queue, 0);
     }
     const { placement, is_moving } = await this.#locate(own, { queue, index });
     if (is_moving) return;
@@ -70,7 +70,7 @@ export class CopyResolver {
     }
     const here = { store_id: this.#context.options.view().store_id ?? 0, queue_id: own.queue_id };
     if (isSameAddress(placement, here)) {
-      await this.#apply(own, { step: 'confirm', epoch: placement.epoch });
+      await this.#confirm(own, queue, placement.epoch);
       if (own.frozen_for !== 0) await this.#apply(own, { step: 'thaw', epoch: own.frozen_for });
       return;
     }
@@ -87,6 +87,17 @@ export class CopyResolver {
     if (state !== 'absent' || placement.starts_empty) return;
     await this.#locate(own, { queue, index, survivor: placementAt(here, index, placement.epoch) });
     logger.warn(fields, 'the newest copy of a partition is lost: offering an older one');
+  }
+
+  /** Lets a copy serve, after the catalog has paused the groups that a paused restore has listed. */
+  async #confirm(own: LocalPlacement, queue: string, epoch: number): Promise<void> {
+    const { queue_uid, pause_groups } = own;
+    for (const { group_id, name, paused } of this.#context.find(own)?.queue.groups ?? []) {
+      if (paused || !pause_groups.includes(group_id)) continue;
+      const request = { queue, group: { name, paused: true } };
+      await this.#connection.callCatalog('PauseGroup', request, STEP_OPTIONS, { queue_uid, group_id });
+    }
+    await this.#apply(own, { step: 'confirm', epoch });
   }
 
   #locate({ queue_uid }: CopyId, request: ArgumentsOf<'LocatePartition'>): Promise<LocateResponse> {

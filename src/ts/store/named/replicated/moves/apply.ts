@@ -90,6 +90,7 @@ const RESTORE_STEPS = {
     if (partition === undefined) return;
     const placement = placements.ensure(id);
     placement.is_unconfirmed = false;
+    placement.pause_groups = [];
     if (epoch <= placement.epoch) return;
     placement.epoch = epoch;
     skipLostNumbers(state, id);

@@ -1,0 +1,101 @@
+/** `phxqueue backup resume`: undoes the `--paused` of a restore or a recovery. */
+import { type Command, Option } from 'commander';
+import { decodeText } from '../../../common/text_encoding.js';
+import { cleanPath } from '../../../common/typed_values.js';
+import { PhxQueueError } from '../../../sdk/errors.js';
+import type { NameInQueue, PausedList } from '../../../store/backup/pause.js';
+import { formatCount } from '../../table.js';
+import { type Api, queuePath, withApi } from '../api.js';
+import { addClientCommand, type ClientOptions, findCommand } from '../command.js';
+import { readOptionFile } from '../input.js';
+import { print, printable, printError, printResult, printWarning, withProgress } from '../output.js';
+import { collect } from '../values.js';
+
+/** The part of a queue's path under which each kind is resumed. */
+const FOLDERS = { pushes: 'groups', schedules: 'schedules' } as const;
+const KINDS = ['pushes', 'schedules'] as const;
+const GONE = ['queue_not_found', 'group_not_found', 'schedule_not_found'];
+
+interface ResumeOptions extends ClientOptions {
+  readonly queue?: readonly string[];
+  readonly only?: keyof PausedList;
+}
+
+/** Adds the command. */
+export function register(program: Command): void {
+  addClientCommand(findCommand(program, 'backup'), 'resume', {
+    summary: 'Resume the pushes and schedules that a restore or a recovery has paused.',
+    details: `What was already paused in the backup stays paused. With several stores, pass the file of one node of each
+      store. Repeat the command if it fails.`,
+    examples: [
+      'phxqueue backup resume restored/paused.json',
+      'phxqueue backup resume restored/paused.json --queue reports --only schedules',
+    ],
+  })
+    .argument('<file...>', 'The paused.json that --paused has written into the data folder.')
+    .option('--queue <queue>', 'Resume only what belongs to this queue. May be repeated.', collect)
+    .addOption(new Option('--only <kind>', 'Resume only one kind.').choices(KINDS))
+    .action(resume);
+}
+
+/** Returns the option with which a restore or a recovery pauses. */
+export function pausedOption(): Option {
+  return new Option(
+    '--paused',
+    'Pause every push and schedule, until "phxqueue backup resume". Give it on every node.',
+  );
+}
+
+/** Says what a restore has paused and listed in a file, and how to resume it. */
+export function printPaused(file: string, { pushes, schedules }: PausedList): void {
+  print(`Paused ${formatCounts({ pushes: pushes.length, schedules: schedules.length })}.`);
+  if (pushes.length + schedules.length > 0)
+    print(printable(`Once the cluster runs, resume them with: phxqueue backup resume ${file}`));
+}
+
+async function resume(files: readonly string[], options: ResumeOptions): Promise<void> {
+  const { parsePausedList } = await import('../../../restore/paused_list.js');
+  const lists: PausedList[] = [];
+  for (const file of files)
+    lists.push(await readOptionFile('the list', cleanPath(file), (bytes) => parsePausedList(decodeText(bytes))));
+  const listed = KINDS.filter((kind) => (options.only ?? kind) === kind).flatMap((kind) =>
+    lists.flatMap((list) => list[kind].map((each) => ({ kind, ...each }))),
+  );
+  const unknown = options.queue?.find((name) => !listed.some(({ queue }) => queue === name));
+  if (unknown !== undefined) throw new Error(`the list has nothing to resume in queue "${unknown}"`);
+  // The lists of two stores may have the same group.
+  const selected = new Map(
+    listed
+      .filter(({ queue }) => options.queue?.includes(queue) ?? true)
+      .map((each) => [queuePath(each.queue, FOLDERS[each.kind], each.name, 'resume'), each]),
+  );
+  const resumed = { pushes: 0, schedules: 0 };
+  await withApi(options, (api) =>
+    withProgress(async (report) => {
+      for (const [path, each] of selected) {
+        if (await resumeOne(api, path, each)) resumed[each.kind] += 1;
+        report(`Resumed ${resumed.pushes + resumed.schedules} of ${selected.size}`);
+      }
+    }),
+  ).catch((error: unknown) => {
+    printError(`Resumed ${formatCounts(resumed)} before the error.`);
+    throw error;
+  });
+  printResult(options, resumed, () => print(`Resumed ${formatCounts(resumed)}.`));
+}
+
+/** Resolves to false if the group or the schedule has been deleted. */
+async function resumeOne(api: Api, path: string, { queue, name }: NameInQueue): Promise<boolean> {
+  try {
+    await api.request('POST', path, { repeatable: true });
+    return true;
+  } catch (error) {
+    if (!(error instanceof PhxQueueError && GONE.includes(error.code))) throw error;
+    printWarning(`"${name}" of queue "${queue}" no longer exists`);
+    return false;
+  }
+}
+
+function formatCounts({ pushes, schedules }: Record<keyof PausedList, number>): string {
+  return `${formatCount(pushes, 'pushing group')} and ${formatCount(schedules, 'schedule')}`;
+}

@@ -1,0 +1,59 @@
+/** Pauses the pushes and the schedules of a restored store, so that it calls no receiver and sends nothing by itself. */
+import type { GroupEntry, QueueEntry } from '../../protocol/messages.js';
+import { EntryState } from '../../protocol/queues/methods.js';
+import type { Catalog } from '../named/replicated/catalog/state.js';
+import type { GroupPartitions } from '../named/replicated/leases/state.js';
+
+/** A group or a schedule of a queue. */
+export interface NameInQueue {
+  readonly queue: string;
+  readonly name: string;
+}
+
+/** What a restore has paused. It leaves out what was paused before, which a resumption must leave alone. */
+export interface PausedList {
+  readonly pushes: readonly NameInQueue[];
+  readonly schedules: readonly NameInQueue[];
+}
+
+/** Pauses the Paxos groups of one store. */
+export class RestorePause {
+  readonly #pushes = new Map<string, NameInQueue>();
+  readonly #schedules: NameInQueue[] = [];
+  #has_catalog = false;
+
+  get list(): PausedList {
+    return { pushes: [...this.#pushes.values()], schedules: this.#schedules };
+  }
+
+  /** Returns the entry of a queue in this store's catalog, with its pushing groups paused. */
+  pauseEntry(entry: QueueEntry): QueueEntry {
+    const pushing = this.#notePushes(entry);
+    if (pushing.length === 0) return entry;
+    const groups = entry.groups.map((group) => (pushing.includes(group) ? { ...group, paused: true } : group));
+    // The catalog's master then installs the pause in the other stores.
+    return { ...entry, groups, state: entry.state === EntryState.READY ? EntryState.UPDATING : entry.state };
+  }
+
+  /** Pauses the partitions of a Paxos group. `catalog` is the group's own, which is empty in most groups. */
+  pausePartitions(partitions: GroupPartitions, catalog: Catalog): void {
+    this.#has_catalog ||= catalog.cluster_id !== 0;
+    for (const partition of partitions.values()) {
+      const { queue, queue_id, schedules } = partition;
+      for (const schedule of [...(schedules?.after('') ?? [])].filter(({ paused }) => !paused)) {
+        schedules?.set({ ...schedule, paused: true, version: ++schedules.last_version });
+        this.#schedules.push({ queue: queue.name, name: schedule.name });
+      }
+      const pause_groups = this.#has_catalog ? [] : this.#notePushes(queue).map(({ group_id }) => group_id);
+      // Only the catalog can pause a group for good, so the partition waits for that (resolver.ts).
+      if (pause_groups.length > 0)
+        Object.assign(partitions.placements.ensure({ ...queue, queue_id }), { pause_groups, is_unconfirmed: true });
+    }
+  }
+
+  #notePushes({ name: queue, groups, state }: QueueEntry): GroupEntry[] {
+    const pushing = state === EntryState.DELETING ? [] : groups.filter(({ push, paused }) => push && !paused);
+    for (const { name } of pushing) this.#pushes.set(`${queue} ${name}`, { queue, name });
+    return pushing;
+  }
+}
