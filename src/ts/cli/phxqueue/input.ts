@@ -3,11 +3,13 @@ import { existsSync } from 'node:fs';
 import { readFile } from 'node:fs/promises';
 import { buffer } from 'node:stream/consumers';
 import { type Command, InvalidArgumentError, Option } from 'commander';
+import { BODY_BYTES_MAX } from '../../common/api_limits.js';
 import { UsageError } from '../../common/command_line.js';
 import { fileProblem } from '../../common/disk.js';
 import { decodeText, ENCODING_HEAD_BYTES, encodingOf } from '../../common/text_encoding.js';
 import { cleanPath, cleanValue } from '../../common/typed_values.js';
 import { formatBytes } from '../table.js';
+import { printError, printWarning } from './output.js';
 
 const NEWLINE = 0x0a;
 const CARRIAGE_RETURN = 0x0d;
@@ -22,16 +24,30 @@ export interface Line {
   readonly bytes: Buffer;
 }
 
-/** Reads a whole stream. Rejects as soon as it exceeds the limit. */
-export async function readAll(input: AsyncIterable<Buffer>, bytes_max: number): Promise<Buffer> {
+/** Reads a whole stream. Rejects as soon as it exceeds the limit, with an error that ends with `advice`. */
+export async function readAll(
+  input: AsyncIterable<Buffer>,
+  bytes_max: number,
+  advice = '; --lines sends each line on its own',
+): Promise<Buffer> {
   const chunks: Buffer[] = [];
   let bytes = 0;
   for await (const chunk of input) {
     bytes += chunk.length;
-    if (bytes > bytes_max) throw new Error(`${tooLarge('the input', bytes_max)}; --lines sends each line on its own`);
+    if (bytes > bytes_max) throw new Error(tooLarge('the input', bytes_max) + advice);
     chunks.push(chunk);
   }
   return Buffer.concat(chunks);
+}
+
+/** Reads standard input as the body of one message. */
+export async function readBody(): Promise<Buffer> {
+  claimInput('the body');
+  if (process.stdin.isTTY) printError('Reading standard input; end it with Ctrl-D.');
+  const body = await readAll(process.stdin, BODY_BYTES_MAX, '');
+  if (hasByteOrderMark(body))
+    printWarning('the body begins with a byte order mark, which JSON parsers refuse; save text as UTF-8 without one');
+  return body;
 }
 
 /** Returns an option whose file is read once with `readOptionFile`, and may therefore be standard input. */

@@ -2,6 +2,8 @@
 
 import { InvalidArgumentError } from 'commander';
 import { parseDuration, TIME_UNITS } from '../../common/duration.js';
+import { printWarning } from './output.js';
+import { parseInstant } from './times.js';
 
 const UNIT_BYTES: Readonly<Record<string, number>> = {
   ...{ '': 1, b: 1, kb: 1e3, mb: 1e6, gb: 1e9, tb: 1e12 },
@@ -25,11 +27,13 @@ export function parseBytes(text: string): number {
   return bytes;
 }
 
-/** Parses an RFC 3339 time. It requires the offset, because the server may be in another time zone. */
+/** Parses a time, and returns it in RFC 3339. It requires the time zone, because the server may be in another one. */
 export function parseTime(text: string): string {
-  const is_time = /^\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(?:\.\d+)?(?:Z|[+-]\d\d:\d\d)$/i.test(text);
-  if (is_time && !Number.isNaN(Date.parse(text))) return text;
-  throw new InvalidArgumentError('Write a time such as 2030-01-31T09:00:00Z or 2030-01-31T10:00:00+01:00.');
+  const at_ms = parseInstant(text);
+  if (at_ms !== null) return new Date(at_ms).toISOString();
+  throw new InvalidArgumentError(
+    'Write a time with its zone, such as 2030-01-31T09:00:00Z or "2030-01-31 10:00+01:00".',
+  );
 }
 
 /** Returns a parser of whole numbers in a range. */
@@ -50,7 +54,10 @@ export function collect(text: string, earlier: readonly string[] = []): string[]
 export function collectPairs(text: string, earlier: Readonly<Record<string, string>> = {}): Record<string, string> {
   const split = text.indexOf('=');
   if (split < 1) throw new InvalidArgumentError('Write NAME=VALUE.');
-  return { ...earlier, [text.slice(0, split)]: text.slice(split + 1) };
+  const [name, value] = [text.slice(0, split), text.slice(split + 1)];
+  if (Object.hasOwn(earlier, name) && earlier[name] !== value)
+    printWarning(`"${name}" is given twice, so its earlier value is ignored`);
+  return { ...earlier, [name]: value };
 }
 
 /** Formats a measured time roughly, in the largest unit that it reaches: "1.5m", "26d". */

@@ -70,7 +70,7 @@ export function register(program: Command): void {
     examples: ['phxqueue dead-letters redrive emails "$id"', 'phxqueue dead-letters redrive emails --reason timeout'],
   }).action(async (queue: string, ids: string[], options: Selection) => {
     checkSelection(ids, options);
-    await apply(queuePath(queue, 'dead-letters', 'redrive'), ids, options, 'Redrove');
+    await apply(queue, 'redrive', ids, options);
   });
 
   addSelecting('drop', {
@@ -83,7 +83,7 @@ export function register(program: Command): void {
       const owner = options.group === undefined ? queue : `the group ${options.group} of ${queue}`;
       const filter = options.reason === undefined ? '' : ` whose error contains "${options.reason}"`;
       if (ids.length === 0) await confirm(options, `Delete all dead letters of ${owner}${filter}?`);
-      await apply(queuePath(queue, 'dead-letters', 'drop'), ids, options, 'Dropped');
+      await apply(queue, 'drop', ids, options);
     });
 }
 
@@ -103,6 +103,11 @@ async function listDeadLetters(api: Api, queue: string, options: Selection & Pag
     else printTable(...withLanes(page.messages, ['ID', 'GROUP', 'KEY', 'ATTEMPTS', 'REASON', 'BODY'], rows));
     noteNextPage(page);
   });
+  await noteDeadLetterQueue(api, queue, options);
+}
+
+/** Says where the dead letters are, if the queue does not keep them itself. */
+async function noteDeadLetterQueue(api: Api, queue: string, options: ClientOptions): Promise<void> {
   if (options.json) return;
   const info = api.request<{ dead_letter_queue?: string | null }>('GET', queuePath(queue), { timeoutMs: HINT_MS_MAX });
   const target = (await info.catch(() => undefined))?.dead_letter_queue;
@@ -115,7 +120,13 @@ function checkSelection(ids: readonly string[], { all = false, reason }: Selecti
   }
 }
 
-async function apply(path: string, ids: readonly string[], options: Selection, verb: string): Promise<void> {
+async function apply(
+  queue: string,
+  action: 'redrive' | 'drop',
+  ids: readonly string[],
+  options: Selection,
+): Promise<void> {
+  const path = queuePath(queue, 'dead-letters', action);
   const { group, reason } = options;
   const all = ids.length === 0;
   const selections: object[] = all ? [{ all }] : [];
@@ -123,14 +134,22 @@ async function apply(path: string, ids: readonly string[], options: Selection, v
     selections.push({ ids: ids.slice(start, start + BATCH_MESSAGES_MAX) });
   }
   let count = 0;
-  await withApi(options, (api) =>
-    withElapsedTime('Waiting for the server', async () => {
+  const done = (): string => `${action === 'drop' ? 'Dropped' : 'Redrove'} ${formatCount(count, 'dead letter')}`;
+  await withApi(options, async (api) => {
+    await withElapsedTime('Waiting for the server', async () => {
       for (const selection of selections) {
         const request = { body: { group, reason, ...selection }, waitMs: all ? ALL_MS_MAX : 0 };
         count += (await api.request<{ count: number }>('POST', path, request)).count;
       }
-    }),
-  );
+    }).catch((error: unknown) => {
+      if (count > 0) printError(`${done()} before the error.`);
+      throw error;
+    });
+    if (action === 'drop') await noteDeadLetterQueue(api, queue, options);
+  });
   if (count === 0 && !all) throw new Error('none of these ids is a dead letter; see "phxqueue dead-letters list"');
-  printResult(options, { count }, () => print(`${verb} ${formatCount(count, 'dead letter')}.`));
+  printResult(options, { count }, () => print(`${done()}.`));
+  const given = new Set(ids).size;
+  if (count < given)
+    throw new Error(`${given - count} of the ${given} ids selected no dead letter; see "phxqueue dead-letters list"`);
 }

@@ -3,6 +3,7 @@
 import { type Command, InvalidArgumentError, Option } from 'commander';
 import { BATCH_MESSAGES_MAX } from '../../../common/api_limits.js';
 import { UsageError } from '../../../common/command_line.js';
+import { parseDuration } from '../../../common/duration.js';
 import { formatCount } from '../../table.js';
 import { queuePath, withApi } from '../api.js';
 import { clusterTime } from '../cluster_time.js';
@@ -10,7 +11,7 @@ import { addClientCommand, addCommand, type ClientOptions, type CommandHelp } fr
 import { type ConfirmOptions, confirm, yesOption } from '../confirm.js';
 import { print, printable, printError, printResult, printTable, printWarning, withElapsedTime } from '../output.js';
 import { addSettings, GROUP_CHANGES, GROUP_SETTINGS, givenSettings } from '../settings.js';
-import { integerParser, parseDurationOption, parseTime } from '../values.js';
+import { integerParser, parseTime } from '../values.js';
 import { addPushCommands } from './push.js';
 
 interface TenantJson {
@@ -51,9 +52,13 @@ export function register(program: Command): void {
     async (queue: string, group: string, options: ClientOptions & { start?: string; ifExists?: string }) => {
       const body = { start: options.start, if_exists: options.ifExists, ...givenSettings(create, GROUP_SETTINGS) };
       const path = queuePath(queue, 'groups', group);
-      const reply = await withApi(options, (api) =>
-        api.request<{ removed_overrides?: string[] }>('PUT', path, { body }),
-      );
+      const reply = await withApi(options, async (api) => {
+        const existed = options.start !== undefined && (await api.request('GET', path).then(Boolean, () => false));
+        const changed = await api.request<{ removed_overrides?: string[] }>('PUT', path, { body });
+        if (existed)
+          printWarning('--start is ignored, because the group exists; "group replay" and "group purge" move it');
+        return changed;
+      });
       if (reply.removed_overrides !== undefined && options.ifExists === undefined) {
         printWarning(
           `removed the overrides of ${reply.removed_overrides.join(', ')}; "phxqueue group update" keeps them`,
@@ -114,11 +119,16 @@ export function register(program: Command): void {
       'phxqueue group replay orders billing --since 2030-01-31T09:00:00Z',
     ],
   })
-    .requiredOption('--since <time>', 'An RFC 3339 time, or a duration before now. Required.', parseSince)
+    .requiredOption('--since <time>', 'A time with its zone, or a duration before now. Required.', parseSince)
     .action(async (queue: string, group: string, options: ClientOptions & { since: string | number }) => {
       const since = typeof options.since === 'string' ? options.since : await instantAgo(options, options.since);
+      const { history_since = '' } = await withApi(options, (api) =>
+        api.request<{ history_since?: string }>('GET', queuePath(queue)),
+      );
       const reply = await post(options, queuePath(queue, 'groups', group, 'replay'), { body: { since } });
       printResult(options, reply, () => print(`Replaying ${formatCount(reply.count, 'message')} to ${group}.`));
+      if (Date.parse(history_since) > Date.parse(options.since))
+        printError(`The history of ${queue} has no message from before ${history_since}.`);
     });
 
   add('purge', {
@@ -157,9 +167,12 @@ export function register(program: Command): void {
     .option('--limit <count>', 'The number of tenants.', integerParser(1, BATCH_MESSAGES_MAX), 20)
     .action(async (queue: string, group: string, options: ClientOptions & { limit: number }) => {
       const [path, query] = [queuePath(queue, 'tenants'), { group, limit: options.limit }];
-      const reply = await withApi(options, (api) => api.request<{ tenants: TenantJson[] }>('GET', path, { query }));
+      const reply = await withApi(options, (api) =>
+        api.request<{ tenants: TenantJson[]; next: string | null }>('GET', path, { query }),
+      );
       const rows = reply.tenants.map(({ name, ready, in_flight, delayed }) => [name, ready, in_flight, delayed]);
       printResult(options, reply, () => printTable(['TENANT', 'READY', 'IN FLIGHT', 'DELAYED'], rows, 1));
+      if (reply.next && !options.json) printError('There are more tenants. Raise --limit.');
     });
 
   add('workers', {
@@ -192,7 +205,8 @@ async function instantAgo(options: ClientOptions, duration_ms: number): Promise<
 /** Returns an instant as text, or a duration in milliseconds. */
 function parseSince(text: string): string | number {
   try {
-    return text.includes(':') ? parseTime(text) : parseDurationOption(text);
+    const ago_ms = parseDuration(text);
+    return ago_ms === null ? parseTime(text) : new Date(Math.max(0, Date.now() - ago_ms)).toISOString();
   } catch {
     throw new InvalidArgumentError('Write a duration such as 2h, or a time such as 2030-01-31T09:00:00Z.');
   }

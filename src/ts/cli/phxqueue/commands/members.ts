@@ -4,6 +4,7 @@ import { type Command, Option } from 'commander';
 import type { Members } from '../../../gateway/api/member_routes.js';
 import { type Api, withApi } from '../api.js';
 import { addClientCommand, addCommand, type ClientOptions, findCommand, makeDefault } from '../command.js';
+import { warnIfGiven } from '../ignored_flags.js';
 import { print, printable, printResult, printTable, withProgress } from '../output.js';
 import { integerParser, parseDurationOption } from '../values.js';
 
@@ -86,7 +87,11 @@ function addChangeCommand(members: Command, name: string, summary: string, examp
   return addClientCommand(members, name, {
     summary,
     examples: [`phxqueue cluster members ${name} ${example}`],
-  }).addOption(timeout.default(3_600_000, '1h'));
+  })
+    .addOption(timeout.default(3_600_000, '1h'))
+    .hook('preAction', (command) => {
+      if (!command.opts<ChangeOptions>().wait) warnIfGiven(command, ['--timeout'], 'the command does not wait');
+    });
 }
 
 type Member = Members['members'][number];
@@ -104,6 +109,8 @@ async function awaitJoin(api: Api, begun: Members, address: string, options: Cha
   }
   const result = await awaitMembers(api, begun, options, isPending);
   printResult(options, result, () => printMembers(result));
+  if (!result.members.some((member) => member.address === canonicalNodeAddress(address)))
+    throw new Error(`${address} has not joined, because another change has removed it`);
 }
 
 /** If the options say so, polls the list until none of its members is pending. */

@@ -6,7 +6,7 @@ import { type Api, queuePath, withApi } from '../api.js';
 import { addClientCommand, addCommand, type ClientOptions, type CommandHelp } from '../command.js';
 import { type ConfirmOptions, confirm, yesOption } from '../confirm.js';
 import { type MessageWithStatus, preview, printMessage } from '../messages.js';
-import { print, printError, printResult, write } from '../output.js';
+import { print, printError, printResult, printWarning, write } from '../output.js';
 import { parseDurationOption, parseTime } from '../values.js';
 
 /** The duration of a long poll. It is below the idle timeouts of common proxies. */
@@ -98,7 +98,9 @@ export function register(program: Command): void {
     .addOption(new Option('--now', 'Make the message ready at once.').conflicts(['delay', 'at']))
     .option('--delay <duration>', 'Make it ready after this time.', parseDurationOption)
     .addOption(
-      new Option('--at <time>', 'Make it ready at this RFC 3339 time.').argParser(parseTime).conflicts('delay'),
+      new Option('--at <time>', 'Make it ready at this time, which must name its zone.')
+        .argParser(parseTime)
+        .conflicts('delay'),
     )
     .option('--group <group>', 'Move only the retry of this group instead of those of all groups.')
     .action(reschedule);
@@ -203,7 +205,12 @@ async function reschedule(queue: string, id: string | undefined, options: Resche
   if ((now ?? delay ?? at) === undefined) throw new UsageError('give --now, --delay or --at');
   const body = { group, delay_ms: now ? 0 : delay, deliver_at: at };
   const reply = await withApi(options, async (api) => {
-    return api.request('POST', `${await pathOf(api, queue, id, options)}/reschedule`, { body, repeatable: true });
+    const path = await pathOf(api, queue, id, options);
+    const groups = group === undefined ? [] : (await api.request<MessageWithStatus>('GET', path)).groups;
+    const moved = await api.request('POST', `${path}/reschedule`, { body, repeatable: true });
+    if (groups.length > 1 && groups.some((each) => each.group === group && each.waiting_for === 'delay'))
+      printWarning('--group is ignored, because all groups share the delay with which a message was sent');
+    return moved;
   });
   printResult(options, reply, () => print(now ? 'The message is ready.' : 'Moved the time of the message.'));
 }
@@ -214,14 +221,15 @@ async function abort(queue: string, id: string | undefined, options: AbortOption
   const message = await withApi(options, async (api) =>
     api.request<MessageWithStatus>('POST', `${await pathOf(api, queue, id, options)}/abort`, request),
   );
+  const selected = message.groups.filter((each) => (group ?? each.group) === each.group);
   printResult(options, message, () => {
-    for (const { group: name, outcome, state } of message.groups.filter(
-      (each) => (group ?? each.group) === each.group,
-    )) {
+    for (const { group: name, outcome, state } of selected) {
       const text = outcome === undefined && state === 'in_flight' ? 'its handler is asked to stop' : (outcome ?? state);
       print(`${name || 'no group'}: ${text.replace('_', ' ')}`);
     }
   });
+  if (selected.length > 0 && selected.every(({ outcome }) => outcome !== undefined && outcome !== 'aborted'))
+    throw new Error('the message had already ended, so nothing was aborted');
 }
 
 function cancel(queue: string, id: string | undefined, options: Selection & ConfirmOptions): Promise<void> {

@@ -3,6 +3,7 @@ import { type Command, Option } from 'commander';
 import { formatElapsed } from '../../../common/duration.js';
 import { type Api, queuePath, withApi } from '../api.js';
 import { addClientCommand, type ClientOptions } from '../command.js';
+import { warnIfGiven } from '../ignored_flags.js';
 import {
   addPaging,
   bodyText,
@@ -60,11 +61,12 @@ export function register(program: Command): void {
         'after',
       ]),
     );
-  addPaging(command).action((queue: string, options: PeekOptions) =>
-    withApi(options, (api) =>
-      options.id === undefined ? peek(api, queue, options) : showMessage(api, queue, options.id, options),
-    ),
-  );
+  addPaging(command).action((queue: string, options: PeekOptions) => {
+    const { id } = options;
+    if (id === undefined) return withApi(options, (api) => peek(api, queue, options));
+    warnIfGiven(command, ['--limit'], '--id shows one message');
+    return withApi(options, (api) => showMessage(api, queue, id, options));
+  });
 }
 
 async function peek(api: Api, queue: string, options: PeekOptions): Promise<void> {

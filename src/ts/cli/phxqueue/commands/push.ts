@@ -7,7 +7,7 @@ import type { PushJson } from '../../../gateway/push/push_routes.js';
 import { queuePath, withApi } from '../api.js';
 import { addClientCommand, addCommand, type ClientOptions, type CommandHelp } from '../command.js';
 import { inputOption, linesOf, readOptionFile, valueIn } from '../input.js';
-import { print, printFields, printResult } from '../output.js';
+import { print, printFields, printResult, printWarning } from '../output.js';
 import { collect, integerParser, parseDurationOption } from '../values.js';
 
 interface SetFlags extends ClientOptions {
@@ -53,9 +53,12 @@ export function addPushCommands(group_command: Command): void {
       const body = { url, ...(await settingsOf(flags)) };
       const reply = await withApi(flags, (api) => api.request<PushJson>('PUT', pushPath(queue, group), { body }));
       printResult(flags, reply, () => {
-        print(`The group ${group} of ${queue} pushes to ${reply.url}.`);
+        const verb = reply.state === 'paused' ? 'is paused. Once it is resumed, it pushes' : 'pushes';
+        print(`The group ${group} of ${queue} ${verb} to ${reply.url}.`);
         if (reply.secret !== undefined) print(`Its secret is shown only this once: ${reply.secret}`);
       });
+      if (flags.rotation && reply.rotation_ends_at === undefined)
+        printWarning('--rotation is ignored, because no secret has been replaced');
     });
 
   add('show', {
@@ -96,11 +99,14 @@ async function settingsOf(flags: SetFlags): Promise<object> {
   const { secretFile, headersFile, header = [] } = flags;
   const lines = headersFile === undefined ? [] : await readOptionFile('--headers-file', headersFile, linesOf);
   const from_file = lines.map(splitHeader).map(([name, value]) => [name, cleanHeaderValue(value)]);
+  const headers = [...from_file, ...header.map(splitHeader)];
+  if (new Set(headers.map(([name]) => name)).size < headers.length)
+    printWarning('a header is given twice, so its earlier value is ignored');
   return {
     secret: secretFile === undefined ? undefined : await readOptionFile('--secret-file', secretFile, valueIn),
     rotate_secret: flags.rotateSecret,
     rotation_ms: flags.rotation,
-    headers: Object.fromEntries([...from_file, ...header.map(splitHeader)]),
+    headers: Object.fromEntries(headers),
     concurrency: flags.concurrency,
     timeout_ms: flags.timeout,
   };

@@ -119,7 +119,7 @@ async function deliver(
 
 function render(message: Delivery, { json, raw }: ReceiveOptions): string | Buffer {
   if (json) return jsonLine(message);
-  if (process.stdout.isTTY) return `${printable(bodyText(message))}\n`;
+  if (process.stdout.isTTY) return `${printable(bodyText(message))}${raw ? '' : '\n'}`;
   return raw ? bodyBytes(message) : Buffer.concat([bodyBytes(message), Buffer.from('\n')]);
 }
 

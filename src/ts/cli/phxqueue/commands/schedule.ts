@@ -6,6 +6,8 @@ import type { ScheduleJson } from '../../../sdk/schedules.js';
 import { queuePath, withApi } from '../api.js';
 import { addClientCommand, addCommand, type ClientOptions, type CommandHelp } from '../command.js';
 import { type ConfirmOptions, confirm, yesOption } from '../confirm.js';
+import { readBody } from '../input.js';
+import { bodyField } from '../messages.js';
 import { print, printFields, printResult, printTable } from '../output.js';
 import { collectPairs, integerParser, parseDurationOption } from '../values.js';
 
@@ -43,7 +45,7 @@ export function register(program: Command): void {
       `phxqueue schedule create reports poll '{}' --every 30s --overlap skip`,
     ],
   })
-    .argument('<body>', 'The body of each message.')
+    .argument('<body>', 'The body of each message. With "-", standard input is the body, byte for byte.')
     .option('--cron <expression>', 'Five fields, or six with seconds first.')
     .option('--timezone <zone>', 'The IANA time zone of --cron. The default is UTC.')
     .addOption(
@@ -120,7 +122,8 @@ export function register(program: Command): void {
 async function create(queue: string, name: string, text: string, options: CreateOptions): Promise<void> {
   const { cron, timezone, every: every_ms, missed, overlap, key, header: headers, priority, tenant } = options;
   if (cron === undefined && every_ms === undefined) throw new UsageError('a schedule needs --cron or --every');
-  const body = { cron, timezone, every_ms, missed, overlap, message: { body: text, key, headers, priority, tenant } };
+  const content = text === '-' ? bodyField(await readBody()) : { body: text };
+  const body = { cron, timezone, every_ms, missed, overlap, message: { key, headers, priority, tenant, ...content } };
   const path = queuePath(queue, 'schedules', name);
   const schedule = await withApi(options, (api) => api.request<ScheduleJson>('PUT', path, { body }));
   printResult(options, schedule, () => printSchedule(schedule));

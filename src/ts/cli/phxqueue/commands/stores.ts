@@ -6,7 +6,8 @@ import { splitList } from '../../../common/typed_values.js';
 import type { Store, Stores } from '../../../gateway/api/store_routes.js';
 import { type Api, withApi } from '../api.js';
 import { addClientCommand, addCommand, type ClientOptions, findCommand, makeDefault } from '../command.js';
-import { print, printable, printResult, printTable, withProgress } from '../output.js';
+import { warnIfGiven } from '../ignored_flags.js';
+import { print, printable, printResult, printTable, printWarning, withProgress } from '../output.js';
 import { integerParser, parseDurationOption } from '../values.js';
 
 const PATH = '/v1/cluster/stores';
@@ -50,7 +51,10 @@ export function register(program: Command): void {
   addSettings(add, ' (default: 100)')
     .option('--wait', 'Wait until the store is active.')
     .addOption(timeout.default(3_600_000, '1h'))
-    .action((addresses: string, options: AddOptions) => withApi(options, (api) => addStore(api, addresses, options)));
+    .action((addresses: string, options: AddOptions) => {
+      if (!options.wait) warnIfGiven(add, ['--timeout'], 'the command does not wait');
+      return withApi(options, (api) => addStore(api, addresses, options));
+    });
 
   const update = addClientCommand(stores, 'update', {
     summary: "Change a store's weight or preferred site.",
@@ -61,6 +65,7 @@ export function register(program: Command): void {
     if (Object.keys(body).length === 0) throw new UsageError('give --weight or --preferred-site');
     const store = await withApi(options, (api) => api.request<Store>('PATCH', `${PATH}/${id}`, { body }));
     printResult(options, store, () => printStores([store]));
+    warnOfEmptySite(store, options);
   });
 
   addClientCommand(stores, 'remove', {
@@ -100,6 +105,13 @@ async function addStore(api: Api, addresses: string, options: AddOptions): Promi
   }
   const store = options.wait ? await untilActive(api, added, options.timeout) : added;
   printResult(options, store, () => printStores([store]));
+  warnOfEmptySite(store, options);
+}
+
+function warnOfEmptySite({ id, state, preferred_site, members }: Store, { preferredSite }: SettingOptions): void {
+  if (preferred_site !== preferredSite || state !== 'active' || members.some(({ site }) => site === preferredSite))
+    return;
+  printWarning(`no node of store ${id} is known to run with --site ${preferredSite}, so any node may lead`);
 }
 
 function untilActive(api: Api, added: Store, timeout_ms: number): Promise<Store> {

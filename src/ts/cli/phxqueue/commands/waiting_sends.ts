@@ -77,4 +77,7 @@ async function dropSends(queue: string, ids: string[], options: Selection): Prom
   const { count } = await withApi(options, (api) => api.request<{ count: number }>('POST', path, { body }));
   if (count === 0 && !all) throw new Error('none of these ids is a waiting send; see "phxqueue waiting-sends list"');
   printResult(options, { count }, () => print(`Dropped ${formatCount(count, 'waiting send')}.`));
+  const given = new Set(ids).size;
+  if (count < given)
+    throw new Error(`${given - count} of the ${given} ids selected no waiting send; see "phxqueue waiting-sends list"`);
 }
