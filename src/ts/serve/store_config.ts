@@ -14,6 +14,7 @@ import { RPC_LIMITS_DEFAULT } from '../rpc/limits.js';
 import type { ConfigSource } from '../store/config/configuration.js';
 import { topologyOfMap } from '../store_client/operator/cluster_map.js';
 import { rpcAddressOf } from '../store_client/operator/member_list.js';
+import type { LocalCatalog } from '../store_client/queues/catalog_outage.js';
 import type { Topology } from '../store_client/queues/connection.js';
 import type { NodeSettings } from './options.js';
 
@@ -72,6 +73,7 @@ export interface ClusterView {
   /** The sites of the nodes of its store, by address. */
   readonly sites: ReadonlyMap<string, string>;
   readonly down_stores: readonly number[];
+  readonly local_catalog?: LocalCatalog | undefined;
 }
 
 /** A store's configuration that follows the lists of its cluster: one topic without pubs, and the active stores. */
@@ -114,7 +116,8 @@ export class ListedConfig implements ConfigSource {
   }
 
   get topology(): Topology {
-    return topologyOfMap(this.#view().map, this.#own);
+    const { map, local_catalog } = this.#view();
+    return { local_catalog, ...topologyOfMap(map, this.#own) };
   }
 
   get files(): TopicFiles {

@@ -13,14 +13,16 @@ interface PendingCall {
 }
 
 /** Returns a cache whose watch has sent call 0. */
-function setUp(t: ExecutionContext) {
+function setUp(t: ExecutionContext, grace_ms?: number) {
   const calls: PendingCall[] = [];
   const clock = { now_ms: 0 };
+  const local_catalog = { is_needed: false };
   const connection = {
+    topology: () => ({ local_catalog }),
     environment: { ...PROCESS_ENVIRONMENT, monotonic_ms: () => clock.now_ms },
     callCatalog: () => new Promise((resolve, reject) => calls.push({ resolve, reject })),
   };
-  const cache = new KeyCache(connection as unknown as QueueConnection, SILENT_LOGGER);
+  const cache = new KeyCache(connection as unknown as QueueConnection, SILENT_LOGGER, undefined, grace_ms);
   t.teardown(() => cache.close());
 
   /** Answers a call with one key, which is revoked from version 2 on. A master omits the keys that the caller has. */
@@ -30,7 +32,7 @@ function setUp(t: ExecutionContext) {
     (calls[index] as PendingCall).resolve({ revision: version, version, keys });
     await nextTurn();
   }
-  return { cache, calls, clock, answer };
+  return { local_catalog, cache, calls, clock, answer };
 }
 
 test('a reply that another has overtaken does not bring a revoked key back', async (t) => {
@@ -68,6 +70,28 @@ test('the keys are as fresh as the latest answered request, however late a reply
   await answer(2, 1);
   await answer(1, 1);
   t.true(cache.is_fresh);
+});
+
+test('the keys stay fresh for the grace period that an operator has chosen', async (t) => {
+  const { cache, clock, answer } = setUp(t, 10 * KEYS_STALE_MS);
+  await answer(0, 1);
+  clock.now_ms = 10 * KEYS_STALE_MS - 1;
+  t.true(cache.is_fresh);
+  clock.now_ms += 1;
+  t.false(cache.is_fresh);
+});
+
+test('a restarted node assumes that keys are off only if they were, its grace never ends, and store 1 is down', (t) => {
+  const isFresh = ({ grace_ms = Number.POSITIVE_INFINITY, were_off = true, is_down = true }): boolean => {
+    const { cache, local_catalog } = setUp(t, grace_ms);
+    cache.was_off_before_start = were_off;
+    local_catalog.is_needed = is_down;
+    return cache.is_fresh;
+  };
+  t.true(isFresh({}));
+  t.false(isFresh({ were_off: false }));
+  t.false(isFresh({ grace_ms: 10 * KEYS_STALE_MS }));
+  t.false(isFresh({ is_down: false }));
 });
 
 test('a refresh never shares a request that was sent before it, and later refreshes share the next', async (t) => {

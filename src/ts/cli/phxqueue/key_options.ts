@@ -1,12 +1,17 @@
 /** The options with which a server command turns API keys on. */
-import { Option } from 'commander';
+import { InvalidArgumentError, Option } from 'commander';
+import { parseDuration } from '../../common/duration.js';
 import { readVariable } from '../../common/typed_values.js';
 import type { ApiProtection } from '../../gateway/auth/protect_api.js';
+
+/** A shorter time would let an ordinary failover of the catalog's master fail requests. */
+const GRACE_MS_MIN = 5_000;
 
 /** The values of the flags that `keyOptions` returns. */
 export interface KeyFlags {
   readonly requireKeys?: boolean;
   readonly behindTlsProxy?: boolean;
+  readonly catalogGrace?: number;
 }
 
 /** Returns the options. */
@@ -18,10 +23,26 @@ export function keyOptions(): Option[] {
         'The first admin key is PHXQUEUE_ADMIN_KEY, or else one node writes it to admin.key in its data folder.',
     ),
     new Option('--behind-tls-proxy', 'Allow plain HTTP because a proxy terminates TLS. Implies --require-keys.'),
+    new Option(
+      '--catalog-grace <duration>',
+      'How long to serve the other stores while store 1 is down, or `forever`. ' +
+        'A key that is revoked meanwhile stays valid here for that long. (default: 30s)',
+    ).argParser(parseGrace),
   ];
 }
 
+function parseGrace(text: string): number {
+  const grace_ms = text.toLowerCase() === 'forever' ? Number.POSITIVE_INFINITY : (parseDuration(text) ?? 0);
+  if (grace_ms >= GRACE_MS_MIN) return grace_ms;
+  throw new InvalidArgumentError('Write a duration of at least 5s, such as 10m, or forever.');
+}
+
 /** Converts the flags. The first admin key has no flag, because `ps` would show it. */
-export function protectionOf({ requireKeys, behindTlsProxy }: KeyFlags): ApiProtection {
-  return { require_keys: requireKeys, behind_tls_proxy: behindTlsProxy, admin_key: readVariable('PHXQUEUE_ADMIN_KEY') };
+export function protectionOf({ requireKeys, behindTlsProxy, catalogGrace }: KeyFlags): ApiProtection {
+  return {
+    require_keys: requireKeys,
+    behind_tls_proxy: behindTlsProxy,
+    catalog_grace_ms: catalogGrace,
+    admin_key: readVariable('PHXQUEUE_ADMIN_KEY'),
+  };
 }

@@ -1,7 +1,8 @@
 /** The routes that manage the groups of a queue. */
+import { isDeepStrictEqual } from 'node:util';
 import { bySetting, type GroupSettingName, OVERRIDABLE_SETTINGS } from '../../common/queue_settings.js';
 import type { GroupEntry, QueueEntry } from '../../protocol/messages.js';
-import { DEFAULT_GROUP } from '../../protocol/queues/settings.js';
+import { DEFAULT_GROUP, fromPatch } from '../../protocol/queues/settings.js';
 import type { CallOptions } from '../../store_client/queues/connection.js';
 import type { QueueClient } from '../../store_client/queues/queue_client.js';
 import { Count, instant, Name, Next, PAGE_QUERY, parseInstant, QueueParams, shortText } from './fields.js';
@@ -63,7 +64,11 @@ const putGroup = route({
     checkSameName(json, params.group);
     const overrides = settingsFromJson(json);
     const options = await call.exchange.beginChange();
-    const before = overridesOf(await client.catalog.getQueue(params.queue, options), params.group);
+    const entry = await client.catalog.getQueue(params.queue, options);
+    // An application that confirms its groups at its start must also start while the catalog's store is down.
+    if (client.catalog.withoutCatalog(params.queue) && isUnchangedBy(entry, params.group, overrides, body))
+      return describe(client, entry, params.group);
+    const before = overridesOf(entry, params.group);
     const { queue, created } = await (if_exists === 'update'
       ? client.catalog.updateGroup(params.queue, params.group, { overrides, start }, options)
       : client.catalog.putGroup(params.queue, params.group, { start, ...overrides }, options));
@@ -263,4 +268,17 @@ function findGroup(queue: QueueEntry, name: string): GroupEntry {
   const group = queue.groups.find((each) => each.name === name);
   if (group === undefined) throw new ApiError('group_not_found', `queue "${queue.name}" has no group "${name}"`);
   return group;
+}
+
+/** Whether a group exists, and already is as a PUT request asks. */
+function isUnchangedBy(
+  { groups }: QueueEntry,
+  name: string,
+  overrides: object,
+  { if_exists, paused }: { readonly if_exists?: string; readonly paused?: boolean },
+): boolean {
+  const group = groups.find((each) => each.name === name);
+  if (group === undefined || (paused ?? group.paused) !== group.paused) return false;
+  const present = fromPatch(group.overrides);
+  return isDeepStrictEqual(present, if_exists === 'update' ? { ...present, ...overrides } : overrides);
 }

@@ -45,7 +45,7 @@ export class ClusterKeys {
     }
     this.clock = new ClusterClock(environment);
     this.connection = new QueueConnection({ rpc, topology, environment: this.clock.environment });
-    this.cache = new KeyCache(this.connection, logger, this.clock);
+    this.cache = new KeyCache(this.connection, logger, this.clock, options.grace_ms);
     this.#is_required = options.required ?? false;
     this.#is_established = !this.#is_required;
     this.established = this.#establish(options, logger);

@@ -30,6 +30,11 @@ export interface KeyOptions {
    * @default none
    */
   readonly last_keys_file?: string | undefined;
+  /**
+   * How long the gateway uses the keys that it knows while the catalog does not answer. It may be Infinity.
+   * @default 30000
+   */
+  readonly grace_ms?: number | undefined;
   /** @default the real clocks and timers */
   readonly environment?: Environment;
 }

@@ -7,7 +7,7 @@ import { KEY_WATCH_MS_MAX } from '../../protocol/queues/keys.js';
 import type { QueueConnection } from '../../store_client/queues/connection.js';
 import type { ClusterClock } from '../cluster_clock.js';
 
-/** A gateway stops using its keys this long after the catalog's master last confirmed them. */
+/** By default, a gateway stops using its keys this long after the catalog's master last confirmed them. */
 export const KEYS_STALE_MS = 30_000;
 /** A watch gives up on a master that hangs soon enough to learn of a revocation from its successor. */
 const WATCH_TIMEOUT_MS = KEY_WATCH_MS_MAX + 500;
@@ -31,6 +31,11 @@ export class KeyCache {
   onWatched: () => void = () => undefined;
   /** Whether keys have ever been on. */
   was_enabled = false;
+  /** Whether keys were off when this node last ran. */
+  was_off_before_start = false;
+  /** Whether an operator has set the time for which the keys are used without the master. */
+  readonly has_chosen_grace: boolean;
+  readonly #grace_ms: number;
   /** Resolves when keys are first seen to be on. */
   readonly enabled: Promise<void>;
   #onEnabled: () => void = () => undefined;
@@ -47,7 +52,9 @@ export class KeyCache {
   #is_loading_patiently = false;
 
   /** `clock` is told the time of each reply. */
-  constructor(connection: QueueConnection, logger: Logger, clock?: ClusterClock) {
+  constructor(connection: QueueConnection, logger: Logger, clock?: ClusterClock, grace_ms?: number) {
+    this.#grace_ms = grace_ms ?? KEYS_STALE_MS;
+    this.has_chosen_grace = grace_ms !== undefined;
     this.#clock = clock;
     this.#connection = connection;
     this.#logger = logger;
@@ -57,9 +64,12 @@ export class KeyCache {
     void this.#watch();
   }
 
-  /** Whether the master has confirmed the keys recently. Nothing else in the cache may be trusted otherwise. */
+  /** Whether the master has confirmed the keys within the grace period. Nothing else in the cache may be trusted otherwise. */
   get is_fresh(): boolean {
-    return this.#connection.environment.monotonic_ms() - this.#confirmed_ms < KEYS_STALE_MS;
+    if (this.#connection.environment.monotonic_ms() - this.#confirmed_ms < this.#grace_ms) return true;
+    // A restart forgets the keys and their age, but not that there were none.
+    const may_assume_off = this.was_off_before_start && this.#grace_ms === Number.POSITIVE_INFINITY;
+    return may_assume_off && this.#connection.topology().local_catalog?.is_needed === true;
   }
 
   /** Whether the master has ever answered. */

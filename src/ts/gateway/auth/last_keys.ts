@@ -51,6 +51,7 @@ export class LastKeys {
     const is_sound = decoded?.is_verified === true && format === FORMAT;
     if (text !== null && !is_sound) this.#logger.warn({ file }, 'ignoring a damaged file, which will be rewritten');
     this.#content = is_sound ? (content as unknown as Content) : null;
+    this.#cache.was_off_before_start = this.were_off;
     this.#file = file;
     void this.update();
   }

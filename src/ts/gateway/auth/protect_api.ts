@@ -29,6 +29,11 @@ export interface ApiProtection {
    * @default a random secret, which is written to the data folder
    */
   readonly admin_key?: string | undefined;
+  /**
+   * How long the API serves with the keys that it knows while the catalog does not answer. It may be Infinity.
+   * @default 30000
+   */
+  readonly catalog_grace_ms?: number | undefined;
 }
 
 /** An API port and its protection. */
@@ -53,6 +58,7 @@ export function protectApi(port: ApiPort, remedy: string): KeyOptions {
   return {
     required: Boolean(!isLoopback(host) || require_keys || behind_tls_proxy || admin_key),
     admin_key,
+    grace_ms: port.catalog_grace_ms,
     admin_key_file: data === undefined ? undefined : join(data, ADMIN_KEY_FILE),
     last_keys_file: data === undefined ? undefined : join(data, 'status-keys.json'),
   };

@@ -159,9 +159,20 @@ export class PushService {
     clearTimeout(this.#expiry);
     if (filter === null) return reply.is_used;
     // Time the claims from before the request, so that they expire on this gateway before they do on the master.
-    this.#expiry = setTimeout(() => this.#stopPushers(new Set()), until_ms - performance.now());
+    this.#expiry = setTimeout(() => this.#expire(host), until_ms - performance.now());
     this.#assign(reply, filter, context);
     return true;
+  }
+
+  /**
+   * Stops the pushers, unless an operator wants this node to work without the catalog's store. Another gateway may then
+   * serve the same groups after a network partition, which leases make safe.
+   */
+  #expire(host: PushHost): void {
+    const { keys } = host;
+    if (keys.cache.has_chosen_grace && keys.are_usable)
+      this.#expiry = setTimeout(() => this.#expire(host), KEYS_POLL_MS);
+    else this.#stopPushers(new Set());
   }
 
   #assign({ assignments }: ClaimPushesResponse, filter: AddressFilter, context: PusherContext): void {

@@ -62,7 +62,7 @@ export class Queues {
 
   /** Reads a queue from the catalog. */
   async current(name: string, options?: CallOptions): Promise<SqsQueue> {
-    return toSqsQueue(await this.#catalog.getQueue(name, options));
+    return toSqsQueue(this.#checkTags(await this.#catalog.getQueue(name, options)));
   }
 
   /** Returns a queue as it was a moment ago. A known queue stays usable while the catalog has no master. */
@@ -77,9 +77,15 @@ export class Queues {
     }
     await refresh.done;
     const entry = await this.#catalog.withQueue(name, undefined, async (cached) => cached);
-    const queue = this.#parsed.get(entry) ?? toSqsQueue(entry);
+    const queue = this.#parsed.get(entry) ?? toSqsQueue(this.#checkTags(entry));
     this.#parsed.set(entry, queue);
     return queue;
+  }
+
+  /** Deduplication depends on the attributes in a tag, so a queue must not be used without its tags. */
+  #checkTags(entry: QueueEntry): QueueEntry {
+    if (!this.#catalog.lacksTags(entry)) return entry;
+    throw new QueueError('unavailable', `the attributes of queue "${entry.name}" are in store 1, which is down`);
   }
 
   /** Creates a queue. Rejects with `queue_exists` if it exists with other settings. */

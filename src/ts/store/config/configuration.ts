@@ -36,7 +36,7 @@ export interface ConfigSource {
   /** The preferred leaders. By default they follow from the sites in `set`. */
   readonly leaders?: readonly number[];
   /** Set if stores are added and removed at run time. */
-  readonly topology?: Pick<Topology, 'catalog_store' | 'removed_stores'>;
+  readonly topology?: Pick<Topology, 'catalog_store' | 'removed_stores' | 'local_catalog'>;
   readonly state: ConfigState;
   close(): void;
 }
@@ -105,8 +105,8 @@ export class StoreConfiguration {
   /** The settings that named queues use. */
   get queue_view(): QueueView {
     if (this.#queue_view === null) {
-      const { catalog_store, removed_stores } = this.#source.topology ?? {};
-      this.#queue_view = { catalog_store, removed_stores, ...queueView(this.#source.files, this.#view) };
+      const { catalog_store, removed_stores, local_catalog } = this.#source.topology ?? {};
+      this.#queue_view = { catalog_store, removed_stores, local_catalog, ...queueView(this.#source.files, this.#view) };
     }
     return this.#queue_view;
   }

@@ -19,6 +19,7 @@ import {
   type GroupSettings,
   toPatch,
 } from '../../protocol/queues/settings.js';
+import { type LocalCatalog, readCatalog } from './catalog_outage.js';
 import type { CallOptions, QueueConnection } from './connection.js';
 
 /** The settings of a new queue, and its groups. */
@@ -58,6 +59,8 @@ export interface GroupOfQueue {
 
 /** How long the entry of a pub is used without asking again, because a pub gains partitions when its files change. */
 const PUB_CACHE_MS = 5_000;
+/** The same for an entry that a node has made without the catalog. */
+const LOCAL_CACHE_MS = 1_000;
 const CACHED_QUEUES_MAX = 10_000;
 const PAGE_SIZE = 100;
 /** The failures that a stale entry can cause. `wrong_store` arises if the whole cluster has been replaced. */
@@ -98,11 +101,41 @@ export class CatalogClient {
   async getQueue(name: string, options?: CallOptions): Promise<QueueEntry> {
     checkName('queue', name);
     try {
-      return this.#remember(name, await this.#connection.callCatalog('GetQueue', { name }, options)).queue;
+      const reply = await readCatalog(
+        this.#connection,
+        options,
+        (limited) => this.#connection.callCatalog('GetQueue', { name }, limited),
+        (local) => {
+          const queue = this.#lastKnown(local, name);
+          return queue && { queue, created: false };
+        },
+      );
+      return this.#remember(name, reply).queue;
     } catch (error) {
       if (hasReason(error, 'queue_not_found')) this.#cache.delete(name);
       throw error;
     }
+  }
+
+  /** While the catalog's store is down, returns the newest entry of a queue that this node knows. */
+  withoutCatalog(name: string): QueueEntry | undefined {
+    const local = this.#connection.topology().local_catalog;
+    return local?.is_needed ? this.#lastKnown(local, name) : undefined;
+  }
+
+  /** Resolves to the result of a read from the catalog, or to `fallback` while the catalog's store is down. */
+  unlessDown<Result>(read: (options?: CallOptions) => Promise<Result>, fallback: Result): Promise<Result> {
+    return readCatalog(this.#connection, undefined, read, () => fallback);
+  }
+
+  /** Whether an entry was made without the catalog, which alone has the tags. */
+  lacksTags(queue: QueueEntry): boolean {
+    return this.#connection.topology().local_catalog?.hasMade(queue) === true;
+  }
+
+  #lastKnown(local: LocalCatalog, name: string): QueueEntry | undefined {
+    const [cached, own] = [this.cached(name), local.find(name)];
+    return own === undefined || (cached !== undefined && cached.version >= own.version) ? cached : own;
   }
 
   /** Changes the given settings of a queue. With `if_version`, it fails with `queue_exists` on any other version. */
@@ -280,7 +313,12 @@ export class CatalogClient {
     if (queue === undefined) throw new QueueError('unavailable', 'the reply of the catalog has no queue', true);
     const now_ms = this.#connection.environment.monotonic_ms();
     this.#cache.delete(name);
-    this.#cache.set(name, { queue, until_ms: queue.pub_id === 0 ? Number.POSITIVE_INFINITY : now_ms + PUB_CACHE_MS });
+    const cache_ms = this.lacksTags(queue)
+      ? LOCAL_CACHE_MS
+      : queue.pub_id === 0
+        ? Number.POSITIVE_INFINITY
+        : PUB_CACHE_MS;
+    this.#cache.set(name, { queue, until_ms: now_ms + cache_ms });
     const [oldest] = this.#cache.size > CACHED_QUEUES_MAX ? this.#cache.keys() : [];
     if (oldest !== undefined) this.#cache.delete(oldest);
     return { queue, created };

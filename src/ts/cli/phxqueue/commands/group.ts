@@ -127,7 +127,7 @@ export function register(program: Command): void {
       );
       const reply = await post(options, queuePath(queue, 'groups', group, 'replay'), { body: { since } });
       printResult(options, reply, () => print(`Replaying ${formatCount(reply.count, 'message')} to ${group}.`));
-      if (Date.parse(history_since) > Date.parse(options.since))
+      if (Date.parse(history_since) > Date.parse(since))
         printError(`The history of ${queue} has no message from before ${history_since}.`);
     });
 
@@ -205,8 +205,7 @@ async function instantAgo(options: ClientOptions, duration_ms: number): Promise<
 /** Returns an instant as text, or a duration in milliseconds. */
 function parseSince(text: string): string | number {
   try {
-    const ago_ms = parseDuration(text);
-    return ago_ms === null ? parseTime(text) : new Date(Math.max(0, Date.now() - ago_ms)).toISOString();
+    return parseDuration(text) ?? parseTime(text);
   } catch {
     throw new InvalidArgumentError('Write a duration such as 2h, or a time such as 2030-01-31T09:00:00Z.');
   }

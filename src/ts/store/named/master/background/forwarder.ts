@@ -7,6 +7,7 @@ import { hasReason, QueueError } from '../../../../protocol/queues/errors.js';
 import { BODY_BYTES_MAX } from '../../../../protocol/queues/limits.js';
 import { RetCode } from '../../../../protocol/ret_code.js';
 import { refusal } from '../../../../replica/leadership/mastership.js';
+import { readQueueEntry } from '../../../../store_client/queues/catalog_outage.js';
 import type { QueueConnection } from '../../../../store_client/queues/connection.js';
 import { type QueueContext, RefusalError } from '../../context.js';
 import type { RecordReader } from '../../record_reader.js';
@@ -194,7 +195,7 @@ export class Forwarder {
 
   async #findQueue(name: string): Promise<QueueEntry | undefined> {
     try {
-      const { queue } = await this.#connection.callCatalog('GetQueue', { name }, CALL_OPTIONS);
+      const queue = await readQueueEntry(this.#connection, name, CALL_OPTIONS);
       return queue?.name === name ? queue : undefined;
     } catch (error) {
       if (hasReason(error, 'queue_not_found')) return undefined;

@@ -11,6 +11,7 @@ import {
 import { hasReason, isKnownReason, QueueError } from '../../../../protocol/queues/errors.js';
 import { runHeaders } from '../../../../protocol/queues/schedules.js';
 import { toForwarded } from '../../../../store_client/queues/ack_sends.js';
+import { readQueueEntry } from '../../../../store_client/queues/catalog_outage.js';
 import type { QueueConnection } from '../../../../store_client/queues/connection.js';
 import { type QueueContext, targetOf } from '../../context.js';
 import { checkSend } from '../../replicated/leases/append.js';
@@ -138,8 +139,7 @@ export class RunSender {
   async #ask(partition: Partition, index: number, name: string, message?: QueueMessage): Promise<CheckRunResponse> {
     const { name: queue_name, queue_uid } = partition.queue;
     const queue =
-      this.#entries.get(partition) ??
-      (await this.#connection.callCatalog('GetQueue', { name: queue_name }, CALL_OPTIONS, { queue_uid })).queue;
+      this.#entries.get(partition) ?? (await readQueueEntry(this.#connection, queue_name, CALL_OPTIONS, queue_uid));
     if (queue === undefined) throw new QueueError('unavailable', 'the reply of the catalog has no queue');
     this.#entries.set(partition, queue);
     return this.#connection.callPartition('CheckRun', { queue, index }, { name, message }, CALL_OPTIONS);
