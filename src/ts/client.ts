@@ -5,7 +5,7 @@ export { type BodyCodec, type BodyOptions, type BodySchema, bytesCodec, textCode
 export { Client, type ConnectOptions, connect } from './sdk/client.js';
 export type { CreateQueueOptions } from './sdk/create_queue.js';
 export { NonRetryableError, PhxQueueError } from './sdk/errors.js';
-export { type HandleEvent, queue_events, type SendEvent } from './sdk/events.js';
+export { type HandleBatchEvent, type HandleEvent, queue_events, type SendEvent } from './sdk/events.js';
 export { Group } from './sdk/group.js';
 export type { PushInfo, PushOptions } from './sdk/push.js';
 export { Queue, type ReceiveOptions } from './sdk/queue.js';

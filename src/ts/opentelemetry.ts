@@ -1,11 +1,13 @@
 /** The entry point `phxqueue/opentelemetry`: spans for sends and handlers, from the SDK's diagnostics channels. */
 import {
   type Attributes,
+  type Context,
   context,
   propagation,
   ROOT_CONTEXT,
   type Span,
   SpanKind,
+  type SpanOptions,
   SpanStatusCode,
   type Tracer,
   type TracerProvider,
@@ -13,7 +15,7 @@ import {
 } from '@opentelemetry/api';
 import { describeError } from './common/describe.js';
 import { PhxQueueError } from './sdk/errors.js';
-import { type HandleEvent, queue_events, type SendEvent } from './sdk/events.js';
+import { type HandleBatchEvent, type HandleEvent, queue_events, type SendEvent } from './sdk/events.js';
 
 /** Options of `instrument`. */
 export interface InstrumentOptions {
@@ -23,14 +25,15 @@ export interface InstrumentOptions {
 
 /**
  * Makes a span for each message that this process sends, and one for each handler call. The global propagator carries
- * the context in the message's headers, so a handler's span is a child of its send and has a link to it. Returns a
- * function that stops this.
+ * the context in the message's headers, so a handler's span is a child of its send and has a link to it. The span
+ * of a batch has the links alone. Returns a function that stops this.
  */
 export function instrument({ tracerProvider = trace.getTracerProvider() }: InstrumentOptions = {}): () => void {
   const tracer = tracerProvider.getTracer('phxqueue');
   const stops = [
     queue_events.send.subscribe((event) => traceSend(tracer, event)),
     queue_events.handle.subscribe((event) => traceHandler(tracer, event)),
+    queue_events.handleBatch.subscribe((event) => traceBatch(tracer, event)),
   ];
   return () => {
     for (const stop of stops) stop();
@@ -50,7 +53,7 @@ function traceSend(tracer: Tracer, { queue, url, headers, outcome }: SendEvent):
 }
 
 function traceHandler(tracer: Tracer, event: HandleEvent): void {
-  const { queue, group, url, message, run } = event;
+  const { queue, group, url, message } = event;
   const parent = propagation.extract(ROOT_CONTEXT, message.headers);
   const attributes = {
     'messaging.consumer.group.name': group,
@@ -61,6 +64,25 @@ function traceHandler(tracer: Tracer, event: HandleEvent): void {
   };
   const send = trace.getSpanContext(parent);
   const options = { kind: SpanKind.CONSUMER, attributes, links: send === undefined ? [] : [{ context: send }] };
+  runInSpan(tracer, event, options, parent);
+}
+
+function traceBatch(tracer: Tracer, event: HandleBatchEvent): void {
+  const { queue, group, url, messages } = event;
+  const attributes = {
+    'messaging.consumer.group.name': group,
+    'messaging.batch.message_count': messages.length,
+    ...attributesOf('process', queue, url),
+  };
+  const sends = messages.flatMap(
+    ({ headers }) => trace.getSpanContext(propagation.extract(ROOT_CONTEXT, headers)) ?? [],
+  );
+  const links = sends.map((send) => ({ context: send }));
+  runInSpan(tracer, event, { kind: SpanKind.CONSUMER, attributes, links }, ROOT_CONTEXT);
+}
+
+function runInSpan(tracer: Tracer, event: HandleEvent | HandleBatchEvent, options: SpanOptions, parent: Context): void {
+  const { queue, run } = event;
   event.run = () =>
     tracer.startActiveSpan(`process ${queue}`, options, parent, async (span) => {
       try {

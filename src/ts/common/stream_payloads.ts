@@ -100,7 +100,7 @@ const RECEIVE: Payloads = {
 const SETTLE: Payloads = {
   call: new Table({
     receipts: [1, 'text', 'list'], acks: [2, ACK, 'list'], delay_ms: [3, 'uint'], reason: [4, 'text'],
-    dead: [5, 'bool'], lease_ms: [6, 'uint'], progress: [7, 'text'], if_deadline: [8, 'uint'],
+    dead: [5, 'bool'], lease_ms: [6, 'uint'], progress: [7, 'text'], if_deadline: [8, 'uint'], unstarted: [9, 'bool'],
   }),
   reply: RESULTS,
 };

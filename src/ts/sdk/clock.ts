@@ -21,6 +21,11 @@ export function epochMs(): number {
   return performance.timeOrigin + performance.now();
 }
 
+/** How long the event loop has waited for events so far. It is 0 in a runtime that does not measure this. */
+export function idleMs(): number {
+  return performance.nodeTiming?.idleTime ?? 0;
+}
+
 /** Like `setTimeout`, but a wait above `TIMER_MS_MAX` never ends, and a negative one ends at once. */
 export function startTimer(callback: () => void, wait_ms: number): NodeJS.Timeout | undefined {
   return wait_ms > TIMER_MS_MAX ? undefined : setTimeout(callback, Math.max(wait_ms, 0));

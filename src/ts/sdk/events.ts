@@ -29,8 +29,18 @@ export interface HandleEvent {
   run: () => unknown;
 }
 
-/** The diagnostics channels of `Queue`: one event for each message that is sent, and one for each handler call. */
-export const queue_events: { readonly send: EventChannel<SendEvent>; readonly handle: EventChannel<HandleEvent> } = {
+/** A worker of `Queue.workBatch` is about to call its handler. */
+export interface HandleBatchEvent extends Omit<HandleEvent, 'message'> {
+  readonly messages: readonly Message[];
+}
+
+/** The diagnostics channels of `Queue`: one event for each message that is sent or handled, and one for each batch. */
+export const queue_events: {
+  readonly send: EventChannel<SendEvent>;
+  readonly handle: EventChannel<HandleEvent>;
+  readonly handleBatch: EventChannel<HandleBatchEvent>;
+} = {
   send: new EventChannel('phxqueue:queue:send'),
   handle: new EventChannel('phxqueue:queue:handle'),
+  handleBatch: new EventChannel('phxqueue:queue:handle_batch'),
 };

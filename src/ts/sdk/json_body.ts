@@ -37,11 +37,21 @@ function checkContent(given: unknown, path: string[]): void {
     if (path.length === 1 || CONTAINERS.includes(kind)) throw new TypeError(problem);
     warnOnce('empty object in a body', problem);
   }
+  if (kind === 'Object' && keys.length === 0 && isInstance(value)) {
+    const problem = `${path.join('.')} is an instance of a class without own properties, which JSON stores as {}`;
+    warnOnce(`instance as a ${path[0]}`, `${problem}: give it a toJSON method`);
+  }
   for (const key of keys) {
     path.push(key);
     checkContent(Reflect.get(value, key), path);
     path.pop();
   }
+}
+
+/** Such an object may keep its content in private fields and getters. */
+function isInstance(value: object): boolean {
+  const prototype: unknown = Object.getPrototypeOf(value);
+  return prototype !== null && Object.getPrototypeOf(prototype) !== null;
 }
 
 function hasToJson(value: unknown): value is { toJSON: (key: string) => unknown } {

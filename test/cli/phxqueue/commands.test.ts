@@ -33,6 +33,13 @@ function terminal(t: ExecutionContext): NodeJS.ProcessEnv {
   return withPreloads(`--require "${path}"`);
 }
 
+test.serial('group update keeps the other overrides, and tells `queue` from `none`', async (t) => {
+  const queue = await api.newQueue({ rate_per_s: 50, max_attempts: 7 });
+  await api.call('PUT', `/v1/queues/${queue}/groups/default`, { max_attempts: 9, lease_ms: 5_000 });
+  const [group] = (await cli(`group update ${queue} default --rate none --max-attempts queue --json`)).json;
+  t.like(group, { rate_per_s: null, max_attempts: 7, lease_ms: 5_000 });
+});
+
 test.serial('every setting reaches the queue, and `none` turns a limit off', async (t) => {
   const target = await api.newQueue();
   const flags = `--partitions 2 --no-groups --lease 2m --max-attempts 3 --backoff-min 2s --backoff-max 1h --rate 0.5 \

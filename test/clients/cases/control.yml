@@ -46,6 +46,24 @@
     - { status: a, until: { outcome: aborted } }
     - { events: [start b 1], only: start, at_least: true }
 
+- title: a message that is aborted behind its key does not start, although no extension is due
+  queues: { q: { lease_ms: 600000 } }
+  steps:
+    - { put: [{ body: a, key: k }, { body: b, key: k }, { body: c, key: k }] }
+    - { call: work, options: { concurrency: 3, per_key: 3 }, scripts: { a 1: [{ wait: gate }] } }
+    - { events: [start a 1] }
+    - { call: abort, message: b }
+    - { sleep: 150 }
+    - { call: open, gate: gate }
+    - { events: [start a 1, start c 1], only: start }
+
+- title: a number of attempts applies although it is a text, and a longest delay needs its mode
+  steps:
+    - { call: send, body: b, options: { max_delay_ms: 5 }, fails: { code: invalid_argument } }
+    - { call: send, body: a, options: { retry: { max_attempts: "1" } } }
+    - { call: work, scripts: { a 1: [{ fail: boom }] } }
+    - { http: GET /v1/queues/$q/groups/default, until: { dead: 1, received: 1 } }
+
 - title: a message's retry settings override its group's, and the handler knows its last attempt
   steps:
     - { call: send, body: a, options: { retry: { max_attempts: 1, backoff_min_ms: 5 } } }

@@ -3,7 +3,7 @@ import test from 'ava';
 import { Client, Queue } from '../../../src/ts/client.js';
 import { cutToLength } from '../../../src/ts/common/error_text.js';
 import { SILENT_LOGGER } from '../../../src/ts/common/logger.js';
-import type { Seen } from './fake_server.js';
+import { fakeServer, type Seen } from './fake_server.js';
 import { all, gate, newName, open, SETTINGS, sharedServer } from './fixture.js';
 
 const url = await sharedServer();
@@ -127,6 +127,15 @@ test('a schedule can be passed back whole, with its warning, its message and its
   const path = `${url}/v1/queues/${queue.name}/schedules/daily`;
   const headers = { 'content-type': 'application/json' };
   t.is((await fetch(path, { method: 'PUT', headers, body: await (await fetch(path)).text() })).status, 200);
+});
+
+test('the info of a push can be passed back, and keeps the headers for the same host only', async (t) => {
+  const { url: hook } = await fakeServer(t, () => ({ status: 204 }));
+  const group = (await (await open(t, url)).createQueue(newName())).group();
+  const info = await group.push({ url: hook, headers: { authorization: 'Bearer x' } });
+  t.like(await group.push({ ...info, concurrency: 3 }), { concurrency: 3, headerCount: 1 });
+  const other = await fakeServer(t, () => ({ status: 204 }));
+  await t.throwsAsync(group.push({ ...info, url: other.url }), { message: /keeps its headers/ });
 });
 
 test('a sender with a schema needs no decode in its codec', async (t) => {

@@ -78,10 +78,28 @@ test.serial('each message of a batch has a span in its own trace', async (t) => 
   await queue.sendBatch([{ body: 1 }, { body: 2 }]);
   let calls = 0;
   queue.workBatch(() => Promise.reject(new RangeError(String(++calls))));
-  await until('both spans have ended', () => spansNamed(`process ${queue.name}`).length === 2);
+  await until('all spans have ended', () => spansNamed(`process ${queue.name}`).length === 3);
+  const of_messages = spansNamed(`process ${queue.name}`).filter(
+    ({ attributes }) => attributes['messaging.message.id'],
+  );
   t.deepEqual(
-    spansNamed(`process ${queue.name}`).map((span) => [span.parentSpanContext?.spanId, span.status.message]),
+    of_messages.map((span) => [span.parentSpanContext?.spanId, span.status.message]),
     spansNamed(`send ${queue.name}`).map((span) => [span.spanContext().spanId, 'RangeError: 1']),
+  );
+});
+
+test.serial("a batch's handler runs in a span that has a link to each send", async (t) => {
+  t.teardown(instrument());
+  const queue = await (await open(t, url)).createQueue(newName());
+  await queue.sendBatch([{ body: 1 }, { body: 2 }]);
+  const active = await new Promise((resolve) =>
+    queue.workBatch(() => resolve(trace.getActiveSpan()?.spanContext().spanId)),
+  );
+  const ofBatch = () => spansNamed(`process ${queue.name}`).find((span) => span.spanContext().spanId === active);
+  await until('the span has ended', () => ofBatch() !== undefined);
+  t.deepEqual(
+    ofBatch()?.links.map((link) => link.context.spanId),
+    spansNamed(`send ${queue.name}`).map((span) => span.spanContext().spanId),
   );
 });
 

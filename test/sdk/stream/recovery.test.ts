@@ -2,7 +2,7 @@
 import { once } from 'node:events';
 import test, { type ExecutionContext } from 'ava';
 import { FrameKind } from '../../../src/ts/common/stream_frames.js';
-import type { Worker } from '../../../src/ts/index.js';
+import { PhxQueueError, type Worker } from '../../../src/ts/index.js';
 import { QueueLink, type ReceiveRequest } from '../../../src/ts/sdk/link.js';
 import type { RequestOptions, Transport } from '../../../src/ts/sdk/transport/transport.js';
 import { until } from '../../support/waiting.js';
@@ -53,6 +53,25 @@ test('a worker that closes between two lost deliveries releases the second', asy
   proxy.cut();
   await closed.opened;
   t.like(await queue.group().info(), { inFlight: 0 });
+});
+
+test('a receive that gives up has its lost deliveries released once a server answers again', async (t) => {
+  const requests: string[] = [];
+  let [lost_id, failures] = ['', 0];
+  const request = async (_method: string, path: string, options: RequestOptions) => {
+    const body = options.body as { request_id: string; receipts?: string[] };
+    lost_id ||= body.request_id;
+    failures += 1;
+    if (failures <= 2) throw new PhxQueueError('unreachable', 'down', { retryable: true, outcomeUnknown: true });
+    requests.push(path.endsWith('/release') ? `release ${body.receipts}` : `repeats ${body.request_id === lost_id}`);
+    return { messages: [{ id: 'm', receipt: 'r' }], lease_ms: 1_000, results: [{ ok: true }] };
+  };
+  const link = new QueueLink({ request, timeout_ms: 1_000 } as unknown as Transport, 'jobs');
+  await t.throwsAsync(link.receive({ max: 1 } as ReceiveRequest, new AbortController().signal), {
+    code: 'unreachable',
+  });
+  await until('the delivery is released', () => requests.length === 2);
+  t.deepEqual(requests, ['repeats true', 'release r']);
 });
 
 test('the search for lost deliveries offers the remaining credit, and ends at a message to isolate', async (t) => {

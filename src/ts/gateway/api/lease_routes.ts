@@ -218,9 +218,21 @@ const release = route({
   body: Type.Object({
     receipts,
     delay_ms: Type.Optional(duration('Postpones the messages, and with them the later messages of their keys.')),
+    unstarted: Type.Optional(
+      Type.Boolean({
+        description:
+          'No handler has seen the messages. If a lease has expired, its attempt then does not count either, unless ' +
+          'the message has been leased again or has become a dead letter.',
+      }),
+    ),
   }),
   ...SETTLE,
-  handle: async (call) => settledReply(await settle(call, call.params.queue, 'release', call.body.receipts, call.body)),
+  async handle(call) {
+    const { params, body } = call;
+    // Only a lease that is in flight can be released, so an expired one is put in flight again first.
+    if (body.unstarted) await settle(call, params.queue, 'extend', body.receipts, { revives: true });
+    return settledReply(await settle(call, params.queue, 'release', body.receipts, body));
+  },
 });
 
 /** The routes of this file. */

@@ -4,6 +4,7 @@
  */
 
 import { setTimeout as delay } from 'node:timers/promises';
+import { cutToLength } from '../../common/error_text.js';
 import { errorMessage } from '../../errors.js';
 import type { QueueEntry } from '../../protocol/messages.js';
 import { QueueError } from '../../protocol/queues/errors.js';
@@ -93,7 +94,7 @@ export class MoveRunner {
         }
       }
     } catch (error) {
-      end = { status: 'FAILED', failure: problemOf(error).detail.slice(0, FAILURE_LENGTH_MAX) };
+      end = { status: 'FAILED', failure: cutToLength(problemOf(error).detail, FAILURE_LENGTH_MAX) };
     }
     const { logger } = this.#context;
     logger.info({ queue: move.source, ...progress, ...end }, 'an SQS move task has ended');

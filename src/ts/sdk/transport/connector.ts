@@ -3,6 +3,7 @@ import { connect as connectTcp, isIP, type Socket } from 'node:net';
 import { type ConnectionOptions, connect as connectTls } from 'node:tls';
 import { addressTimeout } from '../../common/net/address_timeout.js';
 import { startTimeLimit } from '../clock.js';
+import { Addresses } from './addresses.js';
 
 const CONNECT_MS_MAX = 10_000;
 /** The idle time after which the kernel checks that the server still exists. */
@@ -72,6 +73,7 @@ export function isTlsFailure(error: unknown): boolean {
  * socket that was given a signal in memory for as long as the signal.
  */
 export class Connector {
+  readonly addresses = new Addresses();
   readonly #tls: TlsOptions | undefined;
   readonly #connecting = new Set<Socket>();
   /** Lets the next connection skip most of the TLS handshake. */
@@ -84,7 +86,7 @@ export class Connector {
   /** The `connect` option of undici's pool. */
   readonly connect: Connect = ({ protocol, hostname, port }, callback) => {
     const is_tls = protocol === 'https:';
-    const options = { highWaterMark: 64 * 1024, ...addressTimeout() };
+    const options = { highWaterMark: 64 * 1024, lookup: this.addresses.lookup, ...addressTimeout() };
     const address = { host: hostname, port: Number(port) || (is_tls ? 443 : 80), ...options };
     const socket = is_tls ? this.#connectTls(address) : connectTcp(address);
     const expire = (): void => void socket.destroy(Object.assign(new Error('no connection'), { code: 'ETIMEDOUT' }));
@@ -97,6 +99,7 @@ export class Connector {
     };
     this.#connecting.add(socket);
     socket.setNoDelay(true).setKeepAlive(true, TCP_KEEP_ALIVE_MS);
+    socket.once('connect', () => this.addresses.noteConnected(socket.remoteAddress));
     socket.once(is_tls ? 'secureConnect' : 'connect', () => finish()).on('error', finish);
   };
 

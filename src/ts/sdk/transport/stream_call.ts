@@ -79,7 +79,10 @@ export class StreamCall {
     const { receiving } = this.#attempt;
     while (this.#limits.length > 1 && (this.#limits[0]?.limit ?? 0) < (part.limit ?? 0)) this.#limits.shift();
     const sent_ms = this.#limits[0]?.sent_ms ?? this.#began_ms;
-    if (receiving !== undefined) receiving.leased_ms = Math.min(now(), sent_ms + (part.waited_ms ?? 0) * CLOCK_SHARE);
+    if (receiving !== undefined) {
+      receiving.leased_ms = Math.min(now(), sent_ms + (part.waited_ms ?? 0) * CLOCK_SHARE);
+      receiving.is_timed = Boolean(part.waited_ms);
+    }
     const reply = this.#read(part);
     if (part.continues !== true || this.#subscription === undefined) {
       this.#finish();

@@ -15,7 +15,7 @@ export interface KeyRun<Body> {
   readonly resolve: (handled: readonly Delivery<Body>[]) => void;
 }
 
-/** Resolves every run, and never rejects. */
+/** Never rejects. A run whose ack has sends is resolved later, because that ack may wait for room for long. */
 export async function runBatch<Body>(
   runner: HandlerRunner<Body>,
   handler: BatchHandler<Body>,
@@ -27,7 +27,8 @@ export async function runBatch<Body>(
   // Promises are a large part of a message's cost, so a message gets none here or below unless it must wait.
   const decoded = decoding.every(isDecoded) ? decoding : await Promise.all(decoding);
   const checked_ms = now();
-  const stale = decoded.filter(({ held }) => !held.lease.isFresh(checked_ms));
+  // An extension also reveals that a message was aborted or cancelled while it waited.
+  const stale = decoded.filter(({ held: { lease } }) => !lease.isFresh(checked_ms) || !lease.isConfirmed(checked_ms));
   if (stale.length > 0) await Promise.all(stale.map(({ held }) => renew(held)));
   // Nothing is awaited between this check and the call, because other code could block the event loop meanwhile.
   const now_ms = now();
@@ -65,7 +66,6 @@ export async function runBatch<Body>(
       settle = ({ held }) => void held.lease.finish('release');
     }
   }
-  const sending: Promise<void>[] = [];
   const settleInOrder = async (run: KeyRun<Body>, started: readonly Delivery<Body>[]): Promise<void> => {
     for (const delivery of started) {
       await settle(delivery, run);
@@ -76,13 +76,12 @@ export async function runBatch<Body>(
   for (const [run, started] of parts) {
     const [first] = started;
     if (first === undefined || started.length > 1 || first.held.lease.sends) {
-      sending.push(settleInOrder(run, started));
+      void settleInOrder(run, started);
     } else {
       void settle(first, run);
       run.resolve(started);
     }
   }
-  await Promise.all(sending);
 }
 
 /** Waits for the steps that the handler has left running, if there are any. */
@@ -124,11 +123,19 @@ function selectStarted<Body>(
   return [];
 }
 
-/** A subscriber sees each message, and can await the batch. It cannot give the handler the context of one message. */
+/** A subscriber can wrap the call for the whole batch. It also sees each message, and can await the batch for it. */
 function call<Body>(handler: BatchHandler<Body>, batch: readonly Delivery<Body>[], url: string): unknown {
   const messages = batch.map(({ message }) => message);
-  if (!queue_events.handle.active) return handler(messages);
-  const outcome = untilInterrupted(batch, () => Promise.resolve(messages).then(handler));
+  const start = (): unknown => {
+    if (!queue_events.handleBatch.active) return handler(messages);
+    const { queue = '', group = '' } = messages[0] ?? {};
+    const run = (): unknown => untilInterrupted(batch, () => handler(messages));
+    const event = { queue, group, url, messages: [...messages], run };
+    queue_events.handleBatch.publish(event);
+    return event.run();
+  };
+  if (!queue_events.handle.active) return start();
+  const outcome = untilInterrupted(batch, () => Promise.resolve().then(start));
   const ends = messages.map(async (message) => {
     const event = { queue: message.queue, group: message.group, url, message, run: () => outcome };
     queue_events.handle.publish(event);

@@ -9,6 +9,8 @@ const DUE_SHARE = 2 / 3;
 const EARLY_SHARE = 5 / 6;
 /** `watchSoon` waits this long, so that a message that ends sooner costs no call. */
 const WATCH_AFTER_MS = 200;
+/** The most messages of a worker whose acks wait for room, and the most characters in them and their sends. */
+const ASIDE_LIMITS = { messages_max: 1_000, size_max: 64 * 1024 * 1024 };
 
 /** A lease that a worker holds. */
 export interface Held {
@@ -25,17 +27,52 @@ export interface Held {
 export class LeaseKeeper {
   readonly #timeout_ms: number;
   readonly #held = new Set<Held>();
+  /** The held messages that take no slot, with their sizes. */
+  readonly #aside = new Map<Held, number>();
+  #aside_size = 0;
+  readonly #onFreeSlot: () => void;
   #timer: NodeJS.Timeout | undefined;
   #timer_at_ms = Number.POSITIVE_INFINITY;
   #watch_timer: NodeJS.Timeout | undefined;
 
-  constructor(timeout_ms: number) {
+  constructor(timeout_ms: number, onFreeSlot: () => void = () => undefined) {
+    this.#onFreeSlot = onFreeSlot;
     this.#timeout_ms = timeout_ms;
   }
 
   /** The leases whose handlers run or have yet to start. */
   get held(): ReadonlySet<Held> {
     return this.#held;
+  }
+
+  /** The number of held messages that take no slot. */
+  get aside_count(): number {
+    return this.#aside.size;
+  }
+
+  /** Whether a held message takes no slot. Its handler must then not start. */
+  isAside(held: Held): boolean {
+    return this.#aside.size > 0 && this.#aside.has(held);
+  }
+
+  /**
+   * Frees the slot of a message whose ack waits for room, because only the other messages can make that room. The later
+   * messages of its key wait with it. Their handlers' time stops. Returns false if too many messages wait already.
+   */
+  setAside(held: Held): boolean {
+    if (this.#aside.has(held)) return true;
+    if (this.#aside.size >= ASIDE_LIMITS.messages_max || this.#aside_size >= ASIDE_LIMITS.size_max) return false;
+    const { key, tenant } = held.lease.json;
+    const hasKey = ({ lease: { json } }: Held): boolean => json.key === key && json.tenant === tenant;
+    for (const each of key === undefined ? [held] : [...this.#held].filter(hasKey)) {
+      if (this.#aside.has(each) || !this.#held.has(each)) continue;
+      const size = JSON.stringify([each.lease.json, each.lease.sends]).length;
+      this.#aside.set(each, size);
+      this.#aside_size += size;
+      each.timeout_at_ms = Number.POSITIVE_INFINITY;
+    }
+    this.#onFreeSlot();
+    return true;
   }
 
   /** Starts to extend a lease. */
@@ -56,6 +93,9 @@ export class LeaseKeeper {
   /** Stops extending a lease. */
   drop(held: Held): void {
     this.#held.delete(held);
+    if (this.#aside.size === 0) return;
+    this.#aside_size -= this.#aside.get(held) ?? 0;
+    this.#aside.delete(held);
   }
 
   /** Lets the server report the aborts of all held messages. One may still wait here, or read its `signal` only later. */

@@ -60,7 +60,9 @@ export class Settler {
   ): Promise<void> {
     const text = fields === undefined ? '' : JSON.stringify(fields);
     const own_fields = fields !== undefined && this.#path.endsWith('/ack') ? fields : undefined;
-    const [key, bytes] = own_fields === undefined ? [text, 0] : ['acks', Buffer.byteLength(text)];
+    // A full store refuses a request that has sends, which must not hold up the acks without any.
+    const kind = own_fields !== undefined && 'send' in own_fields ? 'acks with sends' : 'acks';
+    const [key, bytes] = own_fields === undefined ? [text, 0] : [kind, Buffer.byteLength(text)];
     const batch = this.#waiting.get(key) ?? {
       fields: own_fields === undefined ? fields : undefined,
       pending: [],

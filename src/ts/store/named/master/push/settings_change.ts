@@ -2,7 +2,7 @@
 import { isDeepStrictEqual } from 'node:util';
 import type { Environment } from '../../../../common/environment.js';
 import type { PushSettings, QueueEntry, SetPushRequest } from '../../../../protocol/messages.js';
-import { checkInteger, QueueError } from '../../../../protocol/queues/errors.js';
+import { checkArgument, checkInteger, QueueError } from '../../../../protocol/queues/errors.js';
 import {
   checkPushSettings,
   checkSecret,
@@ -40,6 +40,12 @@ export function changeDigestOf({ change }: SetPushRequest): string {
   return change === undefined ? '' : Buffer.from(digestOf(change.id)).toString('base64');
 }
 
+/** Headers may hold credentials that nobody can read back, so a new URL must not take them to another host. */
+function checkSameReceiver(before: PushSettings | undefined, wanted: PushSettings): void {
+  const is_same = before !== undefined && new URL(before.url).origin === new URL(wanted.url).origin;
+  checkArgument(is_same, 'only a push to the same host keeps its headers: give them again', 'headers');
+}
+
 function changedSettings(
   before: PushSettings | undefined,
   wanted: PushSettings,
@@ -49,8 +55,10 @@ function changedSettings(
   const { random_secret, rotate_secret, rotation_ms } = request;
   checkPushSettings(wanted);
   if (rotation_ms !== -1) checkInteger('rotation_ms', rotation_ms, 0, ROTATION_MS_MAX);
-  const { secret: given = '', headers = [] } = wanted.credentials ?? {};
+  const given = wanted.credentials?.secret ?? '';
   const old = before?.credentials;
+  if (request.keeps_headers) checkSameReceiver(before, wanted);
+  const headers = (request.keeps_headers ? old : wanted.credentials)?.headers ?? [];
   const is_random = given === '' && (old === undefined || rotate_secret);
   const secret = is_random ? random_secret : given || (old?.secret ?? '');
   checkSecret(secret);

@@ -1,0 +1,74 @@
+/** Gives back the messages of receives whose replies may have been lost. */
+import { Backoff, type BackoffLimits } from '../common/backoff.js';
+import { nextRequestId } from '../common/stream_versions.js';
+import { now, startTimer } from './clock.js';
+import { asPhxQueueError } from './errors.js';
+import type { Lease } from './working/lease.js';
+
+/** The time limit of one search. */
+const SEARCH_MS_MAX = 5_000;
+/** The pauses between searches while no server answers. */
+const SEARCH_BACKOFF: BackoffLimits = { first_ms: 250, longest_ms: 2_000 };
+/** The most receives of one queue that await a search. The leases of further ones expire. */
+const RECEIVES_MAX = 1_000;
+
+/** A receive that has ended without knowing all of its replies. */
+export interface LostReceive {
+  /** The id of the first reply that may be lost. Those of a subscription's later replies follow from it. */
+  request_id: string;
+  readonly messages_max: number;
+  /** Repeats the receive without a wait, which returns the leases that the id already has. */
+  readonly repeat: (request_id: string, timeout_ms: number) => Promise<Lease[]>;
+}
+
+/** Releases lost deliveries, which would otherwise block their keys for a whole lease and then lose an attempt. */
+export class LostDeliveries {
+  readonly #waiting: LostReceive[] = [];
+  readonly #backoff = new Backoff(SEARCH_BACKOFF);
+
+  /** Searches once, and continues in the background if no server answers. It never rejects. */
+  async release(receive: LostReceive): Promise<void> {
+    if (!(await search(receive))) this.releaseLater(receive);
+  }
+
+  /** Searches until a server answers or the client is closed. The pauses do not keep the process alive. */
+  releaseLater(receive: LostReceive): void {
+    if (this.#waiting.length < RECEIVES_MAX && this.#waiting.push(receive) === 1) this.#searchAfter(0);
+  }
+
+  #searchAfter(wait_ms: number): void {
+    startTimer(() => void this.#searchNext(), wait_ms)?.unref();
+  }
+
+  async #searchNext(): Promise<void> {
+    const [receive] = this.#waiting;
+    if (receive !== undefined && !(await search(receive))) return this.#searchAfter(this.#backoff.next());
+    this.#backoff.reset();
+    this.#waiting.shift();
+    if (this.#waiting.length > 0) this.#searchAfter(0);
+  }
+}
+
+/** Returns false if another search may do better. */
+async function search(receive: LostReceive): Promise<boolean> {
+  const until_ms = now() + SEARCH_MS_MAX;
+  const released = new Set<string>();
+  try {
+    do {
+      if (now() >= until_ms) return false;
+      const leases = await receive.repeat(receive.request_id, until_ms - now());
+      await Promise.all(leases.map((lease) => lease.settle('release').catch(ignoreLoss)));
+      // An id without a lost reply leases a ready message, which is usually one that has just been released.
+      if (leases.every(({ json }) => released.has(json.id))) return true;
+      for (const { json } of leases) released.add(json.id);
+      receive.request_id = nextRequestId(receive.request_id);
+    } while (released.size < receive.messages_max);
+    return true;
+  } catch (error) {
+    return !asPhxQueueError(error).retryable;
+  }
+}
+
+function ignoreLoss(error: unknown): void {
+  if (asPhxQueueError(error).code !== 'lease_lost') throw error;
+}

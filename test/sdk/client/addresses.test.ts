@@ -1,0 +1,65 @@
+/** A host name with several addresses. This file needs a process of its own, because it replaces the resolver. */
+import { once } from 'node:events';
+import { connect, createServer, type Socket } from 'node:net';
+import test, { type ExecutionContext } from 'ava';
+import { NAMES } from '../../support/resolver.js';
+import { gate, newName, open, sharedServer } from './fixture.js';
+
+const url = await sharedServer();
+const port = Number(new URL(url).port);
+const FAILOVER = { failoverMs: 500 };
+let hosts = 1;
+
+/** Returns a URL whose first address is a proxy that can freeze, and whose second is the server. */
+async function twoAddresses(t: ExecutionContext) {
+  hosts += 1;
+  const first = { url: `http://localhost:${port}`, is_frozen: false };
+  const sockets: Socket[] = [];
+  const pass = (from: Socket, to: Socket): void => {
+    sockets.push(from.on('data', (bytes) => first.is_frozen || to.write(bytes)).on('error', () => undefined));
+  };
+  const proxy = createServer((near) => {
+    const far = connect(port, '127.0.0.1');
+    pass(near, far);
+    pass(far, near);
+  });
+  await once(proxy.listen(port, `127.0.0.${hosts}`), 'listening');
+  NAMES.set('localhost', [`127.0.0.${hosts}`, '127.0.0.1']);
+  t.teardown(() => {
+    proxy.close();
+    for (const socket of sockets) socket.destroy();
+  });
+  return first;
+}
+
+test.serial('connect tries the second address if the first is frozen', async (t) => {
+  const first = await twoAddresses(t);
+  first.is_frozen = true;
+  // The second address gets one attempt, for which a busy machine needs time.
+  await t.notThrowsAsync(open(t, first.url, { failoverMs: 2_000 }));
+});
+
+for (const transport of ['http', 'stream'] as const) {
+  test.serial(`a sender and a worker leave an address that freezes, with the transport ${transport}`, async (t) => {
+    const first = await twoAddresses(t);
+    const { name } = await (await open(t, url)).createQueue(newName());
+    const [sender, worker] = [await patient(t, first.url, transport), await patient(t, first.url, transport)];
+    const handled = gate();
+    worker.queue(name).work(({ body }) => void (body === 'after' && handled.open()));
+    await sender.queue(name).result((await sender.queue(name).send('before')).id);
+    first.is_frozen = true;
+    await t.notThrowsAsync(sender.queue(name).send('after'));
+    await handled.opened;
+  });
+}
+
+/** On a busy machine, `connect` itself may exceed the short `failoverMs`. */
+async function patient(t: ExecutionContext, address: string, transport: 'http' | 'stream'): ReturnType<typeof open> {
+  for (let attempts = 1; ; attempts += 1) {
+    try {
+      return await open(t, address, { transport, ...FAILOVER });
+    } catch (error) {
+      if (attempts === 10) throw error;
+    }
+  }
+}
