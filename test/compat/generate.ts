@@ -9,7 +9,7 @@
  * With a later release it writes `names` alone, into that release's folder of test/fixtures.
  */
 import { existsSync } from 'node:fs';
-import { mkdir, readFile, writeFile } from 'node:fs/promises';
+import { mkdir, writeFile } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
 import { Deployment, FIXTURES, startAll } from './deployment.js';
 import { generateLocks, generateStore } from './generate_data.js';
@@ -18,7 +18,7 @@ import { extractConfigKeys, schemaKeys } from './names/config_keys.js';
 import { commandNames, extractFlags } from './names/flags.js';
 import { nodeNames } from './names/node.js';
 import { pythonNames } from './names/python.js';
-import { namesFolder } from './names/releases.js';
+import { namesFolder, versionOf } from './names/releases.js';
 import { entriesOf, protoNames, runtimeNames, withDeclarations } from './names/sdk.js';
 import { deploymentMetrics, NAMES_LAYOUT, serverNames } from './names/servers.js';
 import { sqlNames } from './names/sql.js';
@@ -57,12 +57,8 @@ async function contents(release: string): Promise<void> {
   }
 }
 
-async function versionOf(release: string): Promise<string> {
-  return JSON.parse(await readFile(join(release, 'package.json'), 'utf8')).version;
-}
-
 async function names(release: string): Promise<void> {
-  const version = await versionOf(release);
+  const version = versionOf(release);
   const folder = namesFolder(version);
   const saveList = (category: string, list: readonly string[]): Promise<void> =>
     save(`${category}.json`, [...new Set(list)].sort(), folder);
@@ -103,7 +99,7 @@ if (folder === undefined || wanted.some((part) => !(part in PARTS))) {
   console.error(`usage: generate.js RELEASE_FOLDER [${Object.keys(PARTS).join('] [')}]`);
   process.exit(2);
 }
-const available = (await versionOf(folder)) === FIRST_VERSION ? PARTS : { names };
+const available = versionOf(folder) === FIRST_VERSION ? PARTS : { names };
 if (wanted.some((part) => !(part in available))) {
   console.error(`the parts other than "names" need release ${FIRST_VERSION}`);
   process.exit(2);

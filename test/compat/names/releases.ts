@@ -14,6 +14,11 @@ export function since(first: Release): Release[] {
   return RELEASES.slice(RELEASES.indexOf(first));
 }
 
+/** The version of a checkout. */
+export function versionOf(checkout: string): string {
+  return JSON.parse(readFileSync(join(checkout, 'package.json'), 'utf8')).version;
+}
+
 /** The folder of the files that a release wrote. */
 export function fixtureFolder(version: string): string {
   return join(CURRENT, 'test', 'fixtures', `release_${version.replaceAll('.', '_')}`);

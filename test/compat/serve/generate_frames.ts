@@ -6,9 +6,9 @@ import assert from 'node:assert/strict';
 import { writeFile } from 'node:fs/promises';
 import { resolve } from 'node:path';
 import { pathToFileURL } from 'node:url';
-import { ServeCluster } from '../../../harness/serve_cluster.js';
 import type * as Codec from '../../../src/ts/common/stream_frames.js';
 import { type ByteStream, FRAMES_FILE, openByteStream, QUEUE, type RecordedFrame } from './recorded_frames.js';
+import { withReleasedNode } from './released_cluster.js';
 
 const [release] = process.argv.slice(2);
 assert.ok(release, 'usage: generate_frames.js RELEASE_FOLDER');
@@ -61,14 +61,8 @@ async function converse({ socket, next }: ByteStream): Promise<void> {
   await call('RECEIVE', { max: 0 });
 }
 
-const cluster = await ServeCluster.start({ nodes: 0 });
-try {
-  const node = await cluster.newNode();
-  node.program = resolve(release, 'bin', 'phxqueue');
-  await node.start([]).ready();
-  const stream = await openByteStream(node.url);
+await withReleasedNode(release, async (url) => {
+  const stream = await openByteStream(url);
   await converse(stream).finally(() => stream.socket.terminate());
-} finally {
-  await cluster.close();
-}
+});
 await writeFile(FRAMES_FILE, `${JSON.stringify(frames, null, 1)}\n`);

@@ -4,11 +4,11 @@ import { join } from 'node:path';
 import { WebSocket } from 'ws';
 import type { Frame } from '../../../src/ts/common/stream_frames.js';
 import { TEST_TIMEOUT_MS } from '../../support/waiting.js';
+import { fixtureFolder } from '../names/releases.js';
 import { Api } from './released_cluster.js';
-import { FOLDER } from './two_stores.js';
 
 /** The file with a `RecordedFrame` for each frame of one stream, in order. */
-export const FRAMES_FILE = join(FOLDER, 'stream_frames.json');
+export const FRAMES_FILE = join(fixtureFolder('0.3.0'), 'stream_frames.json');
 /** The queue of the recorded calls. */
 export const QUEUE = 'orders';
 
@@ -27,10 +27,10 @@ export interface ByteStream {
   next(): Promise<Buffer>;
 }
 
-/** Creates the queue of the recorded calls on a node without API keys, and opens a stream to that node. */
-export async function openByteStream(url: string): Promise<ByteStream> {
+/** Creates the queue of the recorded calls on a node without API keys, and opens a stream with these subprotocols. */
+export async function openByteStream(url: string, protocols: string[] = []): Promise<ByteStream> {
   await new Api([url]).call('PUT', `queues/${QUEUE}`, { lease_ms: 3_600_000 });
-  const socket = new WebSocket(`${url.replace('http', 'ws')}/v1/stream?silence_ms=60000`);
+  const socket = new WebSocket(`${url.replace('http', 'ws')}/v1/stream?silence_ms=60000`, protocols);
   const messages = on(socket, 'message', { signal: AbortSignal.timeout(TEST_TIMEOUT_MS) });
   await once(socket, 'open');
   return { socket, next: async () => (await messages.next()).value[0] };

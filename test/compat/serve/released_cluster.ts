@@ -1,22 +1,27 @@
 /** Starts and reads the clusters of the releases' fixtures. The generators and the tests share this code. */
 import { execFile } from 'node:child_process';
 import { createHash } from 'node:crypto';
-import { join } from 'node:path';
+import { join, resolve } from 'node:path';
 import { promisify } from 'node:util';
 import { ServeCluster, type ServeProcess } from '../../../harness/serve_cluster.js';
 import { withPreloads } from '../../../harness/server_process.js';
 import { type RequestOptions, Transport } from '../../../src/ts/sdk/transport/transport.js';
 import { TEST_TIMEOUT_MS } from '../../support/waiting.js';
-import { CURRENT } from '../deployment.js';
+import { fixtureFolder } from '../names/releases.js';
 import type { Surroundings } from './preload.js';
 
-const FOLDER = join(CURRENT, 'test', 'fixtures', 'release_0_2_0');
+/** The paths of the data folders and the backup that a release wrote, and of their `Contents`. */
+export function filesOf(version: string): Record<'folders' | 'backup' | 'contents', string> {
+  const folder = fixtureFolder(version);
+  return {
+    folders: join(folder, 'serve_folders.json.gz'),
+    backup: join(folder, 'serve.backup'),
+    contents: join(folder, 'contents.json'),
+  };
+}
+
 /** The files that release 0.2.0 wrote. */
-export const FILES = {
-  folders: join(FOLDER, 'serve_folders.json.gz'),
-  backup: join(FOLDER, 'serve.backup'),
-  contents: join(FOLDER, 'contents.json'),
-} as const;
+export const FILES = filesOf('0.2.0');
 
 /** The generator's clock starts at this time. */
 export const WRITTEN_AT_MS = Date.parse('2026-01-01T00:00:00Z');
@@ -57,6 +62,8 @@ export interface Contents {
   readonly sends: RecordedSend[];
   /** The receipt of the message in flight, by queue. */
   readonly receipts: Record<string, string>;
+  /** From release 0.4.0 on: the ids of the messages with the states of level 4, by queue and body. */
+  readonly ids?: Record<string, string>;
 }
 
 /** The secret of the fixtures' API key with this name. */
@@ -64,28 +71,40 @@ export function secretOf(name: string): string {
   return createHash('sha256').update(`fixture key ${name}`).digest('hex');
 }
 
+/** A copy of some replies without the fields that depend on the moment of the request. */
+export function withoutMomentary(replies: object): unknown {
+  return JSON.parse(JSON.stringify(replies, (name, value) => (MOMENTARY.has(name) ? undefined : value)));
+}
+
 function portOf(address: string): number {
   return Number(address.split(':')[1]);
 }
 
+/** Runs one new node of a built release, without API keys, until `use` has ended. */
+export async function withReleasedNode(release: string, use: (url: string) => Promise<void>): Promise<void> {
+  const cluster = await ServeCluster.start({ nodes: 0 });
+  try {
+    const node = await cluster.newNode();
+    node.program = resolve(release, 'bin', 'phxqueue');
+    await node.start([]).ready();
+    await use(node.url);
+  } finally {
+    await cluster.close();
+  }
+}
+
 /** Calls the HTTP API of some nodes with an API key. */
 export class Api {
-  readonly #urls: string[];
-  readonly #secret: string;
+  /** A new transport would lose a second at its first change, while it learns the nodes' shifted time. */
+  readonly #transport: Transport;
 
   constructor(urls: string[], secret: string = ADMIN_SECRET) {
-    this.#urls = urls;
-    this.#secret = secret;
+    this.#transport = new Transport(urls, { apiKey: secret, timeoutMs: TEST_TIMEOUT_MS });
   }
 
   /** Makes a request to a path below `/v1/`, and repeats it until a node answers. */
-  async call<Reply>(method: string, path: string, body?: RequestOptions['body']): Promise<Reply> {
-    const transport = new Transport(this.#urls, { apiKey: this.#secret, timeoutMs: TEST_TIMEOUT_MS });
-    try {
-      return await transport.request<Reply>(method, `/v1/${path}`, { body, repeatable: true });
-    } finally {
-      transport.close();
-    }
+  call<Reply>(method: string, path: string, body?: RequestOptions['body']): Promise<Reply> {
+    return this.#transport.request<Reply>(method, `/v1/${path}`, { body, repeatable: true });
   }
 
   /** Leases the messages that a group can receive, and waits if there are none. */
@@ -108,8 +127,7 @@ export class Api {
       );
       await Promise.all(reads);
     }
-    const text = JSON.stringify({ keys, queues, messages }, (name, value) => (MOMENTARY.has(name) ? undefined : value));
-    return JSON.parse(text);
+    return withoutMomentary({ keys, queues, messages });
   }
 
   async #list(queue: string, group: string, state: string): Promise<Message[]> {

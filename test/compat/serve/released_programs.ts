@@ -11,11 +11,13 @@ import { releaseBuild } from '../release_build.js';
 export const SERVE_RELEASES = [
   { version: '0.2.0', level: 2 },
   { version: '0.3.0', level: 3 },
+  { version: '0.4.0', level: 4 },
 ] as const;
 const BUILD_TIMEOUT_MS = 20 * 60_000;
 
 /** A built release. */
 export interface Released {
+  readonly folder: string;
   readonly program: string;
   /** Connects the release's SDK to a cluster, until the test ends. */
   connect(cluster: ServeCluster, options?: Parameters<typeof Sdk.connect>[1]): ReturnType<typeof Sdk.connect>;
@@ -30,6 +32,7 @@ export async function loadRelease(
   const folder = await releaseBuild(version);
   const sdk: typeof Sdk = await import(pathToFileURL(join(folder, 'dist', 'src', 'ts', 'client.js')).href);
   return {
+    folder,
     program: join(folder, 'bin', 'phxqueue'),
     async connect(cluster, options) {
       const client = await sdk.connect(cluster.urls, { timeoutMs: TEST_TIMEOUT_MS, ...options });

@@ -1,4 +1,4 @@
-/** The SDKs of releases 0.2.0 and 0.3.0 work against a node of this checkout. */
+/** The SDKs of the releases from 0.2.0 on work against a node of this checkout. */
 import type { ExecutionContext } from 'ava';
 import { startCluster } from '../../serve/fixture.js';
 import { fullTest } from '../../support/tiers.js';

@@ -1,15 +1,18 @@
-/** This checkout reads, writes and answers the stream frames that release 0.3.0 recorded. */
+/** This checkout understands the stream frames that releases 0.3.0 (version 1) and 0.4.0 (version 2) recorded. */
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import test from 'ava';
 import { decodeFrame, encodeFrame } from '../../../src/ts/common/stream_frames.js';
+import { versionOf } from '../../../src/ts/common/stream_versions.js';
 import { startCluster } from '../../serve/fixture.js';
 import { withoutAdditions } from '../shape.js';
 import { FRAMES_FILE, openByteStream, type RecordedFrame } from './recorded_frames.js';
+import { type Exchange, encodeCalls, PARTS_FILE, type Part, PartReader, PROTOCOLS } from './recorded_parts.js';
 
 const frames: RecordedFrame[] = JSON.parse(readFileSync(FRAMES_FILE, 'utf8'));
+const exchanges: Exchange[] = JSON.parse(readFileSync(PARTS_FILE, 'utf8'));
 /** The keys of a reply whose values differ between runs, or are worded for people. */
-const VARYING = new Set(['id', 'receipt', 'sent_at', 'title', 'detail']);
+const VARYING = new Set(['id', 'receipt', 'sent_at', 'title', 'detail', 'at', 'deadline']);
 
 function decode(bytes: Buffer): RecordedFrame['fields'] {
   const frame = decodeFrame(bytes);
@@ -50,5 +53,53 @@ test('a new node answers the calls of release 0.3.0 as that release did', async 
     t.deepEqual(withoutAdditions(stable(reply), stable(fields)), stable(fields));
     const [recorded, current] = [receiptOf(fields.json), receiptOf(reply.json)];
     if (recorded !== undefined && current !== undefined) lease = { recorded, current };
+  }
+});
+
+/** The fields of some replies that are the same in each run, in the order of their calls. */
+function stableParts(replies: readonly Part[]): unknown {
+  return replies
+    .toSorted((one, other) => one.id - other.id)
+    .map(({ id, status, continues, payload }) => {
+      const text = JSON.stringify(payload, (key, value) => (VARYING.has(key) ? typeof value : value));
+      return { id, status, continues, payload: JSON.parse(text) };
+    });
+}
+
+function receiptsIn(replies: readonly Part[]): string[] {
+  return replies.flatMap(({ payload }) => payload?.messages?.map(({ receipt }) => receipt) ?? []);
+}
+
+test('each kind of part of release 0.4.0 is decoded, and encoded to the same bytes', (t) => {
+  const version = versionOf('phxqueue.v2');
+  const kinds = new Set<number>();
+  for (const hex of exchanges.flatMap(({ call, replies }) => [call, ...replies])) {
+    const parts = version.decode(Buffer.from(hex, 'hex'), 'node') ?? [];
+    for (const { kind = 0 } of parts) kinds.add(kind);
+    t.is(Buffer.concat(version.encode(parts)).toString('hex'), hex);
+  }
+  t.is(kinds.size, 15);
+});
+
+test('a new node answers the calls of release 0.4.0 as that release did', async (t) => {
+  const { socket, next } = await openByteStream((await startCluster(t)).url, PROTOCOLS);
+  t.teardown(() => socket.terminate());
+  const reader = new PartReader();
+  // Calls need this node's receipts and confirmation ids. A call without any is sent as recorded.
+  const receipts = new Map<unknown, string | undefined>();
+  let confirm_id = 0;
+  for (const { call, replies } of exchanges) {
+    const calls = reader.decode(Buffer.from(call, 'hex'));
+    const text = JSON.stringify(
+      calls.map((part) => (part.kind === 'CONFIRM' ? { ...part, id: confirm_id } : part)),
+      (_, value) => receipts.get(value) ?? value,
+    );
+    socket.send(text === JSON.stringify(calls) ? Buffer.from(call, 'hex') : encodeCalls(JSON.parse(text)));
+    const recorded = replies.flatMap((hex) => reader.decode(Buffer.from(hex, 'hex')));
+    const current: Part[] = [];
+    while (current.length < recorded.length) current.push(...reader.decode(await next()));
+    t.deepEqual(withoutAdditions(stableParts(current), stableParts(recorded)), stableParts(recorded), text);
+    for (const [index, receipt] of receiptsIn(recorded).entries()) receipts.set(receipt, receiptsIn(current)[index]);
+    confirm_id = current.find((part) => part.confirm_id !== undefined)?.confirm_id ?? confirm_id;
   }
 });

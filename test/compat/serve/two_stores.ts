@@ -1,21 +1,12 @@
-/** Starts and reads the cluster of the fixtures of release 0.3.0, which has two stores of one node each. */
+/** Starts and reads the cluster of the fixtures of releases 0.3.0 and 0.4.0, which has two stores of one node each. */
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { createServer, type IncomingHttpHeaders } from 'node:http';
 import type { AddressInfo } from 'node:net';
-import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
-import { CURRENT } from '../deployment.js';
-import { ADMIN_SECRET, FixtureCluster, PEERS, PLACES } from './released_cluster.js';
+import { readLevel4 } from './level_4_states.js';
+import { ADMIN_SECRET, type Contents, FixtureCluster, PEERS, PLACES } from './released_cluster.js';
 
-/** The folder of the fixtures of release 0.3.0. */
-export const FOLDER = join(CURRENT, 'test', 'fixtures', 'release_0_3_0');
-/** The files that release 0.3.0 wrote. */
-export const FILES = {
-  folders: join(FOLDER, 'serve_folders.json.gz'),
-  backup: join(FOLDER, 'serve.backup'),
-  contents: join(FOLDER, 'contents.json'),
-} as const;
 /** The ids of the stores. */
 export const STORES = [1, 2] as const;
 /** The beginnings of the names of the queues with job features. Each place has one set of queues in each store. */
@@ -74,12 +65,12 @@ export class TwoStores {
     await Promise.all([this.#startNode(0), this.#startNode(1)]);
   }
 
-  /** Restores each store of the backup into the folder of its node. */
-  async restore(): Promise<void> {
+  /** Restores each store of a backup into the folder of its node. */
+  async restore(backup: string): Promise<void> {
     const restore = (index: 0 | 1, ...flags: string[]): Promise<string> => {
       const { data } = this.fixture.cluster.node(index);
       const place = [`--data=${data}`, `--store=${STORES[index]}`, `--self=${PEERS[index]}`];
-      return this.fixture.run('backup', 'restore', FILES.backup, ...place, ...flags);
+      return this.fixture.run('backup', 'restore', backup, ...place, ...flags);
     };
     const output = await restore(0);
     const id = /--cluster-id (\w+)/.exec(output)?.[1];
@@ -87,8 +78,11 @@ export class TwoStores {
     await restore(1, `--cluster-id=${id}`);
   }
 
-  /** Extends `Api.everything` with stores, tenants, results, schedules, sources, waiting sends and push settings. */
-  async everything(): Promise<unknown> {
+  /**
+   * Extends `Api.everything` with stores, tenants, results, schedules, sources, waiting sends and push settings. With
+   * the `ids` of a `Contents`, it also reads the states of level 4.
+   */
+  async everything(ids?: Contents['ids']): Promise<unknown> {
     const { api } = this.fixture;
     const paths = PREFIXES.flatMap((prefix) => [
       `queues/${prefix}-jobs/tenants`,
@@ -108,6 +102,7 @@ export class TwoStores {
       replies[`${prefix} push`] = { ...push, state: null };
     });
     await Promise.all([...reads, ...partial_reads]);
+    if (ids !== undefined) replies['level 4'] = await readLevel4(api, ids);
     const { stores } = await api.call<{ stores: unknown }>('GET', 'cluster/stores');
     // A schedule of each queue named `-due` runs as soon as the fixtures are opened.
     return { listings: await api.everything((queue) => !queue.endsWith('-due')), stores, replies };

@@ -1,4 +1,4 @@
-/** Writes the states that the fixtures of releases 0.2.0 and 0.3.0 have in common. */
+/** Writes the states that the fixtures of all releases from 0.2.0 on have in common. */
 import assert from 'node:assert/strict';
 import { until } from '../../support/waiting.js';
 import { type Api, type Message, type RecordedSend, secretOf } from './released_cluster.js';
@@ -29,7 +29,14 @@ export async function lease(api: Api, queue: string, body: string): Promise<Mess
   return message;
 }
 
-async function settle(api: Api, queue: string, action: string, { receipt }: Message, fields = {}): Promise<void> {
+/** Settles a message, and checks that its lease was live. */
+export async function settle(
+  api: Api,
+  queue: string,
+  action: string,
+  { receipt }: Message,
+  fields = {},
+): Promise<void> {
   const reply = await api.call('POST', `queues/${queue}/${action}`, { receipts: [receipt], ...fields });
   assert.deepEqual(reply, { results: [{ ok: true }] });
 }

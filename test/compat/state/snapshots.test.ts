@@ -10,7 +10,7 @@ import { IS_FULL } from '../../support/tiers.js';
 import { applyValue, digestOf, LOGS_FILE, operationsIn, type RecordedLog } from './recorded_logs.js';
 
 const logs: RecordedLog[] = JSON.parse(gunzipSync(readFileSync(LOGS_FILE)).toString());
-/** A snapshot costs more than a command. The full tier finds the exact instance of a difference. */
+/** Only the full tier finds the exact instance of a difference. */
 const INSTANCES_PER_SNAPSHOT = IS_FULL ? 1 : 8;
 
 /** Replays a log, and describes the first snapshot that differs from the release's. */
@@ -40,7 +40,7 @@ test('the commands of release 0.4.0 give the snapshots that they gave in that re
 
 test('a replica that continues from the snapshots of release 0.4.0 reaches the same states', (t) => {
   t.deepEqual(
-    logs.flatMap((log) => firstDifference(log, true)),
+    (IS_FULL ? logs : logs.slice(0, 2)).flatMap((log) => firstDifference(log, true)),
     [],
   );
 });

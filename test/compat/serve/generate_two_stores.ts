@@ -1,15 +1,23 @@
 /**
- * Writes the data folders and the backup in test/fixtures/release_0_3_0 with a built checkout of that release:
- * `node dist/test/compat/serve/generate_0_3_0.js RELEASE_FOLDER`.
+ * Writes the data folders and the backup of release 0.3.0 or 0.4.0 into test/fixtures, with a built checkout of that
+ * release: `node dist/test/compat/serve/generate_two_stores.js RELEASE_FOLDER`.
  */
 import assert from 'node:assert/strict';
 import { mkdir, rm, writeFile } from 'node:fs/promises';
 import { basename, resolve } from 'node:path';
 import { until } from '../../support/waiting.js';
 import { pack } from '../archive.js';
-import { type Api, type Contents, OPENED_AT_MS, WRITTEN_AT_MS } from './released_cluster.js';
-import { FILES, FOLDER, PUSH_KEY, PUSH_PORT, STORES, TwoStores } from './two_stores.js';
+import { fixtureFolder, versionOf } from '../names/releases.js';
+import { ids, writeLevel4 } from './level_4_states.js';
+import { type Api, type Contents, filesOf, OPENED_AT_MS, WRITTEN_AT_MS } from './released_cluster.js';
+import { PUSH_KEY, PUSH_PORT, STORES, TwoStores } from './two_stores.js';
 import { lease, receipts, SETTINGS, send, sends, writeAll, YEAR_MS } from './write_states.js';
+
+const [release] = process.argv.slice(2);
+assert.ok(release, 'usage: generate_two_stores.js RELEASE_FOLDER');
+const version = versionOf(release);
+const files = filesOf(version);
+const level_4_ids = version === '0.3.0' ? undefined : ids;
 
 /** Writes priorities, tenants, a source, and schedules that are not due when the fixtures are opened. */
 async function writeJobs(api: Api, queue: string, store: number): Promise<void> {
@@ -67,6 +75,7 @@ async function writePush(api: Api, queue: string, store: number): Promise<void> 
 
 async function writePlace(api: Api, place: string): Promise<void> {
   await writeAll(api, place);
+  if (level_4_ids !== undefined) await writeLevel4(api, place);
   for (const store of STORES) {
     const prefix = `${place}-${store}`;
     await writeJobs(api, `${prefix}-jobs`, store);
@@ -90,12 +99,12 @@ async function writeFolders(program: string): Promise<unknown> {
     for (const node of cluster.nodes) assert.equal(await node.logged(/^checkpoints:/), 'checkpoints: all');
     await writePlace(api, 'log');
     await send(api, 'checkpoint-partitions', { messages: [{ key: 'account-0', body: 'after the checkpoint' }] });
-    await rm(FILES.backup, { force: true });
-    await stores.fixture.run('backup', 'create', FILES.backup);
-    const everything = await stores.everything();
+    await rm(files.backup, { force: true });
+    await stores.fixture.run('backup', 'create', files.backup);
+    const everything = await stores.everything(level_4_ids);
     await Promise.all(cluster.nodes.map((node) => node.stop()));
     const folders = cluster.nodes.map(({ data }) => basename(data));
-    await pack(cluster.folder, folders, FILES.folders);
+    await pack(cluster.folder, folders, files.folders);
     return everything;
   } finally {
     await stores.close();
@@ -105,25 +114,24 @@ async function writeFolders(program: string): Promise<unknown> {
 async function readRestored(program: string): Promise<unknown> {
   const stores = await TwoStores.create(program, OPENED_AT_MS);
   try {
-    await stores.restore();
+    await stores.restore(files.backup);
     await stores.start();
     const haveEnded = async (): Promise<boolean> =>
-      !/"in_flight":[1-9]/.test(JSON.stringify(await stores.everything()));
+      !/"in_flight":[1-9]/.test(JSON.stringify(await stores.everything(level_4_ids)));
     await until('the leases have ended', haveEnded);
-    return await stores.everything();
+    return await stores.everything(level_4_ids);
   } finally {
     await stores.close();
   }
 }
 
-const [release] = process.argv.slice(2);
-assert.ok(release, 'usage: generate_0_3_0.js RELEASE_FOLDER');
 const program = resolve(release, 'bin', 'phxqueue');
-await mkdir(FOLDER, { recursive: true });
+await mkdir(fixtureFolder(version), { recursive: true });
 const contents: Contents = {
   folders: await writeFolders(program),
   restored: await readRestored(program),
   sends,
   receipts,
+  ...(level_4_ids && { ids }),
 };
-await writeFile(FILES.contents, `${JSON.stringify(contents)}\n`);
+await writeFile(files.contents, `${JSON.stringify(contents)}\n`);

@@ -1,18 +1,24 @@
-/** This checkout opens the data folders and the backup of two stores that release 0.3.0 wrote, and works with them. */
+/** This checkout opens the data folders and the backups of two stores that releases wrote, and works with them. */
 
 import { createHmac } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import test, { type ExecutionContext } from 'ava';
 import { PHXQUEUE } from '../../../harness/serve_cluster.js';
 import { FEATURE_LEVEL_MAX } from '../../../src/ts/common/feature_levels.js';
+import { fullTest } from '../../support/tiers.js';
 import { assertEventually, until } from '../../support/waiting.js';
 import { unpack } from '../archive.js';
 import { withoutAdditions } from '../shape.js';
+import { assertLevel4 } from './check_level_4.js';
 import { assertDelivers, assertLevel, assertRemembers, consume } from './check_states.js';
-import { type Api, type Contents, type Message, OPENED_AT_MS, PLACES } from './released_cluster.js';
-import { FILES, PREFIXES, PUSH_KEY, TwoStores } from './two_stores.js';
+import { type Api, type Contents, filesOf, type Message, OPENED_AT_MS, PLACES } from './released_cluster.js';
+import { PREFIXES, PUSH_KEY, TwoStores } from './two_stores.js';
 
-const contents: Contents = JSON.parse(readFileSync(FILES.contents, 'utf8'));
+/** `npm test` has no time for both fixtures of each release. */
+const RELEASES = [
+  { version: '0.3.0', level: 3, backupTest: test.serial },
+  { version: '0.4.0', level: 4, backupTest: fullTest },
+];
 
 async function prepare(t: ExecutionContext): Promise<TwoStores> {
   const stores = await TwoStores.create(PHXQUEUE, OPENED_AT_MS);
@@ -21,8 +27,13 @@ async function prepare(t: ExecutionContext): Promise<TwoStores> {
 }
 
 /** Checks the listings, the dedup ids, the sources and the API keys, and changes nothing. */
-async function assertWhole(t: ExecutionContext, stores: TwoStores, expected: unknown): Promise<void> {
-  await assertEventually(t, async () => withoutAdditions(await stores.everything(), expected), expected);
+async function assertWhole(
+  t: ExecutionContext,
+  stores: TwoStores,
+  contents: Contents,
+  expected: unknown,
+): Promise<void> {
+  await assertEventually(t, async () => withoutAdditions(await stores.everything(contents.ids), expected), expected);
   await assertRemembers(t, stores.fixture, contents.sends);
   const request = { messages: [{ body: 'sourced' }], source: { id: 'ledger', first_sequence: 7 } };
   for (const prefix of PREFIXES) {
@@ -31,10 +42,9 @@ async function assertWhole(t: ExecutionContext, stores: TwoStores, expected: unk
   }
 }
 
-async function assertWholeAfterUpgrade(t: ExecutionContext, stores: TwoStores, expected: unknown): Promise<void> {
-  await stores.fixture.run('cluster', 'upgrade');
-  await assertLevel(t, stores.fixture.api, FEATURE_LEVEL_MAX);
-  await assertWhole(t, stores, expected);
+async function upgrade(t: ExecutionContext, { fixture }: TwoStores): Promise<void> {
+  await fixture.run('cluster', 'upgrade');
+  await assertLevel(t, fixture.api, FEATURE_LEVEL_MAX);
 }
 
 async function assertPriorities(t: ExecutionContext, api: Api, queue: string): Promise<void> {
@@ -73,35 +83,57 @@ async function assertJobs(t: ExecutionContext, stores: TwoStores): Promise<void>
   await Promise.all(PREFIXES.map(check));
 }
 
-test.serial('two stores find all data of release 0.3.0, before and after cluster upgrade', async (t) => {
-  const stores = await prepare(t);
-  const { api, cluster } = stores.fixture;
-  await unpack(FILES.folders, cluster.folder);
-  await stores.start();
-  await assertLevel(t, api, 3);
-  await assertWhole(t, stores, contents.folders);
-  await assertWholeAfterUpgrade(t, stores, contents.folders);
-  for (const queue of PLACES) {
-    t.deepEqual(await consume(api, queue, 'billing'), ['ready', 'redriven']);
-    const receipts = [contents.receipts[queue]];
-    t.like(await api.call('POST', `queues/${queue}/ack`, { receipts }), { results: [{ ok: true }] });
-    await assertDelivers(t, api, queue);
-  }
-  await assertJobs(t, stores);
-});
-
-test.serial('two stores that are restored from a backup of release 0.3.0 have all its data', async (t) => {
-  const stores = await prepare(t);
+/** Checks that every kind of state takes effect. A restore ends the leases. */
+async function assertEffects(
+  t: ExecutionContext,
+  stores: TwoStores,
+  contents: Contents,
+  is_restored: boolean,
+): Promise<void> {
   const { api } = stores.fixture;
-  await stores.restore();
-  await stores.start();
-  await assertWhole(t, stores, contents.restored);
-  await assertWholeAfterUpgrade(t, stores, contents.restored);
   for (const queue of PLACES) {
-    const reply = await api.call('POST', `queues/${queue}/ack`, { receipts: [contents.receipts[queue]] });
-    t.like(reply, { results: [{ error: { code: 'lease_lost' } }] });
-    t.deepEqual(await consume(api, queue, 'billing'), ['in flight', 'ready', 'redriven']);
+    const ready = [...(is_restored ? ['in flight'] : []), 'ready', 'redriven'];
+    const ack = (): Promise<unknown> =>
+      api.call('POST', `queues/${queue}/ack`, { receipts: [contents.receipts[queue]] });
+    if (is_restored) t.like(await ack(), { results: [{ error: { code: 'lease_lost' } }] });
+    t.deepEqual(await consume(api, queue, 'billing'), ready);
+    if (!is_restored) t.like(await ack(), { results: [{ ok: true }] });
     await assertDelivers(t, api, queue);
   }
   await assertJobs(t, stores);
-});
+  if (contents.ids !== undefined) await assertLevel4(t, stores.fixture, contents);
+}
+
+for (const { version, level, backupTest } of RELEASES) {
+  const files = filesOf(version);
+  const contents: Contents = JSON.parse(readFileSync(files.contents, 'utf8'));
+  const openFolders = async (t: ExecutionContext): Promise<TwoStores> => {
+    const stores = await prepare(t);
+    await unpack(files.folders, stores.fixture.cluster.folder);
+    await stores.start();
+    await assertLevel(t, stores.fixture.api, level);
+    await assertWhole(t, stores, contents, contents.folders);
+    return stores;
+  };
+
+  test.serial(`two stores find all data of release ${version}, before and after cluster upgrade`, async (t) => {
+    const stores = await openFolders(t);
+    await upgrade(t, stores);
+    await assertWhole(t, stores, contents, contents.folders);
+    await assertEffects(t, stores, contents, false);
+  });
+
+  fullTest(`the data of release ${version} takes effect without cluster upgrade`, async (t) => {
+    await assertEffects(t, await openFolders(t), contents, false);
+  });
+
+  backupTest(`two stores that are restored from a backup of release ${version} have all its data`, async (t) => {
+    const stores = await prepare(t);
+    await stores.restore(files.backup);
+    await stores.start();
+    await assertWhole(t, stores, contents, contents.restored);
+    await upgrade(t, stores);
+    await assertWhole(t, stores, contents, contents.restored);
+    await assertEffects(t, stores, contents, true);
+  });
+}

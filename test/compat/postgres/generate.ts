@@ -1,0 +1,74 @@
+/**
+ * Writes the PostgreSQL schema and its rows in test/fixtures/release_0_4_0 with a built checkout of that release:
+ * `node dist/test/compat/postgres/generate.js RELEASE_FOLDER`.
+ */
+import assert from 'node:assert/strict';
+import { writeFile } from 'node:fs/promises';
+import { resolve } from 'node:path';
+import pg from 'pg';
+import { PostgresServer } from '../../../harness/postgres.js';
+import type * as Sdk from '../../../src/ts/client.js';
+import type * as Postgres from '../../../src/ts/postgres.js';
+import { until } from '../../support/waiting.js';
+import { importEntry } from '../names/sdk.js';
+import { withReleasedNode } from '../serve/released_cluster.js';
+import { PREFIX, ROWS_FILE, SCHEMA_FILE, saveRows } from './recorded_rows.js';
+
+const [folder] = process.argv.slice(2);
+assert.ok(folder, 'usage: generate.js RELEASE_FOLDER');
+const release = resolve(folder);
+const { connect } = await importEntry<typeof Sdk>(release, 'phxqueue/client');
+const { inbox, outbox } = await importEntry<typeof Postgres>(release, 'phxqueue/postgres');
+
+/** Relays two messages, and handles them with the inbox: one with follow-ups that stay unsent, and one in a step. */
+async function writeInbox(pool: pg.Pool, client: Sdk.Client): Promise<void> {
+  const payments = await client.createQueue<string>(`${PREFIX}-payments`, { keepResults: true });
+  await outbox.send(pool, payments, 'plain');
+  await outbox.send(pool, payments, 'workflow');
+  const relay = outbox.relay({ pool, client });
+  await until('both are relayed', async () => (await outbox.status(pool)).every(({ waiting }) => waiting === 0));
+  await relay.close();
+  const [plain, workflow] = await payments.receive({ max: 2, waitMs: 30_000 });
+  assert.ok(plain && workflow);
+  await workflow.step.run('book', () => inbox.once(pool, () => 'booked in a step')(workflow));
+  // The handler commits, but the queue of its follow-ups does not exist.
+  const handler = inbox.once(pool, (message: Sdk.Message<string>) => {
+    for (const body of [1, 8]) message.sendOnAck(client.queue(`${PREFIX}-shipments`), body, { key: '1' });
+    return 'booked';
+  });
+  await assert.rejects(handler(plain), { code: 'queue_not_found' });
+}
+
+/** Writes rows for the numbers 1 to 7. The first three are numbered, 4 and 5 are set aside, and the rest are new. */
+async function writeOutbox(pool: pg.Pool, queue: string): Promise<void> {
+  const send = async (...numbers: number[]): Promise<void> => {
+    for (const number of numbers) {
+      const options = { key: String(number % 7), dedupId: String(number), retry: { maxAttempts: 1 } };
+      await outbox.send(pool, queue, number, { dedupMode: 'pending', ...options });
+    }
+  };
+  await pool.query("update phxqueue.relay set renewed_at = '2000-01-01'");
+  await send(1, 2, 3);
+  await pool.query('select phxqueue.hold_lease(gen_random_uuid())');
+  await pool.query('select phxqueue.next_batch(holder, $1, null, null, 10) from phxqueue.relay', [queue]);
+  await pool.query("update phxqueue.relay set renewed_at = '2000-01-01'");
+  await send(4, 5);
+  await pool.query("select phxqueue.fail_queue($1, 'message_too_large', 'too large')", [queue]);
+  await send(6, 7);
+}
+
+const server = await PostgresServer.start({ fsync: 'off', timezone: 'UTC' });
+const pool = new pg.Pool({ connectionString: server.url() }).on('error', () => undefined);
+try {
+  await outbox.install(pool);
+  await withReleasedNode(release, async (url) => {
+    const client = await connect(url);
+    await writeInbox(pool, client).finally(() => client.close({ timeoutMs: 1 }));
+  });
+  await writeOutbox(pool, `${PREFIX}-orders`);
+  await writeFile(SCHEMA_FILE, outbox.installSql);
+  await writeFile(ROWS_FILE, `${JSON.stringify(await saveRows(pool), null, 1)}\n`);
+} finally {
+  await pool.end();
+  await server.close();
+}
