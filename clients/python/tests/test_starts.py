@@ -13,6 +13,7 @@ from phxqueue import _lease, _starts
 def short_waits(monkeypatch):
     monkeypatch.setattr(_starts, "_CHECK_S", 0.01)
     monkeypatch.setattr(_lease, "_CONFIRMED_S", 0)
+    monkeypatch.setattr(_lease, "_CONFIRMED_S_PER_MESSAGE", 0)
 
 
 def test_a_blocked_event_loop_gives_its_message_back_and_receives_again_once_it_runs(url, queue, monkeypatch, caplog):
@@ -22,8 +23,11 @@ def test_a_blocked_event_loop_gives_its_message_back_and_receives_again_once_it_
     async def work(receiver):
         worker = receiver.work(lambda message: message.attempt, timeout_ms=1_000)
         until(lambda: "the event loop is blocked" in caplog.text)
-        assert until_state(queue, sent, "ready")["attempts"] == 0
+        [message] = queue.receive(wait_ms=60_000)
+        assert message.attempt == 1
+        until(lambda: worker._loop._handling.unsettled == 0)
         assert worker._loop._free_slots() == 0
+        message.release()
         return await receiver.result(sent.id, timeout_ms=TIMEOUT_MS)
 
     assert run_async(url, queue, work) == 1

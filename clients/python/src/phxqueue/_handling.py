@@ -102,7 +102,7 @@ class Handling:
     async def handle_one(self, held: Held) -> None:
         """Does what `handle` does for a single message, at a lower cost."""
         await keep_all([held.lease])
-        if held.lease.needs_confirmation:
+        if held.lease.needs_confirmation(self.unsettled):
             await self._confirm([[held]])
         if self._may_start(held) and not self.stall.is_active:
             await self._call_handler([held])
@@ -127,7 +127,7 @@ class Handling:
             for held in call:
                 if held.key in doubts and not await self._may_follow(held, doubts[held.key]):
                     held.lease.choose("release")
-            if any(held.lease.needs_confirmation for held in call):
+            if any(held.lease.needs_confirmation(self.unsettled) for held in call):
                 # One request also covers the calls that are likely to start before its reply is out of date.
                 await self._confirm(calls[index : index + 2 * (index - confirmed_index) + 1])
                 confirmed_index = index
@@ -208,8 +208,14 @@ class Handling:
         finished: asyncio.Future[None] = loop.create_future()
         started: list[Held] = []
         end_span: tracing.End | None = None
-        leases = [held.lease for held in call]
-        timer = CallTimer(leases, job.timeout_s, self.stall, finished, lambda: self._time_out(started or call))
+        timer = CallTimer(
+            [held.lease for held in call],
+            self.unsettled,
+            job.timeout_s,
+            self.stall,
+            finished,
+            lambda: self._time_out(started or call),
+        )
 
         def run() -> object:
             nonlocal end_span

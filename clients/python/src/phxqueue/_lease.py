@@ -19,6 +19,9 @@ _FRESH_SHARE = 1 / 4
 _RETRY_SHARE = 1 / 6
 # A handler starts only this soon after a reply about its lease, because only a reply tells of an abort or a cancel.
 _CONFIRMED_S = 0.1
+# That time grows with each message that the worker holds, or a busy worker would spend its time on asking.
+_CONFIRMED_S_PER_MESSAGE = 0.001
+_CONFIRMED_MESSAGES_MAX = 900
 
 
 class Lease:
@@ -77,10 +80,10 @@ class Lease:
         """Whether a worker extends the lease."""
         return self._timer is not None and not self._timer.cancelled()
 
-    @property
-    def needs_confirmation(self) -> bool:
-        """Whether the message may have been aborted or cancelled while it has waited for its handler."""
-        return now() - self.confirmed_at > _CONFIRMED_S and self.choice is None and self.abort_reason is None
+    def needs_confirmation(self, held_count: int) -> bool:
+        """Whether the message may have been aborted or cancelled while it has waited among `held_count` messages."""
+        limit_s = _CONFIRMED_S + _CONFIRMED_S_PER_MESSAGE * min(held_count, _CONFIRMED_MESSAGES_MAX)
+        return now() - self.confirmed_at > limit_s and self.choice is None and self.abort_reason is None
 
     def withdraw(self) -> None:
         """Replaces the choice with a release, unless its request has begun."""

@@ -55,12 +55,14 @@ class CallTimer:
     def __init__(
         self,
         leases: list[Lease],
+        held_count: int,
         timeout_s: float,
         stall: Stall,
         finished: "asyncio.Future[None]",
         on_timeout: Callable[[], object],
     ) -> None:
         self._leases = leases
+        self._held_count = held_count
         self._timeout_s = timeout_s
         self._stall = stall
         self._finished = finished
@@ -103,7 +105,7 @@ class CallTimer:
             self._finished.set_result(None)
             self._stall.begin("the event loop is blocked")
             return
-        if stale := [lease for lease in self._leases if lease.needs_confirmation]:
+        if stale := [lease for lease in self._leases if lease.needs_confirmation(self._held_count)]:
             spawn(renew_all(stale))
         # A handler that starts meanwhile may have a shorter time limit.
         self._timer = self._finished.get_loop().call_later(min(_CHECK_S, max(self._timeout_s, 0.01)), self._check)
