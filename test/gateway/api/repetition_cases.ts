@@ -64,6 +64,7 @@ export const CLUSTER_CASES: Readonly<Record<string, ClusterCase>> = {
   cancelMove: { before: moveTo(2, { bytes_per_s: 1_024 }), request: ['DELETE /v1/cluster/moves/:move'] },
   cancelMoves: { before: moveTo(2, { bytes_per_s: 1_024 }), request: ['POST /v1/cluster/moves/cancel', { all: true }] },
   confirmStores: { request: [`POST ${STORES}/confirm`] },
+  resetTime: { request: ['POST /v1/cluster/reset-time', {}] },
   upgradeCluster: { request: ['POST /v1/cluster/upgrade', {}] },
   createBackup: { request: ['POST /v1/backup', {}] },
 };

@@ -119,6 +119,7 @@ async function validRequests() {
     ReportWorkers: { target, workers: ['w'] },
     GetStats: { target },
     GetTotals: { target },
+    ResetTime: { target },
     CheckQueues: { target, copies: [{ store_id: 1, queue_id: target.queue_id, cause: 'frozen' }], failed_stores: [1] },
     TakeRate: { target, wanted: 1 },
     InstallPartition: { target, config: { queue: { ...queue, version: queue.version + 1 }, index: 0 } },

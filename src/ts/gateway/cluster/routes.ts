@@ -5,7 +5,7 @@
 import { type Route, route } from '../api/route.js';
 import { Type } from '../api/schema.js';
 import { reconcileStores, upgradeStores } from './operations.js';
-import { CLUSTER, type ClusterJson, RECONCILIATION, UPGRADE } from './schemas.js';
+import { CLUSTER, type ClusterJson, RECONCILIATION, TIME_RESET, UPGRADE } from './schemas.js';
 import type { Stores } from './stores.js';
 
 /** Builds the routes under `/v1/cluster`. */
@@ -52,6 +52,15 @@ export function clusterRoutes(stores: Stores, readStatus: () => Promise<ClusterJ
       }),
       replies: { 200: UPGRADE },
       handle: ({ body }) => upgradeStores(stores, body.level ?? null, body.dry_run ?? false),
+    }),
+    route({
+      method: 'POST',
+      url: '/v1/cluster/reset-time',
+      name: 'resetTime',
+      summary: "Set the stores' time back to their clocks, after those were ahead",
+      access: { right: 'admin', on_queue: false },
+      replies: { 200: TIME_RESET },
+      handle: async ({ client, exchange }) => ({ stores: await client.admin.resetTime(await exchange.beginChange()) }),
     }),
   ];
 }

@@ -105,6 +105,17 @@ export const UPGRADE = Type.Object({
   ),
 });
 
+/** The reply of `POST /v1/cluster/reset-time`. */
+export const TIME_RESET = Type.Object({
+  stores: Type.Array(
+    Type.Object({
+      store_id: Type.Integer(),
+      set_back_ms: count('The largest step back of one of its Paxos groups; 0 if none was ahead.'),
+      late_delays: count('The delayed messages that were sent while the time was ahead. They keep their due times.'),
+    }),
+  ),
+});
+
 /** The samples of the last hour. */
 export const HISTORY = Type.Object({
   end: Type.String({ format: 'date-time', description: 'The time of the last sample.' }),
@@ -160,6 +171,8 @@ export type ClusterJson = Static<typeof CLUSTER>;
 export type ReconciliationJson = Static<typeof RECONCILIATION>;
 /** See {@link UPGRADE}. */
 export type UpgradeJson = Static<typeof UPGRADE>;
+/** See {@link TIME_RESET}. */
+export type TimeResetJson = Static<typeof TIME_RESET>;
 /** See {@link HISTORY}. */
 export type HistoryJson = Static<typeof HISTORY>;
 /** See {@link QUEUE_SUMMARY}. */

@@ -101,6 +101,7 @@ export const QUEUE_METHODS = {
   GetStats: { kind: 'read', request: 'TargetRequest', response: 'PartitionStats' },
   GetTotals: { kind: 'read', request: 'TargetRequest', response: 'TotalsResponse' },
   CheckQueues: { kind: 'read', request: 'CheckQueuesRequest', response: 'CheckQueuesResponse' },
+  ResetTime: { kind: 'change', request: 'ResetTimeRequest', response: 'ResetTimeResponse' },
   InstallPartition: { kind: 'write', request: 'InstallRequest', response: 'CountResponse' },
   ListPartitions: { kind: 'read', request: 'TargetRequest', response: 'PartitionsResponse' },
   ClosePartition: { kind: 'write', request: 'TargetRequest', response: 'CountResponse' },

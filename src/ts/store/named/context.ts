@@ -32,7 +32,7 @@ import { Holders } from './master/results/holders.js';
 import type { Timings } from './master/results/timings.js';
 import { UnconfirmedLeases } from './master/subscriptions/unconfirmed_leases.js';
 import { MemoryBudget } from './memory/memory_budget.js';
-import { encodePartitionCommand, type Times } from './replicated/leases/command.js';
+import { encodePartitionCommand, HALF_SPEED, slowestWallMs, type Times } from './replicated/leases/command.js';
 import type { PartitionResults } from './replicated/leases/feature.js';
 import type { LeaseGroup } from './replicated/leases/lease_group.js';
 import type { Partition } from './replicated/leases/partition.js';
@@ -196,7 +196,7 @@ export class QueueContext {
   }
 
   /**
-   * The current times of a Paxos group. Its wall time never goes back: while the agreed time is behind it, it advances
+   * The current times of a Paxos group. Only a reset sets its wall time back: while the agreed time is behind it, it advances
    * at half speed, so that delays still end and the agreed time catches up.
    */
   now(paxos_group: number): Times {
@@ -207,9 +207,15 @@ export class QueueContext {
     // Without an agreed time, each Paxos group continues from its own, because another one's may be ahead.
     if (agreed_ms === null && state.wall_ms > 1)
       return { clock_ms, wall_ms: state.wall_ms + clock_ms - state.clock_ms };
-    // Halving the difference instead would round down to 0 if a command came every millisecond.
-    const wall_ms_min = state.wall_ms + Math.floor(clock_ms / 2) - Math.floor(state.clock_ms / 2);
+    const wall_ms_min = slowestWallMs(state, clock_ms);
     return { clock_ms, wall_ms: Math.floor(Math.max(agreed_ms ?? environment.wall_ms(), wall_ms_min)) };
+  }
+
+  /** A command with a time that is ahead could follow a reset of the time in the log, and undo it. */
+  #timesToStamp(paxos_group: number, level: number): Times {
+    const now = this.now(paxos_group);
+    const is_slowed = now.wall_ms === slowestWallMs(this.state(paxos_group), now.clock_ms);
+    return is_slowed && hasFeature(level, 'time_resets') ? { clock_ms: now.clock_ms, wall_ms: HALF_SPEED } : now;
   }
 
   /** Checks that a request is addressed to this store. Throws QueueError. */
@@ -248,7 +254,7 @@ export class QueueContext {
     const paxos_group = this.paxosGroupOf(target);
     // Below level 2, `propose` refuses the command.
     const level = Math.max(this.options.log.featureLevel(paxos_group), levelOf('named_queues'));
-    const stamp = { stamped_by: this.#process_id, level, ...this.now(paxos_group) };
+    const stamp = { stamped_by: this.#process_id, level, ...this.#timesToStamp(paxos_group, level) };
     if (operation === 'tick' || operation === 'lease') this.unconfirmed.releaseDue(paxos_group, stamp.clock_ms);
     const content = this.memory.limitLease({ queue_uid, queue_id, group_id, [operation]: fields });
     this.memory.checkCommand(content);

@@ -158,6 +158,16 @@ export class GroupSequences {
     return (sequence) => (state === undefined ? undefined : knownCursor(state, sequence));
   }
 
+  /** Lowers every time that is later than `to_ms` to it. A future time would make every repeated send look forgotten. */
+  lowerTimes(to_ms: number): void {
+    this.#time_ms = Math.min(this.#time_ms, to_ms);
+    this.#shares?.lowerTimes(to_ms);
+    for (const state of this.#producers.values()) {
+      state.seen_ms = Math.min(state.seen_ms, to_ms);
+      state.forgotten_ms = Math.min(state.forgotten_ms, to_ms);
+    }
+  }
+
   /** Returns the producers of a partition that moves to another Paxos group. Encode the result at once. */
   select(queue_id: number, owner: number): GroupSequences {
     const selected = new GroupSequences(this.#limits);

@@ -13,7 +13,7 @@ export interface ProducerState {
   /** The numbers from `settled_below` up to this one were evicted, so each may or may not have been stored. */
   forgotten_below: number;
   /** An earlier state of this producer, last seen at or before this time, may have been evicted. */
-  readonly forgotten_ms: number;
+  forgotten_ms: number;
 }
 
 /** The producers of one queue, or of all queues. Both sets are in the order in which the producers were last seen. */
@@ -57,6 +57,12 @@ export class SequenceShares {
   noteForgotten(owner: number, seen_ms: number): void {
     const share = this.#shareOf(owner);
     share.forgotten_ms = Math.max(share.forgotten_ms, seen_ms);
+  }
+
+  /** Lowers every `forgotten_ms` that is later than a time to it. */
+  lowerTimes(to_ms: number): void {
+    for (const share of [this.all, ...this.#by_owner.values()])
+      share.forgotten_ms = Math.min(share.forgotten_ms, to_ms);
   }
 
   /** Adds a producer as the most recent one. Its open numbers must not change until `release` or `remove`. */

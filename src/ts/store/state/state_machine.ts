@@ -121,12 +121,9 @@ export class StoreStateMachine implements StateMachine {
     return this.#groups.reduce((sum, { features }) => sum + read(features), 0);
   }
 
-  /** The latest wall time in the state and in the retained log, or 0. */
+  /** The latest wall time of any Paxos group, or 0. The log may have later ones from before a reset of the time. */
   get newest_ms(): number {
-    const times = this.#groups.map(({ timeline, features }) =>
-      Math.max(timeline.newest_ms, features.partitions.wall_ms),
-    );
-    return Math.max(...times);
+    return Math.max(...this.#groups.map(({ timeline, features }) => features.partitions.wall_ms || timeline.newest_ms));
   }
 
   /** The state of a queue, or undefined if no command or Get has used the queue. */

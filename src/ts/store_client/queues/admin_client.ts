@@ -12,6 +12,7 @@ import { type ListOptions, type MessagePage, PAGE_SIZE, readPage } from './messa
 import { partitionOfKey } from './partitioning.js';
 import { type QueueStats, readStats } from './queue_stats.js';
 import { type FoundMessage, requireId, type StatusClient } from './status_client.js';
+import { resetTime, type StoreReset } from './time_reset.js';
 
 export type { ListOptions, MessagePage, MessageStatus } from './message_pages.js';
 export type { GroupCounts, QueueStats } from './queue_stats.js';
@@ -44,6 +45,11 @@ export class AdminClient {
     this.#connection = connection;
     this.#catalog = catalog;
     this.#status = status;
+  }
+
+  /** Sets back the time of every Paxos group that is ahead of its store's. */
+  resetTime(options: CallOptions = {}): Promise<StoreReset[]> {
+    return resetTime(this.#connection, options);
   }
 
   /** Reads the current settings and counts of a queue. */

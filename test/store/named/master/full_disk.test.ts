@@ -121,6 +121,7 @@ test('after every command has been repeated on a full disk, a drain, a purge and
     children_ended: [['store_full', () => ({ children: [{ number: UNKNOWN_ID }] })]],
     notices_sent: [['no write', () => ({ target: WAITING_SEND, through: UNKNOWN_ID })]],
     abort_children: [['store_full', () => ({ ids: [UNKNOWN_ID], reason: Buffer.from('r') })]],
+    reset_time: [['store_full', () => ({ to_ms: clock.wall_ms() })]],
     release_journals: [['store_full', () => 1]],
     dead_letters: [
       ['no write', () => ({})],

@@ -1,6 +1,14 @@
-/** `phxqueue cluster status`, `reconcile` and `upgrade`. */
+/** `phxqueue cluster status`, `reconcile`, `upgrade` and `reset-time`. */
+
 import type { Command } from 'commander';
-import type { ClusterJson, NodeJson, ReconciliationJson, UpgradeJson } from '../../../gateway/cluster/schemas.js';
+import { formatRoughly } from '../../../common/duration.js';
+import type {
+  ClusterJson,
+  NodeJson,
+  ReconciliationJson,
+  TimeResetJson,
+  UpgradeJson,
+} from '../../../gateway/cluster/schemas.js';
 import { formatBytes, formatCount } from '../../table.js';
 import { printUpgradeResult } from '../../upgrade.js';
 import { withApi } from '../api.js';
@@ -17,7 +25,7 @@ const VERDICTS = {
   unknown: 'Unknown: a node did not answer, and the others found no difference.',
 } as const;
 
-/** Adds the three subcommands. */
+/** Adds the subcommands. */
 export function register(program: Command): void {
   const cluster = findCommand(program, 'cluster');
   addClientCommand(cluster, 'status', {
@@ -43,6 +51,12 @@ export function register(program: Command): void {
     .option('--level <level>', 'By default, the highest level that every node supports.', integerParser(0, LEVEL_MAX))
     .option('--dry-run', 'Check whether the upgrade is possible, but change nothing.')
     .action(upgrade);
+  addClientCommand(cluster, 'reset-time', {
+    summary: 'Set the time of the cluster back after its clocks were ahead.',
+    details: `Correct the clocks first. The command loses no message and makes none early. Schedules and expiry continue
+      from the new time, and the delays that began while the time was ahead end late. Repeat it if it was interrupted.`,
+    examples: ['phxqueue cluster reset-time'],
+  }).action(resetTime);
 }
 
 async function status(options: ClientOptions): Promise<void> {
@@ -131,4 +145,17 @@ async function upgrade({
     }
   });
   if (reply.stores.some(({ reasons }) => reasons.length > 0)) process.exitCode = 1;
+}
+
+async function resetTime(options: ClientOptions): Promise<void> {
+  const reply = await withApi(options, (api) =>
+    api.request<TimeResetJson>('POST', '/v1/cluster/reset-time', { repeatable: true }),
+  );
+  printResult(options, reply, () => {
+    for (const { store_id, set_back_ms, late_delays } of reply.stores) {
+      const delays = `${formatCount(late_delays, 'delay')} now ${late_delays === 1 ? 'ends' : 'end'} late`;
+      const done = `set the time back by ${formatRoughly(set_back_ms)}. ${delays}${late_delays > 0 ? ', by up to that much' : ''}`;
+      print(`Store ${store_id}: ${set_back_ms === 0 ? 'the time is not ahead' : done}.`);
+    }
+  });
 }

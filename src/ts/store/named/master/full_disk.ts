@@ -59,6 +59,7 @@ type Rules = {
 const RULES: Rules = {
   send: () => 'no',
   replay: () => 'change',
+  reset_time: () => 'change',
   reschedule: () => 'change',
   lease: () => 'paced',
   // A partition whose share of `concurrency` is 0 cannot drain.

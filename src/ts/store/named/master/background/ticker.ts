@@ -6,6 +6,7 @@ import { historyBytes } from '../../replicated/leases/history.js';
 import type { Partition } from '../../replicated/leases/partition.js';
 import { type Expired, hasExpiredData, timeToNextTimer } from '../../replicated/leases/tick.js';
 import { SuspendedError } from '../../replicated/moves/placements.js';
+import { hasFutureTimes } from '../../replicated/time/future_times.js';
 import { BackgroundTasks } from './background.js';
 
 /** Maximum number of ticks that a Paxos group has in flight. */
@@ -111,7 +112,7 @@ export class Ticker {
     const now = this.#context.now(paxos_group);
     const state = this.#context.state(paxos_group);
     const partitions = state.serving();
-    const stale = partitions.filter((each) => historyBytes(each) > historyShare(each) || hasExpiredData(each, now));
+    const stale = partitions.filter((each) => historyBytes(each) > historyShare(each) || this.#isStale(each, now));
     // A tick of any one partition replicates the clock of the whole Paxos group.
     if (now.clock_ms - state.clock_ms >= CLOCK_REPLICATION_MS) stale.push(...partitions.filter(usesClock).slice(0, 1));
     // It also converts the partitions after the Paxos group has reached feature level 3.
@@ -131,7 +132,16 @@ export class Ticker {
     if (sweep === null || !sweep.stale.has(partition)) return;
     // The sweep's own time and a margin on the size keep steady traffic from prolonging the sweep.
     const is_oversized = historyBytes(partition) > share + HISTORY_MARGIN_BYTES;
-    if (!is_oversized && !hasExpiredData(partition, sweep.now)) sweep.stale.delete(partition);
+    if (!is_oversized && !this.#isStale(partition, sweep.now)) sweep.stale.delete(partition);
+  }
+
+  #isStale(partition: Partition, now: Times): boolean {
+    if (hasExpiredData(partition, now)) return true;
+    const paxos_group = this.#context.paxosGroupOf(partition);
+    // A tick lowers no time below that feature level, and a deleted partition never changes again.
+    const is_lowered =
+      this.#context.hasFeature(paxos_group, 'time_resets') && this.#context.find(targetOf(partition)) === partition;
+    return is_lowered && hasFutureTimes(partition, this.#context.state(paxos_group).wall_ms);
   }
 }
 

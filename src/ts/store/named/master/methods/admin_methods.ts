@@ -37,6 +37,7 @@ import type { StatusMethod } from '../results/status_methods.js';
 import type { ScheduleMethod } from '../schedules/service.js';
 import type { WorkflowMethod } from '../workflows/service.js';
 import type { CatalogMethod } from './catalog_methods.js';
+import { resetTime } from './reset_time.js';
 import type { SourceMethod } from './source_methods.js';
 import { cursorStats, partitionStats } from './stats.js';
 import { listTenants, purgeMatching } from './tenants.js';
@@ -67,6 +68,7 @@ type AdminMethod = Exclude<
 /** Builds the handlers of these methods. */
 export function adminMethods(context: QueueContext, reader: RecordReader): Pick<Handlers, AdminMethod> {
   return {
+    ResetTime: (target, request) => resetTime(context, reader, target, request),
     async InstallPartition(target, request) {
       const { config } = request;
       checkConfig(target, config);

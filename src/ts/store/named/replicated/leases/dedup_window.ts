@@ -1,3 +1,4 @@
+import { lowerBound } from '../../../../common/binary_search.js';
 import type { SectionReader, SectionWriter } from '../../../shared/sections.js';
 import { DIGEST_BYTES } from './digests.js';
 import type { StepBudget } from './step_budget.js';
@@ -9,8 +10,8 @@ const TIME_AT = DIGEST_BYTES + 8;
 const PAGE_ENTRIES = 128;
 
 /**
- * The `dedup_id`s that a partition has stored recently, oldest first. Entries never change and lie in pages in their
- * snapshot encoding, so a snapshot copies none of them. Digests are given as `digestText` returns them.
+ * The `dedup_id`s that a partition has stored recently, oldest first. Entries lie in pages in their snapshot encoding,
+ * so a snapshot copies none of them. Digests are given as `digestText` returns them.
  */
 export class DedupWindow {
   /** Entries are numbered in the order of their addition. This maps a digest to the number of its newest entry. */
@@ -29,19 +30,24 @@ export class DedupWindow {
     return this.count === 0 ? Number.POSITIVE_INFINITY : this.#read(this.#first, TIME_AT);
   }
 
+  /** The time of the newest entry, or 0 if there is none. */
+  get newest_ms(): number {
+    return this.count === 0 ? 0 : this.#read(this.#end - 1, TIME_AT);
+  }
+
   /** The id of the message that was stored with this digest after `after_ms`. */
   find(digest: string, after_ms: number): number | undefined {
     const number = this.#numbers.get(digest);
     return number !== undefined && this.#read(number, TIME_AT) > after_ms ? this.#read(number, ID_AT) : undefined;
   }
 
-  /** `time_ms` must not decrease between calls. */
+  /** A time before that of the newest entry is raised to it. */
   add(digest: string, id: number, time_ms: number): void {
     const page = this.#pageOf(this.#end);
     const at = offsetOf(this.#end);
     page.write(digest, at, DIGEST_BYTES, 'latin1');
     page.writeDoubleLE(id, at + ID_AT);
-    page.writeDoubleLE(time_ms, at + TIME_AT);
+    page.writeDoubleLE(Math.max(time_ms, this.newest_ms), at + TIME_AT);
     this.#numbers.set(digest, this.#end);
     this.#end += 1;
   }
@@ -54,6 +60,17 @@ export class DedupWindow {
       if (this.#numbers.get(digest) === this.#first) this.#numbers.delete(digest);
       this.#first += 1;
       if (offsetOf(this.#first) === 0) this.#pages.delete(this.#first / PAGE_ENTRIES - 1);
+    }
+  }
+
+  /** See `TimeOrdered`. */
+  lowerTimes(to_ms: number, mayContinue: () => boolean): void {
+    const first = lowerBound(this.#first, this.#end, (number) => this.#read(number, TIME_AT) <= to_ms);
+    for (let number = first; number < this.#end && mayContinue(); number += 1) {
+      // A snapshot may refer to the page.
+      if (number === first || offsetOf(number) === 0)
+        this.#pages.set(Math.floor(number / PAGE_ENTRIES), Buffer.from(this.#pageOf(number)));
+      this.#pageOf(number).writeDoubleLE(to_ms, offsetOf(number) + TIME_AT);
     }
   }
 

@@ -30,7 +30,7 @@ export class EndLog {
   /** The positions that a purge has ended all at once. Ticks add them to the log a few at a time. */
   readonly unrecorded = new PositionSet();
   readonly #repeats = new RowTable(REPEAT);
-  /** Run n is in the page with the key floor(n / PAGE_RUNS). Only the last run ever changes. */
+  /** Run n is in the page with the key floor(n / PAGE_RUNS). Only the last run ever changes in place. */
   readonly #pages = new Map<number, Buffer>();
   #first_run = 0;
   #end_run = 0;
@@ -70,6 +70,17 @@ export class EndLog {
     }
     this.#pageOf(run).writeUInt16LE(length + 1, offsetOf(run) + RunField.length);
     if (!this.positions.add(position)) this.#repeats.put({ key: position, last_number: run * RUN_ENDS_MAX + length });
+  }
+
+  /** See `TimeOrdered`. */
+  lowerTimes(to_ms: number, mayContinue: () => boolean): void {
+    const first = lowerBound(this.#first_run, this.#end_run, (run) => this.#timeOf(run) <= to_ms);
+    for (let run = first; run < this.#end_run && mayContinue(); run += 1) {
+      // A snapshot may refer to the page.
+      if (run === first || offsetOf(run) === 0)
+        this.#pages.set(Math.floor(run / PAGE_RUNS), Buffer.from(this.#pageOf(run)));
+      this.#pageOf(run).writeDoubleLE(to_ms, offsetOf(run) + RunField.ended_ms);
+    }
   }
 
   /** Whether an end is the last one of a message that the partition still has. */

@@ -3,6 +3,7 @@
  * dead letters of their groups (docs/internals/named-queues.md). Like the whole state machine, it is deterministic.
  * ../../master/methods/ serves requests and proposes the commands. This file applies them.
  */
+
 import { hasFeature, levelOf } from '../../../../common/feature_levels.js';
 import { assert } from '../../../../errors.js';
 import {
@@ -22,9 +23,10 @@ import { startAtFloor } from '../counter_floor.js';
 import { type AckOutcomes, ackWithSends } from '../forwarding/ack_with_sends.js';
 import { applyMoveStep } from '../moves/apply.js';
 import { applyScheduleCommand, applyScheduledSend } from '../schedules/apply.js';
+import { applyTimeReset } from '../time/reset.js';
 import { abortChildren, applySignal, applyStep, countChildren, type StepResult } from '../workflows/apply.js';
 import { appendMessages } from './append.js';
-import { type CommandContext, PARTITION_FORMAT, type StampedCommand } from './command.js';
+import { type CommandContext, HALF_SPEED, PARTITION_FORMAT, type StampedCommand, slowestWallMs } from './command.js';
 import { grantLeases, type LeaseGrant } from './grant.js';
 import { type Purged, purgeOnce } from './lanes/purge_matching.js';
 import type { LeaseGroup } from './lease_group.js';
@@ -41,6 +43,7 @@ import { type Expired, tick } from './tick.js';
 export interface PartitionResults {
   readonly install: null;
   readonly close: null;
+  readonly reset_time: null;
   readonly move: null;
   readonly carry: null;
   readonly send: SendResponse;
@@ -110,7 +113,10 @@ export function beginCommand(
 ): CommandContext {
   const { body, body_offset } = stamped;
   const state = paxos_group.features.partitions;
-  state.clock_ms = Math.max(state.clock_ms, stamped.clock_ms);
+  const clock_ms = Math.max(state.clock_ms, stamped.clock_ms);
+  if (stamped.wall_ms === HALF_SPEED && hasFeature(stamped.level, 'time_resets'))
+    state.wall_ms = slowestWallMs(state, clock_ms);
+  state.clock_ms = clock_ms;
   state.wall_ms = Math.max(state.wall_ms, stamped.wall_ms, 1);
   paxos_group.timeline.note(instance, stamped.wall_ms, body_offset + body.length);
   state.level = stamped.level;
@@ -146,6 +152,7 @@ function applyStamped(
   const { queue_uid, queue_id, install } = command;
   try {
     if (command.close) state.close(queue_uid);
+    else if (command.reset_time !== undefined) applyTimeReset(paxos_group.features, command.reset_time);
     else if (command.move !== undefined) applyMoveStep(paxos_group.features, command, command.move, now);
     else if (install !== undefined) {
       state.install(queue_id, install, machine.queue(queue_id)?.index.lastCursor ?? 0);
@@ -209,7 +216,8 @@ function applyToPartition(
   if (notices_sent !== undefined) return partition.control?.workflows?.children.removeNotices(notices_sent) ?? 0;
   if (abort_children !== undefined) return abortChildren(partition, abort_children, now);
   if (release_journals !== 0) {
-    partition.control?.workflows?.releaseJournals(release_journals);
+    // The master may have computed the instant before the time was set back.
+    partition.control?.workflows?.releaseJournals(Math.min(release_journals, now.wall_ms));
     return null;
   }
   if (reschedule !== undefined) {

@@ -92,6 +92,22 @@ export class MessageTable implements Relocatable {
     return chunk === undefined ? 0 : lastOf(chunk, RefField.position);
   }
 
+  /** The time of the last reference, or 0 if the table is empty. */
+  get newest_ms(): number {
+    const chunk = this.#chunks.at(-1);
+    return chunk === undefined ? 0 : lastOf(chunk, RefField.time_ms);
+  }
+
+  /** See `TimeOrdered`. The times in the table must not decrease. */
+  lowerTimes(to_ms: number, mayContinue: () => boolean): void {
+    for (const chunk of this.#chunks.slice(this.#chunkWith(RefField.time_ms, to_ms + 1))) {
+      for (let index = indexWith(chunk, RefField.time_ms, to_ms + 1); index < chunk.count; index += 1) {
+        if (!mayContinue()) return;
+        chunk.setTime(index, to_ms);
+      }
+    }
+  }
+
   append(ref: MessageRef): void {
     assert(this.last_position < ref.position, 'positions increase');
     let chunk = this.#chunks.at(-1);

@@ -172,6 +172,11 @@ export class RefChunk {
     this.#first_instance = null;
   }
 
+  setTime(index: number, time_ms: number): void {
+    if (this.#is_shared) this.#reallocate(this.count);
+    this.#refs.setFloat64((this.#start + index) * REF_BYTES + RefField.time_ms, time_ms, true);
+  }
+
   /** Returns the encoded references to a caller that changes their instances and offsets at once. */
   editLocations(): DataView {
     if (this.#is_shared) this.#reallocate(this.count);

@@ -1,4 +1,6 @@
 /** The work that the passing of time causes in a partition, and the master's tests for whether any is due. */
+import { hasFeature } from '../../../../common/feature_levels.js';
+import { lowerFutureTimes } from '../time/future_times.js';
 import type { CommandContext, Times } from './command.js';
 import { expireWithoutGroups, hasOldHistory, trimHistory } from './history.js';
 import type { Partition } from './partition.js';
@@ -18,6 +20,7 @@ export function tick(partition: Partition, history_bytes_max: number, now: Comma
     group.scheduler.advance(now.clock_ms);
   }
   partition.releaseDue(now);
+  if (hasFeature(now.level, 'time_resets')) lowerFutureTimes(partition, now.wall_ms, now.steps());
   partition.dedup.expire(now.wall_ms - settings.dedup_window_ms, now.steps());
   for (const group of groups.values()) {
     endDueTimers(group, now);

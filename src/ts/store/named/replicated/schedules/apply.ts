@@ -79,7 +79,10 @@ export function changeSchedule(partition: Partition, command: ScheduleCommand, n
   if (schedule === undefined) return 0;
   if (command.remove) schedules.remove(name);
   else if (run !== undefined) schedules.set(afterRun(partition, schedules, schedule, run, next_ms, now));
-  else if (command.pause !== schedule.paused) {
+  else if (command.rewind) {
+    schedules.last_version += 1;
+    schedules.set({ ...schedule, version: schedules.last_version, next_ms });
+  } else if (command.pause !== schedule.paused) {
     schedules.last_version += 1;
     const times = { version: schedules.last_version, next_ms: Math.max(schedule.next_ms, next_ms) };
     schedules.set({ ...schedule, ...times, paused: command.pause });

@@ -61,7 +61,9 @@ export class SharedBacklog {
   /** Appends a message to the table and to the backlogs of some groups. */
   append(ref: MessageRef, groups: readonly LaneGroup[]): void {
     const { position, key_hash, lane } = ref;
-    this.#messages.append(ref);
+    const { newest_ms } = this.#messages;
+    // After the time was set back, the table's times must stay in order until ticks have lowered them.
+    this.#messages.append(ref.time_ms >= newest_ms ? ref : { ...ref, time_ms: newest_ms });
     if (lane !== 0) this.lanes.added(lane, position);
     if (groups.length === 0) return;
     this.held.add(position);
