@@ -43,7 +43,7 @@ async function crowd(node: ServeProcess, client: Client): Promise<void> {
     await request([node], 'POST', '/v1/queues/crowded/receive', { worker: `worker-${at}` });
     await request([node], 'PUT', `/v1/queues/crowded/schedules/yearly-${at}`, {
       cron: '0 0 1 1 *',
-      body: 'x'.repeat(10_000),
+      message: { body: 'x'.repeat(10_000) },
     });
   }
 }

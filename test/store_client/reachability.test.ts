@@ -1,8 +1,13 @@
 /** A node that is cut off from a majority. test/serve/cut_off.test.ts has the same on real nodes. */
+import { once } from 'node:events';
+import { type AddressInfo, createServer } from 'node:net';
+import { setTimeout as delay, setImmediate as nextTurn } from 'node:timers/promises';
 import test, { type ExecutionContext } from 'ava';
 import { sleep } from '../../src/ts/common/environment.js';
 import { SILENT_LOGGER } from '../../src/ts/common/logger.js';
 import { hasReason } from '../../src/ts/protocol/queues/errors.js';
+import { blankEntry } from '../../src/ts/store/named/master/catalog/directory.js';
+import type { OwnStore } from '../../src/ts/store_client/queues/direct_calls.js';
 import { QueueClient } from '../../src/ts/store_client/queues/queue_client.js';
 import { Reachability } from '../../src/ts/store_client/queues/reachability.js';
 import { message, receiptsOf, sendAll } from '../store/named/fixture.js';
@@ -99,5 +104,33 @@ for (const partitions of [1, 2]) {
     cutOff();
     t.true(isRefusal(await refusalOf(receive)));
     t.true(isRefusal(await refusalOf(outcome)));
+  });
+}
+
+for (const master of ['this node', 'a silent peer']) {
+  test(`a send that waits for ${master} ends as soon as the node is cut off`, async (t) => {
+    const server = createServer((socket) => t.teardown(() => socket.destroy())).listen(0, '127.0.0.1');
+    t.teardown(() => void server.close());
+    await once(server, 'listening');
+    const address = { paxos_port: 0, ...addressOf((server.address() as AddressInfo).port) };
+    const own: OwnStore = { address, leads: () => master === 'this node', call: () => ({ leave: () => undefined }) };
+    let [is_cut_off, notify] = [false, (_silent: (typeof address)[]): void => undefined];
+    const onCutOff = (listener: typeof notify): void => {
+      notify = listener;
+    };
+    const reachability = { isCutOff: () => is_cut_off, onCutOff };
+    const stores = [{ store_id: 1, addrs: [address], scale: 1 }];
+    const client = new QueueClient({
+      topology: () => ({ topic_id: TOPIC_ID, stores, reachability }),
+      ownStore: () => own,
+    });
+    t.teardown(() => client.close());
+    const queue = { ...blankEntry('jobs'), queue_uid: 1, partitions: [{ store_id: 1, queue_id: 0 }] };
+    const send = client.sendChecked(queue, [message('a')], {}).catch((error: unknown) => error);
+    await (master === 'this node' ? nextTurn() : once(server, 'connection'));
+    is_cut_off = true;
+    notify([address]);
+    // The client's own time limit would end the attempt only after this timer.
+    t.true(isRefusal(await Promise.race([send, delay(2_000, 'still waiting', { ref: false })])));
   });
 }

@@ -102,6 +102,11 @@ export class DirectCalls {
     });
   }
 
+  /** Ends the calls in progress as if their time had passed, because the store has lost its majority. */
+  abandon(): void {
+    for (const { giveUp } of this.#calls) giveUp(noReply());
+  }
+
   /** Fails the calls in progress with CLOSED. */
   close(): void {
     this.#is_closed = true;
@@ -139,8 +144,12 @@ export class DirectCalls {
     for (const { until_ms, giveUp } of this.#calls) {
       // A timer may fire one millisecond early.
       if (until_ms - 1 > now_ms) next_ms = Math.min(next_ms, until_ms);
-      else giveUp(new QueueError('unavailable', "this node's store has not replied in time", true));
+      else giveUp(noReply());
     }
     this.#checkAt(Math.max(next_ms, now_ms + CHECK_MS_MIN));
   };
+}
+
+function noReply(): QueueError {
+  return new QueueError('unavailable', "this node's store has not replied in time", true);
 }

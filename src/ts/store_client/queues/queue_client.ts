@@ -96,7 +96,10 @@ export class QueueClient {
       return hasAlternative() ? (check_ms ?? (may_give_up ? CHECK_MS : Infinity)) : Infinity;
     };
     this.#links = new Links(tls, hasAlternative);
-    topology().reachability?.onCutOff((silent) => this.#links.abandon(silent));
+    topology().reachability?.onCutOff((silent) => {
+      this.#links.abandon(silent);
+      this.#direct?.abandon();
+    });
     const connect = (connections_max?: number): Pick<RpcClient, 'call'> => {
       if (rpc !== undefined) return rpc;
       const client = new RpcClient({ connections_max, tls, checkMs });

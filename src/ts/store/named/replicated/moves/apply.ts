@@ -3,6 +3,7 @@
  * applies the steps. Each names an epoch, so that a late or repeated step cannot affect a later attempt.
  */
 
+import { hasFeature } from '../../../../common/feature_levels.js';
 import { assert } from '../../../../errors.js';
 import type { Init, MoveCommand } from '../../../../protocol/messages.js';
 import { checkArgument } from '../../../../protocol/queues/errors.js';
@@ -12,6 +13,7 @@ import type { CommandContext } from '../leases/command.js';
 import type { Partition } from '../leases/partition.js';
 import type { GroupPartitions } from '../leases/state.js';
 import { Arrival, outOfStep } from './arrival.js';
+import { eventCountsOf } from './event_counts.js';
 import { adoptMovedState, resumeClock } from './moved_state.js';
 import type { CopyId, Placements } from './placements.js';
 
@@ -47,10 +49,11 @@ const SOURCE_STEPS = {
     resumeClock(partition, placement.frozen_at_ms, now.clock_ms);
   },
   /** Replaces the partition by a marker, because a newer copy serves. */
-  drop({ moved_to }, { id, state, placements, partition }) {
+  drop({ moved_to }, { id, state, placements, partition, now }) {
     if (partition === undefined || moved_to === undefined) return;
     if (!placements.isSuspended(partition) || moved_to.epoch <= placements.ensure(id).epoch) throw outOfStep();
     Object.assign(placements.ensure(id), { moved_to, frozen_for: 0, is_unconfirmed: false });
+    if (hasFeature(now.level, 'counts_of_moves')) placements.ensure(id).counts_at_departure = eventCountsOf(partition);
     state.remove(partition);
   },
 } satisfies Record<string, ApplyMoveCommand>;
@@ -68,11 +71,14 @@ const TARGET_STEPS = {
   state: (command, subject) => arrivalOf(command, subject).addState(command),
   complete: (command, subject) => arrivalOf(command, subject).finish(command),
   /** The catalog has switched to this copy. */
-  activate({ epoch }, { id, features, placements }) {
+  activate({ epoch }, { id, features, placements, now }) {
     const arrival = placements.arrival(id);
     if (arrival?.move.epoch !== epoch || arrival.complete === null) return;
     placements.removeArrival(id);
     placements.ensure(id).epoch = epoch;
+    if (hasFeature(now.level, 'counts_of_moves')) {
+      placements.ensure(id).counts_at_arrival = eventCountsOf(arrival.complete.partition);
+    }
     adoptMovedState(features, arrival.complete);
   },
   discard({ epoch }, { id, placements }) {
