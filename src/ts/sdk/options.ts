@@ -4,7 +4,7 @@
  */
 import { describeValue } from '../common/describe.js';
 import { NameCheck, timeoutOption } from '../common/option_check.js';
-import { asBoolean, asChoice, asNumber, asRecord } from '../common/option_values.js';
+import { asBoolean, asChoice, asNumber, asRecord, isRecord } from '../common/option_values.js';
 import { argumentError, strictOptions, warnOnce } from './errors.js';
 
 /**
@@ -109,7 +109,7 @@ function readValue(name: string, kind: OptionKind, value: unknown): unknown {
     case 'boolean':
       return asBoolean(value);
     case 'record':
-      return asRecord(value);
+      return readRecord(name, value);
     case 'function':
       return typeof value === 'function' ? value : ignoreOption(name, value, 'a function');
     case 'signal':
@@ -119,6 +119,13 @@ function readValue(name: string, kind: OptionKind, value: unknown): unknown {
     default:
       return asChoice(value, kind);
   }
+}
+
+/** As JSON, an object of another kind, such as a `Set` or a promise, would be empty. */
+export function readRecord(name: string, value: unknown): unknown {
+  const record = asRecord(value);
+  if (record === undefined || isRecord(record)) return record;
+  throw argumentError(`${name} must be an object or a Map, not ${describeValue(value)}`);
 }
 
 function isSignal(value: unknown): boolean {

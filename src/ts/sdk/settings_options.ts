@@ -1,8 +1,9 @@
 /** Converts the settings that an application passes to the fields of the HTTP API. */
 
-import { asBoolean, asNumber, asRecord, isRecord } from '../common/option_values.js';
+import { asBoolean, asNumber, isRecord } from '../common/option_values.js';
 import { OVERRIDABLE_SETTINGS, SETTINGS, type Setting } from '../common/queue_settings.js';
 import { argumentError } from './errors.js';
+import { readRecord } from './options.js';
 import { toCamelName, toSnakeCase } from './wire.js';
 
 /** The body of a request that creates or changes a queue or a group. The server refuses the names that it does not know. */
@@ -25,7 +26,7 @@ export function settingsRequest(settings: object, scope: 'queue' | 'group' | 'gr
 }
 
 function readSetting({ kind }: Setting, value: unknown): unknown {
-  if (kind === 'tags') return asRecord(value);
+  if (kind === 'tags') return readRecord('tags', value);
   if (kind === 'boolean') return asBoolean(value);
   return kind === 'queue' ? (value ?? undefined) : asNumber(value);
 }

@@ -5,7 +5,8 @@ import { join } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
 import { withPreloads } from '../../../harness/server_process.js';
 import { shareGateway } from '../../gateway/fixture.js';
-import { open } from '../../sdk/client/fixture.js';
+import { proxy } from '../../sdk/client/fake_server.js';
+import { gate, open } from '../../sdk/client/fixture.js';
 import { assertEventually } from '../../support/waiting.js';
 import { failNextMessage, PHXQUEUE, Run, type RunOptions, scratchFolder } from './fixture.js';
 
@@ -38,6 +39,22 @@ test.serial('group update keeps the other overrides, and tells `queue` from `non
   await api.call('PUT', `/v1/queues/${queue}/groups/default`, { max_attempts: 9, lease_ms: 5_000 });
   const [group] = (await cli(`group update ${queue} default --rate none --max-attempts queue --json`)).json;
   t.like(group, { rate_per_s: null, max_attempts: 7, lease_ms: 5_000 });
+});
+
+test.serial('receive releases a delivery whose reply it has not read when it is stopped', async (t) => {
+  const queue = await queueWith(['job']);
+  const leased = gate();
+  const server = await proxy(t, api.url, async ({ body }, forward) => {
+    const reply = await forward();
+    if (!(body?.wait_ms > 0)) return reply;
+    leased.open();
+    return 'hang';
+  });
+  const run = start(`receive ${queue} --follow --url ${server.url}`);
+  await leased.opened;
+  run.child.kill('SIGTERM');
+  await run.ended();
+  t.like(await counts(queue), { ready: 1, in_flight: 0 });
 });
 
 test.serial('every setting reaches the queue, and `none` turns a limit off', async (t) => {

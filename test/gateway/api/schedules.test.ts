@@ -128,7 +128,7 @@ test('the SDK refuses a schedule that is declared wrongly', async (t) => {
   const queue = client.queue(await api.newQueue());
   const mistakes: [options: unknown, message: RegExp][] = [
     ['0 3 * * *', /options of schedule must be an object/],
-    [undefined, /must be its options/],
+    [undefined, /needs a body/],
     [{ cron: '0 3 * * *' }, /needs a body/],
     [{ cron: '0 3 * * *', timeZone: 'Europe/Berlin', body: 1 }, /"timeZone"; did you mean "timezone"/],
     [{ everyMs: HOUR_MS, delayMs: 5, body: 1 }, /unknown schedule option "delayMs"/],

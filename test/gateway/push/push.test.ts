@@ -307,7 +307,7 @@ test('refuses bad settings by their field, and changes nothing', async (t) => {
     for (const value of values)
       t.like(await call(`PUT ${path}`, { url, [field]: value }), { status: 400, body: { field } });
   }
-  for (const options of [url, undefined, {}, { url, headers: new Map([['a', 'b']]) }]) {
+  for (const options of [url, undefined, {}, { url, headers: new Set(['a']) }]) {
     await t.throwsAsync(group.push(options as PushOptions), { code: 'invalid_argument' });
   }
   await t.throwsAsync(client.queue(name).group('missing').push({ url }), { code: 'group_not_found' });

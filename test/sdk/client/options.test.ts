@@ -46,6 +46,7 @@ test('refuses values that are meant for an option but wrong', async (t) => {
   t.throws(() => queue.work(() => undefined, untyped({ timeoutMs: '5s' })), REFUSAL);
   t.throws(() => queue.work(() => undefined, untyped({ signal: new AbortController() })), REFUSAL);
   await t.throwsAsync(queue.sendBatch([{ body: 1 }], untyped({ delayMs: 5 })), REFUSAL);
+  await t.throwsAsync(queue.update(untyped({ tags: new Set(['a']) })), REFUSAL);
   await t.throwsAsync(open(t, url, untyped({ transport: 'htp' })), REFUSAL);
   await t.throwsAsync(queue.abort((await queue.send(1)).id, untyped({ group: null })), REFUSAL);
 });

@@ -1,13 +1,10 @@
 /** Runs workers against a scripted server, so that a test decides the order and the outcome of every request. */
 import type { ExecutionContext } from 'ava';
 import type { ConnectOptions, PhxQueueError } from '../../../src/ts/index.js';
-import { Lease } from '../../../src/ts/sdk/working/lease.js';
 import { TEST_TIMEOUT_MS, until } from '../../support/waiting.js';
 import { type Answer, fakeServer, type Seen } from './fake_server.js';
 import { open } from './fixture.js';
-
-// On a busy machine, the check for an abort would add extensions to a script. starts.test.ts covers that check.
-Lease.prototype.isConfirmed = () => true;
+import './without_abort_check.js';
 
 /** A test can advance the clock by two leases without making `until` give up. */
 export const LEASE_MS = TEST_TIMEOUT_MS / 3;

@@ -7,6 +7,7 @@ import { type Message, PhxQueueError, type Queue, type WorkOptions } from '../..
 import { assertEventually, until } from '../../support/waiting.js';
 import { type Answer, fakeServer, problem, type Seen } from '../client/fake_server.js';
 import { all, gate, open, range, SETTINGS } from '../client/fixture.js';
+import '../client/without_abort_check.js';
 
 setFlagsFromString('--expose-gc');
 const collectGarbage: () => void = runInNewContext('gc');
@@ -325,7 +326,7 @@ test('invalid arguments are explained, and reach no server', async (t) => {
       [/step "b" cannot be encoded/, () => step.run('b', () => new Map())],
       [/65536 bytes/, () => step.run('c', () => 'x'.repeat(65_535))],
       [/durationMs/, () => step.sleep('d', undefined as never)],
-      [/must be its options/, () => step.waitFor('e', 5 as never)],
+      [/options of wait must be an object/, () => step.waitFor('e', 5 as never)],
       [/timeoutMs/, () => step.join('f', { timeoutMs: Number.NaN })],
       [/part of a URL/, () => step.waitFor('.')],
       [/part of a URL/, () => queue.signal('id', '..')],

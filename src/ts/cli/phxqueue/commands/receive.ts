@@ -2,7 +2,7 @@
 import { hostname } from 'node:os';
 import { type Command, Option } from 'commander';
 import { errorMessage } from '../../../errors.js';
-import { fromProblem, type Problem } from '../../../sdk/errors.js';
+import { asPhxQueueError, fromProblem, type Problem } from '../../../sdk/errors.js';
 import { formatCount } from '../../table.js';
 import { type Api, queuePath, withApi } from '../api.js';
 import { addClientCommand, type ClientOptions } from '../command.js';
@@ -80,7 +80,7 @@ async function receive(api: Api, queue: string, options: ReceiveOptions, signal:
     const body = { group, max, per_key: max, wait_ms, lease_ms, worker, request_id: crypto.randomUUID() };
     const { messages } = await api
       .request<{ messages: Delivery[] }>('POST', path, { body, signal, waitMs: wait_ms, repeatable: true })
-      .catch((error: unknown) => (signal.aborted ? { messages: [] } : Promise.reject(error)));
+      .catch((error: unknown) => (signal.aborted ? findLost(api, path, body, error) : Promise.reject(error)));
     if (messages.length === 0 && performance.now() >= until_ms) break;
     if (messages.length === 0) continue;
     await deliver(api, queue, messages, options, signal);
@@ -88,6 +88,13 @@ async function receive(api: Api, queue: string, options: ReceiveOptions, signal:
     until_ms = performance.now() + idle_ms_max;
   }
   if (total === 0 && !signal.aborted) printError('No message is ready. Add --wait 30s or --follow to wait for one.');
+}
+
+/** A reply may have been on its way when the command was stopped. Repeating the request returns the same leases. */
+async function findLost(api: Api, path: string, body: object, error: unknown): Promise<{ messages: Delivery[] }> {
+  if (!asPhxQueueError(error).outcomeUnknown) return { messages: [] };
+  const request = { body: { ...body, wait_ms: 0 }, repeatable: true, failFast: true, timeoutMs: STOP_MS_MAX / 2 };
+  return api.request<{ messages: Delivery[] }>('POST', path, request).catch(() => ({ messages: [] }));
 }
 
 /** Writes the messages in order, acknowledges those that were written, and releases the others. */
