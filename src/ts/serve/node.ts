@@ -9,9 +9,11 @@ import { Credentials } from '../common/net/credentials.js';
 import { PhxError } from '../errors.js';
 import type { EmbeddedGateway } from '../gateway/process/embedded.js';
 import type { Condition } from '../ops/admin.js';
-import type { ClusterMap } from '../protocol/cluster_map.js';
+import { type ClusterMap, replicaSetOf } from '../protocol/cluster_map.js';
 import type { MemberList } from '../protocol/member_list.js';
+import { CATALOG_STORE } from '../protocol/store_list.js';
 import { type RpcAddress, RpcClient } from '../rpc/client/client.js';
+import { PartitionCatalog } from '../store/named/local_catalog.js';
 import { topologyOfMap, topologyOfNodes } from '../store_client/operator/cluster_map.js';
 import { rpcAddressOf } from '../store_client/operator/member_list.js';
 import type { Topology } from '../store_client/queues/connection.js';
@@ -57,6 +59,7 @@ export class ServeNode {
   /** The stores to which the gateway forwards requests. */
   #topology: Topology = topologyOfNodes([]);
   #reachability: Reachability | undefined;
+  #local_catalog: PartitionCatalog | undefined;
   /** Why the node is not ready, unless the store knows that. */
   #reason: string | null = 'the node is starting';
   #has_left = false;
@@ -171,6 +174,8 @@ export class ServeNode {
     if (known === null) await this.#gateway;
     if (signal.aborted) return;
     if (JSON.stringify(record) !== JSON.stringify(known)) await folder.write(record);
+    if (replicaSetOf(record.list).store_id !== CATALOG_STORE)
+      this.#local_catalog = new PartitionCatalog(PROCESS_ENVIRONMENT);
     this.#forwardTo(mapOfRecord(record), own);
     this.#reason = 'the log is being read';
     this.#store = await start({
@@ -181,6 +186,7 @@ export class ServeNode {
       rpc,
       signal,
       registry: this.#registry,
+      local_catalog: this.#local_catalog,
       onList: (list, is_listed) => this.#onList(list, is_listed),
       onMap: (map) => {
         this.#forwardTo(map, own);
@@ -208,7 +214,7 @@ export class ServeNode {
   }
 
   #forwardTo(map: ClusterMap, own: RpcAddress): void {
-    const topology = topologyOfMap(map, own);
+    const topology = { local_catalog: this.#local_catalog, ...topologyOfMap(map, own) };
     const idsOf = ({ stores }: Topology): string => stores.map(({ store_id }) => store_id).join();
     const stores = idsOf(topology);
     if (stores !== idsOf(this.#topology)) this.#settings.logger.info({ stores }, 'the active stores have changed');

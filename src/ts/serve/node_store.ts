@@ -10,6 +10,7 @@ import { type ClusterMap, isWorthSharing, memberListOf, replicaSetOf } from '../
 import type { MemberList } from '../protocol/member_list.js';
 import { CATALOG_STORE, findListedStore } from '../protocol/store_list.js';
 import type { RpcAddress, RpcClient } from '../rpc/client/client.js';
+import type { PartitionCatalog } from '../store/named/local_catalog.js';
 import { type Embedding, startStore } from '../store/store.js';
 import type { OwnStore } from '../store_client/queues/direct_calls.js';
 import { nativeAvailable } from '../wal/open.js';
@@ -39,6 +40,8 @@ export interface NodeStoreOptions {
   /** Ends the wait for the node's own host name to resolve. */
   readonly signal: AbortSignal;
   readonly registry: Registry;
+  /** It gets the store's partitions once the log has been read. Undefined in the catalog's store. */
+  readonly local_catalog: PartitionCatalog | undefined;
   /** Called with each newer member list. `is_listed` is false once the node has been removed or replaced. */
   readonly onList: (list: MemberList, is_listed: boolean) => void;
   /** Called with each newer cluster map. */
@@ -118,6 +121,7 @@ export async function startNodeStore(options: NodeStoreOptions): Promise<NodeSto
     map: exchange.map,
     sites: members.sites,
     down_stores: exchange.down_stores,
+    local_catalog: options.local_catalog,
   });
   clusterMetrics(registry, { store_id, site: settings.site }, exchange);
   const embedding: Embedding = {
@@ -133,6 +137,13 @@ export async function startNodeStore(options: NodeStoreOptions): Promise<NodeSto
       paxos = running.node;
       members.start(running);
       if (store_id === CATALOG_STORE) stores.start(running);
+      if (options.local_catalog === undefined) return;
+      const { node, machine } = running;
+      options.local_catalog.source = {
+        store_id,
+        states: () => Array.from({ length: node.groups }, (_, group) => machine.features(group).partitions),
+        isCatalogDown: () => exchange.down_stores.includes(CATALOG_STORE),
+      };
     },
   };
   const store = await startStore(storeConf(settings, list, own), {

@@ -7,6 +7,7 @@ import { placedOutside } from '../../protocol/queues/placement.js';
 import { countFitting } from '../../protocol/queues/queue_pages.js';
 import { settingsOf } from '../../protocol/queues/settings.js';
 import type { NewQueueSettings } from '../../store_client/queues/catalog_client.js';
+import type { CallOptions } from '../../store_client/queues/connection.js';
 import type { QueueClient } from '../../store_client/queues/queue_client.js';
 import { StoreId } from './cluster_lists.js';
 import { Name, Next, PAGE_QUERY, QueueParams } from './fields.js';
@@ -34,6 +35,10 @@ const COUNTED_QUEUES_MAX = 32;
 /** How long a listing waits for the counts of all its queues. */
 const PAGE_COUNTS_WAIT_MS = 10_000;
 
+const IsPartial = Type.Boolean({
+  description: 'Set on the empty page with which a node answers `limit=1&counts=false` while store 1 is down.',
+});
+
 const listQueues = route({
   method: 'GET',
   url: '/v1/queues',
@@ -44,10 +49,15 @@ const listQueues = route({
     ...PAGE_QUERY,
     counts: Type.Optional(Type.Boolean({ default: true, description: 'Whether to read the counts of each queue.' })),
   }),
-  replies: { 200: Type.Object({ queues: Type.Array(Queue), next: Next }) },
+  replies: { 200: Type.Object({ queues: Type.Array(Queue), next: Next, partial: Type.Optional(IsPartial) }) },
   async handle(call) {
     const { after = '', limit = PAGE_SIZE, counts: wants_counts = true } = call.query;
-    const { queues, next } = await visiblePage(call, after, limit);
+    // Clients test their connection with this request, which must succeed while the node serves its own store.
+    const is_test = limit === 1 && !wants_counts && after === '';
+    const read = (options?: CallOptions) => visiblePage(call, after, limit, options);
+    const page = await (is_test ? call.client.catalog.unlessDown(read, null) : read());
+    if (page === null) return { queues: [], next: null, partial: true };
+    const { queues, next } = page;
     const counts = wants_counts ? await readAllCounts(call.client, queues) : [];
     return { queues: queues.map((queue, at) => queueJson(queue, counts[at])), next };
   },
@@ -84,6 +94,9 @@ const createQueue = route({
     const settings = { ...settingsFromJson(json), ...(groups !== undefined && { groups }), ...(stores && { stores }) };
     if (!caller.may('admin', params.queue)) return describe(client, await confirmQueue(call, params.queue, settings));
     if (json.dead_letter_queue) requireRight(caller, 'send', json.dead_letter_queue);
+    // An application that confirms its queues at its start must also start while the catalog's store is down.
+    const known = client.catalog.withoutCatalog(params.queue);
+    if (known !== undefined && differingField(known, settings) === undefined) return describe(client, known);
     const options = await call.exchange.beginChange();
     let { queue, created } = await client.catalog.createQueue(params.queue, settings, options);
     for (const group of created ? (listed ?? []) : []) {
@@ -154,12 +167,13 @@ async function visiblePage(
   { client, caller }: Call,
   after: string,
   limit: number,
+  options?: CallOptions,
 ): Promise<{ queues: QueueEntry[]; next: string | null }> {
   const visible: QueueEntry[] = [];
   let [position, count] = [after, limit];
   do {
     const page_size = position === after ? Math.min(limit + 1, BATCH_MESSAGES_MAX) : BATCH_MESSAGES_MAX;
-    const { queues, next } = await client.catalog.listQueues({ after: position, limit: page_size });
+    const { queues, next } = await client.catalog.listQueues({ after: position, limit: page_size }, options);
     visible.push(...queues.filter(({ name }) => caller.may('any', name)));
     position = next;
     count = Math.min(limit, Math.max(PAGE_SIZE, countFitting(visible)));
@@ -189,6 +203,15 @@ async function confirmQueue({ client, caller }: Call, name: string, wanted: NewQ
     if (hasReason(error, 'queue_not_found')) requireRight(caller, 'admin', name);
     throw error;
   });
+  const field = differingField(queue, wanted);
+  if (field === undefined) return queue;
+  if (field === 'tags' && client.catalog.lacksTags(queue))
+    throw new ApiError('unavailable', `the tags of queue "${name}" are in store 1, which is down`);
+  throw new ApiError('queue_exists', `queue "${name}" exists with another value of ${field}`, field);
+}
+
+/** The first of the wanted settings that a queue does not have. */
+function differingField(queue: QueueEntry, wanted: NewQueueSettings): string | undefined {
   const { groups = [], stores, ...settings } = wanted;
   const actual = new Map(Object.entries(settingsOf(queue)));
   const unordered = (value: unknown): unknown =>
@@ -199,7 +222,5 @@ async function confirmQueue({ client, caller }: Call, name: string, wanted: NewQ
     ) ?? [];
   const has_groups = groups.every((group) => queue.groups.some((each) => each.name === group));
   const is_placed = stores === undefined || placedOutside(queue, stores) === undefined;
-  const field = different ?? (has_groups ? undefined : 'groups') ?? (is_placed ? undefined : 'stores');
-  if (field === undefined) return queue;
-  throw new ApiError('queue_exists', `queue "${name}" exists with another value of ${field}`, field);
+  return different ?? (has_groups ? undefined : 'groups') ?? (is_placed ? undefined : 'stores');
 }

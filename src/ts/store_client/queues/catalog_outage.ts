@@ -4,13 +4,6 @@ import { hasReason } from '../../protocol/queues/errors.js';
 import { STORE_DOWN_AFTER_MS } from '../../protocol/store_list.js';
 import { type CallOptions, type QueueConnection, TIMEOUT_MS } from './connection.js';
 
-declare module './connection.js' {
-  interface Topology {
-    /** Set on the nodes of the stores that do not hold the catalog. */
-    readonly local_catalog?: LocalCatalog | undefined;
-  }
-}
-
 /** What a node knows about queues without the catalog. */
 export interface LocalCatalog {
   /** Whether the catalog's store is down. */

@@ -18,6 +18,7 @@ import { RetCode, retCodeName, TransportResult } from '../../protocol/ret_code.j
 import type { RpcReply } from '../../rpc/client/call.js';
 import type { RpcClient } from '../../rpc/client/client.js';
 import { isWrongReplica, MasterClient } from '../../rpc/client/master_client.js';
+import type { LocalCatalog } from './catalog_outage.js';
 import { type Change, stampOf } from './change.js';
 import type { DirectAnswer, DirectCalls } from './direct_calls.js';
 import { KnownPlacements } from './known_placements.js';
@@ -41,6 +42,8 @@ export interface Topology {
   readonly catalog_store?: number | undefined;
   /** Set if stores are added at run time. An id that is in neither list is then a store that will be listed soon. */
   readonly removed_stores?: readonly number[] | undefined;
+  /** Set on the nodes of the stores that do not hold the catalog. */
+  readonly local_catalog?: LocalCatalog | undefined;
   /** Set in a node of `phxqueue serve`. Without it, a call waits for its store until its time limit. */
   readonly reachability?: Pick<Reachability, 'isCutOff' | 'onCutOff'> | undefined;
 }
