@@ -57,7 +57,7 @@ export interface QueueSettings extends GroupSettings {
    */
   readonly dedupWindowMs: number;
   /**
-   * How long a message stays available for a replay, with its status and result. It counts from when it became ready.
+   * How long a message stays available for a replay, with its status and result. It counts from the end of its job.
    * @default 86400000 (24 hours)
    */
   readonly historyMs: number;

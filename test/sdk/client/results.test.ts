@@ -287,12 +287,15 @@ test('peek lists finished messages with results and times, and a schedule has it
   await jobs.runSchedule('hourly');
   jobs.work(({ body }) => (body === 7 ? Promise.reject(new NonRetryableError('odd')) : -body), { concurrency: 50 });
   await assertEventually(t, async () => (await jobs.group().info()).acknowledged, 120);
-  await assertEventually(
-    t,
-    async () => (await all(jobs.peek({ state: 'settled', order: 'desc' }))).map(({ body }) => body),
-    range(121).reverse(),
+  const newestFirst = () => all(jobs.peek({ state: 'settled', order: 'desc' }));
+  await assertEventually(t, async () => new Set((await newestFirst()).map(({ body }) => body)), new Set(range(121)));
+  const ends_ms = (await newestFirst()).map(({ finishedAt }) => Number(finishedAt));
+  t.is(ends_ms.length, 121);
+  t.deepEqual(
+    ends_ms,
+    ends_ms.toSorted((one, other) => other - one),
   );
-  const [, second] = await all(jobs.peek({ outcome: 'acknowledged' }));
+  const second = (await all(jobs.peek({ outcome: 'acknowledged' }))).find(({ body }) => body === 1);
   t.like(second, { body: 1, result: -1, outcome: 'acknowledged', attempts: 1 });
   t.true(
     Number(second?.sentAt) <= Number(second?.startedAt) && Number(second?.startedAt) <= Number(second?.finishedAt),

@@ -31,6 +31,4 @@ export const PAIRS = OPERATIONS.flatMap((operation) => Object.keys(STATES).map((
 export const IMPOSSIBLE: Partial<Record<`${Operation} + ${keyof typeof STATES}`, string>> = {
   'replace + children': 'a child cannot have a dedup_id, and a parent has been leased, so nothing replaces it',
   'replace + schedules': 'the message of a schedule cannot have a dedup_id',
-  'upgrade + journals': 'journals need the highest feature level',
-  'upgrade + children': 'parents and children need the highest feature level',
 };

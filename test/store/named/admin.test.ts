@@ -139,14 +139,17 @@ test('a replay delivers the messages since a time again, to one group', async (t
   t.like((await client.admin.stats(name)).groups, [{ ready: 0 }, { ready: 0, received: 7 }]);
 });
 
-test('a purge keeps dead letters, and keeps delayed messages only if another group needs them', async (t) => {
+test('a purge keeps dead letters, and keeps delayed messages only for the other groups', async (t) => {
   const { client } = store;
   const [single, shared] = [await queueInAllStates(), await queueInAllStates(['default', 'idle'])];
   t.is(await client.admin.purge(single.name, 'default'), 4);
   t.like(await store.countsOf(single.name), { ready: 0, in_flight: 0, delayed: 0, dead: 1, discarded: 4 });
   await assertRefused(t, (await client.leases.ack(single.name, single.in_flight))[0], 'lease_lost');
-  t.is(await client.admin.purge(shared.name, 'default'), 3);
-  t.like((await client.admin.stats(shared.name)).groups, [{ ready: 0, delayed: 1 }, { ready: 5 }]);
+  t.is(await client.admin.purge(shared.name, 'default'), 4);
+  t.like((await client.admin.stats(shared.name)).groups, [
+    { ready: 0, delayed: 0 },
+    { ready: 5, delayed: 1 },
+  ]);
 });
 
 test('a purge forgets dedup ids only on request', async (t) => {

@@ -133,7 +133,7 @@ export function register(program: Command): void {
 
   add('purge', {
     summary: "Discard a group's messages, except its dead letters.",
-    details: 'Other groups keep theirs. Messages that are not due yet are discarded only if there is no other group.',
+    details: 'Other groups keep theirs. Messages that are not due yet are discarded too.',
     examples: ['phxqueue group purge orders billing', 'phxqueue group purge orders billing --tenant acme'],
   })
     .option('--tenant <name>', 'Discard only the messages of this tenant.')
