@@ -19,7 +19,7 @@ async function placeOrder(request: IncomingMessage): Promise<Reply> {
   try {
     await tx.query('begin');
     // The message exists if and only if the order does. Its dedupId lets the status page find it.
-    await outbox.send(tx, orders, order, { tenant: order.customer, dedupId: order.id });
+    await outbox.send(tx, orders, order, { tenant: order.customer, dedupId: order.id, dedupMode: 'pending' });
     await tx.query('insert into orders values ($1, $2, $3)', [order.id, order.customer, order.product]);
     await tx.query('commit');
     return [202, `accepted: ${url}/orders/${order.id}`];
@@ -40,7 +40,7 @@ async function showStatus(id: string): Promise<Reply> {
   if (order === undefined) return [404, 'no such order'];
   if (order.cents !== null)
     return [200, `paid ${order.cents} cents, ${order.shipped_at ? 'shipped' : 'not shipped yet'}`];
-  // The queue knows why an order is not paid, from the relay's send until the end of its dedupWindowMs.
+  // The queue knows why an order is not paid, for as long as it has the message.
   const [status] = (await orders.get({ dedupId: id, tenant: order.customer }).catch(() => undefined))?.groups ?? [];
   return [200, `not paid: ${status?.reason ?? status?.waitingFor ?? status?.state ?? 'no status'}`];
 }

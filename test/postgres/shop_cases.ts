@@ -17,6 +17,9 @@ export function shopCases(url: string): void {
     'the shop charges, mails and ships an order, explains a declined one, and sends its report',
     async (t) => {
       const [[port = 0], postgres_url] = [await freePorts(1), await newDatabase()];
+      const client = await open(t, url);
+      // The status page must not depend on this window.
+      await client.createQueue('orders', { dedupWindowMs: 0, maxAttempts: 30, tenantConcurrency: 2 });
       const lines: string[] = [];
       const programs = startShop({ postgres_url, queue_urls: [url], port, onLine: (_, line) => lines.push(line) });
       t.teardown(async () => {
@@ -42,7 +45,6 @@ export function shopCases(url: string): void {
       await assertEventually(t, () => call('/orders/1001'), 'paid 350 cents, shipped');
       await assertEventually(t, () => call('/orders/1003'), 'not paid: NonRetryableError: the card was declined');
       await printed('e-mail to c-42: We have charged 350 cents for order 1001.');
-      const client = await open(t, url);
       t.is((await client.queue('orders').info()).sent, 2);
       await until('the schedule exists', async () => (await client.queue('reports').schedules()).length > 0);
       await client.queue('reports').runSchedule('nightly');

@@ -18,6 +18,7 @@ const RARE_PATHS: readonly string[] = [
   'a group is created or updated',
   'a group is paused',
   'a group reaches its concurrency',
+  'a share of concurrency moves',
   'a higher priority overtakes',
   'a leader crashes',
   'a leader is partitioned from one peer',

@@ -82,7 +82,7 @@ const EDITABLE = {
     ...COUNT, default: 0, scope: 'group', feature: 'concurrency',
     flag: '--concurrency', label: 'Concurrency',
     description: 'The most messages that each group has in flight, over all workers; 0 means unlimited.',
-    details: 'Each partition gets an equal share, so it must be at least `partitions`.',
+    details: 'It must be at least `partitions`, which [share it](#limits-across-partitions).',
   },
   tenant_concurrency: {
     ...COUNT, default: 0, is_nullable: true, scope: 'group', feature: 'lanes',
@@ -113,7 +113,7 @@ const EDITABLE = {
     description: 'A queue of this size refuses sends.',
     details:
       'It counts the encoded size of the delayed messages, and of those that the slowest group has not settled. ' +
-      'Each partition gets an equal share.',
+      'The partitions [share it](#limits-across-partitions).',
   },
   delay_ms: {
     ...DURATION, default: 0, scope: 'queue',

@@ -72,6 +72,7 @@ export interface StatusDetails {
     | 'tenant'
     | 'rate'
     | 'pause'
+    | 'concurrency'
     | 'worker'
     | 'sleep'
     | 'signal'

@@ -121,6 +121,8 @@ async function validRequests() {
     GetTotals: { target },
     ResetTime: { target },
     CheckQueues: { target, copies: [{ store_id: 1, queue_id: target.queue_id, cause: 'frozen' }], failed_stores: [1] },
+    GetShare: { target },
+    SetShare: { target, command: { round: 1, limit: 1, share: 1 } },
     TakeRate: { target, wanted: 1 },
     InstallPartition: { target, config: { queue: { ...queue, version: queue.version + 1 }, index: 0 } },
     ClosePartition: { target },

@@ -163,7 +163,7 @@ fullTest('a send succeeds although 17,000 later messages of its client try to ov
 
 test('a full partition refuses its part of a send, and the other partitions store theirs', async (t) => {
   const { client } = store;
-  const name = await store.newQueue({ partitions: 2, max_bytes: 2_000 });
+  const name = await store.newQueue({ partitions: 2, max_bytes: 1_000 });
   const queue = await client.catalog.getQueue(name);
   const large = (index: number) => message('x'.repeat(600), { key: keyOfPartition(queue, index) });
   const results = await client.send(name, [large(0), large(1), large(0)]);
@@ -178,10 +178,10 @@ test('a full partition refuses its part of a send, and the other partitions stor
   t.like(await client.admin.stats(name), { sent: 2 });
 });
 
-test('a message that exceeds the max_bytes of an empty partition is refused for good', async (t) => {
+test('a message that exceeds the max_bytes of an empty queue is refused for good', async (t) => {
   const name = await store.newQueue({ partitions: 2, max_bytes: 2_000 });
-  const [result] = await store.client.send(name, [message('x'.repeat(1_000))]);
-  await assertRefused(t, result?.error, 'message_too_large', /1000 bytes.*raise max_bytes/);
+  const [result] = await store.client.send(name, [message('x'.repeat(2_000))]);
+  await assertRefused(t, result?.error, 'message_too_large', /2000 bytes.*raise max_bytes/);
 });
 
 test('a failed send has an unknown outcome only if a request may have reached the store', async (t) => {

@@ -15,7 +15,19 @@ export const OMISSION_NOTES = {
   no_space: ResultNote.NO_SPACE,
 } as const;
 const OMISSIONS = ['too_large', 'not_encodable', 'no_space'] as const;
-const WAITS = ['delay', 'retry', 'key', 'tenant', 'rate', 'pause', 'worker', 'sleep', 'signal', 'children'] as const;
+const WAITS = [
+  'delay',
+  'retry',
+  'key',
+  'tenant',
+  'rate',
+  'pause',
+  'concurrency',
+  'worker',
+  'sleep',
+  'signal',
+  'children',
+] as const;
 
 const FailedAttempt = Type.Object(
   {

@@ -105,6 +105,8 @@ export const QUEUE_METHODS = {
   InstallPartition: { kind: 'write', request: 'InstallRequest', response: 'CountResponse' },
   ListPartitions: { kind: 'read', request: 'TargetRequest', response: 'PartitionsResponse' },
   ClosePartition: { kind: 'write', request: 'TargetRequest', response: 'CountResponse' },
+  GetShare: { kind: 'read', request: 'TargetRequest', response: 'ShareStatus' },
+  SetShare: { kind: 'write', request: 'ShareRequest', response: 'ShareStatus' },
   TakeRate: { kind: 'read', request: 'TakeRateRequest', response: 'TakeRateResponse' },
   StartMoves: { kind: 'change', request: 'StartMovesRequest', response: 'MovesResponse' },
   CancelMove: { kind: 'change', request: 'CancelMoveRequest', response: 'CancelMoveResponse' },

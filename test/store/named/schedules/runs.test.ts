@@ -247,7 +247,7 @@ for (const place of ['its own', 'another'] as const) {
   });
 
   test(`a run that finds ${place} partition full counts as missed`, async (t) => {
-    const { client, clock, run, put, get, drain, foreignKey } = await start(t, { partitions: 3, max_bytes: 3_000 });
+    const { client, clock, run, put, get, drain, foreignKey } = await start(t, { partitions: 3, max_bytes: 1_000 });
     const key = place === 'another' ? foreignKey('tick') : 'tick';
     const first_ms = await put('tick', { missed: 'all', message: { key, body: Buffer.alloc(800) } });
     await clock.advance(3_300);

@@ -58,7 +58,9 @@ test('messages without a key are recognized if they are repeated in other batche
 });
 
 test('with previous_sequence, a later number cannot hide the part that a partition has refused', async (t) => {
-  const { client, run, send, marks, keyIn } = await withQueue(t, { partitions: 2, max_bytes: 400 });
+  const { store, client, run, send, marks, keyIn } = await withQueue(t, { partitions: 2, max_bytes: 400 });
+  // At this level, one partition can be full while the other is empty.
+  store.log.level = 4;
   const to = (index: number, body: string) => message(body.padEnd(100), { key: keyIn(index) });
   await run(sendAll(client, 'orders', to(1, 'filler')));
   const first = [to(0, 'a'), to(1, 'b')];

@@ -61,6 +61,8 @@ type AdminMethod = Exclude<
   | 'Watch'
   | 'WatchLeases'
   | 'Settle'
+  | 'GetShare'
+  | 'SetShare'
   | 'TakeRate'
   | 'GetTotals'
 >;

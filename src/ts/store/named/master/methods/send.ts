@@ -26,6 +26,7 @@ import { digestOf, digestText } from '../../replicated/leases/digests.js';
 import { laneOf, scopedKeyHash, tenantHash } from '../../replicated/leases/lanes/lane.js';
 import type { Partition } from '../../replicated/leases/partition.js';
 import { freedBy } from '../../replicated/leases/replacements.js';
+import type { ShareBalancer } from '../shares/balancer.js';
 import { plainWork, workOf } from './send_throttle.js';
 import { checkDurableSource } from './source_methods.js';
 import type { Watches } from './watches.js';
@@ -37,16 +38,18 @@ const TOO_LATE = `deliver_at_ms must be at most ${DELAY_MS_MAX} ms ahead`;
 export function sendMethod(
   context: QueueContext,
   watches: Watches,
+  shares: ShareBalancer,
 ): (target: QueueTarget, request: SendRequest) => Promise<SendResponse> {
   return (target, request) => {
     const work = workOf(request.messages, context.find(target)?.groups.size ?? 0);
-    return context.throttle.run(target.queue_uid, work, () => send(context, watches, target, request));
+    return context.throttle.run(target.queue_uid, work, () => send(context, watches, shares, target, request));
   };
 }
 
 async function send(
   context: QueueContext,
   watches: Watches,
+  shares: ShareBalancer,
   target: QueueTarget,
   request: SendRequest,
 ): Promise<SendResponse> {
@@ -98,8 +101,9 @@ async function send(
     };
     return await proposeSend(context, partition, command, onProposed);
   } catch (error) {
-    if (command.source === '' && hasReason(error, 'queue_full')) checkFitsEmptyPartition(partition, prepared);
-    throw error;
+    if (command.source === '' && hasReason(error, 'queue_full'))
+      checkFitsEmptyQueue(partition, prepared, shares.canBalance(partition));
+    return shares.retryWithRoom(partition, error, () => proposeSend(context, context.partition(target), command));
   }
 }
 
@@ -211,8 +215,12 @@ function onlyReplaces(
 }
 
 /** `queue_full` invites a retry, which could never succeed for such a message. */
-function checkFitsEmptyPartition({ queue, settings }: Partition, messages: readonly SentMessage[]): void {
-  const share = Math.floor(settings.max_bytes / settings.partitions);
+function checkFitsEmptyQueue(
+  { queue, settings }: Partition,
+  messages: readonly SentMessage[],
+  can_balance: boolean,
+): void {
+  const share = can_balance ? settings.max_bytes : Math.floor(settings.max_bytes / settings.partitions);
   if (settings.max_bytes === 0 || messages.every(({ record }) => record.length <= share)) return;
   const problem = `a message exceeds the ${share} bytes that a partition of queue "${queue.name}" may hold`;
   throw new QueueError('message_too_large', `${problem}: raise max_bytes`);

@@ -21,6 +21,7 @@ import { checkScheduleCommand } from '../../replicated/schedules/apply.js';
 import { hasUnsettledMessage, lastOutcome } from '../../replicated/schedules/last_messages.js';
 import type { Schedule } from '../../replicated/schedules/state.js';
 import { prepareNew, proposeSend } from '../methods/send.js';
+import type { ShareBalancer } from '../shares/balancer.js';
 import type { PlannedRun } from './plan.js';
 
 /** A run waits this long for the answer of another partition. */
@@ -35,10 +36,12 @@ const PLAIN_SEND = decode('SendCommand', new Uint8Array(0));
 export class RunSender {
   readonly #context: QueueContext;
   readonly #connection: QueueConnection;
+  readonly #shares: ShareBalancer;
   /** The catalog's entry of each partition's queue. Only it has the addresses of all partitions, which never change. */
   readonly #entries = new WeakMap<Partition, QueueEntry>();
 
-  constructor(context: QueueContext, connection: QueueConnection) {
+  constructor(context: QueueContext, connection: QueueConnection, shares: ShareBalancer) {
+    this.#shares = shares;
     this.#context = context;
     this.#connection = connection;
   }
@@ -68,12 +71,15 @@ export class RunSender {
   }
 
   /** Answers the question of a schedule's partition about this one, which gets the schedule's messages. */
-  checkRun(partition: Partition, name: string, message: QueueMessage | undefined): CheckRunResponse {
+  async checkRun(partition: Partition, name: string, message: QueueMessage | undefined): Promise<CheckRunResponse> {
     const is_unsettled = hasUnsettledMessage(partition, name);
     const last_outcome = message === undefined ? this.#outcomeHere(partition, name) : '';
     try {
       if (message !== undefined) {
-        checkSend(this.#state(partition), partition, this.#sendCommand(partition, message), this.#wallMs(partition));
+        const command = this.#sendCommand(partition, message);
+        await this.#shares.withRoom(partition, () =>
+          checkSend(this.#state(partition), partition, command, this.#wallMs(partition)),
+        );
         this.#checkRoom(partition);
       }
       return { reason: '', detail: '', is_unsettled, last_outcome };
@@ -114,7 +120,8 @@ export class RunSender {
       uinOfKey(message.tenant || message.key || schedule.name) % BigInt(partition.settings.partitions),
     );
     if (index === partition.index) {
-      return (await proposeSend(context, partition, this.#sendCommand(partition, message, command))).ids[0] ?? 0;
+      const send = this.#sendCommand(partition, message, command);
+      return (await this.#shares.withRoom(partition, () => proposeSend(context, partition, send))).ids[0] ?? 0;
     }
     // If the other partition does not answer, the message waits in the forwarder, which loses no run to a failover.
     const answer = await this.#ask(partition, index, schedule.name, message).catch((error: unknown) => {

@@ -20,6 +20,7 @@ import { checkScheduleCommand, isSameDefinition, requireSchedule } from '../../r
 import { type Schedule, sizeOfSchedule } from '../../replicated/schedules/state.js';
 import type { Handlers } from '../../service.js';
 import { type Admission, admitInPartition } from '../change_admission.js';
+import type { ShareBalancer } from '../shares/balancer.js';
 import { NO_CHANGE, RunSender } from './run_sender.js';
 import { ScheduleRunner } from './runner.js';
 
@@ -65,8 +66,8 @@ export class ScheduleService {
   /** By Paxos group. */
   readonly #runners: readonly ScheduleRunner[];
 
-  constructor(context: QueueContext, connection: QueueConnection) {
-    const sender = new RunSender(context, connection);
+  constructor(context: QueueContext, connection: QueueConnection, shares: ShareBalancer) {
+    const sender = new RunSender(context, connection, shares);
     this.#context = context;
     this.#sender = sender;
     this.#runners = Array.from(
