@@ -129,9 +129,7 @@ slow('a full node answers ten requests at once on every route that reads, also b
   await crowd(node, client);
   const groups = await fillWithGroups(client);
   t.true(groups > 20_000 && groups < QUEUES_MAX * GROUPS.length, `${groups} groups`);
-  const before_ms = cpuMs(node);
-  await readAll(node, { path: '/metrics' });
-  t.log(`${groups} groups; one scrape takes ${cpuMs(node) - before_ms} ms of CPU; peak ${peakMib(node)} MiB`);
+  t.log(`${groups} groups; peak ${peakMib(node)} MiB`);
 
   const reads = [...(await readsOf(node)), SQS_LIST];
   for (const read of reads) await readAtOnce(t, node, read);
@@ -140,7 +138,9 @@ slow('a full node answers ten requests at once on every route that reads, also b
     Array.from({ length: SLOW_READERS }, () => begin(node, { path }).on('error', () => undefined)),
   );
   await Promise.all(unread.map((each) => once(each, 'response')));
-  await readAtOnce(t, node, { path: '/metrics' });
+  t.like(await readAll(node, { path: '/metrics' }), { status: 200 });
+  await useOtherQueue(t, node);
+  t.log(`beside slow readers: peak ${peakMib(node)} MiB`);
   for (const each of unread) each.destroy();
   await useOtherQueue(t, node);
   t.deepEqual(

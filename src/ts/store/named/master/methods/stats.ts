@@ -46,16 +46,14 @@ export function cursorStats(queue: QueueState | undefined, group_ids: readonly n
 export function groupStats(partition: Partition, group: LeaseGroup, wall_ms: number): ReplicatedStats {
   const { ready, blocked, in_flight, backoff } = group.unsettled;
   const { acknowledged, dead_lettered, expired, discarded } = group.ledger.outcomes;
-  const ready_times = [ready.first?.ref, blocked.first?.ref, ...group.backlogFrom(0).map(([first]) => first)].map(
-    (ref) => ref?.time_ms ?? wall_ms,
-  );
+  const ready_count = group.backlog_count + ready.size + blocked.size;
   return {
     group_id: group.entry.group_id,
-    ready: group.backlog_count + ready.size + blocked.size,
+    ready: ready_count,
     in_flight: in_flight.size,
     delayed: partition.delayedCount(group) + backoff.size,
     dead: group.dead.count,
-    oldest_ready_age_ms: Math.max(0, wall_ms - Math.min(...ready_times)),
+    oldest_ready_age_ms: ready_count === 0 ? 0 : oldestReadyAgeMs(group, wall_ms),
     received: group.leases.issued,
     acknowledged,
     failed: group instanceof LaneGroup ? group.outcomes.failed_count : 0,
@@ -63,4 +61,10 @@ export function groupStats(partition: Partition, group: LeaseGroup, wall_ms: num
     expired,
     discarded,
   };
+}
+
+function oldestReadyAgeMs(group: LeaseGroup, wall_ms: number): number {
+  const { ready, blocked } = group.unsettled;
+  const refs = [ready.first?.ref, blocked.first?.ref, ...group.backlogFrom(0).map(([first]) => first)];
+  return Math.max(0, wall_ms - Math.min(...refs.map((ref) => ref?.time_ms ?? wall_ms)));
 }
