@@ -77,7 +77,7 @@ test.serial('a message loses no attempt if another handler blocks the process be
 });
 
 for (const method of ['work', 'workBatch'] as const) {
-  test.serial(`${method} goes on with other messages while an ack waits for room for its sends`, async (t) => {
+  test.serial(`${method} continues with other messages while an ack waits for room for its sends`, async (t) => {
     const ready = ['sends', 'plain'];
     const acknowledged: string[] = [];
     let has_room = false;
