@@ -233,6 +233,10 @@ test('the largest limit of a subscription is accepted, but an option is never ro
   t.is(decoded(tablesOf(FrameKind.RECEIVE).call, hex(`20 ${largest}`)), 'lease_ms is too large');
 });
 
+test('an id that a reply could not repeat is malformed', (t) => {
+  t.is(versionOf('phxqueue.v2').decode(hex('0a0a 08 ffffffffffffffff7f'), 'node'), null);
+});
+
 test('every proto file names its Go package', (t) => {
   const files = readdirSync('proto', { recursive: true, encoding: 'utf8' }).filter((name) => name.endsWith('.proto'));
   t.true(files.includes('stream.proto'));

@@ -9,7 +9,7 @@ import type { RpcAddress } from '../../rpc/client/client.js';
 
 const POLL_MS = 100;
 /** A node without peers only looks whether it has got some. */
-const LONE_POLL_MS = 1_000;
+const SINGLE_NODE_POLL_MS = 1_000;
 /** A peer is silent after this many polls without an answer. A stall of this process is only one poll. */
 const SILENT_POLLS = 10;
 
@@ -66,7 +66,7 @@ export class Reachability {
     const { stores, own, isReady, logger } = this.#options;
     const isPeer = ({ ip, port }: RpcAddress): boolean => ip !== own.ip || port !== own.port;
     const has_peers = stores().some(({ addrs }) => addrs.some(isPeer));
-    this.#pollAfter(has_peers ? POLL_MS : LONE_POLL_MS);
+    this.#pollAfter(has_peers ? POLL_MS : SINGLE_NODE_POLL_MS);
     if (!has_peers || isReady()) {
       this.#peers.clear();
       this.#cut_off.clear();
