@@ -40,7 +40,7 @@ fullTest('a node that restarts with a wrong clock is named, and changes nothing 
   const [wrong, other] = [cluster.node(0), cluster.node(1)];
   const queue = await client.createQueue('jobs', { partitions: 8, retentionMs: 4 * DAY_MS });
   const keys = Array.from({ length: 32 }, (_, index) => `k${index}`);
-  const sendKept = () => Promise.all(keys.map((key) => queue.send('kept', { key, dedupId: key })));
+  const sendKept = () => Promise.all(keys.map(async (key) => (await queue.send('kept', { key, dedupId: key })).id));
   const ids = await sendKept();
   await Promise.all(keys.map((key) => queue.send('delayed', { key, delayMs: 3 * DAY_MS })));
   await wrong.stop();

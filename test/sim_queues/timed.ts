@@ -57,6 +57,9 @@ export class TimedQueue {
     };
     while ((await unlessPassing(isDrained())) !== true) await client.sleep(RETRY_MS);
     if (missing.size > 0) history.violate('expired early', `${QUEUE} has lost ${[...missing]}`);
+    // After a jump of the time, the other drains may never finish, so the run ends here.
+    const broken = [...history.violations].filter(([rule]) => rule.endsWith(' early'));
+    if (broken.length > 0) history.world.violation(broken.map((each) => each.join(': ')).join('; '));
     this.unfinished = null;
   }
 
