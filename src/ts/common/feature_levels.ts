@@ -57,6 +57,8 @@ const FEATURE_LEVELS = {
   kept_push_headers: [5, 'keeping the headers of a push'],
   counts_of_moves: [5, 'recording the counts of a partition that moves'],
   time_resets: [5, 'setting the time back'],
+  complete_change_records: [5, 'recording every answer to a change'],
+  complete_returns: [5, 'returning a message with all that it had'],
 } as const satisfies Record<string, readonly [level: number, subject: string]>;
 
 /** The name of a feature that needs a feature level. */

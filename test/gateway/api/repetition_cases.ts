@@ -1,6 +1,7 @@
 /** One example of each request that changes something, for repetitions.test.ts. */
 import { randomUUID } from 'node:crypto';
 import { newSecret } from '../../../src/ts/protocol/queues/keys.js';
+import type { QUEUE_METHODS, QueueMethod } from '../../../src/ts/protocol/queues/methods.js';
 import type { Reply } from '../auth/fixture.js';
 import { HOUR_MS } from '../fixture.js';
 
@@ -90,6 +91,12 @@ async function addDeadLetter(subject: Subject): Promise<void> {
   await subject.ok('POST /nack', { receipts: [await lease(subject)], dead: true, reason: 'broken' });
 }
 
+/** Waits until a dead letter has arrived in another queue. */
+async function awaitArrival({ ok }: Subject, queue: string): Promise<void> {
+  const [{ receipt }] = (await ok(`POST /v1/queues/${queue}/receive`, { wait_ms: 30_000 })).messages;
+  await ok(`POST /v1/queues/${queue}/release`, { receipts: [receipt] });
+}
+
 /** A case whose request is the same whatever `prepare` has done. */
 function after(prepare: (subject: Subject) => Promise<unknown>, request: Request, rest: Partial<Case> = {}): Case {
   return { arrange: (subject) => prepare(subject).then(() => request), ...rest };
@@ -109,6 +116,13 @@ function removesDeadLetters(action: string): Record<string, Case> {
   return {
     [`${action}DeadLetters`]: after(addDeadLetter, [line, { all: true }]),
     [`${action}DeadLetters by reason`]: after(addDeadLetter, [line, { reason: 'broken' }]),
+    [`${action}DeadLetters by id`]: {
+      async arrange(subject) {
+        // The message dies again after a redrive, so the id of the first attempt still selects it.
+        await addDeadLetter(subject);
+        return [line, { ids: ids({ results: (await subject.ok('GET /dead-letters')).messages }) }];
+      },
+    },
   };
 }
 
@@ -207,7 +221,6 @@ export const CASES: Readonly<Record<string, Case>> = {
   },
   cancelMessage: {
     arrange: async (subject) => [`DELETE /messages/${await send(subject)}`],
-    refusals: ['message_not_found'],
   },
   ...removesDeadLetters('redrive'),
   ...removesDeadLetters('drop'),
@@ -217,10 +230,18 @@ export const CASES: Readonly<Record<string, Case>> = {
       await subject.ok(`PUT /v1/queues/${dead_letter_queue}`, {});
       await subject.ok('PATCH ', { dead_letter_queue });
       await addDeadLetter(subject);
-      // The wait ends when the dead letter has arrived.
-      const [{ receipt }] = (await subject.ok(`POST /v1/queues/${dead_letter_queue}/receive`, { wait_ms: 30_000 }))
-        .messages;
-      await subject.ok(`POST /v1/queues/${dead_letter_queue}/release`, { receipts: [receipt] });
+      await awaitArrival(subject, dead_letter_queue);
+    },
+    ['POST /dead-letters/redrive', { all: true }],
+  ),
+  'redriveDeadLetters before its dead-letter queue is unset': after(
+    async (subject) => {
+      const queue = `${subject.name}-dead`;
+      const is_first = (await subject.ok('GET ')).sent === 0;
+      await subject.ok(`PUT /v1/queues/${queue}`, {});
+      await subject.ok('PATCH ', { dead_letter_queue: is_first ? queue : null });
+      await addDeadLetter(subject);
+      if (is_first) await awaitArrival(subject, queue);
     },
     ['POST /dead-letters/redrive', { all: true }],
   ),
@@ -259,4 +280,42 @@ export const CASES: Readonly<Record<string, Case>> = {
       return [`DELETE /v1/keys/${name}`];
     },
   },
+};
+
+type ChangeMethod = {
+  [Method in QueueMethod]: (typeof QUEUE_METHODS)[Method]['kind'] extends 'change' ? Method : never;
+}[QueueMethod];
+
+/** A case that repeats each administrative RPC method. A new method does not compile until it has one. */
+export const CASE_OF_METHOD: Readonly<Record<ChangeMethod, string>> = {
+  CreateQueue: 'createQueue',
+  UpdateQueue: 'updateQueue',
+  DeleteQueue: 'deleteQueue',
+  PutGroup: 'putGroup',
+  PauseGroup: 'pauseGroup',
+  DeleteGroup: 'deleteGroup',
+  SetPush: 'putPush',
+  CreateKey: 'createKey',
+  RevokeKey: 'revokeKey',
+  ReplayGroup: 'replayGroup',
+  PurgeGroup: 'purgeGroup',
+  PurgeMatching: 'purgeGroup for a tenant',
+  RedriveMessages: 'redriveDeadLetters',
+  DropMessages: 'dropDeadLetters',
+  RemoveMatchingDead: 'dropDeadLetters by reason',
+  ReturnMessages: 'redriveDeadLetters from a dead-letter queue',
+  RecordRemoval: 'redriveDeadLetters before its dead-letter queue is unset',
+  CancelMessage: 'cancelMessage',
+  RescheduleMessage: 'rescheduleMessage',
+  AbortMessage: 'abortMessage',
+  SignalMessage: 'signalMessage',
+  DeleteSource: 'deleteSource',
+  DropWaitingSends: 'dropWaitingSends',
+  ResetTime: 'resetTime',
+  StartMoves: 'moveQueue',
+  CancelMove: 'cancelMove',
+  PutSchedule: 'putSchedule',
+  PauseSchedule: 'pauseSchedule',
+  RunSchedule: 'runSchedule',
+  DeleteSchedule: 'deleteSchedule',
 };

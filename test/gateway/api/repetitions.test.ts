@@ -12,7 +12,7 @@ import { startCluster } from '../../serve/fixture.js';
 import { until } from '../../support/waiting.js';
 import { ADMIN, addKeyedGateway, KEYS_ON, type KeyedApi, type Reply, send, startStore } from '../auth/fixture.js';
 import { HOUR_MS } from '../fixture.js';
-import { CASES, type Case, CLUSTER_CASES, type Request, type Subject } from './repetition_cases.js';
+import { CASE_OF_METHOD, CASES, type Case, CLUSTER_CASES, type Request, type Subject } from './repetition_cases.js';
 
 /** The refusals that may answer a repetition once its queue has been replaced. */
 const NEW_QUEUE_REFUSALS = ['queue_in_use', 'group_not_found', 'message_not_found', 'lease_lost', 'invalid_receipt'];
@@ -150,6 +150,14 @@ async function whenAvailable(request: () => Promise<Reply>): Promise<Reply> {
 function refusalOf({ status, body }: Reply): string | undefined {
   return status >= 400 ? body.code : body.results?.[0]?.error?.code;
 }
+
+test('every administrative RPC method has a case', (t) => {
+  const titles = new Set([...Object.keys(CASES), ...Object.keys(CLUSTER_CASES)]);
+  t.deepEqual(
+    Object.values(CASE_OF_METHOD).filter((title) => !titles.has(title)),
+    [],
+  );
+});
 
 test('every changing request, when it is repeated, changes nothing and gets its first answer or a refusal', async (t) => {
   const store = await startStore(t, { replicas: 3, topic: LENIENT_PROPOSE_LIMITS });

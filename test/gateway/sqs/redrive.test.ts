@@ -102,6 +102,34 @@ test('a message group becomes the tenant, which a task keeps together with the p
   });
 });
 
+test('tasks return a message through two dead-letter queues, under its own id', async (t) => {
+  const { source: review, dead: parked, SourceArn } = await newPair();
+  const orders = await newQueue(sqs, { RedrivePolicy: redriveTo(review.QueueUrl, 1) });
+  const message = { body: 'order', dedup_id: 'order-17' };
+  const { id } = (await api.call('POST', `/v1/queues/${orders.name}/messages`, { messages: [message] })).body
+    .results[0];
+  for (const queue of [orders, review]) await queue.change(await queue.next(), 0);
+  await parked.untilVisible(1);
+  for (const arn of [SourceArn, arnOf(review.name)]) {
+    await sqs.startMessageMoveTask({ SourceArn: arn });
+    t.like(await endOfTask(arn), { Status: 'COMPLETED', ApproximateNumberOfMessagesMoved: 1 });
+  }
+  t.like((await api.call('GET', `/v1/queues/${orders.name}/messages`)).body, { messages: [{ id, ...message }] });
+});
+
+test('a task copies a message that cannot return, because another group has acknowledged it', async (t) => {
+  const { source, dead, SourceArn } = await newPair();
+  const url = `/v1/queues/${dead.name}`;
+  await api.call('PUT', `${url}/groups/alerts`, {});
+  await api.call('POST', `/v1/queues/${source.name}/messages`, { messages: [{ body: 'order', dedup_id: 'd' }] });
+  await source.change(await source.next(), 0);
+  const { body } = await api.call('POST', `${url}/receive`, { group: 'alerts', wait_ms: 30_000 });
+  await api.call('POST', `${url}/ack`, { receipts: [body.messages[0].receipt] });
+  await sqs.startMessageMoveTask({ SourceArn });
+  t.like(await endOfTask(SourceArn), { Status: 'COMPLETED', ApproximateNumberOfMessagesMoved: 1 });
+  t.deepEqual(bodiesOf(await source.receive()), ['order']);
+});
+
 test('another gateway lists and cancels a task, which loses and repeats no message', async (t) => {
   const { source, dead, task, SourceArn } = await newSlowMove();
   const other = sqsClient((await addGateway(t, api.cluster)).url);

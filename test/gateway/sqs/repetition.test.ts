@@ -1,8 +1,9 @@
 /** Repeats administrative actions with the headers that the AWS SDKs put on a retry. */
 import { randomUUID } from 'node:crypto';
 import test from 'ava';
+import { until } from '../../support/waiting.js';
 import { shareGateway } from '../fixture.js';
-import { newQueue, sqsClient } from './fixture.js';
+import { arnOf, newQueue, redriveTo, sqsClient } from './fixture.js';
 
 const api = shareGateway();
 
@@ -46,4 +47,21 @@ test('a late first attempt of CreateQueue does not bring back a deleted queue', 
   await sqs.deleteQueue({ QueueUrl });
   await t.throwsAsync(repeating.createQueue({ QueueName }));
   await t.throwsAsync(sqs.getQueueUrl({ QueueName }), { name: 'QueueDoesNotExist' });
+});
+
+test('the start and the cancellation of a move task get their first answers after the task has ended', async (t) => {
+  const [sqs, starting, cancelling] = [sqsClient(api.url), attemptsOfOneCall(1, 2), attemptsOfOneCall(1, 2)];
+  const dead = await newQueue(sqs);
+  const source = await newQueue(sqs, { RedrivePolicy: redriveTo(dead.QueueUrl) });
+  await api.call('POST', `/v1/queues/${dead.name}/messages`, { messages: Array(200).fill({ body: 'a' }) });
+  const SourceArn = arnOf(dead.QueueUrl);
+  const task = { SourceArn, DestinationArn: arnOf(source.name), MaxNumberOfMessagesPerSecond: 1 };
+  const { TaskHandle } = await starting.startMessageMoveTask(task);
+  const { ApproximateNumberOfMessagesMoved } = await cancelling.cancelMessageMoveTask({ TaskHandle });
+  const hasEnded = async () => (await sqs.listMessageMoveTasks({ SourceArn })).Results?.[0]?.Status === 'CANCELLED';
+  await until('the task has ended', hasEnded, 100);
+  const later = await sqs.startMessageMoveTask(task);
+  t.like(await starting.startMessageMoveTask(task), { TaskHandle });
+  t.like(await cancelling.cancelMessageMoveTask({ TaskHandle }), { ApproximateNumberOfMessagesMoved });
+  await sqs.cancelMessageMoveTask({ TaskHandle: later.TaskHandle });
 });

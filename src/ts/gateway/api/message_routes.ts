@@ -1,6 +1,4 @@
 /** The routes that show and remove messages and dead letters without leasing them. */
-import type { QueueEntry } from '../../protocol/messages.js';
-import { QueueError } from '../../protocol/queues/errors.js';
 import {
   BATCH_BYTES_MAX,
   BATCH_MESSAGES_MAX,
@@ -8,7 +6,8 @@ import {
   RECEIVE_WAIT_MS_MAX,
 } from '../../protocol/queues/limits.js';
 import { LISTED_STATES, OUTCOMES } from '../../protocol/queues/methods.js';
-import { DEFAULT_GROUP, settingsOf } from '../../protocol/queues/settings.js';
+import { DEFAULT_GROUP } from '../../protocol/queues/settings.js';
+import { leaseGroups, removeDeadLetters } from '../../store_client/queues/dead_letter_removal.js';
 import { type ListOptions, type MessagePage, sizeOfPage } from '../../store_client/queues/message_pages.js';
 import type { QueueClient } from '../../store_client/queues/queue_client.js';
 import type { FoundMessage, MessageSelector } from '../../store_client/queues/status_client.js';
@@ -235,28 +234,9 @@ function removalRoute(action: 'redrive' | 'drop', summary: string): Route {
       if (all && ids !== undefined) throw invalidField('ids', 'must not be set with all');
       if (!all && ids === undefined && reason === undefined) throw invalidField('ids', 'or all or reason is required');
       const options = await call.exchange.beginChange();
-      const queue = await client.catalog.getQueue(call.params.queue);
-      const groups = group === undefined ? leaseGroups(queue) : [group];
-      const { dead_letter_queue } = settingsOf(queue);
-      if (
-        action === 'redrive' &&
-        dead_letter_queue !== '' &&
-        (await client.levels.has('returns', {}, queue.partitions))
-      ) {
-        requireRight(caller, 'admin', dead_letter_queue);
-        return { count: await client.status.returnDeadLetters(queue, groups, { ids, reason }, options) };
-      }
-      let count = 0;
-      try {
-        for (const each of groups) {
-          count += await (reason === undefined
-            ? client.admin[action](call.params.queue, each, ids === undefined ? { all: true } : { ids }, options)
-            : client.status.removeMatching(action, queue, each, { ids, reason }, options));
-        }
-      } catch (error) {
-        throw count > 0 && error instanceof QueueError ? new QueueError(error.reason, error.message, true) : error;
-      }
-      return { count };
+      const checkSource = (source: string): void => requireRight(caller, 'admin', source);
+      const removal = { action, group, ids, reason, checkSource };
+      return { count: await removeDeadLetters(client, call.params.queue, removal, options) };
     },
   });
 }
@@ -296,10 +276,6 @@ function withStatusJson(stored: FoundMessage, groups: FoundMessage['groups']): S
   const json = messageJson(message);
   const { parent } = json;
   return { ...json, groups: groups.map((each) => ({ ...statusJson(each), ...(parent && { parent }) })) };
-}
-
-function leaseGroups({ groups }: QueueEntry): string[] {
-  return groups.flatMap(({ name, uses_cursors }) => (uses_cursors ? [] : [name])).sort();
 }
 
 /** Reads a page group by group. Its token has the form "group~token within the group". */

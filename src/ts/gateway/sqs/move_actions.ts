@@ -26,7 +26,11 @@ const StartMessageMoveTask = action(
   sourceOf,
   async (call, { DestinationArn, MaxNumberOfMessagesPerSecond: rate_per_s }) => {
     const { context, queues, name } = call;
-    const { entry } = await requireQueue(call, name);
+    const { entry, moves: known } = await requireQueue(call, name);
+    const options = await call.exchange.beginChange();
+    // A repeated request gets the handle of the task that its first attempt started.
+    const id = hash('sha256', options.change.id).slice(0, 32);
+    if (known.some((each) => each.id === id)) return { TaskHandle: handleOf(name, { id }) };
     const destination = DestinationArn ? nameOfArn('DestinationArn', DestinationArn) : undefined;
     if (destination !== undefined) {
       requireRight(call.caller, 'send', destination);
@@ -40,10 +44,8 @@ const StartMessageMoveTask = action(
     const to_move = groups.find((group) => group.name === DEFAULT_GROUP)?.ready ?? 0;
     const now_ms = context.clock.now_ms();
     const times = { started_at_ms: now_ms, reported_at_ms: now_ms };
-    const options = await call.exchange.beginChange();
     const task: MoveTask = {
-      // A repeated request gets the handle of the task that its first attempt started.
-      id: hash('sha256', options.change.id).slice(0, 32),
+      id,
       status: 'RUNNING',
       destination,
       rate_per_s,
@@ -52,12 +54,12 @@ const StartMessageMoveTask = action(
       ...times,
     };
     const decide = (queue: SqsQueue): QueueChange => {
-      const others = tasksOf(queue, now_ms).filter(({ id }) => id !== task.id);
+      const others = tasksOf(queue, now_ms).filter((each) => each.id !== id);
       checkParameter(!others.some(isActive), 'a task is already running for this queue: wait for it, or cancel it');
       return { moves: [task, ...others].slice(0, TASKS_MAX) };
     };
     const { moves } = await queues.update(name, decide, options);
-    const is_own = moves.some(({ id, started_at_ms }) => id === task.id && started_at_ms === task.started_at_ms);
+    const is_own = moves.some((each) => each.id === id && each.started_at_ms === task.started_at_ms);
     if (is_own) call.moves.start({ source: name, task, caller: call.caller, checkKey: () => call.caller.checkKey() });
     return { TaskHandle: handleOf(name, task) };
   },
@@ -96,15 +98,17 @@ const CancelMessageMoveTask = action(
   async (call, { TaskHandle }) => {
     const { queues, name } = call;
     const now_ms = call.context.clock.now_ms();
-    const task = tasksOf(await requireQueue(call, name), now_ms).find((each) => handleOf(name, each) === TaskHandle);
+    const source = await requireQueue(call, name);
+    const task = tasksOf(source, now_ms).find((each) => handleOf(name, each) === TaskHandle);
+    const options = await call.exchange.beginChange();
+    const id = hash('sha256', options.change.id).slice(0, 8);
+    if (task?.cancel?.id === id) return { ApproximateNumberOfMessagesMoved: task.cancel.moved };
     if (task === undefined || !isActive(task)) throw noTask();
+    const is_recorded = await call.context.client.levels.has('complete_change_records', {}, source.entry.partitions);
+    const record = is_recorded ? { id, moved: task.moved } : undefined;
     const cancel = (each: MoveTask): MoveTask =>
-      each.id === task.id && isActive(each) ? { ...each, status: 'CANCELLING' } : each;
-    await queues.update(
-      name,
-      (queue) => ({ moves: tasksOf(queue, now_ms).map(cancel) }),
-      await call.exchange.beginChange(),
-    );
+      each.id === task.id && isActive(each) ? { ...each, status: 'CANCELLING', cancel: each.cancel ?? record } : each;
+    await queues.update(name, (queue) => ({ moves: tasksOf(queue, now_ms).map(cancel) }), options);
     return { ApproximateNumberOfMessagesMoved: task.moved };
   },
 );
@@ -122,7 +126,7 @@ async function requireQueue(call: SqsCall, name: string): Promise<SqsQueue> {
   return queue;
 }
 
-function handleOf(source: string, { id }: MoveTask): string {
+function handleOf(source: string, { id }: Pick<MoveTask, 'id'>): string {
   return `${source}:${id}`;
 }
 

@@ -16,6 +16,7 @@ import { problemOf } from '../api/problem.js';
 import type { GatewayContext } from '../api/route.js';
 import { sendMessages, toApiMessage } from '../api/send.js';
 import { checkParameter } from './errors.js';
+import { MoveReturns } from './move_returns.js';
 import type { MoveTask, Queues, SqsQueue } from './queues.js';
 
 /** The highest and the default rate of a task. */
@@ -78,6 +79,7 @@ export class MoveRunner {
   async #run(move: Move): Promise<void> {
     const { to_move, rate_per_s = MOVE_RATE_PER_S_MAX } = move.task;
     const progress = { moved: 0 };
+    const returns = new MoveReturns(this.#context.client, move.source);
     let end: Partial<MoveTask> = { status: 'COMPLETED' };
     try {
       // The count at the start bounds the task, because moved messages may fail again and come back.
@@ -85,7 +87,7 @@ export class MoveRunner {
         checkParameter(!this.#is_closed, GATEWAY_STOPPED);
         move.checkKey();
         const next_step_ms = performance.now() + STEP_MS;
-        const count = await this.#step(move, Math.min(rate_per_s, to_move - progress.moved), progress);
+        const count = await this.#step(move, Math.min(rate_per_s, to_move - progress.moved), progress, returns);
         if (count === 0 || progress.moved === to_move) break;
         await delay(Math.max(0, next_step_ms - performance.now()));
         if ((await this.#report(move, progress)) !== 'RUNNING') {
@@ -104,7 +106,12 @@ export class MoveRunner {
   }
 
   /** Moves up to `max` messages, and resolves to the number that it has received. */
-  async #step({ source, task, caller }: Move, max: number, progress: { moved: number }): Promise<number> {
+  async #step(
+    { source, task, caller }: Move,
+    max: number,
+    progress: { moved: number },
+    returns: MoveReturns,
+  ): Promise<number> {
     const { client } = this.#context;
     const messages = await client.receive(source, { max, per_key: max, lease_ms: SILENCE_MS_MAX });
     const by_destination = new Map<string | undefined, ReceivedMessage[]>();
@@ -113,10 +120,14 @@ export class MoveRunner {
       by_destination.set(destination, [...(by_destination.get(destination) ?? []), message]);
     }
     const copied = new Set<ReceivedMessage>();
+    const returning = new Set<ReceivedMessage>();
     try {
-      for (const [destination, part] of by_destination) {
+      for (const [destination, all] of by_destination) {
         checkParameter(destination !== undefined, 'CouldNotDetermineMessageSource');
         requireRight(caller, 'send', destination);
+        for (const message of await returns.select(destination, all)) returning.add(message);
+        const part = all.filter((message) => !returning.has(message));
+        if (part.length === 0) continue;
         // The id keeps a later task from storing a message twice if this one stops before its ack.
         const copies = part.map((message) => {
           const copy = forwardedCopy(message, undefined, undefined, message.id);
@@ -133,6 +144,7 @@ export class MoveRunner {
       await client.leases.ack(source, receiptsOf(true));
       await client.leases.release(source, receiptsOf(false));
     }
+    progress.moved += await returns.send([...returning]);
     return messages.length;
   }
 

@@ -89,6 +89,7 @@ export const QUEUE_METHODS = {
     carries_messages: true },
   CheckChildren: { kind: 'write', request: 'CheckChildrenRequest', response: 'CheckChildrenResponse' },
   GetOldestTime: { kind: 'read', request: 'TargetRequest', response: 'CountResponse' },
+  RecordRemoval: { kind: 'change', request: 'RemovalRequest', response: 'Removal' },
   RemoveMatchingDead: { kind: 'change', request: 'MatchingDeadRequest', response: 'ScanResponse' },
   ReturnMessages: { kind: 'change', request: 'ReturnRequest', response: 'ScanResponse' },
   ListWorkers: { kind: 'read', request: 'TargetRequest', response: 'WorkersResponse' },

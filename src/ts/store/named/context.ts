@@ -11,7 +11,7 @@ import type { Logger } from '../../common/logger.js';
 import { PhxError } from '../../errors.js';
 import { sizeOf } from '../../paxos/checkpoint/store.js';
 import type { ReplicatedLog } from '../../paxos/replicated_log.js';
-import type { Init, PartitionCommand, QueueTarget } from '../../protocol/messages.js';
+import type { ChangeRecord, Init, PartitionCommand, QueueTarget } from '../../protocol/messages.js';
 import { checkArgument, QueueError } from '../../protocol/queues/errors.js';
 import { RetCode } from '../../protocol/ret_code.js';
 import { GroupClock } from '../../replica/group_clock.js';
@@ -244,11 +244,15 @@ export class QueueContext {
     return this.state(paxos_group).get(target.queue_uid, target.queue_id);
   }
 
-  /** Replicates an operation on a partition, and resolves to its result. Rejects with QueueError or RefusalError. */
+  /**
+   * Replicates an operation on a partition, and resolves to its result. Rejects with QueueError or RefusalError.
+   * `change` is the record of an operation whose `fields` cannot hold one.
+   */
   async apply<Operation extends keyof PartitionResults>(
     target: CommandTarget,
     operation: Operation,
     fields: Init<PartitionCommand[Operation]>,
+    change?: ChangeRecord,
   ): Promise<PartitionResults[Operation]> {
     const { queue_uid, queue_id, group_id } = target;
     const paxos_group = this.paxosGroupOf(target);
@@ -256,7 +260,7 @@ export class QueueContext {
     const level = Math.max(this.options.log.featureLevel(paxos_group), levelOf('named_queues'));
     const stamp = { stamped_by: this.#process_id, level, ...this.#timesToStamp(paxos_group, level) };
     if (operation === 'tick' || operation === 'lease') this.unconfirmed.releaseDue(paxos_group, stamp.clock_ms);
-    const content = this.memory.limitLease({ queue_uid, queue_id, group_id, [operation]: fields });
+    const content = this.memory.limitLease({ queue_uid, queue_id, group_id, change, [operation]: fields });
     this.memory.checkCommand(content);
     const command = encodePartitionCommand(stamp, content);
     const result = await (this.options.hasSpace(paxos_group)

@@ -1,5 +1,5 @@
 import type { ListTenantsResponse, QueueEntry } from '../../protocol/messages.js';
-import { checkArgument, checkInteger, hasReason } from '../../protocol/queues/errors.js';
+import { checkArgument, checkInteger, hasReason, QueueError } from '../../protocol/queues/errors.js';
 import { parseMessageId } from '../../protocol/queues/ids.js';
 import { BATCH_MESSAGES_MAX, checkBatch } from '../../protocol/queues/limits.js';
 import { compareTenants, type TenantRank } from '../../protocol/queues/methods.js';
@@ -150,8 +150,12 @@ export class AdminClient {
       try {
         await this.#connection.callPartition('CancelMessage', partition, { id: address.id }, options);
       } catch (error) {
-        // An attempt whose reply was lost has probably removed the message.
         if (!(hasReason(error, 'message_not_found') && error.outcome_unknown)) throw error;
+        // Without a record, an attempt whose reply was lost has probably removed the message.
+        if (
+          await this.#connection.levels.has('complete_change_records', options, [this.#connection.targetOf(partition)])
+        )
+          throw new QueueError(error.reason, error.message);
       }
     });
   }

@@ -1,7 +1,7 @@
 import { Backoff } from '../../common/backoff.js';
 import { sleep } from '../../common/environment.js';
 import { cutText } from '../../common/error_text.js';
-import type { MessagesResponse, QueueEntry, ScanProgress } from '../../protocol/messages.js';
+import type { MessagesResponse, QueueEntry, Removal, ScanProgress } from '../../protocol/messages.js';
 import { checkInteger, hasReason, QueueError } from '../../protocol/queues/errors.js';
 import { type MessageAddress, parseMessageId } from '../../protocol/queues/ids.js';
 import { checkBatch, checkKey, REASON_BYTES_MAX, RECEIVE_WAIT_MS_MAX } from '../../protocol/queues/limits.js';
@@ -169,17 +169,48 @@ export class StatusClient {
     });
   }
 
+  /**
+   * Records a redrive or a drop in one partition, and resolves to what the first attempt of the change has recorded. Below
+   * feature level 5, it resolves to `removal`.
+   */
+  async recordRemoval(
+    action: 'redrive' | 'drop',
+    partition: { readonly queue: QueueEntry; readonly index: number },
+    removal: Removal,
+    options: CallOptions,
+  ): Promise<Removal> {
+    const connection = this.#connection;
+    // A pub without lease groups has no partition.
+    if (options.change === undefined || partition.queue.queue_uid === 0) return removal;
+    if (!(await connection.levels.has('complete_change_records', options, [connection.targetOf(partition)])))
+      return removal;
+    return connection.callPartition('RecordRemoval', partition, { redrive: action === 'redrive', removal }, options);
+  }
+
+  /**
+   * Sends messages of a dead-letter queue back to the groups in which they failed, and resolves to their number. It
+   * leaves those that a group holds or has acknowledged. The queue needs feature level 5.
+   */
+  returnMessages(queue: QueueEntry, ids: readonly string[], options?: CallOptions): Promise<number> {
+    const addresses = ids.map((id) => requireId(queue, id));
+    return changeEachPartition(queue, async (index) => {
+      const own_ids = addresses.filter((address) => address.index === index).map(({ id }) => id);
+      if (own_ids.length === 0) return { count: 0 };
+      return this.#connection.callPartition('ReturnMessages', { queue, index }, { own_ids }, options);
+    });
+  }
+
   /** Takes the dead letters of some groups back from the queue's `dead_letter_queue`. Resolves to their number. */
   async returnDeadLetters(
     origin: QueueEntry,
     groups: readonly string[],
     { ids, reason }: DeadLetterFilter,
     options?: CallOptions,
+    dead_letter_queue = settingsOf(origin).dead_letter_queue,
   ): Promise<number> {
     checkBatch(ids?.length ?? 0);
     for (const group of groups) await this.#catalog.withGroup(origin.name, group, options, async () => undefined);
     if (ids?.length === 0) return 0;
-    const { dead_letter_queue } = settingsOf(origin);
     const queue = await this.#catalog.getQueue(dead_letter_queue, options);
     await this.#connection.levels.check('returns', options, queue.partitions);
     const have_moved = await this.#awaitMoves(origin, groups, options);

@@ -63,13 +63,14 @@ test('each run sends one message at its time, with the headers of the run', asyn
   t.like(await get('tick'), { last_ms: first_ms + 20_000, next_ms: first_ms + 30_000, missed_runs: 0 });
 });
 
-test('declaring a schedule again writes nothing, and a new message keeps the next run and the pause', async (t) => {
+test('declaring a schedule again writes no definition, and a new message keeps the next run and the pause', async (t) => {
   const { client, clock, store, run, put, get } = await start(t);
-  const first_ms = await put('hourly', { every_ms: HOUR_MS });
+  const large = { every_ms: HOUR_MS, message: { body: Buffer.alloc(1_000) } };
+  const first_ms = await put('hourly', large);
   await clock.advance(5_000);
-  const instance = store.log.appliedThrough(0);
-  t.is(await put('hourly', { every_ms: HOUR_MS }), first_ms);
-  t.is(store.log.appliedThrough(0), instance);
+  const { chosen_bytes } = store.log;
+  t.is(await put('hourly', large), first_ms);
+  t.true(store.log.chosen_bytes - chosen_bytes < large.message.body.length);
   await run(client.schedules.setPaused('jobs', 'hourly', true));
   t.is(await put('hourly', { every_ms: HOUR_MS, message: { body: Buffer.from('new') } }), first_ms);
   t.true((await put('hourly', { every_ms: 60_000 })) < first_ms);

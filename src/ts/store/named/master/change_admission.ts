@@ -1,14 +1,22 @@
 /** A master's checks of an administrative request, just before it proposes the change. */
 import { cutToLength } from '../../../common/error_text.js';
-import type { ChangeRecord, ChangeStamp, QueueTarget } from '../../../protocol/messages.js';
+import type { ChangeRecord, ChangeStamp, QueueTarget, Removal } from '../../../protocol/messages.js';
 import { beganBefore, checkAwaited, FORGOTTEN_CHANGE, mayBeForgotten } from '../../../protocol/queues/change_stamp.js';
-import { QueueError } from '../../../protocol/queues/errors.js';
+import { hasReason, QueueError } from '../../../protocol/queues/errors.js';
 import type { QueueContext } from '../context.js';
 import { digestOf } from '../replicated/leases/digests.js';
 import type { Partition } from '../replicated/leases/partition.js';
 
 /** A record keeps this much of the message of a refusal. */
 const DETAIL_LENGTH_MAX = 300;
+/** The refusals in a partition whose cause can go away, and after which no client repeats the same change. */
+const FINAL_REFUSALS = [
+  'message_not_found',
+  'message_finished',
+  'schedule_not_found',
+  'queue_in_use',
+  'workflow_limit',
+] as const;
 
 /** One step of a change, as a request asks for it. */
 export interface ChangeStep {
@@ -85,6 +93,9 @@ export interface Notes {
   /** The ids of the moves that a cancellation has found. */
   readonly cancelled?: readonly number[];
   readonly switched?: readonly number[];
+  /** The position at which a search continues. */
+  readonly next?: number;
+  readonly removal?: Removal;
 }
 
 /** Reads the notes of a record. They are JSON in `detail`, which replicas of every release store without reading. */
@@ -102,6 +113,50 @@ export function refused(record: ChangeRecord, { reason, message, field }: QueueE
   return { ...record, reason, detail: cutToLength(message, DETAIL_LENGTH_MAX), field: field ?? '' };
 }
 
+/** Whether a partition records an answer that changes nothing. It does not spend the reserve of a full disk on that. */
+export function recordsEveryAnswer(context: QueueContext, target: QueueTarget): boolean {
+  const paxos_group = context.paxosGroupOf(target);
+  return context.hasFeature(paxos_group, 'complete_change_records') && context.options.hasSpace(paxos_group);
+}
+
+/** Stores a record without changing anything else. Resolves to the count of the step's first record, or repeats its refusal. */
+export function storeRecord(
+  context: QueueContext,
+  target: QueueTarget,
+  change: ChangeRecord,
+  is_signal = false,
+): Promise<number> {
+  // A drop that selects nothing has no effect, and the replicas skip a signal whose record is a refusal.
+  return is_signal ? context.apply(target, 'signal', { change }) : context.apply(target, 'drop_sends', { change });
+}
+
+/** The record of a step that has just been applied. It is another attempt's if that one was applied first. */
+export function storedRecord(
+  context: QueueContext,
+  target: QueueTarget,
+  record: ChangeRecord | undefined,
+): ChangeRecord | undefined {
+  return record && context.options.machine.features(context.paxosGroupOf(target)).changes.find(record.key);
+}
+
+/** Runs an admitted step that counts something. If the step is refused, it records that, so that a late copy is refused too. */
+export async function recordingRefusal(
+  context: QueueContext,
+  target: QueueTarget,
+  { stamp, is_signal, record }: Omit<ChangeStep, 'name'> & { readonly record: ChangeRecord | undefined },
+  run: () => Promise<number>,
+): Promise<number> {
+  try {
+    return await run();
+  } catch (error) {
+    if (record === undefined || !hasReason(error, ...FINAL_REFUSALS) || !recordsEveryAnswer(context, target))
+      throw error;
+    const recording = storeRecord(context, target, refused(record, error), is_signal);
+    // Only a repetition can have an abandoned copy, so a first attempt learns the reason even if the log is busy.
+    return stamp?.age_ms === 0 ? recording.catch(() => Promise.reject(error)) : recording;
+  }
+}
+
 /**
  * Like `admitInPartition`, for an operation on one group. The step has the group's name and not its id, so that a
  * late copy spares a newer group of that name.
@@ -114,8 +169,23 @@ export function admitForGroup(
 ): Admission {
   const partition = context.partition(target);
   partition.group(target.group_id);
-  const { queue, index } = partition;
+  return admitInPartition(context, partition, { stamp, name: nameForGroup(partition, target, operation) });
+}
+
+/** Whether an attempt has taken the step that `admitForGroup` would admit. */
+export function hasRecordForGroup(
+  context: QueueContext,
+  target: QueueTarget,
+  stamp: ChangeStamp | undefined,
+  operation: string,
+): boolean {
+  const partition = context.find(target);
+  if (stamp === undefined || partition === undefined) return false;
+  const { changes } = context.options.machine.features(context.paxosGroupOf(target));
+  return changes.find(keyOf(nameForGroup(partition, target, operation), stamp)) !== undefined;
+}
+
+function nameForGroup({ queue, index }: Partition, target: QueueTarget, operation: string): string {
   const group = queue.groups.find(({ group_id }) => group_id === target.group_id);
-  const name = `${operation} ${queue.name} ${index} ${group?.name}`;
-  return admitInPartition(context, partition, { stamp, name });
+  return `${operation} ${queue.name} ${index} ${group?.name}`;
 }

@@ -24,7 +24,7 @@ const PACE_MS = 1_000;
 const SMALL_STEP_BYTES_MAX = 1_024;
 
 /** The name of an operation of a partition command. */
-export type Operation = Exclude<keyof PartitionCommand, 'queue_uid' | 'queue_id' | 'group_id'>;
+export type Operation = Exclude<keyof PartitionCommand, 'queue_uid' | 'queue_id' | 'group_id' | 'change'>;
 
 /**
  * How much of the reserve a command may use:

@@ -6,6 +6,7 @@ import { formatMessageId } from '../../../../protocol/queues/ids.js';
 import { BATCH_MESSAGES_MAX } from '../../../../protocol/queues/limits.js';
 import { decodeRecords } from '../../../../protocol/queues/many_headers.js';
 import { forwardedCopy } from '../../../../protocol/queues/message.js';
+import { earlierOrigins } from '../../../../protocol/queues/origins.js';
 import { partitionOfKey } from '../../../../store_client/queues/partitioning.js';
 import { targetOf } from '../../context.js';
 import type { Partition } from '../../replicated/leases/partition.js';
@@ -42,6 +43,7 @@ export function deadLetterBacklog(tools: BacklogTools, holder: Partition, group_
     refsIn: ({ settings, groups }) => (settings.dead_letter_queue === name ? groups.get(group_id)?.dead : undefined),
     async read(partition, refs) {
       const group = partition.group(group_id);
+      const keeps_all = context.hasFeature(context.paxosGroupOf(from), 'complete_returns');
       const [messages, errors, target] = await Promise.all([
         reader.read(partition.queue_id, refs).then(decodeRecords),
         readLastErrors(reader, partition, group, refs),
@@ -60,6 +62,12 @@ export function deadLetterBacklog(tools: BacklogTools, holder: Partition, group_
           attempts,
           sent_at_ms,
           dedup_id: partition.has_lanes ? dedup_id : '',
+          ...(keeps_all && {
+            earlier: earlierOrigins(stored.origin),
+            parent: stored.parent,
+            retry: partition.control?.ownRetriesOf(id),
+            has_journal: group.workflows?.journals.get(group, id) !== undefined,
+          }),
         };
         // A repetition must reach the same partition, which is the one that can recognize it.
         const index = (tenant || key) === '' ? id % target.partitions.length : partitionOfKey(target, tenant || key);

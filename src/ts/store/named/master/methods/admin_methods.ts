@@ -1,19 +1,9 @@
 /** The RPC methods of partitions that operators and other stores call, as opposed to senders and workers. */
 
-import type {
-  DeadMessagesRequest,
-  DeadMessagesResponse,
-  PartitionConfig,
-  QueueTarget,
-} from '../../../../protocol/messages.js';
+import type { MessageRequest, PartitionConfig, QueueTarget } from '../../../../protocol/messages.js';
 import { checkAwaited } from '../../../../protocol/queues/change_stamp.js';
-import { checkArgument, checkInteger, QueueError } from '../../../../protocol/queues/errors.js';
-import {
-  checkBatch,
-  FIRST_PARTITION_NUMBER,
-  GROUPS_MAX,
-  PUB_PARTITIONS_MAX,
-} from '../../../../protocol/queues/limits.js';
+import { checkArgument, checkInteger } from '../../../../protocol/queues/errors.js';
+import { FIRST_PARTITION_NUMBER, GROUPS_MAX, PUB_PARTITIONS_MAX } from '../../../../protocol/queues/limits.js';
 import {
   checkName,
   checkOverrides,
@@ -27,11 +17,12 @@ import type { RecordReader } from '../../record_reader.js';
 import { countOf } from '../../replicated/changes/records.js';
 import { checkNotReplaced } from '../../replicated/leases/replacements.js';
 import type { Handlers } from '../../service.js';
-import { admitForGroup, refused } from '../change_admission.js';
+import { admitForGroup, admitInPartition, recordingRefusal } from '../change_admission.js';
 import type { WaitingSendMethod } from '../forwarding/waiting_send_methods.js';
 import { completedPlacements, installPlaced } from '../moves/copies.js';
 import type { MoveMethod } from '../moves/service.js';
 import type { PushMethod } from '../push/push_methods.js';
+import { removeDeadLetters } from '../results/dead_letter_removal.js';
 import { messageNotFound } from '../results/reports.js';
 import type { StatusMethod } from '../results/status_methods.js';
 import type { ScheduleMethod } from '../schedules/service.js';
@@ -114,14 +105,10 @@ export function adminMethods(context: QueueContext, reader: RecordReader): Pick<
     ListTenants: (target, request) => listTenants(context, reader, target, request),
     RedriveMessages: (target, request) => removeDeadLetters(context, target, request, true),
     DropMessages: (target, request) => removeDeadLetters(context, target, request, false),
-    async CancelMessage(target, { id, change }) {
-      checkInteger('id', id, 1);
-      const partition = context.partition(target);
-      // A message never returns and its id is never reused, so a repetition is harmless and needs no record.
-      if (change !== undefined) checkAwaited(change, context.options.environment.wall_ms());
-      checkNotReplaced(partition, id);
-      const count = await context.apply(target, 'cancel', id);
-      if (count === 0) throw messageNotFound(partition);
+    async CancelMessage(target, request) {
+      checkInteger('id', request.id, 1);
+      const count = await cancel(context, target, request);
+      if (count === 0) throw messageNotFound(context.partition(target));
       return { count };
     },
     ReportWorkers(target, { workers }) {
@@ -144,43 +131,21 @@ export function adminMethods(context: QueueContext, reader: RecordReader): Pick<
   };
 }
 
-async function removeDeadLetters(
-  context: QueueContext,
-  target: QueueTarget,
-  request: DeadMessagesRequest,
-  redrive: boolean,
-): Promise<DeadMessagesResponse> {
-  const { ids, all } = request;
-  checkBatch(ids.length);
-  checkArgument(!all || ids.length === 0, 'set either ids or all, not both');
-  for (const id of ids) checkInteger('each id', id, 1);
-  checkInteger('before', request.before, 0);
-  const step = `${redrive ? 'redrive' : 'drop'} ${request.step}`;
-  const { earlier, record } = admitForGroup(context, target, request.change, step);
-  const progressOf = (count: number, before: number): DeadMessagesResponse => {
-    const oldest = context.find(target)?.groups.get(target.group_id)?.dead.first;
-    return { count, next: oldest !== undefined && oldest.position < before ? before : 0 };
-  };
-  if (earlier !== undefined) return progressOf(countOf(earlier), earlier.before);
+/** Resolves to 1 if this or an earlier attempt has removed the message, and otherwise to 0. */
+async function cancel(context: QueueContext, target: QueueTarget, { id, change }: MessageRequest): Promise<number> {
   const partition = context.partition(target);
-  const is_empty = partition.group(target.group_id).dead.count === 0;
-  if (is_empty && record === undefined) return { count: 0, next: 0 };
-  const { dead_letter_queue } = partition.settings;
-  // The dead letter may already have a copy there, and a redrive would leave the message in both queues.
-  if (redrive && dead_letter_queue !== '' && !is_empty) {
-    const detail = `the dead letters are moving to queue "${dead_letter_queue}": receive them there`;
-    const error = new QueueError('queue_in_use', detail);
-    if (record === undefined) throw error;
-    const recording = context.apply(target, 'dead_letters', { change: refused(record, error) });
-    // Only a repetition can have an abandoned copy, so a first attempt learns the reason even if the log is busy.
-    return {
-      count: await (request.change?.age_ms === 0 ? recording.catch(() => Promise.reject(error)) : recording),
-      next: 0,
-    };
-  }
-  const before = all && !is_empty ? request.before || partition.end_position : 0;
-  const command = { redrive, ids: is_empty ? [] : ids, before, change: record && { ...record, before } };
-  return progressOf(await context.apply(target, 'dead_letters', command), before);
+  const is_recorded = context.hasFeature(context.paxosGroupOf(target), 'complete_change_records');
+  if (!is_recorded && change !== undefined) checkAwaited(change, context.options.environment.wall_ms());
+  const step = {
+    stamp: is_recorded ? change : undefined,
+    name: `cancel ${partition.queue.name} ${partition.index} ${id}`,
+  };
+  const { earlier, record } = admitInPartition(context, partition, step);
+  if (earlier !== undefined) return countOf(earlier);
+  return recordingRefusal(context, target, { stamp: change, record }, () => {
+    checkNotReplaced(partition, id);
+    return context.apply(target, 'cancel', id, record);
+  });
 }
 
 /** The replicas apply a configuration without checking it, so an invalid one must never reach the log. */

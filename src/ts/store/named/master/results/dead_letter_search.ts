@@ -8,7 +8,7 @@ import type { RecordReader } from '../../record_reader.js';
 import type { LeaseGroup } from '../../replicated/leases/lease_group.js';
 import type { MessageRef } from '../../replicated/leases/message_ref.js';
 import { LEASE_EXPIRED } from './reports.js';
-import { takeStep } from './scan.js';
+import { type Selection, takeStep } from './scan.js';
 
 /** The positions to search, and what to look for. */
 interface Search {
@@ -70,15 +70,21 @@ export function removeMatchingDead(
     name: `${redrive ? 'redrive' : 'drop'} matching ${group.entry.name}`,
     progress,
     change,
-    async step(partition, from, before, record) {
+    async search(partition, from, before) {
       const [matches, next] = await searchDeadLetters(reader, target, group, { from, before, reason });
       const positions = matches.flatMap(({ id, position }) => (wanted.size === 0 || wanted.has(id) ? position : []));
-      const { dead_letter_queue } = partition.settings;
-      // A dead letter may already have a copy there, and a redrive would leave the message in both queues.
-      if (redrive && dead_letter_queue !== '' && positions.length > 0) {
-        throw new QueueError('queue_in_use', `the dead letters are moving to queue "${dead_letter_queue}": try again`);
-      }
-      return [await context.apply(target, 'dead_letters', { redrive, positions, change: record }), next];
+      const apply: Selection['apply'] = async (record) => {
+        const { dead_letter_queue } = partition.settings;
+        // A dead letter may already have a copy there, and a redrive would leave the message in both queues.
+        if (redrive && dead_letter_queue !== '' && positions.length > 0) {
+          throw new QueueError(
+            'queue_in_use',
+            `the dead letters are moving to queue "${dead_letter_queue}": try again`,
+          );
+        }
+        return context.apply(target, 'dead_letters', { redrive, positions, change: record });
+      };
+      return { next, apply };
     },
   });
 }

@@ -17,6 +17,7 @@ import { parseMessageId } from '../../../../protocol/queues/ids.js';
 import { BATCH_BYTES_MAX, checkBatch, checkKey } from '../../../../protocol/queues/limits.js';
 import { decodeRecords, hasManyHeaders } from '../../../../protocol/queues/many_headers.js';
 import { forwardedCopy } from '../../../../protocol/queues/message.js';
+import { previousOrigin } from '../../../../protocol/queues/origins.js';
 import type { QueueContext } from '../../context.js';
 import type { RecordReader } from '../../record_reader.js';
 import type { MessageRef } from '../../replicated/leases/message_ref.js';
@@ -26,7 +27,7 @@ import { firstRefs } from '../forwarding/backlog.js';
 import { RETURN_MESSAGES_MAX } from '../forwarding/return_backlog.js';
 import { dedupDigest, prepare, proposeSend } from '../methods/send.js';
 import { workOf } from '../methods/send_throttle.js';
-import { takeStep } from './scan.js';
+import { type Scan, takeStep } from './scan.js';
 
 /** Handles a ReturnMessages request on a partition of a dead-letter queue. It answers once the messages have arrived. */
 export async function returnMessages(
@@ -36,11 +37,38 @@ export async function returnMessages(
   target: QueueTarget,
   request: ReturnRequest,
 ): Promise<Init<ScanResponse>> {
-  const { origin: queue, groups, reason, progress, change } = request;
+  const { own_ids, progress, change } = request;
+  const search =
+    own_ids.length > 0 ? selectOwn(context, target, own_ids) : searchOrigins(context, reader, target, request);
+  const holder = context.partition(target);
+  context.checkFeature(context.paxosGroupOf(target), own_ids.length > 0 ? 'complete_returns' : 'returns');
+  const response = await takeStep(context, target, { name: 'return', progress, change, search });
+  await forwarder.returnAll(holder).catch((error: unknown) => {
+    throw error instanceof QueueError ? new QueueError('unavailable', error.message, true) : error;
+  });
+  return response;
+}
+
+/** Selects messages by their ids in the dead-letter queue, all in one step. */
+function selectOwn(context: QueueContext, target: QueueTarget, take: readonly number[]): Scan['search'] {
+  checkBatch(take.length);
+  for (const id of take) checkInteger('each id', id, 1);
+  return async (_partition, _from, before) => ({
+    next: before,
+    apply: (change) => context.apply(target, 'returns', { take, change }),
+  });
+}
+
+/** Selects messages by where and why they have failed. */
+function searchOrigins(
+  context: QueueContext,
+  reader: RecordReader,
+  target: QueueTarget,
+  request: ReturnRequest,
+): Scan['search'] {
+  const { origin: queue, groups, reason } = request;
   checkArgument(queue !== undefined, 'the request needs the queue that the messages came from');
   checkBatch(request.ids.length);
-  const holder = context.partition(target);
-  context.checkFeature(context.paxosGroupOf(target), 'returns');
   const ids = new Set(request.ids.map((id) => id.toLowerCase()));
   const matches = (origin: MessageOrigin | undefined): boolean =>
     origin !== undefined &&
@@ -48,21 +76,12 @@ export async function returnMessages(
     groups.includes(origin.group) &&
     (ids.size === 0 || ids.has(origin.id)) &&
     origin.reason.includes(reason);
-  const response = await takeStep(context, target, {
-    name: 'return',
-    progress,
-    change,
-    step: async (partition, from, before, record) => {
-      const [refs, next] = candidatesOf(partition, from, before);
-      const messages = await reader.read(target.queue_id, refs).then(decodeRecords);
-      const take = refs.flatMap(({ id }, at) => (matches(messages[at]?.origin) ? id : []));
-      return [await context.apply(target, 'returns', { take, change: record }), next];
-    },
-  });
-  await forwarder.returnAll(holder).catch((error: unknown) => {
-    throw error instanceof QueueError ? new QueueError('unavailable', error.message, true) : error;
-  });
-  return response;
+  return async (partition, from, before) => {
+    const [refs, next] = candidatesOf(partition, from, before);
+    const messages = await reader.read(target.queue_id, refs).then(decodeRecords);
+    const take = refs.flatMap(({ id }, at) => (matches(messages[at]?.origin) ? id : []));
+    return { next, apply: (change) => context.apply(target, 'returns', { take, change }) };
+  };
 }
 
 /** Handles a Send request with `is_return`, on the master of the partition that the messages came from. */
@@ -87,6 +106,7 @@ async function proposeReturned(
   const queue = { ...partition.queue, partitions: new Array(partition.index + 1) };
   const returned: { ids: number[]; group_ids: number[] } = { ids: [], group_ids: [] };
   const keeps_dedup_ids = context.hasFeature(context.paxosGroupOf(target), 'lasting_dedup_ids');
+  const keeps_all = context.hasFeature(context.paxosGroupOf(target), 'complete_returns');
   const prepareAt = (message: QueueMessage, at: number): SentMessage => {
     const { origin } = message;
     const sequence = sequences[at] ?? 0;
@@ -99,7 +119,9 @@ async function proposeReturned(
     returned.ids.push(address.id);
     returned.group_ids.push(group.group_id);
     const copy = forwardedCopy(message, undefined, origin.sent_at_ms, origin.dedup_id || undefined);
+    if (keeps_all) Object.assign(copy, { origin: previousOrigin(origin), parent: origin.parent });
     const prepared = prepare(partition, copy, sequence);
+    if (keeps_all) prepared.retry = origin.retry;
     if (keeps_dedup_ids && origin.dedup_id !== '')
       prepared.dedup_digest = dedupDigest(partition, { ...message, dedup_id: origin.dedup_id });
     return prepared;

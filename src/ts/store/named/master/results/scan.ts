@@ -11,7 +11,7 @@ import { checkInteger } from '../../../../protocol/queues/errors.js';
 import type { QueueContext } from '../../context.js';
 import { countOf } from '../../replicated/changes/records.js';
 import type { Partition } from '../../replicated/leases/partition.js';
-import { admitInPartition } from '../change_admission.js';
+import { admitInPartition, notesOf, recordingRefusal, storedRecord, withNotes } from '../change_admission.js';
 
 /** A change that searches a partition. */
 export interface Scan {
@@ -19,16 +19,16 @@ export interface Scan {
   readonly name: string;
   readonly progress: ScanProgress | undefined;
   readonly change: ChangeStamp | undefined;
-  /**
-   * Searches some of the positions from `from` to below `before`, and proposes a command with the record. Resolves to the
-   * command's count, and to the first position that it has not searched.
-   */
-  step(
-    partition: Partition,
-    from: number,
-    before: number,
-    record: ChangeRecord | undefined,
-  ): Promise<[count: number, next: number]>;
+  /** Searches some of the positions from `from` to below `before`. */
+  search(partition: Partition, from: number, before: number): Promise<Selection>;
+}
+
+/** What one step of a search has found. */
+export interface Selection {
+  /** The first position that the step has not searched. */
+  readonly next: number;
+  /** Proposes the step's command with its record, and resolves to the command's count. */
+  apply(record: ChangeRecord | undefined): Promise<number>;
 }
 
 /** Takes the next step of a search. Messages that arrive after its first step are not selected. */
@@ -39,9 +39,18 @@ export async function takeStep(context: QueueContext, target: QueueTarget, scan:
   checkInteger('from', from, 0, before);
   const name = `${scan.name} ${partition.queue.name} ${partition.index} ${step}`;
   const { earlier, record } = admitInPartition(context, partition, { stamp: scan.change, name });
-  // The record does not say where its step ended. The next step searches the range again, without the removed messages.
-  if (earlier !== undefined)
-    return { count: countOf(earlier), progress: { from, before: earlier.before, step: step + 1 } };
-  const [count, next] = await scan.step(partition, from, before, record && { ...record, before });
-  return { count, progress: next < before ? { from: next, before, step: step + 1 } : undefined };
+  const respond = (count: number, next: number, end: number): Init<ScanResponse> => ({
+    count,
+    progress: next < end ? { from: next, before: end, step: step + 1 } : undefined,
+  });
+  // Below level 5, a record does not say where its step ended, so the next step searches the range again.
+  const repeat = (first: ChangeRecord): Init<ScanResponse> =>
+    respond(countOf(first), notesOf(first).next ?? from, first.before);
+  if (earlier !== undefined) return repeat(earlier);
+  const { next, apply } = await scan.search(partition, from, before);
+  const notes_next = context.hasFeature(context.paxosGroupOf(target), 'complete_change_records');
+  const own = record && withNotes({ ...record, before }, notes_next ? { next } : {});
+  const count = await recordingRefusal(context, target, { stamp: scan.change, record }, () => apply(own));
+  const first = notes_next ? storedRecord(context, target, record) : undefined;
+  return first === undefined ? respond(count, next, before) : repeat(first);
 }

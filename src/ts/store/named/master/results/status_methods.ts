@@ -15,16 +15,18 @@ import type { QueueContext } from '../../context.js';
 import type { RecordReader } from '../../record_reader.js';
 import { countOf } from '../../replicated/changes/records.js';
 import { idsWithDigest } from '../../replicated/leases/append.js';
+import type { Partition } from '../../replicated/leases/partition.js';
 import { checkNotReplaced } from '../../replicated/leases/replacements.js';
 import { statusesOf } from '../../replicated/leases/status.js';
 import type { Handlers } from '../../service.js';
 import type { Forwarder } from '../background/forwarder.js';
-import { admitInPartition } from '../change_admission.js';
+import { admitInPartition, recordingRefusal } from '../change_admission.js';
 import { listMessages } from '../methods/browse.js';
 import type { RateLimits } from '../methods/rate_limits.js';
 import { reserveReply } from '../methods/reply_room.js';
 import { dedupDigest } from '../methods/send.js';
 import { selectJournals } from '../workflows/journal_reader.js';
+import { recordRemoval } from './dead_letter_removal.js';
 import { removeMatchingDead } from './dead_letter_search.js';
 import { OutcomeWaits } from './outcome_waits.js';
 import { messageNotFound, type Report, Reporter, textsOf } from './reports.js';
@@ -39,6 +41,7 @@ export type StatusMethod =
   | 'ListWorkers'
   | 'RescheduleMessage'
   | 'AbortMessage'
+  | 'RecordRemoval'
   | 'RemoveMatchingDead'
   | 'ReturnMessages';
 
@@ -72,6 +75,7 @@ export class StatusMethods {
       },
       RescheduleMessage: async (target, request) => ({ count: await this.#reschedule(target, request) }),
       AbortMessage: async (target, request, caller) => this.#reply(target, await this.#abort(target, request), caller),
+      RecordRemoval: (target, request) => recordRemoval(context, target, request),
       RemoveMatchingDead: (target, request) => removeMatchingDead(context, reader, target, request),
       ReturnMessages: (target, request) => returnMessages(context, reader, forwarder, target, request),
     };
@@ -101,13 +105,17 @@ export class StatusMethods {
     context.checkFeature(context.paxosGroupOf(target), 'aborts');
     const name = `abort ${partition.queue.name} ${partition.index} ${id}`;
     const { earlier, record } = admitInPartition(context, partition, { stamp: change, name });
-    if (earlier === undefined && this.#reporter.reportAll(partition, id).length > 0) {
+    const abort = (): Promise<number> => {
+      this.#checkCurrent(partition, id, target.group_id);
       // A finished message needs the record too, or a late copy of the request could abort it after a redrive.
       const stored = hasRoomForDetails(context, target) ? Buffer.from(cutText(reason, REASON_BYTES_MAX)) : undefined;
-      await context.apply(target, 'abort', { id, reason: stored, change: record });
-    }
-    // This comes last, because a send may have replaced the message just before the abort.
-    checkNotReplaced(context.partition(target), id, target.group_id);
+      return context.apply(target, 'abort', { id, reason: stored, change: record });
+    };
+    const count = earlier
+      ? countOf(earlier)
+      : await recordingRefusal(context, target, { stamp: change, record }, abort);
+    // A send may have replaced the message just before the abort.
+    if (count === 0) checkNotReplaced(context.partition(target), id, target.group_id);
     return this.#reporter.reportAll(context.partition(target), id);
   }
 
@@ -128,12 +136,21 @@ export class StatusMethods {
     context.checkFeature(paxos_group, 'rescheduling');
     const name = `reschedule ${partition.queue.name} ${partition.index} ${id}`;
     const { earlier, record } = admitInPartition(context, partition, { stamp: change, name });
-    if (earlier !== undefined) return countOf(earlier);
-    if (this.#reporter.reportAll(partition, id).length === 0) throw messageNotFound(partition);
-    const due_ms = deliver_at_ms || wall_ms + delay_ms;
-    const count = await context.apply(target, 'reschedule', { id, due_ms, change: record });
+    const reschedule = (): Promise<number> => {
+      this.#checkCurrent(partition, id, target.group_id);
+      return context.apply(target, 'reschedule', { id, due_ms: deliver_at_ms || wall_ms + delay_ms, change: record });
+    };
+    const count = earlier
+      ? countOf(earlier)
+      : await recordingRefusal(context, target, { stamp: change, record }, reschedule);
     if (count === 0) checkNotReplaced(context.partition(target), id, target.group_id);
     return count;
+  }
+
+  /** Throws QueueError if a partition does not know a message, or if another one will run in its place. */
+  #checkCurrent(partition: Partition, id: number, group_id: number): void {
+    checkNotReplaced(partition, id, group_id);
+    if (this.#reporter.reportAll(partition, id).length === 0) throw messageNotFound(partition);
   }
 }
 

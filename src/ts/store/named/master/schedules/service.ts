@@ -19,7 +19,13 @@ import type { Partition } from '../../replicated/leases/partition.js';
 import { checkScheduleCommand, isSameDefinition, requireSchedule } from '../../replicated/schedules/apply.js';
 import { type Schedule, sizeOfSchedule } from '../../replicated/schedules/state.js';
 import type { Handlers } from '../../service.js';
-import { type Admission, admitInPartition } from '../change_admission.js';
+import {
+  type Admission,
+  admitInPartition,
+  recordingRefusal,
+  recordsEveryAnswer,
+  storeRecord,
+} from '../change_admission.js';
 import type { ShareBalancer } from '../shares/balancer.js';
 import { NO_CHANGE, RunSender } from './run_sender.js';
 import { ScheduleRunner } from './runner.js';
@@ -93,7 +99,10 @@ export class ScheduleService {
     const stored = partition.schedules?.get(name);
     // Every process may declare its schedules at its start. Only a repetition can have an earlier copy to cancel.
     if (stored && isSameDefinition(stored.definition, definition) && !request.change?.age_ms) {
-      return this.#reply(target, name);
+      const is_recorded = record !== undefined && recordsEveryAnswer(this.#context, target);
+      return this.#reply(target, name, {
+        created: is_recorded && (await storeRecord(this.#context, target, record)) === 1,
+      });
     }
     checkClearTimes(definition.times, stored?.definition.times);
     const next_ms = firstRun(definition.times, this.#wallMs(target));
@@ -105,30 +114,41 @@ export class ScheduleService {
 
   async #pause(target: QueueTarget, request: ScheduleRequest): Promise<ScheduleResponse> {
     const { name, paused } = request;
-    const { partition, earlier, record } = this.#admit(target, request, 'pause');
-    if (earlier !== undefined) return this.#reply(target, name);
-    const { version, definition, next_ms } = requireSchedule(partition, name);
-    const resumption = (): Partial<ScheduleCommand> => ({
-      version,
-      next_ms: timetableOf(definition.times, next_ms).next(this.#wallMs(target)),
+    await this.#once(target, request, 'pause', (partition, change) => {
+      const { version, definition, next_ms } = requireSchedule(partition, name);
+      const resumption = (): Partial<ScheduleCommand> => ({
+        version,
+        next_ms: timetableOf(definition.times, next_ms).next(this.#wallMs(target)),
+      });
+      return this.#apply(target, { name, change, ...(paused ? { pause: true } : resumption()) });
     });
-    await this.#apply(target, { name, change: record, ...(paused ? { pause: true } : resumption()) });
     return this.#reply(target, name);
   }
 
   async #run(target: QueueTarget, request: ScheduleRequest): Promise<ScheduleResponse> {
     const { name } = request;
-    const { partition, earlier, record } = this.#admit(target, request, 'run');
-    const id = earlier
-      ? countOf(earlier)
-      : await this.#sender.runNow(partition, requireSchedule(partition, name), record);
+    const id = await this.#once(target, request, 'run', (partition, change) =>
+      this.#sender.runNow(partition, requireSchedule(partition, name), change),
+    );
     return this.#reply(target, name, { id });
   }
 
   async #delete(target: QueueTarget, request: ScheduleRequest): Promise<Partial<ScheduleResponse>> {
-    const { earlier, record } = this.#admit(target, request, 'delete');
-    if (earlier === undefined) await this.#apply(target, { name: request.name, remove: true, change: record });
+    const { name } = request;
+    await this.#once(target, request, 'delete', (_, change) => this.#apply(target, { name, remove: true, change }));
     return {};
+  }
+
+  /** Resolves to the count of `run`, or gives the answer of an earlier attempt instead. */
+  async #once(
+    target: QueueTarget,
+    request: ScheduleRequest,
+    operation: string,
+    run: (partition: Partition, record: Admission['record']) => Promise<number>,
+  ): Promise<number> {
+    const { partition, earlier, record } = this.#admit(target, request, operation);
+    if (earlier !== undefined) return countOf(earlier);
+    return recordingRefusal(this.#context, target, { stamp: request.change, record }, () => run(partition, record));
   }
 
   #admit(

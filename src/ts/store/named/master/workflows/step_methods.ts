@@ -22,7 +22,7 @@ import type { MessageRef } from '../../replicated/leases/message_ref.js';
 import { checkNotReplaced } from '../../replicated/leases/replacements.js';
 import { statusesOf } from '../../replicated/leases/status.js';
 import { checkSignal, checkStep, endsWait, type StepResult } from '../../replicated/workflows/apply.js';
-import { admitInPartition } from '../change_admission.js';
+import { admitInPartition, recordingRefusal } from '../change_admission.js';
 import { checkWaitingSend } from '../forwarding/waiting_send_methods.js';
 import { messageNotFound } from '../results/reports.js';
 import { idOfRequest } from '../results/status_methods.js';
@@ -82,15 +82,17 @@ export async function signalMessage(
   const step = `signal ${partition.queue.name} ${request.id} ${hashOf(request.dedup_id)} ${name}`;
   const { earlier, record: change } = admitInPartition(context, partition, { stamp, name: step, is_signal: true });
   if (earlier !== undefined) return countOf(earlier);
-  const id = idOfRequest(context, target, request);
-  checkInteger('id', id, 1);
-  if (statusesOf(partition, id, context.now(paxos_group)).length === 0) throw messageNotFound(partition);
-  checkNotReplaced(partition, id);
-  if (!partition.has_lanes) throw new QueueError('unavailable', 'the partition is being upgraded');
-  const command = { id, name_hash: hashOf(name), record: encode('JournalEntry', { name, value }), change };
-  if (checkSignal(partition, command).length > 0 && !endsWait(partition, command))
-    context.memory.checkRoomForStep(partition);
-  return context.apply(target, 'signal', command);
+  return recordingRefusal(context, target, { stamp, is_signal: true, record: change }, () => {
+    const id = idOfRequest(context, target, request);
+    checkInteger('id', id, 1);
+    if (statusesOf(partition, id, context.now(paxos_group)).length === 0) throw messageNotFound(partition);
+    checkNotReplaced(partition, id);
+    if (!partition.has_lanes) throw new QueueError('unavailable', 'the partition is being upgraded');
+    const command = { id, name_hash: hashOf(name), record: encode('JournalEntry', { name, value }), change };
+    if (checkSignal(partition, command).length > 0 && !endsWait(partition, command))
+      context.memory.checkRoomForStep(partition);
+    return context.apply(target, 'signal', command);
+  });
 }
 
 /** Checks the children of a spawn, and names their parent in their records. */

@@ -172,8 +172,9 @@ function applyStamped(
         command.returns ??
         command.dead_letters ??
         command.forget_source ??
-        command.drop_sends
-      )?.change;
+        command.drop_sends ??
+        command
+      ).change;
       return change ? features.changes.of(command.signal !== undefined).applyOnce(change, () => Number(run())) : run();
     }
     startAtFloor(state.find(queue_uid, queue_id), paxos_group.features.counter_floor);

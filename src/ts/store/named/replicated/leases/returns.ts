@@ -53,11 +53,12 @@ export function storeReturned(partition: Partition, send: SendCommand, index: nu
   const original = partition.messages.firstWithId(id);
   // A restore can leave a message in both queues, and a later send may have replaced it here.
   if (original !== undefined && partition.control?.replaced.has(original.position)) return id;
-  const { record, key_hash, lane, dedup_digest } = message;
+  const { record, key_hash, lane, dedup_digest, retry } = message;
   const copy = { position: 0, id, key_hash, time_ms: 0, attempts: 0, lane, ...now.locate(record) };
   const group = partition.groups.get(group_id);
   if (group !== undefined && dedup_digest.length > 0) partition.useControl().restoreDedupId(id, dedup_digest);
-  // The original record, if the history still has it, also has the fields that the copy has lost.
+  if (group !== undefined && retry !== undefined) partition.useControl().setRetries(id, retry);
+  // A copy that left below level 5 has lost some fields. The original record has them, if it is still in the history.
   group?.enterAgain(original ?? copy, now.wall_ms);
   return id;
 }

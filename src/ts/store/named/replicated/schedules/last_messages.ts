@@ -36,6 +36,8 @@ export function hasUnsettledMessage(partition: Partition, name: string): boolean
 /** From feature level 4, a schedule shows the outcome of its last message for as long as the partition has that. */
 function isWanted(partition: Partition, name: string, id: number): boolean {
   const { level, schedules, settings, messages } = partition;
+  // The message may come back from the dead letters after it has left the history.
+  if (hasFeature(level, 'complete_returns') && schedules?.get(name) !== undefined) return true;
   // Another partition may have the schedule.
   const may_exist = schedules?.get(name) !== undefined || settings.partitions > 1;
   return (

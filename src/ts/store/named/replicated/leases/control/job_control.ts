@@ -119,6 +119,14 @@ export class JobControl {
     this.#retries.put({ key: id, max_attempts, backoff_min_ms, backoff_max_ms });
   }
 
+  /** The retry settings that a message was sent with, if it has any. */
+  ownRetriesOf(id: number): RetrySettings | undefined {
+    const row = this.#retries.get(id);
+    if (row === undefined) return undefined;
+    const { max_attempts, backoff_min_ms, backoff_max_ms } = row;
+    return { max_attempts, backoff_min_ms, backoff_max_ms };
+  }
+
   /** The retry settings of a message in a group with these settings. */
   retriesOf(id: number, settings: Retries): Retries {
     const row = this.#retries.get(id);
