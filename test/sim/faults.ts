@@ -93,8 +93,8 @@ export interface Plan {
   readonly level_max: number;
   /** The wall clocks of the machines start at most this much after `WALL_START_MS`. */
   readonly wall_spread_ms: number;
-  /** The machines whose wall clocks are set by up to a year. Without any, all clocks are set by a few seconds. */
-  readonly wrong_clocks: readonly number[];
+  /** The number of wall clocks that are set by up to a year. With 0, all clocks are set by a few seconds. */
+  readonly wrong_clocks: number;
   readonly core: CoreOptions;
   readonly limits: NodeLimits;
   readonly checkpoints: CheckpointOptions;
@@ -118,7 +118,7 @@ export function drawPlan(random: Random): Plan {
     groups: random.pick([1, 1, 2]),
     level_max: 0,
     wall_spread_ms: 1e12,
-    wrong_clocks: [],
+    wrong_clocks: 0,
     core: {
       ...DEFAULT_CORE_OPTIONS,
       lease_ms,

@@ -17,6 +17,8 @@ const YEAR_MS = 365 * 86_400_000;
 /** Injects the faults of the plan at random times. Some of them target the leader of Paxos group 0. */
 export class Nemesis {
   readonly #world: World;
+  /** The machines whose clocks may be far off. Each was the leader when its clock was first set. */
+  readonly #wrong_clocks = new Set<Machine>();
 
   constructor(world: World) {
     this.#world = world;
@@ -66,13 +68,16 @@ export class Nemesis {
   }
 
   #setClock(): void {
-    const { random, plan, machines, timeline } = this.#world;
-    if (plan.wrong_clocks.length === 0) {
+    const { random, plan, timeline } = this.#world;
+    if (plan.wrong_clocks === 0) {
       this.#randomMachine().setWallClock(random.between(-CLOCK_SET_MS, CLOCK_SET_MS));
       return;
     }
-    const machine = random.pick(machines.filter(({ id }) => plan.wrong_clocks.includes(id)));
-    const error_ms = random.pick([0, CLOCK_SET_MS, YEAR_MS, YEAR_MS]) * random.between(-1, 1);
+    const leader = this.#leader();
+    if (leader !== undefined && this.#wrong_clocks.size < plan.wrong_clocks) this.#wrong_clocks.add(leader);
+    if (this.#wrong_clocks.size === 0) return;
+    const machine = random.pick([...this.#wrong_clocks]);
+    const error_ms = random.pick([0, CLOCK_SET_MS, YEAR_MS, YEAR_MS, YEAR_MS, YEAR_MS]) * random.between(-1, 1);
     machine.setWallClock(WALL_START_MS + timeline.now_ms + error_ms - machine.wall_ms());
     if (Math.abs(error_ms) > CLOCK_SET_MS && machine.process?.isMaster(0) === true)
       this.#world.sometimes(`the clock of a master is far ${error_ms > 0 ? 'ahead' : 'behind'}`);

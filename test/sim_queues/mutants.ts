@@ -350,8 +350,8 @@ export const MUTANTS: readonly Mutant[] = [
     changes: [
       {
         file: 'store/named/replicated/leases/lanes/lane_group.js',
-        from: 'return share - this.unsettled',
-        to: 'return share + 1 - this.unsettled',
+        from: 'group_id) - this.unsettled.in_flight.size',
+        to: 'group_id) + 1 - this.unsettled.in_flight.size',
       },
     ],
   },

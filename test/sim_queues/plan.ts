@@ -6,7 +6,7 @@ import type { Random } from '../sim/random.js';
 const KIB = 1_024;
 /** Keeps a failover shorter than many leases of messages, so that those leases must survive it. */
 const LEADER_LEASE_MS = 300;
-const CLOCK_SET_MEAN_MS = 1_500;
+const CLOCK_SET_MEAN_MS = 700;
 
 /** The faults that strike at intervals. */
 const PERIODIC = [
@@ -33,15 +33,13 @@ export function adjustPlan(drawn: Plan, random: Random): Plan {
   const intervals = Object.fromEntries(PERIODIC.map((name) => [name, drawn.faults[name] / density]));
   const latency_ms = Math.min(5, drawn.faults.latencyBetween(1, 2));
   const replicas = random.chance(0.1) ? 5 : 3;
-  const first = random.integer(1, replicas - (replicas === 5 ? 1 : 0));
-  const minority = replicas === 5 ? [first, first + 1] : [first];
-  const wrong_clocks = random.chance(0.7) ? minority : [];
+  const wrong_clocks = random.chance(0.7) ? (replicas - 1) / 2 : 0;
   const faults: Faults = {
     ...drawn.faults,
     ...intervals,
     // A partition lasts until the next one, so a long interval would cut the replicas off for the whole run.
     partition_mean_ms: drawn.faults.partition_mean_ms / 8,
-    ...(wrong_clocks.length > 0 && { clock_set_mean_ms: CLOCK_SET_MEAN_MS }),
+    ...(wrong_clocks > 0 && { clock_set_mean_ms: CLOCK_SET_MEAN_MS }),
     drop: drawn.faults.drop / 2,
     latencyBetween: () => latency_ms,
     long_down_mean_ms: random.pick([100, 300, 1_500]),
