@@ -314,6 +314,7 @@ export const CASE_OF_METHOD: Readonly<Record<ChangeMethod, string>> = {
   ResetTime: 'resetTime',
   StartMoves: 'moveQueue',
   CancelMove: 'cancelMove',
+  CancelMoves: 'cancelMove',
   PutSchedule: 'putSchedule',
   PauseSchedule: 'pauseSchedule',
   RunSchedule: 'runSchedule',

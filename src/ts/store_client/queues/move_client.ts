@@ -2,7 +2,7 @@
 
 import { sleep } from '../../common/environment.js';
 import type { CancelMoveResponse, MovesResponse } from '../../protocol/messages.js';
-import { hasReason, QueueError } from '../../protocol/queues/errors.js';
+import { QueueError } from '../../protocol/queues/errors.js';
 import type { ArgumentsOf } from '../../protocol/queues/methods.js';
 import type { CallOptions, QueueConnection } from './connection.js';
 
@@ -75,10 +75,6 @@ export class MoveClient {
   ): Promise<CancelMoveResponse> {
     await this.#connection.levels.check('moves', options, [await this.#connection.findCatalog(options)]);
     const request = ids === 'all' ? { all: true, force } : { ids, force };
-    return this.#connection.callCatalog('CancelMove', request, options).catch((error: unknown) => {
-      // A master of release 0.4.0 looks for a move with the id 0.
-      if (!hasReason(error, 'move_not_found')) throw error;
-      throw new QueueError('upgrade_required', 'store 1 can cancel only one move at a time: upgrade its nodes');
-    });
+    return this.#connection.callCatalog('CancelMoves', request, options);
   }
 }

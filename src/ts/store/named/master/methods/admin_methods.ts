@@ -56,6 +56,7 @@ type AdminMethod = Exclude<
   | 'SetShare'
   | 'TakeRate'
   | 'GetTotals'
+  | 'CheckQueues'
 >;
 
 /** Builds the handlers of these methods. */

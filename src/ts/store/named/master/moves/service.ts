@@ -66,20 +66,21 @@ interface Plan {
 export type MoveMethod =
   | 'StartMoves'
   | 'CancelMove'
+  | 'CancelMoves'
   | 'ListMoves'
   | 'ConfirmStores'
   | 'LocatePartition'
   | 'MoveStep'
-  | 'CopyPartition'
-  | 'CheckQueues';
+  | 'CopyPartition';
 
 /** The part of one replica in moving partitions. */
 export class MoveService {
   readonly driver: MoveDriver;
   readonly resolver: CopyResolver;
-  readonly handlers: Pick<Handlers, Exclude<MoveMethod, 'CheckQueues'>> = {
+  readonly handlers: Pick<Handlers, MoveMethod> = {
     StartMoves: (_target, request) => this.#start(request),
-    CancelMove: (_target, request) => this.#cancel(request),
+    CancelMove: (_target, request) => this.#cancel(request, cancelOne).then(() => ({})),
+    CancelMoves: (_target, request) => this.#cancel(request, cancelMany),
     ListMoves: (_target, { hold_ms }) => {
       checkInteger('hold_ms', hold_ms, 0, HOLD_MS_MAX);
       const { switch_count } = this.#master.directory().catalog.moves;
@@ -299,11 +300,10 @@ export class MoveService {
     });
   }
 
-  async #cancel(request: CancelMoveRequest): Promise<Init<CancelMoveResponse>> {
-    const { id, ids, all, change } = request;
+  async #cancel(request: CancelMoveRequest, cancel: typeof cancelOne): Promise<Init<CancelMoveResponse>> {
+    const { id, ids, change } = request;
     checkInteger('the number of ids', ids.length, 0, MOVES_MAX);
     this.#directory();
-    const cancel = id === 0 && (all || ids.length > 0) ? cancelMany : cancelOne;
     const step = { stamp: change, name: `CancelMove ${id}` };
     const { cancelled, switched } = await this.#master.changeMoves(
       ({ catalog }) => cancel(catalog.moves, request),
