@@ -56,6 +56,8 @@ const FEATURE_LEVELS = {
   group_updates: [5, "changing some of a group's settings"],
   kept_push_headers: [5, 'keeping the headers of a push'],
   counts_of_moves: [5, 'recording the counts of a partition that moves'],
+  refunded_expiries: [5, 'giving back the attempt of a message that has expired before its start'],
+  freed_slots: [5, 'freeing the slot of a message whose ack waits for room'],
   time_resets: [5, 'setting the time back'],
   complete_change_records: [5, 'recording every answer to a change'],
   complete_returns: [5, 'returning a message with all that it had'],
