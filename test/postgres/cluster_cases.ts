@@ -9,6 +9,8 @@ import { newName, open, readyBodies, SETTINGS } from '../sdk/client/fixture.js';
 import { assertEventually, until } from '../support/waiting.js';
 import { countRows, newDatabase, openPool, postgresTest, receiveOne, releasedSchema } from './fixture.js';
 
+const POST_EMPTY = { method: 'POST', headers: { 'content-type': 'application/json' }, body: '{}' };
+
 /** Declares the tests. `url` is that of the PhxQueue server. */
 export function clusterCases(url: string): void {
   const [orders, receipts] = [newName(), newName()];
@@ -65,5 +67,28 @@ export function clusterCases(url: string): void {
     blue.queue<number>(orders).work(forward(pool, blue));
     await assertEventually(t, () => readyBodies(blue.queue(receipts)), [1, 2, 3, 4]);
     t.deepEqual(await readyBodies(green.queue(receipts)), [101, 102]);
+
+    // This worker's address is switched between a delivery and its commit.
+    await Promise.all([blue, green, switched].map((client) => client.close()));
+    const [origin, answers] = [await open(t, url), [] as number[]];
+    const moving = await proxy(t, other.url, async ({ path }, pass) => {
+      const reply = await pass();
+      if (path.endsWith(`${receipts}/messages`)) answers.push(reply.status);
+      return reply;
+    });
+    await origin.queue(orders).send(5);
+    const delivery = await (await fetch(`${url}/v1/queues/${orders}/receive`, POST_EMPTY)).json();
+    const delivering = await proxy(t, moving.url, ({ path }, pass) =>
+      path.endsWith('/receive') ? { body: delivery } : pass(),
+    );
+    const moved = await open(t, delivering.url);
+    await forward(pool, moved)(await receiveOne(moved.queue<number>(orders)));
+    await until('the other cluster has answered', () => answers.length > 0);
+    t.is(answers[0], 400, 'it refuses the follow-up');
+    const [{ source }] = (await pool.query('select source from phxqueue.follow_ups where not is_sent')).rows;
+    await t.throwsAsync(moved.queue(receipts).source(source).info(), { message: /another cluster/ });
+    await t.throwsAsync(origin.queue(receipts).source(source).delete(), { message: /force/ });
+    origin.queue<number>(orders).work(forward(pool, origin));
+    await assertEventually(t, () => readyBodies(origin.queue(receipts)), [1, 2, 3, 4, 5]);
   });
 }

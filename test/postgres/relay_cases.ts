@@ -201,7 +201,7 @@ export function relayCases(url: string): void {
     const { pool, client, queue } = await setUp(t, { partitions: 2, maxBytes: 200_000 });
     const insert = 'insert into phxqueue.outbox (queue, message) values ($1, $2)';
     await sendNumbers(pool, queue.name, 1, 20);
-    await outbox.send(pool, queue, 'x'.repeat(150_000), { key: '1' });
+    await outbox.send(pool, queue, 'x'.repeat(250_000), { key: '1' });
     await sendNumbers(pool, queue.name, 21, 30);
     const nested = '['.repeat(20) + ']'.repeat(20);
     for (const message of ['{"body": "1", "a\\u0000": 1}', 'null', nested])

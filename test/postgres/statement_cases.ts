@@ -2,14 +2,18 @@
 import { once } from 'node:events';
 import type { ExecutionContext } from 'ava';
 import pg from 'pg';
+import { HandlerQueries } from '../../src/ts/postgres/handler_queries.js';
 import { inbox } from '../../src/ts/postgres.js';
 import { gate, newName, open, SETTINGS } from '../sdk/client/fixture.js';
 import { until } from '../support/waiting.js';
-import { countRows, installedPool, postgresTest, receiveOne } from './fixture.js';
+import { begin, countRows, installedPool, postgresTest, receiveOne } from './fixture.js';
 
 type Handler = (tx: pg.PoolClient) => unknown;
 
 const put = (number: number): string => `insert into writes values (${number})`;
+/** Writes the value of the setting `app.tenant`, or 0. */
+const PUT_TENANT =
+  "insert into writes values (coalesce(nullif(current_setting('app.tenant', true), ''), '0')::integer)";
 const FAIL = 'select 1 / 0';
 
 /** Queries whose errors the handler catches, and the numbers that commit. Without numbers, the attempt must fail. */
@@ -25,7 +29,31 @@ const PROGRAMS: Readonly<Record<string, readonly [queries: string[], committed?:
   'a ROLLBACK right after a COMMIT': [['begin', put(1), 'commit', 'rollback'], [1]],
   'a ROLLBACK without a BEGIN': [[put(1), 'rollback', put(2)]],
   'a ROLLBACK of writes after a COMMIT': [['begin', 'commit', put(1), 'rollback']],
+  'a ROLLBACK of reads after a COMMIT': [['begin', put(1), 'commit', 'select from writes', 'rollback'], [1]],
   'a BEGIN without an end': [['begin', put(1)]],
+  'a BEGIN without an end around a COMMIT': [['begin', 'begin', put(1), 'commit']],
+  'a BEGIN without an end that follows a write in its query': [[`${put(1)}; begin`]],
+  'a BEGIN without an end or a write': [['begin', put(1), 'commit', 'begin read only', 'select from writes'], [1]],
+  'SET LOCAL': [
+    ['begin; set local app.tenant = 1', PUT_TENANT, 'commit', PUT_TENANT],
+    [0, 1],
+  ],
+  'a local set_config': [
+    ['set local app.tenant = 1', 'begin', "select set_config('app.tenant', '2', true)", 'commit', PUT_TENANT],
+    [1],
+  ],
+  'SET LOCAL in an inner transaction': [
+    ['begin', 'set local app.tenant = 1', 'begin', 'commit', PUT_TENANT, 'commit'],
+    [1],
+  ],
+  'SET after SET LOCAL': [
+    ['begin', 'set local app.tenant = 1', 'set app.tenant = 2', 'commit', PUT_TENANT, 'reset app.tenant'],
+    [2],
+  ],
+  'SET LOCAL of a role without rights': [
+    ['begin; set local session_replication_role = replica; set local role pg_monitor; commit', put(1)],
+    [1],
+  ],
   'a ROLLBACK of a BEGIN that follows a write in its query': [[`${put(1)}; begin`, 'rollback']],
   'a COMMIT of a failed transaction': [[put(1), 'begin', FAIL, 'commit', 'rollback']],
   'a savepoint without a BEGIN': [[put(1), 'savepoint a', put(2), FAIL, 'rollback to a'], [1]],
@@ -90,6 +118,16 @@ export function statementCases(url: string): void {
       throw new Error('declined');
     });
     t.deepEqual(declined, { committed: [], code: 'declined' }, "the handler's own error");
+  });
+
+  postgresTest("a deferred trigger gets the local settings of the handler's transaction", async (t) => {
+    const { pool, attempt } = await setUp(t);
+    await pool.query(`create table orders ();
+      create function audit() returns trigger language plpgsql as $$ begin ${PUT_TENANT}; return null; end $$;
+      create constraint trigger late after insert on orders initially deferred for each row execute function audit()`);
+    const order = 'begin; set local app.tenant = 1; insert into orders default values; commit';
+    t.deepEqual(await attempt((tx) => tx.query(`${order}; ${PUT_TENANT}`)), { committed: [0, 1] });
+    t.deepEqual(await attempt((tx) => tx.query(`${order}; set local app.tenant = 2`)), { committed: [2] }, 'set again');
   });
 
   postgresTest('a handler gets the results that a plain connection gives, in every form of query', async (t) => {
@@ -172,6 +210,12 @@ export function statementCases(url: string): void {
   postgresTest("a handler's statements are split by the setting that its connection starts with", async (t) => {
     const { attempt } = await setUp(t, { options: '-c standard_conforming_strings=off' });
     t.deepEqual(await attempt((tx) => tx.query(String.raw`select '\'; rollback; --'; ${put(1)}`)), { committed: [1] });
+  });
+
+  postgresTest('PostgreSQL refuses a second statement that the lexer has missed', async (t) => {
+    const client = await begin(t, await installedPool(t, undefined, { options: '-c standard_conforming_strings=off' }));
+    const { tx } = new HandlerQueries({ client, standard_strings: true, checkOpen() {} }, () => undefined);
+    await t.throwsAsync(tx.query(String.raw`select '\''; commit; --'`), { message: /multiple commands/ });
   });
 
   postgresTest('above read committed, a second delivery waits for the first one and is skipped', async (t) => {

@@ -8,7 +8,7 @@ import { Registry } from 'prom-client';
 import { assert } from '../../src/ts/errors.js';
 import { outboxMetrics } from '../../src/ts/metrics.js';
 import { MetricsPage } from '../../src/ts/ops/metrics_page.js';
-import { queryInTime, takeConnection } from '../../src/ts/postgres/connections.js';
+import { discard, queryInTime, takeConnection } from '../../src/ts/postgres/connections.js';
 import { inbox, outbox } from '../../src/ts/postgres.js';
 import { gate, newName, open } from '../sdk/client/fixture.js';
 import { until } from '../support/waiting.js';
@@ -26,6 +26,9 @@ import {
   startPooler,
   startRelay,
 } from './fixture.js';
+
+/** AuthenticationOk, BackendKeyData and ReadyForQuery. */
+const WELCOME = 'R\0\0\0\x08\0\0\0\0K\0\0\0\x0c\0\0\0\x01\0\0\0\x02Z\0\0\0\x05I';
 
 /** Declares the tests. `url` is that of the PhxQueue server. */
 export function timeLimitCases(url: string): void {
@@ -84,13 +87,11 @@ export function timeLimitCases(url: string): void {
   });
 
   postgresTest('a connection stays open until the server has taken the request to cancel its query', async (t) => {
-    // AuthenticationOk, BackendKeyData and ReadyForQuery
-    const welcome = 'R\0\0\0\x08\0\0\0\0K\0\0\0\x0c\0\0\0\x01\0\0\0\x02Z\0\0\0\x05I';
     const [cancelled, sockets] = [gate<number>(), [] as Socket[]];
     const server = createServer((socket) => {
       const is_first = sockets.push(socket.on('error', () => undefined)) === 1;
       socket.once('data', () => {
-        if (is_first) return socket.write(welcome);
+        if (is_first) return socket.write(WELCOME);
         cancelled.open(pool.totalCount);
         return socket.end();
       });
@@ -102,6 +103,20 @@ export function timeLimitCases(url: string): void {
     await t.throwsAsync(outbox.status(pool), { message: /timeout/ });
     t.is(await cancelled.opened, 1);
     await until('the connection is closed', () => sockets[0]?.closed === true);
+    t.true(sockets.length > 2, 'the request is repeated while the query runs');
+  });
+
+  postgresTest('a discarded connection is closed although the server never closes its side', async (t) => {
+    const server = createServer({ allowHalfOpen: true }, (socket) => {
+      t.teardown(() => void socket.destroy());
+      socket.on('error', () => undefined).once('data', () => socket.write(WELCOME));
+    });
+    await once(server.listen(0, '127.0.0.1'), 'listening');
+    t.teardown(() => void server.close());
+    const pool = openPool(t, `postgres://nobody@127.0.0.1:${(server.address() as AddressInfo).port}/none`);
+    const client = await pool.connect();
+    await discard(pool, client);
+    await t.notThrowsAsync(once(client.connection.stream, 'close'));
   });
 
   postgresTest('a call that has waited for a full pool gives up a connection that is never answered', async (t) => {

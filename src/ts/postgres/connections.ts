@@ -119,7 +119,7 @@ export async function queryAlone(
 }
 
 /** Like a parameter, a quoted literal takes its type from its place. The prefix E makes it independent of settings. */
-function literalOf(value: unknown): string {
+export function literalOf(value: unknown): string {
   if (value === null || value === undefined) return 'null';
   const quoteElement = (element: unknown): string => `"${String(element).replace(/["\\]/g, '\\$&')}"`;
   const text = Array.isArray(value) ? `{${value.map(quoteElement).join()}}` : String(value);

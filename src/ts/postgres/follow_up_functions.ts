@@ -2,7 +2,10 @@
 import { BATCH_MESSAGES_MAX } from '../common/api_limits.js';
 import { BATCH_JSON_BYTES_MAX, BY_INDEX, LOCK_CLASS } from './relay_functions.js';
 
-/** The SQL for the id of a new source. A gateway deletes such a source only with `force`. */
+/**
+ * The SQL for the id of a new source. A gateway deletes such a source only with `force`. If `@` and the id of a cluster
+ * follow, the gateways of other clusters refuse the source.
+ */
 export const NEW_SOURCE = "'phxqueue-inbox-' || gen_random_uuid()";
 
 /** The SQL that creates the table, as in version 2 of the schema. */
@@ -38,7 +41,8 @@ alter table phxqueue.failed add column cluster integer, add column from_queue te
 /** The SQL that creates or replaces the functions. */
 export const FOLLOW_UP_FUNCTIONS: string = `
 -- Returns the next follow-ups to send to a cluster's queue, and numbers new ones only if every numbered one is sent.
-create or replace function phxqueue.next_follow_ups(name text, rows_max integer, cluster_number integer)
+-- They get a source whose id ends with the suffix.
+create or replace function phxqueue.next_follow_ups(name text, rows_max integer, cluster_number integer, suffix text)
 returns json language plpgsql ${BY_INDEX} as $$
 declare
   batch json;
@@ -72,8 +76,9 @@ begin
     -- The gap skips the numbers of rows that were set aside, and the clock skips those that a restore has taken back.
     start := greatest(latest.sequence + ${BATCH_MESSAGES_MAX}, extract(epoch from clock_timestamp()) * 1000000);
     -- A source is deleted with its last row, so one that is about to expire gets no more.
-    if latest.epoch is distinct from phxqueue.epoch() or latest.expires_at < now() + interval '10 min' then
-      latest.source := ${NEW_SOURCE};
+    if latest.epoch is distinct from phxqueue.epoch() or latest.expires_at < now() + interval '10 min'
+      or right(latest.source, length(suffix)) <> suffix then
+      latest.source := ${NEW_SOURCE} || suffix;
     end if;
     -- The cluster must never see a number that a crash of the database can take back.
     if current_setting('synchronous_commit') = 'off' then set local synchronous_commit = local; end if;
@@ -92,10 +97,10 @@ end $$;
 
 -- The workers of release 0.4.0 call this one.
 create or replace function phxqueue.next_follow_ups(name text, rows_max integer) returns json language sql as $$
-  select phxqueue.next_follow_ups(name, rows_max, 0)
+  select phxqueue.next_follow_ups(name, rows_max, 0, '')
 $$;
 
 -- The functions have their caller's rights.
-grant execute on function phxqueue.next_follow_ups(text, integer), phxqueue.next_follow_ups(text, integer, integer),
-  phxqueue.epoch to public;
+grant execute on function phxqueue.next_follow_ups(text, integer),
+  phxqueue.next_follow_ups(text, integer, integer, text), phxqueue.epoch to public;
 `;

@@ -5,6 +5,7 @@ import { now, startTimer } from '../sdk/clock.js';
 import type { Session } from '../sdk/session.js';
 import { clusterNumber, clusterOfQueue, clusterOfReceipt } from './clusters.js';
 import { type Queryable, selectRows } from './database.js';
+import type { Cluster } from './follow_up_statements.js';
 import { FollowUps } from './follow_ups.js';
 
 /** How often a client looks for follow-ups that a failure has left unsent, and deletes old ones. */
@@ -68,15 +69,15 @@ export class FollowUpSenders {
     if (known !== undefined) return known;
     const [may] = await selectRows<{ follow_ups: boolean | null; clusters: boolean | null }>(database, RIGHTS);
     if (!may?.follow_ups || may.clusters === false) return undefined;
-    const newSender = (number?: number): FollowUps =>
-      new FollowUps(this.#pool, this.#session, number, (error, queue) => this.#report(error, queue));
+    const newSender = (cluster?: Cluster): FollowUps =>
+      new FollowUps(this.#pool, this.#session, cluster, (error, queue) => this.#report(error, queue));
     if (may.clusters === null) {
       this.#unmigrated ??= newSender();
       return this.#unmigrated;
     }
     if (id === undefined) return undefined;
     const number = await clusterNumber(database, this.#session, id);
-    if (!this.#by_cluster.has(id)) this.#by_cluster.set(id, newSender(number));
+    if (!this.#by_cluster.has(id)) this.#by_cluster.set(id, newSender({ number, id }));
     return this.#by_cluster.get(id);
   }
 

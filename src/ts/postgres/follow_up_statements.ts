@@ -1,4 +1,5 @@
 /** The workers' statements on the table of follow-ups. A source belongs to one cluster, so its rows need no other filter. */
+import { literalOf } from './connections.js';
 import { NEW_SOURCE } from './follow_up_functions.js';
 import { CHUNK_ROWS_MAX } from './relay_functions.js';
 
@@ -7,7 +8,8 @@ const UNSENT = 'queue = $1 and not is_sent and source = $2 and sequence is not n
 export const CONFIRM: string = `update phxqueue.follow_ups set is_sent = true, expires_at = greatest(expires_at, now() + interval '1 h')
   where ${UNSENT} and sequence < $3`;
 /** For a source that the queue will never know, because some of its rows went to an older queue of that name. */
-export const CHANGE_SOURCE: string = `update phxqueue.follow_ups set source = (select ${NEW_SOURCE}) where ${UNSENT} and exists (
+export const CHANGE_SOURCE: string = `update phxqueue.follow_ups
+  set source = (select ${NEW_SOURCE} || coalesce(substring($2::text from '@.*'), '')) where ${UNSENT} and exists (
   select from phxqueue.follow_ups where queue = $1 and is_sent and source = $2 and created_at <= $3)`;
 /** The rows keep their numbers, so that a partition that has not gone back discards those that it has. */
 export const REWIND: string = `update phxqueue.follow_ups set is_sent = false where id = any(array(
@@ -20,8 +22,17 @@ export type Statements = Readonly<
   Record<'insert' | 'next_batch' | 'sent_of_row' | 'last_sent' | 'unsent' | 'set_aside' | 'delete_old', string>
 >;
 
-/** Returns the statements for a number from `phxqueue.clusters`, or without one for the schema of release 0.4.0. */
-export function statementsFor(cluster: number | undefined): Statements {
+/** A row of `phxqueue.clusters`. */
+export interface Cluster {
+  readonly number: number;
+  readonly id: string;
+}
+
+/** Returns the statements for a cluster, or without one for the schema of release 0.4.0. */
+export function statementsFor(row: Cluster | undefined): Statements {
+  const cluster = row?.number;
+  // The receipts of a pub from the configuration files may have 0 in place of the cluster's id.
+  const suffix = row === undefined || row.id === '0' ? '' : `@${row.id}`;
   const ifNumbered = (sql: string): string => (cluster === undefined ? '' : sql);
   const is_own = ifNumbered(`cluster = ${cluster}`) || 'true';
   const [column, value, origin] = [', cluster', `, ${cluster}`, ', cluster, from_queue'].map(ifNumbered);
@@ -32,7 +43,7 @@ export function statementsFor(cluster: number | undefined): Statements {
     insert: `insert into phxqueue.follow_ups (message_id, from_queue, group_name, expires_at, queue, message${column})
       select $1, $2, $3, now() + $4 * interval '1 ms', queue, message::json${value}
       from unnest($5::text[], $6::text[]) with ordinality as given(queue, message, place) order by place`,
-    next_batch: `select phxqueue.next_follow_ups($1, $2${value}) as batch`,
+    next_batch: `select phxqueue.next_follow_ups($1, $2${ifNumbered(`${value}, ${literalOf(suffix)}`)}) as batch`,
     sent_of_row: `select queue, source, max(sequence) as sequence, array_agg(id) as ids from phxqueue.follow_ups
       where message_id = $1 and from_queue = $2 and group_name = $3 and is_sent and ${is_own} group by queue, source`,
     // The last sent row of each source, with one index scan for each.

@@ -8,7 +8,14 @@ import { pause } from '../sdk/waiting.js';
 import { pathOf } from '../sdk/wire.js';
 import { isAboutRows, type NumberedBatch, postBatch, withoutNul } from './batch.js';
 import { ignoreError, type Queryable, runQuery, selectRows } from './database.js';
-import { CHANGE_SOURCE, CONFIRM, REWIND, type Statements, statementsFor } from './follow_up_statements.js';
+import {
+  CHANGE_SOURCE,
+  type Cluster,
+  CONFIRM,
+  REWIND,
+  type Statements,
+  statementsFor,
+} from './follow_up_statements.js';
 import { QUEUE_REFUSALS } from './queue_relay.js';
 import { CHUNK_ROWS_MAX } from './relay_functions.js';
 
@@ -41,11 +48,11 @@ export class FollowUps {
   readonly #passes = new Map<string, Passes>();
   #stored_rows = 0;
 
-  /** `cluster` is the number in `phxqueue.clusters`. The schema of release 0.4.0 has none. */
+  /** The schema of release 0.4.0 has no `cluster`. */
   constructor(
     pool: Pool,
     session: Session,
-    cluster: number | undefined,
+    cluster: Cluster | undefined,
     report: (error: unknown, queue: string) => void,
   ) {
     this.#pool = pool;

@@ -3,6 +3,7 @@ import { randomBytes } from 'node:crypto';
 import type { QueryResult } from 'pg';
 import { PhxQueueError } from '../sdk/errors.js';
 import { codeOf } from './database.js';
+import { type Assignment, LocalSettings } from './local_settings.js';
 import type { Statement } from './sql_lexer.js';
 
 /**
@@ -14,6 +15,10 @@ export const OPEN_GUARD = `declare phxqueue_guard cursor with hold for
 
 /** The codes for a statement that PostgreSQL refuses within a transaction, such as VACUUM or a procedure's COMMIT. */
 const NEEDS_OWN_TRANSACTION: readonly unknown[] = ['25001', '2D000'];
+/** The first words of the statements that a ROLLBACK need not undo. */
+const READS: readonly unknown[] = ['select', 'show'];
+/** Finds a row if an open savepoint has written or locked a row, for which it gets a transaction id of its own. */
+const FIND_OPEN_WRITES = "select from pg_locks where pid = pg_backend_pid() and locktype = 'transactionid' offset 1";
 const ENDING = /^\w+(?: work| transaction)?(?: and (?:no chain|(chain)))?$/;
 
 /** What a statement does to the transaction. */
@@ -50,6 +55,7 @@ export class NestedTransactions {
   failure: PhxQueueError | undefined;
   readonly #send: (text: string) => Promise<QueryResult>;
   readonly #levels: Level[] = [];
+  readonly #settings: LocalSettings;
   /** No savepoint of the handler can have this name. */
   readonly #name = `phxqueue_${randomBytes(8).toString('hex')}`;
   #savepoints = 0;
@@ -57,14 +63,15 @@ export class NestedTransactions {
   #has_base = false;
   #has_guard = true;
   #has_committed = false;
-  /** Whether a statement has run outside the handler's transactions since the last of them ended. */
-  #has_bare_statement = false;
-  /** The same, for the current text alone. */
+  /** Whether a statement other than a read has run outside the handler's transactions since the last of them ended. */
+  #has_bare_write = false;
+  /** Whether any statement of the current text has. */
   #has_bare_statement_in_text = false;
 
   /** `send` runs a text of ours, and resolves to the result of its last statement. */
   constructor(send: (text: string) => Promise<QueryResult>) {
     this.#send = send;
+    this.#settings = new LocalSettings(send);
   }
 
   /** The statements that commit the inbox's transaction. */
@@ -85,7 +92,11 @@ export class NestedTransactions {
   }
 
   /** Runs a statement. `sendAsGiven` sends it with the handler's values and options. */
-  async run(statement: Statement, sendAsGiven: () => Promise<QueryResult>): Promise<QueryResult> {
+  async run(
+    statement: Statement,
+    assignments: readonly Assignment[],
+    sendAsGiven: () => Promise<QueryResult>,
+  ): Promise<QueryResult> {
     const effect = effectOf(statement);
     if (effect === 'unsupported') {
       throw this.fail(`a handler of inbox.once cannot run this form of ${statement.head[0]?.toUpperCase()}`);
@@ -93,14 +104,15 @@ export class NestedTransactions {
     if (effect === 'begin' || effect === 'commit' || effect === 'rollback') return this.#translate(statement, effect);
     const level = this.#levels.at(-1);
     if (level === undefined) {
-      this.#has_bare_statement = true;
+      this.#has_bare_write ||= !READS.includes(statement.head[0]);
       this.#has_bare_statement_in_text = true;
       if (!this.#has_base && (effect === 'savepoint' || effect === 'set_mode')) {
         await this.#send(`savepoint ${this.#name}`);
         this.#has_base = true;
       }
-    } else if (effect === 'set_mode') {
-      level.has_new_mode = true;
+    } else {
+      level.has_new_mode ||= effect === 'set_mode';
+      if (assignments.length > 0) await this.#settings.note(assignments);
     }
     try {
       const result = await sendAsGiven();
@@ -116,9 +128,17 @@ export class NestedTransactions {
 
   /** Throws unless the handler's work may commit. Afterwards the transaction is writable. */
   async finish(): Promise<void> {
-    if (this.#levels.length > 0) this.fail('the handler has returned without COMMIT or ROLLBACK for its BEGIN');
     if (this.failure !== undefined) throw this.failure;
+    const [open] = this.#levels;
+    if (open !== undefined) {
+      // A handler that has only read since its BEGIN, as before an early return, loses nothing without a COMMIT.
+      if (open.is_late || (await this.#send(FIND_OPEN_WRITES)).rows.length > 0) {
+        throw this.fail('the handler has returned without COMMIT or ROLLBACK for its BEGIN');
+      }
+      await this.#send(`release ${open.savepoint}`);
+    }
     if (this.#has_base) await this.#send(`release ${this.#name}`);
+    await this.#settings.resume();
   }
 
   async #translate({ head, text }: Statement, effect: 'begin' | 'commit' | 'rollback'): Promise<QueryResult> {
@@ -152,7 +172,7 @@ export class NestedTransactions {
     }
     const result = await (level === undefined ? this.#endWithoutBegin(effect) : this.#endLevel(level, effect));
     this.#has_committed ||= effect === 'commit';
-    this.#has_bare_statement = false;
+    this.#has_bare_write = false;
     this.#has_bare_statement_in_text = false;
     return is_chained && level !== undefined ? this.#begin(level.begin, false) : result;
   }
@@ -163,12 +183,13 @@ export class NestedTransactions {
     }
     const result = await this.#send(`${effect === 'rollback' ? `rollback to ${savepoint}; ` : ''}release ${savepoint}`);
     this.#levels.pop();
+    if (this.#levels.length === 0) await this.#settings.end(effect === 'commit');
     return result;
   }
 
   #endWithoutBegin(effect: 'commit' | 'rollback'): Promise<QueryResult> {
     // A ROLLBACK in a `finally` block follows the COMMIT of its transaction, and has nothing to undo.
-    if (effect === 'rollback' && this.#has_committed && !this.#has_bare_statement) return this.#send('select');
+    if (effect === 'rollback' && this.#has_committed && !this.#has_bare_write) return this.#send('select');
     const had_base = this.#has_base;
     this.#has_base = false;
     if (effect === 'commit') return this.#send(had_base ? `release ${this.#name}` : 'select');

@@ -4,6 +4,7 @@ import { FIELD_NAMES } from '../../common/message_fields.js';
 import { mapInTurns } from '../../common/turn_budget.js';
 import type { QueueEntry } from '../../protocol/messages.js';
 import { hasReason, QueueError } from '../../protocol/queues/errors.js';
+import { formatClusterId } from '../../protocol/queues/ids.js';
 import { checkBatch } from '../../protocol/queues/limits.js';
 import { checkMessage } from '../../protocol/queues/message.js';
 import type { OutgoingMessage, ProducerSequence, SendResult } from '../../store_client/queues/sender.js';
@@ -14,6 +15,8 @@ import { ApiError, invalidField, memberPath } from './problem.js';
 /** The item of a pub has only a key and a delay. */
 const NAMED_QUEUE_FIELDS = FIELD_NAMES.filter((name) => name !== 'key' && name !== 'delay_ms' && name !== 'deliver_at');
 const PUB_FIELDS = ['handle_id'] as const;
+/** A source of the PostgreSQL inbox, with the id of its cluster. */
+const INBOX_SOURCE = /^phxqueue-inbox-[\da-f-]{36}@(\w+)$/;
 
 /** A message that a request has described. */
 export interface UncheckedMessage extends OutgoingMessage {
@@ -117,9 +120,17 @@ export function sendMessages(
       messages.length,
       messages.reduce((sum, { bytes }) => sum + bytes, 0),
     );
-    if (source !== undefined) return { queue, results: await client.sources.sendChecked(queue, messages, source) };
-    return { queue, results: await client.sendChecked(queue, messages, { producer }) };
+    if (source === undefined) return { queue, results: await client.sendChecked(queue, messages, { producer }) };
+    checkSourceCluster(queue, source.id, 'source.id');
+    return { queue, results: await client.sources.sendChecked(queue, messages, source) };
   });
+}
+
+/** Throws for a source of another cluster's inbox, whose worker has reached this one after a switch of its address. */
+export function checkSourceCluster(queue: QueueEntry, id: string, field: string): void {
+  const cluster_id = INBOX_SOURCE.exec(id)?.[1];
+  if (cluster_id === undefined || queue.pub_id !== 0 || cluster_id === formatClusterId(queue)) return;
+  throw invalidField(field, 'names a source of another cluster');
 }
 
 function pathInBatch(at: number): string {

@@ -6,10 +6,11 @@ import { Count, Name, QueueParams, shortText } from './fields.js';
 import { invalidField } from './problem.js';
 import { type Route, route } from './route.js';
 import { type Static, Type } from './schema.js';
+import { checkSourceCluster } from './send.js';
 
 const SEND = { right: 'send', on_queue: true } as const;
 /** The ids that the relay of a PostgreSQL outbox, and the inbox, give their sources. */
-const RELAY_SOURCE = /^(?:outbox|phxqueue-inbox)-[\da-f]{8}(?:-[\da-f]{4}){3}-[\da-f]{12}$/;
+const RELAY_SOURCE = /^(?:outbox|phxqueue-inbox)-[\da-f]{8}(?:-[\da-f]{4}){3}-[\da-f]{12}(?:@\w+)?$/;
 const SourceParams = Type.Object({ queue: Name, id: shortText('The `source.id` of the sends.') });
 
 const Source = Type.Object(
@@ -46,8 +47,10 @@ const getSource = route({
   replies: { 200: Source },
   async handle({ client, params: { queue, id } }) {
     const [source] = await client.sources.list(queue, id);
-    if (source === undefined) throw new QueueError('source_not_found', `queue "${queue}" has no source "${id}"`);
-    return sourceJson(source);
+    if (source !== undefined) return sourceJson(source);
+    // The inbox would take a missing source for a restore.
+    checkSourceCluster(await client.catalog.getQueue(queue), id, 'id');
+    throw new QueueError('source_not_found', `queue "${queue}" has no source "${id}"`);
   },
 });
 
