@@ -24,7 +24,7 @@ export { handlerOf } from './consumer/handler.js';
 export type { ConsumerStats, Counts, QueueLag, TallyReport } from './consumer/stats.js';
 export { type ErrorCode, PhxError } from './errors.js';
 export { lock_events } from './lock/events.js';
-export type { HeldLock } from './lock_client/held_lock.js';
+export { HeldLock } from './lock_client/held_lock.js';
 export {
   type AcquireOptions,
   LockClient,

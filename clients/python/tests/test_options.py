@@ -80,6 +80,26 @@ def test_the_options_of_a_send_also_find_its_message(queue):
     assert queue.send(2, dedup_id="d", tenant="").id == queue.get(dedup_id="d", tenant="")["id"]
 
 
+def test_the_id_of_a_message_may_be_a_uuid(queue):
+    sent = queue.send(1)
+    assert queue.get(uuid.UUID(sent.id))["id"] == sent.id
+
+
+def test_the_tenant_and_the_key_of_a_send_also_select_its_message_in_a_purge(queue):
+    options = {"key": uuid.uuid4(), "tenant": 42}
+    queue.send_batch([{"body": 1, **options}, {"body": 2}])
+    assert queue.group().purge(**options) == 1
+
+
+def test_updating_a_queue_from_an_info_gives_a_missing_group_its_overrides_and_no_others(client, queue):
+    copy = client.create_queue(f"{queue.name}-copy")
+    queue.group("audit").create(max_attempts=9)
+    client.create_queue(copy.name, **queue.info(), if_exists="update")
+    copy.update(lease_ms=7_000)
+    info = copy.group("audit").info()
+    assert (info["max_attempts"], info["lease_ms"]) == (9, 7_000)
+
+
 def test_a_worker_and_a_message_read_numbers_and_flags_as_text_and_none_as_absent(queue):
     def handle(message):
         message.extend("60000")

@@ -21,3 +21,9 @@ export function cutText(text: string, bytes_max: number): string {
   if (3 * text.length <= bytes_max) return text;
   return text.slice(0, new TextEncoder().encodeInto(text, new Uint8Array(bytes_max)).read);
 }
+
+/** Decodes up to `bytes_max` bytes of UTF-8, and leaves out a character that the cut would halve. */
+export function decodeStart(bytes: Uint8Array, bytes_max: number): string {
+  const decoder = new TextDecoder('utf-8', { ignoreBOM: true });
+  return decoder.decode(bytes.subarray(0, bytes_max), { stream: bytes.length > bytes_max });
+}

@@ -35,6 +35,8 @@ export function readField(name: FieldName | 'headers', value: unknown): unknown 
     case 'tenant':
       if (value === '') return undefined;
       return Number.isSafeInteger(value) || typeof value === 'bigint' ? String(value) : value;
+    case 'headers':
+      return isRecord(value) ? Object.fromEntries(Object.entries(value).filter(([, text]) => text !== null)) : value;
     case 'retry':
       return isRecord(value) ? Object.fromEntries(Object.entries(value).map(([k, v]) => [k, asNumber(v)])) : value;
     default:

@@ -9,7 +9,9 @@
  * scripts/docs/configuration.mjs derives the documented types and ranges from the `fix` texts of the errors in this
  * file, so rewording one can change docs/from-files/configuration.md.
  */
+
 import { isIPv4 } from 'node:net';
+import { cutToLength } from '../common/error_text.js';
 import { nearestName } from '../common/nearest.js';
 import { canonicalHost } from '../common/net/address.js';
 import { UINT64_MAX } from '../protocol/limits.js';
@@ -308,5 +310,5 @@ function show(value: unknown): string {
   if (Array.isArray(value)) return 'a list';
   if (typeof value === 'object' && value !== null) return 'an object';
   const shown = typeof value === 'string' ? JSON.stringify(value) : String(value);
-  return shown.length <= 60 ? shown : `${shown.slice(0, 57)}...`;
+  return shown.length <= 60 ? shown : `${cutToLength(shown, 57)}...`;
 }

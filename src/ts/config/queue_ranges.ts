@@ -1,4 +1,5 @@
 /** Parses the queue id ranges of a queue_info. */
+import { cutToLength } from '../common/error_text.js';
 import { type Field, list, rawText } from './fields.js';
 import type { ConfigLocation, Reporter } from './report.js';
 
@@ -45,7 +46,7 @@ export function queuesOfRanges(ranges: readonly string[], at: ConfigLocation, re
     const high = Number(last);
     const location = { file: at.file, key: `${at.key}[${i}]` };
     if (first === '' || low > high || high > QUEUE_ID_MAX) {
-      const problem = `${JSON.stringify(range.slice(0, 60))} is not a range of queues`;
+      const problem = `${JSON.stringify(cutToLength(range, 60))} is not a range of queues`;
       report.error(location, problem, 'write "7" or "0-9", each range as an element of its own');
       continue;
     }

@@ -1,8 +1,10 @@
 /** Converts between the bodies that an application sees and those in the JSON of the HTTP API. */
+
 import { isUtf8 } from 'node:buffer';
 import { isDeepStrictEqual } from 'node:util';
+import { describeValue } from '../common/describe.js';
 import { errorMessage } from '../errors.js';
-import { PhxQueueError, warnOnce } from './errors.js';
+import { argumentError, PhxQueueError, warnOnce } from './errors.js';
 import { toJsonBody } from './json_body.js';
 import type { MessageJson } from './wire.js';
 
@@ -86,6 +88,16 @@ export class BodyFormat<Input, Body> {
       if (error !== undefined) throw error;
       return this.#checkAsReceived(body, encoded);
     });
+  }
+
+  /** Throws `invalid_argument` if `decode` could never succeed, so that a worker would make every message a dead letter. */
+  checkDecodable(): void {
+    if (this.#codec && typeof this.#codec.decode !== 'function') {
+      throw argumentError(`a worker needs a codec with a function decode, not ${describeValue(this.#codec)}`);
+    }
+    if (this.#schema !== undefined && typeof this.#schema['~standard']?.validate !== 'function') {
+      throw argumentError(`schema must implement Standard Schema, but is ${describeValue(this.#schema)}`);
+    }
   }
 
   /** Never throws or rejects. */

@@ -1,7 +1,9 @@
 /** `Client.createQueue`, which any number of processes may call at the same time. */
+
 import { Backoff } from '../common/backoff.js';
 import { describeValue } from '../common/describe.js';
 import { asChoice, asNumber } from '../common/option_values.js';
+import { OVERRIDABLE_SETTINGS } from '../common/queue_settings.js';
 import { argumentError, PhxQueueError } from './errors.js';
 import type { Session } from './session.js';
 import type { NewQueueSettings } from './settings.js';
@@ -13,6 +15,9 @@ import { pathOf } from './wire.js';
 const IF_EXISTS: readonly string[] = ['fail', 'keep', 'update'];
 /** How often a call starts over, which takes about 30 s in all. */
 const RESTARTS_MAX = 28;
+
+/** A queue or a group in the form of the HTTP API. */
+type Json = Readonly<Record<string, unknown>> & { readonly name: string };
 
 /** Options of `Client.createQueue`. */
 export interface CreateQueueOptions extends NewQueueSettings {
@@ -55,13 +60,16 @@ export async function createQueue(session: Session, name: string, options: objec
 
 /** The server has accepted the form of `groups`. */
 async function update(session: Session, name: string, body: object, groups: unknown = []): Promise<void> {
-  const queue = await session.request<{ groups: { name: string }[] }>('PATCH', pathOf(name), { body });
-  const names = (groups as (string | { name: string })[]).map((group) =>
-    typeof group === 'string' ? group : group.name,
-  );
-  // Creating a group that exists would remove the settings that it overrides.
-  const missing = names.filter((group) => !queue.groups.some((each) => each.name === group));
-  for (const group of missing) await session.request('PUT', pathOf(name, 'groups', group), { body: {} });
+  const queue = await session.request<Json & { groups: Json[] }>('PATCH', pathOf(name), { body });
+  for (const given of groups as (string | Json)[]) {
+    const group: Json = typeof given === 'string' ? { name: given } : given;
+    // Creating a group that exists would remove the settings that it overrides.
+    if (queue.groups.some((each) => each.name === group.name)) continue;
+    // A group of a `QueueInfo` has all settings in effect, and overrides those that differ from the queue's.
+    const overridden = OVERRIDABLE_SETTINGS.filter((setting) => group[setting.name] !== queue[setting.name]);
+    const overrides = Object.fromEntries(overridden.map((setting) => [setting.name, group[setting.name]]));
+    await session.request('PUT', pathOf(name, 'groups', group.name), { body: overrides });
+  }
 }
 
 /** Converts a collection, such as a `Set`, to an array. The server refuses any other value. */

@@ -1,3 +1,4 @@
+import { readField } from '../common/message_check.js';
 import { asChoice } from '../common/option_values.js';
 import { argumentError, PhxQueueError } from './errors.js';
 import { OptionReader, optionsObject } from './options.js';
@@ -82,13 +83,15 @@ export class Group {
     // A filter whose variable is unset by mistake must not discard the messages of all tenants.
     const fields = ['tenant', 'key'] as const;
     const is_filter = typeof filter === 'object' && filter !== null;
+    // A send takes an integer as its tenant too.
+    const texts = { tenant: readField('tenant', filter?.tenant), key: filter?.key };
     const is_valid = is_filter
       ? fields.some((name) => name in filter) &&
-        fields.every((name) => !(name in filter) || typeof filter[name] === 'string')
+        fields.every((name) => !(name in filter) || typeof texts[name] === 'string')
       : typeof filter !== 'string';
     if (!is_valid) throw argumentError('the filter of a purge needs a tenant or a key, and both must be strings');
     // JSON would leave out inherited fields, and the purge would then discard everything.
-    const options = is_filter ? { body: { ...filter, tenant: filter.tenant, key: filter.key } } : {};
+    const options = is_filter ? { body: { ...filter, ...texts } } : {};
     return (await this.#session.request<{ count: number }>('POST', `${this.#path}/purge`, options)).count;
   }
 

@@ -54,6 +54,8 @@ export class OptionReader<Options extends object> {
     const copy: Record<string, unknown> = this.#unknown === 'forward' ? { ...given } : {};
     for (const [name, kind] of this.#kinds) {
       const value = readValue(name, kind, Reflect.get(given, name));
+      // JSON would turn such a number into null, which the server reads as "absent".
+      if (this.#unknown === 'forward') checkFinite(name, value);
       if (value !== undefined) copy[name] = value;
       else if (name in copy) delete copy[name];
     }
@@ -70,8 +72,11 @@ export function optionsObject<Given extends object>(
   options: Given | null | undefined,
   is_strict = false,
 ): Partial<Given> {
-  const given = asRecord(options) ?? {};
-  if (typeof given === 'object' && !Array.isArray(given) && !('then' in given) && !isSignal(given)) return given;
+  // An application's own object keeps its options in properties, even if it is iterable too.
+  const is_collection = Symbol.iterator in Object(options) && !isRecord(options);
+  const given = (is_collection ? asRecord(options) : options) ?? {};
+  if (typeof given === 'object' && !Array.isArray(given) && !isPromise(given) && !isSignal(given))
+    return given as Given;
   const problem = `the options of ${call} must be an object, not ${describeValue(options)}`;
   if (is_strict) throw argumentError(problem);
   warnOnce(`options of ${call}`, `${problem}, so they are ignored`);
@@ -93,6 +98,13 @@ export function readTimeout(name: string, given: unknown, default_ms: number): n
   const timeout_ms = Number(given);
   if (timeout_ms >= 0 || Number.isNaN(given)) return timeoutOption(name, timeout_ms, default_ms);
   throw argumentError(`${name} must be a number of milliseconds, or 0 for no limit, not ${describeValue(given)}`);
+}
+
+/** Throws `invalid_argument` for NaN and Infinity. */
+export function checkFinite(name: string, value: unknown): void {
+  if (typeof value === 'number' && !Number.isFinite(value)) {
+    throw argumentError(`${name} must be a finite number, not ${value}`);
+  }
 }
 
 /** Warns of a value of a wholly other type, which an older program may keep under the name of a later option. */
@@ -126,6 +138,10 @@ export function readRecord(name: string, value: unknown): unknown {
   const record = asRecord(value);
   if (record === undefined || isRecord(record)) return record;
   throw argumentError(`${name} must be an object or a Map, not ${describeValue(value)}`);
+}
+
+function isPromise(value: object): boolean {
+  return 'then' in value && typeof value.then === 'function';
 }
 
 function isSignal(value: unknown): boolean {

@@ -1,7 +1,7 @@
 /** The options and results of the calls that manage schedules, and their JSON forms. */
 import { type BodyFormat, bytesOf } from './body.js';
 import { argumentError } from './errors.js';
-import { OptionReader, optionsObject } from './options.js';
+import { checkFinite, OptionReader, optionsObject } from './options.js';
 import { type MessageOptions, toOutgoing } from './sending/outgoing.js';
 import { type MessageJson, type Outcome, toCamelCase } from './wire.js';
 
@@ -94,6 +94,7 @@ export async function scheduleRequest<Input, Body>(
 ): Promise<object> {
   const options = SCHEDULE_OPTIONS.read<Declaration<Input>>(given);
   const { cron, timezone, everyMs: every_ms, missed, overlap, paused, body } = options;
+  checkFinite('everyMs', every_ms);
   // The message of a `ScheduleInfo` is already encoded. The options beside it take precedence.
   const stored: NonNullable<ScheduleInfo['message']> = optionsObject('message', options.message, true);
   const kept = { body: stored.body, body_base64: stored.bodyBase64 };

@@ -2,8 +2,7 @@
 
 import { asBoolean, asNumber, isRecord } from '../common/option_values.js';
 import { OVERRIDABLE_SETTINGS, SETTINGS, type Setting } from '../common/queue_settings.js';
-import { argumentError } from './errors.js';
-import { readRecord } from './options.js';
+import { checkFinite, readRecord } from './options.js';
 import { toCamelName, toSnakeCase } from './wire.js';
 
 /** The body of a request that creates or changes a queue or a group. The server refuses the names that it does not know. */
@@ -14,10 +13,9 @@ export function settingsRequest(settings: object, scope: 'queue' | 'group' | 'gr
     const value: unknown = setting.name in json ? json[setting.name] : Reflect.get(settings, toCamelName(setting.name));
     const has_null = setting.is_nullable === true || scope === 'group update';
     json[setting.name] = value === null && has_null ? null : readSetting(setting, value);
-    // JSON would turn such a number into null, which turns a limit off or removes an override.
-    if (typeof value === 'number' && (Number.isNaN(value) || (!Number.isFinite(value) && scope === 'group update'))) {
-      throw argumentError(`${toCamelName(setting.name)} must be a finite number, not ${value}`);
-    }
+    // JSON turns NaN and Infinity into null. That is right only for Infinity as a limit that null turns off.
+    const is_unlimited = value === Number.POSITIVE_INFINITY && setting.is_nullable === true && scope !== 'group update';
+    if (!is_unlimited) checkFinite(toCamelName(setting.name), value);
   }
   // The groups of a `QueueInfo` are objects.
   if (Array.isArray(json['groups']))

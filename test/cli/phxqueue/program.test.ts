@@ -267,3 +267,10 @@ test('control characters are escaped, and escaped JSON still parses to the same 
   t.is(jsonLine(text), `"${printable(text)}"\n`);
   t.is(JSON.parse(jsonLine(text)), text);
 });
+
+test('a flag takes each of its choices in upper case', (t) => {
+  for (const option of descendants(createProgram()).flatMap(({ options }) => options)) {
+    for (const choice of option.argChoices ?? [])
+      t.is(option.parseArg?.(choice.toUpperCase(), ''), choice, option.flags);
+  }
+});

@@ -18,7 +18,7 @@ const CASES: [request: string, json: unknown, field: string, code?: string][] = 
   ['PUT /v1/queues/a%2Fb', {}, 'queue'],
   ['PUT /v1/queues/pub-77', {}, 'queue'],
   ['PUT /v1/queues/new', { partitions: 65 }, 'partitions'],
-  ['PUT /v1/queues/new', { lease_ms: '30' }, 'lease_ms'],
+  ['PUT /v1/queues/new', { lease_ms: '30s' }, 'lease_ms'],
   ['PUT /v1/queues/new', { groups: ['a', 'b c'] }, 'groups[1]'],
   ['PUT /v1/queues/new', { groups: Array.from({ length: 33 }, (_, at) => `g${at}`) }, 'groups', 'too_many_groups'],
   ['PUT /v1/queues/new', { dead_letter_queue: 'missing' }, 'dead_letter_queue'],
@@ -72,6 +72,8 @@ const CASES: [request: string, json: unknown, field: string, code?: string][] = 
   ['GET /dead-letters?after=x', undefined, 'after'],
   ['POST /dead-letters/drop', {}, 'ids'],
   ['POST /dead-letters/drop', { ids: [], all: true }, 'ids'],
+  ['POST /groups/default/purge', { tenant: null }, 'tenant'],
+  ['POST /dead-letters/drop', { all: true, group: null }, 'group'],
   ['PUT /groups/new', { start: 'now' }, 'start'],
   ['PUT /groups/new', { max_attempts: 1e7 }, 'max_attempts'],
   ['POST /groups/default/replay', { since: 'yesterday' }, 'since'],
@@ -98,10 +100,27 @@ test.serial('an invalid field gets a problem document that names it, and changes
   t.is(await state(), before);
 });
 
+test('a field takes a number or a boolean as text, a choice in any letter case, and null for absent', async (t) => {
+  const queue = await openQueue(api);
+  const settings = { lease_ms: '5000', keep_results: 'TRUE', max_attempts: null, rate_per_s: null };
+  await queue.call('PATCH', '', { rate_per_s: 5 });
+  const { body } = await queue.call('PATCH', '', settings);
+  t.like(body, { lease_ms: 5_000, keep_results: true, max_attempts: 5, rate_per_s: null });
+  await queue.call('POST', '/messages', { messages: [{ body: 'a', headers: { a: null } }], producer: null });
+  t.like((await queue.call('GET', '/messages?state=READY')).body.messages, [{ body: 'a' }]);
+  t.like((await queue.call('POST', '/receive', { max: '2', group: null })).body.messages, [{ body: 'a' }]);
+});
+
+test('the reply to a purge can be passed back as a group', async (t) => {
+  const queue = await openQueue(api);
+  const { body } = await queue.call('POST', '/groups/default/purge', {});
+  t.like(await queue.call('PUT', '/groups/default', body), { status: 200 });
+});
+
 test('a value of the wrong type gets a problem that names both types', async (t) => {
   const detailOf = async (max_attempts: unknown) =>
     (await api.call('PUT', '/v1/queues/new', { max_attempts })).body.detail;
-  t.is(await detailOf('10'), 'max_attempts must be an integer, not a string');
+  t.is(await detailOf('ten'), 'max_attempts must be an integer, not a string');
   t.is(await detailOf(1.5), 'max_attempts must be an integer, not 1.5');
   t.is(await detailOf([]), 'max_attempts must be an integer, not an array');
 });

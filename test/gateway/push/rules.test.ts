@@ -133,6 +133,11 @@ test('an error hides a credential that the end of its excerpt cuts', (t) => {
   t.is(failureReason(reply, ['top-secret-token']), `HTTP 500: ${'x'.repeat(250)} ****`);
 });
 
+test('the excerpt of an error ends before an emoji that does not fit', (t) => {
+  const reply = { status: 500, summary: 'HTTP 500', body: `${'x'.repeat(255)}🐢`, retry_after_ms: 0 };
+  t.is(failureReason(reply, []), `HTTP 500: ${'x'.repeat(255)}`);
+});
+
 test('a receiver is down after ten consecutive failures, but not if they are all of one message', (t) => {
   const health = new ReceiverHealth();
   const fail = (ids: string): boolean => {

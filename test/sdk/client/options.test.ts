@@ -1,8 +1,9 @@
 /** The options of the calls other than sends, the settings of groups, and replies that are passed back. */
 import test from 'ava';
 import { Client, Queue } from '../../../src/ts/client.js';
-import { cutToLength } from '../../../src/ts/common/error_text.js';
+import { cutToLength, decodeStart } from '../../../src/ts/common/error_text.js';
 import { SILENT_LOGGER } from '../../../src/ts/common/logger.js';
+import { HeldLock } from '../../../src/ts/index.js';
 import { fakeServer, type Seen } from './fake_server.js';
 import { all, gate, newName, open, SETTINGS, sharedServer } from './fixture.js';
 
@@ -16,6 +17,55 @@ test('exports Client and Queue as classes', async (t) => {
   const client = await open(t, url);
   t.true(client instanceof Client);
   t.true(client.queue('emails') instanceof Queue);
+});
+
+test('exports HeldLock as a class', (t) => {
+  t.is(typeof HeldLock, 'function');
+});
+
+test("a send reads the options in an application's own row, even if it is iterable or has a field `then`", async (t) => {
+  const queue = await (await open(t, url)).createQueue(newName());
+  // biome-ignore lint/suspicious/noThenProperty: the row of a rule has such a field.
+  for (const own of [{ then: 'notify' }, { [Symbol.iterator]: () => [].values() }]) {
+    t.is((await queue.get((await queue.send(1, untyped({ ...own, key: 'k' }))).id)).key, 'k');
+  }
+});
+
+test('a send takes the unset values that release 0.4.0 accepted, and a header that is undefined', async (t) => {
+  const queue = await (await open(t, url)).createQueue(newName());
+  await queue.send(1, untyped({ deliverAt: false, dedupMode: '', maxDelayMs: '', headers: { a: undefined, b: '1' } }));
+  t.deepEqual((await queue.receive())[0]?.headers, { b: '1' });
+});
+
+test('a purge takes the integer that a send took as its tenant', async (t) => {
+  const queue = await (await open(t, url)).createQueue(newName());
+  await queue.sendBatch(untyped([42, 43].map((tenant) => ({ body: 1, tenant }))));
+  t.is(await queue.group().purge(untyped({ tenant: 42 })), 1);
+});
+
+test('a worker refuses a codec or a schema that would make every message a dead letter', async (t) => {
+  const client = await open(t, url);
+  for (const options of [{ codec: 'bytes' }, { schema: { type: 'object' } }]) {
+    t.throws(() => client.queue('emails', untyped(options)).work(() => undefined), REFUSAL);
+    t.throws(() => client.queue('emails', untyped(options)).workBatch(() => undefined), REFUSAL);
+  }
+});
+
+test("createQueue with ifExists: 'update' gives a missing group of an info its overrides, and no others", async (t) => {
+  const client = await open(t, url);
+  const [queue, copy] = [await client.createQueue(newName()), await client.createQueue(newName())];
+  await queue.group('audit').create({ maxAttempts: 10 });
+  await client.createQueue(copy.name, { ...(await queue.info()), ifExists: 'update' });
+  await copy.update({ leaseMs: 7_000 });
+  t.like(await copy.group('audit').info(), { maxAttempts: 10, leaseMs: 7_000 });
+});
+
+test('refuses NaN and Infinity where JSON would make the option absent', async (t) => {
+  const queue = await (await open(t, url)).createQueue(newName());
+  const refusal = { ...REFUSAL, message: /finite/ };
+  await t.throwsAsync(queue.update({ maxAttempts: Number.POSITIVE_INFINITY }), refusal);
+  await t.throwsAsync(queue.group().push({ url, timeoutMs: Number.NaN }), refusal);
+  await t.throwsAsync(queue.schedule('s', { body: 1, cron: '0 3 * * *', everyMs: Number.NaN }), refusal);
 });
 
 test('settings take numbers and booleans as text, collections, and null for an absent value', async (t) => {
@@ -159,6 +209,7 @@ test('half an emoji becomes one replacement character, in a reason and in a head
 test('cuts a text before an emoji that does not fit', (t) => {
   t.is(cutToLength('too slow 🐢', 10), 'too slow ');
   t.is(cutToLength('too slow 🐢', 11), 'too slow 🐢');
+  t.is(decodeStart(Buffer.from('too slow 🐢'), 12), 'too slow ');
 });
 
 test('logs a result that cannot be stored, also for a message from receive', async (t) => {

@@ -148,12 +148,17 @@ class BaseClient:
 
         async def update() -> None:
             changes = {name: value for name, value in settings.items() if name not in ("groups", "stores")}
-            existing = {group["name"] for group in (await transport.request("PATCH", path, to_json(changes)))["groups"]}
-            # Creating a group that exists would remove the settings that it overrides.
-            for group in settings.get("groups", []):
-                # The groups in the result of `info` are dictionaries.
-                if (name := group["name"] if isinstance(group, dict) else group) not in existing:
-                    await transport.request("PUT", f"{path}/groups/{check_name(name)}", b"{}")
+            info = await transport.request("PATCH", path, to_json(changes))
+            existing = {group["name"] for group in info["groups"]}
+            for given in settings.get("groups", []):
+                group = given if isinstance(given, dict) else {"name": given}
+                # Creating a group that exists would remove the settings that it overrides.
+                if (name := check_name(group["name"])) in existing:
+                    continue
+                # A group in the result of `info` has all settings in effect, and overrides those that differ.
+                shared = (group.keys() & info.keys()) - {"name", "counts_error"}
+                overrides = {setting: group[setting] for setting in shared if group[setting] != info[setting]}
+                await transport.request("PUT", f"{path}/groups/{name}", to_json(overrides))
 
         async def create() -> None:
             until = now() + transport.timeout_s

@@ -11,7 +11,7 @@ from ._calls import Awaiting, Blocking, operation
 from ._errors import PhxQueueError, argument_error, logger
 from ._json import Json, to_json
 from ._limits import check_name
-from ._options import as_number, read_settings, to_instant
+from ._options import as_number, as_tenant, as_text, read_settings, to_instant
 
 if TYPE_CHECKING:
     from typing_extensions import Unpack
@@ -87,10 +87,11 @@ class BaseGroup:
     @operation
     def purge(self, **filter: Unpack[PurgeFilter]) -> Future[int]:
         """Discards the unsettled messages, or those of one tenant or key, except dead letters. Returns their number."""
+        fields = {name: as_tenant(value) if name == "tenant" else as_text(value) for name, value in filter.items()}
         # A variable that is None by mistake must not discard the messages of all tenants.
-        if not all(name in ("tenant", "key") and isinstance(value, str) for name, value in filter.items()):
+        if not all(name in ("tenant", "key") and isinstance(value, str) for name, value in fields.items()):
             raise argument_error(f"a purge takes a tenant and a key, which must be strings, not {filter!r}")
-        return self._client._session.count(f"{self._path}/purge", filter)
+        return self._client._session.count(f"{self._path}/purge", fields)
 
     @operation
     def replay(self, since: datetime) -> Future[int]:

@@ -4,6 +4,7 @@ import contextlib
 import re
 
 from ._errors import argument_error
+from ._options import as_text
 
 BATCH_MESSAGES_MAX = 1_000
 HANDLER_BATCH_MAX = 10_000
@@ -30,7 +31,7 @@ _NAME = re.compile(r"[\w-][\w.-]*", re.ASCII)
 
 def check_name(name: object) -> str:
     """Returns a name or an id that can be part of a URL, or raises `invalid_argument`."""
-    if isinstance(name, str) and (match := _NAME.fullmatch(name)):
+    if isinstance(text := as_text(name), str) and (match := _NAME.fullmatch(text)):
         return match.group()
     rule = 'use A-Z, a-z, 0-9, ".", "_" and "-", and do not begin with a dot'
     raise argument_error(f"{name!r} is not a valid name or id: {rule}")

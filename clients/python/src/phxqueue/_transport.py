@@ -167,7 +167,7 @@ class _Server:
                 return document
             case {"code": str(), "detail": str(), "retryable": bool()}:
                 return from_problem({"outcome_unknown": attempt.may_have_applied, **document, "status": status})
-        return self._bad_reply(attempt, reply, repr(content[:200].decode(errors="replace")))
+        return self._bad_reply(attempt, reply, repr(content[:800].decode(errors="replace")[:200]))
 
     def _bad_reply(self, attempt: _Attempt, reply: httpx.Response, content: str) -> PhxQueueError:
         status = reply.status_code

@@ -1,4 +1,5 @@
 /** Prints results to standard output, and notes and progress to standard error. */
+import { cutToLength } from '../../common/error_text.js';
 import { printable, printableLines } from '../../common/printable.js';
 import { formatTable } from '../table.js';
 
@@ -71,7 +72,7 @@ export async function withProgress<T>(work: (report: (text: string) => void) => 
       shown_ms = performance.now();
       is_drawn = isTTY;
       // A line that wraps cannot be redrawn.
-      if (isTTY) process.stderr.write(CLEAR_LINE + printable(text).slice(0, (columns || 80) - 1));
+      if (isTTY) process.stderr.write(CLEAR_LINE + cutToLength(printable(text), (columns || 80) - 1));
       else printError(printable(text));
     });
   } finally {

@@ -1,9 +1,11 @@
 /** Assembles the commands of `phxqueue`. A command's file imports server code only inside its action. */
+
 import { Command, Help, type Option } from 'commander';
 import { packageVersion } from '../../common/version.js';
 import { addExamples, CLIENT_HEADING } from './command.js';
 import { warnOfRepeatedFlags } from './ignored_flags.js';
 import { addPathParsers } from './input.js';
+import { ignoreCaseOfChoices } from './values.js';
 
 /** The files in commands/ under their headings in the help. A file that adds subcommands follows their parent. */
 const SECTIONS: Readonly<Record<string, readonly { register(program: Command): void }[]>> = {
@@ -64,6 +66,7 @@ export function createProgram(): Command {
     for (const { register } of files) register(program);
   }
   addPathParsers(program);
+  ignoreCaseOfChoices(program);
   warnOfRepeatedFlags(program);
   addHelpCommands(program.commandsGroup('Help:'));
   addExamples(program, [

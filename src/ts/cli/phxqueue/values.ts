@@ -1,7 +1,8 @@
 /** Parses the values of options, and formats them the same way. Commander turns a parser's error into a usage error. */
 
-import { InvalidArgumentError } from 'commander';
+import { type Command, InvalidArgumentError } from 'commander';
 import { parseDuration, TIME_UNITS } from '../../common/duration.js';
+import { asChoice } from '../../common/option_values.js';
 import { printWarning } from './output.js';
 import { parseInstant } from './times.js';
 
@@ -34,6 +35,16 @@ export function parseTime(text: string): string {
   throw new InvalidArgumentError(
     'Write a time with its zone, such as 2030-01-31T09:00:00Z or "2030-01-31 10:00+01:00".',
   );
+}
+
+/** Makes the flags of a command and its subcommands take their choices in any letter case. */
+export function ignoreCaseOfChoices(command: Command): void {
+  for (const option of command.options) {
+    const { argChoices: choices, parseArg: parse } = option;
+    if (choices === undefined || parse === undefined) continue;
+    option.argParser((text, earlier) => parse(String(asChoice(text, choices)), earlier));
+  }
+  command.commands.forEach(ignoreCaseOfChoices);
 }
 
 /** Returns a parser of whole numbers in a range. */

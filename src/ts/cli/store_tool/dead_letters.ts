@@ -1,4 +1,5 @@
 import { parseChoice, parseInteger, UsageError } from '../../common/command_line.js';
+import { decodeStart } from '../../common/error_text.js';
 import { printable } from '../../common/printable.js';
 import { DeadLetters, type OpenedLetter, type StoredLetter } from '../../producer/dead_letter_client.js';
 import { defineSubcommand, EXIT_FAILED, EXIT_OK } from './command.js';
@@ -107,7 +108,7 @@ function formatWithPayload(dead_letter: OpenedLetter, json: boolean): string {
     const buffer_base64 = Buffer.from(buffer).toString('base64');
     return JSON.stringify({ ...summaryJson(dead_letter), ...keys, buffer_type, buffer_base64 });
   }
-  const text = JSON.stringify(Buffer.from(buffer.subarray(0, TEXT_BYTES_MAX)).toString());
+  const text = JSON.stringify(decodeStart(buffer, TEXT_BYTES_MAX));
   return `${summaryLine(dead_letter)}\n  handle ${keys.handle_id} uin ${keys.uin}, ${buffer.length} bytes: ${text}`;
 }
 

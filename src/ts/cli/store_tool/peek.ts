@@ -1,3 +1,4 @@
+import { decodeStart } from '../../common/error_text.js';
 import { WIRE_CURSOR_NONE } from '../../protocol/limits.js';
 import { type Addr, decode, encode, type GetResponse, type QItem } from '../../protocol/messages.js';
 import { RetCode } from '../../protocol/ret_code.js';
@@ -149,7 +150,7 @@ function itemJson({ cursor_id, pub_id, count, atime, atime_ms, consumer_group_id
 }
 
 function itemText({ cursor_id, pub_id, count, atime, atime_ms, buffer, meta }: QItem): string {
-  const payload = JSON.stringify(Buffer.from(buffer.subarray(0, TEXT_BYTES_MAX)).toString());
+  const payload = JSON.stringify(decodeStart(buffer, TEXT_BYTES_MAX));
   const rest = buffer.length > TEXT_BYTES_MAX ? ` and ${buffer.length - TEXT_BYTES_MAX} more bytes` : '';
   const keys = `pub ${pub_id} handle ${meta?.handle_id ?? 0} uin ${meta?.uin ?? 0n} count ${count}`;
   return `${cursor_id} ${formatTime(atime, atime_ms)} ${keys}: ${payload}${rest}`;

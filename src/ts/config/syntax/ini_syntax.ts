@@ -1,4 +1,5 @@
 /** Splits a .conf file into section headers and `Key = value` lines. */
+import { cutToLength } from '../../common/error_text.js';
 import type { ConfigLocation, Reporter } from '../report.js';
 
 /** A `Key = value` line. */
@@ -63,5 +64,5 @@ function valueIn(written: string): string {
 }
 
 function notRead(text: string): string {
-  return `${JSON.stringify(text.slice(0, 60))} is not read`;
+  return `${JSON.stringify(cutToLength(text, 60))} is not read`;
 }

@@ -5,7 +5,7 @@ import { LISTING_ROUTES } from './listings.js';
 import type { Caller } from './operation.js';
 import { ApiError } from './problem.js';
 import type { GatewayContext, RequestHead, Route } from './route.js';
-import { NO_FIELDS, parseQuery, type SchemaCompiler, validate } from './validation.js';
+import { NO_FIELDS, parseQuery, type SchemaCompiler, validate, validateLoosely } from './validation.js';
 
 /** The default of `Route.body_bytes_max`. */
 const REQUEST_BYTES_MAX = 256 * 1024;
@@ -46,7 +46,7 @@ export async function runRoute(
   if (route.params !== undefined) validate(request, route.params, params, 'parameter');
   const query = parseQuery(url, route.query ?? NO_FIELDS);
   if (route.query !== undefined || url.includes('?')) {
-    validate(request, route.query ?? NO_FIELDS, query, 'query parameter');
+    validateLoosely(request, route.query ?? NO_FIELDS, query, 'query parameter');
   }
   if ((headers['content-encoding'] ?? 'identity') !== 'identity') {
     throw new ApiError('unsupported_media_type', 'the body must not be compressed: remove Content-Encoding');
@@ -63,7 +63,9 @@ export async function runRoute(
   // Node.js drops a connection whose body is longer than its Content-Length. The first part must not be used.
   if (request.socket.destroyed) throw new ApiError('invalid_request', 'the connection has ended');
   const body = decoded?.value ?? (await parseJsonBody(bytes));
-  if (route.body !== undefined || bytes.length > 0) validate(request, route.body ?? NO_FIELDS, body, 'field');
+  if (route.body !== undefined || bytes.length > 0) {
+    validateLoosely(request, route.body ?? NO_FIELDS, body, 'field', !isAdminAction(route));
+  }
   // biome-ignore format: one line for each source
   const call = {
     client, topology, peer_tls, logger, pubs, traffic, routes, guard, clock,
@@ -74,4 +76,9 @@ export async function runRoute(
   return guard.run(route, call, () =>
     traffic.listings.build(`${route.name} ${exchange.queue}`, exchange.signal, () => route.handle(call)),
   );
+}
+
+/** These routes refuse null. An absent field often means "all", so an unset variable could widen a purge or an abort. */
+function isAdminAction({ method, access }: Route): boolean {
+  return method === 'POST' && access !== 'public' && access.right === 'admin';
 }

@@ -98,8 +98,11 @@ export function ignoredFields(fields: object, writable: readonly string[]): obje
 /** The fields of a queue that a request may repeat without effect. */
 export const IGNORED_QUEUE_FIELDS = ignoredFields(Queue.properties, Object.keys(QUEUE_SETTINGS));
 
-/** The fields of a group that a request may repeat without effect. */
-export const IGNORED_GROUP_FIELDS = ignoredFields(GROUP_FIELDS, ['paused', ...Object.keys(GROUP_SETTINGS)]);
+/** The fields of a group that a request may repeat without effect. The reply to a purge or a replay has `count`. */
+export const IGNORED_GROUP_FIELDS = ignoredFields({ ...GROUP_FIELDS, count: Count }, [
+  'paused',
+  ...Object.keys(GROUP_SETTINGS),
+]);
 
 /** Throws ApiError if a request tries to rename. A whole reply may be passed on to another queue or group. */
 export function checkSameName(body: object, name: string): void {

@@ -1,6 +1,6 @@
 /** Checks the parts of a request against their schemas, and explains the first violation. */
 import { nearestName } from '../../common/nearest.js';
-import { isRecord } from '../../common/option_values.js';
+import { asBoolean, asChoice, asNumber, isRecord } from '../../common/option_values.js';
 import { ApiError, invalidField, memberPath } from './problem.js';
 import { type TObject, Type } from './schema.js';
 
@@ -41,36 +41,64 @@ export interface SchemaCompiler {
   compileValidationSchema(schema: never): { (value: unknown): boolean; readonly errors?: unknown };
 }
 
-/**
- * Throws ApiError unless `value` fits `schema`, if need be after the conversions of `READ_VALUE`, which change `value`.
- * The schema is compiled on first use, which keeps start-up short.
- */
+/** Throws ApiError unless `value` fits `schema`. The schema is compiled on first use, which keeps start-up short. */
 export function validate(compiler: SchemaCompiler, schema: TObject, value: unknown, noun: string): void {
   const check = compiler.compileValidationSchema(schema as never);
-  if (check(value)) return;
-  // A request that fits as it is does not pay for this.
-  readValues(schema, value);
   if (check(value)) return;
   const [violation] = (check.errors ?? []) as readonly Violation[];
   throw violation === undefined ? new ApiError('invalid_argument', `a ${noun} is invalid`) : explain(violation, noun);
 }
 
-/** The keywords of a schema that `readValues` follows. */
-interface NestedSchema {
-  readonly items?: NestedSchema;
+/**
+ * Like `validate`, but it first replaces the fields of `value` that do not fit with what they plainly mean, such as a
+ * number for a text of digits. With `drops_null`, it removes the fields that are null although their schemas forbid it.
+ */
+export function validateLoosely(
+  compiler: SchemaCompiler,
+  schema: TObject,
+  value: unknown,
+  noun: string,
+  drops_null = false,
+): void {
+  // A request that fits as it is does not pay for the conversions.
+  if (compiler.compileValidationSchema(schema as never)(value)) return;
+  readFields(schema, value, drops_null);
+  validate(compiler, schema, value, noun);
+}
+
+/** The keywords of a schema that `readValue` follows. */
+interface LooseSchema {
+  readonly type?: string | readonly string[];
+  readonly enum?: readonly string[];
+  readonly items?: LooseSchema;
   readonly properties?: object;
   readonly [READ_VALUE]?: (value: unknown) => unknown;
 }
 
-function readValues({ items, properties = {} }: NestedSchema, value: unknown): void {
-  if (items?.properties !== undefined && Array.isArray(value)) for (const item of value) readValues(items, item);
+function readFields({ properties = {} }: LooseSchema, value: unknown, drops_null: boolean): void {
   if (!isRecord(value)) return;
-  for (const [name, schema] of Object.entries(properties) as [string, NestedSchema][]) {
+  for (const [name, schema] of Object.entries(properties) as [string, LooseSchema][]) {
     if (value[name] === undefined) continue;
-    const read = schema[READ_VALUE];
-    if (read === undefined) readValues(schema, value[name]);
-    else Reflect.set(value, name, read(value[name]));
+    const read = readValue(schema, value[name], drops_null);
+    const is_absent = read === undefined || (read === null && drops_null && !hasType(schema, 'null'));
+    if (is_absent) Reflect.deleteProperty(value, name);
+    else Reflect.set(value, name, read);
   }
+}
+
+function readValue(schema: LooseSchema, value: unknown, drops_null: boolean): unknown {
+  const { items, enum: choices, [READ_VALUE]: read } = schema;
+  if (read !== undefined) return read(value);
+  if (items !== undefined && Array.isArray(value)) return value.map((item) => readValue(items, item, drops_null));
+  readFields(schema, value, drops_null);
+  if (typeof value !== 'string') return value;
+  if (choices !== undefined) return asChoice(value, choices);
+  if (hasType(schema, 'integer') || hasType(schema, 'number')) return asNumber(value);
+  return hasType(schema, 'boolean') ? asBoolean(value) : value;
+}
+
+function hasType({ type }: LooseSchema, name: string): boolean {
+  return Array.isArray(type) ? type.includes(name) : type === name;
 }
 
 /** Parses the query of a URL, with numbers and booleans where `schema` expects them. Throws ApiError. */

@@ -1,6 +1,8 @@
 /** Reads the reply to a pushed request, within limits on its time and size. */
+
 import type { IncomingHttpHeaders } from 'node:http';
 import type { Dispatcher } from 'undici';
+import { cutToLength } from '../../common/error_text.js';
 import { errorMessage } from '../../errors.js';
 import type { PushSettings } from '../../protocol/messages.js';
 import { PUSH_HEADERS_BYTES_MAX, SECRET_PREFIX } from '../../protocol/queues/push.js';
@@ -63,8 +65,7 @@ export function hiddenTextsOf({ credentials }: PushSettings): string[] {
 /** Describes a failed request for the status of its message. Some receivers echo a request, so `hidden` is blanked. */
 export function failureReason({ summary, body }: WebhookReply, hidden: readonly string[]): string {
   const blanked = hidden.reduce((text, value) => text.replaceAll(value, '*'.repeat(value.length)), body);
-  const excerpt = blanked
-    .slice(0, EXCERPT_LENGTH_MAX)
+  const excerpt = cutToLength(blanked, EXCERPT_LENGTH_MAX)
     .replace(/[\s\p{Cc}]+/gu, ' ')
     .trim();
   return excerpt === '' ? summary : `${summary}: ${excerpt}`;

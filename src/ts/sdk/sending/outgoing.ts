@@ -107,7 +107,7 @@ export interface Outgoing {
 
 /** Reads and checks the options of every kind of send. Throws `invalid_argument` or `message_too_large`. */
 export function toOutgoing({ body, body_base64, bytes }: EncodedBody, options: MessageOptions): Outgoing {
-  const deliver_at = options.deliverAt ?? undefined;
+  const deliver_at = deliverAtOf(options);
   const dedup_mode = dedupModeOf(options);
   const json = {
     body,
@@ -168,13 +168,20 @@ function priorityOf(options: MessageOptions): unknown {
     : ignoreOption('priority', priority, 'a number');
 }
 
+/** `is_late && date` gives false, which release 0.4.0 accepted. */
+function deliverAtOf({ deliverAt }: MessageOptions): Date | number | undefined {
+  return typeof deliverAt === 'boolean' ? ignoreOption('deliverAt', deliverAt, 'a Date') : (deliverAt ?? undefined);
+}
+
 function dedupModeOf(options: MessageOptions): string | undefined {
   const mode = readField('dedup_mode', options.dedupMode);
+  if (mode === '') return undefined;
   return mode === undefined || typeof mode === 'string' ? mode : ignoreOption('dedupMode', mode, 'a string');
 }
 
 function maxDelayOf(options: MessageOptions): unknown {
   const delay = readField('max_delay_ms', options.maxDelayMs);
+  if (delay === '') return undefined;
   const is_meant = delay === undefined || typeof delay === 'number' || typeof delay === 'string';
   return is_meant ? delay : ignoreOption('maxDelayMs', delay, 'a number');
 }
@@ -204,10 +211,17 @@ function headersOf(options: MessageOptions): Record<string, string> | undefined 
   return ignoreOption('headers', headers, 'an object or a Map');
 }
 
-/** Returns their size. In a value that was cut, it replaces half of a character, as the encoding of a text body does. */
+/**
+ * Returns their size, and removes those that are null or undefined. In a value that was cut, it replaces half of a
+ * character, as the encoding of a text body does.
+ */
 function checkHeaders(headers: Record<string, string>): number {
   let bytes = 0;
   for (const [name, value] of Object.entries(headers)) {
+    if (value === undefined || value === null) {
+      delete headers[name];
+      continue;
+    }
     if (typeof value !== 'string') {
       throw argumentError(`the header ${JSON.stringify(name)} must be a string, not ${describeValue(value)}`);
     }

@@ -1,5 +1,7 @@
 /** Reads a reply, and tells the errors of a PhxQueue server from those of a proxy in front of it. */
+
 import type { IncomingHttpHeaders } from 'node:http';
+import { cutToLength } from '../../common/error_text.js';
 import { fromProblem, PhxQueueError, type Problem } from '../errors.js';
 
 /** The largest reply: 8 MiB of messages, if JSON escapes every byte, and their other fields. */
@@ -36,7 +38,7 @@ export function readContent(head: ReplyHead, content: unknown): unknown {
   if (isProblem(content)) {
     return fromProblem({ outcome_unknown: mayHaveTakenEffect(head), ...content, status }, retryAfterMs(head));
   }
-  const quote = typeof content === 'object' ? JSON.stringify(content).slice(0, QUOTE_LENGTH_MAX) : undefined;
+  const quote = typeof content === 'object' ? cutToLength(JSON.stringify(content), QUOTE_LENGTH_MAX) : undefined;
   return badReply(head, quote ?? 'no problem document');
 }
 
