@@ -1,6 +1,9 @@
 /** Setting the time back, on a store in virtual time whose clock was a year ahead. */
+import { mock } from 'node:test';
 import test, { type ExecutionContext } from 'ava';
 import { clockReport } from '../../../src/ts/store/named/clock_report.js';
+import { END_PRECISION_MS } from '../../../src/ts/store/named/replicated/leases/limits.js';
+import { hasFutureTimes } from '../../../src/ts/store/named/replicated/time/future_times.js';
 import { GroupSequences, SEQUENCE_LIMITS } from '../../../src/ts/store/shared/producer_sequences.js';
 import type { NewQueueSettings } from '../../../src/ts/store_client/queues/catalog_client.js';
 import { message, receiptsOf, sendAll } from './fixture.js';
@@ -215,4 +218,42 @@ test('the journals of later dead letters do not count as released', async (t) =>
   });
   await reset();
   t.true(workflows.released_ms < clock.wall_ms());
+});
+
+test('the rounded time of a recent ack does not keep a reset from finishing', async (t) => {
+  const { send, drain, store, clock } = await start(t);
+  await send('a');
+  await clock.advance(1_001 - (clock.wall_ms() % END_PRECISION_MS));
+  await drain();
+  const partition = store.partition('jobs');
+  t.true((partition.shared?.groups[0]?.ends?.newest_ms ?? 0) > store.state.wall_ms, 'the end is rounded up');
+  t.false(hasFutureTimes(partition, store.state.wall_ms));
+});
+
+test.serial('a reset yields between schedules whose next runs are slow to find', async (t) => {
+  const { whileAhead, reset, client, store, clock, run } = await start(t);
+  await whileAhead(async () => {
+    for (const name of ['a', 'b'])
+      await run(client.schedules.put('jobs', name, definitionOf(name, { cron: '* * * * *' })));
+  });
+  const { context } = store.queues;
+  const { environment } = context.options;
+  const [apply, after] = [context.apply.bind(context), environment.after.bind(environment)];
+  const events: string[] = [];
+  let busy_ms = 0;
+  t.teardown(() => mock.restoreAll());
+  const began_ms = clock.monotonic_ms();
+  mock.method(environment, 'monotonic_ms', () => began_ms + busy_ms);
+  mock.method(environment, 'after', (...call: Parameters<typeof after>) => {
+    if (call[0] === 0 && events.at(-1) === 'rewind') events.push('yield');
+    return after(...call);
+  });
+  mock.method(context, 'apply', (...call: Parameters<typeof apply>) => {
+    if (call[1] !== 'schedule') return apply(...call);
+    events.push('rewind');
+    busy_ms += 20;
+    return apply(...call);
+  });
+  await reset();
+  t.deepEqual(events, ['rewind', 'yield', 'rewind', 'yield']);
 });

@@ -13,13 +13,14 @@ import { timetableOf } from '../../../../protocol/queues/timetable.js';
 import { type QueueContext, targetOf } from '../../context.js';
 import type { RecordReader } from '../../record_reader.js';
 import type { Partition } from '../../replicated/leases/partition.js';
-import type { Schedule } from '../../replicated/schedules/state.js';
 import { hasFutureTimes } from '../../replicated/time/future_times.js';
 import { checkResettable } from '../../replicated/time/reset.js';
 import { admit } from '../change_admission.js';
 
-/** The most schedules that are checked in one turn of the event loop, and changed at once. */
-const SCHEDULES_PER_TURN = 256;
+/** The most schedules that are changed at once. */
+const REWINDS_MAX = 256;
+/** The check of the schedules yields to other work after this long, because parsing a cron expression is slow. */
+const TURN_MS_MAX = 10;
 
 /** Handles a ResetTime request. Its caller repeats it until the reply says that the reset is finished. */
 export async function resetTime(
@@ -83,17 +84,20 @@ async function delaysSince(reader: RecordReader, { delayed, queue_id }: Partitio
 
 /** Moves each schedule whose next run is not the first one after the present back to that one. */
 async function rewindSchedules(context: QueueContext, partition: Partition): Promise<void> {
+  const { environment } = context.options;
   const schedules = [...(partition.schedules?.after('') ?? [])];
-  for (let start = 0; start < schedules.length; start += SCHEDULES_PER_TURN) {
+  for (let checked = 0; checked < schedules.length; await sleep(environment, 0)) {
     const { wall_ms } = context.now(context.paxosGroupOf(partition));
-    const rewind = ({ name, version, definition, next_ms: due_ms }: Schedule): Promise<number> | undefined => {
+    const until_ms = environment.monotonic_ms() + TURN_MS_MAX;
+    const rewinds: Promise<unknown>[] = [];
+    for (const { name, version, definition, next_ms: due_ms } of schedules.slice(checked, checked + REWINDS_MAX)) {
       const next_ms = timetableOf(definition.times, due_ms).next(wall_ms);
-      if (next_ms >= due_ms) return undefined;
-      return context.apply(targetOf(partition), 'schedule', { name, version, next_ms, rewind: true });
-    };
-    const batch = schedules.slice(start, start + SCHEDULES_PER_TURN);
-    await Promise.all(batch.map(async (schedule) => rewind(schedule)?.catch(ignoreDeletion)));
-    await sleep(context.options.environment, 0);
+      const command = { name, version, next_ms, rewind: true };
+      if (next_ms < due_ms) rewinds.push(context.apply(targetOf(partition), 'schedule', command).catch(ignoreDeletion));
+      checked += 1;
+      if (environment.monotonic_ms() >= until_ms) break;
+    }
+    await Promise.all(rewinds);
   }
 }
 

@@ -1,4 +1,5 @@
 /** Lowers the times of past events that lie in the future since the wall time was set back. */
+import { END_PRECISION_MS } from '../leases/limits.js';
 import type { Partition } from '../leases/partition.js';
 import type { StepBudget } from '../leases/step_budget.js';
 
@@ -15,16 +16,18 @@ export interface TimeOrdered {
 
 /** Whether a partition has a time that is later than `wall_ms`, the time of its Paxos group's last command. */
 export function hasFutureTimes(partition: Partition, wall_ms: number): boolean {
-  return listsOf(partition).some(({ newest_ms }) => newest_ms > wall_ms);
+  return futureLists(partition, wall_ms).length > 0;
 }
 
 /** Lowers some of those times to `wall_ms`. */
 export function lowerFutureTimes(partition: Partition, wall_ms: number, steps: StepBudget): void {
-  for (const list of listsOf(partition)) {
-    if (list.newest_ms > wall_ms) list.lowerTimes(wall_ms, () => steps.take(LOWERING_COST));
-  }
+  for (const list of futureLists(partition, wall_ms)) list.lowerTimes(wall_ms, () => steps.take(LOWERING_COST));
 }
 
-function listsOf({ messages, dedup, shared }: Partition): TimeOrdered[] {
-  return [messages, dedup, ...(shared?.groups.flatMap(({ ends }) => ends ?? []) ?? [])];
+function futureLists({ messages, dedup, shared }: Partition, wall_ms: number): TimeOrdered[] {
+  const lists: TimeOrdered[] = [messages, dedup].filter(({ newest_ms }) => newest_ms > wall_ms);
+  // The time of an end is rounded up, so a busy group always has one that is slightly ahead.
+  for (const { ends } of shared?.groups ?? [])
+    if (ends && ends.newest_ms > wall_ms + END_PRECISION_MS) lists.push(ends);
+  return lists;
 }
