@@ -66,7 +66,11 @@ export const CLUSTER = Type.Object({
     description: 'Risks that do not affect the health, such as a majority in one site or a failing webhook.',
   }),
   unusable_queues: Type.Object({
-    count: count('The queues with a partition that does not serve. Those that only a failed store stops do not count.'),
+    count: Type.Nullable(
+      count(
+        "The queues with a partition that does not serve or is in a failed store; null if the catalog's master cannot tell.",
+      ),
+    ),
     queues: Type.Array(Type.Object({ queue: Type.String(), problem: Type.String() }), { description: 'The first 20.' }),
   }),
   failing_webhooks: Type.Object({

@@ -32,11 +32,12 @@ export async function readCluster(source: Stores): Promise<ClusterJson> {
   // In a deployment from files, a store may hold pubs that the catalog does not list.
   const failed_stores = source.topology().catalog_store === undefined ? [] : failedStores(nodes, stores);
   const { found, doubts } = await checkQueues(reports, failed_stores);
+  const is_unknown = found === NO_FINDINGS && failed_stores.length + doubts.length > 0;
   const problems = [...reports.flatMap((report) => report.problems), ...doubts];
   return {
     health: withQueues(withProblems(healthOf(nodes, stores, found.empty_stores), problems), found),
     warnings: [...siteWarnings(nodes), ...webhookWarnings(found)],
-    unusable_queues: { count: found.unusable_count, queues: found.unusable },
+    unusable_queues: { count: is_unknown ? null : found.unusable_count, queues: found.unusable },
     failing_webhooks: { count: found.down_receiver_count, groups: found.down_receivers },
     nodes,
     stores,

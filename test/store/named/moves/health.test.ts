@@ -1,6 +1,8 @@
 /** The status of a cluster whose nodes are all ready, while its queues may not be. */
 import test, { type ExecutionContext } from 'ava';
+import { Registry } from 'prom-client';
 import { PhxError } from '../../../../src/ts/errors.js';
+import { statusMetrics } from '../../../../src/ts/gateway/cluster/metrics.js';
 import type { ClusterJson } from '../../../../src/ts/gateway/cluster/schemas.js';
 import { readCluster } from '../../../../src/ts/gateway/cluster/status.js';
 import { encode } from '../../../../src/ts/protocol/messages.js';
@@ -126,4 +128,22 @@ test('a failed store makes the cluster unavailable only if it has queues', async
   });
   source.is_reachable = false;
   t.deepEqual((await status()).health, { status: 'unavailable', reason: 'Store 2: No node answers.' });
+});
+
+test('the queues of a failed store count as unusable', async (t) => {
+  const { status, source } = await startWithStatus(t);
+  source.is_reachable = false;
+  assertUnusable(t, await status(), /^Store 2: No node answers/);
+});
+
+test('the number of unusable queues is unknown while the catalog is down', async (t) => {
+  const { status, first } = await startWithStatus(t);
+  t.is((await status()).unusable_queues.count, 0);
+  first.is_reachable = false;
+  const unknown = await status();
+  t.is(unknown.unusable_queues.count, null);
+  const registry = new Registry();
+  statusMetrics(registry, async () => unknown);
+  await registry.metrics();
+  t.notRegex(await registry.metrics(), /^phxqueue_cluster_unusable_queues/m);
 });

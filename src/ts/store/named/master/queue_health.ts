@@ -1,6 +1,6 @@
 /**
- * Finds the queues that cannot be used although their Paxos groups have masters. Each master reports the copies that it
- * does not serve. Only the catalog knows whether a queue needs such a copy, or whether a move has left it behind.
+ * Finds the queues that cannot be used. Each master reports the copies that it does not serve. Only the catalog knows
+ * whether a queue needs such a copy, or whether a move has left it behind.
  */
 import type {
   CheckQueuesRequest,
@@ -33,6 +33,7 @@ const STUCK_MOVE = 'is stopped by a move that does not end: see "phxqueue cluste
 const PROBLEMS: ReadonlyMap<string, string> = new Map([
   ['missing', `is missing after a restore: ${LOSS_REMEDY}`],
   ['removed', `is in a store that has been removed: ${LOSS_REMEDY}`],
+  ['failed', 'is in a store that refuses some or all requests'],
   ['unconfirmed', 'was restored, and waits for the catalog to confirm it'],
   ['frozen', STUCK_MOVE],
   ['inactive', STUCK_MOVE],
@@ -76,7 +77,7 @@ export class QueueHealth {
     for (const entry of entries) {
       if (entry.state === EntryState.DELETING) continue;
       for (const { store_id } of entry.partitions) empty_stores.delete(store_id);
-      const problem = this.#problemOf(entry, stopped);
+      const problem = this.#problemOf(entry, stopped, failed_stores);
       if (problem !== undefined) unusable.push({ queue: entry.name, problem });
     }
     const [unfinished, down_receivers] = [master.unfinishedChanges(), push.downReceivers()];
@@ -92,12 +93,17 @@ export class QueueHealth {
   }
 
   /** A sentence about the first partition of a queue that does not serve. */
-  #problemOf({ name, queue_uid, partitions }: QueueEntry, stopped: ReadonlyMap<string, string>): string | undefined {
+  #problemOf(
+    { name, queue_uid, partitions }: QueueEntry,
+    stopped: ReadonlyMap<string, string>,
+    failed_stores: readonly number[],
+  ): string | undefined {
     const { context, driver } = this.#sources;
     for (const [index, { store_id, queue_id }] of partitions.entries()) {
       const causeOf = (uid: number): string | undefined =>
         stopped.size === 0 ? undefined : stopped.get(keyOf(store_id, { queue_uid: uid, queue_id }));
-      const cause = isRemovedStore(context, store_id) ? 'removed' : (causeOf(queue_uid) ?? causeOf(0));
+      const in_store = failed_stores.includes(store_id) ? 'failed' : (causeOf(queue_uid) ?? causeOf(0));
+      const cause = isRemovedStore(context, store_id) ? 'removed' : in_store;
       if (cause === undefined) continue;
       // Every move has a moment between its switch and the activation of its target.
       if (cause === 'inactive' && driver.stalledMsOf(queue_uid, index) < SWITCH_MS_MAX) continue;
