@@ -1,6 +1,8 @@
 /** The routes of schedules, the SDK and the command line, on a real store. */
+import { mock } from 'node:test';
 import test from 'ava';
 import { connect } from '../../../src/ts/client.js';
+import { LONG_TASKS } from '../../../src/ts/common/turn_budget.js';
 import { SCHEDULE_MESSAGE_BYTES_MAX } from '../../../src/ts/protocol/queues/schedules.js';
 import { PHXQUEUE, Run } from '../../cli/phxqueue/fixture.js';
 import { fullTest } from '../../support/tiers.js';
@@ -186,4 +188,14 @@ test('times that some people mean differently are accepted with a warning, and c
   for (const times of [{ timezone: 'CET' }, { cron: '0 0 12 * * ?' }, { cron: '0 0 12 ? * MON#2' }]) {
     t.like(await put(times), { name: 'a', warning: undefined });
   }
+});
+
+test.serial('a listing can yield before each schedule', async (t) => {
+  const path = `${await newPath()}/schedules`;
+  for (let at = 0; at < 8; at += 1) await api.call('PUT', `${path}/${at}`, YEARLY);
+  t.teardown(() => mock.restoreAll());
+  mock.method(LONG_TASKS, 'hasTimeLeft', () => false);
+  const { deferrals } = LONG_TASKS;
+  t.is((await api.call('GET', path)).body.schedules.length, 8);
+  t.true(LONG_TASKS.deferrals - deferrals >= 8);
 });

@@ -1,4 +1,5 @@
 /** The routes that manage the schedules of a queue. */
+import { mapInTurns } from '../../common/turn_budget.js';
 import { Name, Next, PAGE_QUERY, QueueParams } from './fields.js';
 import { type Call, Reply, type Route, route } from './route.js';
 import { definitionFromJson, NewSchedule, SCHEDULE_FIELDS, Schedule, scheduleJson } from './schedule_json.js';
@@ -60,7 +61,9 @@ const listSchedules = route({
   async handle(call) {
     const { after = '', limit = PAGE_SIZE } = call.query;
     const { schedules, next } = await call.client.schedules.list(call.params.queue, { after, limit });
-    return { schedules: schedules.map((each) => scheduleJson(each, maySeeMessages(call))), next: next || null };
+    // Finding the next runs may take milliseconds for each schedule.
+    const listed = await mapInTurns(schedules, (each) => scheduleJson(each, maySeeMessages(call)));
+    return { schedules: listed, next: next || null };
   },
 });
 
