@@ -23,4 +23,7 @@ fullTest('a paused restore starts without pushes and schedules, and one command 
   t.deepEqual(await read(), { group: true, schedule: true });
   await cli(restored, 'backup', 'resume', join(restored.data, 'paused.json')).succeeded();
   t.deepEqual(await read(), { group: false, schedule: false });
+  const again = await cli(restored, 'backup', 'resume', join(restored.data, 'paused.json'), '--json').succeeded();
+  t.deepEqual(again.json, [{ pushes: 0, schedules: 0 }]);
+  t.regex(again.stderr, /"nightly" of queue "orders" is not paused/);
 });

@@ -67,7 +67,7 @@ async function resume(files: readonly string[], options: ResumeOptions): Promise
   const selected = new Map(
     listed
       .filter(({ queue }) => options.queue?.includes(queue) ?? true)
-      .map((each) => [queuePath(each.queue, FOLDERS[each.kind], each.name, 'resume'), each]),
+      .map((each) => [queuePath(each.queue, FOLDERS[each.kind], each.name), each]),
   );
   const resumed = { pushes: 0, schedules: 0 };
   await withApi(options, (api) =>
@@ -84,11 +84,13 @@ async function resume(files: readonly string[], options: ResumeOptions): Promise
   printResult(options, resumed, () => print(`Resumed ${formatCounts(resumed)}.`));
 }
 
-/** Resolves to false if the group or the schedule has been deleted. */
+/** Resolves to false, after a warning, if the group or the schedule has been deleted or is not paused. */
 async function resumeOne(api: Api, path: string, { queue, name }: NameInQueue): Promise<boolean> {
   try {
-    await api.request('POST', path, { repeatable: true });
-    return true;
+    const { paused } = await api.request<{ paused: boolean }>('GET', path);
+    if (paused) await api.request('POST', `${path}/resume`, { repeatable: true });
+    else printWarning(`"${name}" of queue "${queue}" is not paused in this cluster`);
+    return paused;
   } catch (error) {
     if (!(error instanceof PhxQueueError && GONE.includes(error.code))) throw error;
     printWarning(`"${name}" of queue "${queue}" no longer exists`);
