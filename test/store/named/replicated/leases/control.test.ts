@@ -503,3 +503,32 @@ test('in random histories, no ended message starts, no key runs twice at once, a
     t.deepEqual([queue.partition.messages.count, queue.partition.control?.state_bytes], [0, 0], `seed ${seed}`);
   }
 });
+
+const AFTER_ABORT: Record<string, [act: (queue: Jobs, id: number) => unknown, delayed: number[]]> = {
+  'nothing else': [() => undefined, [1, 2]],
+  'its due time': [(queue) => queue.tick(5_000), [1, 1]],
+  'an abort in the other group': [(queue, id) => queue.abort(id, 2), [1, 1]],
+  'its cancellation': [(queue, id) => queue.partition.cancel(id), [1, 1]],
+  'a purge': [(queue) => queue.partition.purge(queue.group(1)), [0, 2]],
+  'a purge of it alone': [
+    ({ partition }, id) =>
+      partition.delayed.table.withId(id).map((ref) => partition.purgeDelayed(partition.laneGroup(1), ref)),
+    [1, 2],
+  ],
+};
+
+for (const [name, [act, delayed]] of Object.entries(AFTER_ABORT)) {
+  test(`a delayed message does not count in the group that has aborted it, after ${name}`, (t) => {
+    const queue = new Jobs({}, TWO_GROUPS);
+    const counts = () => [1, 2].map((group_id) => queue.counts(group_id)?.delayed);
+    const [first, second] = ['a', 'b'].map((body) => queue.add(body, { delay_ms: 5_000 }));
+    queue.add('later', { delay_ms: DAY_MS });
+    queue.abort(first ?? 0, 1);
+    t.deepEqual(counts(), [2, 3]);
+    queue.abort(first ?? 0, 2);
+    queue.abort(second ?? 0, 1);
+    t.deepEqual(counts(), [1, 2]);
+    act(queue, second ?? 0);
+    t.deepEqual(counts(), delayed);
+  });
+}

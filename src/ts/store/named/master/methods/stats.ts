@@ -51,7 +51,7 @@ export function groupStats(partition: Partition, group: LeaseGroup, wall_ms: num
     group_id: group.entry.group_id,
     ready: ready_count,
     in_flight: in_flight.size,
-    delayed: partition.delayedCount(group) + backoff.size,
+    delayed: partition.delayedCount(group) - (group.control?.aborted_delay_count ?? 0) + backoff.size,
     dead: group.dead.count,
     oldest_ready_age_ms: ready_count === 0 ? 0 : oldestReadyAgeMs(group, wall_ms),
     received: group.leases.issued,

@@ -308,6 +308,7 @@ export class Partition implements MessageSource {
       .merge((purged_before && table.sumOf(purged_before)) ?? new MessageSum(), -1);
     group.ledger.entered.merge(delayed);
     group.ledger.settleAll(delayed, 'discarded');
+    group.control?.delayEnded();
     if (this.groups.size > 1) this.useControl().purged_delays.addAll(this.laneGroup(group.entry.group_id));
     else {
       this.control?.startSweep();
@@ -325,6 +326,7 @@ export class Partition implements MessageSource {
     }
     group.ledger.entered.add(ref);
     group.ledger.settle(ref, 'discarded');
+    group.control?.delayEnded(ref.id);
     this.useControl().purged_delays.add(group, ref);
     group.workflows?.review(ref.id);
     group.onSettled?.(ref.id);
@@ -336,6 +338,7 @@ export class Partition implements MessageSource {
       if (group.hasPurgedDelayed(ref.position)) continue;
       group.ledger.entered.add(ref);
       group.ledger.settle(ref, 'discarded');
+      group.control?.delayEnded(ref.id);
     }
     this.control?.purged_delays.take(ref.position);
     this.delayed.remove(ref.position);

@@ -28,6 +28,8 @@ export class GroupControl {
   readonly replayed = new PositionSet();
   /** With `keep_results`: the times of each message's last attempt. */
   readonly times = new RowTable(TIMES);
+  /** The ids of the aborted messages that are still delayed. It is derived when it is first needed, and not replicated. */
+  #aborted_delays: Set<number> | null = null;
   readonly #partition: Partition;
   readonly #group: LaneGroup;
 
@@ -41,6 +43,22 @@ export class GroupControl {
     return (
       this.aborts.state_bytes + this.times.state_bytes + this.aborted.bytes + this.gaps.bytes + this.replayed.bytes
     );
+  }
+
+  /** The number of delayed messages that the group has aborted and not purged. They stay for the other groups. */
+  get aborted_delay_count(): number {
+    if (this.#aborted_delays === null) {
+      const { table } = this.#partition.delayed;
+      const refs = table.count === 0 ? [] : table.withIds(Array.from(this.aborts.range(0), ({ key }) => key));
+      this.#aborted_delays = new Set(refs.filter((ref) => this.#isUnpurged(ref)).map(({ id }) => id));
+    }
+    return this.#aborted_delays.size;
+  }
+
+  /** Notes that the group has purged or discarded a delayed message, or without an id all of them. */
+  delayEnded(id?: number): void {
+    if (id === undefined) this.#aborted_delays?.clear();
+    else this.#aborted_delays?.delete(id);
   }
 
   /** Whether a message has been aborted, and has not been acknowledged all the same. */
@@ -79,6 +97,10 @@ export class GroupControl {
     for (const ref of this.#partition.messages.withId(id)) {
       this.#skip(ref);
       if (group.holds(ref.position)) group.withdrawFrom(ref);
+    }
+    if (this.#aborted_delays !== null) {
+      if (this.#isUnpurged(this.#partition.delayed.table.firstWithId(id))) this.#aborted_delays.add(id);
+      else this.#aborted_delays.delete(id);
     }
     this.finished(id);
     group.workflows?.ended(group, id, 'aborted');
@@ -135,6 +157,10 @@ export class GroupControl {
   decode(reader: SectionReader): void {
     this.abort_count = reader.u64();
     for (const part of [this.aborts, this.aborted, this.gaps, this.replayed, this.times]) part.decode(reader);
+  }
+
+  #isUnpurged(delayed: MessageRef | undefined): boolean {
+    return delayed !== undefined && !this.#group.hasPurgedDelayed(delayed.position);
   }
 
   #skip({ position }: MessageRef): void {
