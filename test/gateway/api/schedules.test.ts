@@ -135,7 +135,7 @@ test('the SDK refuses a schedule that is declared wrongly', async (t) => {
     [{ cron: '0 3 * * *', timeZone: 'Europe/Berlin', body: 1 }, /"timeZone"; did you mean "timezone"/],
     [{ everyMs: HOUR_MS, delayMs: 5, body: 1 }, /unknown schedule option "delayMs"/],
     [{ everyMs: 60, body: 1 }, /every_ms/],
-    [{ everyMs: Number.NaN, body: 1 }, /every_ms/],
+    [{ everyMs: Number.NaN, body: 1 }, /everyMs/],
     [{ everyMs: HOUR_MS, priority: 10, body: 1 }, /priority/],
   ];
   for (const [options, message] of mistakes) await t.throwsAsync(queue.schedule('a', options as never), { message });
