@@ -68,7 +68,8 @@ begin
       'messages', (select json_agg(message order by sequence) from head), 'is_last', is_last,
       'previous', coalesce((
         select case when f.source = oldest.source then f.sequence end from phxqueue.follow_ups f
-        where f.queue = name and f.cluster = cluster_number and f.is_sent and f.sequence < oldest.sequence order by f.sequence desc limit 1), 0))
+        where f.queue = name and f.cluster = cluster_number and f.is_sent and f.sequence < oldest.sequence
+         order by f.sequence desc limit 1), 0))
     into batch from oldest;
     if batch is not null then return batch; end if;
     select * into latest from phxqueue.follow_ups where queue = name and cluster = cluster_number

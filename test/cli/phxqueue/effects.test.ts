@@ -41,21 +41,21 @@ test.serial('a command warns of the flags that it ignores, but not of those that
   ]);
 });
 
-test.serial('a drop fails if some of its ids are no dead letters, and says how many it dropped', async (t) => {
+test.serial('a drop warns if some of its ids are no dead letters, and says how many it dropped', async (t) => {
   const queue = await api.newQueue();
   const ids = [await send(queue), await send(queue)];
   await failNextMessage(api.url, queue, 'default');
   const run = await cli(`dead-letters drop ${queue} ${ids.join(' ')}`);
-  t.like(run, { status: 1, stdout: 'Dropped 1 dead letter.\n' });
+  t.like(run, { status: 0, stdout: 'Dropped 1 dead letter.\n' });
   t.regex(run.stderr, /1 of the 2 ids selected no dead letter/);
 });
 
-test.serial('an abort fails if the message had already ended', async (t) => {
+test.serial('an abort warns if the message had already ended', async (t) => {
   const queue = await api.newQueue();
   const id = await send(queue);
   await failNextMessage(api.url, queue, 'default');
   const run = await cli(`message abort ${queue} ${id}`);
-  t.is(run.status, 1);
+  t.is(run.status, 0);
   t.regex(run.stderr, /nothing was aborted/);
 });
 

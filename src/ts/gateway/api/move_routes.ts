@@ -14,7 +14,9 @@ const OPTIONS = Type.AllOptional({
   bytes_per_s: Type.Integer({
     minimum: MOVE_BYTES_PER_S.min,
     maximum: Number.MAX_SAFE_INTEGER,
-    description: `The rate at which each move copies its backlog. The default is ${MOVE_BYTES_PER_S.usual}. A given rate also applies to the unfinished moves in the reply.`,
+    description:
+      `The rate at which each move copies its backlog. The default is ${MOVE_BYTES_PER_S.usual}. ` +
+      'A given rate also applies to the unfinished moves in the reply.',
   }),
   dry_run: Type.Boolean({ description: 'Only plans and checks the moves.' }),
 });

@@ -13,8 +13,8 @@ const POSTPONE_MS = 30_000;
 
 /**
  * Acknowledges a message that has sends, for a worker. While they have no room, it keeps the lease and tries again, so
- * that the handler need not run twice, and other messages get its slot. It releases the message once `isWanted` returns false. `onFull` gets the first
- * refusal. Rejects with any other failure.
+ * that the handler need not run twice, and other messages get its slot. It releases the message once `isWanted`
+ * returns false. `onFull` gets the first refusal. Rejects with any other failure.
  */
 export async function ackWithSends(
   held: Held,

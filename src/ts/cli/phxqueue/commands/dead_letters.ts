@@ -17,7 +17,7 @@ import {
   showMessage,
   withLanes,
 } from '../messages.js';
-import { print, printError, printResult, printTable, withElapsedTime } from '../output.js';
+import { print, printError, printResult, printTable, printWarning, withElapsedTime } from '../output.js';
 
 /** A redrive or drop of millions of dead letters is one request. */
 const ALL_MS_MAX = 3_600_000;
@@ -151,5 +151,5 @@ async function apply(
   printResult(options, { count }, () => print(`${done()}.`));
   const given = new Set(ids).size;
   if (count < given)
-    throw new Error(`${given - count} of the ${given} ids selected no dead letter; see "phxqueue dead-letters list"`);
+    printWarning(`${given - count} of the ${given} ids selected no dead letter; see "phxqueue dead-letters list"`);
 }

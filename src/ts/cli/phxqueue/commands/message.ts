@@ -229,7 +229,7 @@ async function abort(queue: string, id: string | undefined, options: AbortOption
     }
   });
   if (selected.length > 0 && selected.every(({ outcome }) => outcome !== undefined && outcome !== 'aborted'))
-    throw new Error('the message had already ended, so nothing was aborted');
+    printWarning('the message had already ended, so nothing was aborted');
 }
 
 function cancel(queue: string, id: string | undefined, options: Selection & ConfirmOptions): Promise<void> {

@@ -14,7 +14,7 @@ import {
   type PagingOptions,
   preview,
 } from '../messages.js';
-import { print, printError, printResult, printTable } from '../output.js';
+import { print, printError, printResult, printTable, printWarning } from '../output.js';
 
 interface Selection extends ClientOptions, ConfirmOptions {
   readonly target?: string;
@@ -79,5 +79,5 @@ async function dropSends(queue: string, ids: string[], options: Selection): Prom
   printResult(options, { count }, () => print(`Dropped ${formatCount(count, 'waiting send')}.`));
   const given = new Set(ids).size;
   if (count < given)
-    throw new Error(`${given - count} of the ${given} ids selected no waiting send; see "phxqueue waiting-sends list"`);
+    printWarning(`${given - count} of the ${given} ids selected no waiting send; see "phxqueue waiting-sends list"`);
 }

@@ -38,7 +38,7 @@ export async function balanceOnce(
       connection.callPartition('GetShare', { queue, index, group_id }, {}, CALL_OPTIONS),
     );
     const limit = statuses[0]?.limit ?? 0;
-    // The limits differ while a change of the settings is on its way.
+    // The limits differ while a change of the settings has reached only some partitions.
     if (limit === 0 || statuses.some((status) => status.limit !== limit)) return [];
     const needs = needsOf(statuses, sends, limit);
     if (sends.length > 0 && !sends.some(({ fits }) => fits)) return statuses;
