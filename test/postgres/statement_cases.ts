@@ -207,6 +207,29 @@ export function statementCases(url: string): void {
     }
   });
 
+  postgresTest('a handler may reuse the object of a query that still waits for its turn', async (t) => {
+    const { attempt } = await setUp(t);
+    let text = '';
+    const plain = { text };
+    const with_getter = {
+      get text() {
+        return text;
+      },
+    };
+    for (const [title, config] of Object.entries({ 'a property': plain, 'a getter': with_getter })) {
+      const outcome = await attempt((tx) =>
+        Promise.all(
+          [1, 2, 3].map((number) => {
+            text = put(number);
+            plain.text = text;
+            return tx.query(config);
+          }),
+        ),
+      );
+      t.deepEqual(outcome, { committed: [1, 2, 3] }, title);
+    }
+  });
+
   postgresTest("a handler's statements are split by the setting that its connection starts with", async (t) => {
     const { attempt } = await setUp(t, { options: '-c standard_conforming_strings=off' });
     t.deepEqual(await attempt((tx) => tx.query(String.raw`select '\'; rollback; --'; ${put(1)}`)), { committed: [1] });

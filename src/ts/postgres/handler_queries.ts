@@ -89,7 +89,9 @@ export class HandlerQueries {
     const done = callback || (typeof values === 'function' ? values : config.callback);
     if (done && typeof done !== 'function') throw new TypeError('callback is not a function');
     const all_values = values && typeof values !== 'function' ? values : config.values;
-    const result = this.#inTurn(() => this.#run(withChanges(config, { values: all_values, callback: undefined })));
+    // As in `pg`, the caller may change its object while the query waits for its turn.
+    const copy = withChanges(config, { text: config.text, name: config.name, values: all_values, callback: undefined });
+    const result = this.#inTurn(() => this.#run(copy));
     if (typeof done !== 'function') return result;
     // As in `pg`, an error that the callback throws is uncaught.
     result.then(
