@@ -78,7 +78,7 @@ export class ControlRules {
       if (shares !== null) this.#history.world.sometimes('a share of concurrency moves');
       for (const { entry, unsettled } of groups.values()) {
         const counts = this.#in_flight.get(entry.name) ?? [0, 0];
-        counts[index] = unsettled.in_flight.size;
+        counts[index] = unsettled.taken_slots;
         this.#in_flight.set(entry.name, counts);
         const sum = counts.reduce((one, other) => one + other);
         if (sum > this.#concurrency)

@@ -350,8 +350,8 @@ export const MUTANTS: readonly Mutant[] = [
     changes: [
       {
         file: 'store/named/replicated/leases/lanes/lane_group.js',
-        from: 'group_id) - this.unsettled.in_flight.size',
-        to: 'group_id) + 1 - this.unsettled.in_flight.size',
+        from: 'group_id) - this.unsettled.taken_slots',
+        to: 'group_id) + 1 - this.unsettled.taken_slots',
       },
     ],
   },

@@ -290,3 +290,11 @@ def test_a_worker_repeats_an_ack_beyond_the_time_limit_of_a_call_while_the_lease
         )
         assert queue.result(sent.id, timeout_ms=TIMEOUT_MS) == 1
         worker.close()
+
+
+@pytest.mark.parametrize("status_code", [404, 500])
+def test_a_client_leaves_a_url_at_which_another_program_answers(url, queue, intercept, status_code):
+    with phxqueue.connect([url, url], **PATIENT) as client:
+        bodies = intercept("/messages", lambda _, number: number == 1 and httpx.Response(status_code, text="sorry"))
+        client.queue(queue.name).send(1)
+    assert len(bodies) == 2

@@ -6,7 +6,7 @@ import threading
 import pytest
 from support import TIMEOUT_MS, TIMEOUT_S, run_async, status, until, until_state
 
-from phxqueue import _lease, _starts
+from phxqueue import _lease, _session, _starts
 
 
 @pytest.fixture(autouse=True)
@@ -64,7 +64,10 @@ def test_a_message_that_is_aborted_while_the_event_loop_is_blocked_does_not_star
 
 
 @pytest.mark.parametrize("end", ["abort", "cancel"])
-def test_a_message_that_ends_behind_its_key_does_not_start(queue, end):
+@pytest.mark.parametrize("confirmed_s", [0, TIMEOUT_S])
+def test_a_message_that_ends_behind_its_key_does_not_start(queue, end, confirmed_s, monkeypatch):
+    # A client knows of its own calls, however briefly the message has waited.
+    monkeypatch.setattr(_lease, "_CONFIRMED_S", confirmed_s)
     _, ended, last = queue.send_batch({"body": body, "key": "k"} for body in ("first", "ended", "last"))
     started = []
 
@@ -105,3 +108,23 @@ def test_a_message_for_which_no_thread_can_start_loses_no_attempt(queue, monkeyp
     queue.work(lambda message: message.attempt)
     assert queue.result(queue.send(1).id, timeout_ms=TIMEOUT_MS) == 1
     assert len(refusals) == 2
+
+
+def test_a_message_whose_lease_expires_while_its_batch_fills_loses_no_attempt(queue, monkeypatch):
+    lease, delivered = _session.Session.lease, []
+
+    async def receive_once(*args):
+        leases = [] if delivered else await lease(*args)
+        delivered.extend(leases)
+        return leases
+
+    async def stay_frozen(_):
+        pass
+
+    monkeypatch.setattr(_session.Session, "lease", receive_once)
+    monkeypatch.setattr(_lease.Lease, "_tick", stay_frozen)
+    sent = queue.send(1)
+    worker = queue.work_batch(pytest.fail, size=2, wait_ms=TIMEOUT_MS, lease_ms=300, on_error=lambda *_: None)
+    until(lambda: delivered and status(queue, sent)["state"] == "ready")
+    worker.close()
+    assert status(queue, sent)["attempts"] == 0

@@ -36,6 +36,12 @@ export class LostDeliveries {
     if (this.#waiting.length < RECEIVES_MAX && this.#waiting.push(receive) === 1) this.#searchAfter(0);
   }
 
+  /** Searches once for each receive that waits. It stops at the first failure, and never rejects. */
+  async releaseWaiting(): Promise<void> {
+    // The background may be searching for the same receive.
+    for (const receive of [...this.#waiting]) if (!(await search({ ...receive }))) return;
+  }
+
   #searchAfter(wait_ms: number): void {
     startTimer(() => void this.#searchNext(), wait_ms)?.unref();
   }
@@ -65,7 +71,9 @@ async function search(receive: LostReceive): Promise<boolean> {
     } while (released.size < receive.messages_max);
     return true;
   } catch (error) {
-    return !asPhxQueueError(error).retryable;
+    const { code, retryable, outcomeUnknown } = asPhxQueueError(error);
+    // A proxy may report an outage with a status that the client does not retry.
+    return !retryable && !(code === 'bad_reply' && outcomeUnknown);
   }
 }
 

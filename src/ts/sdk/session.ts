@@ -95,6 +95,8 @@ export class Session {
       const problem = `${this.url} answered with text instead of JSON: is it a PhxQueue server?`;
       throw new PhxQueueError('bad_reply', problem, { outcomeUnknown: method !== 'GET' });
     } finally {
+      const queue = method === 'DELETE' || /\/(abort|purge)$/.test(path) ? path.split('/')[3] : undefined;
+      if (queue !== undefined) this.#links.get(queue)?.noteEndedMessages();
       this.#requests -= 1;
       this.#changes.notify();
     }
@@ -155,7 +157,7 @@ export class Session {
     for (const poll of this.#receives.keys()) poll.abort();
     await this.#changes.until(() => this.#receives.size === 0 && this.#requests === 0);
     await releaseAll(this.#received.flatMap(({ leases }) => leases.filter(isOpen)));
-    await Promise.all([...this.#links.values()].map((link) => link.drain()));
+    await Promise.all([...this.#links.values()].map((link) => link.releaseLost().then(() => link.drain())));
   }
 
   /** After the time limit, calls stop waiting for a server to come back. Soon after that they fail. */

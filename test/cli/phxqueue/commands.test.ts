@@ -1,7 +1,9 @@
 // Runs the client commands against a real store and gateway.
 import { randomBytes } from 'node:crypto';
+import { once } from 'node:events';
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
 import test, { type ExecutionContext } from 'ava';
 import { withPreloads } from '../../../harness/server_process.js';
 import { shareGateway } from '../../gateway/fixture.js';
@@ -55,6 +57,28 @@ test.serial('receive releases a delivery whose reply it has not read when it is 
   run.child.kill('SIGTERM');
   await run.ended();
   t.like(await counts(queue), { ready: 1, in_flight: 0 });
+});
+
+test.serial('receive releases the messages behind a blocked write when it is stopped', async (t) => {
+  const queue = await queueWith(['x'.repeat(MIB), 'behind']);
+  const run = start(`receive ${queue} --max 2`);
+  await once(run.child.stdout, 'data');
+  run.child.stdout.pause();
+  run.child.kill('SIGTERM');
+  await assertEventually(t, async () => (await counts(queue)).in_flight, 1);
+  run.child.stdout.resume();
+  await run.ended();
+});
+
+test.serial('receive does not print a message that is cancelled behind a slow write', async (t) => {
+  const queue = (await open(t, api.url)).queue(await queueWith([]));
+  const sent = await queue.sendBatch(['x'.repeat(MIB - 2), 'cancelled', 'last'].map((body) => ({ body })));
+  const run = start(`receive ${queue.name} --max 3`);
+  await once(run.child.stdout, 'data');
+  run.child.stdout.pause();
+  await Promise.all([queue.cancel(sent[1]?.id ?? ''), sleep(200)]);
+  run.child.stdout.resume();
+  t.is((await run.succeeded()).stdout.replace(/x+/, 'x'), '"x"\n"last"\n');
 });
 
 test.serial('every setting reaches the queue, and `none` turns a limit off', async (t) => {

@@ -1,8 +1,12 @@
 /** A host name with several addresses. This file needs a process of its own, because it replaces the resolver. */
 import { once } from 'node:events';
+import { createServer as createHttpServer } from 'node:http';
 import { connect, createServer, type Socket } from 'node:net';
 import test, { type ExecutionContext } from 'ava';
+import { connectOptions } from '../../../src/ts/cli/phxqueue/api.js';
+import { download } from '../../../src/ts/cli/phxqueue/download.js';
 import { NAMES } from '../../support/resolver.js';
+import { fakeServer, proxy } from './fake_server.js';
 import { gate, newName, open, sharedServer } from './fixture.js';
 
 const url = await sharedServer();
@@ -18,15 +22,15 @@ async function twoAddresses(t: ExecutionContext) {
   const pass = (from: Socket, to: Socket): void => {
     sockets.push(from.on('data', (bytes) => first.is_frozen || to.write(bytes)).on('error', () => undefined));
   };
-  const proxy = createServer((near) => {
+  const relay = createServer((near) => {
     const far = connect(port, '127.0.0.1');
     pass(near, far);
     pass(far, near);
   });
-  await once(proxy.listen(port, `127.0.0.${hosts}`), 'listening');
+  await once(relay.listen(port, `127.0.0.${hosts}`), 'listening');
   NAMES.set('localhost', [`127.0.0.${hosts}`, '127.0.0.1']);
   t.teardown(() => {
-    proxy.close();
+    relay.close();
     for (const socket of sockets) socket.destroy();
   });
   return first;
@@ -52,6 +56,45 @@ for (const transport of ['http', 'stream'] as const) {
     await handled.opened;
   });
 }
+
+for (const status of [404, 500]) {
+  test.serial(`a client leaves a URL at which another program answers with status ${status}`, async (t) => {
+    const other = await fakeServer(t, () => ({ status, body: 'sorry' }));
+    await t.notThrowsAsync(open(t, `${other.url},${url}`));
+  });
+}
+
+test.serial('close releases the delivery of a receive that has just failed', async (t) => {
+  const queue = await (await open(t, url)).createQueue(newName());
+  await queue.send(1);
+  let receives = 0;
+  const server = await proxy(t, url, async ({ path }, forward) => {
+    const reply = await forward();
+    receives += Number(path.endsWith('/receive'));
+    return receives === 1 ? { status: 500, body: 'sorry' } : reply;
+  });
+  const client = await open(t, server.url, { transport: 'http' });
+  await t.throwsAsync(client.queue(queue.name).receive(), { code: 'bad_reply' });
+  await client.close();
+  t.like(await queue.group().info(), { ready: 1, inFlight: 0 });
+});
+
+test.serial('the command line leaves a silent server early only if its name has another address', async (t) => {
+  const first = await twoAddresses(t);
+  t.is((await connectOptions({ url: first.url })).failoverMs, undefined);
+  t.is((await connectOptions({ url })).failoverMs, 30_000);
+});
+
+test.serial('a download passes over an address that is not ready', async (t) => {
+  const sick = createHttpServer((_, response) => response.writeHead(503).end());
+  await once(sick.listen(port, '127.0.0.100'), 'listening');
+  t.teardown(() => sick.close());
+  NAMES.set('localhost', ['127.0.0.100', '127.0.0.1']);
+  const [named, { signal }] = [`http://localhost:${port}`, new AbortController()];
+  const chunks = download({ url: named }, { urls: [named], path: '/v1/backup', body: {}, signal });
+  t.false((await chunks.next()).done);
+  await chunks.return(undefined);
+});
 
 /** On a busy machine, `connect` itself may exceed the short `failoverMs`. */
 async function patient(t: ExecutionContext, address: string, transport: 'http' | 'stream'): ReturnType<typeof open> {

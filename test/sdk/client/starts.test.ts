@@ -105,3 +105,36 @@ for (const method of ['work', 'workBatch'] as const) {
     t.deepEqual(calls, ['sends', 'plain']);
   });
 }
+
+test.serial('a message does not start right after its own client has cancelled it', async (t) => {
+  const receipts = ['first', 'ended'];
+  const actions: string[] = [];
+  const server = await fakeServer(t, ({ method, path, body }) => {
+    if (method !== 'POST') return { body: { queues: [] } };
+    if (path.endsWith('/receive')) {
+      const messages = receipts.splice(0).map((id) => ({ id, receipt: id, key: 'k', body: '1', attempt: 1 }));
+      return { body: { messages, lease_ms: 600_000 } };
+    }
+    const is_lost = body.receipts[0] === 'ended';
+    if (is_lost) actions.push(path.replace(/.*\//, ''));
+    return { body: { results: [is_lost ? { error: { code: 'lease_lost' } } : { ok: true }] } };
+  });
+  const queue = (await open(t, server.url)).queue('q');
+  queue.work(() => queue.cancel('ended'), { perKey: 2, concurrency: 2, onError: () => undefined });
+  await until('the cancelled message is given up', () => actions.length > 0);
+  t.is(actions[0], 'extend');
+});
+
+test.serial('a message that waits for its batch does not start after its group is deleted', async (t) => {
+  const messages = [{ id: 'a', receipt: 'a', body: '1', attempt: 1 }];
+  const server = await fakeServer(t, ({ method }) => {
+    if (method === 'GET') return { body: { queues: [] } };
+    if (messages.length === 0) return problem(404, 'group_not_found');
+    return { body: { messages: messages.splice(0), lease_ms: 600_000 } };
+  });
+  const outcome = gate<unknown>();
+  const onError = (error: unknown, message?: Message): unknown => message && outcome.open(error);
+  const options = { size: 2, waitMs: WAIT_MS, onError };
+  (await open(t, server.url)).queue('q').workBatch(() => outcome.open({ code: 'started' }), options);
+  t.like(await outcome.opened, { code: 'lease_lost' });
+});

@@ -93,6 +93,7 @@ class Handling:
         """Takes charge of a message, which must then be passed to `handle`."""
         held = Held(lease, self._job.wrap(lease))
         held.message._report = self.report
+        lease.is_unstarted = True
         lease.is_in_batch = self._job.batching is not None
         lease.on_abort.append(lambda: self._report_loss(held))
         self.running.add(held)
@@ -275,6 +276,7 @@ class Handling:
             if held.key not in stopped_keys and self._may_start(held):
                 try:
                     _ = held.message.body
+                    held.lease.is_unstarted = False
                     selected.append(held)
                     continue
                 except PhxQueueError as error:

@@ -47,6 +47,8 @@ class Lease:
         # The error of the latest extension or settlement that the server has refused because the lease is gone.
         self.loss: PhxQueueError | None = None
         self.is_in_batch = False
+        # Whether a worker holds the message, and has not passed it to a handler.
+        self.is_unstarted = False
         # Whether the application has called `nack`, `release` or `postpone`, even if that request has failed.
         self.is_given_back = False
         # Whether a step is asking the server to suspend the message, and whether a step has ended the lease.
@@ -83,7 +85,8 @@ class Lease:
     def needs_confirmation(self, held_count: int) -> bool:
         """Whether the message may have been aborted or cancelled while it has waited among `held_count` messages."""
         limit_s = _CONFIRMED_S + _CONFIRMED_S_PER_MESSAGE * min(held_count, _CONFIRMED_MESSAGES_MAX)
-        return now() - self.confirmed_at > limit_s and self.choice is None and self.abort_reason is None
+        is_stale = now() - self.confirmed_at > limit_s or self.confirmed_at < self._settler.ended_at
+        return is_stale and self.choice is None and self.abort_reason is None
 
     def withdraw(self) -> None:
         """Replaces the choice with a release, unless its request has begun."""
@@ -112,7 +115,10 @@ class Lease:
         if action == "suspend":
             return
         if self._settling is None:
-            self._settling = self._settler.add(f"{self._path}/{action}", self.json["receipt"], fields)
+            if self.is_unstarted and action == "release":
+                self._settling = spawn(self._release_unstarted())
+            else:
+                self._settling = self._settler.add(f"{self._path}/{action}", self.json["receipt"], fields)
         settling = self._settling
         error = await settling
         if error is None:
@@ -125,6 +131,16 @@ class Lease:
             if "send" in fields and not (error.outcome_unknown or is_transient(error) or error.code == "lease_lost"):
                 self.choice = None
         raise error
+
+    async def _release_unstarted(self) -> PhxQueueError | None:
+        """The message loses no attempt even if a frozen process or an outage has let its lease expire."""
+        path, receipt = f"{self._path}/release", self.json["receipt"]
+        error = await self._settler.add(path, receipt, {})
+        if error is None or error.code != "lease_lost" or now() < self.until:
+            return error
+        refusal = await self._settler.add(path, receipt, {"unstarted": True})
+        # Releases before 0.5.0 lack the field.
+        return error if refusal is not None and refusal.code == "invalid_argument" else refusal
 
     async def extend(self, lease_ms: int) -> None:
         """Moves the deadline. The timer of a lease that a worker keeps relies on its not getting shorter."""

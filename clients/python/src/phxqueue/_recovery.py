@@ -62,6 +62,7 @@ class Recovery:
             )
             leases = read_leases(session.settler, path, reply, now())
         except PhxQueueError as error:
-            return not error.retryable
+            # A proxy may report an outage with a status that the client does not retry.
+            return not error.retryable and not (error.code == "bad_reply" and error.outcome_unknown)
         outcomes = await asyncio.gather(*(lease.settle() for lease in leases), return_exceptions=True)
         return not any(isinstance(each, PhxQueueError) and each.retryable for each in outcomes)

@@ -47,6 +47,11 @@ class Settler:
         self._waiting: dict[tuple[str, bytes, bool], deque[_Pending]] = {}
         self._slots: weakref.WeakValueDictionary[str, asyncio.Semaphore] = weakref.WeakValueDictionary()
 
+    @property
+    def ended_at(self) -> float:
+        """When this client has last aborted, cancelled or purged messages."""
+        return self._transport.ended_at
+
     def add(self, path: str, receipt: str, fields: Json, on_result: Callable[[Json], None] | None = None) -> Outcome:
         """Returns a future of the error, or of None once the action is durable. Nobody may cancel that future.
 

@@ -186,6 +186,8 @@ class Transport:
     def __init__(self, settings: Settings, loop: asyncio.AbstractEventLoop) -> None:
         self.timeout_s = settings.timeout_s
         self.fails_fast = False
+        # When this client has last aborted, cancelled or purged messages.
+        self.ended_at = -math.inf
         self._settings = settings
         self._servers = [_Server(url, settings.tls) for url in settings.urls]
         self._current = 0
@@ -235,11 +237,15 @@ class Transport:
                 headers = {**headers, "phxqueue-change": f"id={change_id}, {sent}, age={age_ms}"}
             attempt = _Attempt(method, path, headers, body(is_unknown) if callable(body) else body)
             outcome = await self._send(server, attempt, limit_s, probes=wait_s > 0)
+            if method == "DELETE" or path.endswith(("/abort", "/purge")):
+                self.ended_at = now()
             if not isinstance(outcome, PhxQueueError):
                 server.is_down = False
                 return outcome
             is_unknown |= outcome.outcome_unknown
-            if not is_transient(outcome):
+            # A broken proxy or another program may answer at one address only. A sender splits its request after 413.
+            tries_next = outcome.code == "bad_reply" and outcome.status != 413 and attempts + 1 < self._address_count
+            if not is_transient(outcome) and not tries_next:
                 raise with_outcome(outcome, is_unknown)
             # An attempt that the deadline has cut short explains less than the failure before it.
             if server not in failures or outcome.code != "timeout" or now() < until:

@@ -169,7 +169,7 @@ class WorkerLoop:
             return self._is_closing or self.session.is_paused
 
         while len(batch) < batching.size and (now() < due or len(leases) == BATCH_MESSAGES_MAX):
-            await keep_all(leases)
+            await _keep(leases, batch)
             if must_end():
                 return
             began = now()
@@ -179,6 +179,7 @@ class WorkerLoop:
             batch += map(self._handling.hold, leases)
             if not leases:
                 await self._changes.until(must_end, min(began + POLL_S_MIN, due) - now())
+        await _keep(leases, batch)
 
     def _count_batch(self, _: object) -> None:
         self._batches -= 1
@@ -225,6 +226,13 @@ class WorkerLoop:
         await any_done(4 * pause_s, handling)
         session.is_isolating = False
         self._changes.notify()
+
+
+async def _keep(new: list[Lease], batch: list[Held]) -> None:
+    """Extends new leases. A message whose lease has expired gets its attempt back before a receive can return it."""
+    await keep_all(new)
+    if lost := [held.lease for held in batch if held.lease.abort_reason and held.lease.choice is None]:
+        await release_all(lost)
 
 
 def _split_batch(batch: list[Held]) -> list[list[Held]]:

@@ -1,4 +1,5 @@
 /** Calls the public HTTP API for the client commands. */
+import dns from 'node:dns';
 import { UsageError } from '../../common/command_line.js';
 import { pemOf } from '../../common/net/pem.js';
 import { errorMessage } from '../../errors.js';
@@ -94,8 +95,20 @@ export async function connectOptions({ url, apiKey, apiKeyFile, caFile }: Client
   const key = apiKeyFile === undefined ? apiKey : await readText('--api-key-file', apiKeyFile, valueIn);
   const tls = caFile === undefined ? undefined : { ca: await readText('--ca-file', caFile, pemOf) };
   // Giving up early on a slow server helps only if there is another one.
-  const failoverMs = url.includes(',') ? undefined : REQUEST_MS_MAX;
+  const failoverMs = (await hasSeveralAddresses(url)) ? undefined : REQUEST_MS_MAX;
   return { apiKey: key, tls, timeoutMs: REQUEST_MS_MAX, failoverMs };
+}
+
+/** Whether the text lists several URLs, or names a host with several addresses of one IP version. */
+export async function hasSeveralAddresses(urls: string): Promise<boolean> {
+  if (urls.includes(',')) return true;
+  if (!URL.canParse(urls)) return false;
+  return new Promise((resolve) =>
+    dns.lookup(new URL(urls).hostname, { all: true }, (error, found) =>
+      // One machine often has an address of each version.
+      resolve(!error && found.length > new Set(found.map(({ family }) => family)).size),
+    ),
+  );
 }
 
 async function readText(flag: string, path: string, decode: (bytes: Buffer) => string): Promise<string> {

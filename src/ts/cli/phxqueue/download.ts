@@ -2,20 +2,24 @@
 import { once } from 'node:events';
 import { request as httpRequest, type IncomingMessage } from 'node:http';
 import { request as httpsRequest } from 'node:https';
+import type { LookupFunction } from 'node:net';
 import { UsageError } from '../../common/command_line.js';
 import { systemCode } from '../../common/disk.js';
 import { errorMessage, PhxError } from '../../errors.js';
 import { fromProblem } from '../../sdk/errors.js';
-import { connectOptions, explain } from './api.js';
+import { Addresses } from '../../sdk/transport/addresses.js';
+import { connectOptions, explain, hasSeveralAddresses } from './api.js';
 import type { ClientOptions } from './command.js';
 
 /** Longer than a server waits for a master. */
 const SILENCE_MS_MAX = 120_000;
+/** A frozen node accepts connections, so only a quick request shows in time that it must be passed over. */
+const PROBE_MS_MAX = 5_000;
 const PROBLEM_BYTES_MAX = 64 * 1024;
 
 /** A POST request with a JSON body. */
 export interface Download {
-  /** The request goes to the first of these servers that accepts a connection. */
+  /** The request goes to the first of these servers that is ready, or else to the first that accepts a connection. */
   readonly urls: readonly string[];
   readonly path: string;
   readonly body: object;
@@ -25,8 +29,9 @@ export interface Download {
 /** Yields the bytes of the reply. Throws a retryable error if the connection breaks or the server is unavailable. */
 export async function* download(options: ClientOptions, request: Download): AsyncGenerator<Buffer> {
   const unreachable: string[] = [];
-  for (const url of request.urls) {
-    const problem = yield* downloadFrom(url, options, request);
+  const ready = (await hasSeveralAddresses(request.urls.join(','))) ? await findReady(options, request) : undefined;
+  for (const url of new Set(ready === undefined ? request.urls : [ready.url, ...request.urls])) {
+    const problem = yield* downloadFrom(url, url === ready?.url ? ready.lookup : undefined, options, request);
     if (problem === null) return;
     unreachable.push(`${url} (${problem})`);
   }
@@ -34,17 +39,47 @@ export async function* download(options: ClientOptions, request: Download): Asyn
   throw new PhxError('RPC_IO', `no PhxQueue server answers at ${unreachable.join(', ')}: ${remedy}`);
 }
 
+/** Asks each address of each server in turn. `lookup` resolves the host name to the address that is ready. */
+async function findReady(
+  options: ClientOptions,
+  { urls, signal }: Download,
+): Promise<{ url: string; lookup: LookupFunction } | undefined> {
+  const { tls } = await connectOptions(options);
+  for (const url of urls) {
+    const send = senderOf(url);
+    const addresses = new Addresses();
+    for (let tried = 0; tried < addresses.count && !signal.aborted; tried += 1) {
+      const { lookup } = addresses;
+      const probe = send(url.replace(/\/*$/, '/readyz'), { agent: false, lookup, signal, ...tls });
+      const timer = setTimeout(() => probe.destroy(new Error('no reply')), PROBE_MS_MAX);
+      probe.on('error', () => undefined).end();
+      const [response]: IncomingMessage[] = await once(probe, 'response').catch(() => []);
+      clearTimeout(timer);
+      addresses.noteConnected(probe.socket?.remoteAddress);
+      probe.destroy();
+      if (response?.statusCode === 200) return { url, lookup };
+      addresses.leave();
+    }
+  }
+  return undefined;
+}
+
+function senderOf(url: string): typeof httpRequest {
+  if (!/^https?:\/\//.test(url) || !URL.canParse(url)) throw new UsageError(`"${url}" is not an http or https URL`);
+  return url.startsWith('https:') ? httpsRequest : httpRequest;
+}
+
 /** Returns why the server accepted no connection, or null after the whole reply. */
 async function* downloadFrom(
   url: string,
+  lookup: LookupFunction | undefined,
   options: ClientOptions,
   { path, body, signal }: Download,
 ): AsyncGenerator<Buffer, string | null> {
-  if (!/^https?:\/\//.test(url) || !URL.canParse(url)) throw new UsageError(`"${url}" is not an http or https URL`);
+  const send = senderOf(url);
   const { apiKey: key, tls } = await connectOptions(options);
   const headers = { 'content-type': 'application/json', ...(key && { authorization: `Bearer ${key}` }) };
-  const send = url.startsWith('https:') ? httpsRequest : httpRequest;
-  const request = send(url.replace(/\/*$/, path), { method: 'POST', headers, agent: false, signal, ...tls });
+  const request = send(url.replace(/\/*$/, path), { method: 'POST', headers, agent: false, lookup, signal, ...tls });
   request.setTimeout(SILENCE_MS_MAX, () => request.destroy(new Error(`no data for ${SILENCE_MS_MAX} ms`)));
   // Once the response has begun, its stream reports the failure too.
   request.on('error', () => undefined).end(JSON.stringify(body));

@@ -222,17 +222,12 @@ const release = route({
       Type.Boolean({
         description:
           'No handler has seen the messages. If a lease has expired, its attempt then does not count either, unless ' +
-          'the message has been leased again or has become a dead letter.',
+          'the message is a dead letter or is in flight on its last attempt.',
       }),
     ),
   }),
   ...SETTLE,
-  async handle(call) {
-    const { params, body } = call;
-    // Only a lease that is in flight can be released, so an expired one is put in flight again first.
-    if (body.unstarted) await settle(call, params.queue, 'extend', body.receipts, { revives: true });
-    return settledReply(await settle(call, params.queue, 'release', body.receipts, body));
-  },
+  handle: async (call) => settledReply(await settle(call, call.params.queue, 'release', call.body.receipts, call.body)),
 });
 
 /** The routes of this file. */

@@ -1,4 +1,5 @@
 import { cutText, withoutStack } from '../../common/error_text.js';
+import type { LeveledFeature } from '../../common/feature_levels.js';
 import { DELAY_MS_MAX } from '../../protocol/limits.js';
 import type { ForwardedMessage, Init, QueueEntry, Settlement, SettleResponse } from '../../protocol/messages.js';
 import { checkArgument, checkInteger, QueueError } from '../../protocol/queues/errors.js';
@@ -98,6 +99,11 @@ export interface ReleaseOptions extends CallOptions {
    * @default false
    */
   readonly unless_repeated?: boolean;
+  /**
+   * No handler has seen the messages, so a lease that has expired costs no attempt either. Such a message is not postponed.
+   * @default false
+   */
+  readonly unstarted?: boolean;
 }
 
 /** For each receipt, null if the action took effect, and otherwise the reason. */
@@ -163,19 +169,27 @@ export class Settler {
 
   /** Gives messages back without counting an attempt. */
   async release(queue: string, receipts: readonly string[], options: ReleaseOptions = {}): Promise<SettleResults> {
-    const { delay_ms = 0, unless_repeated } = options;
+    const { delay_ms = 0, unless_repeated, unstarted } = options;
     checkInteger('delay_ms', delay_ms, 0, DELAY_MS_MAX);
-    const action = { action: SettleAction.RELEASE, duration_ms: delay_ms || undefined, unless_repeated };
+    if (unstarted && !(await this.#hasFeature(queue, 'refunded_expiries', options))) {
+      // Such a store releases only a lease that is in flight, so an expired one is put in flight again first.
+      await this.#settle(queue, receipts, { action: SettleAction.EXTEND, revives: true }, options);
+    }
+    const action = { action: SettleAction.RELEASE, duration_ms: delay_ms || undefined, unless_repeated, unstarted };
     return this.#settle(queue, receipts, action, options);
   }
 
   /** A store of release 0.2.0 refuses a long error. */
   async #storableError(name: string, error: string, options: CallOptions): Promise<string> {
     if (Buffer.byteLength(error) <= REASON_BYTES_MAX) return error;
-    const check = ({ partitions }: QueueEntry): Promise<boolean> =>
-      this.#connection.levels.has('errors', options, partitions);
-    const keeps_errors = await this.#catalog.withQueue(name, options, check);
+    const keeps_errors = await this.#hasFeature(name, 'errors', options);
     return keeps_errors ? cutText(error, ERROR_BYTES_MAX) : cutText(withoutStack(error), REASON_BYTES_MAX);
+  }
+
+  #hasFeature(name: string, feature: LeveledFeature, options: CallOptions): Promise<boolean> {
+    return this.#catalog.withQueue(name, options, ({ partitions }) =>
+      this.#connection.levels.has(feature, options, partitions),
+    );
   }
 
   async #settle(name: string, texts: readonly string[], action: Action, options?: PartOptions): Promise<SettleResults> {

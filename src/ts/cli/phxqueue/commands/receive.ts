@@ -3,6 +3,8 @@ import { hostname } from 'node:os';
 import { type Command, Option } from 'commander';
 import { errorMessage } from '../../../errors.js';
 import { asPhxQueueError, fromProblem, type Problem } from '../../../sdk/errors.js';
+import { pause } from '../../../sdk/waiting.js';
+import type { ResultJson } from '../../../sdk/wire.js';
 import { formatCount } from '../../table.js';
 import { type Api, queuePath, withApi } from '../api.js';
 import { addClientCommand, type ClientOptions } from '../command.js';
@@ -16,6 +18,8 @@ const LEASED_MESSAGES_MAX = 100;
 const POLL_MS_MAX = 20_000;
 /** How long a signal waits for a blocked reader or server. What is unsettled then returns when its lease ends. */
 const STOP_MS_MAX = 5_000;
+/** After a slow write, the command asks whether the remaining messages have been aborted or cancelled meanwhile. */
+const CHECKED_MS_MAX = 100;
 
 interface ReceiveOptions extends ClientOptions {
   readonly group?: string;
@@ -28,6 +32,11 @@ interface ReceiveOptions extends ClientOptions {
 }
 
 type Delivery = Message & { readonly receipt: string };
+
+interface Received {
+  readonly messages: Delivery[];
+  readonly lease_ms?: number;
+}
 
 /** Adds `receive`. */
 export function register(program: Command): void {
@@ -78,50 +87,95 @@ async function receive(api: Api, queue: string, options: ReceiveOptions, signal:
     const max = Math.min(total_max - total, LEASED_MESSAGES_MAX);
     const wait_ms = Math.max(0, Math.min(Math.ceil(until_ms - performance.now()), POLL_MS_MAX));
     const body = { group, max, per_key: max, wait_ms, lease_ms, worker, request_id: crypto.randomUUID() };
-    const { messages } = await api
-      .request<{ messages: Delivery[] }>('POST', path, { body, signal, waitMs: wait_ms, repeatable: true })
-      .catch((error: unknown) => (signal.aborted ? findLost(api, path, body, error) : Promise.reject(error)));
+    const received = await api
+      .request<Received>('POST', path, { body, signal, waitMs: wait_ms, repeatable: true })
+      .catch(async (error: unknown) => {
+        const lost = await findLost(api, path, body, error);
+        if (signal.aborted || lost.messages.length > 0) return lost;
+        throw error;
+      });
+    const { messages } = received;
     if (messages.length === 0 && performance.now() >= until_ms) break;
     if (messages.length === 0) continue;
-    await deliver(api, queue, messages, options, signal);
-    total += messages.length;
+    total += await deliver(api, queue, received, options, signal);
     until_ms = performance.now() + idle_ms_max;
   }
   if (total === 0 && !signal.aborted) printError('No message is ready. Add --wait 30s or --follow to wait for one.');
 }
 
-/** A reply may have been on its way when the command was stopped. Repeating the request returns the same leases. */
-async function findLost(api: Api, path: string, body: object, error: unknown): Promise<{ messages: Delivery[] }> {
+/** A reply may have been on its way when the request failed or was stopped. Repeating the request returns the same leases. */
+async function findLost(api: Api, path: string, body: object, error: unknown): Promise<Received> {
   if (!asPhxQueueError(error).outcomeUnknown) return { messages: [] };
   const request = { body: { ...body, wait_ms: 0 }, repeatable: true, failFast: true, timeoutMs: STOP_MS_MAX / 2 };
-  return api.request<{ messages: Delivery[] }>('POST', path, request).catch(() => ({ messages: [] }));
+  return api.request<Received>('POST', path, request).catch(() => ({ messages: [] }));
 }
 
-/** Writes the messages in order, acknowledges those that were written, and releases the others. */
+/**
+ * Writes the messages in order, acknowledges those that were written, and releases the others. Returns the number of
+ * written messages.
+ */
 async function deliver(
   api: Api,
   queue: string,
-  messages: readonly Delivery[],
+  { messages, lease_ms = 0 }: Received,
   options: ReceiveOptions,
   signal: AbortSignal,
-): Promise<void> {
+): Promise<number> {
+  const unwritten = [...messages];
+  const unacknowledged: Delivery[] = [];
+  const acknowledge = async (): Promise<void> => {
+    const lost = options.ack ? await settle(api, queuePath(queue, 'ack'), unacknowledged.splice(0)) : 0;
+    if (lost > 0) printError(`warning: ${formatCount(lost, 'lease')} ended before the acknowledgement; raise --lease`);
+  };
+  // A full disk may refuse a release or an extension, which must not stop the drain. Those leases expire.
+  const releaseFrom = (at: number): Promise<number> =>
+    settle(api, queuePath(queue, 'release'), unwritten.splice(at)).catch(ifFull(0));
   let written = 0;
   let failure: unknown = null;
-  try {
-    for (const message of messages) {
-      if (signal.aborted) break;
-      await write(render(message, options));
-      written += 1;
+  for (let checked_ms = performance.now(); unwritten.length > 0 && !signal.aborted; ) {
+    if (performance.now() - checked_ms > CHECKED_MS_MAX) {
+      await acknowledge();
+      await releaseFrom(await countWanted(api, queue, unwritten, lease_ms).catch(ifFull(unwritten.length)));
+      checked_ms = performance.now();
     }
-  } catch (error) {
-    failure = error;
+    const [message] = unwritten;
+    if (message === undefined) break;
+    const writing = write(render(message, options)).then(
+      () => null,
+      (error: unknown) => error,
+    );
+    // The other leases must not expire behind a reader that blocks.
+    if (!(await endsWithin(writing, lease_ms / 2, signal))) await Promise.all([acknowledge(), releaseFrom(1)]);
+    failure = await writing;
+    if (failure !== null) break;
+    unacknowledged.push(...unwritten.splice(0, 1));
+    written += 1;
   }
-  const lost = options.ack ? await settle(api, queuePath(queue, 'ack'), messages.slice(0, written)) : 0;
-  if (lost > 0) printError(`warning: ${formatCount(lost, 'lease')} ended before the acknowledgement; raise --lease`);
-  await settle(api, queuePath(queue, 'release'), messages.slice(written));
-  if (failure === null) return;
+  await acknowledge();
+  await releaseFrom(0);
+  if (failure === null) return written;
   const returned = formatCount(messages.length - written, 'message');
   throw new Error(`the output failed (${errorMessage(failure)}); ${returned} went back to the queue`);
+}
+
+/** Extends leases, and returns the number of messages before the first one that is aborted or has lost its lease. */
+async function countWanted(api: Api, queue: string, messages: readonly Delivery[], lease_ms: number): Promise<number> {
+  const request = { body: { receipts: messages.map(({ receipt }) => receipt), lease_ms }, repeatable: true };
+  const { results } = await api.request<{ results: ResultJson[] }>('POST', queuePath(queue, 'extend'), request);
+  const count = results.findIndex(({ error, abort_requested }) => abort_requested || error?.code === 'lease_lost');
+  return count === -1 ? messages.length : count;
+}
+
+function ifFull(value: number): (error: unknown) => Promise<number> {
+  return (error) => (asPhxQueueError(error).code === 'store_full' ? Promise.resolve(value) : Promise.reject(error));
+}
+
+/** Whether `work` ends before the time has passed and before the signal fires. */
+async function endsWithin(work: Promise<unknown>, limit_ms: number, signal: AbortSignal): Promise<boolean> {
+  const ended = new AbortController();
+  void work.then(() => ended.abort());
+  await pause(limit_ms, signal, ended.signal);
+  return ended.signal.aborted;
 }
 
 function render(message: Delivery, { json, raw }: ReceiveOptions): string | Buffer {

@@ -27,7 +27,12 @@ import { checkName } from '../../../../protocol/queues/settings.js';
 import type { QueueContext } from '../../context.js';
 import type { RecordReader } from '../../record_reader.js';
 import { countOf } from '../../replicated/changes/records.js';
-import { followsRefusedAck, needsRefusalMark, sendsOfEachAck } from '../../replicated/forwarding/ack_with_sends.js';
+import {
+  followsRefusedAck,
+  needsRefusalMark,
+  sendsOfEachAck,
+  takesLimitedSlot,
+} from '../../replicated/forwarding/ack_with_sends.js';
 import type { TargetSends } from '../../replicated/forwarding/waiting_sends.js';
 import type { MessageRef } from '../../replicated/leases/message_ref.js';
 import { awaitsLateAck } from '../../replicated/leases/settle.js';
@@ -76,8 +81,10 @@ export async function proposeAckWithSends(
   const has_marks = context.hasFeature(paxos_group, 'follow_up_order');
   const needsMark = (ack: RefusedAck): boolean => has_marks && needsRefusalMark(group, ack);
   const refused_by_client = request.refused_by_client.filter(needsMark);
+  const freesSlot = (id: number): boolean =>
+    context.hasFeature(paxos_group, 'freed_slots') && takesLimitedSlot(group, unsettled.get(id));
   const changesNothing = (index: number): boolean =>
-    isOpen(index) && !needsMark({ id: ids[index] ?? 0, lease: leases[index] ?? 0 });
+    isOpen(index) && !needsMark({ id: ids[index] ?? 0, lease: leases[index] ?? 0 }) && !freesSlot(ids[index] ?? 0);
   if (refused_by_client.length === 0 && left_out.length === ids.length && left_out.every(changesNothing)) {
     return { applied: ids.map(() => false), refused: left_out, is_store_full: !has_space };
   }

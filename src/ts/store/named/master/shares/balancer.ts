@@ -180,7 +180,7 @@ export class ShareBalancer {
 
 function statusOf(partition: Partition, group_id: number): ShareStatus {
   const group = group_id === MAX_BYTES_ID ? undefined : partition.group(group_id);
-  const used = group?.unsettled.in_flight.size ?? partition.unconsumed_bytes;
+  const used = group?.unsettled.taken_slots ?? partition.unconsumed_bytes;
   const ready = group instanceof LaneGroup && !group.entry.paused ? group.scheduler.available : 0;
   const round = partition.shares?.roundOf(group_id) ?? 0;
   return {

@@ -3,7 +3,7 @@ import { checkArgument, checkInteger, QueueError } from '../../../../protocol/qu
 import { checkBatch, RECEIVE_WAIT_MS_MAX } from '../../../../protocol/queues/limits.js';
 import type { RpcCaller } from '../../../../rpc/server/connection.js';
 import type { QueueContext } from '../../context.js';
-import { LOST } from '../../replicated/leases/lease_numbers.js';
+import { EXPIRED, LOST } from '../../replicated/leases/lease_numbers.js';
 
 /** The watches of a queue that keeps changing are checked this often, so that a commit costs the same without them. */
 const CHECK_MS = 20;
@@ -95,7 +95,7 @@ export class LeaseWatches {
       const lease = leases[index] ?? 0;
       if (group.unsettled.get(id)?.lease === lease) {
         if (group.control?.isAborted(id)) notices.aborted.push(index);
-      } else if (group.leases.endingOf(lease) === LOST) notices.revoked.push(index);
+      } else if ([LOST, EXPIRED].includes(group.leases.endingOf(lease))) notices.revoked.push(index);
     }
     return notices;
   }

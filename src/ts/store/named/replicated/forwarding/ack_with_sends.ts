@@ -40,6 +40,7 @@ export function ackWithSends(
     }
     if (key_hash !== 0) refused_keys.add(key_hash);
     if (hasFeature(now.level, 'follow_up_order') && delivery !== undefined) markRefused(group, delivery);
+    if (hasFeature(now.level, 'freed_slots') && takesLimitedSlot(group, delivery)) freeSlots(group, delivery);
     refused.push(index);
     return false;
   };
@@ -67,6 +68,21 @@ export function needsRefusalMark(group: LeaseGroup, { id, lease }: RefusedAck): 
   if (delivery?.lease !== lease || delivery.state !== DeliveryState.IN_FLIGHT) return false;
   // A message whose lease has expired keeps its number, and can still be acknowledged.
   return !delivery.is_ack_refused && (delivery.next?.lease ?? 0) !== 0;
+}
+
+/** Whether a message takes a slot that a limit of its group or its tenant withholds from other messages. */
+export function takesLimitedSlot({ settings }: LeaseGroup, delivery: Delivery | undefined): delivery is Delivery {
+  const has_limit = settings.concurrency > 0 || settings.tenant_concurrency > 0;
+  return has_limit && delivery?.state === DeliveryState.IN_FLIGHT && !delivery.is_slot_freed;
+}
+
+/** The handler has ended, and only other messages can make room for its ack. The later ones of its key wait with it. */
+function freeSlots({ unsettled }: LeaseGroup, first: Delivery): void {
+  for (let each: Delivery | null = first; each?.state === DeliveryState.IN_FLIGHT; each = each.next) {
+    // The refusal of an earlier ack has freed this one and all that follow it.
+    if (each.is_slot_freed) return;
+    unsettled.freeSlot(each);
+  }
 }
 
 function markRefused(group: LeaseGroup, ack: RefusedAck): void {

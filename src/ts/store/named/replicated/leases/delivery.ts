@@ -48,6 +48,11 @@ const POSTPONED = 0x100;
 const ACK_REFUSED = 0x200;
 /** The bit of the field `state` that marks a waiting workflow, from feature level 4. */
 const SUSPENDED = 0x400;
+/** The bit of the field `state` that marks a message in flight that takes no slot, from feature level 5. */
+const SLOT_FREED = 0x800;
+/** The bit of the field `state` that marks a waiting message whose expiry has cost an attempt, from feature level 5. */
+const EXPIRY_COUNTED = 0x1000;
+const MARKS = POSTPONED | ACK_REFUSED | SUSPENDED | SLOT_FREED | EXPIRY_COUNTED;
 const PAGE_ROWS = 32;
 const PAGE_BYTES = PAGE_ROWS * ROW_BYTES;
 /** A pool of empty pages. Without it, a group whose workers keep up would allocate new pages for every batch. */
@@ -119,7 +124,7 @@ export class DeliveryRows {
   }
 
   state(row: number): DeliveryState {
-    return (this.uint(row, RowField.state) & ~(POSTPONED | ACK_REFUSED | SUSPENDED)) as DeliveryState;
+    return (this.uint(row, RowField.state) & ~MARKS) as DeliveryState;
   }
 
   /** Sets the state, and clears the marks of the old one. An extension of a lease is no change of state. */
@@ -272,7 +277,25 @@ export class Delivery {
   }
 
   set is_ack_refused(value: boolean) {
-    this.#rows.setUint(this.row, RowField.state, this.state | (value ? ACK_REFUSED : 0));
+    this.#mark(ACK_REFUSED, value);
+  }
+
+  /** Whether the message is in flight, but counts against no limit of concurrency. See `Unsettled.freeSlot`. */
+  get is_slot_freed(): boolean {
+    return (this.#rows.uint(this.row, RowField.state) & SLOT_FREED) !== 0;
+  }
+
+  set is_slot_freed(value: boolean) {
+    this.#mark(SLOT_FREED, value);
+  }
+
+  /** Whether `lease` has expired, and that has cost an attempt. The next change of state clears this. */
+  get is_expiry_counted(): boolean {
+    return (this.#rows.uint(this.row, RowField.state) & EXPIRY_COUNTED) !== 0;
+  }
+
+  set is_expiry_counted(value: boolean) {
+    this.#mark(EXPIRY_COUNTED, value);
   }
 
   /** By the Paxos group's clock: when the lease or the backoff ends. 0 while the message is waiting. */
@@ -329,6 +352,11 @@ export class Delivery {
   /** The unsettled message with the same key that comes directly after this one. */
   get next(): Delivery | null {
     return this.#linked(RowField.next);
+  }
+
+  #mark(bit: number, value: boolean): void {
+    const others = this.#rows.uint(this.row, RowField.state) & ~bit;
+    this.#rows.setUint(this.row, RowField.state, value ? others | bit : others);
   }
 
   #linked(field: number): Delivery | null {

@@ -5,6 +5,7 @@ import type { CommandContext } from './command.js';
 import { type Delivery, DeliveryState } from './delivery.js';
 import { digestText } from './digests.js';
 import type { LeaseGroup } from './lease_group.js';
+import { EXPIRED, LOST } from './lease_numbers.js';
 import { ISOLATE_AFTER_EXPIRIES } from './limits.js';
 import type { MessageRef, RecordLocation } from './message_ref.js';
 import { revokeSuccessors } from './settle.js';
@@ -90,7 +91,7 @@ export class LeaseReply {
   add(delivery: Delivery, ref: MessageRef): void {
     const group = this.#group;
     // Expired leases of this key could still be acknowledged until now.
-    group.endLease(delivery);
+    group.endLease(delivery, delivery.is_expiry_counted ? EXPIRED : LOST);
     revokeSuccessors(group, delivery);
     delivery.lease = group.leases.issue();
     delivery.attempts += 1;

@@ -11,7 +11,7 @@ import type { Retries } from './control/job_control.js';
 import { type Delivery, DeliveryState } from './delivery.js';
 import { mix } from './digests.js';
 import type { LeaseGroup } from './lease_group.js';
-import { ABORTED, SUSPENDED } from './lease_numbers.js';
+import { ABORTED, EXPIRED, SUSPENDED } from './lease_numbers.js';
 import { type Details, NO_DETAILS } from './outcomes.js';
 
 /** The longest wait before a retry is this multiple of the shortest. */
@@ -31,6 +31,7 @@ export function settleLeases(
 ): boolean[] {
   const { action, ids, leases, duration_ms, dead, deadlines, unless_repeated } = settlement;
   const reason = settlement.reason.length === 0 ? null : now.locate(settlement.reason);
+  const is_unstarted = action === SettleAction.RELEASE && settlement.unstarted;
   return ids.map((id, index) => {
     const lease = leases[index] ?? 0;
     const delivery = group.unsettled.get(id);
@@ -39,6 +40,7 @@ export function settleLeases(
       group.control?.acknowledgeLate(id, lease, resultOf(settlement, index, now));
       return true;
     }
+    if (is_unstarted && delivery !== undefined && refundExpiry(group, delivery, lease)) return true;
     if (delivery?.lease !== lease || lease === 0) return group.leases.endingOf(lease) === action;
     if (action === SettleAction.ACK) {
       if (!isAcknowledgeable(delivery) || admitAck?.(index, delivery) === false) return false;
@@ -124,7 +126,10 @@ export function endDueTimers(group: LeaseGroup, now: CommandContext): void {
     leased.expiries += 1;
     group.failed(leased, now.wall_ms, NO_DETAILS);
     if (isExhausted(group, leased)) group.deadLetter(leased, now.wall_ms, null);
-    else unsettled.setState(leased, DeliveryState.WAITING);
+    else {
+      unsettled.setState(leased, DeliveryState.WAITING);
+      if (hasFeature(now.level, 'refunded_expiries')) leased.is_expiry_counted = true;
+    }
   }
 }
 
@@ -158,6 +163,28 @@ function resultOf({ notes, results }: Settlement, index: number, now: CommandCon
 /** After its lease has expired, a message must not overtake an earlier one of its key that waits for a retry. */
 export function isAcknowledgeable({ previous }: Delivery): boolean {
   return previous === null || previous.state === DeliveryState.IN_FLIGHT;
+}
+
+/** Gives back the attempt that the expiry of a lease has cost, and records a release. Returns false if it cannot. */
+function refundExpiry(group: LeaseGroup, delivery: Delivery, lease: number): boolean {
+  if (delivery.lease === lease) {
+    if (!delivery.is_expiry_counted || delivery.attempts === 0) return false;
+    delivery.is_expiry_counted = false;
+    group.endLease(delivery, SettleAction.RELEASE);
+    revokeSuccessors(group, delivery, SettleAction.RELEASE);
+    delivery.expiries = Math.max(0, delivery.expiries - 1);
+    withdraw(group, delivery);
+    return true;
+  }
+  // A redrive or a workflow's step may have reset the attempts since, and that of the current lease must stay.
+  const current = Number(delivery.state === DeliveryState.IN_FLIGHT || delivery.is_expiry_counted);
+  // A handler that has been told of its last attempt may act on that, so its failure must stay final.
+  const is_final = delivery.lease !== 0 && isExhausted(group, delivery);
+  if (group.leases.endingOf(lease) !== EXPIRED || delivery.attempts <= current || is_final) return false;
+  group.leases.end(lease, SettleAction.RELEASE);
+  delivery.attempts -= 1;
+  if (delivery.expiries > Number(delivery.is_expiry_counted)) delivery.expiries -= 1;
+  return true;
 }
 
 function isExhausted(group: LeaseGroup, { id, attempts }: Delivery): boolean {

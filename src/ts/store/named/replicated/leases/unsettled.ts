@@ -39,6 +39,7 @@ export class Unsettled implements Relocatable {
   #earliest = 0;
   #latest = 0;
   #suspended_count = 0;
+  #freed_slots = 0;
 
   get count(): number {
     return this.sum.count;
@@ -47,6 +48,11 @@ export class Unsettled implements Relocatable {
   /** The number of messages in backoff, without the workflows that wait. */
   get retry_count(): number {
     return this.backoff.size - this.#suspended_count;
+  }
+
+  /** The number of messages that count against the group's `concurrency`. */
+  get taken_slots(): number {
+    return this.in_flight.size - this.#freed_slots;
   }
 
   get(id: number): Delivery | undefined {
@@ -90,6 +96,7 @@ export class Unsettled implements Relocatable {
   remove(delivery: Delivery): MessageRef {
     const rows = this.#rows;
     const { row, ref } = delivery;
+    this.#retakeSlot(delivery);
     const place = this.#placeOf(row);
     this[place].remove(row);
     if (delivery.is_suspended) this.#suspended_count -= 1;
@@ -110,7 +117,10 @@ export class Unsettled implements Relocatable {
     const { row } = delivery;
     if (delivery.state === state && delivery.due_ms === due_ms) return;
     const from = this.#placeOf(row);
-    if (state !== DeliveryState.IN_FLIGHT) this.#leaveBatch(row);
+    if (state !== DeliveryState.IN_FLIGHT) {
+      this.#leaveBatch(row);
+      this.#retakeSlot(delivery);
+    }
     if (delivery.is_suspended) this.#suspended_count -= 1;
     this.#rows.setState(row, state);
     this.#rows.setFloat(row, RowField.due_ms, due_ms);
@@ -122,6 +132,14 @@ export class Unsettled implements Relocatable {
     this.setState(delivery, DeliveryState.BACKOFF, due_ms);
     if (!delivery.is_suspended) this.#suspended_count += 1;
     delivery.is_suspended = true;
+  }
+
+  /** Lets a message in flight keep its lease without a slot. For the listener, it is in backoff until the lease ends. */
+  freeSlot(delivery: Delivery): void {
+    if (delivery.is_slot_freed) return;
+    delivery.is_slot_freed = true;
+    this.#freed_slots += 1;
+    this.listener?.moved(delivery, 'in_flight', 'backoff');
   }
 
   /** The position of the backlog's first message of a key, if unsettled messages block it. Otherwise 0. */
@@ -201,6 +219,7 @@ export class Unsettled implements Relocatable {
   decode(reader: SectionReader): void {
     for (const row of this.#rows.decode(reader)) this.#index(row, this.#rows.ref(row));
     for (const { is_suspended } of this.backoff.values()) this.#suspended_count += Number(is_suspended);
+    for (const { is_slot_freed } of this.in_flight.values()) this.#freed_slots += Number(is_slot_freed);
     for (let batches = reader.u32(); batches > 0; batches -= 1) {
       const [request, is_repeated] = [digestText(reader.sized()), reader.u32() !== 0];
       for (let left = reader.u32(); left > 0; left -= 1) {
@@ -218,6 +237,14 @@ export class Unsettled implements Relocatable {
     if (rows.uint(row, RowField.earlier) === 0) this.#earliest = row;
     if (rows.uint(row, RowField.later) === 0) this.#latest = row;
     this[this.#placeOf(row)].add(row);
+  }
+
+  /** Undoes `freeSlot` before a message leaves the heap `in_flight`. */
+  #retakeSlot(delivery: Delivery): void {
+    if (this.#freed_slots === 0 || !delivery.is_slot_freed) return;
+    delivery.is_slot_freed = false;
+    this.#freed_slots -= 1;
+    this.listener?.moved(delivery, 'backoff', 'in_flight');
   }
 
   #leaveKey(row: number, key_hash: number): void {

@@ -98,7 +98,7 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
   /** The number of further leases that this partition's share of `concurrency` allows. */
   get free_slots(): number {
     if (this.settings.concurrency === 0) return NONE;
-    return this.source.shareOf(this.entry.group_id) - this.unsettled.in_flight.size;
+    return this.source.shareOf(this.entry.group_id) - this.unsettled.taken_slots;
   }
 
   /** Whether the current command records when messages end. */
@@ -532,7 +532,8 @@ export class LaneGroup extends LeaseGroup implements UnsettledListener {
       this.workflows?.dropJournal(this.entry.group_id, ref.id);
     } else {
       this.#unscheduled_taken.delete(position);
-      this.moved(delivery, null, placeOf(delivery.state, delivery.previous !== null));
+      const place = delivery.is_slot_freed ? 'backoff' : placeOf(delivery.state, delivery.previous !== null);
+      this.moved(delivery, null, place);
     }
   }
 
