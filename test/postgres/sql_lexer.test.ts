@@ -1,6 +1,5 @@
 /** How the inbox splits a text into statements. `statement_properties.ts` compares this with PostgreSQL. */
 import test from 'ava';
-import { assignmentsOf } from '../../src/ts/postgres/local_settings.js';
 import { effectOf } from '../../src/ts/postgres/nested_transactions.js';
 import { splitStatements } from '../../src/ts/postgres/sql_lexer.js';
 
@@ -57,27 +56,5 @@ test('recognises what a statement does to its transaction', (t) => {
   };
   for (const [text, effect] of Object.entries(effects)) {
     t.deepEqual(splitStatements(text, true)?.map(effectOf), [effect], text);
-  }
-});
-
-test('finds the settings that a statement changes, and whether it does so locally', (t) => {
-  const assignments = {
-    '/* a */ SET LOCAL "App" . tenant TO 1': ['local app.tenant'],
-    "set local time zone 'UTC'": ['local timezone'],
-    "set local schema 'a'": ['local search_path'],
-    'set local session authorization a': ['local session_authorization'],
-    'set session role a': ['role'],
-    'reset role': ['role'],
-    "select pg_catalog.set_config('a.b', f(1, array[2, 3]), TRUE), set_config('a.c', '', false)": ['local a.b', 'a.c'],
-    "select set_config($1::text, 'x', $2)": ['local app.tenant'],
-    "select set_config('a.' || name, 'x', true), 'set_config(''a.b'', 1, true)'": [],
-  };
-  for (const [text, expected] of Object.entries(assignments)) {
-    const found = splitStatements(text, true)?.flatMap((each) => assignmentsOf(each, ['app.Tenant', true], true));
-    t.deepEqual(
-      found?.map(({ name, is_local }) => (is_local ? `local ${name}` : name)),
-      expected,
-      text,
-    );
   }
 });

@@ -34,26 +34,7 @@ const PROGRAMS: Readonly<Record<string, readonly [queries: string[], committed?:
   'a BEGIN without an end around a COMMIT': [['begin', 'begin', put(1), 'commit']],
   'a BEGIN without an end that follows a write in its query': [[`${put(1)}; begin`]],
   'a BEGIN without an end or a write': [['begin', put(1), 'commit', 'begin read only', 'select from writes'], [1]],
-  'SET LOCAL': [
-    ['begin; set local app.tenant = 1', PUT_TENANT, 'commit', PUT_TENANT],
-    [0, 1],
-  ],
-  'a local set_config': [
-    ['set local app.tenant = 1', 'begin', "select set_config('app.tenant', '2', true)", 'commit', PUT_TENANT],
-    [1],
-  ],
-  'SET LOCAL in an inner transaction': [
-    ['begin', 'set local app.tenant = 1', 'begin', 'commit', PUT_TENANT, 'commit'],
-    [1],
-  ],
-  'SET after SET LOCAL': [
-    ['begin', 'set local app.tenant = 1', 'set app.tenant = 2', 'commit', PUT_TENANT, 'reset app.tenant'],
-    [2],
-  ],
-  'SET LOCAL of a role without rights': [
-    ['begin; set local session_replication_role = replica; set local role pg_monitor; commit', put(1)],
-    [1],
-  ],
+  'SET LOCAL, which lasts as in a savepoint': [['begin; set local app.tenant = 1', 'commit', PUT_TENANT], [1]],
   'a ROLLBACK of a BEGIN that follows a write in its query': [[`${put(1)}; begin`, 'rollback']],
   'a COMMIT of a failed transaction': [[put(1), 'begin', FAIL, 'commit', 'rollback']],
   'a savepoint without a BEGIN': [[put(1), 'savepoint a', put(2), FAIL, 'rollback to a'], [1]],
@@ -118,16 +99,6 @@ export function statementCases(url: string): void {
       throw new Error('declined');
     });
     t.deepEqual(declined, { committed: [], code: 'declined' }, "the handler's own error");
-  });
-
-  postgresTest("a deferred trigger gets the local settings of the handler's transaction", async (t) => {
-    const { pool, attempt } = await setUp(t);
-    await pool.query(`create table orders ();
-      create function audit() returns trigger language plpgsql as $$ begin ${PUT_TENANT}; return null; end $$;
-      create constraint trigger late after insert on orders initially deferred for each row execute function audit()`);
-    const order = 'begin; set local app.tenant = 1; insert into orders default values; commit';
-    t.deepEqual(await attempt((tx) => tx.query(`${order}; ${PUT_TENANT}`)), { committed: [0, 1] });
-    t.deepEqual(await attempt((tx) => tx.query(`${order}; set local app.tenant = 2`)), { committed: [2] }, 'set again');
   });
 
   postgresTest('a handler gets the results that a plain connection gives, in every form of query', async (t) => {

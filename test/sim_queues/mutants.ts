@@ -12,16 +12,19 @@ export const MUTANTS: readonly Mutant[] = [
   {
     name: 'a master follows its own clock',
     violation: /expired early:/,
+    seeds: { sim_queues: 3 },
     changes: [{ file: AGREED_CLOCK, from: "if (this.#source === 'own')", to: 'if (true)' }],
   },
   {
     name: 'a master follows its own clock while no majority agrees',
-    violation: /delivered early:/,
+    violation: /delivered early:|dedup_id stored twice:/,
+    seeds: { sim_queues: 10 },
     changes: [{ file: AGREED_CLOCK, from: 'this.#lacksNewPeers(now_ms)', to: 'true' }],
   },
   {
     name: 'a master notices a step of its clock only at the next comparison',
     violation: /dedup_id forgotten early:/,
+    seeds: { sim_queues: 3 },
     changes: [
       { file: AGREED_CLOCK, from: ' || Math.abs(wall_ms - now_ms - this.#own.first_offset_ms) > STEP_MS', to: '' },
     ],

@@ -4,7 +4,6 @@ import { TIMER_MS_MAX } from '../common/timers.js';
 import { endOfTurn } from '../sdk/waiting.js';
 import { internalsOf, lastResult } from './connections.js';
 import { codeOf, ignoreError } from './database.js';
-import { assignmentsOf } from './local_settings.js';
 import { effectOf, NestedTransactions } from './nested_transactions.js';
 import { type Statement, splitStatements } from './sql_lexer.js';
 
@@ -125,7 +124,7 @@ export class HandlerQueries {
         throw this.transactions.fail('in a handler of inbox.once, pass a transaction command as a text or a config');
       }
       this.transactions.startText();
-      await this.transactions.run({ text: '', head: [] }, [], () => {
+      await this.transactions.run({ text: '', head: [] }, () => {
         Reflect.apply(client.query, client, [query, values, callback]);
         // `pg` starts this empty query when the other has ended, and has reported its own errors.
         return this.#send({ text: '', query_timeout: TIMER_MS_MAX }).catch(ignoreError) as Promise<QueryResult>;
@@ -152,12 +151,7 @@ export class HandlerQueries {
       if (has_values) throw this.transactions.fail('a transaction command takes no values');
       if (config.name) this.#namedCommands().set(config.name, text);
     }
-    return this.#runOne(statement, config, text);
-  }
-
-  #runOne(statement: Statement, config: Config, text: string): Promise<QueryResult> {
-    const assignments = assignmentsOf(statement, config.values, this.#target.standard_strings);
-    return this.transactions.run(statement, assignments, () => this.#sendOne(config, text));
+    return this.transactions.run(statement, () => this.#sendOne(config, text));
   }
 
   /** Runs the statements of one text, and stops at the first error, as PostgreSQL does. */
@@ -171,7 +165,7 @@ export class HandlerQueries {
         if (standard_strings !== this.#target.standard_strings && text.includes('\\')) {
           throw this.transactions.fail('the handler must set standard_conforming_strings in a query of its own');
         }
-        results.push(await this.#runOne(statement, withChanges(config, { text }), text));
+        results.push(await this.transactions.run(statement, () => this.#sendOne(withChanges(config, { text }), text)));
       }
       return results;
     } catch (error) {

@@ -3,7 +3,6 @@ import { randomBytes } from 'node:crypto';
 import type { QueryResult } from 'pg';
 import { PhxQueueError } from '../sdk/errors.js';
 import { codeOf } from './database.js';
-import { type Assignment, LocalSettings } from './local_settings.js';
 import type { Statement } from './sql_lexer.js';
 
 /**
@@ -55,7 +54,6 @@ export class NestedTransactions {
   failure: PhxQueueError | undefined;
   readonly #send: (text: string) => Promise<QueryResult>;
   readonly #levels: Level[] = [];
-  readonly #settings: LocalSettings;
   /** No savepoint of the handler can have this name. */
   readonly #name = `phxqueue_${randomBytes(8).toString('hex')}`;
   #savepoints = 0;
@@ -71,7 +69,6 @@ export class NestedTransactions {
   /** `send` runs a text of ours, and resolves to the result of its last statement. */
   constructor(send: (text: string) => Promise<QueryResult>) {
     this.#send = send;
-    this.#settings = new LocalSettings(send);
   }
 
   /** The statements that commit the inbox's transaction. */
@@ -92,11 +89,7 @@ export class NestedTransactions {
   }
 
   /** Runs a statement. `sendAsGiven` sends it with the handler's values and options. */
-  async run(
-    statement: Statement,
-    assignments: readonly Assignment[],
-    sendAsGiven: () => Promise<QueryResult>,
-  ): Promise<QueryResult> {
+  async run(statement: Statement, sendAsGiven: () => Promise<QueryResult>): Promise<QueryResult> {
     const effect = effectOf(statement);
     if (effect === 'unsupported') {
       throw this.fail(`a handler of inbox.once cannot run this form of ${statement.head[0]?.toUpperCase()}`);
@@ -112,7 +105,6 @@ export class NestedTransactions {
       }
     } else {
       level.has_new_mode ||= effect === 'set_mode';
-      if (assignments.length > 0) await this.#settings.note(assignments);
     }
     try {
       const result = await sendAsGiven();
@@ -138,7 +130,6 @@ export class NestedTransactions {
       await this.#send(`release ${open.savepoint}`);
     }
     if (this.#has_base) await this.#send(`release ${this.#name}`);
-    await this.#settings.resume();
   }
 
   async #translate({ head, text }: Statement, effect: 'begin' | 'commit' | 'rollback'): Promise<QueryResult> {
@@ -183,7 +174,6 @@ export class NestedTransactions {
     }
     const result = await this.#send(`${effect === 'rollback' ? `rollback to ${savepoint}; ` : ''}release ${savepoint}`);
     this.#levels.pop();
-    if (this.#levels.length === 0) await this.#settings.end(effect === 'commit');
     return result;
   }
 

@@ -5,7 +5,6 @@ const HEAD_TOKENS_MAX = 6;
 
 const SPACE_OR_LINE_COMMENT = /[ \t\n\r\f\v]+|--[^\n\r]*/y;
 const WORD = /[A-Za-z_\x80-\uffff][\w$\x80-\uffff]*/y;
-const PARAMETER = /\$\d+/y;
 const DOLLAR_TAG = /\$(?:[A-Za-z_\x80-\uffff][\w\x80-\uffff]*)?\$/y;
 const STRING_START = /(?:[EeBbXxNn]|[Uu]&)?'/y;
 const COMMENT_MARK = /\/\*|\*\//g;
@@ -59,17 +58,6 @@ export function splitStatements(text: string, standard_strings: boolean): Statem
   return statements;
 }
 
-/** Returns the tokens of a statement as they are written, without white space and comments. */
-export function tokensOf(text: string, standard_strings: boolean): string[] {
-  const tokens: string[] = [];
-  for (let at = 0; at >= 0 && at < text.length; ) {
-    const [token, end] = scan(text, at, standard_strings);
-    if (token !== '' && end >= 0) tokens.push(text.slice(at, end));
-    at = end;
-  }
-  return tokens;
-}
-
 /** Reads the token at an offset. The end is -1 if the text ends within it. */
 function scan(text: string, at: number, standard_strings: boolean): Scanned {
   const space = matchAt(SPACE_OR_LINE_COMMENT, text, at);
@@ -80,7 +68,7 @@ function scan(text: string, at: number, standard_strings: boolean): Scanned {
     const has_escapes = opening === "e'" || (!standard_strings && (opening === "'" || opening === "n'"));
     return ["'", endOfString(text, at + opening.length, has_escapes)];
   }
-  const word = matchAt(WORD, text, at) ?? matchAt(PARAMETER, text, at);
+  const word = matchAt(WORD, text, at);
   // Only ASCII letters fold, so that no other letter can turn a name into a key word.
   if (word !== undefined) return [word.replace(/[A-Z]+/g, (letters) => letters.toLowerCase()), at + word.length];
   // A doubled quote within a name reads as two names, which end at the same place.
