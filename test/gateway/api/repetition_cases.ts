@@ -141,6 +141,9 @@ export const CASES: Readonly<Record<string, Case>> = {
   deleteQueue: reverses(['PUT ', {}], ['DELETE '], { refusals: ['queue_not_found'] }),
 
   putGroup: reverses(['PUT /groups/other', { max_attempts: 8 }], ['PUT /groups/other', { max_attempts: 7 }]),
+  'putGroup without an override': reverses(['PUT /groups/other', { max_attempts: 8 }], ['PUT /groups/other', {}], {
+    answer: ({ removed_overrides }) => removed_overrides,
+  }),
   updateGroup: reverses(
     ['PATCH /groups/default', { max_attempts: 8 }],
     ['PATCH /groups/default', { max_attempts: null }],

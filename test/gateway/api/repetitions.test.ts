@@ -9,6 +9,7 @@ import { addStore, startFirstNode } from '../../../harness/serve_stores.js';
 import { LATE_ATTEMPT } from '../../../src/ts/protocol/queues/change_stamp.js';
 import { LENIENT_PROPOSE_LIMITS } from '../../cluster/fixture.js';
 import { startCluster } from '../../serve/fixture.js';
+import { fullTest } from '../../support/tiers.js';
 import { until } from '../../support/waiting.js';
 import { ADMIN, addKeyedGateway, KEYS_ON, type KeyedApi, type Reply, send, startStore } from '../auth/fixture.js';
 import { HOUR_MS } from '../fixture.js';
@@ -209,6 +210,20 @@ test('every changing request, when it is repeated, changes nothing and gets its 
     await trial.repeat('on a new queue of the same name', true);
   });
 });
+
+fullTest(
+  'a repeated change of a group that has been deleted since does not claim to have changed nothing',
+  async (t) => {
+    const { url } = await startFirstNode(await startCluster(t, { nodes: 0 }));
+    const call = (line: string, headers = {}): Promise<Reply> => whenAvailable(() => send(url, line, headers));
+    const [id, first_ms] = [randomUUID(), Date.now()];
+    await call('PUT /v1/queues/jobs');
+    await call('PUT /v1/queues/jobs/groups/audit', stampOf(id, first_ms, false));
+    await call('DELETE /v1/queues/jobs/groups/audit');
+    const { body } = await call('PUT /v1/queues/jobs/groups/audit', stampOf(id, first_ms, true));
+    t.like(body, { code: 'group_not_found', outcome_unknown: true });
+  },
+);
 
 test('a repeated request for the whole cluster changes nothing, and succeeds or gets a refusal', async (t) => {
   const cluster = await startCluster(t, { nodes: 0 });

@@ -2,6 +2,7 @@
 import { isDeepStrictEqual } from 'node:util';
 import { bySetting, type GroupSettingName, OVERRIDABLE_SETTINGS } from '../../common/queue_settings.js';
 import type { GroupEntry, QueueEntry } from '../../protocol/messages.js';
+import { QueueError } from '../../protocol/queues/errors.js';
 import { DEFAULT_GROUP, fromPatch } from '../../protocol/queues/settings.js';
 import type { CallOptions } from '../../store_client/queues/connection.js';
 import type { QueueClient } from '../../store_client/queues/queue_client.js';
@@ -69,11 +70,18 @@ const putGroup = route({
     if (client.catalog.withoutCatalog(params.queue) && isUnchangedBy(entry, params.group, overrides, body))
       return describe(client, entry, params.group);
     const before = overridesOf(entry, params.group);
-    const { queue, created } = await (if_exists === 'update'
+    const {
+      queue,
+      created,
+      removed_overrides: named,
+    } = await (if_exists === 'update'
       ? client.catalog.updateGroup(params.queue, params.group, { overrides, start }, options)
       : client.catalog.putGroup(params.queue, params.group, { start, ...overrides }, options));
-    const removed_overrides = before.filter((name) => !overridesOf(queue, params.group).includes(name));
-    const group = await describe(client, await applyPause(call, queue, paused, options), params.group);
+    // The store also answers a repetition, but one before release 0.5.0 names no overrides.
+    const removed_overrides = named
+      ? [...named]
+      : before.filter((name) => !overridesOf(queue, params.group).includes(name));
+    const group = await describeChanged(client, await applyPause(call, queue, paused, options), params.group);
     const reply = removed_overrides.length === 0 ? group : { ...group, removed_overrides };
     return new Reply(reply, { status: created ? 201 : 200 });
   },
@@ -99,7 +107,7 @@ const updateGroup = route({
     const removed = changes.flatMap(([name, value]) => (value === null ? [name] : []));
     const overrides = settingsFromJson(Object.fromEntries(changes.filter(([, value]) => value !== null)));
     const { queue } = await client.catalog.updateGroup(params.queue, params.group, { overrides, removed }, options);
-    return describe(client, await applyPause(call, queue, body.paused, options), params.group);
+    return describeChanged(client, await applyPause(call, queue, body.paused, options), params.group);
   },
 });
 
@@ -143,7 +151,7 @@ function pauseRoute(action: 'pause' | 'resume', summary: string): Route {
         action === 'pause',
         await call.exchange.beginChange(),
       );
-      return describe(call.client, entry, group);
+      return describeChanged(call.client, entry, group);
     },
   });
 }
@@ -262,6 +270,16 @@ function settingsInEffect(queue: QueueEntry, name: string): Static<typeof Group>
 
 async function describe(client: QueueClient, queue: QueueEntry, name: string): Promise<Static<typeof Group>> {
   return groupJson(queue, findGroup(queue, name), await readCounts(client, queue));
+}
+
+/** Like `describe`, after a change. A repetition may find that the group has been deleted since the first attempt. */
+function describeChanged(client: QueueClient, queue: QueueEntry, name: string): Promise<Static<typeof Group>> {
+  if (queue.groups.some((each) => each.name === name)) return describe(client, queue, name);
+  throw new QueueError(
+    'group_not_found',
+    'an earlier attempt made this change, but the group has been deleted since',
+    true,
+  );
 }
 
 function findGroup(queue: QueueEntry, name: string): GroupEntry {

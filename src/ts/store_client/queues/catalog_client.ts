@@ -49,6 +49,8 @@ export interface GroupUpdate {
 export interface ChangedQueue {
   readonly queue: QueueEntry;
   readonly created: boolean;
+  /** The overrides that the change has removed from a group, if any. A store before release 0.5.0 names none. */
+  readonly removed_overrides?: readonly string[];
 }
 
 /** A lease group and its queue. */
@@ -107,7 +109,7 @@ export class CatalogClient {
         (limited) => this.#connection.callCatalog('GetQueue', { name }, limited),
         (local) => {
           const queue = this.#lastKnown(local, name);
-          return queue && { queue, created: false };
+          return queue && { queue, created: false, removed_overrides: [] };
         },
       );
       return this.#remember(name, reply).queue;
@@ -309,7 +311,7 @@ export class CatalogClient {
     return toPatch(accepted);
   }
 
-  #remember(name: string, { queue, created }: QueueResponse): ChangedQueue {
+  #remember(name: string, { queue, created, removed_overrides }: QueueResponse): ChangedQueue {
     if (queue === undefined) throw new QueueError('unavailable', 'the reply of the catalog has no queue', true);
     const now_ms = this.#connection.environment.monotonic_ms();
     this.#cache.delete(name);
@@ -321,7 +323,7 @@ export class CatalogClient {
     this.#cache.set(name, { queue, until_ms: now_ms + cache_ms });
     const [oldest] = this.#cache.size > CACHED_QUEUES_MAX ? this.#cache.keys() : [];
     if (oldest !== undefined) this.#cache.delete(oldest);
-    return { queue, created };
+    return { queue, created, ...(removed_overrides.length > 0 && { removed_overrides }) };
   }
 }
 

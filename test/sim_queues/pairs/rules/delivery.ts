@@ -43,7 +43,8 @@ export function checkBacklogs({ after, partition, now }: Change, observer: Obser
       observer.check(length >= group.settings.tenant_concurrency, 'a tenant below its limit is served', job);
     }
     const { ready, in_flight, delayed } = groupStats(partition, group, now.wall_ms);
-    const total = jobs.reduce((sum, { copies }) => sum + copies.length, partition.delayedCount(group));
+    const not_due = [...after.values()].filter((job) => job.group === group && !job.is_due && job.is_open);
+    const total = jobs.reduce((sum, { copies }) => sum + copies.length, not_due.length);
     observer.check(
       in_flight === running.length && ready + in_flight + delayed === total,
       'the counts are exact',

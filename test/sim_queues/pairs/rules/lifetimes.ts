@@ -12,8 +12,6 @@ export function checkHistory({ command, partition, now, before, after }: Change,
   if ((command.tick?.history_bytes_max ?? -1) >= 0) facts.add('trimmed', placeOf(partition));
   for (const [name, was] of before) {
     const is = after.get(name);
-    // A message that is purged before it is due has no status once no group needs it.
-    if (!was.is_due) continue;
     if (was.is_open && !is?.is_open) facts.add('finished', name, now.wall_ms);
     if (!command.tick || was.status === undefined || facts.last('trimmed', placeOf(partition))) continue;
     const is_recent = Number(facts.last('finished', name) ?? 0) + partition.settings.history_ms > now.wall_ms;

@@ -138,6 +138,14 @@ for (const [group, answer] of [
   });
 }
 
+test('a repeated change of a group names the overrides that its first attempt has removed', async (t) => {
+  const { client, run, change } = await start(t);
+  await run(client.catalog.putGroup('jobs', 'audit', { max_attempts: 9, lease_ms: 1_000 }));
+  const put = change((options) => client.catalog.putGroup('jobs', 'audit', { lease_ms: 2_000 }, options));
+  t.like(await run(put()), { removed_overrides: ['max_attempts'] });
+  t.like(await run(put()), { removed_overrides: ['max_attempts'] });
+});
+
 test('a repeated cancel succeeds, and a new one finds no message', async (t) => {
   const { client, run, store, change } = await start(t);
   const [id = ''] = await run(sendAll(client, 'jobs', message('job')));
@@ -147,6 +155,17 @@ test('a repeated cancel succeeds, and a new one finds no message', async (t) => 
   store.restart();
   t.is(await run(attempt()), undefined);
   t.is(await run(cancel()()), 'message_not_found');
+});
+
+test('a repeated abort of a message that has left the history does not claim to have changed nothing', async (t) => {
+  const { client, clock, run } = await start(t);
+  const [id = ''] = await run(sendAll(client, 'jobs', message('job')));
+  const change = { id: 'abort', began_ms: clock.monotonic_ms(), until_ms: Number.POSITIVE_INFINITY };
+  const abort = (is_repeated: boolean) =>
+    run(client.status.abort('jobs', id, {}, { change: { ...change, is_repeated } }));
+  await abort(false);
+  await clock.advance(10_000);
+  t.like(await t.throwsAsync(abort(true)), { reason: 'message_not_found', outcome_unknown: true });
 });
 
 test('a change that found no message spares that message after its return', async (t) => {

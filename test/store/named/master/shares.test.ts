@@ -30,7 +30,18 @@ async function start(t: ExecutionContext, settings: NewQueueSettings, store_ids:
   const shares = () => partitions().map((partition) => partition.shareOf(1));
   const setShare = (index: number, command: object) =>
     run(virtual.store.queues.connection.callPartition('SetShare', { queue, index, group_id: 1 }, { command }));
-  return { ...virtual, queue, to, fill, take, shares, setShare };
+  /** The methods that the stores call while some time passes. */
+  const calledMethods = async () => {
+    const { call } = cluster.rpc;
+    const methods: string[] = [];
+    cluster.rpc.call = (...request) => {
+      methods.push(request[2]);
+      return call(...request);
+    };
+    await clock.advance(SETTLED_MS);
+    return methods;
+  };
+  return { ...virtual, queue, to, fill, take, shares, setShare, calledMethods };
 }
 
 test('one partition can use all of the concurrency, and no more', async (t) => {
@@ -52,19 +63,22 @@ test('a second busy partition gets half of the concurrency as the first one free
 });
 
 test('the shares become equal again after a burst, and balancing stops', async (t) => {
-  const { cluster, clock, client, run, fill, take, shares } = await start(t, { concurrency: 9 });
+  const { clock, client, run, fill, take, shares, calledMethods } = await start(t, { concurrency: 9 });
   await fill(2, 9);
   await run(client.leases.ack('q', receiptsOf(await take())));
   await clock.advance(SETTLED_MS);
   t.deepEqual(shares(), [3, 2, 2, 2]);
-  const { call } = cluster.rpc;
-  const methods: string[] = [];
-  cluster.rpc.call = (...request) => {
-    methods.push(request[2]);
-    return call(...request);
-  };
+  t.false((await calledMethods()).includes('GetShare'));
+});
+
+test('a former master stops balancing, although a backlog remains', async (t) => {
+  const { store, clock, fill, take, calledMethods } = await start(t, { concurrency: 8 });
+  await fill(2, 30);
+  await take();
+  // The store keeps answering, as the next master would.
+  store.queues.context.leads = () => false;
   await clock.advance(SETTLED_MS);
-  t.false(methods.includes('GetShare'));
+  t.false((await calledMethods()).includes('GetShare'));
 });
 
 test('moved shares survive a checkpoint, and follow a lowered limit at once', async (t) => {
@@ -87,6 +101,29 @@ test('a late or repeated step of a round changes no share', async (t) => {
   t.like(await setShare(0, { round: 5, limit: 8, share: 1 }), { share: 2, is_refused: true });
   t.like(await setShare(0, { round: 4, limit: 8, share: 8, is_raise: true }), { share: 2, is_refused: true });
   t.like(await setShare(0, { round: 6, limit: 16, share: 1 }), { share: 2, is_refused: true });
+});
+
+test('a step of a round is refused if its share exceeds the limit', async (t) => {
+  const { setShare } = await start(t, { concurrency: 8 });
+  await setShare(0, { round: 5, limit: 8, share: 2 });
+  t.like(await t.throwsAsync(setShare(0, { round: 5, limit: 8, share: 9, is_raise: true })), {
+    reason: 'invalid_argument',
+  });
+});
+
+test('the backlog of a paused group moves no share', async (t) => {
+  const { client, clock, run, fill, shares } = await start(t, { concurrency: 8 });
+  await run(client.catalog.setPaused('q', 'default', true));
+  await fill(2, 30);
+  await clock.advance(SETTLED_MS);
+  t.deepEqual(shares(), [2, 2, 2, 2]);
+});
+
+test('a deleted group leaves no share behind', async (t) => {
+  const { store, client, run, setShare } = await start(t, { concurrency: 8 });
+  await setShare(0, { round: 5, limit: 8, share: 1 });
+  await run(client.catalog.deleteGroup('q', 'default'));
+  t.is(store.partition('q').shares?.roundOf(1), 0);
 });
 
 test('a round hands out nothing after another round has overtaken it', async (t) => {
@@ -118,7 +155,11 @@ test('across stores, an idle partition keeps a slot for the time when the other 
 test('below feature level 5, each partition keeps its equal share', async (t) => {
   const { store, client, run, clock } = startVirtual(t);
   store.log.level = 4;
-  await run(client.catalog.createQueue('q', { partitions: 4, concurrency: 8 }));
+  const { queue } = await run(client.catalog.createQueue('q', { partitions: 4, concurrency: 8 }));
+  const command = { round: 1, limit: 8, share: 0 };
+  await t.throwsAsync(
+    run(store.queues.connection.callPartition('SetShare', { queue, index: 0, group_id: 1 }, { command })),
+  );
   await run(sendAll(client, 'q', ...Array(30).fill(message('job', { tenant: 'a' }))));
   await clock.advance(SETTLED_MS);
   t.is((await run(client.receive('q', { max: 100 }))).length, 2);

@@ -96,6 +96,8 @@ export interface Notes {
   /** The position at which a search continues. */
   readonly next?: number;
   readonly removal?: Removal;
+  /** The overrides that a change of a group has removed. */
+  readonly removed_overrides?: readonly string[];
 }
 
 /** Reads the notes of a record. They are JSON in `detail`, which replicas of every release store without reading. */

@@ -157,3 +157,17 @@ test('a snapshot keeps its bytes when later acks extend its last run', (t) => {
   queue.drain();
   t.true(Buffer.concat(parts).equals(bytes));
 });
+
+test('a dead letter that has outlasted the history keeps its last error through a redrive', (t) => {
+  const queue = new Jobs(SETTINGS);
+  const id = queue.add('job');
+  queue.nack(queue.receive(), { dead: true, reason: 'declined' });
+  queue.tick(LONG_MS);
+  queue.redrive();
+  queue.carry();
+  const errors = queue.status(id)?.failures.map(({ location }) => location && queue.replica.read(location));
+  t.deepEqual(errors, ['declined']);
+  queue.drain();
+  queue.tick(LONG_MS);
+  t.false(queue.partition.laneGroup(1).outcomes.has_rows);
+});

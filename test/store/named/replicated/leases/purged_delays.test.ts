@@ -1,7 +1,7 @@
-/** A purge of one of several groups, and the messages that are not due yet. */
+/** A purge, and the messages that are not due yet. */
 import test from 'ava';
 import { scopedKeyHash, tenantHash } from '../../../../../src/ts/store/named/replicated/leases/lanes/lane.js';
-import { bodies, level4Replica, NONCE } from './fixture.js';
+import { bodies, level4Replica, NONCE, Replica } from './fixture.js';
 import { DAY_MS, Jobs, PENDING, replacing, TWO_GROUPS } from './jobs.js';
 
 const DELAYED = { tenant: 't', key: 'k', delay_ms: 100 };
@@ -43,9 +43,27 @@ for (const [name, run] of Object.entries(PURGES)) {
     for (const group_id of [1, 2]) run(queue, group_id);
     queue.tick();
     t.is(queue.partition.unconsumed_bytes, 0);
-    t.is(queue.partition.control?.state_bytes, 0);
     t.like(queue.counts(1), { discarded: 1 });
+    queue.tick(2 * DAY_MS);
+    t.is(queue.partition.control?.state_bytes, 0);
   });
+
+  for (const groups of [[{ group_id: 1 }], TWO_GROUPS]) {
+    test(`a purge of ${name} in ${groups.length} of as many groups keeps the status of a delayed message`, (t) => {
+      const queue = new Jobs({ history_ms: 1_000 }, groups);
+      const id = queue.add('a', { ...DELAYED, delay_ms: DAY_MS });
+      queue.tick(5_000);
+      for (const { group_id } of groups) run(queue, group_id);
+      t.is(queue.partition.unconsumed_bytes, 0);
+      queue.tick(999);
+      t.is(queue.status(id)?.outcome, 'purged');
+      t.is(queue.replay(), 0, 'a replay would deliver it before its time');
+      queue.update({}, [...groups, { group_id: 3 }]);
+      t.deepEqual(queue.drain(3), [], 'so would a new group');
+      queue.tick(100);
+      t.is(queue.status(id), undefined);
+    });
+  }
 
   test(`at level 4, a purge of ${name} leaves a delayed message if there is another group`, (t) => {
     const queue = new Jobs({}, TWO_GROUPS, level4Replica());
@@ -109,3 +127,25 @@ for (const when of ['before', 'during']) {
     t.deepEqual(queue.drain(2), ['first', 'purged', 'second']);
   });
 }
+
+test('a group that is created during a large purge gets none of the purged delayed messages', (t) => {
+  const queue = new Jobs({}, undefined, Object.assign(new Replica(), { twin: null }));
+  queue.send(Array(3_000).fill({ body: 'a', delay_ms: 100 }));
+  purge(queue);
+  t.true(queue.partition.control?.is_behind);
+  queue.update({}, TWO_GROUPS);
+  queue.tick(100);
+  t.deepEqual(queue.drain(2), []);
+});
+
+test('a purged message that fell due behind a newer one of its key keeps its status', (t) => {
+  const queue = new Jobs();
+  const id = queue.add('purged', DELAYED);
+  const before = queue.partition.end_position;
+  queue.add('first', { tenant: 't', key: 'k' });
+  queue.tick(100);
+  purgeMatching(queue, 'k', 1, before);
+  t.deepEqual(queue.outcomes(id), ['purged']);
+  queue.add('second', { tenant: 't', key: 'k' });
+  t.deepEqual(bodies(queue.receive()), ['first']);
+});

@@ -40,6 +40,8 @@ export interface Change {
   readonly after: QueueEntry | undefined;
   /** Whether the change created the entry or a group. */
   readonly created: boolean;
+  /** The overrides that the change has removed from a group. */
+  readonly removed_overrides?: readonly string[] | undefined;
 }
 
 /**
@@ -98,15 +100,16 @@ export class CatalogMaster {
     const stored = this.directory().stored(name);
     // The name is free for a new queue only after the old one is gone.
     if (stored?.state === EntryState.DELETING) await this.#finish(stored);
-    const { after, created } = await this.#serially(() => this.#record(name, decide, step));
-    if (after === undefined || after.state === EntryState.READY) return { after, created };
+    const change = await this.#serially(() => this.#record(name, decide, step));
+    const { after } = change;
+    if (after === undefined || after.state === EntryState.READY) return change;
     await this.#finish(after).catch((error: unknown) => {
       if (!(error instanceof PhxError)) throw error;
       const reason = error instanceof QueueError && !error.retryable ? error.reason : 'unavailable';
       const problem = 'the change is recorded, but has not reached every partition yet';
       throw new QueueError(reason, `${problem}: ${error.message}`, true);
     });
-    return { after: { ...after, state: EntryState.READY }, created };
+    return { ...change, after: { ...after, state: EntryState.READY } };
   }
 
   /**
@@ -210,7 +213,10 @@ export class CatalogMaster {
     const { version, last_queue_uid } = directory.catalog;
     const before = directory.stored(name);
     const { earlier, record } = admit(this.#context, CATALOG_GROUP, step);
-    if (earlier !== undefined) return { created: countOf(earlier) > 0, after: before ?? directory.find(name) };
+    if (earlier !== undefined) {
+      const { removed_overrides } = notesOf(earlier);
+      return { created: countOf(earlier) > 0, after: before ?? directory.find(name), removed_overrides };
+    }
     if (before?.state === EntryState.DELETING) throw new QueueError('unavailable', `queue "${name}" is being deleted`);
     const decided = await this.#decide(step, record, () => decide(directory));
     if (decided === before || decided.state === EntryState.READY) {
@@ -225,9 +231,11 @@ export class CatalogMaster {
       Object.assign(after, { queue_uid: last_queue_uid + 1, nonce: environment.random(), created_at_ms: now_ms });
     }
     const created = before === undefined || after.last_group_id > before.last_group_id;
-    const change = record && { ...record, count: Number(created) };
+    const removed_overrides = removedOverrides(before, after);
+    const noted = record && removed_overrides.length > 0 ? withNotes(record, { removed_overrides }) : record;
+    const change = noted && { ...noted, count: Number(created) };
     await this.#write({ based_on: version, queue: after, remove: false, change });
-    return { after, created };
+    return { after, created, removed_overrides };
   }
 
   /** Runs a decision, and records a refusal before it passes it on. */
@@ -332,4 +340,12 @@ export function requireQueue(directory: Directory, name: string, queue_uid: numb
 /** The error for a name that the catalog does not have. */
 export function queueNotFound(name: string): QueueError {
   return new QueueError('queue_not_found', `there is no queue "${name.slice(0, 80)}": create it first`);
+}
+
+/** The settings that a group overrides before a change, and not afterwards. */
+function removedOverrides(before: QueueEntry | undefined, after: QueueEntry): string[] {
+  return after.groups.flatMap(({ group_id, overrides }) => {
+    const earlier = before?.groups.find((each) => each.group_id === group_id)?.overrides?.fields ?? [];
+    return earlier.filter((name) => !overrides?.fields.includes(name));
+  });
 }

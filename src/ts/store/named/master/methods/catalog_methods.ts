@@ -44,7 +44,7 @@ export type CatalogMethod =
 /** Builds the handlers of the catalog's methods. */
 export function catalogMethods(context: QueueContext, master: CatalogMaster): Pick<Handlers, CatalogMethod> {
   const { machine, view } = context.options;
-  const reply = ({ after, created }: Change): QueueResponse => {
+  const reply = ({ after, created, removed_overrides = [] }: Change): QueueResponse => {
     if (after === undefined) {
       throw new QueueError(
         'queue_not_found',
@@ -54,7 +54,7 @@ export function catalogMethods(context: QueueContext, master: CatalogMaster): Pi
     }
     // The change is complete, so the reply does not depend on this replica still being the master.
     const directory = new Directory(machine.features(CATALOG_GROUP).catalog, view().pubs);
-    return { queue: directory.describe(after), created };
+    return { queue: directory.describe(after), created, removed_overrides: [...removed_overrides] };
   };
   const checkLevel = (entry: QueueEntry): QueueEntry => {
     for (const use of featuresOf(entry)) context.checkFeature(CATALOG_GROUP, use);

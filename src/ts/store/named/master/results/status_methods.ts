@@ -116,7 +116,9 @@ export class StatusMethods {
       : await recordingRefusal(context, target, { stamp: change, record }, abort);
     // A send may have replaced the message just before the abort.
     if (count === 0) checkNotReplaced(context.partition(target), id, target.group_id);
-    return this.#reporter.reportAll(context.partition(target), id);
+    const reports = this.#reporter.reportAll(context.partition(target), id);
+    if (reports.length > 0) return reports;
+    throw new QueueError('message_not_found', 'the message has left the queue since the abort', true);
   }
 
   /** Resolves to the number of waits that have changed. */

@@ -121,8 +121,9 @@ export class ShareBalancer {
       try {
         while (this.#wanted.delete(key)) {
           const statuses = await this.#balance(partition, group_id, []);
-          // Nothing tells this replica when another partition frees a slot, so it asks again.
-          if (statuses.some(isShort)) this.#wanted.add(key);
+          // Nothing tells this replica when another partition frees a slot, so it asks again while it is the master.
+          if (statuses.some(isShort) && this.#context.leads(this.#context.paxosGroupOf(partition)))
+            this.#wanted.add(key);
           const pause_ms = Math.max(PAUSE_MS_MIN, PAUSE_MS_PER_PARTITION * this.#balancing_partitions);
           await sleep(this.#context.options.environment, pause_ms);
         }

@@ -31,7 +31,10 @@ export class EndLog {
   readonly unrecorded = new PositionSet();
   readonly #repeats = new RowTable(REPEAT);
   /** Run n is in the page with the key floor(n / PAGE_RUNS). Only the last run ever changes in place. */
-  readonly #pages = new Map<number, Buffer>();
+  readonly #pages = new Map<number, DataView>();
+  /** The page that was used last, which spares nearly every ack a search. A key of -1 means none. */
+  #recent_key = -1;
+  #recent_page: DataView = new DataView(new ArrayBuffer(0));
   #first_run = 0;
   #end_run = 0;
   /** The number of ends of the first run that have been released. */
@@ -65,10 +68,10 @@ export class EndLog {
     if (length === RUN_ENDS_MAX || position !== this.#firstPositionOf(run) + length) {
       run = this.#end_run++;
       length = 0;
-      this.#pageOf(run).writeDoubleLE(Math.max(ended_ms, newest_ms), offsetOf(run) + RunField.ended_ms);
-      this.#pageOf(run).writeDoubleLE(position, offsetOf(run) + RunField.first_position);
+      this.#pageOf(run).setFloat64(offsetOf(run) + RunField.ended_ms, Math.max(ended_ms, newest_ms), true);
+      this.#pageOf(run).setFloat64(offsetOf(run) + RunField.first_position, position, true);
     }
-    this.#pageOf(run).writeUInt16LE(length + 1, offsetOf(run) + RunField.length);
+    this.#pageOf(run).setUint16(offsetOf(run) + RunField.length, length + 1, true);
     if (!this.positions.add(position)) this.#repeats.put({ key: position, last_number: run * RUN_ENDS_MAX + length });
   }
 
@@ -77,9 +80,8 @@ export class EndLog {
     const first = lowerBound(this.#first_run, this.#end_run, (run) => this.#timeOf(run) <= to_ms);
     for (let run = first; run < this.#end_run && mayContinue(); run += 1) {
       // A snapshot may refer to the page.
-      if (run === first || offsetOf(run) === 0)
-        this.#pages.set(Math.floor(run / PAGE_RUNS), Buffer.from(this.#pageOf(run)));
-      this.#pageOf(run).writeDoubleLE(to_ms, offsetOf(run) + RunField.ended_ms);
+      if (run === first || offsetOf(run) === 0) this.#setPage(run, new DataView(this.#pageOf(run).buffer.slice(0)));
+      this.#pageOf(run).setFloat64(offsetOf(run) + RunField.ended_ms, to_ms, true);
     }
   }
 
@@ -97,7 +99,10 @@ export class EndLog {
     if (this.#released === this.#lengthOf(run)) {
       this.#first_run += 1;
       this.#released = 0;
-      if (this.#is_empty || offsetOf(this.#first_run) === 0) this.#pages.delete(Math.floor(run / PAGE_RUNS));
+      if (this.#is_empty || offsetOf(this.#first_run) === 0) {
+        this.#pages.delete(Math.floor(run / PAGE_RUNS));
+        this.#recent_key = -1;
+      }
     }
     if (!is_last) return 0;
     this.positions.delete(position);
@@ -138,7 +143,7 @@ export class EndLog {
       .u32(this.#end_run - this.#first_run);
     for (let run = this.#first_run; run < this.#end_run; ) {
       const count = Math.min(this.#end_run - run, PAGE_RUNS - (run % PAGE_RUNS));
-      const runs = this.#pageOf(run).subarray(offsetOf(run), offsetOf(run) + count * RUN_BYTES);
+      const runs = new Uint8Array(this.#pageOf(run).buffer, offsetOf(run), count * RUN_BYTES);
       run += count;
       // The last run may grow before the checkpoint is written.
       writer.attach(run === this.#end_run ? Uint8Array.from(runs) : runs);
@@ -152,32 +157,35 @@ export class EndLog {
     this.#end_run = this.#first_run + reader.u32();
     for (let run = this.#first_run; run < this.#end_run; ) {
       const count = Math.min(this.#end_run - run, PAGE_RUNS - (run % PAGE_RUNS));
-      this.#pageOf(run).set(reader.bytes(count * RUN_BYTES), offsetOf(run));
+      new Uint8Array(this.#pageOf(run).buffer).set(reader.bytes(count * RUN_BYTES), offsetOf(run));
       run += count;
     }
     for (const part of [this.positions, this.unrecorded, this.#repeats]) part.decode(reader);
   }
 
   #timeOf(run: number): number {
-    return this.#pageOf(run).readDoubleLE(offsetOf(run) + RunField.ended_ms);
+    return this.#pageOf(run).getFloat64(offsetOf(run) + RunField.ended_ms, true);
   }
 
   #firstPositionOf(run: number): number {
-    return this.#pageOf(run).readDoubleLE(offsetOf(run) + RunField.first_position);
+    return this.#pageOf(run).getFloat64(offsetOf(run) + RunField.first_position, true);
   }
 
   #lengthOf(run: number): number {
-    return this.#pageOf(run).readUInt16LE(offsetOf(run) + RunField.length);
+    return this.#pageOf(run).getUint16(offsetOf(run) + RunField.length, true);
   }
 
-  #pageOf(run: number): Buffer {
+  #pageOf(run: number): DataView {
     const key = Math.floor(run / PAGE_RUNS);
-    let page = this.#pages.get(key);
-    if (page === undefined) {
-      page = Buffer.alloc(PAGE_RUNS * RUN_BYTES);
-      this.#pages.set(key, page);
-    }
-    return page;
+    if (key !== this.#recent_key)
+      this.#setPage(run, this.#pages.get(key) ?? new DataView(new ArrayBuffer(PAGE_RUNS * RUN_BYTES)));
+    return this.#recent_page;
+  }
+
+  #setPage(run: number, page: DataView): void {
+    this.#recent_key = Math.floor(run / PAGE_RUNS);
+    this.#recent_page = page;
+    this.#pages.set(this.#recent_key, page);
   }
 }
 

@@ -28,6 +28,7 @@ import { abortChildren, applySignal, applyStep, countChildren, type StepResult }
 import { appendMessages } from './append.js';
 import { type CommandContext, HALF_SPEED, PARTITION_FORMAT, type StampedCommand, slowestWallMs } from './command.js';
 import { grantLeases, type LeaseGrant } from './grant.js';
+import { LaneGroup } from './lanes/lane_group.js';
 import { type Purged, purgeOnce } from './lanes/purge_matching.js';
 import type { LeaseGroup } from './lease_group.js';
 import { STEP_MESSAGES_MAX } from './limits.js';
@@ -244,6 +245,7 @@ function applyToPartition(
   if (purge !== undefined) {
     if (purge.forget_dedup_ids) partition.dedup.clear();
     const count = partition.purge(group);
+    partition.control?.purged_delays.sweep(now.steps());
     partition.shared?.catchUp(now.steps());
     return count;
   }
@@ -293,6 +295,8 @@ function removeDeadLetters(
   // Redriven messages of one key keep the order in which they died.
   selected.sort((one, other) => one.position - other.position);
   if (is_forwarded) for (const { id } of selected) group.workflows?.forwarded(group, id);
+  if (redrive && group instanceof LaneGroup && hasFeature(now.level, 'complete_returns'))
+    for (const ref of selected) group.outcomes.restoreError(ref, group.reasons.get(ref.position));
   for (const ref of selected) group.removeDeadLetter(ref, redrive, now.wall_ms);
   return selected.length;
 }

@@ -119,6 +119,14 @@ export class Outcomes {
     }
   }
 
+  /** Gives a redriven dead letter its last error again, if it has outlasted the history and so its other errors. */
+  restoreError({ id, attempts, time_ms }: MessageRef, reason: RecordLocation | undefined): void {
+    const [table] = this.#errors;
+    if (table === undefined || table.has(id) || this.summary(id)?.errors_omitted) return;
+    const { instance, offset, length, checksum } = reason ?? NO_RECORD;
+    table.put({ key: id, number: 1, attempt: attempts, at_ms: time_ms, instance, offset, length, checksum });
+  }
+
   /** Replaces the summary of a message. It keeps the note that an error was left out. */
   summarize(ref: MessageRef, ending: Summary['ending'], { location, note }: Details, omits_error = false): void {
     const is_last = ref.id > this.#summaries.last_key;

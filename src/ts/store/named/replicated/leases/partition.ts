@@ -144,6 +144,11 @@ export class Partition implements MessageSource {
     return this.groups.size === 1 || hasFeature(this.level, 'purge_of_delayed');
   }
 
+  /** Whether such a purge must not just delete them, because another group needs them or the history keeps their status. */
+  get #marks_purged_delays(): boolean {
+    return this.groups.size > 1 || (this.settings.history_ms > 0 && hasFeature(this.level, 'purge_of_delayed'));
+  }
+
   /** A position that is higher than all positions so far. */
   get end_position(): number {
     return this.#last_position + 1;
@@ -309,7 +314,7 @@ export class Partition implements MessageSource {
     group.ledger.entered.merge(delayed);
     group.ledger.settleAll(delayed, 'discarded');
     group.control?.delayEnded();
-    if (this.groups.size > 1) this.useControl().purged_delays.addAll(this.laneGroup(group.entry.group_id));
+    if (this.#marks_purged_delays) this.useControl().purged_delays.addAll(this.laneGroup(group.entry.group_id));
     else {
       this.control?.startSweep();
       this.control?.purged_delays.clear();
@@ -320,7 +325,7 @@ export class Partition implements MessageSource {
 
   /** Discards a delayed message for one group. It stays while another group needs it. */
   purgeDelayed(group: LaneGroup, ref: MessageRef): void {
-    if (this.groups.size === 1) {
+    if (!this.#marks_purged_delays) {
       this.discardDelayed(ref);
       return;
     }

@@ -1,21 +1,22 @@
 import type { SectionReader, SectionWriter } from '../../../../shared/sections.js';
 import { PositionSet } from '../collections/position_set.js';
 import type { LaneGroup } from '../lanes/lane_group.js';
-import type { MessageRef } from '../message_ref.js';
+import { type MessageRef, movedRef } from '../message_ref.js';
 import type { Partition } from '../partition.js';
 import type { StepBudget } from '../step_budget.js';
 
 /** The cost in steps of removing a delayed message. */
-const REMOVE_COST = 0.25;
+const REMOVE_COST = 0.5;
 
 /**
  * From level 5 on: the delayed messages that some groups have purged, and that stay because other groups need them. A
- * group counts such a message as discarded at the purge, and does not get it when it falls due.
+ * group counts such a message as discarded at the purge, and does not get it when it falls due. Once every group has
+ * purged a message, it moves to the history.
  */
 export class PurgedDelays {
   /** By group id: positions in the table of delayed messages. No set is empty. */
   readonly #by_group = new Map<number, PositionSet>();
-  /** The positions that every group has purged. Ticks remove their messages. */
+  /** The positions that every group has purged. Ticks remove their messages from that table. */
   readonly #unneeded = new PositionSet();
   readonly #partition: Partition;
 
@@ -79,12 +80,13 @@ export class PurgedDelays {
     this.#unneeded.clear();
   }
 
-  /** Forgets the deleted groups, and finds the messages that all others have purged. */
+  /** Forgets the deleted groups, and finds the messages that all others have purged. A new group does not revive those. */
   review(): void {
     const { groups } = this.#partition;
     for (const group_id of this.#by_group.keys()) if (!groups.has(group_id)) this.#by_group.delete(group_id);
+    for (const group_id of this.is_behind ? groups.keys() : [])
+      this.#by_group.set(group_id, (this.of(group_id) ?? new PositionSet()).addAll(this.#unneeded));
     const [first, ...others] = this.#by_group.values();
-    this.#unneeded.clear();
     if (first === undefined || this.#by_group.size < groups.size) return;
     this.#unneeded.addAll(first);
     for (const set of others) this.#unneeded.deleteAll(new PositionSet().addAll(first).deleteAll(set));
@@ -121,9 +123,22 @@ export class PurgedDelays {
   }
 
   #removeIfUnneeded(position: number): void {
-    const { groups, delayed } = this.#partition;
+    const { groups, delayed, settings } = this.#partition;
     const ref = delayed.table.get(position);
-    if (ref !== undefined && [...groups.keys()].every((group_id) => this.of(group_id)?.has(position)))
-      this.#partition.discardDelayed(ref);
+    if (ref === undefined || ![...groups.keys()].every((group_id) => this.of(group_id)?.has(position))) return;
+    if (settings.history_ms === 0) this.#partition.discardDelayed(ref);
+    else this.#moveToHistory(ref);
+  }
+
+  /** Keeps the status of a message. Replays and new groups skip it, because they would deliver it before its time. */
+  #moveToHistory(not_due: MessageRef): void {
+    const partition = this.#partition;
+    const control = partition.useControl();
+    const ref = movedRef(not_due, partition.newPosition(), partition.wall_ms);
+    partition.delayed.remove(not_due.position);
+    partition.makeReady(ref, not_due);
+    control.aborted.add(ref.position);
+    for (const group of partition.shared?.groups ?? []) control.of(group).aborted.add(ref.position);
+    control.ended(ref.id);
   }
 }

@@ -1,3 +1,4 @@
+import { hasFeature } from '../../../../../common/feature_levels.js';
 import type { PurgeMatchingCommand } from '../../../../../protocol/messages.js';
 import type { ChangeRecords } from '../../changes/records.js';
 import { PositionSet } from '../collections/position_set.js';
@@ -78,13 +79,13 @@ function purgeMatching(
 }
 
 /**
- * Discards a message. A formerly delayed one may follow newer ones of its key. It then also leaves the history, or is
- * marked as a gap if other groups may need it.
+ * Discards a message. A formerly delayed one may follow newer ones of its key. It is then marked as a gap, or below
+ * level 5 leaves the history if the queue has no other group.
  */
 function discardHeld(partition: Partition, group: LaneGroup, ref: MessageRef): void {
   const leaves_gap = group.isQueuedBehind(ref);
   group.discard(ref, 'discarded');
   if (!leaves_gap) return;
-  if (partition.groups.size === 1) partition.shared?.remove(ref);
+  if (partition.groups.size === 1 && !hasFeature(partition.level, 'purge_of_delayed')) partition.shared?.remove(ref);
   else partition.useControl().of(group).gaps.add(ref.position);
 }
