@@ -200,7 +200,7 @@ test('a message that the concurrency holds back says so', async (t) => {
   t.is(await waitingFor(), 'worker');
 });
 
-test('a plan hands out exactly the limit, and nobody has a surplus while another lacks', (t) => {
+test('a plan hands out exactly the limit, and no partition has a surplus while another lacks', (t) => {
   const needs = fc.array(fc.nat(40), { minLength: 2, maxLength: 8 });
   fc.assert(
     fc.property(fc.integer({ min: 8, max: 100 }), needs, (limit, needs) => {
