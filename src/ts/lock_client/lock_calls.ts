@@ -3,6 +3,7 @@
  * one versioned record per key: either a lock, or a plain value, which the protocol calls a "string".
  */
 
+import protobuf from 'protobufjs/minimal.js';
 import { Backoff, type BackoffLimits, pause } from '../common/backoff.js';
 import { PhxError } from '../errors.js';
 import { UINT64_MAX } from '../protocol/limits.js';
@@ -235,5 +236,7 @@ function redirectOf(body: Uint8Array): Addr | null {
  * sent in that same form, so that records written by that release can still be found.
  */
 function wireKey(key: string): string {
-  return UNPAIRED_SURROGATE.test(key) ? decode('GetStringRequest', encode('GetStringRequest', { key })).key : key;
+  if (!UNPAIRED_SURROGATE.test(key)) return key;
+  // `encode` would repair the text first, which gives fewer replacement characters.
+  return protobuf.Reader.create(protobuf.Writer.create().string(key).finish()).string();
 }

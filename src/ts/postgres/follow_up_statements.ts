@@ -9,7 +9,7 @@ export const CONFIRM: string = `update phxqueue.follow_ups set is_sent = true, e
   where ${UNSENT} and sequence < $3`;
 /** For a source that the queue will never know, because some of its rows went to an older queue of that name. */
 export const CHANGE_SOURCE: string = `update phxqueue.follow_ups
-  set source = (select ${NEW_SOURCE} || coalesce(substring($2::text from '@.*'), '')) where ${UNSENT} and exists (
+  set source = (select ${NEW_SOURCE} || coalesce(substring($2::text, '@.*'), '')) where ${UNSENT} and exists (
   select from phxqueue.follow_ups where queue = $1 and is_sent and source = $2 and created_at <= $3)`;
 /** The rows keep their numbers, so that a partition that has not gone back discards those that it has. */
 export const REWIND: string = `update phxqueue.follow_ups set is_sent = false where id = any(array(

@@ -71,6 +71,8 @@ test('a grant for one group opens only the routes that show or settle messages, 
   const of_any_key = 'getHealth getReadiness getOpenApi whoami listQueues createQueue getQueue getGroup'.split(' ');
   // Any key may open a stream, because each call on it is checked like its route.
   of_any_key.push('openStream');
+  // An inbox needs the cluster's id, whichever group its worker serves.
+  of_any_key.push('getQueueCluster');
   const reads = ['listMessages', 'getMessage', 'getMessageByDedupId', 'listDeadLetters', 'listChildren'];
   const work = ['receive', 'ack', 'nack', 'extend', 'release', 'recordStep', 'suspend', 'spawn'];
   const opened = { read: reads, receive: [...reads, ...work] };
