@@ -1,5 +1,6 @@
 """A host name with several addresses, of which the first accepts connections and never answers."""
 
+import errno
 import socket
 
 import httpx
@@ -37,3 +38,16 @@ def test_a_long_poll_goes_on_to_the_next_address_before_its_wait_is_over(name, q
     with phxqueue.Client(name, timeout_ms=TIMEOUT_MS, failover_ms=100) as client:
         assert [message.id for message in client.queue(queue.name).receive(wait_ms=60_000)] == [sent.id]
     assert "no reply to a probe" in caplog.text
+
+
+def test_connect_goes_on_after_an_address_that_resets_each_new_connection(name, monkeypatch):
+    find_peer, port = socket.socket.getpeername, httpx.URL(name).port
+
+    def getpeername(connection):
+        # The system no longer knows the peer of a connection that has been reset.
+        if (peer := find_peer(connection))[1] == port and peer[0] != "127.0.0.1":
+            raise OSError(errno.ENOTCONN, "not connected")
+        return peer
+
+    monkeypatch.setattr(socket.socket, "getpeername", getpeername)
+    phxqueue.connect(name, timeout_ms=TIMEOUT_MS, failover_ms=100).close()

@@ -270,6 +270,23 @@ def test_a_delivery_that_is_lost_in_an_outage_longer_than_the_time_limit_is_reco
         assert until_state(queue, sent, "ready")["attempts"] == 0
 
 
+def test_close_searches_again_for_a_lost_delivery_after_a_failed_search(url, queue, lose_reply, monkeypatch):
+    search = phxqueue._recovery.Recovery._search
+
+    async def search_and_end_outage(*args):
+        is_done = await search(*args)
+        lose_reply.set()
+        return is_done
+
+    monkeypatch.setattr(phxqueue._recovery.Recovery, "_search", search_and_end_outage)
+    sent = queue.send(1)
+    with phxqueue.Client(url, **PATIENT) as client:
+        client.queue(queue.name).work(print)
+        until_state(queue, sent, "in_flight")
+    found = status(queue, sent)
+    assert (found["state"], found["attempts"]) == ("ready", 0)
+
+
 def test_a_lost_delivery_that_is_aborted_before_its_recovery_does_not_start(queue, lose_reply, monkeypatch):
     monkeypatch.setattr(phxqueue._lease, "_CONFIRMED_S", TIMEOUT_MS)
     sent, started = queue.send(1), []

@@ -6,7 +6,7 @@ import threading
 import pytest
 from support import TIMEOUT_MS, TIMEOUT_S, run_async, status, until, until_state
 
-from phxqueue import _lease, _session, _starts
+from phxqueue import Codec, _lease, _session, _starts
 
 
 @pytest.fixture(autouse=True)
@@ -128,3 +128,23 @@ def test_a_message_whose_lease_expires_while_its_batch_fills_loses_no_attempt(qu
     until(lambda: delivered and status(queue, sent)["state"] == "ready")
     worker.close()
     assert status(queue, sent)["attempts"] == 0
+
+
+@pytest.mark.parametrize("method", ["work", "work_batch"])
+def test_a_message_that_is_aborted_while_its_codec_runs_does_not_start(client, queue, method):
+    sent, started = queue.send(1), []
+    is_decoding, may_decode = threading.Event(), threading.Event()
+
+    def decode(data):
+        is_decoding.set()
+        may_decode.wait(TIMEOUT_S)
+        return data
+
+    worker = getattr(client.queue(queue.name, codec=Codec(bytes, decode)), method)(started.append)
+    assert is_decoding.wait(TIMEOUT_S)
+    [held] = worker._loop._handling.running
+    queue.abort(sent.id)
+    until(lambda: held.message.abort_reason)
+    may_decode.set()
+    assert until_state(queue, sent, "settled")["outcome"] == "aborted"
+    assert started == []

@@ -271,17 +271,22 @@ class Handling:
 
     def _select(self, call: list[Held]) -> list[Held]:
         """Decodes the bodies, and returns the messages that the handler gets. A blocked event loop may delay this."""
+        refusals: dict[Held, PhxQueueError] = {}
+        for held in filter(self._may_start, call):
+            try:
+                _ = held.message.body
+            except PhxQueueError as error:
+                refusals[held] = error
+        # A message may have been aborted while a slow codec ran.
         selected, stopped_keys = [], set()
         for held in call:
             if held.key not in stopped_keys and self._may_start(held):
-                try:
-                    _ = held.message.body
+                if held not in refusals:
                     held.lease.is_unstarted = False
                     selected.append(held)
                     continue
-                except PhxQueueError as error:
-                    held.lease.choose("nack", {"reason": to_reason(error), "dead": True})
-                    self._session.io.post(self.report, error, held.message)
+                held.lease.choose("nack", {"reason": to_reason(refusals[held]), "dead": True})
+                self._session.io.post(self.report, refusals[held], held.message)
             held.lease.choose("release")
             stopped_keys.add(held.key)
         return selected

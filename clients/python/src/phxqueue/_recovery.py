@@ -33,9 +33,7 @@ class Recovery:
             self.search_later(path, fields)
 
     def search_later(self, path: str, fields: Json) -> None:
-        """Keeps searching until a server answers, or the client closes."""
-        if self._session.is_closing:
-            return
+        """Keeps searching until a server answers, or a search fails after the client has closed."""
         if path not in self._receives:
             self._receives[path] = deque()
             self._session.start(self._run(path))
@@ -47,10 +45,10 @@ class Recovery:
         while receives:
             if await self._search(path, receives[0]):
                 receives.popleft()
-            elif session.is_closing:
+            elif session.is_closed:
                 break
             else:
-                await session.changes.until(lambda: session.is_closing, next(pauses))
+                await session.changes.until(lambda: session.is_closed, next(pauses))
         del self._receives[path]
 
     async def _search(self, path: str, fields: Json) -> bool:

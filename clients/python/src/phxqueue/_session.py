@@ -64,12 +64,13 @@ class Session:
         self.changes = Changes()
         self.workers: set[WorkerLoop] = set()
         self.is_closing = False
+        # Whether `close` has finished waiting for the workers, after which calls are refused.
+        self.is_closed = False
         # Whether a worker has a message that may crash the process, and whether all workers stop receiving for it.
         self.is_isolating = False
         self.is_paused = False
         # Whether a handler has exceeded its time limit, and so may never end.
         self.has_timed_out = False
-        self._is_closed = False
         self._closing: asyncio.Task[None] | None = None
         self._tasks: set[asyncio.Task[Any]] = set()
         self._polls: weakref.WeakSet[asyncio.Task[Any]] = weakref.WeakSet()
@@ -89,7 +90,7 @@ class Session:
         """Runs an operation that `close` waits for. A poll is ended instead, and its caller can also cancel it."""
 
         def begin() -> asyncio.Task[Result]:
-            if self._is_closed:
+            if self.is_closed:
                 raise closed_error()
             task = self.start(run())
             if is_poll:
@@ -177,7 +178,7 @@ class Session:
         return [lease for lease in self._received if lease.choice is None and lease.until + 60 > now()]
 
     def _add_send(self, path: str, call: SendCall) -> None:
-        if self._is_closed:
+        if self.is_closed:
             return complete(call.future, None, closed_error())
         if path not in self._senders:
             if len(self._senders) >= _SENDERS_MAX:
@@ -211,7 +212,8 @@ class Session:
         await self.changes.until(lambda: not self.workers)
         if not self.transport.fails_fast:
             await flush_logs()
-        self._is_closed = True
+        self.is_closed = True
+        self.changes.notify()
         for poll in self._polls:
             poll.cancel()
         while self._tasks:

@@ -12,7 +12,7 @@ from ._lease import Lease, renew_all
 from ._runners import Runner
 from ._session import Session
 
-# While a call waits for a blocked event loop, the worker asks this often whether its messages have been aborted.
+# While a call waits for a blocked event loop or a codec, the worker asks this often about aborts of its messages.
 _CHECK_S = 0.25
 # After this long, it gives them back. The time doubles until a call starts, so that a slow loop still gets messages.
 _WAIT_S = 2
@@ -95,6 +95,10 @@ class CallTimer:
             self._check_wait()
         elif now() >= (due := self._started_at + self._timeout_s):
             self._on_timeout()
+        elif any(lease.is_unstarted and lease.choice is None for lease in self._leases):
+            # The codec is still running.
+            self._confirm()
+            self._timer = self._finished.get_loop().call_at(min(due, now() + _CHECK_S), self._check)
         elif due < math.inf:
             self._timer = self._finished.get_loop().call_at(due, self._check)
 
@@ -105,7 +109,10 @@ class CallTimer:
             self._finished.set_result(None)
             self._stall.begin("the event loop is blocked")
             return
-        if stale := [lease for lease in self._leases if lease.needs_confirmation(self._held_count)]:
-            spawn(renew_all(stale))
+        self._confirm()
         # A handler that starts meanwhile may have a shorter time limit.
         self._timer = self._finished.get_loop().call_later(min(_CHECK_S, max(self._timeout_s, 0.01)), self._check)
+
+    def _confirm(self) -> None:
+        if stale := [lease for lease in self._leases if lease.needs_confirmation(self._held_count)]:
+            spawn(renew_all(stale))

@@ -6,6 +6,7 @@ import email.utils
 import json
 import math
 import re
+import socket
 import ssl
 import time
 import uuid
@@ -15,7 +16,7 @@ from typing import Any
 
 import httpx
 
-from ._addresses import Addresses, arrange_addresses
+from ._addresses import Addresses, Found, arrange_addresses
 from ._errors import PhxQueueError, argument_error, closed_error, from_problem, is_transient, logger, with_outcome
 from ._io import any_done, backoff, now, spawn, wake
 from ._json import Json
@@ -64,6 +65,8 @@ class _Attempt:
         self.retry_after_s = 0.0
         # The IP address of the connection, once there is one.
         self.address: str | None = None
+        # The address of a host name that a new connection tries first.
+        self.first_address: str | None = None
         # httpcore does not close a connection whose TLS handshake is cancelled.
         self.opening: Any = None
         self.is_given_up = False
@@ -71,7 +74,9 @@ class _Attempt:
     async def trace(self, event: str, details: Json) -> None:
         if event == "connection.connect_tcp.complete":
             self.opening = details["return_value"]
-            self.address = self.opening.get_extra_info("server_addr")[0]
+            # A connection that was reset at once, as by a proxy without a backend, no longer has a peer.
+            peer = self.opening.get_extra_info("server_addr")
+            self.address = peer[0] if peer else self.first_address
             # anyio can swallow a cancellation that arrives together with the connection.
             if self.is_given_up:
                 raise asyncio.CancelledError
@@ -96,7 +101,14 @@ class _Server:
     async def send(self, attempt: _Attempt) -> Any:
         """Returns the content of the reply, or the error. It prefers the attempt's address, if that has one."""
         wanted = attempt.address
-        arrange_addresses.set(lambda found: self.addresses.arrange(found, wanted))
+
+        def arrange(found: Found) -> Found:
+            found = self.addresses.arrange(found, wanted)
+            # anyio prefers IPv6.
+            attempt.first_address = min(found, key=lambda entry: entry[0] != socket.AF_INET6)[4][0]
+            return found
+
+        arrange_addresses.set(arrange)
         attempt.address, connection = self._take_connection(wanted)
         is_reusable = False
         try:
