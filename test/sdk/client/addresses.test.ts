@@ -85,7 +85,7 @@ test.serial('the command line leaves a silent server early only if its name has 
   t.is((await connectOptions({ url })).failoverMs, 30_000);
 });
 
-test.serial('a download passes over an address that is not ready', async (t) => {
+test.serial('a download skips an address that is not ready', async (t) => {
   const sick = createHttpServer((_, response) => response.writeHead(503).end());
   await once(sick.listen(port, '127.0.0.100'), 'listening');
   t.teardown(() => sick.close());

@@ -13,7 +13,7 @@ import type { ClientOptions } from './command.js';
 
 /** Longer than a server waits for a master. */
 const SILENCE_MS_MAX = 120_000;
-/** A frozen node accepts connections, so only a quick request shows in time that it must be passed over. */
+/** A frozen node accepts connections, so only a quick request shows in time that it must be skipped. */
 const PROBE_MS_MAX = 5_000;
 const PROBLEM_BYTES_MAX = 64 * 1024;
 

@@ -103,7 +103,7 @@ async function receive(api: Api, queue: string, options: ReceiveOptions, signal:
   if (total === 0 && !signal.aborted) printError('No message is ready. Add --wait 30s or --follow to wait for one.');
 }
 
-/** A reply may have been on its way when the request failed or was stopped. Repeating the request returns the same leases. */
+/** A reply may have been in flight when the request failed or was stopped. Repeating the request returns the same leases. */
 async function findLost(api: Api, path: string, body: object, error: unknown): Promise<Received> {
   if (!asPhxQueueError(error).outcomeUnknown) return { messages: [] };
   const request = { body: { ...body, wait_ms: 0 }, repeatable: true, failFast: true, timeoutMs: STOP_MS_MAX / 2 };

@@ -40,7 +40,7 @@ export function changeDigestOf({ change }: SetPushRequest): string {
   return change === undefined ? '' : Buffer.from(digestOf(change.id)).toString('base64');
 }
 
-/** Headers may hold credentials that nobody can read back, so a new URL must not take them to another host. */
+/** Headers may hold credentials that no caller can read back, so a new URL must not take them to another host. */
 function checkSameReceiver(before: PushSettings | undefined, wanted: PushSettings): void {
   const is_same = before !== undefined && new URL(before.url).origin === new URL(wanted.url).origin;
   checkArgument(is_same, 'only a push to the same host keeps its headers: give them again', 'headers');
