@@ -92,7 +92,7 @@ export async function newDatabase(): Promise<string> {
   return server.url(name);
 }
 
-/** The statement with which an earlier release installs or migrates the schema. */
+/** The statement with which a given release installs or migrates the schema. */
 export function releasedSchema(release: '0.3.0' | '0.4.0'): string {
   return readFileSync(`test/fixtures/release_${release.replaceAll('.', '_')}/postgres_schema.sql`, 'utf8');
 }

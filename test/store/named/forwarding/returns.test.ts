@@ -35,7 +35,7 @@ async function start(t: ExecutionContext, level = FEATURE_LEVEL_MAX) {
 
 const contentOf = ({ receipt: _, first_received_at_ms: __, ...content }: ReceivedMessage) => content;
 
-test('a message is the same in each queue on its way back through three dead-letter queues', async (t) => {
+test('a message is the same in each queue while it returns through three dead-letter queues', async (t) => {
   const { client, run, next, reject, redrive } = await start(t);
   const headers = [{ name: 'trace', type: 'Number', value: Buffer.from('7') }];
   const fields = { key: 'k', tenant: 'acme', priority: 8, dedup_id: 'd', retry: { max_attempts: 1 }, headers };
