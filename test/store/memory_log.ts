@@ -63,6 +63,10 @@ export class MemoryLog implements ReplicatedLog {
     return new Promise((resolve) => setImmediate(resolve, value));
   }
 
+  cachedValue(group: number, instance: number): Uint8Array | undefined {
+    return this.slow_reads || this.corrupt.has(instance) ? undefined : this.#values[group]?.get(instance);
+  }
+
   featureLevel(): number {
     return 0;
   }

@@ -117,6 +117,12 @@ export interface ReplicatedLog {
   /** Reads the value of an applied, retained instance from the cache or the log. Rejects with LOG_CORRUPT. */
   value(group: number, instance: number): Uint8Array | Promise<Uint8Array>;
 
+  /**
+   * The value of an instance that was applied so recently that it is still in memory. All such values together are
+   * small (`value_cache_bytes_max`), so a caller may keep views of them.
+   */
+  cachedValue(group: number, instance: number): Uint8Array | undefined;
+
   /** Highest applied instance of a group, 0 if none. */
   appliedThrough(group: number): number;
 }

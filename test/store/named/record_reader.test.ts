@@ -1,4 +1,4 @@
-import test from 'ava';
+import test, { type ExecutionContext } from 'ava';
 import { openLog } from '../../../src/ts/wal/open.js';
 import { FailingLog } from '../failing_log.js';
 import { StoreCluster } from '../store_fixture.js';
@@ -23,7 +23,7 @@ class CountingLog extends FailingLog {
   }
 }
 
-test('receives that alternate between large batches read only their records, and verify them', async (t) => {
+async function startStore(t: ExecutionContext) {
   const cluster = await StoreCluster.prepare(t, { replicas: 1 });
   const logs: CountingLog[] = [];
   await cluster.startOne(0, {
@@ -34,8 +34,21 @@ test('receives that alternate between large batches read only their records, and
     },
   });
   const [log] = logs;
-  if (log === undefined) return t.fail('the store has opened its log');
-  const client = connect(t, cluster);
+  if (log === undefined) throw new Error('the store has not opened its log');
+  return { log, client: connect(t, cluster) };
+}
+
+test('a delivery right after its send reads nothing from the log', async (t) => {
+  const { log, client } = await startStore(t);
+  await client.catalog.createQueue('a');
+  await sendAll(client, 'a', message('first'), message('second'));
+  await sendAll(client, 'a', message('third'));
+  t.deepEqual(bodiesOf(await receiveAll(client, 'a', 3)), ['first', 'second', 'third']);
+  t.is(log.read_bytes, 0);
+});
+
+test('receives that alternate between large batches read only their records, and verify them', async (t) => {
+  const { log, client } = await startStore(t);
   const bodyOf = (queue: string, index: number): string => `${queue} ${index}`.padEnd(BODY_BYTES);
   const queues = ['a', 'b', 'c', 'd'];
   for (const queue of queues) {
