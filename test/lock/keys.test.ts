@@ -32,6 +32,7 @@ function fullMaster(bytes: number): Replication {
       appliedThrough: () => 0,
       propose: () => Promise.resolve({ instance: 1, result: { code: RetCode.OK, version: 9 } }),
       value: () => new Uint8Array(),
+      cachedValue: () => undefined,
     },
   };
 }
