@@ -89,7 +89,7 @@ await runSubject(
     for (const engine of options.engines) {
       const run = async ([checkout, ...rest]: string[], builds: Build[]): Promise<void> => {
         if (checkout !== undefined)
-          return withServeCluster(checkout, engine, ({ url }) => run(rest, [...builds, { checkout, url }]));
+          return withServeCluster({ checkout, engine }, ({ url }) => run(rest, [...builds, { checkout, url }]));
         for (const each of options.numbers('concurrency')) rows.push(...(await measure(options, engine, builds, each)));
       };
       await run(other === null ? [OWN_CHECKOUT] : [OWN_CHECKOUT, resolve(other)], []);

@@ -7,22 +7,29 @@ import type { Engine, Options } from './common/options.js';
 import { progress } from './common/output.js';
 import { runSubject } from './common/report.js';
 import { NO_COST, NO_LATENCIES, type Row } from './common/row.js';
+import { OWN_CHECKOUT } from './common/serve.js';
 import { type Broker, findProgram } from './peers/broker.js';
-import { compareRounds } from './peers/comparison.js';
+import { compareCheckouts, compareVariants, type Rounds, type RowLabels } from './peers/comparison.js';
 import { IDLE_CASE, measureIdle } from './peers/idle.js';
 import { withNats } from './peers/nats.js';
 import { withPhxQueue } from './peers/phxqueue.js';
 import { withQueueClient } from './peers/queue_client.js';
 import { withRabbitMq } from './peers/rabbitmq.js';
-import { measureRound, WORKLOADS, type Workload } from './peers/workloads.js';
+import { withApplication, withFailedNode } from './peers/variants.js';
+import { measureRound, SINGLE_SENDS, WHOLE_CYCLE, WORKLOADS, type Workload } from './peers/workloads.js';
 
 const PEERS = [
   { program: 'rabbitmq-server', start: withRabbitMq, install: 'micromamba install -c conda-forge rabbitmq-server' },
   { program: 'nats-server', start: withNats, install: 'go install github.com/nats-io/nats-server/v2@latest' },
 ];
-const PARTS = [...WORKLOADS.map(({ part }) => part), 'idle', 'direct'];
-/** The workloads of the part `direct`, which compares the SDK with `QueueClient` on one cluster. */
-const DIRECT_WORKLOADS = WORKLOADS.filter(({ part }) => part === 'single' || part === 'cycle');
+const VARIANTS: readonly Variant[] = [
+  { part: 'application', start: withApplication },
+  { part: 'degraded', start: (engine, use) => withFailedNode(engine, 'SIGKILL', use) },
+  { part: 'degraded', start: (engine, use) => withFailedNode(engine, 'SIGSTOP', use) },
+];
+const PARTS = [...WORKLOADS.map(({ part }) => part), 'application', 'degraded', 'cold', 'idle', 'direct'];
+/** The part `cold` measures a master's second to fourth second. The warm master first runs `warm_ups` × `--warm-up`. */
+const COLD = { from_ms: 1_000, seconds: 3, warm_ups: 5 };
 /** The idle workers are measured for this many times `--seconds`. By default that covers many of their heartbeats. */
 const IDLE_FACTOR = 8;
 /** The warm-up rounds of a workload without batches. A JIT compiler needs thousands of calls on each node. */
@@ -31,6 +38,28 @@ const UNBATCHED_WARM_UPS = 3;
 interface Run {
   readonly options: Options;
   readonly engine: Engine;
+}
+
+/** A cluster of PhxQueue that is compared with the plain one. */
+interface Variant {
+  readonly part: string;
+  start(engine: Engine, use: (broker: Broker) => Promise<Row[]>): Promise<Row[]>;
+}
+
+interface Contestant {
+  readonly name: string;
+  /** Measures one round. */
+  readonly measure: () => Promise<CallStats>;
+}
+
+/** Calls `use` with a running cluster of each checkout. */
+function withCheckouts<T>(
+  [folder, ...rest]: readonly string[],
+  engine: Engine,
+  use: (brokers: readonly Broker[]) => Promise<T>,
+): Promise<T> {
+  if (folder === undefined) return use([]);
+  return withPhxQueue(engine, (broker) => withCheckouts(rest, engine, (others) => use([broker, ...others])), folder);
 }
 
 /** Calls `use` with the running clusters of the peers that are installed. */
@@ -52,32 +81,85 @@ async function warmUp(broker: Broker, workload: Workload, seconds: number): Prom
   for (let round = 0; round < rounds; round += 1) await measureRound(broker, workload, seconds);
 }
 
-async function compare(own: Broker, peers: readonly Broker[], workload: Workload, { options, engine }: Run) {
-  const brokers = [own, ...peers];
-  const results = new Map<Broker, CallStats[]>(brokers.map((broker) => [broker, []]));
+/** Measures each contestant once in every round. */
+async function inTurns(contestants: readonly Contestant[], workload: Workload, { options, engine }: Run) {
+  const results = contestants.map(({ name, measure }) => ({ system: name, measure, stats: [] as CallStats[] }));
   for (let round = 0; round < options.number('rounds'); round += 1) {
     // The order rotates, because a system may still be cleaning up when the next one starts.
-    const first = round % brokers.length;
-    for (const broker of [...brokers.slice(first), ...brokers.slice(0, first)]) {
-      progress(`peers: ${engine}, ${workload.name}, round ${round + 1}, ${broker.name}`);
-      results.get(broker)?.push(await measureRound(broker, workload, options.number('seconds')));
+    const first = round % results.length;
+    for (const { system, measure, stats } of [...results.slice(first), ...results.slice(0, first)]) {
+      progress(`peers: ${engine}, ${workload.name}, round ${round + 1}, ${system}`);
+      stats.push(await measure());
     }
   }
-  const { name, payload_bytes, concurrency } = workload;
-  const roundsOf = (broker: Broker) => ({ system: broker.name, stats: results.get(broker) ?? [] });
-  const labels = { subject: 'peers', engine, case: name, payload_bytes, concurrency };
-  return compareRounds(labels, roundsOf(own), peers.map(roundsOf));
+  return results;
 }
 
-/** Warms up all systems, and then compares them in each workload. */
-async function compareAll(own: Broker, peers: readonly Broker[], workloads: readonly Workload[], run: Run) {
-  for (const broker of [own, ...peers]) {
+function labelsOf({ name, payload_bytes, concurrency }: Workload, { engine }: Run): RowLabels {
+  return { subject: 'peers', engine, case: name, payload_bytes, concurrency };
+}
+
+/** Warms up all systems, and then measures them in each workload. `rowsOf` gets the rounds in the order of `brokers`. */
+async function compareAll(
+  brokers: readonly Broker[],
+  workloads: readonly Workload[],
+  run: Run,
+  rowsOf: (labels: RowLabels, first: Rounds, others: readonly Rounds[]) => Row[],
+): Promise<Row[]> {
+  for (const broker of brokers) {
     progress(`peers: warming up ${broker.name}`);
     for (const workload of workloads) await warmUp(broker, workload, run.options.number('warm-up'));
   }
   const rows: Row[] = [];
-  for (const workload of workloads) rows.push(...(await compare(own, peers, workload, run)));
+  for (const workload of workloads) {
+    const contestants = brokers.map((broker) => ({
+      name: broker.name,
+      measure: () => measureRound(broker, workload, run.options.number('seconds')),
+    }));
+    const [first, ...others] = await inTurns(contestants, workload, run);
+    if (first !== undefined) rows.push(...rowsOf(labelsOf(workload, run), first, others));
+  }
   return rows;
+}
+
+/** Compares this checkout with the peers, with the checkouts of `--checkout`, or with both. */
+async function systemRows(workloads: readonly Workload[], run: Run): Promise<Row[]> {
+  const { options, engine } = run;
+  const folders = options.text('checkout')?.split(',') ?? [];
+  const rows = await withPeers(folders.length === 0 || options.flag('peers') ? PEERS : [], (peers) =>
+    withCheckouts([OWN_CHECKOUT, ...folders], engine, (checkouts) =>
+      compareAll([...checkouts, ...peers], workloads, run, (labels, own, others) =>
+        compareCheckouts(labels, own, others.slice(0, folders.length), others.slice(folders.length)),
+      ),
+    ),
+  );
+  return [...rows, ...memoryRows(rows)];
+}
+
+/** Compares the whole cycle on the variants that `--only` selects with that on a plain cluster. */
+function variantRows(run: Run): Promise<Row[]> {
+  const { options, engine } = run;
+  const next = ([variant, ...rest]: typeof VARIANTS, brokers: readonly Broker[]): Promise<Row[]> =>
+    variant === undefined
+      ? compareAll(brokers, [WHOLE_CYCLE], run, (labels, plain, others) =>
+          compareVariants(labels, others, plain, 'of_plain'),
+        )
+      : variant.start(engine, (broker) => next(rest, [...brokers, broker]));
+  const selected = VARIANTS.filter(({ part }) => options.runs(part));
+  return withPhxQueue(engine, (plain) => next(selected, [{ ...plain, name: 'plain' }]));
+}
+
+/** Compares the first seconds of a new cluster in each round with a warm one. The client's process is warm for both. */
+async function coldRows(warm: Broker, run: Run): Promise<Row[]> {
+  progress(`peers: warming up ${warm.name}`);
+  await measureRound(warm, SINGLE_SENDS, COLD.warm_ups * run.options.number('warm-up'));
+  const measure = (broker: Broker) => measureRound(broker, { ...SINGLE_SENDS, warm_up_ms: COLD.from_ms }, COLD.seconds);
+  const contestants = [
+    { name: 'warm master', measure: () => measure(warm) },
+    { name: 'new master', measure: () => withPhxQueue(run.engine, measure) },
+  ];
+  const [base, ...cold] = await inTurns(contestants, SINGLE_SENDS, run);
+  return base === undefined ? [] : compareVariants(labelsOf(SINGLE_SENDS, run), cold, base, 'of_warm');
 }
 
 /** Relates the memory in the first workload to that of RabbitMQ. */
@@ -90,13 +172,9 @@ function memoryRows(rows: readonly Row[]): Row[] {
   return [{ ...labels, ...NO_LATENCIES, ...NO_COST, items_per_s: null, store_rss_mib, details }];
 }
 
-/** These rows name no system, which keeps them out of the published comparison with other queues. */
-async function directRows(own: Broker, direct: Broker, run: Run): Promise<Row[]> {
-  const rows = await compareAll(own, [direct], DIRECT_WORKLOADS, run);
-  return rows.map(({ system, details, ...row }) =>
-    details === undefined
-      ? { ...row, case: `${row.case}, ${system}` }
-      : { ...row, case: `${row.case}, SDK`, details: { of_queue_client: Number(details['rate_of_best_peer']) } },
+function directRows(own: Broker, direct: Broker, run: Run): Promise<Row[]> {
+  return compareAll([direct, { ...own, name: 'SDK' }], [WHOLE_CYCLE, SINGLE_SENDS], run, (labels, base, sdk) =>
+    compareVariants(labels, sdk, base, 'of_queue_client'),
   );
 }
 
@@ -118,23 +196,25 @@ await runSubject(
   {
     subject: 'peers',
     about: 'Compares PhxQueue with the RabbitMQ and NATS servers on the PATH, each with three durable replicas.',
-    options: { engine: 'native', only: PARTS.join(), checkout: '', rounds: '3', seconds: '2.5', 'warm-up': '2.5' },
+    options: {
+      engine: 'native',
+      only: PARTS.join(),
+      checkout: '',
+      peers: '',
+      rounds: '3',
+      seconds: '2.5',
+      'warm-up': '2.5',
+    },
     parts: PARTS,
   },
   async (options) => {
     const workloads = WORKLOADS.filter(({ part }) => options.runs(part));
-    const checkout = options.text('checkout');
     const rows: Row[] = [];
     for (const engine of options.engines) {
       const run = { options, engine };
-      const against = (peers: readonly Broker[]) =>
-        withPhxQueue(engine, (own) => compareAll(own, peers, workloads, run));
-      if (workloads.length > 0) {
-        const compared = await (checkout === null
-          ? withPeers(PEERS, against)
-          : withPhxQueue(engine, (other) => against([other]), checkout));
-        rows.push(...compared, ...memoryRows(compared));
-      }
+      if (workloads.length > 0) rows.push(...(await systemRows(workloads, run)));
+      if (VARIANTS.some(({ part }) => options.runs(part))) rows.push(...(await variantRows(run)));
+      if (options.runs('cold')) rows.push(...(await withPhxQueue(engine, (own) => coldRows(own, run))));
       if (options.runs('idle')) rows.push(await withPhxQueue(engine, (own) => idleRow(own, run)));
       if (options.runs('direct')) {
         const measured = await withPhxQueue(engine, (own, cluster) =>

@@ -2,20 +2,16 @@
  * `npm run bench -- tls`: the cost of TLS and API keys. The SDK alternates between two clusters of three nodes, so that
  * machine noise affects both. One uses plain text and no keys; the other uses mutual TLS, HTTPS and a key.
  */
-import { execFile } from 'node:child_process';
-import { readFile } from 'node:fs/promises';
-import { join } from 'node:path';
-import { promisify } from 'node:util';
-import { PHXQUEUE, ServeCluster, type ServeClusterOptions } from '../harness/serve_cluster.js';
+import { ServeCluster, type ServeClusterOptions } from '../harness/serve_cluster.js';
 import { assert } from '../src/ts/errors.js';
 import { connect, textCodec } from '../src/ts/index.js';
-import { newSecret } from '../src/ts/protocol/queues/keys.js';
 import { type CallStats, measureClosedLoop } from './common/calls.js';
-import { withCleanup, withFolder } from './common/cleanup.js';
+import { withCleanup } from './common/cleanup.js';
 import type { Engine, Options } from './common/options.js';
 import { progress } from './common/output.js';
 import { runSubject } from './common/report.js';
 import type { Row } from './common/row.js';
+import { withSecurity } from './common/secure.js';
 
 /** In `send`, a call ends when its message is stored. In `cycle`, it ends when a worker's handler has the message. */
 const CASES = ['send', 'cycle'] as const;
@@ -52,18 +48,10 @@ async function withSide<T>(
 
 /** Runs `use` with the plain and the secure cluster. */
 function withSides<T>(engine: Engine, use: (plain: Side, secure: Side) => Promise<T>): Promise<T> {
-  return withFolder(async (dir) => {
-    await promisify(execFile)(PHXQUEUE, ['certs', 'init', '--dir', dir]);
-    const [apiKey, ca_file, args] = [newSecret(), join(dir, 'ca.crt'), ['--engine', engine]];
-    const tls = { ca: await readFile(ca_file) };
-    const env = {
-      PHXQUEUE_ADMIN_KEY: apiKey,
-      PHXQUEUE_TLS_CA: ca_file,
-      PHXQUEUE_TLS_CERT: join(dir, 'localhost.crt'),
-      PHXQUEUE_TLS_KEY: join(dir, 'localhost.key'),
-    };
+  return withSecurity(({ env, client }) => {
+    const args = ['--engine', engine];
     const connectPlain = ({ url }: ServeCluster) => connect(url);
-    const connectSecure = ({ url }: ServeCluster) => connect(url.replace('http:', 'https:'), { apiKey, tls });
+    const connectSecure = ({ url }: ServeCluster) => connect(url.replace('http:', 'https:'), client);
     return withSide({ args }, connectPlain, (plain) =>
       withSide({ args, env }, connectSecure, (secure) => use(plain, secure)),
     );

@@ -17,6 +17,8 @@ const TIMER_MS = 2;
 /** Describes the calls to measure. */
 export interface MeasuredCalls {
   readonly seconds: number;
+  /** The length of the unmeasured warm-up, if it must not follow from `seconds`. */
+  readonly warm_up_ms?: number | undefined;
   /** Items per call. */
   readonly items: number;
   readonly payload_bytes: number;
@@ -100,7 +102,7 @@ const STALL_MS_MAX = 30_000;
 type Call = (caller: number, began_ms: number, onEnd: () => void) => void;
 
 async function measured(
-  { seconds, items, payload_bytes, servers, call, onStart }: MeasuredCalls,
+  { seconds, warm_up_ms, items, payload_bytes, servers, call, onStart }: MeasuredCalls,
   load: (call: Call, signal: AbortSignal) => Promise<unknown>,
 ): Promise<CallStats> {
   const times = new LatencyHistogram();
@@ -125,7 +127,7 @@ async function measured(
       onEnd();
     });
   }, end.signal);
-  await delay(Math.max(WARM_UP_MIN_MS, seconds * 1_000 * WARM_UP_SHARE));
+  await delay(warm_up_ms ?? Math.max(WARM_UP_MIN_MS, seconds * 1_000 * WARM_UP_SHARE));
   const watch = await UsageWatch.start(servers);
   onStart?.();
   const from_ms = performance.now();

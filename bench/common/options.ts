@@ -53,6 +53,7 @@ const OPTIONS = {
   'lease-s': amount('S', 'lease of these keys, to measure their expiry; 0 means no expiry', 0, 1_000_000),
   kills: number('N', 'how often the leading store is killed, and how often it is stopped gracefully', 1, 1_000),
   checkout: { kind: 'text', value: 'DIR', about: 'another built checkout, measured in turn with this one' },
+  peers: { kind: 'flag', value: '', about: 'with --checkout: measure the other queues as well' },
   rounds: number('N', 'repetitions of each measurement', 1, 100),
   fill_mib: number('M', 'size of the log for the reads and recovery sections', 1, 1 << 14),
   entries_million: amount('M', 'millions of entries for the memory section', 0.01, 10),

@@ -10,13 +10,12 @@ export const OWN_CHECKOUT = fileURLToPath(new URL('../../../', import.meta.url))
 
 const NODES = 3;
 
-/** Calls `use` with three ready nodes of a built checkout. */
+/** Calls `use` with three ready nodes of a built checkout. `env` has further environment variables of the nodes. */
 export async function withServeCluster<T>(
-  checkout: string,
-  engine: Engine,
+  { checkout, engine, env = {} }: { checkout: string; engine: Engine; env?: Readonly<Record<string, string>> },
   use: (cluster: ServeCluster) => Promise<T>,
 ): Promise<T> {
-  const cluster = await ServeCluster.start({ nodes: 0, args: ['--engine', engine] });
+  const cluster = await ServeCluster.start({ nodes: 0, args: ['--engine', engine], env });
   const run = async (): Promise<T> => {
     for (let made = 0; made < NODES; made += 1) (await cluster.newNode()).program = join(checkout, 'bin/phxqueue');
     const peers = cluster.nodes.map(({ address }) => address).join();

@@ -37,3 +37,35 @@ export function compareRounds(labels: RowLabels, own: Rounds, peers: readonly Ro
       : { rate_of_best_peer: Math.min(...ratios('items_per_s')) };
   return [{ ...rowOf(own), details }, ...peers.map(rowOf)];
 }
+
+/**
+ * Returns the rows of this checkout, of other checkouts and of the peers. All checkouts are compared with the best
+ * peer. The ratios of the other checkouts have their own names, so that no goal applies to them.
+ */
+export function compareCheckouts(
+  labels: RowLabels,
+  own: Rounds,
+  checkouts: readonly Rounds[],
+  peers: readonly Rounds[],
+): Row[] {
+  if (peers.length === 0) return compareRounds(labels, own, checkouts);
+  const checkout_rows = checkouts.flatMap((checkout) => compareRounds(labels, checkout, peers).slice(0, 1));
+  const renamed = checkout_rows.map(({ details = {}, ...row }) => {
+    const ratios = Object.entries(details).map(([key, ratio]) => [`checkout_${key}`, ratio]);
+    return { ...row, details: Object.fromEntries(ratios) };
+  });
+  return compareRounds(labels, own, peers).toSpliced(1, 0, ...renamed);
+}
+
+/**
+ * Returns a row for each way to run PhxQueue, with its rate relative to `base` under the name `ratio`, and a row for
+ * `base`. The rows name no system, which keeps them out of the published comparison with other queues.
+ */
+export function compareVariants(labels: RowLabels, variants: readonly Rounds[], base: Rounds, ratio: string): Row[] {
+  const rows = variants.flatMap((variant) => compareRounds(labels, variant, [base]).slice(0, 1));
+  return [...rows, ...compareRounds(labels, base, [])].map(({ system, details, ...row }) => ({
+    ...row,
+    case: `${row.case}, ${system}`,
+    ...(details && { details: { [ratio]: Number(details['rate_of_best_peer']) } }),
+  }));
+}

@@ -1,5 +1,5 @@
 /** Three `phxqueue serve` nodes with their default settings, used through `connect`. */
-import { resolve } from 'node:path';
+import { basename, resolve } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import type { ServeCluster } from '../../harness/serve_cluster.js';
 import type * as Sdk from '../../src/ts/client.js';
@@ -14,10 +14,10 @@ export async function withPhxQueue<T>(
   checkout = OWN_CHECKOUT,
 ): Promise<T> {
   const sdk: typeof Sdk = await import(pathToFileURL(resolve(checkout, 'dist/src/ts/client.js')).href);
-  return withServeCluster(resolve(checkout), engine, async (cluster) => {
+  return withServeCluster({ checkout: resolve(checkout), engine }, async (cluster) => {
     const client = await sdk.connect(cluster.urls);
     const broker: Broker = {
-      name: checkout === OWN_CHECKOUT ? 'PhxQueue' : 'other checkout',
+      name: checkout === OWN_CHECKOUT ? 'PhxQueue' : `checkout ${basename(resolve(checkout))}`,
       pids: cluster.nodes.flatMap(({ pid }) => pid ?? []),
       createQueue: async (name) => queueOf(await client.createQueue(name, { codec: sdk.textCodec })),
     };
@@ -25,7 +25,8 @@ export async function withPhxQueue<T>(
   });
 }
 
-function queueOf(queue: Sdk.Queue<string>): BrokerQueue {
+/** Adapts a queue of the SDK to the benchmark. */
+export function queueOf(queue: Sdk.Queue<string>): BrokerQueue {
   const workers: Sdk.Worker[] = [];
   return {
     send: (body, key) => queue.send(body, { key }),

@@ -24,16 +24,30 @@ export interface Workload {
   readonly drains?: boolean;
   /** The length of a round, as a multiple of `--seconds`. */
   readonly length?: number;
+  /** The unmeasured start of a round, if it must not follow from the round's length. */
+  readonly warm_up_ms?: number;
 }
 
 const CYCLE = { concurrency: 1_000, consumed: true } as const;
 const OPEN_LOOP = { payload_bytes: 100, concurrency: 0, consumed: true } as const;
 
+/** Sends, deliveries and acks, with 1,000 messages in flight. */
+export const WHOLE_CYCLE: Workload = { part: 'cycle', name: 'whole cycle', payload_bytes: 100, ...CYCLE };
+/** One caller that waits for each send, without a consumer. */
+export const SINGLE_SENDS: Workload = {
+  part: 'single',
+  name: 'one send at a time',
+  payload_bytes: 100,
+  concurrency: 1,
+  consumed: false,
+};
+
+/** The workloads that every system gets. */
 export const WORKLOADS: readonly Workload[] = [
-  { part: 'cycle', name: 'whole cycle', payload_bytes: 100, ...CYCLE },
+  WHOLE_CYCLE,
   { part: 'keyed', name: 'whole cycle, 1,000 keys', payload_bytes: 100, keyed: true, ...CYCLE },
   { part: 'large', name: 'whole cycle, 1 KiB', payload_bytes: 1_024, ...CYCLE },
-  { part: 'single', name: 'one send at a time', payload_bytes: 100, concurrency: 1, consumed: false },
+  SINGLE_SENDS,
   {
     part: 'drain',
     name: 'one slot drains a backlog',
@@ -52,12 +66,12 @@ let queues_created = 0;
 
 /** Measures one round on a new queue. */
 export async function measureRound(broker: Broker, workload: Workload, seconds: number): Promise<CallStats> {
-  const { payload_bytes, concurrency, rate_per_s, length = 1 } = workload;
+  const { payload_bytes, concurrency, rate_per_s, length = 1, warm_up_ms } = workload;
   queues_created += 1;
   const queue = await broker.createQueue(`bench-${queues_created}`);
   const call = await (workload.drains ? prepareDraining(queue, workload, seconds) : prepareSending(queue, workload));
   const servers = broker.pids.map((pid) => ({ pid, writtenBytes: async () => 0 }));
-  const calls = { seconds: seconds * length, items: 1, payload_bytes, servers, call };
+  const calls = { seconds: seconds * length, warm_up_ms, items: 1, payload_bytes, servers, call };
   const stats = await (rate_per_s === undefined
     ? measureClosedLoop({ callers: concurrency, ...calls })
     : measureOpenLoop({ calls_per_s: rate_per_s, ...calls }));

@@ -6,7 +6,7 @@ import test from 'ava';
 import type { Report } from '../../bench/common/report.js';
 import { NO_COST, NO_LATENCIES } from '../../bench/common/row.js';
 import { findProgram } from '../../bench/peers/broker.js';
-import { compareRounds, type Rounds } from '../../bench/peers/comparison.js';
+import { compareCheckouts, compareRounds, compareVariants, type Rounds } from '../../bench/peers/comparison.js';
 import { fullTest } from '../support/tiers.js';
 import { temporaryFolder } from '../wal/fixture.js';
 
@@ -30,6 +30,32 @@ test('compares with the peer that has the highest rate, or in an open loop the l
   const [open_loop] = compareRounds({ ...LABELS, concurrency: 0 }, own, peers);
   t.deepEqual(open_loop?.details, { p50_of_best_peer: 6, p99_of_best_peer: 6 });
   t.is(compareRounds({ ...LABELS, concurrency: 1 }, own, [])[0]?.details, undefined);
+});
+
+test('compares every checkout with the best peer, and not with another checkout', (t) => {
+  const labels = { ...LABELS, concurrency: 1 };
+  const rows = compareCheckouts(labels, rounds('own', [60]), [rounds('other', [90])], [rounds('peer', [30])]);
+  t.deepEqual(
+    rows.map(({ system, details }) => [system, details]),
+    [
+      ['own', { rate_of_best_peer: 2 }],
+      ['other', { checkout_rate_of_best_peer: 3 }],
+      ['peer', undefined],
+    ],
+  );
+});
+
+test('relates each variant to the base, in rows that name no system', (t) => {
+  const variants = [rounds('down', [90]), rounds('frozen', [50])];
+  const rows = compareVariants({ ...LABELS, concurrency: 1 }, variants, rounds('plain', [100]), 'of_plain');
+  t.deepEqual(
+    rows.map((row) => [row.case, row.system, row.details]),
+    [
+      ['cycle, down', undefined, { of_plain: 0.9 }],
+      ['cycle, frozen', undefined, { of_plain: 0.5 }],
+      ['cycle, plain', undefined, undefined],
+    ],
+  );
 });
 
 fullTest('measures each installed system, and says how to install the others', (t) => {
