@@ -4,6 +4,7 @@ from ._bodies import BYTES, JSON, TEXT, BatchMessage, Codec, MessageOptions, Ret
 from ._client import AsyncClient, Client, ConnectOptions, connect, connect_async
 from ._errors import NonRetryableError, PhxQueueError, Suspended
 from ._group import AsyncGroup, Group
+from ._handlers import Handlers
 from ._message import AsyncMessage, Message
 from ._queue import AsyncQueue, AsyncWorker, Queue, Worker
 from ._sender import SendBatchError, SentMessage
@@ -26,6 +27,7 @@ __all__ = [
     "Codec",
     "ConnectOptions",
     "Group",
+    "Handlers",
     "Joined",
     "Message",
     "MessageOptions",

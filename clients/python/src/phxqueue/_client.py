@@ -7,7 +7,6 @@ import ssl
 from collections.abc import Generator, Sequence
 from concurrent.futures import Future
 from typing import TYPE_CHECKING, Any, Literal, TypedDict
-from urllib.parse import quote
 
 from ._bodies import JSON, Body, Codec, Schema, choose_codec
 from ._calls import Awaiting, Blocking, block_on, operation, takes_reply, wait_on
@@ -93,7 +92,7 @@ class BaseClient:
     @operation
     def list_queues(self) -> Future[list[Json]]:
         """Lists the queues that the API key has a right on, sorted by name."""
-        return self._list("/v1/queues", "queues")
+        return self._session.read_pages("/v1/queues", "queues")
 
     @operation
     def request(self, method: str, path: str, body: Json | None = None) -> Future[Json]:
@@ -126,19 +125,6 @@ class BaseClient:
                 raise
 
         return session.call(check)
-
-    def _list(self, path: str, field: str) -> Future[list[Json]]:
-        session = self._session
-
-        async def read_pages() -> list[Json]:
-            page = await session.transport.request("GET", path)
-            elements: list[Json] = page[field]
-            while page["next"] is not None:
-                page = await session.transport.request("GET", f"{path}?after={quote(page['next'], safe='')}")
-                elements += page[field]
-            return elements
-
-        return session.call(read_pages)
 
     def _create(self, queue: BaseQueue[Any], if_exists: str, settings: Json) -> Future[None]:
         if_exists = read_choice("if_exists", if_exists, ("fail", "keep", "update"), "fail")

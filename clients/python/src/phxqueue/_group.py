@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any, TypedDict
 from urllib.parse import urlencode
 
 from ._calls import Awaiting, Blocking, operation
+from ._delivery import SessionOwner
 from ._errors import PhxQueueError, argument_error, logger
 from ._json import Json, to_json
 from ._limits import check_name
@@ -15,8 +16,6 @@ from ._options import as_number, as_tenant, as_text, read_settings, to_instant
 
 if TYPE_CHECKING:
     from typing_extensions import Unpack
-
-    from ._client import BaseClient
 
 
 class PurgeFilter(TypedDict, total=False):
@@ -29,7 +28,7 @@ class PurgeFilter(TypedDict, total=False):
 class BaseGroup:
     """Each group receives every message of its queue, and its workers share them."""
 
-    def __init__(self, client: BaseClient, queue_path: str, name: str) -> None:
+    def __init__(self, client: SessionOwner, queue_path: str, name: str) -> None:
         self.name = check_name(name)
         self._client = client
         self._queue_path = queue_path

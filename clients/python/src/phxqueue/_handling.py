@@ -7,7 +7,7 @@ import contextvars
 import functools
 import math
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from concurrent.futures import Future
 from dataclasses import dataclass
 from typing import Any
@@ -16,13 +16,14 @@ from . import _tracing as tracing
 from ._errors import FULL_CODES, PhxQueueError, closed_error, is_final, is_suspension, is_transient, logger, members_of
 from ._io import any_done, backoff, now, spawn, wake
 from ._lease import Lease, keep_all, renew_all
-from ._message import BaseMessage, result_fields, to_reason
+from ._message import STACK_HEADING, BaseMessage, result_fields, to_reason
 from ._room import WaitingAcks
 from ._runners import Abandoned, LoopRunner, Runner
 from ._session import Session
 from ._starts import CallTimer, Stall
+from ._supervisor import Supervisor
 
-# How many more calls of `on_error` than handlers may run at once. A batch must not get a thread for each message.
+# How many more calls of hooks than handlers may run at once. A batch must not get a thread for each message.
 _EXTRA_REPORTS_MAX = 32
 # How long a message is postponed if its follow-ups have no room, and the worker cannot keep it.
 _NO_ROOM_DELAY_MS = 30_000
@@ -49,6 +50,8 @@ class Job:
     wrap: Callable[[Lease], BaseMessage[Any]]
     handler: Callable[[Any], object]
     on_error: Callable[[BaseException, Any], object] | None
+    on_dead_letter: Callable[[BaseException, Any], object] | None
+    supervisor: Supervisor | None = None
 
 
 class Held:
@@ -68,7 +71,7 @@ class Held:
 
 
 class Handling:
-    """Calls the functions that an application has given to one worker: its codec, its handler and its `on_error`."""
+    """Calls the functions that an application has given to one worker: its codec, its handler and its hooks."""
 
     def __init__(
         self, session: Session, job: Job, runner: Runner, context: contextvars.Context, is_closing: Callable[[], bool]
@@ -86,8 +89,9 @@ class Handling:
         self._context = context
         self._is_closing = is_closing
         self._changes = session.changes
-        self._on_error = job.on_error
-        self._waiting_reports: deque[Callable[[], object]] = deque()
+        self._is_closed = False
+        # The calls of hooks that have yet to start, each with the name of its option.
+        self._waiting_reports: deque[tuple[str, Callable[[], object]]] = deque()
 
     def hold(self, lease: Lease) -> Held:
         """Takes charge of a message, which must then be passed to `handle`."""
@@ -106,7 +110,7 @@ class Handling:
         if held.lease.needs_confirmation(self.unsettled):
             await self._confirm([[held]])
         if self._may_start(held) and not self.stall.is_active:
-            await self._call_handler([held])
+            await self._call([held])
         self.running.remove(held)
         self._changes.notify()
         await self._finish(held, None)
@@ -133,7 +137,7 @@ class Handling:
                 await self._confirm(calls[index : index + 2 * (index - confirmed_index) + 1])
                 confirmed_index = index
             if any(map(self._may_start, call)) and not self.stall.is_active:
-                await self._call_handler(call)
+                await self._call(call)
             for held in call:
                 self.running.remove(held)
                 settling = spawn(self._finish(held, doubts.get(held.key)))
@@ -149,24 +153,35 @@ class Handling:
         """Ends the waits for a confirmation and for room, once the worker is closing."""
         wake(self._stopped)
 
+    def wind_down(self) -> None:
+        """Asks the workflows to give their messages back once their running steps have ended."""
+        for held in self.running:
+            held.lease.is_winding_down = True
+
     def interrupt(self) -> None:
         """Stops waiting for the handlers, and gives their messages back."""
         _give_up(list(self.running), "release", closed_error())
 
     def close(self) -> None:
         """Frees the runner. Later failures go to the logger."""
-        self._on_error = None
+        self._is_closed = True
         self._runner.close()
 
     def report(self, error: BaseException, *messages: BaseMessage[Any] | None) -> None:
         """Passes a failure to `on_error` for each of its messages, or else logs it once. A receive has None."""
-        if self._on_error is None:
+        if (on_error := self._job.on_error) is None or self._is_closed:
             others = f" and {len(messages) - 1} more" if len(messages) > 1 else ""
             what = "cannot receive, retrying" if messages[0] is None else f"message failed: {messages[0]!r}{others}"
             logger.warning("%s: %s", what, error, exc_info=None if isinstance(error, PhxQueueError) else error)
             return
-        self._waiting_reports += (functools.partial(self._on_error, error, message) for message in messages)
+        self._waiting_reports += (("on_error", functools.partial(on_error, error, message)) for message in messages)
         self._start_reports()
+
+    def report_dead_letter(self, error: BaseException, message: BaseMessage[Any]) -> None:
+        """Calls `on_dead_letter`."""
+        if (on_dead_letter := self._job.on_dead_letter) is not None:
+            self._waiting_reports.append(("on_dead_letter", functools.partial(on_dead_letter, error, message)))
+            self._start_reports()
 
     def _start_reports(self) -> None:
         def count() -> None:
@@ -174,14 +189,27 @@ class Handling:
             self._start_reports()
             self._changes.notify()
 
-        def done(_: object, failure: BaseException | None) -> None:
+        def done(name: str, _: object, failure: BaseException | None) -> None:
             if failure is not None and not isinstance(failure, Abandoned):
-                logger.warning("on_error failed", exc_info=failure)
+                logger.warning("%s failed", name, exc_info=failure)
             self._session.io.post(count)
 
-        while self._on_error and self._waiting_reports and self.reports < self._job.concurrency + _EXTRA_REPORTS_MAX:
+        reports_max = self._job.concurrency + _EXTRA_REPORTS_MAX
+        while not self._is_closed and self._waiting_reports and self.reports < reports_max:
             self.reports += 1
-            self._runner.start(self._waiting_reports.popleft(), done, self._context.copy())
+            name, call = self._waiting_reports.popleft()
+            self._runner.start(call, functools.partial(done, name), self._context.copy())
+
+    def _report_if_dead_letter(self, held: Held) -> None:
+        """Follows a nack that the server has stored."""
+        lease, supervisor = held.lease, self._job.supervisor
+        fields = lease.choice[1] if lease.choice else {}
+        is_last = lease.abort_request is None and (held.message.last_attempt or fields.get("dead"))
+        if is_last if lease.is_dead_letter is None else lease.is_dead_letter:
+            reason = fields.get("reason", "the handler has called nack").partition(STACK_HEADING)[0]
+            error = PhxQueueError("message_failed", reason) if lease.failure is None else lease.failure
+            if supervisor is None or not supervisor.forwards_dead_letter(lease.json, error):
+                self.report_dead_letter(error, held.message)
 
     def _report_loss(self, held: Held) -> None:
         if held.lease.abort_reason is not None and held.lease.abort_reason.code == "lease_lost":
@@ -203,9 +231,23 @@ class Handling:
         if waiting := [held for call in calls for held in call if self._may_start(held)]:
             await any_done(math.inf, spawn(renew_all([held.lease for held in waiting])), self._stopped)
 
+    async def _call_in_turn(self, call: list[Held], supervisor: Supervisor) -> None:
+        leases = [held.lease for held in call]
+        try:
+            if await supervisor.take_turn(leases):
+                await self._confirm([call])
+            if any(map(self._may_start, call)):
+                await self._call_handler(call)
+        finally:
+            supervisor.end_turn(leases)
+
+    def _call(self, call: list[Held]) -> Awaitable[None]:
+        supervisor = self._job.supervisor
+        return self._call_handler(call) if supervisor is None else self._call_in_turn(call, supervisor)
+
     async def _call_handler(self, call: list[Held]) -> None:
         """Waits until each lease has a choice. The inner functions run where the handler does."""
-        loop, job = self._session.io.loop, self._job
+        loop, job, supervisor = self._session.io.loop, self._job, self._job.supervisor
         finished: asyncio.Future[None] = loop.create_future()
         started: list[Held] = []
         end_span: tracing.End | None = None
@@ -215,15 +257,19 @@ class Handling:
             job.timeout_s,
             self.stall,
             finished,
-            lambda: self._time_out(started or call),
+            lambda: self._time_out(started or call, timer),
         )
+        for held in call:
+            held.lease.timer = timer
 
         def run() -> object:
             nonlocal end_span
             if not timer.start():
                 raise Abandoned
+            if supervisor is not None:
+                supervisor.begin_call(timer)
             started.extend(self._select(call))
-            if not started:
+            if not started or (supervisor is not None and not supervisor.admit(len(started))):
                 raise Abandoned
             messages = [held.message for held in started]
             if job.batching is None and isinstance(self._runner, LoopRunner):
@@ -250,6 +296,8 @@ class Handling:
                 if end_span is not None:
                     end_span(None if has_suspended else error)
             finally:
+                if supervisor is not None:
+                    supervisor.end_call(timer)
                 # A step that outlives a failed handler is recorded first, so that the next attempt does not repeat it.
                 self._session.io.post(self._wake_after, [end for each in workflows for end in each.running()], finished)
 
@@ -285,7 +333,7 @@ class Handling:
                     held.lease.is_unstarted = False
                     selected.append(held)
                     continue
-                held.lease.choose("nack", {"reason": to_reason(refusals[held]), "dead": True})
+                held.lease.choose("nack", {"reason": to_reason(refusals[held]), "dead": True}, refusals[held])
                 self._session.io.post(self.report, refusals[held], held.message)
             held.lease.choose("release")
             stopped_keys.add(held.key)
@@ -305,7 +353,7 @@ class Handling:
         elif isinstance(error, asyncio.CancelledError) and (
             stop_reason := next((held.lease.abort_reason for held in call if held.lease.abort_reason), None)
         ):
-            fields = {"reason": to_reason(stop_reason)}
+            error, fields = stop_reason, {"reason": to_reason(stop_reason)}
         else:
             members = members_of(error)
             # The error of a batch does not say which message is at fault.
@@ -315,15 +363,17 @@ class Handling:
             if failed := [held.message for held in call if not all(_is_own_abort(held, each) for each in members)]:
                 self._session.io.post(self.report, error, *failed)
         for held in call:
-            held.lease.choose(action, fields)
+            held.lease.choose(action, fields, error)
 
-    def _time_out(self, call: list[Held]) -> None:
+    def _time_out(self, call: list[Held], timer: CallTimer) -> None:
         limit_ms = self._job.timeout_s * 1000
         problem = f"the handler did not finish within {limit_ms:.0f} ms: raise the worker's timeout_ms"
         error = PhxQueueError("handler_timeout", problem)
         if messages := [held.message for held in call if held.lease.abort_reason is None]:
             self.report(error, *messages)
         self._session.has_timed_out = True
+        if self._job.supervisor is not None:
+            self._job.supervisor.time_out(timer)
         _give_up(call, "nack", error)
 
     async def _finish(self, held: Held, earlier: asyncio.Task[bool] | None) -> bool:
@@ -334,6 +384,8 @@ class Handling:
             if not is_in_order:
                 lease.withdraw()
             await self._settle(held)
+            if self._job.on_dead_letter is not None and lease.action == "nack":
+                self._report_if_dead_letter(held)
             return is_in_order and lease.action == "ack" and lease.abort_reason is None
         except PhxQueueError as error:
             # The server takes back the messages that follow a failed one of their key.
@@ -368,7 +420,7 @@ class Handling:
                 if attempt == 0 or error.code not in FULL_CODES:
                     self.report(error, held.message)
                 if error.code not in FULL_CODES:
-                    lease.choose("nack", {"reason": to_reason(error.with_traceback(None))})
+                    lease.choose("nack", {"reason": to_reason(error.with_traceback(None))}, error)
                 elif not self._free_slot(held):
                     lease.choose("release", {"delay_ms": _NO_ROOM_DELAY_MS})
                 elif not await any_done(pause_s, self._stopped) and lease.abort_reason is None:
@@ -438,7 +490,7 @@ def _give_up(call: list[Held], action: str, reason: PhxQueueError) -> None:
     fields = {"reason": to_reason(reason)} if action == "nack" else {}
     # A handler that sees the first abort could otherwise return and acknowledge the other messages.
     for held in call:
-        held.lease.choose(action, fields)
+        held.lease.choose(action, fields, reason)
     for held in call:
         held.lease.abort(reason)
         if held.finished is not None:

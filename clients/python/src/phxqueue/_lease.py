@@ -4,6 +4,7 @@ import asyncio
 import math
 import threading
 from collections.abc import Callable
+from typing import Protocol
 
 from ._errors import PhxQueueError, argument_error, is_transient
 from ._io import now, spawn
@@ -24,18 +25,43 @@ _CONFIRMED_S_PER_MESSAGE = 0.001
 _CONFIRMED_MESSAGES_MAX = 900
 
 
+class TimeLimit(Protocol):
+    """The time limit of a running handler. Its methods run on the I/O thread."""
+
+    def restart(self) -> None:
+        """Gives the handler its whole time again."""
+
+    def pause(self) -> None:
+        """Lifts the limit until `restart`."""
+
+
+class Keeper(Protocol):
+    """The pool, which extends the leases of a process while that is frozen."""
+
+    @property
+    def kept_at(self) -> float:
+        """When it has last extended all of them."""
+
+    def forget(self, lease: "Lease") -> None:
+        """Notes that a lease has ended. It may be called twice."""
+
+
 class Lease:
     """Any thread may call `choose` and `add_send`. The other methods run on the I/O thread."""
 
     def __init__(self, settler: Settler, path: str, json: Json, lease_ms: int, asked_at: float) -> None:
         self.json = json
         self.lease_ms = lease_ms
-        # The lease cannot expire before this time. A reply may have waited in the network for long.
-        self.until = asked_at + lease_ms / 1000
+        # A reply may have waited in the network for long.
+        self._until = asked_at + lease_ms / 1000
         # When the worker last asked for the state of the lease and got a reply, or gave up on one.
         self.confirmed_at = now()
         # The action that ends the lease, and its fields. The first choice wins.
         self.choice: tuple[str, Json] | None = None
+        # The error behind a nack.
+        self.failure: BaseException | None = None
+        # Whether the server has answered a nack with a dead letter. Servers before 0.5.0 do not say.
+        self.is_dead_letter: bool | None = None
         self.sends: list[Json] = []
         # Why the worker has given up the message.
         self.abort_reason: PhxQueueError | None = None
@@ -56,6 +82,10 @@ class Lease:
         self.is_suspended = False
         # The task of a worker's async handler, unless that handles a batch.
         self.task: asyncio.Task[object] | None = None
+        # Whether the worker is stopping, so that a workflow should begin no further step.
+        self.is_winding_down = False
+        self.timer: TimeLimit | None = None
+        self.keeper: Keeper | None = None
         self._settler = settler
         self._path = path
         self._lock = threading.Lock()
@@ -64,18 +94,24 @@ class Lease:
         self._extending = asyncio.Lock()
         self._timer: asyncio.TimerHandle | None = None
 
-    def choose(self, action: str, fields: Json | None = None) -> str:
+    def choose(self, action: str, fields: Json | None = None, failure: BaseException | None = None) -> str:
         """Chooses how the lease ends, unless that is decided. Returns the action that has won."""
         with self._lock:
             if self.choice is None:
                 sends = {"send": self.sends} if action == "ack" and self.sends else {}
                 self.choice = (action, {**(fields or {}), **sends})
+                self.failure = failure
             return self.choice[0]
 
     @property
     def action(self) -> str | None:
         """The action that has been chosen."""
         return self.choice[0] if self.choice else None
+
+    @property
+    def until(self) -> float:
+        """The lease cannot expire before this time."""
+        return self._until if self.keeper is None else max(self._until, self.keeper.kept_at + self.lease_ms / 1000)
 
     @property
     def is_kept(self) -> bool:
@@ -118,7 +154,8 @@ class Lease:
             if self.is_unstarted and action == "release":
                 self._settling = spawn(self._release_unstarted())
             else:
-                self._settling = self._settler.add(f"{self._path}/{action}", self.json["receipt"], fields)
+                on_result = self._read_nack if action == "nack" else None
+                self._settling = self._settler.add(f"{self._path}/{action}", self.json["receipt"], fields, on_result)
         settling = self._settling
         error = await settling
         if error is None:
@@ -131,6 +168,9 @@ class Lease:
             if "send" in fields and not (error.outcome_unknown or is_transient(error) or error.code == "lease_lost"):
                 self.choice = None
         raise error
+
+    def _read_nack(self, result: Json) -> None:
+        self.is_dead_letter = result.get("dead_letter")
 
     async def _release_unstarted(self) -> PhxQueueError | None:
         """The message loses no attempt even if a frozen process or an outage has let its lease expire."""
@@ -171,6 +211,9 @@ class Lease:
     def drop(self) -> None:
         """Stops extending the lease."""
         self.on_abort.clear()
+        self.timer = None
+        if self.keeper is not None:
+            self.keeper.forget(self)
         if self._timer is not None:
             self._timer.cancel()
 
@@ -221,7 +264,7 @@ class Lease:
         if error is not None and error.field == "if_deadline":
             error = await self._settler.add(path, receipt, request)
         if error is None:
-            self.until = until
+            self._until = until
             if result.get("abort_requested") and self.abort_request is None:
                 self.abort_request = PhxQueueError("abort_requested", "the message has been aborted")
                 for notify in list(self.on_signal):

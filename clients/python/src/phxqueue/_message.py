@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Generic, TypeVar
 from . import _limits as limits
 from ._bodies import Body, Codec, MessageOptions, bytes_of, decode_body, encode_message
 from ._calls import Awaiting, Blocking, eager_operation, wait_on
+from ._delivery import Delivery, QueueRef
 from ._errors import PhxQueueError, argument_error, logger, members_of
 from ._io import complete
 from ._json import Json, to_json, well_formed
@@ -27,50 +28,25 @@ from ._workflow import Workflow
 if TYPE_CHECKING:
     from typing_extensions import Unpack
 
-    from ._queue import BaseQueue
-
 Other = TypeVar("Other")
 
 # The server shows the text before this heading as the reason of a dead letter.
 STACK_HEADING = "\n\nStack trace:\n"
 
 
-class BaseMessage(Generic[Body]):
+class BaseMessage(Delivery, Generic[Body]):
     """One delivery of a message. Its methods end once the server has stored the action, or raise `lease_lost`."""
 
     # It exists once the application has used `step`.
     _workflow: Workflow | None = None
     # A worker sets this, so that its `on_error` learns of a result that is not stored.
     _report: Callable[[BaseException, BaseMessage[Body]], None] | None = None
-    # The worker sets this once the handler has returned.
-    _on_late_call: Callable[[BaseException, BaseMessage[Body]], None] | None = None
 
-    def __init__(self, queue: BaseQueue[Body], session: Session, group: str, lease: Lease) -> None:
-        json = lease.json
-        self.id: str = json["id"]
-        """Stays the same through delays, retries, redrives and replays."""
-        self.queue = queue.name
-        self.group = group
-        self.key: str | None = json.get("key")
-        self.tenant: str | None = json.get("tenant")
-        self.priority: int = json.get("priority", 4)
-        self.headers: dict[str, str] = json["headers"]
-        """The headers whose values are valid UTF-8. `binary_headers` has the others."""
-        self.attempt: int = json["attempt"]
-        """1 for the first delivery."""
-        self.last_attempt: bool = json.get("last_attempt", False)
-        """Whether a failure now makes the message a dead letter."""
-        self.isolate: bool = json["isolate"]
-        """Whether the last two leases expired, so that the message may be one that crashes its worker."""
-        self._client = queue._client
+    def __init__(self, queue: QueueRef[Body], session: Session, group: str, lease: Lease) -> None:
+        super().__init__(queue, session, group, lease)
         self._codec: Codec[Body] = queue._codec
-        self._session = session
-        self._lease = lease
         self._decoded: tuple[Body] | None = None
         self._aborted: threading.Event | None = None
-
-    def __repr__(self) -> str:
-        return f"<{type(self).__name__} {self.id} of {self.queue}, key={self.key!r}, attempt={self.attempt}>"
 
     @property
     def body(self) -> Body:
@@ -126,11 +102,12 @@ class BaseMessage(Generic[Body]):
         """
         return self._lease.abort_reason or self._lease.abort_request
 
-    def send_on_ack(self, queue: BaseQueue[Other], body: Other, **options: Unpack[MessageOptions]) -> None:
-        """Adds a message to the ack. It is stored exactly once if the ack succeeds, and otherwise never."""
-        # Another client may belong to another cluster, or have another API key.
-        if getattr(queue, "_client", None) is not self._client:
-            raise argument_error(f"send_on_ack needs a queue of the same client as the message, not {queue!r}")
+    def send_on_ack(self, queue: QueueRef[Other] | str, body: Other, **options: Unpack[MessageOptions]) -> None:
+        """Adds a message to the ack. It is stored exactly once if the ack succeeds, and otherwise never.
+
+        `queue` is a queue of the message's client, or the name of a queue whose bodies are JSON.
+        """
+        queue = self._target(queue, "send_on_ack")
         if self._workflow is not None and self._workflow.enclosing():
             raise argument_error("call send_on_ack outside of steps: a later run skips them, and would lose the send")
         self._session.check_process()
@@ -152,7 +129,7 @@ class BaseMessage(Generic[Body]):
             fields["reason"] = to_reason(reason)
         if delay_ms is not None:
             fields["delay_ms"] = read_integer("delay_ms", delay_ms, 0, limits.DELAY_MS_MAX)
-        return self._settle("nack", fields)
+        return self._settle("nack", fields, reason if isinstance(reason, BaseException) else None)
 
     @eager_operation
     def release(self) -> Future[None]:
@@ -183,12 +160,6 @@ class BaseMessage(Generic[Body]):
         workflow: Workflow = vars(self).setdefault("_workflow", Workflow(self))
         return workflow
 
-    def _report_if_late(self, call: str) -> None:
-        """Nobody may ever see the error of a thread or task that the handler has left behind."""
-        if report := vars(self).pop("_on_late_call", None):
-            problem = f"the handler has returned before {call}, which is skipped: wait for its tasks and threads"
-            self._session.io.post(report, argument_error(problem), self)
-
     def _report_omission(self, error: PhxQueueError) -> None:
         if self._report is None:
             logger.warning("%r: %s", self, error)
@@ -200,9 +171,9 @@ class BaseMessage(Generic[Body]):
         if self.abort_reason is not None:
             notify()
 
-    def _settle(self, action: str, fields: Json) -> Future[None]:
+    def _settle(self, action: str, fields: Json, error: BaseException | None = None) -> Future[None]:
         self._session.check_process()
-        if (chosen := self._lease.choose(action, fields)) != action:
+        if (chosen := self._lease.choose(action, fields, error)) != action:
             raise PhxQueueError("lease_lost", f"{chosen}() has already ended the lease")
         self._lease.is_given_back = action != "ack"
         return self._session.call(self._lease.settle)

@@ -22,9 +22,10 @@ from ._client import AsyncClient, Client
 from ._errors import PhxQueueError, argument_error, logger
 from ._files import read_authorities, read_key, read_variable
 from ._pool import DRAIN, IMPORT_FIRST, LOG_FORMAT, READY, STOP_SIGNALS
-from ._queue import AsyncQueue, Queue, check_handler
+from ._queue import AsyncQueue, Queue
 from ._runners import Abandoned
 from ._session import Session
+from ._work_options import check_handler
 from ._worker import current_worker
 
 _WORK_OPTIONS = ("group", "concurrency", "per_key", "lease_ms", "timeout_ms")

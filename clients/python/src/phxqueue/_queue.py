@@ -4,11 +4,10 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import inspect
 from collections.abc import Callable, Generator, Iterable, Mapping
 from concurrent.futures import Future
 from datetime import datetime
-from typing import TYPE_CHECKING, Any, Generic, Literal, TypedDict, TypeVar
+from typing import TYPE_CHECKING, Any, Literal, TypedDict, TypeVar
 from urllib.parse import quote, urlencode
 
 from . import _limits as limits
@@ -16,7 +15,6 @@ from ._bodies import (
     BYTES,
     BatchMessage,
     Body,
-    Codec,
     MessageOptions,
     StoredMessage,
     bytes_of,
@@ -25,6 +23,7 @@ from ._bodies import (
     split_message,
 )
 from ._calls import Awaiting, Blocking, ReadPage, block_on, listing, operation, takes_reply, wait_on
+from ._delivery import QueueRef
 from ._errors import PhxQueueError, argument_error, closed_error
 from ._group import AsyncGroup, Group
 from ._handling import Batching, Job
@@ -34,48 +33,24 @@ from ._lease import Lease
 from ._limits import check_group, check_name
 from ._message import STACK_HEADING, AsyncMessage, BaseMessage, Message
 from ._options import as_boolean, as_choice, as_tenant, as_text, read_integer, read_settings, to_instant, to_seconds
-from ._runners import NOT_BLOCKING, LoopRunner, Runner, ThreadRunner
+from ._runners import LoopRunner, MakeRunner, ThreadRunner
 from ._sender import SendCall, SentMessage
 from ._session import POLL_MS, POLL_S_MIN, release_all
+from ._supervisor import Supervisor
 from ._tracing import SendSpans
 from ._transport import Transport
+from ._work_options import LeaseOptions, WorkOptions, check_batching, check_options, check_work
 from ._worker import WorkerLoop, current_worker
 from ._workflow import encode_value
 
 if TYPE_CHECKING:
     from typing_extensions import Unpack
 
-    from ._client import BaseClient
-
-Delivery = TypeVar("Delivery", bound=BaseMessage[Any])
+Kind = TypeVar("Kind", bound=BaseMessage[Any])
 _Listing = tuple[ReadPage, Callable[[Json], StoredMessage[Body]]]
 
-_HANDLER_TIMEOUT_MS = 15 * 60_000
 # None is a valid body.
 _NO_BODY: Any = object()
-
-
-class LeaseOptions(TypedDict, total=False):
-    """The options that `work` and `receive` share."""
-
-    group: str
-    """The default is `default`."""
-    lease_ms: int | None
-    """The time after which the message of a dead worker is delivered again. The default is the group's setting."""
-    per_key: int | None
-    """The most messages of one key in a receive, by default 1. They must be handled in order up to the first failure,
-    which a worker does. A higher value speeds up a queue with few keys."""
-
-
-class WorkOptions(LeaseOptions, total=False):
-    """The options of `work`."""
-
-    concurrency: int
-    """The most messages that the worker handles at once. The default is 1."""
-    timeout_ms: float | None
-    """How long a handler may run before its attempt fails. The default is 15 minutes, and None means no limit."""
-    on_error: Callable[[BaseException, Any], object] | None
-    """Gets each failure and its message, or None for a failed receive. By default the logger `phxqueue` gets it."""
 
 
 class DeadLetterSelection(TypedDict, total=False):
@@ -134,19 +109,8 @@ class AsyncWorker(BaseWorker, Awaiting):
     """A running `AsyncQueue.work`."""
 
 
-class BaseQueue(Generic[Body]):
+class BaseQueue(QueueRef[Body]):
     """The operations of a queue. Settings, status and schedules are dictionaries in the form of the HTTP API."""
-
-    def __init__(self, client: BaseClient, name: str, codec: Codec[Body]) -> None:
-        if not isinstance(codec, Codec):
-            raise argument_error(f"codec must be a phxqueue.Codec, such as phxqueue.BYTES, not {codec!r}")
-        self.name = check_name(name)
-        self._client = client
-        self._codec = codec
-        self._path = f"/v1/queues/{self.name}"
-
-    def __repr__(self) -> str:
-        return f"<{type(self).__name__} {self.name}>"
 
     @operation
     def send(self, body: Body, **options: Unpack[MessageOptions]) -> Future[SentMessage]:
@@ -356,7 +320,7 @@ class BaseQueue(Generic[Body]):
     @operation
     def schedules(self) -> Future[list[Json]]:
         """Lists the queue's schedules, sorted by name."""
-        return self._client._list(f"{self._path}/schedules", "schedules")
+        return self._client._session.read_pages(f"{self._path}/schedules", "schedules")
 
     def _send(self, messages: Iterable[tuple[Body, Mapping[str, Any]]], *, is_batch: bool) -> Future[Any]:
         session = self._client._session
@@ -417,16 +381,16 @@ class BaseQueue(Generic[Body]):
 
     @contextlib.contextmanager
     def _receiving(
-        self, kind: type[Delivery], max: int, wait_ms: int, options: LeaseOptions
-    ) -> Generator[Future[list[Delivery]]]:
+        self, kind: type[Kind], max: int, wait_ms: int, options: LeaseOptions
+    ) -> Generator[Future[list[Kind]]]:
         """Starts a receive, and releases its messages if the caller stops waiting although the reply has arrived."""
-        group, fields = _check_options(options, LeaseOptions)
+        group, fields = check_options(options, LeaseOptions)
         max = read_integer("max", max, 1, limits.BATCH_MESSAGES_MAX, 1)
         wait_ms = read_integer("wait_ms", wait_ms, 0, limits.RECEIVE_WAIT_MS_MAX, 0)
         session, fields = self._client._session, {**fields, "max": max, "wait_ms": wait_ms}
         leases: list[Lease] = []
 
-        async def receive() -> list[Delivery]:
+        async def receive() -> list[Kind]:
             leases.extend(await session.receive(self._path, fields))
             return [kind(self, session, group, lease) for lease in leases]
 
@@ -440,29 +404,20 @@ class BaseQueue(Generic[Body]):
 
     def _work(
         self,
-        kind: type[Delivery],
+        kind: type[Kind],
         handler: Callable[[Any], object],
         options: WorkOptions,
-        runner: type[Runner],
+        runner: MakeRunner,
         batching: Batching | None = None,
+        supervisor: Supervisor | None = None,
     ) -> WorkerLoop:
-        group, fields = _check_options(options, WorkOptions)
-        concurrency_max, on_error = (
-            limits.CONCURRENCY_MAX // (batching.size if batching else 1),
-            options.get("on_error"),
-        )
-        concurrency = read_integer("concurrency", options.get("concurrency"), 1, concurrency_max, 1)
-        timeout_s = to_seconds("timeout_ms", options.get("timeout_ms", _HANDLER_TIMEOUT_MS))
-        check_handler(handler, is_batch=batching is not None, is_blocking=runner is ThreadRunner)
-        if runner is ThreadRunner and inspect.iscoroutinefunction(on_error):
-            raise TypeError(NOT_BLOCKING)
-        if on_error is not None:
-            _check_function("on_error", on_error, "error", "message")
+        group, fields, concurrency, timeout_s = check_work(handler, options, batching, is_blocking=kind is Message)
         session = self._client._session
         if session.is_closing:
             raise closed_error()
         wrap = lambda lease: kind(self, session, group, lease)  # noqa: E731
-        job = Job(self._path, fields, concurrency, timeout_s, batching, wrap, handler, on_error)
+        hooks = options.get("on_error"), options.get("on_dead_letter")
+        job = Job(self._path, fields, concurrency, timeout_s, batching, wrap, handler, *hooks, supervisor)
         return WorkerLoop(session, job, runner)
 
 
@@ -489,7 +444,7 @@ class Queue(BaseQueue[Body], Blocking):
         Returning acknowledges the messages that the handler has not settled, and raising fails them. A message that
         has failed before comes alone. `concurrency` counts batches.
         """
-        return Worker(self._work(Message, handler, options, ThreadRunner, _check_batching(size, wait_ms)))
+        return Worker(self._work(Message, handler, options, ThreadRunner, check_batching(size, wait_ms)))
 
     def group(self, name: str = "default") -> Group:
         """Returns the object that creates and manages a group. It makes no request."""
@@ -521,7 +476,7 @@ class AsyncQueue(BaseQueue[Body], Awaiting):
         **options: Unpack[WorkOptions],
     ) -> AsyncWorker:
         """See `Queue.work_batch`. The worker cancels a handler that loses all of its leases or exceeds its time."""
-        return AsyncWorker(self._work(AsyncMessage, handler, options, LoopRunner, _check_batching(size, wait_ms)))
+        return AsyncWorker(self._work(AsyncMessage, handler, options, LoopRunner, check_batching(size, wait_ms)))
 
     def group(self, name: str = "default") -> AsyncGroup:
         """Returns the object that creates and manages a group. It makes no request."""
@@ -567,45 +522,6 @@ def _check_selection(selection: Mapping[str, Any]) -> Json:
 
 def _as_reason(reason: object) -> object:
     return well_formed(reason) if isinstance(reason, str) else reason
-
-
-def _check_batching(size: int, wait_ms: int) -> Batching:
-    size = read_integer("size", size, 1, limits.HANDLER_BATCH_MAX, 100)
-    return Batching(size, read_integer("wait_ms", wait_ms, 0, limits.LEASE_MS_MAX, 0) / 1000)
-
-
-def _check_options(options: LeaseOptions, known: type) -> tuple[str, Json]:
-    """Returns the group, and the fields of a receive."""
-    for name in options:
-        if name not in known.__annotations__:
-            raise TypeError(f"{name!r} is not an option: use {', '.join(known.__annotations__)}")
-    if (lease_ms := options.get("lease_ms")) is not None:
-        lease_ms = read_integer("lease_ms", lease_ms, 1, limits.LEASE_MS_MAX)
-    if (per_key := options.get("per_key")) is not None:
-        per_key = read_integer("per_key", per_key, 1, limits.BATCH_MESSAGES_MAX)
-    group = check_group(options.get("group"))
-    return group, _given(group=group, lease_ms=lease_ms, per_key=per_key)
-
-
-def check_handler(handler: Callable[..., object], *, is_batch: bool, is_blocking: bool) -> None:
-    """Raises a TypeError for a handler that can never succeed."""
-    if is_blocking and inspect.iscoroutinefunction(handler):
-        raise TypeError(NOT_BLOCKING)
-    _check_function("the handler", handler, "messages" if is_batch else "message")
-
-
-def _check_function(name: str, function: Callable[..., object], *parameters: str) -> None:
-    """A function that can never succeed would make every message a dead letter."""
-    if inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
-        raise TypeError(f"{name} is a generator, so it would never run")
-    try:
-        # A decorator may supply further arguments.
-        inspect.signature(function, follow_wrapped=False).bind(*parameters)
-    except TypeError as cause:
-        raise TypeError(f"{name} must be a function that takes ({', '.join(parameters)}): {cause}") from None
-    except ValueError:
-        # Some built-in functions have no signature.
-        pass
 
 
 def _result_of(status: Json) -> Any:

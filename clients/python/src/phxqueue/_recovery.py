@@ -4,15 +4,15 @@ from __future__ import annotations
 
 import asyncio
 from collections import deque
-from typing import TYPE_CHECKING
+from collections.abc import Coroutine
+from typing import Any, Protocol
 
 from ._errors import PhxQueueError
-from ._io import backoff, now
+from ._io import Changes, backoff, now
 from ._json import Json, to_json
 from ._lease import read_leases
-
-if TYPE_CHECKING:
-    from ._session import Session
+from ._settler import Settler
+from ._transport import Transport
 
 # The time limit of one search for the leases of a receive.
 _SEARCH_S = 5
@@ -20,10 +20,19 @@ _SEARCH_S = 5
 _RECEIVES_MAX = 1_000
 
 
+class _Session(Protocol):
+    transport: Transport
+    settler: Settler
+    changes: Changes
+    is_closed: bool
+
+    def start(self, coroutine: Coroutine[Any, Any, None]) -> object: ...
+
+
 class Recovery:
     """Repeating a receive returns the same leases. Without that, they would block their keys until they expire."""
 
-    def __init__(self, session: Session) -> None:
+    def __init__(self, session: _Session) -> None:
         self._session = session
         self._receives: dict[str, deque[Json]] = {}
 

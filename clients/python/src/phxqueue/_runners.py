@@ -5,6 +5,7 @@ import inspect
 import signal
 import threading
 from collections.abc import Callable
+from contextlib import AbstractAsyncContextManager, AbstractContextManager
 from contextvars import Context
 from typing import Any, Protocol
 
@@ -12,6 +13,8 @@ from ._io import Channel, mailbox_of
 
 Call = Callable[[], Any]
 Done = Callable[[Any, BaseException | None], object]
+Around = Callable[[], AbstractContextManager[object]]
+AroundAsync = Callable[[], AbstractAsyncContextManager[object]]
 
 NOT_BLOCKING = "the function is async or a generator, so it would never run: use connect_async() for async handlers"
 
@@ -23,9 +26,6 @@ class Abandoned(Exception):
 class Runner(Protocol):
     """Runs an application's functions for one worker. The I/O thread calls `start` and `close`."""
 
-    def __init__(self, on_loop_end: Callable[[], object]) -> None:
-        """Runs on the thread that calls `work`. `on_loop_end` is called if the runner can run no more functions."""
-
     def start(self, call: Call, done: Done, context: Context) -> Callable[[], object] | None:
         """Starts `call`, and later passes its result or error to `done`. It may return a function that cancels it."""
 
@@ -33,10 +33,15 @@ class Runner(Protocol):
         """Frees the runner's resources."""
 
 
+MakeRunner = Callable[[Callable[[], object]], Runner]
+"""Runs on the thread that calls `work`. The runner calls the argument if it can run no more functions."""
+
+
 class ThreadRunner:
     """A pool of daemon threads. With a ThreadPoolExecutor, a handler that hangs would keep the program from exiting."""
 
-    def __init__(self, on_loop_end: Callable[[], object]) -> None:
+    def __init__(self, on_loop_end: Callable[[], object], around: Around | None = None) -> None:
+        self._around = around
         self._jobs: Channel[tuple[Call, Done] | None] = Channel()
         # One entry for each idle thread. The I/O thread must not wait for a semaphore whose holder runs a finalizer.
         self._idle: list[None] = []
@@ -52,18 +57,24 @@ class ThreadRunner:
                 done(None, error)
                 return
             self._threads += 1
-        self._jobs.put((lambda: context.run(call), done))
+        self._jobs.put((lambda: context.run(self._call, call), done))
 
     def close(self) -> None:
         for _ in range(self._threads):
             self._jobs.put(None)
+
+    def _call(self, call: Call) -> Any:
+        if self._around is None:
+            return block_on_call(call)
+        with self._around():
+            return block_on_call(call)
 
     def _serve(self) -> None:
         while job := self._jobs.get():
             call, done = job
             result, failure = None, None
             try:
-                result = block_on_call(call)
+                result = call()
             except BaseException as error:
                 failure = error
             self._idle.append(None)
@@ -73,7 +84,8 @@ class ThreadRunner:
 class LoopRunner:
     """Runs each call as a task of the event loop that has created the runner."""
 
-    def __init__(self, on_loop_end: Callable[[], object]) -> None:
+    def __init__(self, on_loop_end: Callable[[], object], around: AroundAsync | None = None) -> None:
+        self._around = around
         self._on_loop_end = on_loop_end
         self._loop = asyncio.get_running_loop()
         self._post = mailbox_of(self._loop).post
@@ -89,7 +101,8 @@ class LoopRunner:
             if self._sentinel.done():
                 done(None, Abandoned())
                 return
-            tasks.append(context.run(self._loop.create_task, await_call(call)))
+            running = await_call(call) if self._around is None else _await_inside(self._around, call)
+            tasks.append(context.run(self._loop.create_task, running))
             self._tasks.add(tasks[0])
             tasks[0].add_done_callback(finish)
 
@@ -109,6 +122,11 @@ class LoopRunner:
 
     def close(self) -> None:
         self._post(self._sentinel.cancel)
+
+
+async def _await_inside(around: AroundAsync, call: Call) -> Any:
+    async with around():
+        return await await_call(call)
 
 
 def _gets_ctrl_c() -> bool:

@@ -16,7 +16,8 @@ import uuid
 import weakref
 from collections.abc import Callable, Coroutine
 from concurrent.futures import Future
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import Any, Protocol, TypeVar
+from urllib.parse import quote
 
 from ._errors import PhxQueueError, closed_error, logger
 from ._io import Changes, IoThread, any_done, complete, io_thread, now, spawn
@@ -27,9 +28,6 @@ from ._recovery import Recovery
 from ._sender import SendCall, Sender
 from ._settler import Settler
 from ._transport import Settings, Transport
-
-if TYPE_CHECKING:
-    from ._worker import WorkerLoop
 
 Result = TypeVar("Result")
 
@@ -53,6 +51,30 @@ def new_worker_name() -> str:
     return f"{socket.gethostname()[:64]}-{os.getpid()}-{uuid.uuid4().hex[:8]}"
 
 
+class SessionWorker(Protocol):
+    """What a session and the other workers know of a worker."""
+
+    @property
+    def timeout_s(self) -> float:
+        """The time limit of its handler."""
+
+    @property
+    def load(self) -> int:
+        """The number of its unsettled messages, plus one for a receive in progress."""
+
+    def end_poll(self) -> None:
+        """Ends its receive in progress."""
+
+    def stop(self) -> None:
+        """Stops receiving for good."""
+
+    def wind_down(self) -> None:
+        """Also asks its workflows to give their messages back once their running steps have ended."""
+
+    def interrupt(self) -> None:
+        """Also stops waiting for its handlers, and gives their messages back."""
+
+
 class Session:
     """Any thread may call the methods that return a future or nothing. The coroutines run on the I/O thread."""
 
@@ -62,7 +84,7 @@ class Session:
         self.transport = Transport(settings, self.io.loop)
         self.settler = Settler(self.transport, self.start)
         self.changes = Changes()
-        self.workers: set[WorkerLoop] = set()
+        self.workers: set[SessionWorker] = set()
         self.is_closing = False
         # Whether `close` has finished waiting for the workers, after which calls are refused.
         self.is_closed = False
@@ -114,6 +136,19 @@ class Session:
 
         return self.call(change)
 
+    def read_pages(self, path: str, field: str) -> Future[list[Json]]:
+        """Reads all pages of a list."""
+
+        async def read() -> list[Json]:
+            page = await self.transport.request("GET", path)
+            elements: list[Json] = page[field]
+            while page["next"] is not None:
+                page = await self.transport.request("GET", f"{path}?after={quote(page['next'], safe='')}")
+                elements += page[field]
+            return elements
+
+        return self.call(read)
+
     def send(self, path: str, call: SendCall) -> Future[Any]:
         """Sends messages to the queue with this path."""
         self.io.post(self._add_send, path, call)
@@ -138,7 +173,7 @@ class Session:
 
     async def lease(self, path: str, fields: Json) -> list[Lease]:
         """Leases messages. A cancellation or a lost reply costs no message an attempt."""
-        fields = {**fields, "request_id": str(uuid.uuid4())}
+        fields = fields if "request_id" in fields else {**fields, "request_id": str(uuid.uuid4())}
         wait_s = fields["wait_ms"] / 1000
         began, was_repeated = now(), False
 
@@ -195,6 +230,9 @@ class Session:
 
     async def _close(self, limit_s: float) -> None:
         self._closing = self._closing or spawn(self._drain())
+        if limit_s < math.inf:
+            for worker in self.workers:
+                worker.wind_down()
         if await any_done(limit_s, self._closing):
             return
         self.transport.fails_fast = True
@@ -225,6 +263,8 @@ class Session:
 async def release_all(leases: list[Lease]) -> None:
     """Gives messages back. It never fails, because a lease that stays will expire."""
     await asyncio.gather(*(lease.settle() for lease in leases), return_exceptions=True)
+    for lease in leases:
+        lease.drop()
 
 
 @atexit.register

@@ -61,28 +61,51 @@ class CallTimer:
         finished: "asyncio.Future[None]",
         on_timeout: Callable[[], object],
     ) -> None:
-        self._leases = leases
+        self.leases = leases
         self._held_count = held_count
         self._timeout_s = timeout_s
         self._stall = stall
         self._finished = finished
         self._on_timeout = on_timeout
-        self._started_at = math.inf
+        self.has_started = False
+        # When the handler's time ends, and how much of that time makes up for a process or loop that was blocked.
+        self.due = math.inf
+        self.excused_s = 0.0
+        # A supervisor sets this, and learns of each change of `due`.
+        self.on_change: Callable[[CallTimer], object] | None = None
         self._give_up_at = now() + stall.wait_s
         # Either the handler takes this lock and starts, or the timer takes it and gives the messages back.
         self._claim = threading.Lock()
         self._timer = finished.get_loop().call_later(min(_CHECK_S, timeout_s), self._check)
 
-    @property
-    def has_started(self) -> bool:
-        """Whether `start` has succeeded."""
-        return self._started_at < math.inf
-
     def start(self) -> bool:
         """Runs where the handler does. Returns False if it is too late."""
         if self._claim.acquire(blocking=False):
-            self._started_at, self._stall.wait_s = now(), _WAIT_S
+            self.due, self._stall.wait_s = now() + self._timeout_s, _WAIT_S
+            self.has_started = True
         return self.has_started
+
+    def restart(self) -> None:
+        """Gives the handler its whole time again."""
+        self._move(now() + self._timeout_s, 0)
+
+    def pause(self) -> None:
+        """Lifts the limit until `restart`."""
+        self._move(math.inf, 0)
+
+    def excuse(self, lost_s: float) -> None:
+        """Gives back time in which another handler may have kept this one from running."""
+        self._move(self.due + lost_s, self.excused_s + lost_s)
+
+    def _move(self, due: float, excused_s: float) -> None:
+        if self._finished.done():
+            return
+        was_paused, self.due, self.excused_s = self.due == math.inf, due, excused_s
+        if self.on_change is not None:
+            self.on_change(self)
+        if was_paused:
+            self._timer.cancel()
+            self._check()
 
     def cancel(self) -> None:
         """Stops the timer."""
@@ -93,9 +116,9 @@ class CallTimer:
             return
         if not self.has_started:
             self._check_wait()
-        elif now() >= (due := self._started_at + self._timeout_s):
+        elif now() >= (due := self.due):
             self._on_timeout()
-        elif any(lease.is_unstarted and lease.choice is None for lease in self._leases):
+        elif any(lease.is_unstarted and lease.choice is None for lease in self.leases):
             # The codec is still running.
             self._confirm()
             self._timer = self._finished.get_loop().call_at(min(due, now() + _CHECK_S), self._check)
@@ -104,7 +127,7 @@ class CallTimer:
 
     def _check_wait(self) -> None:
         if (now() >= self._give_up_at or self._stall.is_closing()) and self._claim.acquire(blocking=False):
-            for lease in self._leases:
+            for lease in self.leases:
                 lease.choose("release")
             self._finished.set_result(None)
             self._stall.begin("the event loop is blocked")
@@ -114,5 +137,5 @@ class CallTimer:
         self._timer = self._finished.get_loop().call_later(min(_CHECK_S, max(self._timeout_s, 0.01)), self._check)
 
     def _confirm(self) -> None:
-        if stale := [lease for lease in self._leases if lease.needs_confirmation(self._held_count)]:
+        if stale := [lease for lease in self.leases if lease.needs_confirmation(self._held_count)]:
             spawn(renew_all(stale))

@@ -9,22 +9,19 @@ import math
 from collections.abc import AsyncIterable, AsyncIterator, Awaitable, Callable, Coroutine, Iterable, Iterator
 from concurrent.futures import Future
 from dataclasses import InitVar, dataclass
-from typing import TYPE_CHECKING, Any, TypeVar, overload
+from typing import Any, TypeVar, overload
 from urllib.parse import urlencode
 
 from . import _limits as limits
 from ._bodies import BatchMessage, decode_result, encode_message, split_message
 from ._calls import await_pages, block_on_pages
+from ._delivery import Delivery, QueueRef
 from ._errors import PhxQueueError, StepValueError, argument_error
 from ._json import Json, to_json
 from ._options import as_number, read_integer
 from ._runners import await_call, block_on_call
 from ._tracing import SendSpans
 from ._workflow import StepCall, Workflow, decode_value, encode_value
-
-if TYPE_CHECKING:
-    from ._message import BaseMessage
-    from ._queue import BaseQueue
 
 Value = TypeVar("Value")
 Join = TypeVar("Join", bound="BaseJoined")
@@ -67,9 +64,9 @@ class BaseJoined:
     acknowledged: int
     failed: int
     timed_out: bool
-    parent: InitVar[BaseMessage[Any]]
+    parent: InitVar[Delivery]
 
-    def __post_init__(self, parent: BaseMessage[Any]) -> None:
+    def __post_init__(self, parent: Delivery) -> None:
         self._session = parent._session
         finished = self.acknowledged + self.failed
         query = urlencode({"group": parent.group, "finished": finished, "limit": limits.BATCH_MESSAGES_MAX})
@@ -143,11 +140,9 @@ class BaseStep:
         limit_ms = None if timeout_ms is None else _to_duration("timeout_ms", timeout_ms)
         return self._workflow.step(name, kind, lambda call: self._workflow.suspend(call, limit_ms), read)
 
-    def _spawn(self, name: str, queue: BaseQueue[Any], messages: Any, group: str) -> Coroutine[Any, Any, int]:
+    def _spawn(self, name: str, given: QueueRef[Any] | str, messages: Any, group: str) -> Coroutine[Any, Any, int]:
         workflow = self._workflow
-        # Another client may belong to another cluster, or have another API key.
-        if getattr(queue, "_client", None) is not workflow.message._client:
-            raise argument_error(f"spawn needs a queue of the same client as the message, not {queue!r}")
+        queue = workflow.message._target(given, "spawn")
         target = {"queue": queue.name, "group": limits.check_group(group)}
         is_async = workflow.is_async and isinstance(messages, AsyncIterable)
 
@@ -214,7 +209,7 @@ class Step(BaseStep):
         return _finish(self._wait_for(name, timeout_ms, default))
 
     def spawn(
-        self, name: str, queue: BaseQueue[Any], messages: Iterable[BatchMessage], *, group: str = "default"
+        self, name: str, queue: QueueRef[Any] | str, messages: Iterable[BatchMessage], *, group: str = "default"
     ) -> int:
         """Sends each message exactly once, as a child whose outcome in `group` counts, and returns their number.
 
@@ -255,7 +250,7 @@ class AsyncStep(BaseStep):
     def spawn(
         self,
         name: str,
-        queue: BaseQueue[Any],
+        queue: QueueRef[Any] | str,
         messages: Iterable[BatchMessage] | AsyncIterable[BatchMessage],
         *,
         group: str = "default",
@@ -315,7 +310,7 @@ def _passes_on(function: Callable[..., object]) -> bool:
     return any(each.kind is each.VAR_POSITIONAL for each in parameters.values())
 
 
-def _encode_child(queue: BaseQueue[Any], message: BatchMessage, spans: SendSpans) -> Json:
+def _encode_child(queue: QueueRef[Any], message: BatchMessage, spans: SendSpans) -> Json:
     body, options = split_message(message)
     if options.get("dedup_id") is not None:
         raise argument_error("a child cannot have a dedup_id, because spawn already stores it exactly once")

@@ -2,15 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Protocol
 
+from ._delivery import Delivery
 from ._options import as_mapping
 
 if TYPE_CHECKING:
     import httpx
-
-    from ._message import BaseMessage
 
 End = Callable[[object], None]
 """Ends a span with an outcome: an exception, a `SentMessage` or None."""
@@ -22,7 +21,7 @@ class Tracer(Protocol):
     def send(self, queue: str, url: httpx.URL, headers: dict[str, str]) -> End:
         """Starts the span of one message, and adds its context to the headers."""
 
-    def process(self, messages: list[BaseMessage[Any]], url: httpx.URL, is_batch: bool) -> End:
+    def process(self, messages: Sequence[Delivery], url: httpx.URL, is_batch: bool) -> End:
         """Starts the span of a handler's call, and makes it current. Each call has its own context variables."""
 
 

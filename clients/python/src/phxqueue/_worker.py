@@ -4,14 +4,18 @@ from __future__ import annotations
 
 import asyncio
 import contextvars
+import math
+import uuid
+from collections.abc import Callable
 from concurrent.futures import Future
 
 from ._handling import Batching, Handling, Held, Job
 from ._io import any_done, backoff, now, spawn, wake
+from ._json import Json
 from ._lease import Lease, keep_all
 from ._limits import BATCH_MESSAGES_MAX
 from ._logs import flush_logs
-from ._runners import Runner
+from ._runners import MakeRunner
 from ._session import CLOSE_GRACE_S, POLL_MS, POLL_S_MIN, Session, new_worker_name, release_all
 
 # The longest time for which the workers stop receiving at a stretch, for a message that may crash the process.
@@ -26,7 +30,7 @@ current_worker: contextvars.ContextVar[WorkerLoop | None] = contextvars.ContextV
 class WorkerLoop:
     """Leases only as many messages as it can start. It runs on the I/O thread, unless a method says otherwise."""
 
-    def __init__(self, session: Session, job: Job, runner: type[Runner]) -> None:
+    def __init__(self, session: Session, job: Job, runner: MakeRunner) -> None:
         self.session = session
         self._job = job
         self._name = new_worker_name()
@@ -47,6 +51,20 @@ class WorkerLoop:
     def _is_closing(self) -> bool:
         return self._is_stopped or self.session.is_closing
 
+    @property
+    def timeout_s(self) -> float:
+        """The time limit of the handler."""
+        return self._job.timeout_s
+
+    @property
+    def load(self) -> int:
+        """The number of unsettled messages, plus one for a receive in progress."""
+        return self._handling.unsettled + self._is_receiving
+
+    @property
+    def _is_paused(self) -> bool:
+        return self.session.is_paused or (self._job.supervisor is not None and self._job.supervisor.is_paused)
+
     def close(self, limit_s: float) -> Future[None]:
         """See `Worker.close`. Any thread may call this."""
         self._is_stopped = True
@@ -60,9 +78,14 @@ class WorkerLoop:
     def stop(self) -> None:
         """Stops receiving for good."""
         self._is_stopped = True
-        self._end_poll()
+        self.end_poll()
         self._handling.stop()
         self._changes.notify()
+
+    def wind_down(self) -> None:
+        """Stops receiving, and asks the workflows to give their messages back once their running steps have ended."""
+        self.stop()
+        self._handling.wind_down()
 
     def interrupt(self) -> None:
         """Stops waiting for the handlers, and gives their messages back."""
@@ -70,24 +93,33 @@ class WorkerLoop:
         self.stop()
         self._handling.interrupt()
 
+    def report_dead_letter(self, message: Json, error: BaseException) -> None:
+        """Calls `on_dead_letter` for a message that has failed in another process of the pool."""
+        lease = Lease(self.session.settler, self._job.path, message, 1, now())
+        lease.choose("nack")
+        self._handling.report_dead_letter(error, self._job.wrap(lease))
+
     def _begin(self) -> None:
         self.session.workers.add(self)
         spawn(self._run())
 
     async def _close(self, limit_s: float) -> None:
         self.stop()
+        if limit_s < math.inf:
+            self.wind_down()
         if not await any_done(limit_s, self._done):
             self.interrupt()
             await any_done(CLOSE_GRACE_S, self._done)
 
-    def _end_poll(self) -> None:
+    def end_poll(self) -> None:
+        """Ends the receive in progress, and gives its messages back."""
         if self._poll is not None:
             self._poll.cancel()
             self._poll = None
 
     def _free_slots(self) -> int:
         self._awaits_isolation &= self.session.is_isolating
-        if self.session.is_paused or self._awaits_isolation or self._handling.stall.is_active:
+        if self._is_paused or self._awaits_isolation or self._handling.stall.is_active:
             return 0
         # A handler's slot is free before its ack is confirmed, so the ack and the next receive travel together.
         concurrency, unsettled = self._job.concurrency, self._handling.unsettled - len(self._handling.waiting_acks)
@@ -142,20 +174,29 @@ class WorkerLoop:
                     await self._fill(messages, self._job.batching)
                 finally:
                     self._batches += 1
-                    spawn(self._handling.handle(_split_batch(messages))).add_done_callback(self._count_batch)
+                    calls = _split_batch(messages, self._needs_own_call)
+                    spawn(self._handling.handle(calls)).add_done_callback(self._count_batch)
             return 0 if leases else began + POLL_S_MIN - now()
         finally:
             self._is_receiving = False
             self._changes.notify()
 
     async def _lease(self, count: int, wait_s: float) -> list[Lease]:
-        """Makes one receive. It returns no messages if `_end_poll` has ended it."""
+        """Makes one receive. It returns no messages if `end_poll` has ended it."""
         limits = {"max": min(count, BATCH_MESSAGES_MAX), "wait_ms": max(0, min(round(wait_s * 1000), POLL_MS))}
-        fields = {**self._job.fields, **limits, "worker": self._name}
+        request_id, supervisor = str(uuid.uuid4()), self._job.supervisor
+        fields = {**self._job.fields, **limits, "worker": self._name, "request_id": request_id}
+        if supervisor is not None:
+            supervisor.begin_receive(request_id)
         poll = self._poll = spawn(self.session.lease(self._job.path, fields))
         await asyncio.wait([poll])
         is_wanted, self._poll = self._poll is poll, None
-        leases = [] if poll.cancelled() else poll.result()
+        leases: list[Lease] = []
+        try:
+            leases = [] if poll.cancelled() else poll.result()
+        finally:
+            if supervisor is not None:
+                is_wanted &= supervisor.end_receive(leases)
         if is_wanted:
             return leases
         await release_all(leases)
@@ -166,7 +207,7 @@ class WorkerLoop:
         due, leases = now() + batching.wait_s, [held.lease for held in batch]
 
         def must_end() -> bool:
-            return self._is_closing or self.session.is_paused
+            return self._is_closing or self._is_paused
 
         while len(batch) < batching.size and (now() < due or len(leases) == BATCH_MESSAGES_MAX):
             await _keep(leases, batch)
@@ -181,6 +222,10 @@ class WorkerLoop:
                 await self._changes.until(must_end, min(began + POLL_S_MIN, due) - now())
         await _keep(leases, batch)
 
+    def _needs_own_call(self, held: Held) -> bool:
+        supervisor = self._job.supervisor
+        return held.message.attempt > 1 or (supervisor is not None and supervisor.is_suspect(held.lease))
+
     def _count_batch(self, _: object) -> None:
         self._batches -= 1
         self._changes.notify()
@@ -191,17 +236,17 @@ class WorkerLoop:
         Every pause is limited, because a handler may be waiting for a paused worker.
         """
         session, until = self.session, self._changes.until
-        pause_s = min(_PAUSE_S_MAX, *(worker._job.timeout_s / 15 for worker in session.workers))
+        pause_s = min(_PAUSE_S_MAX, *(worker.timeout_s / 15 for worker in session.workers))
 
         def set_paused(is_paused: bool) -> None:
             session.is_paused = is_paused
             if is_paused:
                 for worker in session.workers:
-                    worker._end_poll()
+                    worker.end_poll()
             self._changes.notify()
 
         def is_alone() -> bool:
-            return sum(each._handling.unsettled + each._is_receiving for each in session.workers) == len(messages)
+            return sum(each.load for each in session.workers) == len(messages)
 
         async def wait_for_others() -> None:
             for pause in range(1, _PAUSES_MAX + 1):
@@ -235,13 +280,13 @@ async def _keep(new: list[Lease], batch: list[Held]) -> None:
         await release_all(lost)
 
 
-def _split_batch(batch: list[Held]) -> list[list[Held]]:
+def _split_batch(batch: list[Held], needs_own_call: Callable[[Held], bool]) -> list[list[Held]]:
     """Gives each message that has failed before its own call, so that it costs the others one attempt at most."""
     calls: list[list[Held]] = []
     fresh: list[Held] = []
     fresh_keys: set[object] = set()
     for held in batch:
-        if held.message.attempt == 1:
+        if not needs_own_call(held):
             fresh.append(held)
             fresh_keys.add(held.key)
             continue

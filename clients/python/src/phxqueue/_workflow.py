@@ -15,16 +15,14 @@ import threading
 import weakref
 from collections.abc import Awaitable, Callable, Coroutine, Iterable
 from concurrent.futures import Future
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from . import _limits as limits
 from ._calls import Awaiting, block_on, wait_on
+from ._delivery import Delivery
 from ._errors import FULL_CODES, PhxQueueError, Suspended, argument_error, logger
 from ._io import backoff, complete, now
 from ._json import Json, to_json
-
-if TYPE_CHECKING:
-    from ._message import BaseMessage
 
 # The most requests of one message at a time. Each needs a connection, and a handler may gather thousands of steps.
 _REQUESTS_MAX = 16
@@ -63,7 +61,7 @@ Perform = Callable[[StepCall], Awaitable[str | None]]
 class Workflow:
     """Any thread or task of the handler may call the methods."""
 
-    def __init__(self, message: BaseMessage[Any]) -> None:
+    def __init__(self, message: Delivery) -> None:
         self.message = message
         self.is_async = isinstance(message, Awaiting)
         self._lease = message._lease

@@ -3,15 +3,14 @@
 from __future__ import annotations
 
 import functools
-from collections.abc import Callable
-from typing import Any
+from collections.abc import Callable, Sequence
 
 import httpx
 from opentelemetry import context, propagate, trace
 
 from . import _tracing as tracing
+from ._delivery import Delivery
 from ._errors import PhxQueueError
-from ._message import BaseMessage
 from ._sender import SentMessage
 
 __all__ = ["instrument"]
@@ -47,7 +46,7 @@ class _Tracer:
         propagate.inject(headers, trace.set_span_in_context(span, parent))
         return functools.partial(_end, span)
 
-    def process(self, messages: list[BaseMessage[Any]], url: httpx.URL, is_batch: bool) -> tracing.End:
+    def process(self, messages: Sequence[Delivery], url: httpx.URL, is_batch: bool) -> tracing.End:
         first = messages[0]
         parents = [propagate.extract(message.headers, context.Context()) for message in messages]
         sends = [trace.get_current_span(parent).get_span_context() for parent in parents]

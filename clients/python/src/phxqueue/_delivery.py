@@ -1,0 +1,80 @@
+"""What steps, spans and groups know of clients, queues and messages, whose modules import them."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any, Generic, Protocol
+
+from ._bodies import JSON, Body, Codec
+from ._errors import argument_error
+from ._lease import Lease
+from ._limits import check_name
+from ._session import Session
+
+
+class SessionOwner(Protocol):
+    """A client, in either form."""
+
+    @property
+    def _session(self) -> Session: ...
+
+
+class QueueRef(Generic[Body]):
+    """A queue's name, client and codec."""
+
+    def __init__(self, client: SessionOwner, name: str, codec: Codec[Body]) -> None:
+        if not isinstance(codec, Codec):
+            raise argument_error(f"codec must be a phxqueue.Codec, such as phxqueue.BYTES, not {codec!r}")
+        self.name = check_name(name)
+        self._client = client
+        self._codec = codec
+        self._path = f"/v1/queues/{self.name}"
+
+    def __repr__(self) -> str:
+        return f"<{type(self).__name__} {self.name}>"
+
+
+class Delivery:
+    """The part of a message that does not depend on the type of its body."""
+
+    # The worker sets this once the handler has returned.
+    _on_late_call: Callable[[BaseException, Any], None] | None = None
+
+    def __init__(self, queue: QueueRef[Any], session: Session, group: str, lease: Lease) -> None:
+        json = lease.json
+        self.id: str = json["id"]
+        """Stays the same through delays, retries, redrives and replays."""
+        self.queue = queue.name
+        self.group = group
+        self.key: str | None = json.get("key")
+        self.tenant: str | None = json.get("tenant")
+        self.priority: int = json.get("priority", 4)
+        self.headers: dict[str, str] = json["headers"]
+        """The headers whose values are valid UTF-8. `binary_headers` has the others."""
+        self.attempt: int = json["attempt"]
+        """1 for the first delivery."""
+        self.last_attempt: bool = json.get("last_attempt", False)
+        """Whether a failure now makes the message a dead letter."""
+        self.isolate: bool = json["isolate"]
+        """Whether the last two leases expired, so that the message may be one that crashes its worker."""
+        self._client = queue._client
+        self._session = session
+        self._lease = lease
+
+    def __repr__(self) -> str:
+        return f"<{type(self).__name__} {self.id} of {self.queue}, key={self.key!r}, attempt={self.attempt}>"
+
+    def _target(self, queue: QueueRef[Any] | str, call: str) -> QueueRef[Any]:
+        """Returns the queue to which this message sends. A name means a queue whose bodies are JSON."""
+        if isinstance(queue, str):
+            return QueueRef(self._client, queue, JSON)
+        # Another client may belong to another cluster, or have another API key.
+        if getattr(queue, "_client", None) is not self._client:
+            raise argument_error(f"{call} needs a name, or a queue of the same client as the message, not {queue!r}")
+        return queue
+
+    def _report_if_late(self, call: str) -> None:
+        """Nobody may ever see the error of a thread or task that the handler has left behind."""
+        if report := vars(self).pop("_on_late_call", None):
+            problem = f"the handler has returned before {call}, which is skipped: wait for its tasks and threads"
+            self._session.io.post(report, argument_error(problem), self)

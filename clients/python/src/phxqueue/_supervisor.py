@@ -1,0 +1,45 @@
+"""What a worker tells the pool in whose process it runs. A worker outside a pool has no supervisor."""
+
+from typing import Protocol
+
+from ._json import Json
+from ._lease import Lease
+from ._starts import CallTimer
+
+
+class Supervisor(Protocol):
+    """The methods run on the I/O thread, except `begin_call` and `end_call`, which run where the handler does."""
+
+    @property
+    def is_paused(self) -> bool:
+        """Whether the worker must not receive, because a suspect runs alone."""
+
+    def begin_receive(self, request_id: str) -> None:
+        """Notes a receive in progress, whose reply a frozen process could not read."""
+
+    def end_receive(self, leases: list[Lease]) -> bool:
+        """Notes the leases of that receive. Returns False if the pool may have released them meanwhile."""
+
+    def is_suspect(self, lease: Lease) -> bool:
+        """Whether the message may have made a process hang, and so needs a call of its own."""
+
+    async def take_turn(self, leases: list[Lease]) -> bool:
+        """Waits until a call may start, and returns whether it has had to wait."""
+
+    def end_turn(self, leases: list[Lease]) -> None:
+        """Follows each `take_turn`, once the worker has stopped waiting for the handler."""
+
+    def begin_call(self, timer: CallTimer) -> None:
+        """Runs before any code of the application."""
+
+    def admit(self, count: int) -> bool:
+        """Returns whether the process may pass further messages to a handler."""
+
+    def end_call(self, timer: CallTimer) -> None:
+        """Runs when the handler has ended, even long after its time limit."""
+
+    def time_out(self, timer: CallTimer) -> None:
+        """Notes that a call has exceeded its time limit."""
+
+    def forwards_dead_letter(self, message: Json, error: BaseException) -> bool:
+        """Returns True if another process will call `on_dead_letter`, because this one cannot."""
