@@ -16,7 +16,7 @@ from . import _tracing as tracing
 from ._errors import FULL_CODES, PhxQueueError, closed_error, is_final, is_suspension, is_transient, logger, members_of
 from ._io import any_done, backoff, now, spawn, wake
 from ._lease import Lease, keep_all, renew_all
-from ._message import STACK_HEADING, BaseMessage, result_fields, to_reason
+from ._message import BaseMessage, result_fields, to_reason
 from ._room import WaitingAcks
 from ._runners import Abandoned, LoopRunner, Runner
 from ._session import Session
@@ -27,6 +27,8 @@ from ._supervisor import Supervisor
 _EXTRA_REPORTS_MAX = 32
 # How long a message is postponed if its follow-ups have no room, and the worker cannot keep it.
 _NO_ROOM_DELAY_MS = 30_000
+# How long a final failure waits for the answer whether its message has been aborted.
+_ABORT_CHECK_S = 2
 
 
 @dataclass(frozen=True)
@@ -90,8 +92,8 @@ class Handling:
         self._is_closing = is_closing
         self._changes = session.changes
         self._is_closed = False
-        # The calls of hooks that have yet to start, each with the name of its option.
-        self._waiting_reports: deque[tuple[str, Callable[[], object]]] = deque()
+        # The calls of hooks that have yet to start, each with the name of its option and what follows its end.
+        self._waiting_reports: deque[tuple[str, Callable[[], object], Callable[[], object] | None]] = deque()
 
     def hold(self, lease: Lease) -> Held:
         """Takes charge of a message, which must then be passed to `handle`."""
@@ -174,13 +176,17 @@ class Handling:
             what = "cannot receive, retrying" if messages[0] is None else f"message failed: {messages[0]!r}{others}"
             logger.warning("%s: %s", what, error, exc_info=None if isinstance(error, PhxQueueError) else error)
             return
-        self._waiting_reports += (("on_error", functools.partial(on_error, error, message)) for message in messages)
+        self._waiting_reports += (
+            ("on_error", functools.partial(on_error, error, message), None) for message in messages
+        )
         self._start_reports()
 
     def report_dead_letter(self, error: BaseException, message: BaseMessage[Any]) -> None:
         """Calls `on_dead_letter`."""
         if (on_dead_letter := self._job.on_dead_letter) is not None:
-            self._waiting_reports.append(("on_dead_letter", functools.partial(on_dead_letter, error, message)))
+            supervisor = self._job.supervisor
+            on_end = None if supervisor is None else supervisor.begin_hook(message._lease.json, error)
+            self._waiting_reports.append(("on_dead_letter", functools.partial(on_dead_letter, error, message), on_end))
             self._start_reports()
 
     def _start_reports(self) -> None:
@@ -189,27 +195,18 @@ class Handling:
             self._start_reports()
             self._changes.notify()
 
-        def done(name: str, _: object, failure: BaseException | None) -> None:
+        def done(name: str, on_end: Callable[[], object] | None, _: object, failure: BaseException | None) -> None:
             if failure is not None and not isinstance(failure, Abandoned):
                 logger.warning("%s failed", name, exc_info=failure)
+            if on_end is not None and not isinstance(failure, Abandoned):
+                self._session.io.post(on_end)
             self._session.io.post(count)
 
         reports_max = self._job.concurrency + _EXTRA_REPORTS_MAX
         while not self._is_closed and self._waiting_reports and self.reports < reports_max:
             self.reports += 1
-            name, call = self._waiting_reports.popleft()
-            self._runner.start(call, functools.partial(done, name), self._context.copy())
-
-    def _report_if_dead_letter(self, held: Held) -> None:
-        """Follows a nack that the server has stored."""
-        lease, supervisor = held.lease, self._job.supervisor
-        fields = lease.choice[1] if lease.choice else {}
-        is_last = lease.abort_request is None and (held.message.last_attempt or fields.get("dead"))
-        if is_last if lease.is_dead_letter is None else lease.is_dead_letter:
-            reason = fields.get("reason", "the handler has called nack").partition(STACK_HEADING)[0]
-            error = PhxQueueError("message_failed", reason) if lease.failure is None else lease.failure
-            if supervisor is None or not supervisor.forwards_dead_letter(lease.json, error):
-                self.report_dead_letter(error, held.message)
+            name, call, on_end = self._waiting_reports.popleft()
+            self._runner.start(call, functools.partial(done, name, on_end), self._context.copy())
 
     def _report_loss(self, held: Held) -> None:
         if held.lease.abort_reason is not None and held.lease.abort_reason.code == "lease_lost":
@@ -383,9 +380,7 @@ class Handling:
             is_in_order = earlier is None or await earlier
             if not is_in_order:
                 lease.withdraw()
-            await self._settle(held)
-            if self._job.on_dead_letter is not None and lease.action == "nack":
-                self._report_if_dead_letter(held)
+            await (self._settle(held) if self._job.on_dead_letter is None else self._settle_with_hook(held))
             return is_in_order and lease.action == "ack" and lease.abort_reason is None
         except PhxQueueError as error:
             # The server takes back the messages that follow a failed one of their key.
@@ -397,6 +392,18 @@ class Handling:
             self.waiting_acks.discard(lease)
             self.unsettled -= 1
             self._changes.notify()
+
+    async def _settle_with_hook(self, held: Held) -> None:
+        """Calls `on_dead_letter` once the server has stored a final failure."""
+        lease = held.lease
+        if _is_dead_letter(held):
+            # The failure of an aborted message makes no dead letter, and only the reply to an extension tells.
+            await any_done(_ABORT_CHECK_S, spawn(renew_all([lease])))
+        await self._settle(held)
+        if _is_dead_letter(held) and lease.choice is not None:
+            reason = lease.choice[1].get("reason", "the handler has called nack")
+            error = PhxQueueError("message_failed", reason) if lease.failure is None else lease.failure
+            self.report_dead_letter(error, held.message)
 
     async def _settle(self, held: Held) -> None:
         """Keeps trying while the sends of an ack have no room, or while no server answers and the lease lasts.
@@ -449,6 +456,13 @@ def _link_keys(calls: list[list[Held]]) -> None:
             if earlier := last.get(held.key):
                 earlier.later = held
             last[held.key] = held
+
+
+def _is_dead_letter(held: Held) -> bool:
+    """Whether the chosen settlement makes a dead letter."""
+    action, fields = held.lease.choice or ("release", {})
+    is_last = held.message.last_attempt or bool(fields.get("dead"))
+    return action == "nack" and is_last and held.lease.abort_request is None
 
 
 def _is_own_abort(held: Held, error: BaseException) -> bool:

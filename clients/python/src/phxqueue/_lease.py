@@ -60,8 +60,6 @@ class Lease:
         self.choice: tuple[str, Json] | None = None
         # The error behind a nack.
         self.failure: BaseException | None = None
-        # Whether the server has answered a nack with a dead letter. Servers before 0.5.0 do not say.
-        self.is_dead_letter: bool | None = None
         self.sends: list[Json] = []
         # Why the worker has given up the message.
         self.abort_reason: PhxQueueError | None = None
@@ -154,8 +152,7 @@ class Lease:
             if self.is_unstarted and action == "release":
                 self._settling = spawn(self._release_unstarted())
             else:
-                on_result = self._read_nack if action == "nack" else None
-                self._settling = self._settler.add(f"{self._path}/{action}", self.json["receipt"], fields, on_result)
+                self._settling = self._settler.add(f"{self._path}/{action}", self.json["receipt"], fields)
         settling = self._settling
         error = await settling
         if error is None:
@@ -168,9 +165,6 @@ class Lease:
             if "send" in fields and not (error.outcome_unknown or is_transient(error) or error.code == "lease_lost"):
                 self.choice = None
         raise error
-
-    def _read_nack(self, result: Json) -> None:
-        self.is_dead_letter = result.get("dead_letter")
 
     async def _release_unstarted(self) -> PhxQueueError | None:
         """The message loses no attempt even if a frozen process or an outage has let its lease expire."""

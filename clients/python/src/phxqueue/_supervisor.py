@@ -1,5 +1,6 @@
 """What a worker tells the pool in whose process it runs. A worker outside a pool has no supervisor."""
 
+from collections.abc import Callable
 from typing import Protocol
 
 from ._json import Json
@@ -41,5 +42,5 @@ class Supervisor(Protocol):
     def time_out(self, timer: CallTimer) -> None:
         """Notes that a call has exceeded its time limit."""
 
-    def forwards_dead_letter(self, message: Json, error: BaseException) -> bool:
-        """Returns True if another process will call `on_dead_letter`, because this one cannot."""
+    def begin_hook(self, message: Json, error: BaseException) -> Callable[[], object]:
+        """Notes that `on_dead_letter` is due. Returns the function to call once it has ended."""
