@@ -1,8 +1,10 @@
-/** The entry point `phxqueue/testing`: a throw-away server for the tests of an application. */
+/** The entry point `phxqueue/testing`: a throw-away server and other helpers for the tests of an application. */
 import { fork } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
 import { PhxError } from './errors.js';
 import type { StartReport } from './serve/temporary.js';
+
+export { type IdleOptions, skipWaits, untilIdle } from './sdk/waits_in_tests.js';
 
 /** An option that loads Yarn's Plug'n'Play runtime. Its path is quoted if it has a space. */
 const YARN_OPTION =

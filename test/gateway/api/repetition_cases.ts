@@ -218,6 +218,7 @@ export const CASES: Readonly<Record<string, Case>> = {
       return [`POST /messages/${messages[0].id}/reschedule`, { delay_ms: 3 * HOUR_MS }];
     },
   },
+  skipWaits: after((subject) => send(subject, { delay_ms: HOUR_MS }), ['POST /skip-waits']),
   abortMessage: {
     arrange: async (subject) => [`POST /messages/${await send(subject)}/abort`, { reason: 'not needed' }],
     answer: ({ id, groups }) => [id, groups.map(({ outcome }: { outcome: string }) => outcome)],
@@ -310,6 +311,7 @@ export const CASE_OF_METHOD: Readonly<Record<ChangeMethod, string>> = {
   RecordRemoval: 'redriveDeadLetters before its dead-letter queue is unset',
   CancelMessage: 'cancelMessage',
   RescheduleMessage: 'rescheduleMessage',
+  SkipWaits: 'skipWaits',
   AbortMessage: 'abortMessage',
   SignalMessage: 'signalMessage',
   DeleteSource: 'deleteSource',

@@ -18,7 +18,7 @@ import { ADMIN, addKeyedGateway, type KeyedApi, send, startStore } from './fixtu
 const RULES: Readonly<Record<string, string>> = {
   public: 'getHealth getReadiness',
   'any on some queue': 'listQueues whoami getOpenApi openStream',
-  'monitor on some queue': 'getStats getMetrics',
+  'monitor on some queue': 'getStats getMetrics awaitIdle',
   any: 'createQueue getQueue getQueueCluster getGroup',
   send: 'sendMessages sendRaw listSources getSource deleteSource signalMessage signalMessageByDedupId',
   receive: 'receive ack nack extend release recordStep suspend spawn',

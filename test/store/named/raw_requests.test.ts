@@ -95,6 +95,9 @@ async function validRequests() {
     ReportChildren: { target, queue_uid, partition: 1, outcomes: [{ number: 1, child: { outcome: 'purged' } }] },
     CheckChildren: { target, queue_uid, partition: 1, numbers: [1], abort: [1] },
     GetOldestTime: { target },
+    GetActivity: { target },
+    ListWaits: { target, from: 1 },
+    SkipWaits: { target, waits: [{ group_id: 1, id: 4, due_ms: 1 }], step: 1, is_last: true },
     RecordRemoval: { target, redrive: true, removal: { dead_letter_queue: 'd', last_group_id: 1, count: 1 } },
     RemoveMatchingDead: { target, reason: 'r', ids: [1], progress: { from: 1, before: 9, step: 1 } },
     ReturnMessages: {

@@ -12,6 +12,7 @@ import { SCHEDULE_ROUTES } from './schedule_routes.js';
 import { SEND_ROUTES } from './send_routes.js';
 import { SOURCE_ROUTES } from './source_routes.js';
 import { STORE_ROUTES } from './store_routes.js';
+import { TESTING_ROUTES } from './testing_routes.js';
 import { WAITING_SEND_ROUTES } from './waiting_send_routes.js';
 import { WORKFLOW_ROUTES } from './workflow_routes.js';
 
@@ -23,6 +24,7 @@ export const ROUTES: readonly Route[] = [
   ...LEASE_ROUTES,
   ...MESSAGE_ROUTES,
   ...WORKFLOW_ROUTES,
+  ...TESTING_ROUTES,
   ...WAITING_SEND_ROUTES,
   ...GROUP_ROUTES,
   ...SCHEDULE_ROUTES,

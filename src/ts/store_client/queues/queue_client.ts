@@ -23,6 +23,7 @@ import { Settler } from './settler.js';
 import { SourceClient } from './source_client.js';
 import { StatusClient } from './status_client.js';
 import type { StoreLevels } from './store_levels.js';
+import { TestingClient } from './testing_client.js';
 import { WaitingSendClient } from './waiting_send_client.js';
 import { WorkflowClient } from './workflow_client.js';
 
@@ -76,6 +77,8 @@ export class QueueClient {
   readonly waiting_sends: WaitingSendClient;
   /** Declares, pauses, runs and deletes schedules. */
   readonly schedules: ScheduleClient;
+  /** Waits until queues are idle, and skips their waits. */
+  readonly testing: TestingClient;
   readonly #connection: QueueConnection;
   /** Makes the calls that a store holds for long. */
   readonly #waiting: QueueConnection;
@@ -122,6 +125,7 @@ export class QueueClient {
     this.sources = new SourceClient(connection, this.catalog);
     this.waiting_sends = new WaitingSendClient(connection, this.catalog);
     this.schedules = new ScheduleClient(connection, this.catalog);
+    this.testing = new TestingClient(connection, this.catalog);
     this.#sender = new PartitionSender(connection, this.catalog);
     this.#receiver = new Receiver(connection, this.catalog, watch_rpc);
   }

@@ -26,6 +26,7 @@ import { removeDeadLetters } from '../results/dead_letter_removal.js';
 import { messageNotFound } from '../results/reports.js';
 import type { StatusMethod } from '../results/status_methods.js';
 import type { ScheduleMethod } from '../schedules/service.js';
+import type { TestingMethod } from '../testing/methods.js';
 import type { WorkflowMethod } from '../workflows/service.js';
 import type { CatalogMethod } from './catalog_methods.js';
 import { resetTime } from './reset_time.js';
@@ -42,6 +43,7 @@ type AdminMethod = Exclude<
   | StatusMethod
   | ScheduleMethod
   | SourceMethod
+  | TestingMethod
   | WaitingSendMethod
   | WorkflowMethod
   | 'Send'

@@ -55,6 +55,14 @@ export class ChildChecker {
     }
   }
 
+  /** Whether a parent has been aborted since the last complete check of some partition with unfinished children. */
+  hasAborts({ control }: Partition): boolean {
+    const spawned = control?.workflows?.spawned;
+    return [...(spawned?.targets.values() ?? [])].some(
+      (to) => this.#progressOf(to).abort_count !== spawned?.abort_count,
+    );
+  }
+
   /** Lists the first unfinished children of a parent. A child has an id if its partition can tell it now. */
   async listUnfinished(
     partition: Partition,

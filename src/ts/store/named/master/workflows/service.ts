@@ -37,6 +37,13 @@ export class WorkflowService {
     };
   }
 
+  /** Whether a partition has yet to pass the abort of a parent on to its children. If so, it starts that now. */
+  hasAborts(partition: Partition): boolean {
+    const has_aborts = this.#checker.hasAborts(partition);
+    if (has_aborts) this.#checker.sweep(partition);
+    return has_aborts;
+  }
+
   /** Starts the work that is due in a partition that this replica leads. */
   sweep(partition: Partition): void {
     this.#checker.sweep(partition);

@@ -33,6 +33,7 @@ import { type Purged, purgeOnce } from './lanes/purge_matching.js';
 import type { LeaseGroup } from './lease_group.js';
 import { STEP_MESSAGES_MAX } from './limits.js';
 import type { Partition } from './partition.js';
+import { endWaits } from './pending_waits.js';
 import { replacedError } from './replacements.js';
 import { applyReturn } from './returns.js';
 import { endDueTimers, settleLeases } from './settle.js';
@@ -222,6 +223,7 @@ function applyToPartition(
     partition.control?.workflows?.releaseJournals(Math.min(release_journals, now.wall_ms));
     return null;
   }
+  if (reschedule?.id === 0) return endWaits(partition, reschedule.waits, now);
   if (reschedule !== undefined) {
     const groups = command.group_id === 0 ? partition.groups.values() : [partition.group(command.group_id)];
     return partition.reschedule(reschedule.id, reschedule.due_ms, groups, now);

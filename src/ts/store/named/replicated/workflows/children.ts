@@ -42,6 +42,11 @@ export class Children {
     return bytes;
   }
 
+  /** The number of children that have ever ended here. */
+  get ended_count(): number {
+    return this.#last_notice;
+  }
+
   from(partition: PartitionName): ChildSender | undefined {
     return this.senders.get(numberOfPartition(partition));
   }

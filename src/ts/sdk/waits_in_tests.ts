@@ -1,0 +1,86 @@
+/** The calls of `phxqueue/testing` with which a test neither polls nor sleeps. */
+import { describeValue } from '../common/describe.js';
+import { Client } from './client.js';
+import { now } from './clock.js';
+import { abortError, argumentError, PhxQueueError } from './errors.js';
+import { OptionReader, readTimeout } from './options.js';
+import { Queue } from './queue.js';
+import { onAbort } from './waiting.js';
+import { pathOf } from './wire.js';
+
+/** The default of `IdleOptions.timeoutMs`. */
+const IDLE_TIMEOUT_MS = 30_000;
+/** The duration of a long poll. It is below the idle timeouts of common proxies. */
+const POLL_MS = 10_000;
+
+/** Options of {@link untilIdle}. */
+export interface IdleOptions {
+  /**
+   * The queues to leave out, or their names. List those that have no worker, because the test inspects their messages.
+   * @default none
+   */
+  readonly ignore?: readonly (string | { readonly name: string })[] | undefined;
+  /**
+   * How long to wait; 0 means no limit.
+   * @default 30000
+   */
+  readonly timeoutMs?: number | undefined;
+  /** Stops the wait. */
+  readonly signal?: AbortSignal | undefined;
+}
+
+const IDLE_OPTIONS = new OptionReader<IdleOptions>('untilIdle', {
+  ignore: 'value',
+  timeoutMs: 'number',
+  signal: 'signal',
+});
+
+/**
+ * Resolves once no message of any queue is ready, in flight or on its way to another queue. What remains waits for a
+ * time, a signal or its children, or is behind such a message of its key. It rejects with `timeout`, and then names a
+ * queue that has work. It covers the queues on which the API key has the right `monitor`.
+ */
+export async function untilIdle(client: Client, options: IdleOptions = {}): Promise<void> {
+  if (!(client instanceof Client)) throw argumentError(`untilIdle needs a client, not ${describeValue(client)}`);
+  const { ignore = [], timeoutMs, signal } = IDLE_OPTIONS.read(options);
+  const timeout_ms = readTimeout('timeoutMs', timeoutMs, IDLE_TIMEOUT_MS);
+  const [ignored, until_ms] = [namesOf(ignore).join(',') || undefined, now() + timeout_ms];
+  if (signal?.aborted) throw abortError(signal);
+  const poll = new AbortController();
+  const forgetSignal = signal && onAbort(signal, () => poll.abort(signal.reason));
+  try {
+    for (;;) {
+      const wait_ms = Math.max(0, Math.min(POLL_MS, Math.ceil(until_ms - now())));
+      const request = { query: { wait_ms, ignore: ignored }, waitMs: wait_ms };
+      const reply = await Client.sessionOf(client).poll<IdleJson>('', '/v1/idle', request, poll);
+      if (reply.idle) return;
+      if (now() < until_ms) continue;
+      const problem = `the queues are not idle after ${timeout_ms} ms: in queue "${reply.queue}", ${reply.reason}`;
+      throw new PhxQueueError('timeout', problem, { retryable: true });
+    }
+  } finally {
+    forgetSignal?.();
+  }
+}
+
+/**
+ * Ends every delay, backoff, sleep and timeout that is pending in a queue, as if its time were up, and resolves to their
+ * number. A wait without a timeout continues, and so do the waits that begin afterwards. It needs the right `admin`.
+ */
+export async function skipWaits<Input, Body, Result>(queue: Queue<Input, Body, Result>): Promise<number> {
+  if (!(queue instanceof Queue)) throw argumentError(`skipWaits needs a queue, not ${describeValue(queue)}`);
+  const path = pathOf(queue.name, 'skip-waits');
+  return (await Queue.sessionOf(queue).request<{ count: number }>('POST', path, { repeatable: true })).count;
+}
+
+interface IdleJson {
+  readonly idle: boolean;
+  readonly queue?: string;
+  readonly reason?: string;
+}
+
+function namesOf(queues: NonNullable<IdleOptions['ignore']>): string[] {
+  const names: unknown[] = [queues].flat().map((each) => (typeof each === 'string' ? each : each?.name));
+  if (names.every((name) => typeof name === 'string')) return names;
+  throw argumentError(`ignore must list queues or their names, not ${describeValue(queues)}`);
+}

@@ -1,0 +1,64 @@
+/** `untilIdle` and `skipWaits` against a real server. */
+import test from 'ava';
+import { skipWaits, untilIdle } from '../../../src/ts/testing.js';
+import { newName, open, range, SETTINGS, sharedServer } from '../client/fixture.js';
+
+const url = await sharedServer();
+const DAY_MS = 86_400_000;
+
+test.serial('each round of untilIdle and skipWaits moves trees of workflows by exactly one wait', async (t) => {
+  const client = await open(t, url);
+  const settings = { ...SETTINGS, partitions: 4 };
+  const [orders, parts, mails] = [
+    await client.createQueue<number>(newName(), settings),
+    await client.createQueue<number>(newName(), settings),
+    await client.createQueue<number>(newName(), settings),
+  ];
+  const [built, mailed]: [number[], number[]] = [[], []];
+  orders.work(async (order) => {
+    await order.step.spawn('parts', parts, [{ body: 1 }, { body: 2 }]);
+    await order.step.join('built');
+    await order.step.sleep('cool-off', DAY_MS);
+    await order.step.sleep('reminder', DAY_MS);
+    order.sendOnAck(mails, order.body);
+  });
+  parts.work(({ body }) => built.push(body));
+  mails.work(({ body }) => mailed.push(body));
+  await orders.sendBatch(range(10).map((body) => ({ body, key: String(body) })));
+
+  await untilIdle(client);
+  t.is(built.length, 20);
+  t.is(await skipWaits(orders), 10);
+  await untilIdle(client);
+  t.is(mailed.length, 0);
+  t.is(await skipWaits(orders), 10);
+  await untilIdle(client);
+  t.is(mailed.length, 10);
+  t.is(await skipWaits(orders), 0);
+});
+
+test.serial('untilIdle names a queue without a worker when its time is up, unless it ignores that queue', async (t) => {
+  const client = await open(t, url);
+  const mails = await client.createQueue(newName());
+  await mails.send('hello');
+  await t.throwsAsync(untilIdle(client, { timeoutMs: 20 }), {
+    code: 'timeout',
+    message: `the queues are not idle after 20 ms: in queue "${mails.name}", group "default" has 1 message ready`,
+  });
+  await untilIdle(client, { ignore: [mails] });
+  await untilIdle(client, { ignore: ['other', mails.name] });
+
+  const stop = new AbortController();
+  const waiting = untilIdle(client, { timeoutMs: 0, signal: stop.signal });
+  stop.abort();
+  await t.throwsAsync(waiting, { code: 'aborted' });
+  await mails.delete();
+});
+
+test.serial('both calls refuse an argument of the wrong kind', async (t) => {
+  const client = await open(t, url);
+  const call = (run: (...args: never[]) => Promise<unknown>, ...args: unknown[]) => Reflect.apply(run, null, args);
+  await t.throwsAsync(call(untilIdle, client.queue('orders')), { message: /needs a client/ });
+  await t.throwsAsync(call(untilIdle, client, { ignore: [1] }), { message: /ignore must list queues/ });
+  await t.throwsAsync(call(skipWaits, 'orders'), { message: /needs a queue/ });
+});
