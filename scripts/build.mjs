@@ -39,7 +39,7 @@ export async function build({ tests = true, installs = false } = {}) {
   if (installs) install(root, { tests });
   // This module imports packages, so it can be loaded only after the installation.
   const { buildProto } = await import('./build_proto.mjs');
-  await buildProto({ declarations: tests });
+  await buildProto();
   await (await import('./build_sdk_libraries.mjs')).buildSdkLibraries();
   const compiler = join('node_modules', 'typescript', 'bin', 'tsc');
   const project = tests ? 'tsconfig.json' : 'tsconfig.package.json';
