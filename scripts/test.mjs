@@ -83,7 +83,8 @@ if (!full && !unit) {
 if (!full) delete test_env.NODE_EXTRA_CA_CERTS;
 // The linters go first, because some tests write files into the checkout.
 const results = runs('rest') ? await lint() : [];
-const [reports, others] = await Promise.all([typeScript(), pythonAndRust()]);
+const other_work = pythonAndRust();
+const [reports, others] = await Promise.all([typeScript(), other_work]);
 results.push(...reports.map(({ passed, failures }) => ({ passed, failed: failures.length })), ...others);
 printSummary();
 
@@ -119,7 +120,7 @@ async function typeScript() {
   const runNames = (title, isIncluded, env) => {
     console.log(`\n== ${title}`);
     const files = names.filter(isIncluded).map((name) => join(tests, `${name}.test.js`));
-    return runFiles(files, { env, silence_ms: (full ? 60 : 10) * 60_000 });
+    return runFiles(files, { env, other_work, silence_ms: (full ? 60 : 10) * 60_000 });
   };
   const all = [await runNames('TypeScript', isChosen, test_env)];
   if (full && runs('clients')) {
@@ -161,6 +162,8 @@ async function cargo() {
   }
   // The Node.js binding is excluded: it has no Rust tests, and its dependencies compile more slowly than the engine.
   const args = ['test', '--locked', '--quiet', '--workspace', '--no-default-features'];
+  // This test checks the crash exploration itself, by planting bugs in the file layer.
+  if (!full) args.push('--', '--skip', 'mistakes_of_the_file_layer_are_found');
   // Optimising pays off only for the long sweeps. The test profile keeps its assertions and overflow checks.
   // A failure names its line without debug information, which slows the compiler down.
   const profile = full ? { CARGO_PROFILE_TEST_OPT_LEVEL: '2' } : { CARGO_PROFILE_TEST_DEBUG: 'false' };

@@ -37,20 +37,25 @@ const NEEDS_OWN_PROCESS = new RegExp(
     .join('|'),
 );
 
+/** The comment in a file whose verdict depends on the speed of the machine. */
+const NEEDS_IDLE_MACHINE = /needs an idle machine/;
+
 /**
  * Runs compiled test files and prints each result. Resolves to the counts, the text of each failure, and the time of
  * each file.
  *
  * @param {string[]} files Absolute paths.
- * @param {{env: object, silence_ms: number, print?: (text: string) => void}} options A file fails if it reports nothing
- *   for `silence_ms`, unless one of its tests has set a longer timeout.
+ * @param {{env: object, silence_ms: number, other_work?: Promise<unknown>, print?: (text: string) => void}} options A
+ *   file fails if it reports nothing for `silence_ms`, unless one of its tests has set a longer timeout. The files that
+ *   need an idle machine run one at a time, after all others and after `other_work`.
  */
-export async function runFiles(files, { env, silence_ms, print = console.log }) {
+export async function runFiles(files, { env, silence_ms, other_work, print = console.log }) {
   const report = { passed: 0, skipped: 0, failures: [], times: [] };
   const jobs = files.map((file) => {
     const sources = [...sourcesOf(file).values()];
     const is_alone = sources.some((text) => NEEDS_OWN_PROCESS.test(text));
-    return { file, is_alone, is_slow: sources.some((text) => /node:child_process|\/harness\/\w+_cluster/.test(text)) };
+    const is_slow = sources.some((text) => /node:child_process|\/harness\/\w+_cluster/.test(text));
+    return { file, is_alone, is_slow, is_exclusive: NEEDS_IDLE_MACHINE.test(sources[0]) };
   });
   // Files that start programs go first, so that short files fill the end of the run.
   jobs.sort((one, other) => other.is_slow - one.is_slow);
@@ -71,7 +76,7 @@ export async function runFiles(files, { env, silence_ms, print = console.log }) 
 
   const idleShare = idleMeter();
   let poll = delay(POLL_MS, 'poll');
-  for (const job of jobs) {
+  for (const job of jobs.filter(({ is_exclusive }) => !is_exclusive)) {
     while (running.size >= FILES_MIN) {
       if ((await Promise.race([poll, ...running])) !== 'poll') continue;
       poll = delay(POLL_MS, 'poll');
@@ -80,7 +85,8 @@ export async function runFiles(files, { env, silence_ms, print = console.log }) 
     const ended = run(job).then(() => void running.delete(ended));
     running.add(ended);
   }
-  await Promise.all(running);
+  await Promise.all([...running, other_work]);
+  for (const job of jobs.filter(({ is_exclusive }) => is_exclusive)) await run(job);
   await Promise.all(spare.map((worker) => worker.end()));
   return report;
 }

@@ -1,14 +1,15 @@
 /** The pool of `npm test` must report every way in which a file can fail. */
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
+import { setTimeout as delay } from 'node:timers/promises';
 import { pathToFileURL } from 'node:url';
 import test, { type ExecutionContext } from 'ava';
-import { TEST_TIMEOUT_MS } from '../support/waiting.js';
+import { TEST_TIMEOUT_MS, until } from '../support/waiting.js';
 
 const { runFiles } = await import(pathToFileURL('scripts/test/pool.mjs').href);
 
 /** Runs one test file for each text. The files can import `count` from a helper that adds 1 to it. */
-async function run(t: ExecutionContext, texts: readonly string[], silence_ms = TEST_TIMEOUT_MS) {
+async function run(t: ExecutionContext, texts: readonly string[], options: object = {}) {
   const folder = mkdtempSync(resolve('dist/test/harness/pool-'));
   t.teardown(() => rmSync(folder, { recursive: true }));
   writeFileSync(join(folder, 'helper.js'), 'let calls = 0; export const count = () => ++calls;');
@@ -19,8 +20,9 @@ async function run(t: ExecutionContext, texts: readonly string[], silence_ms = T
   });
   const report: { passed: number; skipped: number; failures: string[] } = await runFiles(files, {
     env: process.env,
-    silence_ms,
+    silence_ms: TEST_TIMEOUT_MS,
     print: () => undefined,
+    ...options,
   });
   return report;
 }
@@ -51,6 +53,20 @@ test.serial('a file that replaces a clock or the resolver gets a new process', a
   }
 });
 
+test.serial('a file that asks for an idle machine runs after all other files and work', async (t) => {
+  const events: string[] = [];
+  const print = (line: string): void => void events.push(line.split(' › ').at(-1)?.split(' ')[0] ?? '');
+  const other_work = (async () => {
+    await until('the other file has passed', () => events.includes('shared'));
+    // A pool that does not wait starts the last file meanwhile.
+    await delay(500);
+    events.push('work');
+  })();
+  const passing = (title: string): string => `test('${title}', (t) => t.pass());`;
+  await run(t, [`// needs an idle ${'machine'}\n${passing('exclusive')}`, passing('shared')], { other_work, print });
+  t.deepEqual(events, ['shared', 'work', 'exclusive']);
+});
+
 test.serial('reports failed tests and hooks, stray errors, exits and empty files', async (t) => {
   const passing = "test('a', (t) => t.pass());";
   const cases: [string, RegExp][] = [
@@ -71,6 +87,8 @@ test.serial('reports failed tests and hooks, stray errors, exits and empty files
 });
 
 test.serial('fails a file that does not end', async (t) => {
-  const { failures } = await run(t, ["test('a', (t) => { setInterval(count, 100); t.pass(); });"], 1_000);
+  const { failures } = await run(t, ["test('a', (t) => { setInterval(count, 100); t.pass(); });"], {
+    silence_ms: 1_000,
+  });
   t.regex(failures.join(), /left a server|timed out/);
 });

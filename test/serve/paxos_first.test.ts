@@ -1,17 +1,20 @@
-/** The load on a gateway must not cost the replica on its thread a lease. Three real nodes all get the load. */
+/**
+ * The load on a gateway must not cost the replica on its thread a lease. Three real nodes all get the load. Other load
+ * could cost a lease too, so this file needs an idle machine. gateway/paced_input.test.ts checks the cause: short turns.
+ */
 import { once } from 'node:events';
 import { setTimeout as delay } from 'node:timers/promises';
 import { Worker } from 'node:worker_threads';
-import test, { type ExecutionContext } from 'ava';
+import type { ExecutionContext } from 'ava';
 import type { ServeProcess } from '../../harness/serve_cluster.js';
 import { scratchFolder } from '../cli/phxqueue/fixture.js';
 import { makeCertificates } from '../support/certificates.js';
-import { IS_FULL } from '../support/tiers.js';
+import { fullTest } from '../support/tiers.js';
 import { until } from '../support/waiting.js';
 import { request, startCluster } from './fixture.js';
 import { call, escapedBatch, headerBatch, largestBatch, useOtherQueue } from './large_calls.js';
 
-const LOAD_MS = IS_FULL ? 60_000 : 2_000;
+const LOAD_MS = 60_000;
 const PAUSE_MS = 200;
 
 /** The most changes of master that one node has logged, less the transfers with which the nodes balance their groups. */
@@ -66,10 +69,10 @@ async function checkLoad(
   const logs = nodes.map(({ output }) => output.filter((line) => !line.includes('"audit"')).join('\n')).join('\n\n');
   t.true(unplannedChanges(nodes) <= before, logs);
   // The count leaves out all transfers, but the load is the cause of this kind.
-  if (IS_FULL) t.notRegex(logs, /cannot reach a peer that another replica reaches/);
+  t.notRegex(logs, /cannot reach a peer that another replica reaches/);
 }
 
-test('neither 40 senders of the largest batches nor a storm of TLS connections changes a master', async (t) => {
+fullTest('neither 40 senders of the largest batches nor a storm of TLS connections changes a master', async (t) => {
   t.timeout(600_000);
   const { node: files, ca_file } = await makeCertificates(scratchFolder(t));
   const args = ['--api-tls-cert', files.cert_file, '--api-tls-key', files.key_file, '--api-tls-mode', 'allow'];
@@ -83,11 +86,11 @@ test('neither 40 senders of the largest batches nor a storm of TLS connections c
   });
   statuses.delete(429);
   // Paxos comes first, so on a busy machine a node may need more than a request's 60 s to read 30 MiB.
-  for (const status of IS_FULL ? statuses : []) if (String(status).includes('request_timeout')) statuses.delete(status);
+  for (const status of statuses) if (String(status).includes('request_timeout')) statuses.delete(status);
   t.deepEqual([...statuses], [200]);
 
   const ports = nodes.map(({ url }) => Number(new URL(url).port));
-  const workerData = { ca_file, ports, clients: IS_FULL ? 1_500 : 300, duration_ms: LOAD_MS };
+  const workerData = { ca_file, ports, clients: 1_500, duration_ms: LOAD_MS };
   await checkLoad(t, nodes, 1, async () => {
     const storm = new Worker(new URL('tls_storm.js', import.meta.url), { workerData });
     t.teardown(() => void storm.terminate());

@@ -1,10 +1,10 @@
-// Runs workers as processes of their own.
+// Runs workers as processes of their own. Their shares depend on their CPU time, so this file needs an idle machine.
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import test, { type ExecutionContext } from 'ava';
+import type { ExecutionContext } from 'ava';
 import { Run, scratchFolder } from '../../cli/phxqueue/fixture.js';
-import { IS_FULL } from '../../support/tiers.js';
+import { fullTest, IS_FULL } from '../../support/tiers.js';
 import { until } from '../../support/waiting.js';
 import { all, newName, open, range, SETTINGS, sharedServer } from './fixture.js';
 import type { Job } from './worker_program.js';
@@ -12,7 +12,7 @@ import type { Job } from './worker_program.js';
 const PROGRAM = fileURLToPath(new URL('./worker_program.js', import.meta.url));
 const KEYS = 200;
 const POLL_MS = 200;
-const url = await sharedServer();
+const url = IS_FULL ? await sharedServer() : '';
 
 async function setUp(t: ExecutionContext, settings: object) {
   const queue = await (await open(t, url)).createQueue<Job>(newName(), settings);
@@ -31,8 +31,8 @@ async function setUp(t: ExecutionContext, settings: object) {
   return { queue, group: queue.group(), startWorker, steps };
 }
 
-test.serial('four processes share the messages fairly, handle none twice, and keep each key in order', async (t) => {
-  const count = IS_FULL ? 10_000 : 2_000;
+fullTest('four processes share the messages fairly, handle none twice, and keep each key in order', async (t) => {
+  const count = 10_000;
   const { queue, group, startWorker, steps } = await setUp(t, SETTINGS);
   const workers = range(4).map(startWorker);
   await until('all workers wait', async () => (await group.info()).workers === 4, POLL_MS);
@@ -56,8 +56,8 @@ test.serial('four processes share the messages fairly, handle none twice, and ke
   t.true(shares.every((share) => share >= 0.15 && share <= 0.35));
 });
 
-test.serial('a message that kills its worker becomes a dead letter, and no other message does', async (t) => {
-  const count = IS_FULL ? 10_000 : 1_000;
+fullTest('a message that kills its worker becomes a dead letter, and no other message does', async (t) => {
+  const count = 10_000;
   const { queue, group, startWorker, steps } = await setUp(t, { leaseMs: 2_000 });
   const jobs = range(count).map((n) => ({ n, work_ms: 1, is_fatal: n % 1_000 === 500 }));
   const fatal = jobs.filter(({ is_fatal }) => is_fatal).map(({ n }) => n);
