@@ -2,8 +2,8 @@
 import { copyFileSync, mkdirSync, readdirSync, rmSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
-import test from 'ava';
 import { startCluster, untilMembers } from '../serve/fixture.js';
+import { fullTest } from '../support/tiers.js';
 import { until } from '../support/waiting.js';
 import { Api, bodiesOf, Operator, runbook } from './fixture.js';
 
@@ -11,7 +11,7 @@ const KEYS = [...'abcdefgh'];
 const ROUNDS_MAX = 10_000;
 const PAUSE_MS = 50;
 
-test('a backup under load and across a failover restores every acknowledged message in order', async (t) => {
+fullTest('a backup under load and across a failover restores every acknowledged message in order', async (t) => {
   const old = await startCluster(t, { nodes: 3 });
   const api = new Api(old.nodes);
   await api.call('PUT', 'failed', { partitions: 3 });

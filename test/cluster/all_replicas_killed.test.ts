@@ -1,12 +1,11 @@
-import test from 'ava';
-import { IS_FULL } from '../support/tiers.js';
+import { fullTest } from '../support/tiers.js';
 import { deploy, SETTLE_WITHIN_MS } from './fixture.js';
 import { assertReconciled } from './reconciliation.js';
 
-const ITEMS = IS_FULL ? 3_000 : 1_200;
-const ROUNDS = IS_FULL ? 2 : 1;
+const ITEMS = 3_000;
+const ROUNDS = 2;
 
-test.serial('no acknowledged item is lost when all three replicas are killed at once', async (t) => {
+fullTest('no acknowledged item is lost when all three replicas are killed at once', async (t) => {
   const deployment = await deploy(t);
   // `ledger` compares the items acknowledged to the producer with the items that consumers received.
   const { cluster, ledger, load } = deployment;

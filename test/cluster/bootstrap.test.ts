@@ -1,6 +1,5 @@
 /** Tests bootstrap and rejoining with real processes: new clusters, wiped disks and stale data folders. */
 import { cp, rm } from 'node:fs/promises';
-import test from 'ava';
 import type { LocalCluster } from '../../harness/local_cluster.js';
 import { RetCode } from '../../src/ts/protocol/ret_code.js';
 import { RpcClient } from '../../src/ts/rpc/client/client.js';
@@ -24,7 +23,7 @@ async function wipe(cluster: LocalCluster, store: number): Promise<void> {
   await rm(cluster.storeFolder(store), { recursive: true });
 }
 
-test.serial('a new cluster serves only after all its replicas have started', async (t) => {
+fullTest('a new cluster serves only after all its replicas have started', async (t) => {
   // `ledger` compares the items acknowledged to the producer with the items that consumers received.
   const { cluster, ledger, load } = await prepare(t);
   cluster.stores[0]?.start();
@@ -124,25 +123,22 @@ fullTest('two replicas bootstrap with --form-with-majority, and the third joins 
   t.is(ledger.balance().acknowledged, 200);
 });
 
-test.serial(
-  '--form-with-majority waits for a running peer, and is refused once that peer shows its data',
-  async (t) => {
-    const { cluster, load } = await deploy(t, { consumers: 0 });
-    await load.run(10);
-    // Like a replica that is reading a long log, a paused one accepts connections but sends no report.
-    cluster.stores[0]?.signal('SIGSTOP');
-    for (const store of [1, 2]) await cluster.stores[store]?.kill();
-    for (const store of [1, 2]) await wipe(cluster, store);
-    for (const store of [1, 2]) cluster.stores[store]?.start(['--form-with-majority']);
-    for (const store of [1, 2]) t.true(await cluster.storeLogged(store, 'postponing --form-with-majority'));
-    cluster.stores[0]?.signal('SIGCONT');
-    for (const store of [1, 2]) t.true(await cluster.storeLogged(store, 'refusing --form-with-majority'));
-    const lost =
-      /^the cluster cannot regain a majority by itself: 2 of 3 .*\(replica 2, 3\).*recovery\.md#a-majority-is-lost/;
-    for (const store of [0, 1, 2]) {
-      t.true(await waitForReadyz(cluster, store, lost));
-      t.is(await getResult(cluster, store), RetCode.NO_MASTER);
-    }
-    t.true(await cluster.storeLogged(0, 'the cluster cannot regain a majority'));
-  },
-);
+fullTest('--form-with-majority waits for a running peer, and is refused once that peer shows its data', async (t) => {
+  const { cluster, load } = await deploy(t, { consumers: 0 });
+  await load.run(10);
+  // Like a replica that is reading a long log, a paused one accepts connections but sends no report.
+  cluster.stores[0]?.signal('SIGSTOP');
+  for (const store of [1, 2]) await cluster.stores[store]?.kill();
+  for (const store of [1, 2]) await wipe(cluster, store);
+  for (const store of [1, 2]) cluster.stores[store]?.start(['--form-with-majority']);
+  for (const store of [1, 2]) t.true(await cluster.storeLogged(store, 'postponing --form-with-majority'));
+  cluster.stores[0]?.signal('SIGCONT');
+  for (const store of [1, 2]) t.true(await cluster.storeLogged(store, 'refusing --form-with-majority'));
+  const lost =
+    /^the cluster cannot regain a majority by itself: 2 of 3 .*\(replica 2, 3\).*recovery\.md#a-majority-is-lost/;
+  for (const store of [0, 1, 2]) {
+    t.true(await waitForReadyz(cluster, store, lost));
+    t.is(await getResult(cluster, store), RetCode.NO_MASTER);
+  }
+  t.true(await cluster.storeLogged(0, 'the cluster cannot regain a majority'));
+});

@@ -2,7 +2,7 @@ import test from 'ava';
 import { IS_FULL } from '../support/tiers.js';
 import { assertBalanced, deploy, LENIENT_PROPOSE_LIMITS, SETTLE_WITHIN_MS } from './fixture.js';
 
-const ITEMS = IS_FULL ? 6_000 : 3_000;
+const ITEMS = IS_FULL ? 6_000 : 1_200;
 /** Long enough that a lease expiry cannot be mistaken for a leadership transfer, even on a busy machine. */
 const LEASE_MS = 20_000;
 

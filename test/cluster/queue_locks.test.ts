@@ -3,17 +3,16 @@
  * consumer and its workers for longer than their leases, and reassigns its queues. Then it kills a second consumer and
  * stops a third.
  */
-import test from 'ava';
-import { IS_FULL } from '../support/tiers.js';
+import { fullTest } from '../support/tiers.js';
 import { deploy, SETTLE_WITHIN_MS } from './fixture.js';
 import { assertReconciled } from './reconciliation.js';
 
 /** The number of items in each of the three phases. */
-const ITEMS = IS_FULL ? 1_000 : 400;
+const ITEMS = 1_000;
 const LEASE_S = 2;
 const FENCED_GETS_METRIC = 'phxqueue_store_requests_total{method="Get",result="ACQUIRE_LOCK_FAIL"}';
 
-test.serial(
+fullTest(
   'the queues of a paused consumer move to others, and no item is lost or reordered when it resumes',
   async (t) => {
     const deployment = await deploy(t, {

@@ -4,11 +4,11 @@ import { createServer, type IncomingHttpHeaders } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { refusingUrl } from '../sdk/client/fake_server.js';
 import { assertEventually, until } from '../support/waiting.js';
-import { browserTest, HOUR_MS, PHONE, sharedNode, Tab } from './fixture.js';
+import { browserTest, fullBrowserTest, HOUR_MS, PHONE, sharedNode, Tab } from './fixture.js';
 
 const { url, api, fill } = sharedNode({ args: ['--push-allow', '127.0.0.1'] });
 
-browserTest('a message is sent with a tenant and a priority, and one tenant or key is purged', async (t) => {
+fullBrowserTest('a message is sent with a tenant and a priority, and one tenant or key is purged', async (t) => {
   const messages = ['acme', 'acme', 'acme', undefined].map((tenant) => ({ body: '{}', key: 'cart', tenant }));
   await fill('jobs', [...messages, { body: '{}', key: 'other' }]);
   const tab = await Tab.open(t, url(), 'queues/jobs/messages');
@@ -89,26 +89,29 @@ browserTest('a schedule is previewed, created, run, paused, changed and deleted'
   t.like((await api('GET', 'queues/reports/schedules')).schedules, [{ name: 'exact', overlap: 'skip', message }]);
 });
 
-browserTest('an interval may have several units, and the warnings of a schedule and a push are shown', async (t) => {
-  await api('PUT', 'queues/unclear');
-  await api('PUT', 'queues/unclear/schedules/noon', { cron: '0 12 * * *', timezone: 'EST', message: { body: '1' } });
-  const tab = await Tab.open(t, url(), 'queues/unclear/schedules');
-  await tab.press('New schedule');
-  await tab.submit('Save', { Name: 'often', When: '1h30m', Body: '1' });
-  await tab.row('Schedules', 'every 90m').waitFor();
-  t.is(await tab.row('Schedules', 'noon').getByText('America/New_York').count(), 1);
-  t.deepEqual(await tab.audit(), []);
+fullBrowserTest(
+  'an interval may have several units, and the warnings of a schedule and a push are shown',
+  async (t) => {
+    await api('PUT', 'queues/unclear');
+    await api('PUT', 'queues/unclear/schedules/noon', { cron: '0 12 * * *', timezone: 'EST', message: { body: '1' } });
+    const tab = await Tab.open(t, url(), 'queues/unclear/schedules');
+    await tab.press('New schedule');
+    await tab.submit('Save', { Name: 'often', When: '1h30m', Body: '1' });
+    await tab.row('Schedules', 'every 90m').waitFor();
+    t.is(await tab.row('Schedules', 'noon').getByText('America/New_York').count(), 1);
+    t.deepEqual(await tab.audit(), []);
 
-  // The secret that gives this warning can no longer be set, so the reply is changed in flight.
-  await api('PUT', 'queues/unclear/groups/default/push', { url: await refusingUrl(t) });
-  const json = { ...(await api('GET', 'queues/unclear/groups/default/push')), last_error: 'warning: bad padding' };
-  await tab.page.route('**/groups/default/push', (route) => route.fulfill({ json }));
-  await tab.visit('queues/unclear/groups/default');
-  await tab.card('Push').getByText('Concurrency').waitFor();
-  t.is(await tab.card('Push').getByText('bad padding').count(), 1);
-});
+    // The secret that gives this warning can no longer be set, so the reply is changed in flight.
+    await api('PUT', 'queues/unclear/groups/default/push', { url: await refusingUrl(t) });
+    const json = { ...(await api('GET', 'queues/unclear/groups/default/push')), last_error: 'warning: bad padding' };
+    await tab.page.route('**/groups/default/push', (route) => route.fulfill({ json }));
+    await tab.visit('queues/unclear/groups/default');
+    await tab.card('Push').getByText('Concurrency').waitFor();
+    t.is(await tab.card('Push').getByText('bad padding').count(), 1);
+  },
+);
 
-browserTest('a push is set, shows its secret once and its failure, is rotated and is removed', async (t) => {
+fullBrowserTest('a push is set, shows its secret once and its failure, is rotated and is removed', async (t) => {
   const requests: IncomingHttpHeaders[] = [];
   const receiver = createServer(({ headers }, reply) => {
     reply.writeHead(requests.push(headers) === 1 ? 500 : 204).end();
@@ -142,36 +145,32 @@ browserTest('a push is set, shows its secret once and its failure, is rotated an
   await tab.card('Workers').waitFor();
 });
 
-browserTest(
-  'sends that wait for a full queue are reported, listed and dropped',
-  async (t) => {
-    for (const target of ['mails', 'texts']) await fill(target, [{ body: 'fills it' }]);
-    for (const target of ['mails', 'texts']) await api('PATCH', `queues/${target}`, { max_bytes: 1 });
-    await fill('orders', [{ body: '{}' }]);
-    const [{ receipt }] = (await api('POST', 'queues/orders/receive', {})).messages;
-    const send = ['mails', 'mails', 'mails', 'texts'].map((queue, at) => ({ queue, body: `send ${at}` }));
-    await api('POST', 'queues/orders/ack', { acks: [{ receipt, send }] });
-    await until('a move has failed', async () => (await api('GET', 'queues/orders/waiting-sends')).messages[0]?.reason);
+fullBrowserTest('sends that wait for a full queue are reported, listed and dropped', async (t) => {
+  for (const target of ['mails', 'texts']) await fill(target, [{ body: 'fills it' }]);
+  for (const target of ['mails', 'texts']) await api('PATCH', `queues/${target}`, { max_bytes: 1 });
+  await fill('orders', [{ body: '{}' }]);
+  const [{ receipt }] = (await api('POST', 'queues/orders/receive', {})).messages;
+  const send = ['mails', 'mails', 'mails', 'texts'].map((queue, at) => ({ queue, body: `send ${at}` }));
+  await api('POST', 'queues/orders/ack', { acks: [{ receipt, send }] });
+  await until('a move has failed', async () => (await api('GET', 'queues/orders/waiting-sends')).messages[0]?.reason);
 
-    const tab = await Tab.open(t, url(), 'queues/orders');
-    await tab.sees('have sent 4 messages that no target queue has taken');
-    await tab.follow('Show the waiting sends');
-    await tab.row('Waiting sends', /To mailssend 0.*no space/).waitFor();
-    t.deepEqual(await tab.audit(), []);
-    await tab.press('Drop', tab.row('Waiting sends', 'send 1'));
-    await tab.submit('Drop', { 'to confirm': 'orders' });
-    await tab.confirms('Dropped 1 waiting send.');
-    await tab.row('Waiting sends', 'send 0').getByRole('link').click();
-    await tab.press('Drop all', tab.card('Waiting sends to mails'));
-    await tab.submit('Drop', { 'to confirm': 'orders' });
-    await tab.confirms('Dropped 2 waiting sends.');
-    t.like((await api('GET', 'queues/orders/waiting-sends')).messages, [{ target: 'texts' }]);
-    t.deepEqual(tab.problems, []);
-  },
-  { is_long: true },
-);
+  const tab = await Tab.open(t, url(), 'queues/orders');
+  await tab.sees('have sent 4 messages that no target queue has taken');
+  await tab.follow('Show the waiting sends');
+  await tab.row('Waiting sends', /To mailssend 0.*no space/).waitFor();
+  t.deepEqual(await tab.audit(), []);
+  await tab.press('Drop', tab.row('Waiting sends', 'send 1'));
+  await tab.submit('Drop', { 'to confirm': 'orders' });
+  await tab.confirms('Dropped 1 waiting send.');
+  await tab.row('Waiting sends', 'send 0').getByRole('link').click();
+  await tab.press('Drop all', tab.card('Waiting sends to mails'));
+  await tab.submit('Drop', { 'to confirm': 'orders' });
+  await tab.confirms('Dropped 2 waiting sends.');
+  t.like((await api('GET', 'queues/orders/waiting-sends')).messages, [{ target: 'texts' }]);
+  t.deepEqual(tab.problems, []);
+});
 
-browserTest('a source is listed and forgotten', async (t) => {
+fullBrowserTest('a source is listed and forgotten', async (t) => {
   await api('PUT', 'queues/outgoing');
   await api('POST', 'queues/outgoing/messages', {
     source: { id: 'shop/eu?1', first_sequence: 41 },

@@ -4,12 +4,11 @@ import { listNewStore, startFirstNode, startJoining } from '../../harness/serve_
 import { unpack } from '../compat/archive.js';
 import { ADMIN_SECRET, FILES, FixtureCluster, OPENED_AT_MS } from '../compat/serve/released_cluster.js';
 import { assertEventually } from '../support/waiting.js';
-import { apiAt, browserTest, serve, Tab } from './fixture.js';
+import { apiAt, fullBrowserTest, serve, Tab } from './fixture.js';
 
-const LONG = { is_long: true };
 const BATCHES_MAX = 200;
 
-browserTest(
+fullBrowserTest(
   'two stores are shown with their sites and risks, a queue with its placement, and a move',
   async (t) => {
     const cluster = await serve(t, { nodes: 0 });
@@ -41,10 +40,9 @@ browserTest(
     await tab.card('Moves').waitFor({ state: 'detached' });
     t.deepEqual(tab.problems, []);
   },
-  LONG,
 );
 
-browserTest(
+fullBrowserTest(
   'a queue that has filled the memory is named in the overview, on its own page and beside its node',
   async (t) => {
     const { url } = await serve(t, { args: ['--memory', '128MiB'] });
@@ -67,40 +65,35 @@ browserTest(
     await tab.row('Nodes', /^This node.*MiB of .*MiBFull flooded/).waitFor();
     t.deepEqual(await tab.audit(), []);
   },
-  LONG,
 );
 
-browserTest(
-  'below feature level 3, the old actions work and the new ones name the upgrade',
-  async (t) => {
-    const fixture = await FixtureCluster.create(PHXQUEUE, 3, OPENED_AT_MS);
-    t.teardown(() => fixture.cluster.close());
-    await unpack(FILES.folders, fixture.cluster.folder);
-    await fixture.start();
-    const tab = await Tab.open(t, fixture.cluster.url, 'queues/log/dead-letters');
-    await tab.signIn(ADMIN_SECRET);
-    await tab.row('Dead letters', 'card declined').getByRole('link').click();
-    await tab.seesStatus('Dead', 'billing');
-    await tab.card('Group billing').getByText('card declined').waitFor();
-    await tab.follow(/^Dead letters/);
-    await tab.press('Redrive 1');
-    await tab.confirms('Redrove 1 dead letter.');
+fullBrowserTest('below feature level 3, the old actions work and the new ones name the upgrade', async (t) => {
+  const fixture = await FixtureCluster.create(PHXQUEUE, 3, OPENED_AT_MS);
+  t.teardown(() => fixture.cluster.close());
+  await unpack(FILES.folders, fixture.cluster.folder);
+  await fixture.start();
+  const tab = await Tab.open(t, fixture.cluster.url, 'queues/log/dead-letters');
+  await tab.signIn(ADMIN_SECRET);
+  await tab.row('Dead letters', 'card declined').getByRole('link').click();
+  await tab.seesStatus('Dead', 'billing');
+  await tab.card('Group billing').getByText('card declined').waitFor();
+  await tab.follow(/^Dead letters/);
+  await tab.press('Redrive 1');
+  await tab.confirms('Redrove 1 dead letter.');
 
-    await tab.visit('queues/log/groups/billing');
-    await tab.card('Workers').getByText('phxqueue cluster upgrade').waitFor();
-    await tab.sees('No tenants');
-    await tab.follow('Schedules');
-    await tab.press('New schedule');
-    await tab.submit('Save', { Name: 'hourly', When: '1h' });
-    await tab.page.getByRole('alert').getByText('phxqueue cluster upgrade').waitFor();
-    await tab.press('Cancel');
-    await tab.follow('Settings');
-    await tab.press('Edit');
-    await tab.submit('Save', { 'Maximum attempts': '7' });
-    await tab.confirms('Saved the settings.');
-    await tab.follow('Summary');
-    await tab.sees('Messages per second');
-    await assertEventually(t, () => tab.page.getByRole('alert').count(), 0);
-  },
-  LONG,
-);
+  await tab.visit('queues/log/groups/billing');
+  await tab.card('Workers').getByText('phxqueue cluster upgrade').waitFor();
+  await tab.sees('No tenants');
+  await tab.follow('Schedules');
+  await tab.press('New schedule');
+  await tab.submit('Save', { Name: 'hourly', When: '1h' });
+  await tab.page.getByRole('alert').getByText('phxqueue cluster upgrade').waitFor();
+  await tab.press('Cancel');
+  await tab.follow('Settings');
+  await tab.press('Edit');
+  await tab.submit('Save', { 'Maximum attempts': '7' });
+  await tab.confirms('Saved the settings.');
+  await tab.follow('Summary');
+  await tab.sees('Messages per second');
+  await assertEventually(t, () => tab.page.getByRole('alert').count(), 0);
+});

@@ -25,14 +25,13 @@ let browser: Promise<Browser> | undefined;
 test.after.always(async () => (await browser)?.close());
 
 /** Declares a serial test, which is skipped with its reason where Chromium is missing. */
-export function browserTest(
-  title: string,
-  run: (t: ExecutionContext) => Promise<void>,
-  { is_long = false } = {},
-): void {
+export function browserTest(title: string, run: (t: ExecutionContext) => Promise<void>): void {
   if (CHROMIUM === undefined) test.serial.skip(`${title} (chromium is not on PATH)`, run);
-  else (is_long && !IS_FULL ? test.serial.skip : test.serial)(title, run);
+  else test.serial(title, run);
 }
+
+/** Like `browserTest`, but the test runs only in the full tier. */
+export const fullBrowserTest: typeof browserTest = IS_FULL ? browserTest : test.serial.skip;
 
 /** Returns a function that calls a path below `/v1/`, and that rejects unless the call succeeds. */
 export function apiAt(url: string, secret?: string) {

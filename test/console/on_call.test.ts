@@ -5,7 +5,7 @@ import { connect } from '../../src/ts/client.js';
 import { SILENT_LOGGER } from '../../src/ts/common/logger.js';
 import { newSecret } from '../../src/ts/protocol/queues/keys.js';
 import { assertEventually, until } from '../support/waiting.js';
-import { browserTest, HOUR_MS, PHONE, sharedNode, Tab } from './fixture.js';
+import { browserTest, fullBrowserTest, HOUR_MS, PHONE, sharedNode, Tab } from './fixture.js';
 
 const ADMIN_SECRET = newSecret();
 const SLOW_RETRIES = { backoff_min_ms: HOUR_MS, backoff_max_ms: HOUR_MS };
@@ -23,49 +23,52 @@ async function findByDedupId(tab: Tab, dedup_id: string): Promise<void> {
   await tab.press('Find');
 }
 
-browserTest('a failed payment is found by its dedup_id, shows the cause of its error, and runs again', async (t) => {
-  const settings = {
-    max_attempts: 2,
-    backoff_min_ms: 1,
-    backoff_max_ms: 1,
-    keep_results: true,
-    dedup_window_ms: HOUR_MS,
-  };
-  await fill('payments', [{ body: '{"cents":1050}', key: 'order-42', dedup_id: 'payment-42' }], settings);
-  const client = await connect(url(), { apiKey: ADMIN_SECRET, logger: SILENT_LOGGER });
-  t.teardown(() => client.close());
-  let is_bank_down = true;
-  client.queue('payments').work(function charge() {
-    if (is_bank_down) throw new Error('the charge failed', { cause: new RangeError('the bank is closed') });
-    return { charge: 'ch_1' };
-  });
-  await until('the payment is dead', async () => (await api('GET', 'queues/payments')).groups[0].dead === 1);
+fullBrowserTest(
+  'a failed payment is found by its dedup_id, shows the cause of its error, and runs again',
+  async (t) => {
+    const settings = {
+      max_attempts: 2,
+      backoff_min_ms: 1,
+      backoff_max_ms: 1,
+      keep_results: true,
+      dedup_window_ms: HOUR_MS,
+    };
+    await fill('payments', [{ body: '{"cents":1050}', key: 'order-42', dedup_id: 'payment-42' }], settings);
+    const client = await connect(url(), { apiKey: ADMIN_SECRET, logger: SILENT_LOGGER });
+    t.teardown(() => client.close());
+    let is_bank_down = true;
+    client.queue('payments').work(function charge() {
+      if (is_bank_down) throw new Error('the charge failed', { cause: new RangeError('the bank is closed') });
+      return { charge: 'ch_1' };
+    });
+    await until('the payment is dead', async () => (await api('GET', 'queues/payments')).groups[0].dead === 1);
 
-  const tab = await open(t, 'queues/payments/messages');
-  await findByDedupId(tab, 'payment-42');
-  await tab.seesStatus('Dead');
-  const attempt = tab.page.getByRole('listitem').filter({ hasText: 'Attempt 2 failed' });
-  t.deepEqual(await attempt.locator('.reason').allInnerTexts(), [
-    'Error: the charge failed',
-    'caused by RangeError: the bank is closed',
-  ]);
-  await attempt.getByText('Stack trace').click();
-  await attempt.getByText(/at .*charge/).waitFor();
-  t.is(await tab.page.locator('main .good').count(), 0);
-  t.deepEqual(await tab.audit(), []);
+    const tab = await open(t, 'queues/payments/messages');
+    await findByDedupId(tab, 'payment-42');
+    await tab.seesStatus('Dead');
+    const attempt = tab.page.getByRole('listitem').filter({ hasText: 'Attempt 2 failed' });
+    t.deepEqual(await attempt.locator('.reason').allInnerTexts(), [
+      'Error: the charge failed',
+      'caused by RangeError: the bank is closed',
+    ]);
+    await attempt.getByText('Stack trace').click();
+    await attempt.getByText(/at .*charge/).waitFor();
+    t.is(await tab.page.locator('main .good').count(), 0);
+    t.deepEqual(await tab.audit(), []);
 
-  is_bank_down = false;
-  await tab.press('Redrive');
-  await tab.seesStatus('Acknowledged');
-  await tab.sees('"charge": "ch_1"');
-  await tab.sees(/history since \d{4}-/);
-  await tab.follow('Summary');
-  await tab.follow('default');
-  await tab.card('Workers').getByText(`:${process.pid}:`).waitFor();
-  t.deepEqual(tab.problems, []);
-});
+    is_bank_down = false;
+    await tab.press('Redrive');
+    await tab.seesStatus('Acknowledged');
+    await tab.sees('"charge": "ch_1"');
+    await tab.sees(/history since \d{4}-/);
+    await tab.follow('Summary');
+    await tab.follow('default');
+    await tab.card('Workers').getByText(`:${process.pid}:`).waitFor();
+    t.deepEqual(tab.problems, []);
+  },
+);
 
-browserTest('scheduled, retrying, blocked and running messages are told apart, and a wait is moved', async (t) => {
+fullBrowserTest('scheduled, retrying, blocked and running messages are told apart, and a wait is moved', async (t) => {
   const messages = [
     { body: 'first', key: 'a' },
     { body: 'second', key: 'a' },
@@ -104,7 +107,7 @@ browserTest('scheduled, retrying, blocked and running messages are told apart, a
   t.deepEqual(tab.problems, []);
 });
 
-browserTest('a running job is aborted, and finished jobs are listed with their times, newest first', async (t) => {
+fullBrowserTest('a running job is aborted, and finished jobs are listed with their times, newest first', async (t) => {
   await fill('videos', [{ body: 'older' }], { keep_results: true });
   const take = async () => (await api('POST', 'queues/videos/receive', {})).messages[0].receipt;
   await api('POST', 'queues/videos/ack', { acks: [{ receipt: await take(), result: '"done"' }] });
@@ -171,7 +174,7 @@ browserTest('dead letters are grouped by error, and an action leaves a longer er
   t.deepEqual(tab.problems, []);
 });
 
-browserTest('a message in a dead-letter queue is found after its deduplication window, and returns', async (t) => {
+fullBrowserTest('a message in a dead-letter queue is found after its deduplication window, and returns', async (t) => {
   await api('PUT', 'queues/failed-refunds');
   const settings = { dead_letter_queue: 'failed-refunds', dedup_window_ms: 1 };
   await fill('refunds', [{ body: '{}', dedup_id: 'refund-7' }], settings);
@@ -218,7 +221,7 @@ browserTest('a key that may read one group sees only that group, and is offered 
   t.deepEqual(tab.problems, []);
 });
 
-browserTest(
+fullBrowserTest(
   'a key that may only read is told that schedules, groups and waiting sends need other rights',
   async (t) => {
     await api('PUT', 'queues/guarded');
@@ -235,5 +238,4 @@ browserTest(
     }
     t.deepEqual(tab.problems, []);
   },
-  { is_long: true },
 );

@@ -2,8 +2,9 @@
 import { exec } from 'node:child_process';
 import { promisify } from 'node:util';
 import { FIFO, newQueue, sqsClient } from '../gateway/sqs/fixture.js';
+import { IS_FULL } from '../support/tiers.js';
 import { assertEventually } from '../support/waiting.js';
-import { browserTest, HOUR_MS, PHONE, sharedNode, Tab } from './fixture.js';
+import { browserTest, fullBrowserTest, HOUR_MS, PHONE, sharedNode, Tab } from './fixture.js';
 
 const MARKUP = '<img src=x onerror="document.title=1"><b id="injected">';
 
@@ -27,7 +28,7 @@ browserTest('an empty server shows commands that send the first message', async 
   t.deepEqual(tab.problems, []);
 });
 
-browserTest('shows a message that SQS has sent, with its attributes', async (t) => {
+fullBrowserTest('shows a message that SQS has sent, with its attributes', async (t) => {
   const sqs = sqsClient(url());
   const { QueueUrl, name } = await newQueue(sqs, FIFO);
   const MessageAttributes = { source: { DataType: 'String', StringValue: 'the shop' } };
@@ -80,7 +81,7 @@ browserTest('a message is sent, fails, is found by its key, is redriven, and is 
   t.deepEqual(tab.problems, []);
 });
 
-browserTest(
+fullBrowserTest(
   'dead letters are redriven and dropped singly, by selection and all at once, each in its group',
   async (t) => {
     await fill('refunds', numbered(30), { groups: ['audit', 'default'] });
@@ -163,7 +164,7 @@ browserTest('a queue is paused, purged, replayed, changed and deleted, and destr
   await tab.sees('Not found');
 });
 
-browserTest('the keyboard alone sends a message, and the focus returns from the dialog', async (t) => {
+fullBrowserTest('the keyboard alone sends a message, and the focus returns from the dialog', async (t) => {
   await api('PUT', 'queues/typed');
   const tab = await Tab.open(t, url(), 'queues/typed');
   const { keyboard } = tab.page;
@@ -181,7 +182,7 @@ browserTest('the keyboard alone sends a message, and the focus returns from the 
   t.like(await handle('typed', 'ack'), [{ body: 'by keyboard' }]);
 });
 
-browserTest('the list of queues is filtered and sorted, and flags a backlog without a worker', async (t) => {
+fullBrowserTest('the list of queues is filtered and sorted, and flags a backlog without a worker', async (t) => {
   await fill('sorted-few', numbered(1));
   await fill('sorted-many', numbered(9));
   await api('PUT', 'queues/sorted-idle');
@@ -217,7 +218,7 @@ browserTest('every view shows markup as text, and passes axe-core in light, in d
     ['cluster', 'No node has found'],
     ['keys', 'Keys are off'],
   ] as const;
-  for (const options of [{ colorScheme: 'light' } as const, PHONE]) {
+  for (const options of IS_FULL ? [{ colorScheme: 'light' } as const, PHONE] : [PHONE]) {
     const tab = await Tab.open(t, url(), 'nowhere', options);
     for (const [path, text] of views) {
       await tab.visit('nowhere');
@@ -254,7 +255,7 @@ browserTest('every view escapes control characters and direction marks, but sear
   await tab.sees(/^1 message on this page/);
 });
 
-browserTest('a dead letter that is redriven or dropped is no longer selected', async (t) => {
+fullBrowserTest('a dead letter that is redriven or dropped is no longer selected', async (t) => {
   await fill('again', numbered(3));
   await handle('again', 'nack', { dead: true });
   const tab = await Tab.open(t, url(), 'queues/again/dead-letters');

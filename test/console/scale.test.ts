@@ -1,12 +1,12 @@
 /** Checks in the full tier that the console's requests and pages stay small when the cluster is large. */
-import { apiAt, browserTest, serve, Tab } from './fixture.js';
+import { apiAt, fullBrowserTest, serve, Tab } from './fixture.js';
 
 const QUEUES = 1_000;
 const MESSAGES = 1_000_000;
 const BATCH = 1_000;
 const REPLY_BYTES_MAX = 32 * 1024;
 
-browserTest(
+fullBrowserTest(
   '1,000 queues are paged, and a search through a million messages is bounded and can be continued',
   async (t) => {
     const { url } = await serve(t);
@@ -51,5 +51,4 @@ browserTest(
     t.true(sizes.length > 0 && Math.max(...sizes) < REPLY_BYTES_MAX);
     t.deepEqual(tab.problems, []);
   },
-  { is_long: true },
 );

@@ -5,6 +5,7 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import test from 'ava';
+import { fullTest } from '../support/tiers.js';
 import { TEST_TIMEOUT_MS, until } from '../support/waiting.js';
 
 const MAIN = new URL('../../demo/demo.js', import.meta.url);
@@ -17,7 +18,7 @@ function isAlive(group: number): boolean {
   }
 }
 
-test('Ctrl-C ends the demo promptly and leaves no process running', async (t) => {
+fullTest('Ctrl-C ends the demo promptly and leaves no process running', async (t) => {
   const folder = mkdtempSync(join(tmpdir(), 'phxqueue-demo-'));
   t.teardown(() => rmSync(folder, { recursive: true, force: true }));
   const program = `const { main } = await import(${JSON.stringify(MAIN.href)}); await main(process.argv.slice(1));`;

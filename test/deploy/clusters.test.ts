@@ -6,7 +6,7 @@ import { X509Certificate } from 'node:crypto';
 import { copyFileSync, existsSync, mkdirSync, readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { parseEnv } from 'node:util';
-import test, { type ExecutionContext } from 'ava';
+import type { ExecutionContext } from 'ava';
 import { Agent, request } from 'undici';
 import { parse, parseAllDocuments } from 'yaml';
 import { freePorts } from '../../harness/free_ports.js';
@@ -97,7 +97,7 @@ async function start(t: ExecutionContext, defined: readonly Defined[]) {
   return { nodes, get, checkSecured };
 }
 
-test.serial(
+fullTest(
   'the Compose nodes form a secured cluster that has every metric of the alerts and the dashboard',
   async (t) => {
     const { services } = parse(read('deploy/compose.yaml'), { merge: true });

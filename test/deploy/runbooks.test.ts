@@ -1,11 +1,12 @@
 /** Runs the commands of the runbooks for an upgrade and for a full disk. */
 import { setTimeout as delay } from 'node:timers/promises';
+import type { ExecutionContext } from 'ava';
 import { freePorts } from '../../harness/free_ports.js';
 import { ServeCluster } from '../../harness/serve_cluster.js';
 import { connect } from '../../src/ts/sdk/client.js';
 import { PHXQUEUE, Run, scratchFolder } from '../cli/phxqueue/fixture.js';
 import { send } from '../gateway/auth/fixture.js';
-import { fullTest } from '../support/tiers.js';
+import { fullTest, IS_FULL } from '../support/tiers.js';
 import { TEST_TIMEOUT_MS, until } from '../support/waiting.js';
 import { commandsOf, shell, testWith } from './fixture.js';
 
@@ -47,7 +48,9 @@ fullTest('the upgrade runbook restarts every node, and no send fails', async (t)
   t.deepEqual(received, sent);
 });
 
-testWith('unshare -rm mount -t tmpfs none /tmp', 'the runbook for a full disk brings a node back', async (t) => {
+const mountTest = IS_FULL ? testWith.bind(null, 'unshare -rm mount -t tmpfs none /tmp') : fullTest;
+
+mountTest('the runbook for a full disk brings a node back', async (t: ExecutionContext) => {
   const [inspect = '', discard = '', limit = ''] = commandsOf('recovery.md', 'A disk is full');
   const [port] = await freePorts(1);
   const url = `http://127.0.0.1:${port}`;

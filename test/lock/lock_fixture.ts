@@ -8,6 +8,7 @@ import { lineLogger } from '../../src/ts/common/logger.js';
 import { loadLockConf } from '../../src/ts/config/server/server_conf.js';
 import { type LockServer, startLockServer } from '../../src/ts/lock/lock_server.js';
 import { HOST } from '../paxos/transport/sockets.js';
+import { openFastLog } from '../support/fast_log.js';
 import { TEST_TIMEOUT_MS } from '../support/waiting.js';
 
 export const TOPIC_ID = 1000;
@@ -74,6 +75,7 @@ export class LockCluster {
   async startOne(replica: number): Promise<LockServer> {
     const server = await startLockServer(loadLockConf(this.confPath(replica)), {
       logger: lineLogger((level, line) => this.lines.push(`${replica} ${level.toUpperCase()} ${line}`)),
+      openLog: openFastLog,
       onFatal: (error) => this.fatal.push(error),
     });
     this.#servers.set(replica, server);

@@ -14,8 +14,8 @@ import { DEFAULT_LIMITS } from '../../src/ts/paxos/node_options.js';
 import type { Command, Replica, StateMachine } from '../../src/ts/paxos/replicated_log.js';
 import { PROCESS_RUNTIME } from '../../src/ts/paxos/runtime.js';
 import type { LogEngine } from '../../src/ts/wal/engine.js';
-import { openLog } from '../../src/ts/wal/open.js';
 import { LogRepair } from '../../src/ts/wal/repair/log_repair.js';
+import { openFastLog } from '../support/fast_log.js';
 import { until, untilFound } from '../support/waiting.js';
 import { HOST } from './transport/sockets.js';
 
@@ -110,7 +110,7 @@ export class Cluster {
       const identity = this.identity(replica);
       const folder = this.folderOf(replica);
       const sized = this.segment_bytes === null ? {} : { segment_bytes: this.segment_bytes };
-      const opened = await openLog({ engine: 'portable', folder, identity: logIdentity(identity), ...sized });
+      const opened = await openFastLog({ engine: 'portable', folder, identity: logIdentity(identity), ...sized });
       const log = this.logOf(replica, opened);
       const recorder = new Recorder();
       const logger = lineLogger((level, line) => (level === 'info' ? this.infos : this.warnings).push(line));

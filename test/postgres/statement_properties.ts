@@ -6,6 +6,7 @@ import { newName, open, SETTINGS } from '../sdk/client/fixture.js';
 import { fc } from '../support/seeded.js';
 import { IS_FULL } from '../support/tiers.js';
 import {
+  fullPostgresTest,
   installedPool,
   newDatabase,
   openPool,
@@ -212,7 +213,7 @@ export function statementProperties(url: string): void {
 
   for (const level of ['read committed', 'repeatable read', 'serializable']) {
     const title = `at ${level}, the inbox commits once what a plain connection keeps, or nothing`;
-    postgresTest(title, async (t) => {
+    (level === 'read committed' ? postgresTest : fullPostgresTest)(title, async (t) => {
       const database = await newDatabase();
       await compare(t, level, database, database);
     });

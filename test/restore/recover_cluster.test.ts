@@ -1,7 +1,6 @@
 // Follows the runbooks for a lost disk and a lost majority with real processes.
 import { renameSync, rmSync, symlinkSync } from 'node:fs';
 import { join, resolve } from 'node:path';
-import test from 'ava';
 import type { LocalCluster } from '../../harness/local_cluster.js';
 import type { ServeCluster } from '../../harness/serve_cluster.js';
 import type { HeldLock } from '../../src/ts/lock_client/held_lock.js';
@@ -48,7 +47,7 @@ async function followInFolder(cluster: LocalCluster, commands: readonly string[]
   await cluster.ready();
 }
 
-test.serial('a cluster survives one lost disk, is recovered after two, and grows back to three', async (t) => {
+fullTest('a cluster survives one lost disk, is recovered after two, and grows back to three', async (t) => {
   const cluster = await startCluster(t, { nodes: 3 });
   const [a, b, c] = [cluster.node(0), cluster.node(1), cluster.node(2)];
   const orders = await Orders.create(cluster);

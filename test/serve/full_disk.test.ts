@@ -119,7 +119,7 @@ for (const size of [SMALL, LARGE]) {
   const declare = CAN_MOUNT ? (size === LARGE ? fullTest : test.serial) : test.serial.skip;
   const backlog = `a full disk with ${size.messages.toLocaleString('en')} small messages`;
 
-  declare(`healthy workers drain ${backlog}`, async (t) => {
+  (CAN_MOUNT ? fullTest : test.serial.skip)(`healthy workers drain ${backlog}`, async (t) => {
     const node = await startFull(t, size);
     await node.drain();
     await node.assertRecovered();

@@ -6,7 +6,7 @@ import test, { type ExecutionContext } from 'ava';
 import type { ServeProcess } from '../../harness/serve_cluster.js';
 import { STREAM_JSON_BYTES_MAX } from '../../src/ts/common/stream_frames.js';
 import { openStream } from '../gateway/stream/fixture.js';
-import { fullTest } from '../support/tiers.js';
+import { fullTest, IS_FULL } from '../support/tiers.js';
 import { until } from '../support/waiting.js';
 import { request, startCluster } from './fixture.js';
 import {
@@ -74,7 +74,7 @@ async function countsOf(nodes: ServeProcess[]) {
 
 quick('40 senders of the largest batches get confirmations or 429, and a refused batch is not stored', async (t) => {
   const nodes = await startNodes(t);
-  const confirmed = await flood(t, nodes, [largestBatch()], 40);
+  const confirmed = await flood(t, nodes, [largestBatch()], 40, IS_FULL ? 2 : 1);
   t.is((await countsOf(nodes)).sent, 8 * confirmed);
 });
 
@@ -243,7 +243,7 @@ async function reachStreamLimits(t: ExecutionContext, busy: number, others: numb
   t.log(/VmHWM:.*/.exec(readFileSync(`/proc/${node.pid}/status`, 'utf8'))?.[0]);
 }
 
-quick('a node survives streams that wait or read nothing, and serves another queue', (t) =>
+slow('a node survives streams that wait or read nothing, and serves another queue', (t) =>
   reachStreamLimits(t, 12, 50),
 );
 

@@ -64,7 +64,7 @@ function untilHealth(nodes: readonly ServeProcess[], pattern: RegExp): Promise<u
 const FULL = /Queue "large" has used up its share of the memory/;
 const HEALTHY = /^(The node is|All \d nodes are) ready\.$/;
 
-test.serial('--memory refuses the largest queue, which status and metrics name, until it is drained', async (t) => {
+fullTest('--memory refuses the largest queue, which status and metrics name, until it is drained', async (t) => {
   const { nodes, url } = await startCluster(t, { args: ['--memory', '128MiB'] });
   const [node] = nodes as [ServeProcess];
   await createQueues(nodes);

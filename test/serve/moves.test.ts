@@ -1,7 +1,7 @@
 /** Moves queues between the stores of real nodes. */
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
-import test, { type ExecutionContext } from 'ava';
+import type { ExecutionContext } from 'ava';
 import type { ServeCluster, ServeProcess } from '../../harness/serve_cluster.js';
 import { addStore, startFirstNode, startJoining } from '../../harness/serve_stores.js';
 import type { MovesJson } from '../../src/ts/gateway/api/move_routes.js';
@@ -89,7 +89,7 @@ async function startSlowMove(node: ServeProcess, from: number, to: number): Prom
   return moves[0]?.id ?? 0;
 }
 
-test.serial('a queue moves to a new store and back under load, although the target is killed', async (t) => {
+fullTest('a queue moves to a new store and back under load, although the target is killed', async (t) => {
   t.timeout(3 * TEST_TIMEOUT_MS);
   const cluster = await startCluster(t, { nodes: 0 });
   const first = await startFirstNode(cluster);

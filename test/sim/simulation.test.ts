@@ -6,10 +6,10 @@ import type { Plan } from './faults.js';
 import { neverReached } from './rare_paths.js';
 import { Simulation } from './simulation.js';
 
-const SEEDS = IS_FULL ? 1_000 : 2;
+const SEEDS = IS_FULL ? 1_000 : 1;
 /** The quick tier's range ends at the first seed that a campaign replays. */
 const FIRST_SEED = IS_FULL ? 1 : REPLAY_EVERY - SEEDS + 1;
-const FAULTS_MS = 60_000;
+const FAULTS_MS = IS_FULL ? 60_000 : 30_000;
 /** Each process spends its first seed on compiling. */
 const PROCESSES = IS_FULL ? 2 : 1;
 

@@ -3,7 +3,7 @@
  * hide the round trips. The tests run the simulator without faults, with fixed link latencies and open-loop clients. A
  * control case turns batching and pipelining off, to show that the latency would otherwise matter.
  */
-import test, { type ExecutionContext } from 'ava';
+import type { ExecutionContext } from 'ava';
 import { optionsFor } from '../../src/ts/replica/core_options.js';
 import { fullTest } from '../support/tiers.js';
 import { faultless, type Plan } from './faults.js';
@@ -52,8 +52,7 @@ function assertKeepsUp(t: ExecutionContext, label: string, per_s: number): void 
 }
 
 for (const round_trip_ms of [2, 30, 150]) {
-  const tierTest = round_trip_ms === 150 ? test.serial : fullTest;
-  tierTest(`replicas ${round_trip_ms} ms apart keep up with the load`, async (t) => {
+  fullTest(`replicas ${round_trip_ms} ms apart keep up with the load`, async (t) => {
     assertKeepsUp(t, `${round_trip_ms} ms between all`, await throughput(() => round_trip_ms, round_trip_ms));
   });
 }

@@ -2,9 +2,9 @@ import test from 'ava';
 import { IS_FULL } from '../support/tiers.js';
 import { Simulation, type SimulationResult } from './simulation.js';
 
-const SEEDS = IS_FULL ? 500 : 5;
+const SEEDS = IS_FULL ? 500 : 3;
 const FAULTS_MS = 60_000;
-const REPLAY_EVERY = IS_FULL ? 50 : 5;
+const REPLAY_EVERY = IS_FULL ? 50 : 3;
 const REPORT_EVERY = 25;
 
 /** Rare paths that the seeds must reach between them. A path that no seed reaches is untested. */

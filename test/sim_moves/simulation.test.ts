@@ -1,34 +1,33 @@
-import test from 'ava';
 import { REPLAY_EVERY, runCampaign } from '../sim/campaign.js';
 import { FAULTS_S } from '../sim_queues/scenario.js';
-import { IS_FULL } from '../support/tiers.js';
+import { fullTest } from '../support/tiers.js';
 import { TEST_TIMEOUT_MS } from '../support/waiting.js';
 import { neverReached } from './rules.js';
 import { WORKER } from './scenario.js';
 
-const SEEDS = IS_FULL ? 300 : 1;
-/** The quick tier's range ends at the first seed that a campaign replays. */
-const FIRST_SEED = IS_FULL ? 1 : REPLAY_EVERY - SEEDS + 1;
+const SEEDS = 300;
 
-test('queues that move keep their guarantees under faults, and replayed seeds produce the same trace', async (t) => {
-  t.timeout(TEST_TIMEOUT_MS + SEEDS * 10_000);
-  const failures: string[] = [];
-  const result = await runCampaign({
-    worker: WORKER,
-    from: FIRST_SEED,
-    count: SEEDS,
-    faults_ms: FAULTS_S * 1_000,
-    // Each process spends its first seeds on compiling, which would double the cost of the quick tier.
-    processes: IS_FULL ? 2 : 1,
-    bail: false,
-    onFailure: (seed, message) => failures.push(`${message}; replay: npm run sim:moves -- --seed ${seed} --trace`),
-    onProgress: () => undefined,
-  });
-  t.deepEqual(failures, []);
-  t.is(result.seeds, SEEDS);
-  t.is(result.replayed, Math.ceil(SEEDS / REPLAY_EVERY), 'traces were compared');
-  t.is(new Set(result.hashes.values()).size, SEEDS, 'different seeds produce different traces');
-  t.true(result.acknowledged > SEEDS * 10, 'the checks need enough acknowledged messages');
-  t.true((result.reached.get('a partition arrives') ?? 0) > 0);
-  if (IS_FULL) t.deepEqual(neverReached(result.reached), []);
-});
+fullTest(
+  'queues that move keep their guarantees under faults, and replayed seeds produce the same trace',
+  async (t) => {
+    t.timeout(TEST_TIMEOUT_MS + SEEDS * 10_000);
+    const failures: string[] = [];
+    const result = await runCampaign({
+      worker: WORKER,
+      from: 1,
+      count: SEEDS,
+      faults_ms: FAULTS_S * 1_000,
+      processes: 2,
+      bail: false,
+      onFailure: (seed, message) => failures.push(`${message}; replay: npm run sim:moves -- --seed ${seed} --trace`),
+      onProgress: () => undefined,
+    });
+    t.deepEqual(failures, []);
+    t.is(result.seeds, SEEDS);
+    t.is(result.replayed, Math.ceil(SEEDS / REPLAY_EVERY), 'traces were compared');
+    t.is(new Set(result.hashes.values()).size, SEEDS, 'different seeds produce different traces');
+    t.true(result.acknowledged > SEEDS * 10, 'the checks need enough acknowledged messages');
+    t.true((result.reached.get('a partition arrives') ?? 0) > 0);
+    t.deepEqual(neverReached(result.reached), []);
+  },
+);

@@ -5,7 +5,7 @@ import { TEST_TIMEOUT_MS } from '../support/waiting.js';
 import { neverReached } from './rare_paths.js';
 import { FAULTS_S, WORKER } from './scenario.js';
 
-const SEEDS = IS_FULL ? 500 : 2;
+const SEEDS = IS_FULL ? 500 : 1;
 /** The full tier runs four ranges of seeds, each as a part of its own. */
 const RANGE = Number(process.env['PHXQUEUE_TEST_SEED_RANGE'] ?? 0);
 /** The quick tier's range ends at the first seed that a campaign replays. */

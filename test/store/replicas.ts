@@ -16,8 +16,8 @@ import type { RemotePeer } from '../../src/ts/paxos/transport/incoming.js';
 import { encodeAdd, encodeCursors } from '../../src/ts/store/state/command.js';
 import { StoreStateMachine } from '../../src/ts/store/state/state_machine.js';
 import type { LogEngine } from '../../src/ts/wal/engine.js';
-import { openLog } from '../../src/ts/wal/open.js';
 import { HOST } from '../paxos/transport/sockets.js';
+import { openFastLog } from '../support/fast_log.js';
 import { until, untilFound } from '../support/waiting.js';
 import { addBody, testItem } from './requests.js';
 import { trimAll } from './trim_all.js';
@@ -75,7 +75,7 @@ export class Replicas {
 
   async start(id: number): Promise<void> {
     const identity = { cluster: 'test/store/1', replica: id, groups: 1 };
-    const log = await openLog({ engine: 'portable', folder: this.#folderOf(id), identity: logIdentity(identity) });
+    const log = await openFastLog({ engine: 'portable', folder: this.#folderOf(id), identity: logIdentity(identity) });
     const machine = new StoreStateMachine(1);
     const node = await PaxosNode.start({
       identity,

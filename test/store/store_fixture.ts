@@ -8,6 +8,7 @@ import { freePorts } from '../../harness/free_ports.js';
 import { lineLogger } from '../../src/ts/common/logger.js';
 import { loadStoreConf } from '../../src/ts/config/server/server_conf.js';
 import { type Store, type StoreOptions, startStore } from '../../src/ts/store/store.js';
+import { openFastLog } from '../support/fast_log.js';
 import { TEST_TIMEOUT_MS } from '../support/waiting.js';
 import { STORE_ID, TOPIC_ID } from './requests.js';
 
@@ -91,7 +92,8 @@ export class StoreCluster {
     const logger = lineLogger((level, line) => this.lines.push(`${replica} ${level.toUpperCase()} ${line}`));
     const { registry = new Registry() } = options;
     this.registries.set(replica, registry);
-    const store = await startStore(conf, { ...options, registry, logger, onFatal: (error) => this.fatal.push(error) });
+    const onFatal = (error: unknown): void => void this.fatal.push(error);
+    const store = await startStore(conf, { openLog: openFastLog, ...options, registry, logger, onFatal });
     this.#stores.set(replica, store);
     return store;
   }

@@ -1,7 +1,7 @@
 /** Runs deployments from configuration files with the `[TLS]` section of docs/from-files/security.md. */
 import { appendFileSync, readFileSync, writeFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
-import test, { type ExecutionContext } from 'ava';
+import type { ExecutionContext } from 'ava';
 import { DeliveryLedger } from '../../harness/delivery_ledger.js';
 import { freePorts } from '../../harness/free_ports.js';
 import { KeyedLoad } from '../../harness/keyed_load.js';
@@ -37,7 +37,7 @@ function openProducer(t: ExecutionContext, global_config_path: string, tls?: Tls
   return producer;
 }
 
-test.serial('all servers, clients and tools work together under require', async (t) => {
+fullTest('all servers, clients and tools work together under require', async (t) => {
   const lines: string[] = [];
   const services = { stores: 3, locks: 1, schedulers: 1, consumers: 1, queue_locks: true, dynamic_weights: true };
   const { cluster, folder, tls, conf } = await prepare(t, { onConsumerLine: (line) => lines.push(line), ...services });

@@ -10,13 +10,13 @@ import { Transport } from '../../src/ts/sdk/transport/transport.js';
 import { PHXQUEUE, Run, scratchFolder } from '../cli/phxqueue/fixture.js';
 import { startCluster } from '../serve/fixture.js';
 import { makeCertificates } from '../support/certificates.js';
-import { IS_FULL } from '../support/tiers.js';
+import { fullTest } from '../support/tiers.js';
 import { assertEventually, TEST_TIMEOUT_MS, until } from '../support/waiting.js';
 import { example, shell } from './guide.js';
 
 const QUEUE = '/v1/queues/orders';
 const KEYS = ['a', 'b', 'c', 'd', 'e', 'f'];
-const SEND_PAUSE_MS = IS_FULL ? 40 : 160;
+const SEND_PAUSE_MS = 40;
 const SENDS_PER_KEY_MAX = 50_000;
 
 /** Sends numbered messages, one at a time per key. It repeats nothing that the SDK's transport does not repeat. */
@@ -113,7 +113,7 @@ async function changeFiles(folder: string, nodes: readonly ServeProcess[], scrip
   await until('the nodes reload', () => nodes.every((node, index) => reloads(node) > (before[index] ?? 0)));
 }
 
-test.serial('no send fails while a cluster turns TLS on, renews a certificate and replaces its CA', async (t) => {
+fullTest('no send fails while a cluster turns TLS on, renews a certificate and replaces its CA', async (t) => {
   t.timeout(5 * TEST_TIMEOUT_MS);
   const cluster = await startCluster(t, { nodes: 3 });
   const { folder, nodes } = cluster;

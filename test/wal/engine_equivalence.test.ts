@@ -214,7 +214,7 @@ both('both engines write the same bytes and return the same results', async (t) 
     await Promise.all([one.close(), two.close()]);
     if (!one.compacted && !two.compacted) t.deepEqual(one.written(), two.written());
   });
-  await t.notThrowsAsync(fc.assert(property, { numRuns: IS_FULL ? 60 : 20 }));
+  await t.notThrowsAsync(fc.assert(property, { numRuns: IS_FULL ? 60 : 10 }));
 });
 
 both('both engines write the same bytes when compacting', async (t) => {

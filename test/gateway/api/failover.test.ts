@@ -1,5 +1,4 @@
 /** The API of a real cluster while nodes fail. */
-import test from 'ava';
 import { ServeCluster } from '../../../harness/serve_cluster.js';
 import { fullTest } from '../../support/tiers.js';
 import { until } from '../../support/waiting.js';
@@ -17,7 +16,7 @@ async function call(url: string, method: string, path: string, json?: unknown) {
   return JSON.parse(text);
 }
 
-test.serial('any node serves any request, and a killed master fails none and duplicates nothing', async (t) => {
+fullTest('any node serves any request, and a killed master fails none and duplicates nothing', async (t) => {
   const cluster = await ServeCluster.start({ nodes: 3 });
   t.teardown(() => cluster.close());
   const [first = '', second = '', third = ''] = cluster.urls;

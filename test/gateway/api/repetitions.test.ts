@@ -9,7 +9,7 @@ import { addStore, startFirstNode } from '../../../harness/serve_stores.js';
 import { LATE_ATTEMPT } from '../../../src/ts/protocol/queues/change_stamp.js';
 import { LENIENT_PROPOSE_LIMITS } from '../../cluster/fixture.js';
 import { startCluster } from '../../serve/fixture.js';
-import { fullTest } from '../../support/tiers.js';
+import { fullTest, IS_FULL } from '../../support/tiers.js';
 import { until } from '../../support/waiting.js';
 import { ADMIN, addKeyedGateway, KEYS_ON, type KeyedApi, type Reply, send, startStore } from '../auth/fixture.js';
 import { HOUR_MS } from '../fixture.js';
@@ -161,7 +161,7 @@ test('every administrative RPC method has a case', (t) => {
 });
 
 test('every changing request, when it is repeated, changes nothing and gets its first answer or a refusal', async (t) => {
-  const store = await startStore(t, { replicas: 3, topic: LENIENT_PROPOSE_LIMITS });
+  const store = await startStore(t, { replicas: IS_FULL ? 3 : 1, topic: LENIENT_PROPOSE_LIMITS });
   const api = await addKeyedGateway(t, store, KEYS_ON, { allow: ['127.0.0.1'] });
   const receiver = createServer((_request, response) => response.end()).listen(0, '127.0.0.1');
   t.teardown(() => receiver.close());
@@ -225,7 +225,7 @@ fullTest(
   },
 );
 
-test('a repeated request for the whole cluster changes nothing, and succeeds or gets a refusal', async (t) => {
+fullTest('a repeated request for the whole cluster changes nothing, and succeeds or gets a refusal', async (t) => {
   const cluster = await startCluster(t, { nodes: 0 });
   const node = await startFirstNode(cluster);
   await addStore(cluster);

@@ -2,11 +2,11 @@
 import { rmSync } from 'node:fs';
 import test from 'ava';
 import type { TargetRole } from '../../../src/ts/paxos/membership/reconfigure.js';
-import { fullTest } from '../../support/tiers.js';
+import { fullTest, IS_FULL } from '../../support/tiers.js';
 import { until } from '../../support/waiting.js';
 import { type Cluster, cluster, votes } from '../node_cluster.js';
 
-const GROUPS = 4;
+const GROUPS = IS_FULL ? 4 : 2;
 
 /**
  * Sends one request to each running replica. Returns whether all groups are done, and the reasons why any groups are

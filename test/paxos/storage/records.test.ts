@@ -14,14 +14,14 @@ import type { Restored } from '../../../src/ts/paxos/core/state.js';
 import type { LogWrite } from '../../../src/ts/paxos/core/types.js';
 import { entryOf, type Gap, recordOf, restoreGroup } from '../../../src/ts/paxos/storage/records.js';
 import type { LogEngine } from '../../../src/ts/wal/engine.js';
-import { openLog } from '../../../src/ts/wal/open.js';
+import { openFastLog } from '../../support/fast_log.js';
 import { INITIAL_CONFIGURATION, INITIAL_GROUP_STATE } from '../bootstrap/initial_state.js';
 
 const GROUP = 3;
 
 async function log(t: ExecutionContext): Promise<LogEngine> {
   const folder = mkdtempSync(join(tmpdir(), 'phxqueue-records-'));
-  const opened = await openLog({ engine: 'portable', folder, identity: new Uint8Array(16) });
+  const opened = await openFastLog({ engine: 'portable', folder, identity: new Uint8Array(16) });
   t.teardown(async () => {
     await opened.close();
     rmSync(folder, { recursive: true, force: true });

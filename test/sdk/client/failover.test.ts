@@ -1,19 +1,18 @@
-import test from 'ava';
 import { ServeCluster } from '../../../harness/serve_cluster.js';
 import { LOOKUPS } from '../../support/resolver.js';
-import { IS_FULL } from '../../support/tiers.js';
+import { fullTest } from '../../support/tiers.js';
 import { until } from '../../support/waiting.js';
 import { open, range } from './fixture.js';
 
 /** Each sender has a key of its own, and this many unfinished sends. */
 const SENDS_PER_KEY = 5;
 const BACKLOG_PER_KEY_MAX = 20;
-const SENDERS = IS_FULL ? 200 : 10;
-const KILLS = IS_FULL ? 3 : 1;
+const SENDERS = 200;
+const KILLS = 3;
 /** The messages that must be handled before and after each kill. */
-const PHASE_MESSAGES = IS_FULL ? 5_000 : 100;
+const PHASE_MESSAGES = 5_000;
 
-test('kill -9 of the node in use fails no send, and loses, repeats and reorders nothing', async (t) => {
+fullTest('kill -9 of the node in use fails no send, and loses, repeats and reorders nothing', async (t) => {
   const cluster = await ServeCluster.start({ nodes: 3, host: 'localhost' });
   t.teardown(() => cluster.close());
   const client = await open(t, cluster.urls, { failoverMs: 5_000 });

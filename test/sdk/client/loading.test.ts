@@ -6,6 +6,7 @@ import { join } from 'node:path';
 import { promisify } from 'node:util';
 import test from 'ava';
 import { build } from 'esbuild';
+import { fullTest } from '../../support/tiers.js';
 import { TEST_TIMEOUT_MS } from '../../support/waiting.js';
 import { proxy } from './fake_server.js';
 import { newName, sharedServer } from './fixture.js';
@@ -82,7 +83,7 @@ test.serial('sends, retries and workers run while the global timers and clocks a
   t.is(await node('--eval', source), 'hello');
 });
 
-test.serial("startServer passes on the options that load Yarn's runtime, and no others", async (t) => {
+fullTest("startServer passes on the options that load Yarn's runtime, and no others", async (t) => {
   const [log, yarn, other] = [join(folder, 'loaded'), join(folder, 'my app.pnp.cjs'), join(folder, 'other.cjs')];
   const record = `if (process.send) require('node:fs').appendFileSync('${log}', __filename);`;
   for (const file of [yarn, other]) writeFileSync(file, record);
@@ -92,7 +93,7 @@ test.serial("startServer passes on the options that load Yarn's runtime, and no 
   t.is(readFileSync(log, 'utf8'), yarn);
 });
 
-test.serial("startServer works with Yarn's file handles, which cannot sync", async (t) => {
+fullTest("startServer works with Yarn's file handles, which cannot sync", async (t) => {
   const yarn = join(folder, '.pnp.cjs');
   const runtime = `process.versions.pnp = '3';
     const { promises } = require('node:fs');

@@ -208,7 +208,7 @@ function changesOf(name: MessageName, valid: object): ((message: object) => obje
 }
 
 const METHODS = Object.keys(QUEUE_METHODS) as QueueMethod[];
-const RUNS = IS_FULL ? 1_000 : 25;
+const RUNS = IS_FULL ? 1_000 : 12;
 
 test.serial('Add and Get refuse the number of a partition', async (t) => {
   const { name, target } = await validRequests();

@@ -13,7 +13,7 @@ import { sampledImages } from './images.js';
 import type { CallKind, SimCall, SimFailure } from './sim_files.js';
 
 const OCCURRENCES = 50;
-const OCCURRENCE_STEP = IS_FULL ? 1 : 7;
+const OCCURRENCE_STEP = IS_FULL ? 1 : 13;
 const SEGMENT_BYTES = 8192;
 
 interface Fault {

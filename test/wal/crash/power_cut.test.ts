@@ -3,18 +3,18 @@
 // append must be present, no record may be invented, and the log must accept appends. The quick tier samples the
 // possible disk images; the full tier checks all of them.
 import test from 'ava';
-import { IS_FULL } from '../../support/tiers.js';
+import { fullTest, IS_FULL } from '../../support/tiers.js';
 import { BROKEN_FILES } from './broken_files.js';
 import { type ExploreOptions, explore, runOnce } from './explorer.js';
 import { WORKLOADS } from './workloads.js';
 
 /** Crash-free runs per workload, each with different durations of the file operations. */
-const INTERLEAVINGS = IS_FULL ? 500 : 8;
+const INTERLEAVINGS = IS_FULL ? 500 : 3;
 const SAMPLE: Omit<ExploreOptions, 'seed'> = {
-  images_max: 4,
+  images_max: 3,
   second_crashes: 1,
-  second_images_max: 4,
-  second_crashes_every: 20,
+  second_images_max: 2,
+  second_crashes_every: 30,
 };
 const ALL: Omit<ExploreOptions, 'seed'> = {
   images_max: null,
@@ -47,7 +47,8 @@ test('the workloads succeed under random interleavings of file operations', asyn
 });
 
 for (const broken of BROKEN_FILES) {
-  test(`detects the injected bug: ${broken.name}`, async (t) => {
+  // These test the exploration itself, so the quick tier takes only the first.
+  (broken === BROKEN_FILES[0] ? test : fullTest)(`detects the injected bug: ${broken.name}`, async (t) => {
     const failures: string[] = [];
     for (const workload of WORKLOADS) {
       const options = {

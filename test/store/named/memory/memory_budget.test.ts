@@ -1,5 +1,6 @@
 import test, { type ExecutionContext } from 'ava';
 import { DRAINING_LEASES_MAX } from '../../../../src/ts/store/named/replicated/leases/limits.js';
+import { IS_FULL } from '../../../support/tiers.js';
 import { message, sendAll } from '../fixture.js';
 import { KIB, MIB, startVirtual } from '../master/background/virtual_store.js';
 import { BATCH, sendMany, sendUntilFull, settleAll } from './fixture.js';
@@ -15,7 +16,7 @@ function start(t: ExecutionContext, level = 3) {
   return { status: () => store.queues.context.memory.status(), ...virtual };
 }
 
-for (const level of [2, 3]) {
+for (const level of IS_FULL ? [2, 3] : [3]) {
   test(`at level ${level}, the largest queue is refused first, and accepts sends again once it is drained`, async (t) => {
     const { clock, store, client, run, status } = start(t, level);
     for (const name of ['large', 'second', 'small']) await run(client.catalog.createQueue(name));

@@ -175,7 +175,7 @@ function check(actions: Record<string, Action>, run: (history: History, steps: (
     });
     run(history, prepared);
   });
-  fc.assert(property, { numRuns: IS_FULL ? 500 : 25 });
+  fc.assert(property, { numRuns: IS_FULL ? 500 : 15 });
 }
 
 /** Checks the running totals against the contents of the tables, and each reference against the log. */
