@@ -211,9 +211,10 @@ test('the modules that the console shares with the server import nothing but eac
   );
 });
 
-test('the Paxos core imports nothing but itself and errors.ts', (t) => {
+test('the Paxos core imports nothing but itself, errors.ts and the coding of integers', (t) => {
+  const allowed = ['errors.ts', 'common/little_endian.ts'];
   const outside = IMPORTS.filter(
-    ({ from, to }) => from.startsWith('paxos/core/') && to !== 'errors.ts' && !to?.startsWith('paxos/core/'),
+    ({ from, to }) => from.startsWith('paxos/core/') && !allowed.includes(to ?? '') && !to?.startsWith('paxos/core/'),
   );
   t.deepEqual(outside, []);
 });

@@ -5,6 +5,8 @@ import test from 'ava';
 import { LONG_TASKS } from '../../src/ts/common/turn_budget.js';
 import { PhxError } from '../../src/ts/errors.js';
 import { DEFAULT_CORE_OPTIONS } from '../../src/ts/paxos/core/types.js';
+import { paxos_events } from '../../src/ts/paxos/events.js';
+import { PROCESS_RUNTIME } from '../../src/ts/paxos/runtime.js';
 import { encodeHello } from '../../src/ts/paxos/transport/handshake.js';
 import { until, untilFound } from '../support/waiting.js';
 import { all, cluster, POISON } from './node_cluster.js';
@@ -30,6 +32,40 @@ test('all replicas apply the proposals in the same order', async (t) => {
     await until('all commands are applied', () => recorder.applied.length === texts.length);
     t.deepEqual(recorder.applied, texts);
   }
+});
+
+test.serial('the proposals of one turn share an instance, and nothing else waits for the end of a turn', async (t) => {
+  const { atEndOfTurn } = PROCESS_RUNTIME;
+  t.teardown(() => void Object.assign(PROCESS_RUNTIME, { atEndOfTurn }));
+  let waits = 0;
+  PROCESS_RUNTIME.atEndOfTurn = (run) => {
+    waits += 1;
+    atEndOfTurn(run);
+  };
+  const three = await cluster(t);
+  three.core = STABLE_CORE;
+  await three.start(...all);
+  await three.propose('first');
+  const { node } = three.at(await three.master());
+  await until('all replicas have applied it', () => all.every((id) => three.at(id).recorder.applied.length === 1));
+  waits = 0;
+  for (let round = 0; round < 20; round += 1) {
+    const first = node.propose(0, [Buffer.from('a')]);
+    await null;
+    const [one, other] = await Promise.all([first, node.propose(0, [Buffer.from('b')])]);
+    t.is(one.instance, other.instance);
+  }
+  t.is(waits, 20);
+});
+
+test.serial('a node publishes its proposals and appends as events', async (t) => {
+  const one = await cluster(t, 1);
+  const seen = new Set<string>();
+  t.teardown(paxos_events.propose_end.subscribe(({ result }) => seen.add(result)));
+  t.teardown(paxos_events.append_end.subscribe(() => seen.add('append')));
+  await one.start(1);
+  await one.propose('a');
+  t.deepEqual([...seen].sort(), ['OK', 'append']);
 });
 
 test.serial('a request that needs several turns of the event loop lengthens the lease', async (t) => {

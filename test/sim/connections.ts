@@ -140,6 +140,7 @@ export class SimTransport implements Connections {
     }
     const caller = { replica: connection.caller.endpoint.id, incarnation: connection.incarnation };
     for (const one of received) if (this.endpoint.alive) this.options.receive(caller, one);
+    if (this.endpoint.alive) this.options.afterReceive?.();
   }
 
   closeInbound(connection: Connection): void {

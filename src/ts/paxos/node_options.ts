@@ -5,6 +5,7 @@ import type { LogRepair } from '../wal/repair/log_repair.js';
 import type { ScrubOptions } from '../wal/repair/scrubber.js';
 import type { CheckpointOptions } from './checkpoint/checkpointer.js';
 import type { CoreOptions } from './core/types.js';
+import type { CommitObserver } from './driver/commit_observer.js';
 import type { StateMachine } from './replicated_log.js';
 import type { Runtime } from './runtime.js';
 import { PART_BYTES } from './state_transfer/messages.js';
@@ -38,7 +39,8 @@ export const DEFAULT_LIMITS: NodeLimits = {
 };
 
 /** Options of `PaxosNode.start`. */
-export interface PaxosNodeOptions extends Omit<TransportOptions, 'logger' | 'handshake_handler' | 'receive'> {
+export interface PaxosNodeOptions
+  extends Omit<TransportOptions, 'logger' | 'handshake_handler' | 'receive' | 'afterReceive'> {
   readonly log: LogEngine;
   /**
    * Access to the files of `log`. Without it the node neither checks them for damage in the background (scrubbing) nor
@@ -54,6 +56,8 @@ export interface PaxosNodeOptions extends Omit<TransportOptions, 'logger' | 'han
   readonly logger: Logger;
   readonly limits?: NodeLimits;
   readonly runtime?: Runtime;
+  /** Collects the metrics of proposals and appends. */
+  readonly observer?: CommitObserver;
   /**
    * The highest feature level that this replica supports.
    * @default 0

@@ -3,7 +3,7 @@ import { Counter, Gauge, Histogram, type Registry } from 'prom-client';
 import { assert } from '../errors.js';
 import { mirrorAsCounter } from '../ops/metrics.js';
 import { Observations } from '../ops/observations.js';
-import { paxos_events } from '../paxos/events.js';
+import type { CommitObserver } from '../paxos/driver/commit_observer.js';
 import type { PaxosNode } from '../paxos/node.js';
 import { retCodeName } from '../protocol/ret_code.js';
 import type { RpcServer } from '../rpc/server/server.js';
@@ -52,10 +52,11 @@ interface MethodStats {
 /** Counts requests as they complete. Most other values are read from the replica's components at scrape time. */
 export class ReplicaMetrics {
   readonly registry: Registry;
+  /** For the Paxos node, which does not depend on metrics. */
+  readonly commits: CommitObserver;
   readonly #service: string;
   readonly #latency: Histogram<'method'>;
   readonly #transfers: readonly Counter<'reason' | 'result'>[];
-  readonly #unsubscribes: (() => void)[] = [];
   /** By method. */
   readonly #method_stats = new Map<string, MethodStats>();
   #node: PaxosNode | null = null;
@@ -96,16 +97,10 @@ export class ReplicaMetrics {
       },
       { name: `phxqueue_${service}_hand_overs_total`, help: `Deprecated: use ${transfers}` },
     ].map(({ name, help }) => new Counter({ name, help, labelNames: ['reason', 'result'], registers }));
-    this.#observeEvents(registers);
+    this.commits = this.#observeCommits(registers);
   }
 
-  /** Unsubscribes from the process-wide Paxos events. */
-  close(): void {
-    for (const unsubscribe of this.#unsubscribes) unsubscribe();
-  }
-
-  /** The Paxos layer does not depend on metrics, so the proposal and log append metrics are derived from its events. */
-  #observeEvents(registers: Registry[]): void {
+  #observeCommits(registers: Registry[]): CommitObserver {
     const proposals = new Map<string, number>();
     this.counter('phxqueue_paxos_proposals_total', 'Completed proposals, by result', ['result'], (set) => {
       for (const [result, ended] of proposals) set(ended, result);
@@ -131,16 +126,16 @@ export class ReplicaMetrics {
       'Number of records in each append to the write-ahead log',
       [1, 2, 5, 10, 20, 50, 100, 200, 500, 1000],
     );
-    this.#unsubscribes.push(
-      paxos_events.propose_end.subscribe(({ result, elapsed_ms }) => {
+    return {
+      proposalEnded(_group, result, elapsed_ms) {
         proposals.set(result, (proposals.get(result) ?? 0) + 1);
         proposal_s.observe(elapsed_ms / 1_000);
-      }),
-      paxos_events.append_end.subscribe(({ records, elapsed_ms }) => {
+      },
+      appendEnded(records, _bytes, elapsed_ms) {
         append_s.observe(elapsed_ms / 1_000);
         append_records.observe(records);
-      }),
-    );
+      },
+    };
   }
 
   /** Counts a request that was answered with `result` after `elapsed_ms`. */

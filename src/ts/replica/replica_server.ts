@@ -261,7 +261,6 @@ export class ReplicaServer<Machine extends StateMachine> {
 
   async #start(): Promise<void> {
     const { service, conf, identity, metrics } = this.#parts;
-    this.#stops.push(async () => metrics.close());
     // Invalid files must stop the server before it spends minutes on its log.
     if (conf.server.tls !== undefined) Credentials.mutual(conf.server.tls);
     tlsMetrics(metrics.registry, 'server', conf.server);
@@ -368,6 +367,7 @@ export class ReplicaServer<Machine extends StateMachine> {
         return parts.propose_timeout_ms;
       },
       logger,
+      observer: parts.metrics.commits,
       level_max: FEATURE_LEVEL_MAX,
       form_with_majority,
       runningReplicas: () => runningReplicas(parts.rpc_addresses),

@@ -155,13 +155,14 @@ export interface LogEngine {
    * Appends the records in order, all of them or none. `done` is called once, later, with null when the records (and
    * all appended before) are on stable storage, or with the error. Calls of `done` come in the order of the appends.
    * All appends that wait share one write and one fdatasync. The bodies must stay unchanged until this turn of the
-   * event loop, its microtasks included, is over.
+   * event loop, its microtasks included, is over. A caller that has collected its records already passes `at_once`, so
+   * that the engine need not wait for further appends.
    *
    * @throws PhxError SIZE_TOO_LARGE if the records together do not fit into one segment, PROPOSE_FAST_REJECT if more
    *   than 256 MiB wait for the disk, LOG_FULL if the newest segment is full and there is no space for another; nothing
    *   was appended then, and `done` is not called
    */
-  append(records: readonly LogRecord[], done: (error: Error | null) => void): void;
+  append(records: readonly LogRecord[], done: (error: Error | null) => void, at_once?: boolean): void;
 
   /**
    * Returns the body of an entry after verifying its checksum, or null if there is no such entry. An entry is readable

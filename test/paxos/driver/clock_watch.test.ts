@@ -58,3 +58,13 @@ test('a check ends even if every reading is interrupted', (t) => {
   t.true(watch.jumped());
   t.true(clocks.pauses_ms.length > 900);
 });
+
+test('the cheap check notices a jump, and leaves it for the exact check to report', (t) => {
+  const clocks = new Clocks();
+  const watch = watchOf(clocks);
+  t.true(watch.isSteadyAt(clocks.monotonic_ms()));
+  clocks.wall_offset_ms += 16;
+  t.false(watch.isSteadyAt(clocks.monotonic_ms()));
+  t.true(watch.jumped());
+  t.true(watch.isSteadyAt(clocks.monotonic_ms()));
+});

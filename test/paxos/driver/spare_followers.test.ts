@@ -11,12 +11,14 @@ function afterLateAnswer(responsive = [1, 2, 3]) {
   const queued: string[] = [];
   const flushed: string[] = [];
   const flush = (): void => void flushed.push(...queued.splice(0));
-  const spares = new SpareFollowers(
-    clock,
-    16 * 1024,
-    (replica, { message }) => queued.push(`${'instance' in message ? message.instance : message.type} to ${replica}`),
-    flush,
-  );
+  const spares = new SpareFollowers({
+    runtime: clock,
+    held_bytes_max: 16 * 1024,
+    isChosen: (_group, instance) => instance <= core.chosen_through,
+    send: (replica, { message }) =>
+      queued.push(`${'instance' in message ? message.instance : message.type} to ${replica}`),
+    flushConnections: flush,
+  });
   const core = {
     chosen_through: 1,
     isQuorum: (has: (id: number) => boolean) => [1, 2, 3].filter(has).length >= 2,
@@ -32,14 +34,48 @@ function afterLateAnswer(responsive = [1, 2, 3]) {
   return { clock, spares, core, flushed, broadcast, propose };
 }
 
-test('a follower that answers late gets values in batches, and other messages at once', (t) => {
-  const { clock, broadcast, propose } = afterLateAnswer();
+test('a follower that answers late gets its batch together with a new value after 20 ms', (t) => {
+  const { clock, core, propose } = afterLateAnswer();
   t.deepEqual(propose(2), ['2 to 2']);
-  t.deepEqual(broadcast(heartbeatAt(1, 1)), ['heartbeat to 2', 'heartbeat to 3']);
-  clock.advance(4);
+  core.chosen_through = 2;
+  clock.advance(20);
   t.deepEqual(propose(3), ['3 to 2', '2 to 3', '3 to 3']);
   t.is(clock.timer_count, 0);
-  t.deepEqual(propose(4, 'x'.repeat(16 * 1024)), ['4 to 2', '4 to 3']);
+});
+
+test('a chosen value waits for 25 ms at most', (t) => {
+  const { clock, core, flushed, propose } = afterLateAnswer();
+  propose(2);
+  core.chosen_through = 2;
+  clock.advance(24);
+  t.deepEqual(flushed, []);
+  clock.advance(1);
+  t.deepEqual(flushed, ['2 to 3']);
+});
+
+test('a large value and a heartbeat each release the batch', (t) => {
+  const { broadcast, propose } = afterLateAnswer();
+  t.deepEqual(propose(2, 'x'.repeat(16 * 1024)), ['2 to 2', '2 to 3']);
+  propose(3);
+  t.deepEqual(broadcast(heartbeatAt(1, 1)), ['heartbeat to 2', '3 to 3', 'heartbeat to 3']);
+});
+
+test('on a quiet group, the followers compete for one value a second', (t) => {
+  const { clock, propose } = afterLateAnswer();
+  clock.advance(1_000);
+  t.deepEqual(propose(2), ['2 to 2', '2 to 3']);
+  clock.advance(100);
+  t.deepEqual(propose(3), ['3 to 2']);
+});
+
+test('a value that is not chosen in 5 ms releases a batch of chosen ones', (t) => {
+  const { clock, core, flushed, propose } = afterLateAnswer();
+  propose(2);
+  core.chosen_through = 2;
+  clock.advance(10);
+  propose(3);
+  clock.advance(5);
+  t.deepEqual(flushed, ['2 to 3', '3 to 3']);
 });
 
 test('the loss of the prompt follower delays one value by 5 ms, and no later one', (t) => {

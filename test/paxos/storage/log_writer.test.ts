@@ -23,11 +23,14 @@ function createFixture(): Fixture {
   const fake = fakeLog();
   const durable: string[] = [];
   const failures: Error[] = [];
-  const writer = new LogWriter(
-    fake.log,
-    (group, write) => durable.push(`${group}:${write}`),
-    (error) => failures.push(error),
-  );
+  const writer = new LogWriter({
+    log: fake.log,
+    onDurable: (group, write) => durable.push(`${group}:${write}`),
+    afterDurable: () => undefined,
+    onFailure: (error) => failures.push(error),
+    observer: { appendEnded: () => undefined },
+    batch_bytes_max: BATCH_BYTES_MAX,
+  });
   return { ...fake, writer, durable, failures };
 }
 

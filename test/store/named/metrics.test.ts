@@ -10,7 +10,6 @@ import { startMoves } from './moves/fixture.js';
 /** Resolves to the values of a metric for the queue "jobs", by group. */
 async function scrape(store: VirtualStore, name: string): Promise<number[]> {
   const metrics = new ReplicaMetrics(new Registry(), 'store');
-  metrics.close();
   observeNamedQueues(metrics, store.queues);
   const samples = (await metrics.registry.metrics()).matchAll(
     new RegExp(`^phxqueue_${name}\\{queue="jobs".* (\\S+)$`, 'gm'),

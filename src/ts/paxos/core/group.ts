@@ -44,6 +44,8 @@ const APPLY_BATCH_BYTES = 16 * 1024;
  */
 export class Group {
   readonly #state: PaxosState;
+  /** The end of this leader's lease, once `isMaster` has computed it. Only a step can change it. */
+  #lease_until_ms: number | null = null;
 
   /** `restored` is the state recovered from the log. `now_ms` is the time on the monotonic clock. */
   constructor(config: GroupConfig, restored: Restored, now_ms: number) {
@@ -53,6 +55,7 @@ export class Group {
   /** Handles one input at time `now_ms`. Returns the effects, which the caller must perform in order. */
   step(now_ms: number, input: Input): Effect[] {
     const state = this.#state;
+    this.#lease_until_ms = null;
     // Ignore a clock that runs backwards.
     if (now_ms > state.now_ms) state.now_ms = now_ms;
     state.defers_apply = defersApply(state, input);
@@ -122,7 +125,8 @@ export class Group {
   isMaster(now_ms: number): boolean {
     const state = this.#state;
     if (state.role.type !== 'leader') return false;
-    const has_lease = now_ms < (leaseUntil(state) ?? now_ms);
+    this.#lease_until_ms ??= leaseUntil(state) ?? Number.NEGATIVE_INFINITY;
+    const has_lease = now_ms < this.#lease_until_ms;
     return (has_lease || isSoleVoter(state)) && this.applied_through >= state.role.barrier;
   }
 
@@ -326,18 +330,19 @@ function screenRemovedSender(state: PaxosState, from: number, message: Message):
 
 function onDurable(state: PaxosState, append: number): void {
   /** Acceptances by ballot, so that a leader gets one message instead of one per instance. */
-  const accepted = new Map<Ballot, { readonly leader: number; readonly instances: number[] }>();
+  const accepted: { readonly ballot: Ballot; readonly leader: number; readonly instances: number[] }[] = [];
   for (const completion of state.takeCompletions(append)) {
     if (completion.type === 'accepted') {
-      onAcceptedDurable(state, completion.instance, completion.ballot);
-      const batch = accepted.get(completion.ballot);
-      if (batch !== undefined) batch.instances.push(completion.instance);
-      else accepted.set(completion.ballot, { leader: completion.leader, instances: [completion.instance] });
+      const { instance, ballot, leader } = completion;
+      onAcceptedDurable(state, instance, ballot);
+      const batch = accepted.find((each) => each.ballot === ballot);
+      if (batch !== undefined) batch.instances.push(instance);
+      else accepted.push({ ballot, leader, instances: [instance] });
     } else {
       complete(state, completion);
     }
   }
-  for (const [ballot, { leader, instances }] of accepted) {
+  for (const { ballot, leader, instances } of accepted) {
     if (leader === state.config.self) onAccepted(state, leader, ballot, instances);
     else if (state.voting) state.send(leader, { type: 'accepted', ballot, instances });
   }

@@ -167,6 +167,10 @@ export function onPropose(state: PaxosState, proposal: Proposal): void {
 export function flushProposals(state: PaxosState): void {
   const { role } = state;
   if (role.type !== 'leader') return;
+  // Every step ends here, and most have nothing to propose. They skip the quorum checks.
+  const is_recovered = role.next_instance > role.barrier;
+  if (is_recovered && state.waiting.length === 0 && state.change === null && !needsNoop(state, role.next_instance))
+    return;
   while (mayPropose(state, role, role.next_instance)) {
     const instance = role.next_instance;
     const value = instance <= role.barrier ? recoveredValue(role, instance) : nextValue(state, role, instance);
@@ -285,6 +289,7 @@ export function onAccepted(state: PaxosState, from: number, ballot: Ballot, inst
 
 /** Times out the proposals whose deadline has passed. Those in flight may still be chosen. */
 export function expireProposals(state: PaxosState): void {
+  if (state.waiting.length === 0 && state.change === null && state.pending.size === 0) return;
   // Deadlines are extended like the other timeouts while recent delays have lengthened the lease (lease_length.ts).
   const now_ms = state.now_ms - state.extended(0);
   const expired = state.waiting.findIndex((proposal) => proposal.deadline_ms > now_ms);

@@ -58,7 +58,7 @@ export class Members {
   }
 
   get newest(): Configuration {
-    const last = this.#list.at(-1);
+    const last = this.#list[this.#list.length - 1];
     assert(last !== undefined, 'a Paxos group must have a configuration');
     return last.configuration;
   }
@@ -136,14 +136,19 @@ export class Members {
 
   /** Whether `id` is a voter at `instance` or at any later instance. */
   isVoter(instance: number, id: number): boolean {
-    return !this.#everyAbove(instance - 1, ({ voters }) => !voters.includes(id));
+    for (let index = this.#firstAbove(instance - 1); index < this.#list.length; index += 1) {
+      if (this.#list[index]?.voters.includes(id)) return true;
+    }
+    return false;
   }
 
   /** Whether `id` is a past member id that is in no configuration in effect above `through`. */
   isExcluded(through: number, id: number): boolean {
     if (id >= this.newest.next_id) return false;
-    const list = this.#list.slice(this.#firstAbove(through));
-    return !list.some(({ configuration }) => configuration.members.some((member) => member.id === id));
+    for (let index = this.#firstAbove(through); index < this.#list.length; index += 1) {
+      for (const member of this.#list[index]?.configuration.members ?? []) if (member.id === id) return false;
+    }
+    return true;
   }
 
   /**

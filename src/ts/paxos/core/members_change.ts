@@ -84,12 +84,13 @@ function membersAfter({ members, next_id }: Configuration, change: MembersChange
  */
 export function checkLeaderMembership(state: PaxosState): void {
   const { role, members, chosen_through } = state;
+  if (role.type !== 'leader') return;
   const { self } = state.config;
   const voter = members.isVoter(chosen_through + 1, self);
-  const to = role.type === 'leader' && !(voter && state.may_lead) ? bestSuccessor(state, role) : null;
-  if (role.type === 'leader' && to !== null) {
+  const to = voter && state.may_lead ? null : bestSuccessor(state, role);
+  if (to !== null) {
     state.transfer ??= { to, until_ms: state.now_ms + state.transfer_timeout_ms, requested: false, probed: false };
-  } else if (role.type === 'leader') {
+  } else {
     assert(voter, 'a leader that is not a voter must have a successor');
     const above = Math.max(chosen_through, role.prepared_above);
     if (!members.isQuorumOfAll(above, (id) => role.promised_by.has(id))) startPrepare(state);

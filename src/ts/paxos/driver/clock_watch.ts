@@ -7,6 +7,8 @@ type Clocks = Pick<Runtime, 'monotonic_ms' | 'wall_ms'>;
 /** A reading of both clocks that took longer than this was interrupted. */
 const READING_MAX_MS = 1;
 const READINGS_MAX = 8;
+/** The wall clock counts whole milliseconds, so two readings of the same offset differ by up to this much. */
+const RESOLUTION_MS = 1;
 
 /** Detects jumps of the wall clock relative to the monotonic clock. */
 export class ClockWatch {
@@ -20,6 +22,15 @@ export class ClockWatch {
     this.#tolerance_ms = tolerance_ms;
     this.#logger = logger;
     this.#offset_ms = readOffset(clocks);
+  }
+
+  /**
+   * A cheaper check, for a caller that has just read the monotonic clock. If it returns false, the clocks may have
+   * jumped, and `jumped` decides.
+   */
+  isSteadyAt(monotonic_ms: number): boolean {
+    const moved_ms = Math.abs(this.#clocks.wall_ms() - monotonic_ms - this.#offset_ms);
+    return moved_ms <= Math.min(RESOLUTION_MS, this.#tolerance_ms);
   }
 
   /** Whether the clocks have drifted apart by more than the tolerance since the previous call. */

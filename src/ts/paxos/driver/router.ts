@@ -58,12 +58,13 @@ export class PeerRouter {
 
   constructor(options: PeerRouterOptions) {
     this.#options = options;
-    this.#spares = new SpareFollowers(
-      options.runtime,
-      options.held_bytes_max,
-      (replica, message) => this.connections?.send(replica, message),
-      () => this.connections?.flush(),
-    );
+    this.#spares = new SpareFollowers({
+      runtime: options.runtime,
+      held_bytes_max: options.held_bytes_max,
+      isChosen: (group, instance) => instance <= (options.groups[group]?.chosen_through ?? 0),
+      send: (replica, message) => this.connections?.send(replica, message),
+      flushConnections: () => this.connections?.flush(),
+    });
   }
 
   async close(): Promise<void> {
@@ -125,7 +126,7 @@ export class PeerRouter {
     );
     if (from === null) return;
     if (received.lacks_space === true) this.#full_replicas.set(replica, from);
-    else this.#full_replicas.delete(replica);
+    else if (this.#full_replicas.size > 0) this.#full_replicas.delete(replica);
     // A replica that the configuration does not list must not lead, because clients could not find it.
     if (message.type === 'pre_vote' && !isConfigured(replica)) return;
     // Dropping is safe: the sender retries, as it does after a lost message.

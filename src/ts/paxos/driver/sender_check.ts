@@ -7,6 +7,7 @@
 import type { Incarnation } from '../bootstrap/node_report.js';
 import { memberWithIncarnation, NO_ID, replicaNumberOf, UNKNOWN_INCARNATION } from '../core/member_ids.js';
 import type { Configuration } from '../core/members.js';
+import type { Member } from '../core/members_codec.js';
 import type { GroupMessage, PeerMessage } from '../transport/codec.js';
 
 /** The peer at the other end of a connection. */
@@ -37,13 +38,17 @@ export function resolveSender(
   if (from === NO_ID) return isNonVoting(message) ? (memberWithIncarnation(incarnation, newest)?.id ?? null) : null;
   if (replicaNumberOf(from) !== replica) return null;
   // An unknown id belongs to a member that was just added or has been removed. The core handles both cases.
-  const member = configurations
-    .findLast(({ members }) => members.some(({ id }) => id === from))
-    ?.members.find(({ id }) => id === from);
+  const member = newestEntryOf(from, configurations);
   if (member === undefined) return from;
   return member.incarnation === incarnation || (member.incarnation === UNKNOWN_INCARNATION && is_initial_member)
     ? from
     : null;
+}
+
+function newestEntryOf(id: number, configurations: readonly Configuration[]): Member | undefined {
+  let found: Member | undefined;
+  for (const { members } of configurations) for (const member of members) if (member.id === id) found = member;
+  return found;
 }
 
 /**

@@ -31,7 +31,8 @@ const TYPES = [
 
 /** Whether a peer message belongs to a checkpoint transfer rather than to the Paxos core. */
 export function isSnapshotMessage(message: { readonly type: string }): message is SnapshotMessage {
-  return TYPES.some((type) => type === message.type);
+  const types: readonly string[] = TYPES;
+  return types.includes(message.type);
 }
 
 /** Encodes a message as buffers to send in order. The bytes of a part are not copied. */

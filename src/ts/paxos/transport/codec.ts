@@ -131,7 +131,8 @@ export function encodeMessage(envelope: GroupMessage): Uint8Array[] {
 }
 
 /** Decodes the messages in a frame's payload. Throws PROTOBUF_PARSE if one is malformed or truncated. */
-export function* decodeMessages(frame: Uint8Array): Generator<GroupMessage> {
+export function decodeMessages(frame: Uint8Array): GroupMessage[] {
+  const messages: GroupMessage[] = [];
   const reader = new Reader(frame);
   while (!reader.done) {
     const length = reader.u32();
@@ -142,8 +143,11 @@ export function* decodeMessages(frame: Uint8Array): Generator<GroupMessage> {
     const type = reader.u8();
     const message = decodeFields(reader, type & ~LACKS_SPACE, end);
     if (reader.offset !== end) throw malformed('the length field does not match the content');
-    yield (type & LACKS_SPACE) === 0 ? { group, from, to, message } : { group, from, to, message, lacks_space: true };
+    messages.push(
+      (type & LACKS_SPACE) === 0 ? { group, from, to, message } : { group, from, to, message, lacks_space: true },
+    );
   }
+  return messages;
 }
 
 function decodeFields(reader: Reader, type_code: number, end: number): PeerMessage {

@@ -2,6 +2,7 @@
  * Framing for peer connections. A frame is a u32 payload length, a u32 CRC-32 of the payload (both little-endian) and
  * the payload.
  */
+import { readU32, writeU32 } from '../../common/little_endian.js';
 import { assert, PhxError } from '../../errors.js';
 import { crc32 } from '../../wal/format/checksum.js';
 
@@ -20,9 +21,8 @@ export function frameHead(parts: readonly Uint8Array[]): Uint8Array {
     checksum = crc32(part, checksum);
   }
   const head = new Uint8Array(FRAME_HEAD_BYTES);
-  const view = new DataView(head.buffer);
-  view.setUint32(0, length, true);
-  view.setUint32(4, checksum, true);
+  writeU32(head, 0, length);
+  writeU32(head, 4, checksum);
   return head;
 }
 
@@ -35,8 +35,8 @@ export function encodeFrame(parts: readonly Uint8Array[], bytes: number): Buffer
     at += part.length;
   }
   assert(at === bytes, 'the parts fill their frame');
-  frame.writeUInt32LE(bytes - FRAME_HEAD_BYTES, 0);
-  frame.writeUInt32LE(crc32(frame.subarray(FRAME_HEAD_BYTES)), 4);
+  writeU32(frame, 0, bytes - FRAME_HEAD_BYTES);
+  writeU32(frame, 4, crc32(viewOf(frame, FRAME_HEAD_BYTES, bytes)));
   return frame;
 }
 
@@ -59,7 +59,7 @@ export class FrameReader {
     for (;;) {
       const part = this.#part;
       const end = Math.min(chunk.length, at + part.length - this.#length);
-      part.set(chunk.subarray(at, end), this.#length);
+      if (end > at) part.set(viewOf(chunk, at, end), this.#length);
       this.#length += end - at;
       at = end;
       if (this.#length < part.length) return;
@@ -68,7 +68,7 @@ export class FrameReader {
         this.#part = this.#allocatePayload();
       } else {
         this.#part = this.#head;
-        if (crc32(part) !== this.#head.readUInt32LE(4)) {
+        if (crc32(part) !== readU32(this.#head, 4)) {
           throw new PhxError('PROTOBUF_PARSE', 'frame checksum does not match');
         }
         yield part;
@@ -77,9 +77,14 @@ export class FrameReader {
   }
 
   #allocatePayload(): Buffer {
-    const length = this.#head.readUInt32LE(0);
+    const length = readU32(this.#head, 0);
     if (length > this.#bytes_max) throw new PhxError('PROTOBUF_PARSE', `frame of ${length} bytes exceeds the limit`);
     // Small buffers come from a shared pool, and a large one uses physical memory only as its bytes arrive.
     return Buffer.allocUnsafe(length);
   }
+}
+
+/** Like `subarray`, which is several times slower on a `Buffer`. */
+function viewOf(bytes: Uint8Array, start: number, end: number): Uint8Array {
+  return new Uint8Array(bytes.buffer, bytes.byteOffset + start, end - start);
 }

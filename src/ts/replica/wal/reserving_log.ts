@@ -18,9 +18,9 @@ export function withReserve(log: LogEngine, reserve: DiskReserve): LogEngine {
     get tail_bytes() {
       return log.tail_bytes;
     },
-    append(records, done) {
+    append(records, done, at_once) {
       try {
-        log.append(records, done);
+        log.append(records, done, at_once);
       } catch (error) {
         // The reserve may hold the segment that the log lacks.
         reserve.check();
