@@ -8,7 +8,7 @@ const SEND_ONE = `await emails.send({ to: 'reader@example.com' });`;
 
 /** Defines what a block takes from earlier blocks and from the reader's application, and ends its workers. */
 function complete({ language, code }: Snippet, webhook_url: string): string {
-  if (language === 'sh') return code;
+  if (language === 'sh' || code.includes("from 'node:test'")) return code;
   const group = /group(?:: |\()'(audit|hooks)'/.exec(code)?.[1] ?? 'default';
   const has_worker = code.includes('emails.work') || code.includes('hooks.push(');
   return `
@@ -34,7 +34,7 @@ test('every code block of the guides runs', async (t) => {
   const outputOf = (title: string) => results.find(({ heading }) => heading === title)?.stdout ?? '';
   t.is(results.length, PAGES.flatMap(snippetsOf).length);
   // The command line notes an empty listing on standard error, where a worker also logs a failed attempt.
-  const quiet = results.filter(({ code }) => !/phxqueue (?:peek|waiting-sends list)|'try again'/.test(code));
+  const quiet = results.filter(({ code }) => !/phxqueue (?:peek|waiting-sends list)|'try again'|node:test/.test(code));
   t.is(quiet.map(({ stderr }) => stderr).join(''), '');
   t.regex(outputOf('The Node.js SDK'), /to ada@example.com/);
   t.regex(outputOf('Run workers'), /to eve@example.com/);
