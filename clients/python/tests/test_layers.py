@@ -9,7 +9,7 @@ import phxqueue
 ROOT = Path(phxqueue.__file__).parent
 # A module reaches none of those that follow it here, even through others.
 LAYERS = ["_errors", "_io", "_transport", "_lease", "_session", "_delivery", "_workflow", "_steps", "_message"]
-LAYERS += ["_handling", "_worker", "_queue", "_client", "_handlers", "__init__", "_pool_process", "__main__"]
+LAYERS += ["_handling", "_worker", "_queue", "_client", "_handlers", "__init__", "_command", "__main__"]
 
 
 def name_of(path):
@@ -63,3 +63,7 @@ def test_the_client_reaches_every_lower_layer():
 def test_no_private_module_imports_an_optional_integration():
     private = [module for module in IMPORTS if module.startswith("_")]
     assert {each for module in private for each in IMPORTS[module] if not each.startswith("_")} == set()
+
+
+def test_the_client_does_not_import_the_pool():
+    assert [module for module in reached_from("__init__") if module.startswith("_pool")] == []

@@ -12,7 +12,7 @@ import pytest
 from support import TIMEOUT_MS, TIMEOUT_S, full_tier, status, until, until_extended, until_state
 
 from phxqueue import PhxQueueError
-from phxqueue._files import read_authorities, read_key
+from phxqueue._pool.files import read_authorities, read_key
 
 
 @pytest.fixture

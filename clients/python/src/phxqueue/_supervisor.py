@@ -1,6 +1,6 @@
 """What a worker tells the pool in whose process it runs. A worker outside a pool has no supervisor."""
 
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from typing import Protocol
 
 from ._json import Json
@@ -24,7 +24,7 @@ class Supervisor(Protocol):
     def is_suspect(self, lease: Lease) -> bool:
         """Whether the message may have made a process hang, and so needs a call of its own."""
 
-    async def take_turn(self, leases: list[Lease]) -> bool:
+    def take_turn(self, leases: list[Lease]) -> Awaitable[bool]:
         """Waits until a call may start, and returns whether it has had to wait."""
 
     def end_turn(self, leases: list[Lease]) -> None:

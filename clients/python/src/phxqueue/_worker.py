@@ -9,6 +9,7 @@ import uuid
 from collections.abc import Callable
 from concurrent.futures import Future
 
+from ._aborts import AbortWatch
 from ._handling import Batching, Handling, Held, Job
 from ._io import any_done, backoff, now, spawn, wake
 from ._json import Json
@@ -38,6 +39,7 @@ class WorkerLoop:
         context = contextvars.copy_context()
         context.run(current_worker.set, self)
         self._handling = Handling(session, job, runner(lambda: self.close(0)), context, lambda: self._is_closing)
+        self._aborts = AbortWatch(session, job.path, self._handling.running)
         self._is_stopped = False
         self._is_interrupted = False
         self._is_receiving = False
@@ -159,6 +161,7 @@ class WorkerLoop:
                 await release_all(leases)
                 return 0
             messages = list(map(self._handling.hold, leases))
+            self._aborts.start()
             if isolates:
                 self.session.is_isolating = self.session.is_paused = True
                 self._batches += 1

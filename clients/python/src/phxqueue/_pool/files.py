@@ -5,7 +5,7 @@ import re
 import ssl
 from pathlib import Path
 
-from ._errors import argument_error
+from .._errors import argument_error
 
 _QUOTED = re.compile(r"""(?:"(.*?)"|'(.*?)'|“(.*?)”)(?:\s+#.*)?""", re.DOTALL)
 

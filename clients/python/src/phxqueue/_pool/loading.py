@@ -1,0 +1,124 @@
+"""Imports the application in a process of the pool, and finds the handlers to serve."""
+
+import dataclasses
+import functools
+import importlib
+import inspect
+from collections.abc import Callable
+from typing import Any, cast
+
+from .._bodies import JSON
+from .._calls import Awaiting
+from .._client import BaseClient, Client
+from .._errors import argument_error, logger
+from .._handlers import Handlers, Registration, Setup, check_distinct
+from .._limits import check_name
+from .._queue import BaseQueue
+from .._work_options import WorkOptions, check_batching, check_work
+from .files import read_authorities, read_key, read_variable
+from .protocol import PoolOptions
+
+_WORK_OPTIONS = ("group", "concurrency", "per_key", "lease_ms", "timeout_ms")
+_CONNECTION_FLAGS = {"url": "PHXQUEUE_URL", "api_key_file": "PHXQUEUE_API_KEY_FILE", "ca_file": "PHXQUEUE_CA_FILE"}
+
+
+@dataclasses.dataclass(frozen=True)
+class Served:
+    """A handler, with the options that the flags have completed, and with its client."""
+
+    registration: Registration
+    client: BaseClient
+    # A handler that looks blocking may turn out to be async.
+    is_async: bool
+
+
+def references_of(options: PoolOptions) -> list[str]:
+    """Returns the arguments that name something in a module of the application."""
+    return [*options.handlers, *(queue for queue in (options.queue or [])[-1:] if ":" in queue)]
+
+
+def import_application(options: PoolOptions) -> Setup:
+    """Runs the set-up, and then imports the modules of the handlers."""
+    setup = _load(options.setup)() if options.setup else None
+    for reference in references_of(options):
+        _load(reference)
+    return setup or Setup()
+
+
+def find_handlers(options: PoolOptions, setup: Setup) -> list[Served]:
+    """Returns the handlers in the same order in every process, or raises if one of them could never work."""
+    found = [*map(_load, options.handlers), *setup.handlers]
+    is_function = len(options.handlers) == 1 and not isinstance(found[0], Handlers)
+    chosen = [_register_function(options, found[0])] if is_function else _select(options, found)
+    flags = {name: value for name in _WORK_OPTIONS if (value := getattr(options, name)) is not None}
+    chosen = [dataclasses.replace(each, options=cast(WorkOptions, flags | each.options)) for each in chosen]
+    check_distinct(chosen)
+    given = [name for name, variable in _CONNECTION_FLAGS.items() if getattr(options, name) != read_variable(variable)]
+    if given and all(each.client is not None for each in chosen):
+        logger.warning("--%s has no effect, because each queue has its own client", given[0].replace("_", "-"))
+    default = functools.cache(lambda: setup.client if setup.client and not given else _connect(options))
+    served = [Served(each, each.client or default(), _is_async(each, is_function)) for each in chosen]
+    for each in served:
+        handler = each.registration
+        check_work(handler.handler, handler.options, handler.batching, is_blocking=not each.is_async)
+    return served
+
+
+def _load(reference: str) -> Any:
+    module_name, _, path = reference.partition(":")
+    if not path or not all(part.isidentifier() for part in module_name.split(".")):
+        raise argument_error(f"{reference!r} must have the form package.module:name")
+    module = importlib.import_module(module_name)
+    try:
+        return functools.reduce(getattr, path.split("."), module)
+    except AttributeError:
+        raise argument_error(f"the module {module_name} has no {path!r}") from None
+
+
+def _select(options: PoolOptions, collections: list[Handlers]) -> list[Registration]:
+    if options.batch_size is not None:
+        raise argument_error("--batch-size applies to a single function: use @handlers.on_batch")
+    if others := [each for each in collections if not isinstance(each, Handlers)]:
+        raise argument_error(f"{others[0]!r} is not a phxqueue.Handlers")
+    registered = [each for handlers in dict.fromkeys(collections) for each in handlers._registered]
+    if not registered:
+        raise argument_error('there is no handler: decorate a function with @handlers.on("queue")')
+    known = {each.name for each in registered}
+    wanted = {name.strip() for names in options.queue for name in names.split(",")} if options.queue else known
+    if unknown := wanted - known:
+        raise argument_error(f"--queue {min(unknown)!r} has no handler: choose among {', '.join(sorted(known))}")
+    return [each for each in registered if each.name in wanted]
+
+
+def _register_function(options: PoolOptions, handler: Any) -> Registration:
+    if not options.queue:
+        raise argument_error(f"{options.handlers[0]} is not a phxqueue.Handlers, so it needs --queue")
+    batching = None if options.batch_size is None else check_batching(options.batch_size, options.batch_wait_ms or 0)
+    if ":" not in (name := options.queue[-1]):
+        return Registration(check_name(name), None, JSON, handler, {}, batching)
+    queue = _load(name)
+    if not isinstance(queue, BaseQueue):
+        raise argument_error(f"{name} must be a queue of a client, not {queue!r}")
+    return Registration(queue.name, cast(BaseClient, queue._client), queue._codec, handler, {}, batching)
+
+
+def _is_async(registration: Registration, is_function: bool) -> bool:
+    if is_function and registration.client is not None:
+        # The form of the queue decides for a single function.
+        return isinstance(registration.client, Awaiting) or _is_coroutine_function(registration.handler)
+    hooks = (registration.options.get("on_error"), registration.options.get("on_dead_letter"))
+    # A decorator may hide an async function or run it to its end, but only the first fits an async hook.
+    is_hidden = any(map(_is_coroutine_function, hooks)) and _is_coroutine_function(inspect.unwrap(registration.handler))
+    return is_hidden or _is_coroutine_function(registration.handler)
+
+
+def _is_coroutine_function(function: Callable[..., object] | None) -> bool:
+    return inspect.iscoroutinefunction(function) or inspect.iscoroutinefunction(type(function).__call__)
+
+
+def _connect(options: PoolOptions) -> BaseClient:
+    return Client(
+        options.url or "http://127.0.0.1:7400",
+        api_key=read_key(options.api_key_file) if options.api_key_file else read_variable("PHXQUEUE_API_KEY"),
+        tls=read_authorities(options.ca_file) if options.ca_file else None,
+    )

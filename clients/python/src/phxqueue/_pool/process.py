@@ -1,0 +1,315 @@
+"""The main thread of one process of the pool. It imports the application, and runs a worker for each handler."""
+
+import asyncio
+import concurrent.futures
+import contextlib
+import functools
+import inspect
+import json
+import logging
+import math
+import os
+import signal
+import socket
+import sys
+import threading
+import traceback
+from collections.abc import AsyncIterator, Callable, Iterator
+from concurrent.futures import Future
+from multiprocessing import resource_tracker
+from typing import Any, NoReturn
+
+from .._calls import block_on, wait_on
+from .._errors import PhxQueueError, logger
+from .._handlers import Setup
+from .._io import Channel, complete
+from .._json import Json
+from .._limits import check_group
+from .._message import AsyncMessage, Message
+from .._queue import BaseQueue
+from .._runners import Abandoned, LoopRunner, ThreadRunner
+from .._session import Session
+from .._worker import current_worker
+from .loading import Served, find_handlers, import_application
+from .protocol import LOG_FORMAT, STOP_SIGNALS, PoolOptions, encode
+from .rescue import describe_server
+from .supervision import Supervision, WorkerSupervisor
+from .table import Table
+
+# How long a process whose clients have closed may take to exit, if a handler has timed out and may still be running.
+_EXIT_S = 3
+
+
+class _Link:
+    """Reads the parent's orders in a thread, which works even if a handler blocks the event loop."""
+
+    def __init__(self, descriptor: int) -> None:
+        self.supervision: Supervision | None = None
+        self.start_order: Channel[Json] = Channel()
+        self._socket = socket.socket(fileno=descriptor)
+        self._socket.set_inheritable(False)
+        self._is_orphan = False
+        threading.Thread(target=self._listen, name="phxqueue-pool", daemon=True).start()
+
+    def tell(self, kind: str, fields: Json) -> None:
+        """Only the I/O thread may call this, once the workers have started."""
+        with contextlib.suppress(OSError):
+            self._socket.sendall(encode(kind, fields))
+
+    def end_if_orphan(self) -> None:
+        """Without the parent, nobody else would end the processes that handlers have started."""
+        if self._is_orphan:
+            os.killpg(os.getpid(), signal.SIGKILL)
+
+    def _listen(self) -> None:
+        # A last line without its end is that of a parent that has died.
+        with contextlib.suppress(ConnectionError, ValueError):
+            for line in self._socket.makefile("rb"):
+                assert self.supervision is not None
+                self.supervision.io.post(self._obey, self.supervision, json.loads(line))
+        self._is_orphan = True
+        if self.supervision is not None:
+            self.supervision.io.post(self.supervision.release)
+            self.supervision.finished.exception()
+        self.end_if_orphan()
+
+    def _obey(self, supervision: Supervision, order: Json) -> None:
+        match order["kind"]:
+            case "start":
+                supervision.turns.suspects = set(order["suspects"])
+                for letter in order["dead_letters"]:
+                    supervision.add_dead_letter(letter)
+                self.start_order.put(order)
+            case "suspects":
+                supervision.turns.suspects = set(order["ids"])
+            case "dead_letter":
+                supervision.add_dead_letter(order)
+            case "drain":
+                supervision.stop()
+            case "release":
+                supervision.release()
+
+
+class _Workers:
+    """Runs blocking handlers in threads, and async ones on an event loop in the main thread.
+
+    That loop exists only if it is needed, because under gevent every blocking handler would see it as its own.
+    """
+
+    def __init__(self, served: list[Served], setup: Setup, supervision: Supervision) -> None:
+        self._served = served
+        self._setup = setup
+        self._supervision = supervision
+        self._pid = os.getpid()
+        # For each handler, a future that resolves if the handler is async.
+        self._is_async: list[Future[None]] = [Future() for _ in served]
+
+    def run(self, async_workers: list[int]) -> None:
+        """Returns once the process has retired and its handlers have ended."""
+        finished = self._supervision.finished
+        try:
+            for index, each in enumerate(self._served):
+                if each.is_async or index in async_workers:
+                    complete(self._is_async[index], None)
+                else:
+                    self._start(index, is_async=False)
+            concurrent.futures.wait([finished, *self._is_async], return_when=concurrent.futures.FIRST_COMPLETED)
+            if not finished.done():
+                asyncio.run(self._run_async())
+        finally:
+            # An async handler that calls `sys.exit` ends the event loop.
+            self._supervision.retire(None)
+            finished.result()
+
+    async def _run_async(self) -> None:
+        async def start(index: int) -> None:
+            await wait_on(self._is_async[index])
+            self._start(index, is_async=True)
+
+        self._supervision.calls.loop = asyncio.get_running_loop()
+        starting = [asyncio.create_task(start(index)) for index in range(len(self._served))]
+        # Unlike `finished`, this future may be cancelled.
+        ended: Future[None] = Future()
+        self._supervision.finished.add_done_callback(lambda _: complete(ended, None))
+        await wait_on(ended)
+        for task in starting:
+            task.cancel()
+
+    def _start(self, index: int, *, is_async: bool) -> None:
+        supervision, client, each = self._supervision, self._served[index].client, self._served[index].registration
+        if client._session.is_closing:
+            return supervision.retire(None)
+        kind: Any = AsyncMessage if is_async else Message
+        runner: Any = LoopRunner if is_async else ThreadRunner
+        worker = BaseQueue(client, each.name, each.codec)._work(
+            kind,
+            each.handler if is_async else functools.partial(self._try_blocking, index, each.handler),
+            each.options,
+            functools.partial(runner, around=self._around_async if is_async else self._around),
+            each.batching,
+            WorkerSupervisor(supervision, index, is_async=is_async),
+        )
+        supervision.io.post(supervision.add_worker, index, worker)
+
+        def on_end(_: object) -> None:
+            """A handler may close its client."""
+            if is_async or not self._is_async[index].done():
+                supervision.retire(None)
+
+        worker.join(math.inf).add_done_callback(on_end)
+
+    def _try_blocking(self, index: int, handler: Callable[[Any], object], given: object) -> object:
+        """Only a call shows whether a decorator hides an async function."""
+        result = handler(given)
+        if not inspect.isawaitable(result) or (worker := current_worker.get()) is None:
+            return result
+        if inspect.iscoroutine(result):
+            result.close()
+        self._supervision.io.post(self._supervision.tell, "async", {"worker": index})
+        complete(self._is_async[index], None)
+        worker.close(math.inf)
+        raise Abandoned
+
+    @contextlib.contextmanager
+    def _around(self) -> Iterator[None]:
+        with (self._setup.around or contextlib.nullcontext)(), _ExitInFork(self._pid):
+            yield
+
+    @contextlib.asynccontextmanager
+    async def _around_async(self) -> AsyncIterator[None]:
+        async with (self._setup.around_async or contextlib.nullcontext)():
+            with _ExitInFork(self._pid):
+                yield
+
+
+class _ExitInFork:
+    """Ends a forked process that leaves its handler. It would otherwise wait for messages for ever."""
+
+    def __init__(self, pid: int) -> None:
+        self._pid = pid
+
+    def __enter__(self) -> None:
+        pass
+
+    def __exit__(self, _: object, error: BaseException | None, __: object) -> None:
+        if os.getpid() == self._pid:
+            return
+        if isinstance(error, SystemExit) and isinstance(error.code, int | None):
+            _exit_now(error.code or 0)
+        if error is not None:
+            traceback.print_exception(error)
+        _exit_now(0 if error is None else 1)
+
+
+def _exit_now(status: int) -> NoReturn:
+    for stream in (sys.stdout, sys.stderr):
+        with contextlib.suppress(Exception):
+            stream.flush()
+    os._exit(status)
+
+
+def _start_session() -> None:
+    """Starts the session whose process group the pool kills in the end, and leaves Python's resource tracker outside.
+
+    The tracker must outlive that kill, because it then removes the shared memory and semaphores of the handlers.
+    """
+    with contextlib.suppress(OSError):
+        os.setpgid(0, os.getpgid(os.getppid()))
+        resource_tracker.ensure_running()
+    try:
+        os.setsid()
+    except PermissionError:
+        # The first group of this process still exists, because a module has started a process in it.
+        os.setpgrp()
+
+
+def _has_gevent_patched_ssl() -> bool:
+    monkey = sys.modules.get("gevent.monkey")
+    return monkey is not None and bool(monkey.is_module_patched("ssl"))
+
+
+def _restore_signals_in_forks() -> None:
+    """`multiprocessing` ends its processes with SIGTERM, and would wait forever for one that ignores it."""
+    saved = threading.local()
+
+    def block() -> None:
+        # A signal that arrived before the child has reset its handlers would be lost.
+        saved.mask = signal.pthread_sigmask(signal.SIG_BLOCK, STOP_SIGNALS)
+
+    def unblock() -> None:
+        signal.pthread_sigmask(signal.SIG_SETMASK, saved.mask)
+
+    def reset() -> None:
+        signal.signal(signal.SIGTERM, signal.SIG_DFL)
+        signal.signal(signal.SIGINT, signal.default_int_handler)
+        unblock()
+
+    os.register_at_fork(before=block, after_in_parent=unblock, after_in_child=reset)
+
+
+def _check(session: Session) -> None:
+    """A refused API key fails the start. A server that is down does not, because the workers keep trying."""
+    try:
+        block_on(
+            session.call(lambda: session.transport.request("GET", "/v1/queues?limit=1&counts=false", fail_fast=True))
+        )
+    except PhxQueueError as error:
+        if not error.retryable:
+            raise
+
+
+def _serve(options: PoolOptions, setup: Setup, link: _Link, table: Table) -> None:
+    served = find_handlers(options, setup)
+    clients = list(dict.fromkeys(each.client for each in served))
+    for client in clients:
+        _check(client._session)
+    supervision = link.supervision = Supervision(options, table, [client._session for client in clients], link.tell)
+
+    def exit_soon() -> None:
+        """A handler that has timed out may block the event loop, or a thread that Python waits for."""
+        if supervision.calls.has_timed_out:
+            supervision.io.loop.call_later(_EXIT_S, _exit_now, 0)
+
+    supervision.finished.add_done_callback(lambda _: supervision.io.post(exit_soon))
+    # A service manager may signal every process of the pool.
+    for number in STOP_SIGNALS:
+        signal.signal(number, lambda *_: supervision.io.post(supervision.stop))
+    _restore_signals_in_forks()
+    workers = [
+        {
+            "server": clients.index(each.client),
+            "queue": each.registration.name,
+            "group": check_group(each.registration.options.get("group")),
+            "has_hook": each.registration.options.get("on_dead_letter") is not None,
+        }
+        for each in served
+    ]
+    servers = [describe_server(client._settings) for client in clients]
+    supervision.io.post(link.tell, "loaded", {"workers": workers, "servers": servers})
+    async_workers = link.start_order.get()["async_workers"]
+    logger.info("serving %s", ", ".join(each.registration.name for each in served))
+    _Workers(served, setup, supervision).run(async_workers)
+
+
+def run_process(start: Json) -> int:
+    """Runs one process of the pool, and returns the exit status."""
+    _start_session()
+    link, was_patched, options = _Link(start["socket"]), _has_gevent_patched_ssl(), PoolOptions(**start["options"])
+    os.set_inheritable(start["table"], False)
+    try:
+        try:
+            setup = import_application(options)
+        finally:
+            # This package has imported `ssl`, which a later patch breaks. The module may have failed for that reason.
+            if _has_gevent_patched_ssl() and not was_patched and not start["import_first"]:
+                link.tell("import_first", {})
+                os._exit(1)
+        # This does nothing if the application has configured logging.
+        logging.basicConfig(format=LOG_FORMAT)
+        _serve(options, setup, link, Table(start["table"]))
+    except PhxQueueError as error:
+        print(f"phxqueue: {error}", file=sys.stderr)
+        return 1
+    finally:
+        link.end_if_orphan()
+    return 0

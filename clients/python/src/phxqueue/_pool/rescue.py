@@ -1,0 +1,132 @@
+"""The requests that the parent makes for a process that is frozen or has ended."""
+
+import asyncio
+import contextlib
+import ssl
+from collections.abc import Iterable
+
+from .._errors import PhxQueueError, logger
+from .._io import now, spawn
+from .._json import Json, to_json
+from .._lease import Lease, read_leases, renew_all
+from .._message import to_reason
+from .._session import release_all
+from .._settler import Settler
+from .._transport import Settings, Transport, parse_urls
+from .files import read_authorities
+from .table import Entry
+
+# The time limit of a request. A lease that the parent cannot reach expires, as after a crash.
+_REQUEST_S = 10
+
+
+def describe_server(settings: Settings) -> Json:
+    """Returns what the parent needs to reach the servers of a client. Python cannot export a client certificate."""
+    tls, has_tls = settings.tls, any(url.scheme == "https" for url in settings.urls)
+    authorities = "".join(map(ssl.DER_cert_to_PEM_cert, tls.get_ca_certs(binary_form=True))) if has_tls else None
+    return {
+        "urls": [str(url) for url in settings.urls],
+        "headers": settings.headers,
+        "failover_s": min(settings.failover_s, _REQUEST_S / 2),
+        "authorities": authorities,
+        "checks": [tls.check_hostname, tls.verify_mode, tls.verify_flags],
+    }
+
+
+class Rescue:
+    """Its methods never fail. `loaded` is the report of a process."""
+
+    def __init__(self, loaded: Json, ca_file: str | None) -> None:
+        self._workers: list[Json] = loaded["workers"]
+        self._transports = [_connect(server, ca_file) for server in loaded["servers"]]
+        self._settlers = [Settler(transport, spawn) for transport in self._transports]
+
+    def hurry(self) -> None:
+        """Makes requests give up as soon as no server accepts a connection."""
+        for transport in self._transports:
+            transport.fails_fast = True
+
+    async def extend(self, entries: Iterable[Entry]) -> bool:
+        """Returns whether each lease has been extended or is lost."""
+        leases = [self._to_lease(entry) for entry in entries]
+        await renew_all(leases)
+        return all(lease.until > now() or lease.loss is not None for lease in leases)
+
+    async def release(self, entries: Iterable[Entry]) -> None:
+        """Gives messages back, which costs them no attempt."""
+        await release_all([self._to_lease(entry) for entry in entries])
+
+    async def release_unread(self, receives: Iterable[Entry]) -> None:
+        """Gives back the messages of replies that the process has not read."""
+
+        async def release(receive: Entry) -> None:
+            await release_all(await self._repeat_receive(receive))
+
+        await asyncio.gather(*map(release, receives))
+
+    async def fail(self, entries: list[Entry], error: PhxQueueError) -> list[Json]:
+        """Fails messages. Returns the dead letters among them that have an `on_dead_letter`."""
+        # The table has no bodies, but the repetition of a receive returns its messages again.
+        receives = {entry.request_id: entry for entry in entries if self._workers[entry.worker]["has_hook"]}
+        found: dict[str, Lease] = {}
+        for receive in receives.values():
+            leases = await self._repeat_receive(receive)
+            found |= {lease.json["receipt"]: lease for lease in leases}
+            if not any(entry.receipt in found for entry in entries):
+                # The leases have ended, so the repetition may have leased other messages.
+                await release_all(leases)
+
+        async def fail(entry: Entry) -> Json | None:
+            lease = found.get(entry.receipt) or self._to_lease(entry)
+            if is_last := lease.json.get("last_attempt"):
+                # The reply tells of an abort, after which a failure makes no dead letter.
+                await renew_all([lease])
+            lease.choose("nack", {"reason": to_reason(error)})
+            try:
+                await lease.settle()
+            except PhxQueueError as failure:
+                if failure.code != "lease_lost":
+                    logger.warning("cannot fail the message %s: %s", entry.id, failure)
+                return None
+            letter = {"worker": entry.worker, "message": lease.json, "code": error.code, "detail": error.detail}
+            return letter if is_last and lease.abort_request is None else None
+
+        return [letter for letter in await asyncio.gather(*map(fail, entries)) if letter is not None]
+
+    def name(self, entries: list[Entry]) -> str:
+        """Names messages for the log."""
+        names = [f"{entry.id} of {self._workers[entry.worker]['queue']}" for entry in entries[:3]]
+        return ", ".join(names) + (f" and {len(entries) - 3} more" if len(entries) > 3 else "")
+
+    async def close(self) -> None:
+        """Closes the connections."""
+        for transport in self._transports:
+            await transport.close()
+
+    def _to_lease(self, entry: Entry) -> Lease:
+        worker = self._workers[entry.worker]
+        settler, path = self._settlers[worker["server"]], f"/v1/queues/{worker['queue']}"
+        return Lease(settler, path, {"receipt": entry.receipt}, entry.lease_ms, asked_at=now() - entry.lease_ms / 1000)
+
+    async def _repeat_receive(self, entry: Entry) -> list[Lease]:
+        worker = self._workers[entry.worker]
+        path, server = f"/v1/queues/{worker['queue']}", worker["server"]
+        body = to_json({"group": worker["group"], "request_id": entry.request_id})
+        with contextlib.suppress(PhxQueueError):
+            began = now()
+            reply = await self._transports[server].request("POST", f"{path}/receive", body, fail_fast=True)
+            return read_leases(self._settlers[server], path, reply, began)
+        return []
+
+
+def _connect(server: Json, ca_file: str | None) -> Transport:
+    tls = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    if server["authorities"] is not None:
+        # A context lists neither the authorities in a folder, nor a certificate that is trusted by itself.
+        with contextlib.suppress(PhxQueueError):
+            tls = read_authorities(ca_file) if ca_file else ssl.create_default_context()
+        if server["authorities"]:
+            tls.load_verify_locations(cadata=server["authorities"])
+        tls.check_hostname, tls.verify_mode, tls.verify_flags = server["checks"]
+    settings = Settings(parse_urls(server["urls"]), server["headers"], tls, _REQUEST_S, server["failover_s"])
+    return Transport(settings, asyncio.get_running_loop())
