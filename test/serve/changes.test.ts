@@ -2,7 +2,7 @@
 import test from 'ava';
 import type { MemberChange, MemberList, MemberListReply } from '../../src/ts/protocol/member_list.js';
 import { applyChange, initialList, withMember } from '../../src/ts/serve/changes.js';
-import { nextList } from '../../src/ts/serve/members.js';
+import { isSettled, nextList } from '../../src/ts/serve/members.js';
 import { type NodeOptions, settingsOf } from '../../src/ts/serve/options.js';
 
 const THREE = initialList(['a:1', 'b:1', 'c:1']);
@@ -75,6 +75,17 @@ test('a leaving node stays listed until a majority of the others has removed it 
   }
   const [a] = leaving.members;
   t.deepEqual(next(done), a && withMember(leaving, a, null));
+});
+
+test('a node asks its peers less often only while all are ready members with its own list', (t) => {
+  const done = reply({ list: THREE, acted_on: THREE.version, replicas: [1, 2, 3] });
+  const replies = (c?: MemberListReply) =>
+    new Map(Object.entries({ 'a:1': done, 'b:1': done, ...(c && { 'c:1': c }) }));
+  t.true(isSettled(THREE, replies(done)));
+  t.false(isSettled(THREE, replies()));
+  for (const lag of [{ list: null }, { acted_on: THREE.version - 1 }, { replicas: null }, { reason: 'no vote' }]) {
+    t.false(isSettled(THREE, replies({ ...done, ...lag })), JSON.stringify(lag));
+  }
 });
 
 test('the order and the spelling of --peers do not matter', (t) => {

@@ -17,8 +17,6 @@ export class MemoryLog implements ReplicatedLog {
   readonly self = 1;
   readonly replicas: readonly Replica[];
   readonly groups: number;
-  /** Supplies the result of `mastership`. It is a function so that a test can change the role between calls. */
-  role: () => Mastership = () => ({ role: 'master' });
   /** While set, every proposal is rejected with this error. */
   failure: PhxError | null = null;
   /** True makes reads asynchronous, as those from disk are. */
@@ -29,6 +27,8 @@ export class MemoryLog implements ReplicatedLog {
   readonly #machine: StateMachine;
   readonly #values: Map<number, Buffer>[];
   readonly #waiting: PendingProposal[][];
+  readonly #listeners: (() => void)[] = [];
+  #role: () => Mastership = () => ({ role: 'master' });
 
   constructor(machine: StateMachine, groups: number, replicas: readonly Replica[]) {
     this.#machine = machine;
@@ -38,8 +38,22 @@ export class MemoryLog implements ReplicatedLog {
     this.#waiting = Array.from({ length: groups }, () => []);
   }
 
+  /** Supplies the result of `mastership`. It is a function so that a test can change the role between calls. */
+  get role(): () => Mastership {
+    return this.#role;
+  }
+
+  set role(role: () => Mastership) {
+    this.#role = role;
+    for (const listener of this.#listeners) queueMicrotask(listener);
+  }
+
   mastership(): Mastership {
-    return this.role();
+    return this.#role();
+  }
+
+  onMastershipChange(listener: () => void): void {
+    this.#listeners.push(listener);
   }
 
   propose(group: number, command: readonly Uint8Array[]): Promise<Applied> {

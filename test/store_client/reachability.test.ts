@@ -63,6 +63,16 @@ test('a node that is ready is not cut off, and asks no peer', async (t) => {
   t.is(state.echoes, 0);
 });
 
+test('a ready node that is woken after losing its masters is cut off a second later', async (t) => {
+  const { state, reachability, isCutOffAfter } = watch(t, 3, []);
+  state.is_ready = true;
+  await isCutOffAfter(200);
+  state.is_ready = false;
+  for (let change = 0; change < 20; change += 1) reachability.wake();
+  t.false(await isCutOffAfter(900));
+  t.true(await isCutOffAfter(200));
+});
+
 /** Creates the queue "jobs" with one leased message. `cutOff` separates the client from the store. */
 async function startClient(t: ExecutionContext, partitions: number) {
   const { cluster, clock, store, run } = startVirtual(t);

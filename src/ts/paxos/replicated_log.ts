@@ -97,6 +97,12 @@ export interface ReplicatedLog {
   mastership(group: number): Mastership;
 
   /**
+   * Calls `listener` soon after the `mastership` of some group has changed. A lease that ends and is renewed between
+   * two heartbeats goes unreported, and so does a pause of a group that installs a checkpoint.
+   */
+  onMastershipChange?(listener: () => void): void;
+
+  /**
    * Proposes one command, the concatenation of the given parts. Resolves once the command is durable on a majority and
    * applied locally. The parts must not change until then, and must never change if the call rejects.
    *

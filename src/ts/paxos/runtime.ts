@@ -1,5 +1,6 @@
 import { randomBytes } from 'node:crypto';
 import { type Environment, PROCESS_ENVIRONMENT } from '../common/environment.js';
+import { every } from '../common/periodic.js';
 import { LONG_TASKS } from '../common/turn_budget.js';
 import { type Connections, Transport, type TransportOptions } from './transport/transport.js';
 
@@ -20,10 +21,7 @@ export interface Runtime extends Environment {
 /** The runtime with real clocks and TCP connections. */
 export const PROCESS_RUNTIME: Runtime = {
   ...PROCESS_ENVIRONMENT,
-  every: (interval_ms, run) => {
-    const timer = setInterval(run, interval_ms);
-    return () => clearInterval(timer);
-  },
+  every: (interval_ms, run) => every(interval_ms, run).stop,
   atEndOfTurn: (run) => {
     setImmediate(run);
   },

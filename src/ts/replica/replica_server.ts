@@ -10,6 +10,7 @@ import { FEATURE_LEVEL_MAX } from '../common/feature_levels.js';
 import type { LogFields, Logger } from '../common/logger.js';
 import { formatAddress } from '../common/net/address.js';
 import { Credentials } from '../common/net/credentials.js';
+import { every } from '../common/periodic.js';
 import { type ReplicaConf, sharesPort } from '../config/server/server_conf.js';
 import { errorStack, isCorruption, PhxError } from '../errors.js';
 import { AdminServer, type Condition } from '../ops/admin.js';
@@ -49,7 +50,7 @@ import { observeRepair } from './wal/repair_metrics.js';
 /** How often the replica checks masters, leader balance, round-trip times and disk space. */
 const POLL_MS = 1_000;
 /** How often a leader looks for voters that have stopped responding. */
-const LINK_POLL_MS = 250;
+const LINK_POLL_MS = 300;
 /** With less room in its log, a replica is not ready. */
 const READY_ROOM_BYTES_MIN = 1024 * 1024;
 /** How long in-flight requests may run during shutdown. Proposals have their own, usually shorter, timeout. */
@@ -407,9 +408,9 @@ export class ReplicaServer<Machine extends StateMachine> {
       logger: this.#options.logger,
       onTransfer: (done) => metrics.countTransfer('link', done),
     });
-    const timer = setInterval(() => links.poll().catch((error: unknown) => this.fail(error)), LINK_POLL_MS);
+    const timer = every(LINK_POLL_MS, () => links.poll().catch((error: unknown) => this.fail(error)));
     this.#stops.push(() => {
-      clearInterval(timer);
+      timer.stop();
       return rpc.close();
     });
     return links;
@@ -445,15 +446,15 @@ export class ReplicaServer<Machine extends StateMachine> {
     this.#links = this.#watchLinks(running);
     const balancer = this.#createBalancer(running, this.#links);
     this.#balancer = balancer;
-    const timer = setInterval(() => {
+    const timer = every(POLL_MS, () => {
       watch.check();
       distances.poll();
       this.#watchSpace(log);
       this.#backups.expire(running);
       balancer.poll().catch((error: unknown) => this.fail(error));
-    }, POLL_MS);
+    });
     this.#stops.push(async (graceful) => {
-      clearInterval(timer);
+      timer.stop();
       await serving.stop(graceful);
     });
     observeRepair(metrics, this.#repair, node);

@@ -1,5 +1,7 @@
 /** Keeps a running node's cluster map current, by exchanging it with other nodes. */
+
 import { randomInt } from 'node:crypto';
+import { every, type Periodic } from '../common/periodic.js';
 import {
   type ClusterMap,
   digestOfMap,
@@ -52,7 +54,7 @@ export class MapExchange {
   readonly #contacts = new Map<string, Contact>();
   /** The addresses with a call in flight. A node that hangs therefore delays no other node's news. */
   readonly #calling = new Set<string>();
-  readonly #timer: NodeJS.Timeout;
+  readonly #timer: Periodic;
   #map: ClusterMap;
   #digest: string;
   #is_closed = false;
@@ -62,7 +64,7 @@ export class MapExchange {
     this.#store_id = replicaSetOf(options.record.list).store_id;
     this.#map = mapOfRecord(options.record);
     this.#digest = digestOfMap(this.#map);
-    this.#timer = setInterval(() => this.#round(), ROUND_MS);
+    this.#timer = every(ROUND_MS, () => this.#round());
   }
 
   get map(): ClusterMap {
@@ -94,7 +96,7 @@ export class MapExchange {
 
   close(): void {
     this.#is_closed = true;
-    clearInterval(this.#timer);
+    this.#timer.stop();
   }
 
   #update(map: ClusterMap): void {

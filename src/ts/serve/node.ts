@@ -193,8 +193,10 @@ export class ServeNode {
         const ending = whyStoreEnded(map, record.list);
         if (ending !== null) this.#leave(`${ending}, so this node stops; its data is no longer used`);
       },
+      onMastershipChange: () => this.#reachability?.wake(),
       onFatal: (error) => this.#fail(error),
     });
+    this.#reachability?.wake();
     if (!this.#has_left) this.#reason = null;
   }
 

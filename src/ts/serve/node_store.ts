@@ -46,6 +46,8 @@ export interface NodeStoreOptions {
   readonly onList: (list: MemberList, is_listed: boolean) => void;
   /** Called with each newer cluster map. */
   readonly onMap: (map: ClusterMap) => void;
+  /** Called after the master of some Paxos group has changed. */
+  readonly onMastershipChange: () => void;
   readonly onFatal: (error: unknown) => void;
 }
 
@@ -135,6 +137,7 @@ export async function startNodeStore(options: NodeStoreOptions): Promise<NodeSto
     status: () => ({ site: settings.site, sites: Object.fromEntries(members.sites) }),
     onRunning: (running) => {
       paxos = running.node;
+      running.node.onMastershipChange(options.onMastershipChange);
       members.start(running);
       if (store_id === CATALOG_STORE) stores.start(running);
       if (options.local_catalog === undefined) return;

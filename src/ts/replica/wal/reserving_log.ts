@@ -1,3 +1,4 @@
+import { every } from '../../common/periodic.js';
 import type { LogEngine, LogRecord } from '../../wal/engine.js';
 import { recordBytes } from '../../wal/format/format.js';
 import type { DiskReserve } from './disk_reserve.js';
@@ -7,7 +8,7 @@ const CHECK_MS = 1_000;
 
 /** Adds a reserve to a log. The resulting log reports a full disk as soon as only the reserve is left. */
 export function withReserve(log: LogEngine, reserve: DiskReserve): LogEngine {
-  const timer = setInterval(() => reserve.check(), CHECK_MS).unref();
+  const timer = every(CHECK_MS, () => reserve.check());
   return {
     engine: log.engine,
     recovery: log.recovery,
@@ -39,7 +40,7 @@ export function withReserve(log: LogEngine, reserve: DiskReserve): LogEngine {
     stats: () => log.stats(),
     settled: () => log.settled(),
     async close() {
-      clearInterval(timer);
+      timer.stop();
       await Promise.all([reserve.close(), log.close()]);
     },
   };

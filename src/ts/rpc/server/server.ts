@@ -15,6 +15,7 @@ import { FairBudget } from '../../common/fair_budget.js';
 import type { LogFields, Logger } from '../../common/logger.js';
 import { type Accepted, Listener } from '../../common/net/listener.js';
 import type { TlsSettings } from '../../common/net/tls_settings.js';
+import { every, type Periodic } from '../../common/periodic.js';
 import { readSocket } from '../../common/socket_reader.js';
 import { ThrottledLogger } from '../../common/throttled_logger.js';
 import { assert, PhxError } from '../../errors.js';
@@ -136,7 +137,7 @@ export class RpcServer {
   /** The connections that have become links. */
   readonly #links = new Map<Connection, ServerLink>();
   readonly #turns: TurnLimit<ArrivedRequest>;
-  #deadline_timer: NodeJS.Timeout | undefined;
+  #deadline_timer: Periodic | undefined;
   /** Called when the last connection has closed. */
   #onEmpty: (() => void) | null = null;
   #requests_in_flight = 0;
@@ -202,7 +203,7 @@ export class RpcServer {
     }
     warnOfPlainText(options);
     const interval_ms = Math.min(DEADLINE_CHECK_MS, server.#limits.request_timeout_ms);
-    server.#deadline_timer = setInterval(() => server.#checkDeadlines(), interval_ms);
+    server.#deadline_timer = every(interval_ms, () => server.#checkDeadlines());
     return server;
   }
 
@@ -315,7 +316,7 @@ export class RpcServer {
         this.#onEmpty = resolve;
       });
     }
-    clearInterval(this.#deadline_timer);
+    this.#deadline_timer?.stop();
   }
 
   #destroyConnections(): void {

@@ -3,10 +3,12 @@
  * of a new secret in a request file, and the running replica creates the key and writes an answer file. Unlike a Unix
  * socket, files have no limit on the length of their path.
  */
+import { existsSync } from 'node:fs';
 import { readFile, rm, stat } from 'node:fs/promises';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import type { Logger } from '../../common/logger.js';
+import { every } from '../../common/periodic.js';
 import { readPrivateFile, writePrivateFile } from '../../common/private_file.js';
 import { errorMessage, PhxError } from '../../errors.js';
 import { ADMIN_GRANTS, digestOf, keyIdOf, newSecret } from '../../protocol/queues/keys.js';
@@ -25,16 +27,17 @@ const CALL_OPTIONS = { timeout_ms: 10_000 };
 /** Answers the key requests in a data folder until it is stopped. */
 export function serveKeyRequests(data_dir: string, connection: QueueConnection, logger: Logger): { stop(): void } {
   let is_busy = false;
-  const timer = setInterval(() => {
-    if (is_busy) return;
+  const request = join(data_dir, REQUEST_FILE);
+  return every(REQUEST_POLL_MS, () => {
+    // A failed read would wake another thread and create an error.
+    if (is_busy || !existsSync(request)) return;
     is_busy = true;
     answerRequest(data_dir, connection, logger)
       .catch((error: unknown) => logger.warn({ error: errorMessage(error) }, 'cannot answer a key request'))
       .finally(() => {
         is_busy = false;
       });
-  }, REQUEST_POLL_MS);
-  return { stop: () => clearInterval(timer) };
+  });
 }
 
 /** Asks the replica that runs on a data folder for a new admin key. Rejects with PhxError CONFIG. */

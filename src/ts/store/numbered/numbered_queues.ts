@@ -1,7 +1,8 @@
 import { performance } from 'node:perf_hooks';
 import type { Logger } from '../../common/logger.js';
+import { every } from '../../common/periodic.js';
 import type { ServerSettings } from '../../config/server/server_conf.js';
-import { every, repeat } from '../../ops/repeat.js';
+import { repeat } from '../../ops/repeat.js';
 import type { Running } from '../../replica/replica_server.js';
 import type { StoreConfiguration } from '../config/configuration.js';
 import type { StoreView } from '../config/store_view.js';

@@ -8,8 +8,8 @@ import { QueueError } from '../../protocol/queues/errors.js';
 import type { RpcAddress } from '../../rpc/client/client.js';
 
 const POLL_MS = 100;
-/** A node without peers only looks whether it has got some. */
-const SINGLE_NODE_POLL_MS = 1_000;
+/** The interval while the node is ready or has no peers. `wake` reports the loss of a master sooner. */
+const RESTING_POLL_MS = 1_000;
 /** A peer is silent after this many polls without an answer. A stall of this process is only one poll. */
 const SILENT_POLLS = 10;
 
@@ -37,6 +37,7 @@ export class Reachability {
   readonly #peers = new Map<string, Peer>();
   readonly #cut_off = new Set<number>();
   readonly #listeners: ((silent: readonly RpcAddress[]) => void)[] = [];
+  #is_resting = false;
   #cancelPoll: () => void = () => undefined;
 
   /** Starts to poll. */
@@ -54,7 +55,15 @@ export class Reachability {
     this.#listeners.push(listener);
   }
 
+  /** Call it when the node may have stopped being ready. */
+  wake(): void {
+    if (!this.#is_resting) return;
+    this.#cancelPoll();
+    this.#poll();
+  }
+
   close(): void {
+    this.#is_resting = false;
     this.#cancelPoll();
   }
 
@@ -66,8 +75,9 @@ export class Reachability {
     const { stores, own, isReady, logger } = this.#options;
     const isPeer = ({ ip, port }: RpcAddress): boolean => ip !== own.ip || port !== own.port;
     const has_peers = stores().some(({ addrs }) => addrs.some(isPeer));
-    this.#pollAfter(has_peers ? POLL_MS : SINGLE_NODE_POLL_MS);
-    if (!has_peers || isReady()) {
+    this.#is_resting = !has_peers || isReady();
+    this.#pollAfter(this.#is_resting ? RESTING_POLL_MS : POLL_MS);
+    if (this.#is_resting) {
       this.#peers.clear();
       this.#cut_off.clear();
       return;

@@ -1,5 +1,6 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import type { Logger } from '../../../common/logger.js';
+import { every, type Periodic } from '../../../common/periodic.js';
 import { PhxError } from '../../../errors.js';
 import type { ReplicatedLog } from '../../../paxos/replicated_log.js';
 import { formatDigest } from '../../shared/digest.js';
@@ -45,7 +46,7 @@ export class Reconciler {
   readonly findings: Findings;
   readonly #options: ReconcilerOptions;
   readonly #auditing = new Set<number>();
-  readonly #timers: NodeJS.Timeout[] = [];
+  readonly #timers: Periodic[] = [];
   #round: Promise<void> | null = null;
   /** The queue and the index chunk at which the next round resumes. */
   #queue_at = 0;
@@ -74,22 +75,21 @@ export class Reconciler {
 
   start(): void {
     const { machine, onFatal } = this.#options;
-    const begin = setInterval(() => {
-      if (this.#allGroupsAudited()) clearInterval(begin);
+    const begin = every(FIRST_AUDIT_INTERVAL_MS, () => {
+      if (this.#allGroupsAudited()) begin.stop();
       else this.#audit((group) => machine.features(group).audits.last_instance === 0);
-    }, FIRST_AUDIT_INTERVAL_MS);
+    });
     this.#timers.push(
       begin,
-      setInterval(() => {
+      every(RECONCILIATION_INTERVAL_MS, () => {
         this.#audit((group) => machine.features(group).audits.is_due);
         this.run().catch(onFatal);
-      }, RECONCILIATION_INTERVAL_MS),
+      }),
     );
-    for (const timer of this.#timers) timer.unref();
   }
 
   stop(): void {
-    for (const timer of this.#timers.splice(0)) clearInterval(timer);
+    for (const timer of this.#timers.splice(0)) timer.stop();
   }
 
   /** Records the reply to a Get. Call it synchronously with the update of the consumer group's cursors. */

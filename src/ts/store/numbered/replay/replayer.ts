@@ -1,5 +1,6 @@
 import { createHash } from 'node:crypto';
 import type { Logger } from '../../../common/logger.js';
+import { every, type Periodic } from '../../../common/periodic.js';
 import type { ReplayInfo } from '../../../config/schema.js';
 import { PhxError } from '../../../errors.js';
 import { commandsIn } from '../../../paxos/driver/recovery.js';
@@ -73,7 +74,7 @@ export interface ReplayProgress {
  */
 export class Replayer {
   readonly #options: ReplayerOptions;
-  #timer: NodeJS.Timeout | null = null;
+  #timer: Periodic | null = null;
   #running: Promise<void> | null = null;
 
   constructor(options: ReplayerOptions) {
@@ -81,18 +82,17 @@ export class Replayer {
   }
 
   start(): void {
-    this.#timer ??= setInterval(() => {
+    this.#timer ??= every(INTERVAL_MS, () => {
       this.#running ??= this.#runConfigured()
         .catch(this.#options.onFatal)
         .finally(() => {
           this.#running = null;
         });
-    }, INTERVAL_MS);
-    this.#timer.unref();
+    });
   }
 
   stop(): void {
-    if (this.#timer !== null) clearInterval(this.#timer);
+    this.#timer?.stop();
     this.#timer = null;
   }
 

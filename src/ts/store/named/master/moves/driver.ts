@@ -35,6 +35,8 @@ const FROZEN_STALL_MS = 4_000;
 const THAWED_MS = 30_000;
 /** A move is stuck if its last step has failed, and it has not advanced for this long. */
 const STUCK_MS = 5_000;
+/** The interval of `sweep` while there are moves. */
+const SWEEP_MS = 100;
 /** A target does not answer while it decodes a state. A slow machine manages this much of it in a millisecond. */
 const DECODED_BYTES_PER_MS = 10_000;
 
@@ -60,6 +62,7 @@ export class MoveDriver {
   readonly #tasks: BackgroundTasks;
   readonly #progress = new Map<number, Progress>();
   #held_until_ms = 0;
+  #has_sweep_timer = false;
 
   constructor(context: QueueContext, connection: QueueConnection, master: CatalogMaster) {
     this.#context = context;
@@ -126,6 +129,22 @@ export class MoveDriver {
     };
     this.#progress.set(id, progress);
     this.#tasks.start(id, () => this.#drive(id, progress));
+    this.#sweepSoon();
+  }
+
+  /** A frozen partition waits for its move, so a failed step is repeated sooner than other work. */
+  #sweepSoon(): void {
+    if (this.#has_sweep_timer) return;
+    this.#has_sweep_timer = true;
+    const { environment, onFatal } = this.#context.options;
+    environment.after(SWEEP_MS, () => {
+      this.#has_sweep_timer = false;
+      try {
+        this.sweep();
+      } catch (error) {
+        onFatal(error);
+      }
+    });
   }
 
   async #drive(id: number, progress: Progress): Promise<void> {

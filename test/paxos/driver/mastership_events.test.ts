@@ -1,0 +1,49 @@
+import test from 'ava';
+import { MastershipEvents } from '../../../src/ts/paxos/driver/mastership_events.js';
+import { Clock } from './clock.js';
+
+const follower = (leader: number | null) => ({ role: 'follower', leader, isMaster: () => false }) as const;
+const leader = (has_lease: boolean) => ({ role: 'leader', leader: 1, isMaster: () => has_lease }) as const;
+
+function watch() {
+  const clock = new Clock();
+  const events = new MastershipEvents(2, clock);
+  let calls = 0;
+  events.subscribe(() => {
+    calls += 1;
+  });
+  /** The number of notifications since the last call. */
+  const take = (): number => {
+    const before = calls;
+    clock.advance(0);
+    return calls - before;
+  };
+  return { events, take };
+}
+
+test('reports a new leader and the loss of one, once for all groups', (t) => {
+  const { events, take } = watch();
+  for (const group of [0, 1]) events.observe(group, follower(2), 0, false);
+  t.is(take(), 1);
+  events.observe(0, follower(2), 0, true);
+  t.is(take(), 0);
+  events.observe(0, follower(null), 0, true);
+  t.is(take(), 1);
+});
+
+test('reports that a leader has got its lease at once, and that the lease has ended at the next tick', (t) => {
+  const { events, take } = watch();
+  events.observe(0, leader(false), 0, false);
+  take();
+  events.observe(0, leader(true), 0, false);
+  t.is(take(), 1);
+  events.observe(0, leader(false), 0, true);
+  t.is(take(), 1);
+});
+
+test('reports nothing after it is closed', (t) => {
+  const { events, take } = watch();
+  events.observe(0, follower(2), 0, false);
+  events.close();
+  t.is(take(), 0);
+});
