@@ -1,8 +1,8 @@
 import test from 'ava';
 import { Table } from '../../src/ts/common/table_codec.js';
+import { WireReader } from '../../src/ts/common/wire_reader.js';
 import { encode } from '../../src/ts/protocol/messages.js';
 import { mapRecords } from '../../src/ts/protocol/queues/many_headers.js';
-import { WireReader } from '../../src/ts/protocol/wire_reader.js';
 import { WireWriter } from '../../src/ts/protocol/wire_writer.js';
 import { open, range, SETTINGS } from '../sdk/client/fixture.js';
 import { until } from '../support/waiting.js';

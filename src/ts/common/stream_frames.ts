@@ -32,9 +32,13 @@ export const FrameKind = {
   STEP: 12,
   SUSPEND: 13,
   SPAWN: 14,
+  SEND_RECORDS: 32,
+  RECEIVE_RECORDS: 33,
+  SUBSCRIBE_RECORDS: 34,
+  ACK_RECORDS: 35,
 } as const;
 
-/** The last part of the path of the HTTP route that each kind of call runs. */
+/** The last part of the path of the HTTP route that does the same as each kind of call. */
 export const STREAM_ROUTES: Readonly<Record<number, string>> = {
   [FrameKind.SEND]: 'messages',
   [FrameKind.RECEIVE]: 'receive',

@@ -67,7 +67,8 @@ const RESULT = new Table({
   abort_requested: [6, 'bool'],
 });
 
-const PRODUCER = new Table({
+/** The numbers by which a node recognizes a repeated send. */
+export const PRODUCER = new Table({
   id: [1, 'text'],
   first_sequence: [2, 'uint'],
   settled_below: [3, 'uint'],
@@ -124,6 +125,8 @@ export const PAYLOADS: Readonly<Record<number, Payloads>> = {
   [FrameKind.SEND]: SEND,
   [FrameKind.RECEIVE]: RECEIVE,
   [FrameKind.SUBSCRIBE]: RECEIVE,
+  [FrameKind.RECEIVE_RECORDS]: RECEIVE,
+  [FrameKind.SUBSCRIBE_RECORDS]: RECEIVE,
   [FrameKind.ACK]: SETTLE,
   [FrameKind.NACK]: SETTLE,
   [FrameKind.EXTEND]: SETTLE,

@@ -18,6 +18,14 @@ const PART_BYTES = 64;
 /** The most parts of one message. A node starts them all at once. */
 const PARTS_MAX = SHARED_BYTES_MAX / PART_BYTES;
 
+/** What a client needs to format the ids and receipts of a handle. */
+export interface HandleFields {
+  readonly nonce?: number;
+  readonly cluster_id?: number;
+  readonly queue_uid?: number;
+  readonly group_id?: number;
+}
+
 /** A call, a reply or a notice. proto/stream.proto explains the fields. */
 export interface FramePart {
   readonly id?: number | undefined;
@@ -32,6 +40,9 @@ export interface FramePart {
   readonly limit?: number | undefined;
   readonly continues?: boolean | undefined;
   readonly age_ms?: number | undefined;
+  readonly handle?: number | undefined;
+  readonly opened?: HandleFields | undefined;
+  readonly partition?: number | undefined;
 }
 
 /** One version of the stream. */
@@ -44,11 +55,19 @@ export interface StreamVersion {
   decode(bytes: Buffer, reader: Reader): readonly FramePart[] | null;
 }
 
+const HANDLE = new Table({
+  nonce: [1, 'uint'],
+  cluster_id: [2, 'uint'],
+  queue_uid: [3, 'uint'],
+  group_id: [4, 'uint'],
+});
+
 // biome-ignore format: the fields share lines.
 const PART = new Table({
   id: [1, 'uint'], kind: [2, 'uint'], queue: [3, 'text'], payload: [4, 'bytes'], status: [5, 'uint'],
   retry_after_ms: [6, 'uint'], confirm_id: [7, 'uint'], waited_ms: [8, 'uint'], leader: [9, 'text'],
-  limit: [10, 'uint'], continues: [11, 'bool'], age_ms: [12, 'uint'],
+  limit: [10, 'uint'], continues: [11, 'bool'], age_ms: [12, 'uint'], handle: [13, 'uint'], opened: [14, HANDLE],
+  partition: [15, 'uint'],
 }, [], { is_envelope: true });
 
 /** The content of a WebSocket message of version 2. */

@@ -4,8 +4,8 @@
  */
 import { isUtf8 } from 'node:buffer';
 import protobuf from 'protobufjs/minimal.js';
+import { WireReader, WireType } from '../common/wire_reader.js';
 import { encode } from '../protocol/messages.js';
-import { WireReader, WireType } from '../protocol/wire_reader.js';
 import { toWire } from './command.js';
 import type { LockRecord } from './record.js';
 

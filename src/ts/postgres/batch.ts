@@ -1,7 +1,8 @@
 /** Sends numbered rows to a queue, for the relay and for the inbox's follow-ups. */
+import { FrameKind } from '../common/stream_frames.js';
 import { fromProblem, PhxQueueError } from '../sdk/errors.js';
 import type { Session } from '../sdk/session.js';
-import { pathOf, type ResultJson } from '../sdk/wire.js';
+import type { ResultJson } from '../sdk/wire.js';
 
 /** Messages with consecutive numbers of the source `id`. `previous` is the last number of the batch before. */
 export interface NumberedBatch {
@@ -24,7 +25,7 @@ export async function postBatch(
   const body = { messages, source: { id, first_sequence: first, previous_sequence: previous } };
   try {
     const options = { body, repeatable: true, signal };
-    const reply = await session.request<{ results?: ResultJson[] }>('POST', pathOf(queue, 'messages'), options);
+    const reply = await session.call<{ results?: ResultJson[] }>({ kind: FrameKind.SEND, queue }, options);
     if (reply?.results?.length !== messages.length) return new PhxQueueError('bad_reply', 'the reply lacks results');
     const problem = reply.results.find(({ error }) => error !== undefined)?.error;
     return problem === undefined ? reply.results.map((result) => result.id ?? '') : fromProblem(problem);

@@ -2,8 +2,9 @@
  * Scans Add requests and items for the few fields that a store needs, without decoding or copying them. A protobuf
  * decoder accepts all input that these functions accept, and reads the same values.
  */
+
+import { bigintOf, WireReader } from '../common/wire_reader.js';
 import { AddRequestTag, CookiesTag, MetaTag, QItemTag } from './generated/types.js';
-import { bigintOf, WireReader } from './wire_reader.js';
 
 /** The byte ranges of the items within an Add request. One flat array avoids an object per item. */
 export class ItemRanges {

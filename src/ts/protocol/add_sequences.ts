@@ -1,7 +1,8 @@
 /** Reads the sequence numbers by which a store deduplicates resent items. See docs/from-files/wire-protocol.md. */
+
+import { WireReader } from '../common/wire_reader.js';
 import { PhxError } from '../errors.js';
 import { AddRequestTag, SequenceRunTag } from './generated/types.js';
-import { WireReader } from './wire_reader.js';
 
 /** The producer of an Add request and the sequence numbers of its items. */
 export interface AddSequences {

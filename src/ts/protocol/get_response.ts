@@ -3,6 +3,8 @@
  * once and allocates one object per message. It accepts the same input as the generated code and returns the same
  * values.
  */
+
+import { WireReader } from '../common/wire_reader.js';
 import {
   type Addr,
   AddrTag,
@@ -21,7 +23,6 @@ import {
   SessionTag,
   type GetResponse as WireGetResponse,
 } from './generated/types.js';
-import { WireReader } from './wire_reader.js';
 
 /** An item of a GetResponse. */
 export interface FetchedItem extends QItem {

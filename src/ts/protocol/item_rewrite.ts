@@ -2,9 +2,10 @@
  * Re-encodes an item when it is retried, stored as a dead letter or enqueued again from one, without losing fields that
  * this release does not know.
  */
+
+import { WireReader } from '../common/wire_reader.js';
 import { QItemTag } from './generated/types.js';
 import { encode, type FetchedItem, type QItem } from './messages.js';
-import { WireReader } from './wire_reader.js';
 
 /** The fields that change when an item moves to another queue. */
 export type ItemChanges = Partial<

@@ -8,13 +8,13 @@
 
 import Long from 'long';
 import protobuf from 'protobufjs/minimal.js';
+import { bigintOf, WireReader } from '../common/wire_reader.js';
 import { assert, PhxError } from '../errors.js';
 import { BATCH_CODECS } from './generated/batch_codecs.js';
 import { SCHEMAS } from './generated/schemas.js';
 import type { Messages as GeneratedMessages, MessageName } from './generated/types.js';
 import { type GetResponse, readGetResponse } from './get_response.js';
 import { UINT64_MAX } from './limits.js';
-import { bigintOf, WireReader } from './wire_reader.js';
 import { WireWriter } from './wire_writer.js';
 
 export type * from './generated/types.js';

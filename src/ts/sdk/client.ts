@@ -10,8 +10,9 @@ import { Queue } from './queue.js';
 import { Session } from './session.js';
 import type { QueueInfo } from './settings.js';
 import type { TlsOptions } from './transport/connector.js';
+import { FAILOVER_MS, TIMEOUT_MS } from './transport/servers.js';
 import { TRANSPORTS, type TransportName } from './transport/stream_opener.js';
-import { FAILOVER_MS, TIMEOUT_MS, Transport } from './transport/transport.js';
+import { Transport } from './transport/transport.js';
 import { toCamelCase } from './wire.js';
 import type { CloseOptions } from './working/worker_options.js';
 

@@ -37,14 +37,20 @@ export function stopTimer(timer: NodeJS.Timeout | undefined): void {
 }
 
 /**
- * Limits a wait for the network, and returns a function that cancels the limit. A process that was frozen or blocked
- * runs its timers before it reads its sockets, so a limit that has passed meanwhile is extended once.
+ * How much longer a time limit lasts whose timer is `late_ms` late. A process that was frozen or blocked runs its timers
+ * before it reads its sockets, so a limit that has passed meanwhile is extended once.
  */
+export function stallGraceMs(late_ms: number, limit_ms: number): number {
+  return late_ms < STALL_MS_MIN ? 0 : Math.min(limit_ms, STALL_GRACE_MS);
+}
+
+/** Limits a wait for the network, with the grace of `stallGraceMs`. Returns a function that cancels the limit. */
 export function startTimeLimit(onExpiry: () => void, limit_ms: number): () => void {
   const due_ms = now() + limit_ms;
   let timer = startTimer(() => {
-    if (now() - due_ms < STALL_MS_MIN) onExpiry();
-    else timer = startTimer(onExpiry, Math.min(limit_ms, STALL_GRACE_MS));
+    const grace_ms = stallGraceMs(now() - due_ms, limit_ms);
+    if (grace_ms > 0) timer = startTimer(onExpiry, grace_ms);
+    else onExpiry();
   }, limit_ms);
   return () => stopTimer(timer);
 }

@@ -8,7 +8,7 @@ import { argumentError, PhxQueueError } from './errors.js';
 import type { Session } from './session.js';
 import type { NewQueueSettings } from './settings.js';
 import { settingsRequest } from './settings_options.js';
-import { RETRY_BACKOFF } from './transport/transport.js';
+import { RETRY_BACKOFF } from './transport/request.js';
 import { pause } from './waiting.js';
 import { pathOf } from './wire.js';
 

@@ -6,7 +6,9 @@ import { now, startTimeLimit, startTimer, stopTimer } from './clock.js';
 import { abortError, closedError, PhxQueueError } from './errors.js';
 import { CLOSE_GRACE_MS } from './limits.js';
 import { QueueLink, type ReceiveRequest, releaseAll } from './link.js';
-import type { RequestOptions, Transport } from './transport/transport.js';
+import type { CallName } from './transport/calls.js';
+import type { RequestOptions } from './transport/request.js';
+import type { Transport } from './transport/transport.js';
 import { ConditionVariable, onAbort } from './waiting.js';
 import { Isolation } from './working/isolation.js';
 import type { Lease } from './working/lease.js';
@@ -87,16 +89,28 @@ export class Session {
 
   /** Makes a request that `close` waits for. */
   async request<Reply = object>(method: string, path: string, options?: RequestOptions): Promise<Reply> {
-    if (this.#is_closed) throw closedError();
-    this.#requests += 1;
     try {
-      const reply = await this.#transport.request<Reply>(method, path, options);
-      if (typeof reply !== 'string') return reply;
-      const problem = `${this.url} answered with text instead of JSON: is it a PhxQueue server?`;
-      throw new PhxQueueError('bad_reply', problem, { outcomeUnknown: method !== 'GET' });
+      return await this.#track(() => this.#transport.request<Reply>(method, path, options), method !== 'GET');
     } finally {
       const queue = method === 'DELETE' || /\/(abort|purge)$/.test(path) ? path.split('/')[3] : undefined;
       if (queue !== undefined) this.#links.get(queue)?.noteEndedMessages();
+    }
+  }
+
+  /** Like `request`, for a call that a stream can carry. */
+  call<Reply = object>(name: CallName, options: RequestOptions): Promise<Reply> {
+    return this.#track(() => this.#transport.call<Reply>(name, options), true);
+  }
+
+  async #track<Reply>(start: () => Promise<Reply>, is_change: boolean): Promise<Reply> {
+    if (this.#is_closed) throw closedError();
+    this.#requests += 1;
+    try {
+      const reply = await start();
+      if (typeof reply !== 'string') return reply;
+      const problem = `${this.url} answered with text instead of JSON: is it a PhxQueue server?`;
+      throw new PhxQueueError('bad_reply', problem, { outcomeUnknown: is_change });
+    } finally {
       this.#requests -= 1;
       this.#changes.notify();
     }

@@ -41,6 +41,43 @@ export function oncePerTurn(run: () => void): () => void {
   };
 }
 
+/** The tasks for the end of this turn of the event loop. */
+const DUE = { calls: [] as (() => void)[], writes: [] as (() => void)[] };
+let is_end_scheduled = false;
+
+/**
+ * Like `oncePerTurn`, for the SDK's traffic. The tasks that make calls run first, and those that write them follow at
+ * once, so an ack and the credit that it frees leave together, in the turn in which the handler ended.
+ */
+export function trafficTask(phase: keyof typeof DUE, run: () => void): () => void {
+  let is_due = false;
+  const fire = (): void => {
+    is_due = false;
+    run();
+  };
+  return () => {
+    if (is_due) return;
+    is_due = true;
+    DUE[phase].push(fire);
+    scheduleEnd();
+  };
+}
+
+function scheduleEnd(): void {
+  if (!is_end_scheduled) setImmediate(endTurn);
+  is_end_scheduled = true;
+}
+
+function endTurn(): void {
+  try {
+    for (const fire of DUE.calls.splice(0)) fire();
+    for (const fire of DUE.writes.splice(0)) fire();
+  } finally {
+    is_end_scheduled = false;
+    if (DUE.calls.length + DUE.writes.length > 0) scheduleEnd();
+  }
+}
+
 /** Resolves at the end of this turn of the event loop. */
 export function endOfTurn(): Promise<void> {
   return new Promise((resolve) => setImmediate(resolve));

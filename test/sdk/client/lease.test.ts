@@ -1,9 +1,10 @@
 import { setImmediate as turn } from 'node:timers/promises';
 import test from 'ava';
+import { FrameKind } from '../../../src/ts/common/stream_frames.js';
 import { PhxQueueError } from '../../../src/ts/sdk/errors.js';
 import { Lease } from '../../../src/ts/sdk/working/lease.js';
 import { LeaseKeeper } from '../../../src/ts/sdk/working/lease_keeper.js';
-import { Settler } from '../../../src/ts/sdk/working/settler.js';
+import { type OnEnd, Settler } from '../../../src/ts/sdk/working/settler.js';
 import { gate } from './fixture.js';
 
 const LEASE_MS = 600_000;
@@ -12,7 +13,8 @@ const LEASE_MS = 600_000;
 function leaseWith(left_ms: number) {
   const asked: number[] = [];
   const reply = gate();
-  const add = (_receipt: string, { lease_ms }: { lease_ms: number }) => asked.push(lease_ms) && reply.opened;
+  const add = (_message: object, { lease_ms }: { lease_ms: number }, onEnd: OnEnd) =>
+    asked.push(lease_ms) && reply.opened.then(() => onEnd(undefined));
   const granted_ms = performance.now() - LEASE_MS + left_ms;
   return { asked, reply, lease: new Lease({ extend: { add } } as never, {} as never, LEASE_MS, granted_ms) };
 }
@@ -44,14 +46,8 @@ test("a worker's extension does not undo a longer one that is in flight", async 
 /** Returns a lease whose requests wait in `requests` until the test lets them fail. */
 function leaseThatFails() {
   const requests: ((code: string) => void)[] = [];
-  const add = (_receipt: string, _fields: unknown, onFailure: (error: PhxQueueError) => void) =>
-    new Promise((_, reject) =>
-      requests.push((code) => {
-        const error = new PhxQueueError(code, code);
-        onFailure(error);
-        reject(error);
-      }),
-    );
+  const add = (_message: object, _fields: unknown, onEnd: OnEnd) =>
+    requests.push((code) => onEnd(new PhxQueueError(code, code)));
   const settlers = { extend: { add }, ack: { add } };
   return { requests, lease: new Lease(settlers as never, {} as never, LEASE_MS, performance.now()) };
 }
@@ -108,7 +104,10 @@ test('an abort request fires the signal but keeps the lease, and a revocation en
 
 test('the reply to an extension tells a handler about an abort, which keeps its lease', async (t) => {
   const results = [{ ok: true }, { ok: true, abort_requested: true }];
-  const extend = new Settler({ request: async () => ({ results }), timeout_ms: LEASE_MS } as never, '/extend');
+  const extend = new Settler({ call: async () => ({ results }), timeout_ms: LEASE_MS } as never, {
+    kind: FrameKind.EXTEND,
+    queue: 'q',
+  });
   const leases = results.map(() => new Lease({ extend } as never, {} as never, LEASE_MS, performance.now()));
   await Promise.all(leases.map((lease) => lease.extend()));
   const codes = leases.map(({ signal }) => signal.reason?.code);

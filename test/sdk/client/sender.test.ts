@@ -18,18 +18,18 @@ const LOST = new PhxQueueError('unreachable', 'lost', { retryable: true, outcome
 
 function setUp(timeout_ms = TEST_TIMEOUT_MS) {
   const requests: (Body & { options: RequestOptions; reply: (outcome?: PhxQueueError | object[]) => void })[] = [];
-  const request = (_method: string, _path: string, options: RequestOptions) =>
+  const call = (_name: object, options: RequestOptions) =>
     new Promise((resolve, reject) => {
       const body = options.body as Body;
       const reply = (outcome: PhxQueueError | object[] = body.messages.map(() => STORED)): void =>
         Array.isArray(outcome) ? resolve({ results: outcome }) : reject(outcome);
       requests.push({ options, reply, ...body });
     });
-  const sender = new QueueSender({ request, timeout_ms } as never, '/');
+  const sender = new QueueSender({ call, timeout_ms } as never, 'q');
   /** Sends a message whose key is its first letter, and resolves to the confirmation or the error. */
   const send = async (body: string, bytes = 1, tenant?: string) => {
     const json = { body, key: body[0], dedup_id: undefined, tenant };
-    const [outcome] = await sender.add([{ json, bytes }]);
+    const [outcome] = await sender.add([{ json, bytes } as never]);
     return outcome?.catch((error: PhxQueueError) => error);
   };
   /** Lets the sender act, and returns the bodies of all requests so far. */

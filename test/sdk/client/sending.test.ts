@@ -300,7 +300,7 @@ test('a request that is repeated for one of its messages states the age of the f
   const transport = new Transport(url);
   t.teardown(() => transport.close());
   const json = { body: 'a', key: undefined, dedup_id: undefined, tenant: undefined };
-  await Promise.all(await new QueueSender(transport, '/').add([{ json, bytes: 1 }]));
+  await Promise.all(await new QueueSender(transport, 'q').add([{ json, bytes: 1 }]));
   t.deepEqual(
     seen.map(({ headers }) => String(headers['phxqueue-change']).endsWith('age=0')),
     [true, false],

@@ -1,7 +1,9 @@
 // AVA fails this file if a call that a handler does not await causes an unhandled rejection.
+
 import { setImmediate as turn } from 'node:timers/promises';
 import test from 'ava';
 import { withoutStack } from '../../../src/ts/common/error_text.js';
+import { FrameKind } from '../../../src/ts/common/stream_frames.js';
 import type { Message, NackOptions } from '../../../src/ts/index.js';
 import { Transport } from '../../../src/ts/sdk/transport/transport.js';
 import { Settler } from '../../../src/ts/sdk/working/settler.js';
@@ -150,15 +152,12 @@ test('a request repeats only its receipts that may succeed later, and remembers 
   const server = await fakeServer(t, () => ({ body: { results: replies.shift() } }));
   const transport = new Transport(server.url, { timeoutMs: TEST_TIMEOUT_MS, failoverMs: TEST_TIMEOUT_MS });
   t.teardown(() => transport.close());
-  const settler = new Settler(transport, '/ack');
+  const settler = new Settler(transport, { kind: FrameKind.ACK, queue: 'q' });
   const outcomes: unknown[] = [];
   for (const receipt of 'abc') {
-    settler
-      .add(receipt, undefined, () => undefined)
-      .then(
-        () => outcomes.push(receipt),
-        ({ outcomeUnknown }) => outcomes.push([receipt, outcomeUnknown]),
-      );
+    settler.add({ receipt } as never, undefined, (error) =>
+      outcomes.push(error ? [receipt, error.outcomeUnknown] : receipt),
+    );
   }
   await settler.drain();
   t.deepEqual(outcomes, ['a', ['c', false], ['b', true]]);
@@ -170,13 +169,14 @@ test('a request repeats only its receipts that may succeed later, and remembers 
 
 test('a settler has at most four requests in progress, and a large batch lets others go between its parts', async (t) => {
   const requests: { receipts: string[]; finish: () => void }[] = [];
-  const request = (_method: string, _path: string, { body: { receipts } }: { body: { receipts: string[] } }) =>
+  const call = (_name: object, { body: { receipts } }: { body: { receipts: string[] } }) =>
     new Promise((resolve) => {
       requests.push({ receipts, finish: () => resolve({ results: receipts.map(() => ({ ok: true })) }) });
     });
-  const settler = new Settler({ request, timeout_ms: TEST_TIMEOUT_MS } as never, '/nack');
-  for (const _ of range(5_000)) void settler.add('many', undefined, t.fail as never);
-  void settler.add('one', { dead: true }, t.fail as never);
+  const settler = new Settler({ call, timeout_ms: TEST_TIMEOUT_MS } as never, { kind: FrameKind.NACK, queue: 'q' });
+  const onEnd = (error?: Error) => error && t.fail(error.message);
+  for (const _ of range(5_000)) settler.add({ receipt: 'many' } as never, undefined, onEnd);
+  settler.add({ receipt: 'one' } as never, { dead: true }, onEnd);
   await turn();
   t.deepEqual(
     requests.map(({ receipts }) => receipts.length),

@@ -79,13 +79,13 @@ test('one relayed reply sends the next call to the leader, and so does one after
   const leaders = new Leaders(endpoints, {});
   const nextAfter = async (leader: string) => {
     leaders.noteRelayed('jobs', leader);
-    await leaders.openingFor('/v1/queues/jobs/messages');
-    return leaders.endpointFor('/v1/queues/jobs/messages')?.node_name;
+    await leaders.openingFor('jobs');
+    return leaders.endpointFor('jobs')?.node_name;
   };
   t.deepEqual([await nextAfter('b'), await nextAfter('c')], ['b', 'c']);
-  t.is(leaders.endpointFor('/v1/queues/other/messages'), undefined);
+  t.is(leaders.endpointFor('other'), undefined);
   t.true(leaders.noteRelayed('jobs', 'b'));
-  t.is(leaders.openingFor('/v1/queues/jobs/messages'), undefined, 'a leader with a stream needs no search');
+  t.is(leaders.openingFor('jobs'), undefined, 'a leader with a stream needs no search');
 
   leaders.avoid(endpoints[3] as Endpoint);
   t.is(await nextAfter('c'), undefined);

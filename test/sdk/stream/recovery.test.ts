@@ -58,15 +58,15 @@ test('a worker that closes between two lost deliveries releases the second', asy
 test('a receive that gives up has its lost deliveries released once a server answers again', async (t) => {
   const requests: string[] = [];
   let [lost_id, failures] = ['', 0];
-  const request = async (_method: string, path: string, options: RequestOptions) => {
+  const call = async ({ kind }: { kind: number }, options: RequestOptions) => {
     const body = options.body as { request_id: string; receipts?: string[] };
     lost_id ||= body.request_id;
     failures += 1;
     if (failures <= 2) throw new PhxQueueError('unreachable', 'down', { retryable: true, outcomeUnknown: true });
-    requests.push(path.endsWith('/release') ? `release ${body.receipts}` : `repeats ${body.request_id === lost_id}`);
+    requests.push(kind === FrameKind.RELEASE ? `release ${body.receipts}` : `repeats ${body.request_id === lost_id}`);
     return { messages: [{ id: 'm', receipt: 'r' }], lease_ms: 1_000, results: [{ ok: true }] };
   };
-  const link = new QueueLink({ request, timeout_ms: 1_000 } as unknown as Transport, 'jobs');
+  const link = new QueueLink({ call, timeout_ms: 1_000 } as unknown as Transport, 'jobs');
   await t.throwsAsync(link.receive({ max: 1 } as ReceiveRequest, new AbortController().signal), {
     code: 'unreachable',
   });
@@ -76,7 +76,7 @@ test('a receive that gives up has its lost deliveries released once a server ans
 
 test('the search for lost deliveries offers the remaining credit, and ends at a message to isolate', async (t) => {
   const limits: unknown[] = [];
-  const request = async (_method: string, _path: string, { receiving, onRepeat }: RequestOptions) => {
+  const call = async (_name: object, { receiving, onRepeat }: RequestOptions) => {
     // The first request loses its stream, and is repeated.
     if (receiving?.held_ms === 0) {
       receiving.held_ms = 1;
@@ -85,7 +85,7 @@ test('the search for lost deliveries offers the remaining credit, and ends at a 
     limits.push(receiving?.max);
     return { messages: [{ receipt: 'r', isolate: limits.length === 2 }], lease_ms: 1_000 };
   };
-  const link = new QueueLink({ request } as unknown as Transport, 'jobs');
+  const link = new QueueLink({ call } as unknown as Transport, 'jobs');
   const subscriber = { credit: () => 5, onLeases: () => undefined };
   await link.receive({ max: 5 } as ReceiveRequest, new AbortController().signal, subscriber);
   t.deepEqual(limits, [5, 4]);

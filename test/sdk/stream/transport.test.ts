@@ -192,11 +192,14 @@ fullTest('a subscription that has outlasted its time limit still survives a brok
   t.teardown(() => transport.close());
   const subscription = { credit: () => 1, onDelivery: () => 0, onCredit: undefined };
   const receiving = { subscription, max: 1, held_ms: 0, leased_ms: 0 };
-  const receiving_reply = transport.request('POST', `/v1/queues/${name}/receive`, {
-    body: { request_id: 'once' },
-    repeatable: true,
-    receiving,
-  });
+  const receiving_reply = transport.call(
+    { kind: FrameKind.SUBSCRIBE, queue: name },
+    {
+      body: { request_id: 'once' },
+      repeatable: true,
+      receiving,
+    },
+  );
   await untilWaiting(1);
   await delay(transport.timeout_ms);
   proxy.cut();

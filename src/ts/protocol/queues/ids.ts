@@ -1,10 +1,8 @@
-/**
- * The textual forms of message ids and receipts. Applications treat both as opaque.
- *
- * A message id is a UUID of version 8. It holds the queue's random 48-bit nonce, the partition's 12-bit index and the
- * message's number in the partition. The nonce keeps the ids of different queues and clusters apart.
- */
+/** Converts between the numbers of a message or a lease and their textual forms, which common/id_formats.ts defines. */
+import { messageIdFormatter, RECEIPT_RADIX, receiptFormatter } from '../../common/id_formats.js';
 import type { QueueEntry } from '../messages.js';
+
+export { messageIdFormatter, receiptFormatter };
 
 /** Identifies a message within its queue. */
 export interface MessageAddress {
@@ -20,9 +18,6 @@ export interface Receipt extends MessageAddress {
   readonly lease: number;
 }
 
-const RADIX = 36;
-/** A lower number fits in the last group of a UUID, so its digits need not be split. */
-const LAST_GROUP_END = 2 ** 48;
 const [DOT, DIGIT_0, LETTER_A] = [0x2e, 0x30, 0x61];
 const MESSAGE_ID = /^([0-9a-f]{8})-([0-9a-f]{4})-8([0-9a-f]{3})-8([0-9a-f]{3})-([0-9a-f]{12})$/;
 const RECEIPT = /^[0-9a-z]{1,11}(?:\.[0-9a-z]{1,11}){5}$/;
@@ -30,18 +25,6 @@ const RECEIPT = /^[0-9a-z]{1,11}(?:\.[0-9a-z]{1,11}){5}$/;
 /** Returns the id by which applications know a message. */
 export function formatMessageId(queue: QueueEntry, { index, id }: MessageAddress): string {
   return messageIdFormatter(queue, index)(id);
-}
-
-/** Returns `formatMessageId` for one partition. Formatting the nonce costs most, so a batch does that only once. */
-export function messageIdFormatter({ nonce }: QueueEntry, index: number): (id: number) => string {
-  const queue = hex(nonce, 12);
-  const prefix = [queue.slice(0, 8), queue.slice(8), `8${hex(index, 3)}`, '8'].join('-');
-  const usual_prefix = `${prefix}000-`;
-  return (id) => {
-    if (id < LAST_GROUP_END) return usual_prefix + hex(id, 12);
-    const number = hex(id, 15);
-    return `${prefix}${number.slice(0, 3)}-${number.slice(3)}`;
-  };
 }
 
 /** Returns null unless `text` is the id of a message of this queue. */
@@ -59,19 +42,9 @@ export function formatReceipt(queue: QueueEntry, { group_id, index, id, lease }:
   return receiptFormatter(queue, group_id, index)(id, lease);
 }
 
-/** Returns `formatReceipt` for one group and partition, so that a batch formats their numbers only once. */
-export function receiptFormatter(
-  { cluster_id, queue_uid }: QueueEntry,
-  group_id: number,
-  index: number,
-): (id: number, lease: number) => string {
-  const prefix = [cluster_id, queue_uid, group_id, index].map((number) => number.toString(RADIX)).join('.');
-  return (id, lease) => `${prefix}.${id.toString(RADIX)}.${lease.toString(RADIX)}`;
-}
-
 /** Returns the first part of a queue's receipts, by which the PostgreSQL inbox tells clusters apart. */
 export function formatClusterId({ cluster_id }: QueueEntry): string {
-  return cluster_id.toString(RADIX);
+  return cluster_id.toString(RECEIPT_RADIX);
 }
 
 /** Returns null unless `text` is a receipt from this queue of this cluster. */
@@ -91,12 +64,8 @@ function numbersOf(receipt: string): number[] {
   for (let at = 0; at < receipt.length; at += 1) {
     const code = receipt.charCodeAt(at);
     if (code === DOT) numbers.push(number);
-    number = code === DOT ? 0 : number * RADIX + (code < LETTER_A ? code - DIGIT_0 : code - LETTER_A + 10);
+    number = code === DOT ? 0 : number * RECEIPT_RADIX + (code < LETTER_A ? code - DIGIT_0 : code - LETTER_A + 10);
   }
   numbers.push(number);
   return numbers;
-}
-
-function hex(number: number, digits: number): string {
-  return number.toString(16).padStart(digits, '0');
 }

@@ -3,8 +3,8 @@
  * have 100,000 headers and more. On a busy machine, converting them at once takes longer than a master's lease.
  */
 import { concatInTurns, mapInTurns } from '../../common/turn_budget.js';
+import { WireReader, WireType } from '../../common/wire_reader.js';
 import { decode, encode, type Init, type QueueMessage, type SendRequest } from '../messages.js';
-import { WireReader, WireType } from '../wire_reader.js';
 
 /** The most headers that are converted without a pause. */
 export const AT_ONCE_HEADERS_MAX = 10_000;

@@ -11,6 +11,10 @@ export class Backlog {
   /** The sends that others have passed, by key. They are older than all of `#waiting`. */
   readonly #passed = new Map<string | undefined, PendingSend[]>();
 
+  get is_empty(): boolean {
+    return this.#waiting.length === 0 && this.#passed.size === 0;
+  }
+
   push(send: PendingSend): void {
     this.#waiting.push(send);
   }
@@ -30,7 +34,7 @@ export class Backlog {
     }
     removeWhile(this.#waiting, (send) => {
       const key = scopedKeyOf(send);
-      if (!busy_keys.has(key)) return offer(send);
+      if (key === undefined || !busy_keys.has(key)) return offer(send);
       if (this.#passed.get(key)?.push(send) === undefined) this.#passed.set(key, [send]);
       return true;
     });

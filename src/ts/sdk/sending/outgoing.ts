@@ -14,6 +14,7 @@ import { asNumber, asRecord, isRecord } from '../../common/option_values.js';
 import type { EncodedBody } from '../body.js';
 import { argumentError, PhxQueueError, strictOptions } from '../errors.js';
 import { ignoreOption } from '../options.js';
+import type { CheckedMessage } from '../transport/calls.js';
 import { formatInstant, toCamelName } from '../wire.js';
 
 /** The options of one message. */
@@ -96,12 +97,7 @@ const SDK_ERRORS: ErrorStyle = {
 /** A checked message. */
 export interface Outgoing {
   /** The message as the HTTP API takes it. */
-  readonly json: {
-    readonly key: string | undefined;
-    readonly dedup_id: string | undefined;
-    readonly dedup_mode?: string | undefined;
-    readonly tenant?: string | undefined;
-  };
+  readonly json: CheckedMessage;
   readonly bytes: number;
 }
 
@@ -127,7 +123,10 @@ export function toOutgoing({ body, body_base64, bytes }: EncodedBody, options: M
   checkFields(json, SDK_ERRORS);
   const header_bytes = json.headers === undefined ? 0 : checkHeaders(json.headers);
   checkSizes(bytes, header_bytes, SDK_ERRORS);
-  return { json, bytes: bytes + header_bytes + sizeOf(json.key) + sizeOf(json.dedup_id) + sizeOf(json.tenant) };
+  return {
+    json: json as CheckedMessage,
+    bytes: bytes + header_bytes + sizeOf(json.key) + sizeOf(json.dedup_id) + sizeOf(json.tenant),
+  };
 }
 
 /**
@@ -217,7 +216,8 @@ function headersOf(options: MessageOptions): Record<string, string> | undefined 
  */
 function checkHeaders(headers: Record<string, string>): number {
   let bytes = 0;
-  for (const [name, value] of Object.entries(headers)) {
+  for (const name of Object.keys(headers)) {
+    const value = headers[name];
     if (value === undefined || value === null) {
       delete headers[name];
       continue;

@@ -5,7 +5,7 @@ import { queue_events } from '../events.js';
 import { OptionReader, optionsObject, readSignal } from '../options.js';
 import { copyOptions, MESSAGE_NAMES, type MessageOptions, type Outgoing, toOutgoing } from './outgoing.js';
 import type { SentMessage } from './send_request.js';
-import type { Outcomes, QueueSender } from './sender.js';
+import { type Outcomes, onlyOutcome, type QueueSender } from './sender.js';
 
 /** Options of `Queue.send`. */
 export interface SendOptions extends MessageOptions {
@@ -43,18 +43,26 @@ export interface SendDestination<Input> {
   readonly queue: string;
   /** The server that the client uses at present. */
   readonly url?: string;
-  readonly sender: Pick<QueueSender, 'add'>;
+  readonly sender: Pick<QueueSender, 'add'> & Partial<Pick<QueueSender, 'addOne'>>;
   /** It is a method, because a property would keep a `Queue<Order>` from being assigned to a `Queue`. */
   encode(body: Input): EncodedBody | Promise<EncodedBody>;
 }
 
-/** Sends one message. */
+/** Sends one message. It throws if the message is invalid. */
 export function sendOne<Input>(to: SendDestination<Input>, body: Input, given: SendOptions): Promise<SentMessage> {
   const options = optionsObject('send', given);
   SEND_NAMES.check(options);
-  const first = ([outcome]: Outcomes): Promise<SentMessage> => outcome ?? Promise.reject(new Error('no outcome'));
-  const outcomes = submit(to, [body], [options], readSignal(options.signal));
-  return outcomes instanceof Promise ? outcomes.then(first) : first(outcomes);
+  const signal = readSignal(options.signal);
+  const { sender } = to;
+  let outcomes: Outcomes | Promise<Outcomes>;
+  if (queue_events.send.active || sender.addOne === undefined) outcomes = submit(to, [body], [options], signal);
+  else {
+    const encoded = to.encode(body);
+    if (!(encoded instanceof Promise)) return sender.addOne(toOutgoing(encoded, options), signal);
+    const checking = encoded.then((each) => [toOutgoing(each, options)]);
+    outcomes = sender.add(checking, signal);
+  }
+  return outcomes instanceof Promise ? outcomes.then(onlyOutcome) : onlyOutcome(outcomes);
 }
 
 /** Sends several messages, and waits for the outcome of each. */

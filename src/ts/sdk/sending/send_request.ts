@@ -2,7 +2,9 @@
 import { Backoff } from '../../common/backoff.js';
 import { now } from '../clock.js';
 import { asPhxQueueError, fromProblem, isTransient, type PhxQueueError, withOutcome } from '../errors.js';
-import { RETRY_BACKOFF, type Transport } from '../transport/transport.js';
+import { type CallName, CheckedSends } from '../transport/calls.js';
+import { RETRY_BACKOFF } from '../transport/request.js';
+import type { Transport } from '../transport/transport.js';
 import { pause } from '../waiting.js';
 import { type ResultJson, resultsOf } from '../wire.js';
 import type { Outgoing } from './outgoing.js';
@@ -38,7 +40,7 @@ export interface PendingSend extends Outgoing {
 /** Where the messages go, and the numbers by which the server recognizes a repetition. */
 export interface SendTarget {
   readonly transport: Transport;
-  readonly path: string;
+  readonly call: CallName;
   readonly producer_id: string;
   readonly settled_below: number;
   readonly began_ms: number;
@@ -50,13 +52,26 @@ export interface SendTarget {
 }
 
 /** Resolves the messages that get stored, and sets `error` in the others. It never rejects. */
-export async function sendRequest(target: SendTarget, sends: readonly PendingSend[], first: number): Promise<void> {
+export function sendRequest(target: SendTarget, sends: readonly PendingSend[], first: number): Promise<void> {
+  return attempt(target, sends, first, (may_help) =>
+    hasError(sends) ? sendRest(target, sends, first, may_help) : undefined,
+  );
+}
+
+/** Continues after the first attempt has failed for some messages. */
+async function sendRest(
+  target: SendTarget,
+  sends: readonly PendingSend[],
+  first: number,
+  may_help: boolean,
+): Promise<void> {
   const backoff = new Backoff(RETRY_BACKOFF);
-  while ((await attempt(target, sends, first)) && hasError(sends, isTransient)) {
+  for (let retries = may_help; retries && hasError(sends, isTransient); ) {
     const pause_ms = backoff.next();
     if (now() + pause_ms >= target.until_ms) return;
     target.onRetry();
     await pause(pause_ms);
+    retries = await attempt(target, sends, first, (helps) => helps);
   }
   if (sends.length === 1) return;
   if (hasError(sends, ({ code, status }) => code === 'bad_reply' && status === 413)) target.onTooLarge(sends);
@@ -71,33 +86,46 @@ export async function sendRequest(target: SendTarget, sends: readonly PendingSen
 }
 
 /**
- * Returns whether another attempt may help. It does not if the transport has done all useful retries, or if only a store
+ * Tells `next` whether another attempt may help. It does not if the transport has done all useful retries, or if only a store
  * that is down has failed: waiting for that store would hold up the later messages for the others.
  */
-async function attempt(target: SendTarget, sends: readonly PendingSend[], first_sequence: number): Promise<boolean> {
-  const { transport, path, producer_id: id, settled_below, until_ms } = target;
+function attempt<Result>(
+  target: SendTarget,
+  sends: readonly PendingSend[],
+  first_sequence: number,
+  next: (may_help: boolean) => Result | Promise<Result>,
+): Promise<Result> {
+  const { transport, call, producer_id: id, settled_below, until_ms } = target;
   const messages = sends.map(({ json }) => json);
   // A pub ignores the numbers, and refuses a request with this mark instead of storing duplicates.
-  const bodyOf = (repeated?: true): object => ({ messages, producer: { id, first_sequence, settled_below, repeated } });
+  const bodyOf = (repeated?: true): object =>
+    new CheckedSends(messages, { id, first_sequence, settled_below, repeated });
   const repeats = sends.some(({ state, error }) => state === 'stored' || error?.outcomeUnknown) || undefined;
   const earlierMs = repeats && target.began_ms;
-  const options = { body: bodyOf(repeats), earlierMs, repeatable: true, timeoutMs: until_ms - now() };
   // The transport may repeat the request, and then only it knows that an attempt may have been stored.
   let was_repeated = false;
   const onRepeat = (): object => {
     was_repeated = true;
     return bodyOf(true);
   };
-  try {
-    const results = resultsOf(await transport.request('POST', path, { onRepeat, ...options }), sends.length, 'id');
-    for (const [at, send] of sends.entries()) record(send, results[at] ?? {}, was_repeated);
-    return results.some(({ error }) => error !== undefined && error.down_store === undefined);
-  } catch (caught) {
+  const onFailure = (caught: unknown): Result | Promise<Result> => {
     const error = asPhxQueueError(caught);
     // The failure that led to the repetition tells the caller more than its refusal.
     for (const send of sends) fail(send, error.code === 'not_repeatable' ? (send.error ?? error) : error, false);
-    return false;
-  }
+    return next(false);
+  };
+  const onReply = (reply: { results?: ResultJson[] }): Result | Promise<Result> => {
+    let results: ResultJson[];
+    try {
+      results = resultsOf(reply, sends.length, 'id');
+    } catch (error) {
+      return onFailure(error);
+    }
+    sends.forEach((send, at) => void record(send, results[at] ?? {}, was_repeated));
+    return next(results.some(({ error }) => error !== undefined && error.down_store === undefined));
+  };
+  const options = { body: bodyOf(repeats), onRepeat, earlierMs, repeatable: true, timeoutMs: until_ms - now() };
+  return transport.call<{ results?: ResultJson[] }>(call, options).then(onReply, onFailure);
 }
 
 function record(send: PendingSend, { id = '', duplicate, error }: ResultJson, was_repeated: boolean): void {

@@ -1,5 +1,6 @@
 import { describeValue } from '../../common/describe.js';
 import { NameCheck } from '../../common/option_check.js';
+import { FrameKind } from '../../common/stream_frames.js';
 import type { EncodedBody } from '../body.js';
 import { argumentError, asPhxQueueError, fromProblem, PhxQueueError } from '../errors.js';
 import { checkRange, KEY_BYTES_MAX } from '../limits.js';
@@ -87,12 +88,8 @@ export class Source<Input = unknown> {
     checkRange('previousSequence', previous_sequence, 0, first_sequence - 1);
     const source = { id: this.id, first_sequence, previous_sequence };
     const body = { messages: await Promise.all(messages.map((message, at) => this.#toJson(message, at))), source };
-    const path = pathOf(this.#queue, 'messages');
-    const reply = await this.#session.request<{ results?: ResultJson[] }>('POST', path, {
-      body,
-      signal,
-      repeatable: true,
-    });
+    const call = { kind: FrameKind.SEND, queue: this.#queue };
+    const reply = await this.#session.call<{ results?: ResultJson[] }>(call, { body, signal, repeatable: true });
     return resultsOf(reply, messages.length, 'id').map(({ id = '', duplicate = false, error }) =>
       error === undefined ? { id, duplicate } : { error: fromProblem(error) },
     );

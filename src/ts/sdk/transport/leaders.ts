@@ -1,7 +1,6 @@
 /** Sends the calls of each queue to the node that leads it, which saves a network hop. */
 import { now, startTimer, stopTimer } from '../clock.js';
 import type { Endpoint } from './endpoint.js';
-import { queueOfPath } from './stream_opener.js';
 
 /** Beyond this many queues, the oldest one is forgotten. */
 const QUEUES_MAX = 1_000;
@@ -28,15 +27,15 @@ export class Leaders {
     this.#headers = headers;
   }
 
-  /** The server that leads the queue of a request, if a stream to it is open. */
-  endpointFor(path: string): Endpoint | undefined {
-    const name = this.#names.size === 0 ? undefined : this.#names.get(queueOfPath(path));
+  /** The server that leads a queue, if a stream to it is open. */
+  endpointFor(queue: string): Endpoint | undefined {
+    const name = this.#names.size === 0 ? undefined : this.#names.get(queue);
     return name === undefined ? undefined : this.#find(name);
   }
 
   /** A promise to await before `endpointFor`, if a stream to the leader may be about to open. */
-  openingFor(path: string): Promise<void> | undefined {
-    return this.#opening !== undefined && this.#names.has(queueOfPath(path)) ? this.#opening : undefined;
+  openingFor(queue: string): Promise<void> | undefined {
+    return this.#opening !== undefined && this.#names.has(queue) ? this.#opening : undefined;
   }
 
   /** Records the leader that a relayed reply has named. Returns whether the next call may go to that node. */

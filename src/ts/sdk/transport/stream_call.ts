@@ -1,14 +1,15 @@
 /** One call on a stream, from its first part to its last reply. */
 
 import { FrameKind } from '../../common/stream_frames.js';
-import type { Payloads } from '../../common/stream_payloads.js';
-import { PROBLEM } from '../../common/stream_payloads.js';
-import type { FramePart } from '../../common/stream_versions.js';
-import { now, startTimeLimit } from '../clock.js';
+import { PAYLOADS, type Payloads, PROBLEM } from '../../common/stream_payloads.js';
+import type { FramePart, StreamVersion } from '../../common/stream_versions.js';
+import { now, stallGraceMs } from '../clock.js';
 import { abortError, PhxQueueError } from '../errors.js';
 import { onAbort } from '../waiting.js';
+import type { CallName } from './calls.js';
 import type { Attempt, Subscription } from './endpoint.js';
-import { badReply, readContent, readReply } from './reply.js';
+import type { CompactCall, Handle, Handles } from './handles.js';
+import { badReply, type ReplyHead, readContent, readReply } from './reply.js';
 
 /** The server's clock may run faster than this one. A wait that it reports counts only with this share. */
 const CLOCK_SHARE = 0.999;
@@ -16,15 +17,13 @@ const CLOCK_SHARE = 0.999;
 const CANCEL_MS = 1_000;
 const NO_BYTES = Buffer.alloc(0);
 
-/** The kind and the queue of a call. */
-export interface CallName {
-  readonly kind: number;
-  readonly queue: string;
-}
-
 /** What a call needs of its stream. */
 export interface CallHost {
   readonly url: string;
+  readonly version: StreamVersion;
+  readonly handles: Handles | undefined;
+  /** Makes the stream call `checkTime` by this time. */
+  watchTime(due_ms: number): void;
   /** Queues a part for the end of this turn of the event loop. */
   write(part: FramePart): void;
   /** Makes the stream call `takeCredit` before its next write. */
@@ -36,10 +35,10 @@ export interface CallHost {
 /** A call whose caller waits. A subscription has no time limit, because the heartbeats find a dead server. */
 export class StreamCall {
   readonly id: number;
-  readonly queue: string;
+  readonly name: CallName;
+  readonly attempt: Attempt;
   readonly outcome: Promise<unknown>;
   readonly #host: CallHost;
-  readonly #attempt: Attempt;
   /** Undefined if the payloads are JSON. */
   readonly #payloads: Payloads | undefined;
   readonly #subscription: Subscription | undefined;
@@ -51,32 +50,61 @@ export class StreamCall {
   #is_cancelled = false;
   #resolve: (reply: unknown) => void = ignore;
   #reject: (error: PhxQueueError) => void = ignore;
-  #cancelLimit: () => void = ignore;
+  #compact: CompactCall | undefined;
+  /** The handle that the call has named, or that its latest reply has opened. */
+  #handle: Handle | undefined;
+  /** The time limit, when it ends, and whether a stall of this process has extended it. */
+  #limit_ms = Number.POSITIVE_INFINITY;
+  #due_ms = Number.POSITIVE_INFINITY;
+  #is_extended = false;
   readonly #forgetSignal: (() => void) | undefined;
 
-  constructor(host: CallHost, id: number, queue: string, attempt: Attempt, payloads: Payloads | undefined) {
+  constructor(host: CallHost, id: number, name: CallName, attempt: Attempt) {
     const { timeout_ms, signal, receiving } = attempt;
     this.id = id;
-    this.queue = queue;
+    this.name = name;
     this.#host = host;
-    this.#attempt = attempt;
-    this.#payloads = payloads;
+    this.attempt = attempt;
+    this.#payloads = host.version.number === 1 ? undefined : PAYLOADS[name.kind];
     this.#subscription = receiving?.subscription;
     this.#limits = [{ limit: receiving?.max ?? 0, sent_ms: this.#began_ms }];
     this.outcome = new Promise((resolve, reject) => {
       this.#resolve = resolve;
       this.#reject = reject;
     });
-    if (this.#subscription === undefined) {
-      const expire = (): void => this.lose('timeout', `no reply within ${Math.round(timeout_ms)} ms`);
-      this.#cancelLimit = startTimeLimit(expire, timeout_ms);
-    } else if (payloads !== undefined) this.#subscription.onCredit = this.#onCredit;
+    if (this.#subscription === undefined) this.#startTime(this.#began_ms, timeout_ms);
+    else if (this.#payloads !== undefined) this.#subscription.onCredit = this.#onCredit;
     this.#forgetSignal = signal && onAbort(signal, () => this.#abort(signal));
+  }
+
+  /** The handle that the call names instead of its queue. */
+  get named_handle(): Handle | undefined {
+    return this.#compact?.handle;
+  }
+
+  /** Sets the form in which the call is sent, and in which its replies are read. */
+  useForm(compact: CompactCall | undefined): void {
+    this.#compact = compact;
+    this.#handle = compact?.handle;
+  }
+
+  /** Gives up the call if its time is over. Returns when to check again. */
+  checkTime(now_ms: number): number {
+    // A timer may fire one millisecond early.
+    if (now_ms < this.#due_ms - 1) return this.#due_ms;
+    const grace_ms = this.#is_extended ? 0 : stallGraceMs(now_ms - this.#due_ms, this.#limit_ms);
+    this.#is_extended = true;
+    this.#due_ms = grace_ms > 0 ? now_ms + grace_ms : Number.POSITIVE_INFINITY;
+    if (grace_ms > 0) return this.#due_ms;
+    const { signal } = this.attempt;
+    if (signal?.aborted) this.#abandon(abortError(signal, true));
+    else this.lose('timeout', `no reply within ${Math.round(this.#limit_ms)} ms`);
+    return this.#due_ms;
   }
 
   /** Handles a reply. `must_move` asks a subscription to end, so that its next one can go to the leader. */
   onReply(part: FramePart, must_move: boolean): void {
-    const { receiving } = this.#attempt;
+    const { receiving } = this.attempt;
     while (this.#limits.length > 1 && (this.#limits[0]?.limit ?? 0) < (part.limit ?? 0)) this.#limits.shift();
     const sent_ms = this.#limits[0]?.sent_ms ?? this.#began_ms;
     if (receiving !== undefined) {
@@ -126,10 +154,14 @@ export class StreamCall {
   };
 
   #abort(signal: AbortSignal): void {
-    const abandon = (): void => this.#abandon(abortError(signal, true));
-    if (this.#subscription === undefined) abandon();
-    else this.#cancelLimit = startTimeLimit(abandon, CANCEL_MS);
+    if (this.#subscription === undefined) this.#abandon(abortError(signal, true));
+    else this.#startTime(now(), CANCEL_MS);
     this.cancel();
+  }
+
+  #startTime(now_ms: number, limit_ms: number): void {
+    [this.#limit_ms, this.#due_ms] = [limit_ms, now_ms + limit_ms];
+    this.#host.watchTime(this.#due_ms);
   }
 
   #abandon(error: PhxQueueError): void {
@@ -141,24 +173,45 @@ export class StreamCall {
   }
 
   #finish(): void {
-    const { receiving } = this.#attempt;
+    const { receiving } = this.attempt;
     if (receiving?.subscription !== undefined) {
       receiving.held_ms += now() - this.#began_ms;
       receiving.subscription.onCredit = undefined;
     }
-    this.#cancelLimit();
     this.#forgetSignal?.();
     this.#host.release(this);
   }
 
   /** Returns the content of a reply, or the error that it reports. */
-  #read({ status = 0, retry_after_ms, payload = NO_BYTES }: FramePart): unknown {
-    const retry_after = retry_after_ms ? `${Math.ceil(retry_after_ms / 1_000)}` : undefined;
-    const headers = { 'content-type': 'json', 'retry-after': retry_after };
-    const head = { url: this.#host.url, method: 'POST', status, headers };
+  #read(part: FramePart): unknown {
+    const { status = 0, payload = NO_BYTES } = part;
+    if (status === 200 && part.handle !== undefined) return this.#readCompact(part, part.handle);
+    const head = this.#headOf(part);
     if (this.#payloads === undefined) return readReply(head, payload.toString());
     const decoded = (status < 400 ? this.#payloads.reply : PROBLEM).decode(payload, 'client');
     return typeof decoded === 'string' ? badReply(head, 'a malformed payload') : readContent(head, decoded.value);
+  }
+
+  #readCompact(part: FramePart, handle_number: number): unknown {
+    if (part.opened !== undefined) this.#handle = this.#host.handles?.open(handle_number, part.opened);
+    const [compact, handle] = [this.#compact, this.#handle];
+    if (compact === undefined || handle?.number !== handle_number)
+      return badReply(this.#headOf(part), 'an unknown handle');
+    try {
+      return compact.read(part.payload ?? NO_BYTES, handle, part);
+    } catch {
+      return badReply(this.#headOf(part), 'a malformed payload');
+    }
+  }
+
+  #headOf({ status = 0, retry_after_ms }: FramePart): ReplyHead {
+    const retry_after = retry_after_ms ? `${Math.ceil(retry_after_ms / 1_000)}` : undefined;
+    return {
+      url: this.#host.url,
+      method: 'POST',
+      status,
+      headers: { 'content-type': 'json', 'retry-after': retry_after },
+    };
   }
 }
 

@@ -1,15 +1,18 @@
 /** One run of a workflow's handler: it skips the recorded steps, and ends the lease only while no step is running. */
+
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { Backoff, type BackoffLimits } from '../../common/backoff.js';
+import { FrameKind } from '../../common/stream_frames.js';
 import { errorMessage } from '../../errors.js';
 import { now } from '../clock.js';
 import { argumentError, asPhxQueueError, PhxQueueError } from '../errors.js';
 import type { Session } from '../session.js';
 import { ConditionVariable, endOfTurn, pause } from '../waiting.js';
-import { pathOf, type StepJson } from '../wire.js';
+import type { StepJson } from '../wire.js';
 import type { Lease } from '../working/lease.js';
 import { checkName } from './values.js';
 
+const CALL_KINDS = { steps: FrameKind.STEP, suspend: FrameKind.SUSPEND, spawn: FrameKind.SPAWN };
 /** A call that is refused for lack of space is repeated with these pauses, for this long. */
 const FULL_BACKOFF: BackoffLimits = { first_ms: 5, longest_ms: 200 };
 const FULL_MS_MAX = 2_000;
@@ -192,14 +195,14 @@ export class Execution {
     }
   }
 
-  async #post(route: string, fields: object): Promise<StepReply> {
+  async #post(route: keyof typeof CALL_KINDS, fields: object): Promise<StepReply> {
     const { session, queue } = this.source;
     const options = { body: { receipt: this.#lease.json.receipt, ...fields }, repeatable: true };
     const [backoff, until_ms] = [new Backoff(FULL_BACKOFF), now() + FULL_MS_MAX];
     for (;;) {
       this.#checkNotSettled();
       try {
-        return await session.request<StepReply>('POST', pathOf(queue, route), options);
+        return await session.call<StepReply>({ kind: CALL_KINDS[route], queue }, options);
       } catch (caught) {
         const error = asPhxQueueError(caught);
         if (error.code === 'lease_lost') {

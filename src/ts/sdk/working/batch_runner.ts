@@ -59,11 +59,11 @@ export async function runBatch<Body>(
     // The signal of an aborted or lost message has stopped the handler, which is no failure of the others.
     if (batch.some((delivery) => isStoppedBy(delivery, error))) {
       settle = (each) =>
-        void (isStoppedBy(each, error) ? runner.fail(each, error, false) : each.held.lease.finish('release'));
+        void (isStoppedBy(each, error) ? runner.fail(each, error, false) : each.held.lease.beginToFinish('release'));
     }
     // A step has given one message back, which is no failure of the others.
     if (error instanceof PhxQueueError && error.code === 'suspended') {
-      settle = ({ held }) => void held.lease.finish('release');
+      settle = ({ held }) => void held.lease.beginToFinish('release');
     }
   }
   const settleInOrder = async (run: KeyRun<Body>, started: readonly Delivery<Body>[]): Promise<void> => {

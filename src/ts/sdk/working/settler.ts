@@ -1,27 +1,32 @@
 /** Collects the concurrent acks, nacks, extensions or releases of one queue into requests. */
 
 import { Backoff } from '../../common/backoff.js';
+import { FrameKind } from '../../common/stream_frames.js';
 import { now } from '../clock.js';
 import { asPhxQueueError, fromProblem, isTransient, type PhxQueueError, withOutcome } from '../errors.js';
 import { BATCH_MESSAGES_MAX } from '../limits.js';
-import { RETRY_BACKOFF, type Transport } from '../transport/transport.js';
-import { ConditionVariable, oncePerTurn, pause } from '../waiting.js';
-import { type ResultJson, resultsOf } from '../wire.js';
+import { type CallName, PlainAcks } from '../transport/calls.js';
+import type { Handle } from '../transport/handles.js';
+import { ReceivedRecord } from '../transport/received_record.js';
+import { RETRY_BACKOFF } from '../transport/request.js';
+import type { Transport } from '../transport/transport.js';
+import { ConditionVariable, pause, trafficTask } from '../waiting.js';
+import { type ReceivedJson, type ResultJson, resultsOf } from '../wire.js';
 
 /** The most requests in progress. Receipts that arrive meanwhile form the next request. */
 const REQUESTS_MAX = 4;
 /** The size of the `acks` of a request that has more than one. It is below the default limit of nginx. */
 const ACKS_BYTES_MAX = 512 * 1024;
 
+/** Gets the failure of an action, or else the server's result. */
+export type OnEnd = (error: PhxQueueError | undefined, result?: ResultJson) => void;
+
 interface Pending {
-  readonly receipt: string;
+  readonly message: ReceivedJson;
   /** The fields that an ack has besides its receipt, and their size as JSON. */
   readonly own_fields: object | undefined;
   readonly bytes: number;
-  readonly resolve: () => void;
-  readonly reject: (error: PhxQueueError) => void;
-  readonly onFailure: (error: PhxQueueError) => void;
-  readonly onResult: ((result: ResultJson) => void) | undefined;
+  readonly onEnd: OnEnd;
   /** Whether an earlier attempt may have taken effect. */
   is_unknown: boolean;
 }
@@ -30,50 +35,43 @@ interface Pending {
 interface Batch {
   readonly fields: object | undefined;
   readonly pending: Pending[];
+  /** It is 0 from the latest addition until the next flush, which starts the time. */
   until_ms: number;
 }
 
-/** Sends receipts to one route. The server answers a repeated request as it did the first, so retries are safe. */
+/** Applies one action to the leases of a queue. The server answers a repeated request as it did the first, so retries are safe. */
 export class Settler {
   readonly #transport: Transport;
-  readonly #path: string;
+  readonly #call: CallName;
   readonly #changes = new ConditionVariable();
-  readonly #schedule = oncePerTurn(() => this.#flush());
-  /** By the JSON of their fields. */
-  readonly #waiting = new Map<string, Batch>();
+  readonly #schedule = trafficTask('calls', () => this.#flush());
+  /** By the JSON of their fields, or by the handle of plain acks. */
+  readonly #waiting = new Map<string | Handle, Batch>();
   #requests = 0;
 
-  constructor(transport: Transport, path: string) {
+  constructor(transport: Transport, call: CallName) {
     this.#transport = transport;
-    this.#path = path;
+    this.#call = call;
   }
 
-  /**
-   * Resolves once the action is durable. `fields` are the request's other fields, or an ack's own. `onFailure` runs before a rejection,
-   * which spares each message the promise of a `catch`. `onResult` gets the server's result of a success.
-   */
-  add(
-    receipt: string,
-    fields: object | undefined,
-    onFailure: (error: PhxQueueError) => void,
-    onResult?: (result: ResultJson) => void,
-  ): Promise<void> {
+  /** Calls `onEnd` once the action is durable or has failed. `fields` are the request's other fields, or an ack's own. */
+  add(message: ReceivedJson, fields: object | undefined, onEnd: OnEnd): void {
     const text = fields === undefined ? '' : JSON.stringify(fields);
-    const own_fields = fields !== undefined && this.#path.endsWith('/ack') ? fields : undefined;
+    const own_fields = fields !== undefined && this.#call.kind === FrameKind.ACK ? fields : undefined;
     // A full store refuses a request that has sends, which must not hold up the acks without any.
     const kind = own_fields !== undefined && 'send' in own_fields ? 'acks with sends' : 'acks';
-    const [key, bytes] = own_fields === undefined ? [text, 0] : [kind, Buffer.byteLength(text)];
-    const batch = this.#waiting.get(key) ?? {
-      fields: own_fields === undefined ? fields : undefined,
-      pending: [],
-      until_ms: 0,
-    };
-    batch.until_ms = now() + this.#transport.timeout_ms;
-    this.#waiting.set(key, batch);
+    // Each group has its own handle.
+    const handle = this.#call.kind === FrameKind.ACK && message instanceof ReceivedRecord ? message.handle : undefined;
+    const key = own_fields === undefined ? (handle ?? text) : kind;
+    let batch = this.#waiting.get(key);
+    if (batch === undefined) {
+      batch = { fields: own_fields === undefined ? fields : undefined, pending: [], until_ms: 0 };
+      this.#waiting.set(key, batch);
+    }
+    const bytes = own_fields === undefined ? 0 : Buffer.byteLength(text);
+    batch.pending.push({ message, own_fields, bytes, onEnd, is_unknown: false });
+    batch.until_ms = 0;
     this.#schedule();
-    return new Promise((resolve, reject) =>
-      batch.pending.push({ receipt, own_fields, bytes, resolve, reject, onFailure, onResult, is_unknown: false }),
-    );
   }
 
   /** Resolves once every call has its outcome. */
@@ -82,6 +80,7 @@ export class Settler {
   }
 
   #flush(): void {
+    for (const batch of this.#waiting.values()) batch.until_ms ||= now() + this.#transport.timeout_ms;
     for (const [key, batch] of this.#waiting) {
       if (this.#requests === REQUESTS_MAX) break;
       void this.#send(batch, batch.pending.splice(0, requestLength(batch.pending)));
@@ -94,25 +93,19 @@ export class Settler {
 
   async #send({ fields, until_ms }: Batch, all: readonly Pending[]): Promise<void> {
     this.#requests += 1;
-    const backoff = new Backoff(RETRY_BACKOFF);
+    let backoff: Backoff | undefined;
     let open = all;
     try {
       while (open.length > 0) {
-        const body =
-          open[0]?.own_fields === undefined
-            ? { receipts: open.map(({ receipt }) => receipt), ...fields }
-            : { acks: open.map(({ receipt, own_fields }) => ({ receipt, ...own_fields })) };
-        const options = { body, repeatable: true, timeoutMs: until_ms - now() };
-        const results = resultsOf(await this.#transport.request('POST', this.#path, options), open.length, 'ok');
-        const pause_ms = backoff.next();
-        const has_time = now() + pause_ms < until_ms;
+        const options = { body: this.#bodyOf(open, fields), repeatable: true, timeoutMs: until_ms - now() };
+        const results = resultsOf(await this.#transport.call(this.#call, options), open.length, 'ok');
+        if (results.some(({ error }) => error !== undefined)) backoff ??= new Backoff(RETRY_BACKOFF);
+        const pause_ms = backoff?.next() ?? 0;
         open = open.filter((pending, at) => {
           const problem = results[at]?.error;
-          if (problem === undefined) pending.onResult?.(results[at] ?? {});
-          if (problem === undefined) return pending.resolve();
+          if (problem === undefined) return void pending.onEnd(undefined, results[at]);
           pending.is_unknown ||= problem.outcome_unknown === true;
-          if (has_time && isTransient(problem)) return true;
-          return fail(pending, fromProblem(problem));
+          return (isTransient(problem) && now() + pause_ms < until_ms) || fail(pending, fromProblem(problem));
         });
         if (open.length > 0) await pause(pause_ms);
       }
@@ -126,7 +119,16 @@ export class Settler {
       if (others.length > 0) void this.#send({ fields, until_ms, pending: [] }, others);
     }
     this.#requests -= 1;
-    this.#schedule();
+    if (this.#waiting.size > 0) this.#schedule();
+    else this.#changes.notify();
+  }
+
+  #bodyOf(open: readonly Pending[], fields: object | undefined): object {
+    if (open[0]?.own_fields !== undefined) {
+      return { acks: open.map(({ message, own_fields }) => ({ receipt: message.receipt, ...own_fields })) };
+    }
+    if (this.#call.kind === FrameKind.ACK) return new PlainAcks(open.map(({ message }) => message));
+    return { receipts: open.map(({ message }) => message.receipt), ...fields };
   }
 }
 
@@ -141,8 +143,6 @@ function requestLength(pending: readonly Pending[]): number {
   return length;
 }
 
-function fail({ onFailure, reject, is_unknown }: Pending, cause: PhxQueueError): void {
-  const error = withOutcome(cause, is_unknown || cause.outcomeUnknown);
-  onFailure(error);
-  reject(error);
+function fail({ onEnd, is_unknown }: Pending, cause: PhxQueueError): void {
+  onEnd(withOutcome(cause, is_unknown || cause.outcomeUnknown));
 }

@@ -3,9 +3,10 @@
  * reply, so this code first restores the item's stored cursor field. The checksum then equals the one computed at
  * append time, unless the item was damaged between the log and the reply.
  */
+
+import { WireReader } from '../../../common/wire_reader.js';
 import { PhxError } from '../../../errors.js';
 import { QItemTag } from '../../../protocol/generated/types.js';
-import { WireReader } from '../../../protocol/wire_reader.js';
 import { itemChecksum, viewOf } from '../../shared/item_checksum.js';
 import { copyBytes } from '../queue/copy_bytes.js';
 import { CurrentValue, type ReadWindow, type Values } from '../queue/read_window.js';

@@ -2,11 +2,12 @@
  * Limits the size of a request before it is decoded. Two bytes on the wire can become an object of hundreds of bytes,
  * so a request within the limit on bodies could otherwise exhaust the heap, or stall the master for many seconds.
  */
+
+import { WireReader, WireType } from '../../../../common/wire_reader.js';
 import { QueueError } from '../../../../protocol/queues/errors.js';
 import { ACK_SENDS_MAX, checkBatch, HEADER_OVERHEAD_BYTES } from '../../../../protocol/queues/limits.js';
 import { HEADER_TAG, MESSAGE_TAG, measureFields } from '../../../../protocol/queues/many_headers.js';
 import { METHOD_ENTRIES, type QueueMethod } from '../../../../protocol/queues/methods.js';
-import { WireReader, WireType } from '../../../../protocol/wire_reader.js';
 
 /** Maximum size of a request, not counting the messages of a Send, or the messages and results of acks. */
 const REQUEST_BYTES_MAX = 128 * 1024;

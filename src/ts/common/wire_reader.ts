@@ -1,5 +1,4 @@
 import { PhxError } from '../errors.js';
-import { UINT64_MAX } from './limits.js';
 
 /** The wire types of protobuf. */
 export const WireType = { VARINT: 0, FIXED64: 1, BYTES: 2, GROUP_START: 3, GROUP_END: 4, FIXED32: 5 } as const;
@@ -7,6 +6,7 @@ export const WireType = { VARINT: 0, FIXED64: 1, BYTES: 2, GROUP_START: 3, GROUP
 /** The default of a `bytes` field. */
 export const NO_BYTES: Uint8Array = Buffer.alloc(0);
 
+const UINT64_MAX = 2n ** 64n - 1n;
 const TAG_BYTES_MAX = 5;
 const VARINT_BYTES_MAX = 10;
 const GROUP_DEPTH_MAX = 100;

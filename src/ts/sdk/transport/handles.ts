@@ -1,0 +1,132 @@
+/** The SDK's side of the extension `records`: the handles of one stream, and the compact form of its calls. */
+import { messageIdFormatter, receiptFormatter } from '../../common/id_formats.js';
+import { FrameKind } from '../../common/stream_frames.js';
+import { ACK_RECORDS, HANDLES_MAX, OUTCOMES, type Outcomes } from '../../common/stream_records.js';
+import type { FramePart, HandleFields } from '../../common/stream_versions.js';
+import type { Problem } from '../errors.js';
+import type { ResultJson } from '../wire.js';
+import { type CallName, CheckedSends, PlainAcks } from './calls.js';
+import { ReceivedRecord, readRecords } from './received_record.js';
+import { encodeRecords } from './record_writer.js';
+
+const ACKNOWLEDGED: ResultJson = { ok: true };
+
+/** A queue, or a group of one, that a node has opened for one stream. */
+export class Handle {
+  readonly number: number;
+  /** Undefined once the node has closed the handle. Its ids and receipts stay valid. */
+  owner: Handles | undefined;
+  readonly #fields: Required<HandleFields>;
+  /** By partition. */
+  readonly #id_formats: ((id: number) => string)[] = [];
+  readonly #receipt_formats: ((id: number, lease: number) => string)[] = [];
+
+  constructor(owner: Handles, number: number, fields: HandleFields) {
+    this.owner = owner;
+    this.number = number;
+    this.#fields = { nonce: 0, cluster_id: 0, queue_uid: 0, group_id: 0, ...fields };
+  }
+
+  formatId(partition: number, id: number): string {
+    this.#id_formats[partition] ??= messageIdFormatter(this.#fields, partition);
+    return this.#id_formats[partition](id);
+  }
+
+  formatReceipt(partition: number, id: number, lease: number): string {
+    this.#receipt_formats[partition] ??= receiptFormatter(this.#fields, this.#fields.group_id, partition);
+    return this.#receipt_formats[partition](id, lease);
+  }
+}
+
+/** A call in its compact form. */
+export interface CompactCall {
+  readonly kind: number;
+  /** Without a handle, the call names its queue, and its reply opens one. */
+  readonly handle: Handle | undefined;
+  /** Undefined if it is that of the ordinary call, and null if it is too large. */
+  readonly payload: Buffer | null | undefined;
+  /** Converts a reply to the form that it has in JSON. It may throw if the reply is malformed. */
+  readonly read: (payload: Buffer, handle: Handle, part: FramePart) => unknown;
+}
+
+/** The handles that a node has opened for one stream. */
+export class Handles {
+  /** Oldest first, as the node closes them. */
+  readonly #by_number = new Map<number, Handle>();
+  /** By the name of the queue. */
+  readonly #for_sends = new Map<string, Handle>();
+
+  /** Returns undefined for a call that has no compact form. */
+  compact({ kind, queue }: CallName, body: unknown, bytes_max: number): CompactCall | undefined {
+    if (body instanceof CheckedSends) {
+      const known = this.#for_sends.get(queue);
+      const handle = known?.owner === this ? known : undefined;
+      const read: CompactCall['read'] = (payload, opened) => {
+        if (opened !== handle) setBounded(this.#for_sends, queue, opened);
+        return readStored(payload, opened);
+      };
+      return { kind: FrameKind.SEND_RECORDS, handle, payload: encodeRecords(body, bytes_max), read };
+    }
+    if (body instanceof PlainAcks) return this.#compactAcks(body);
+    if (kind !== FrameKind.RECEIVE && kind !== FrameKind.SUBSCRIBE) return undefined;
+    const compact_kind = kind === FrameKind.RECEIVE ? FrameKind.RECEIVE_RECORDS : FrameKind.SUBSCRIBE_RECORDS;
+    return { kind: compact_kind, handle: undefined, payload: undefined, read: readDelivery };
+  }
+
+  /** Returns the handle that a reply describes. The node may open the same one for several calls. */
+  open(number: number, fields: HandleFields): Handle {
+    const known = this.#by_number.get(number);
+    if (known !== undefined) return known;
+    const handle = new Handle(this, number, fields);
+    const closed = setBounded(this.#by_number, number, handle);
+    if (closed !== undefined) closed.owner = undefined;
+    return handle;
+  }
+
+  #compactAcks({ messages }: PlainAcks): CompactCall | undefined {
+    const handle = messages[0] instanceof ReceivedRecord ? messages[0].handle : undefined;
+    if (handle?.owner !== this) return undefined;
+    const [ids, leases, partitions]: [number[], number[], number[]] = [[], [], []];
+    for (const message of messages) {
+      if (!(message instanceof ReceivedRecord) || message.handle !== handle) return undefined;
+      ids.push(message.number);
+      leases.push(message.lease);
+      partitions.push(message.partition);
+    }
+    const payload = ACK_RECORDS.encode({ ids, leases, partitions: partitions.some(Boolean) ? partitions : undefined });
+    const read = (reply: Buffer): object => withFailures(Array(ids.length).fill(ACKNOWLEDGED), outcomesIn(reply));
+    return { kind: FrameKind.ACK_RECORDS, handle, payload, read };
+  }
+}
+
+function readDelivery(payload: Buffer, handle: Handle, { partition = 0 }: FramePart): object {
+  return readRecords(payload, handle, partition);
+}
+
+function readStored(payload: Buffer, handle: Handle): object {
+  const outcomes = outcomesIn(payload);
+  const { ids, partitions, duplicates } = outcomes;
+  const results = ids.map((id, at) => ({ id: handle.formatId(partitions[at] ?? 0, id), duplicate: false }));
+  for (const position of duplicates) Object.assign(results[position] ?? {}, { duplicate: true });
+  return withFailures(results, outcomes);
+}
+
+function withFailures(results: ResultJson[], { failures }: Outcomes<Problem>): object {
+  for (const { position = 0, error } of failures) results[position] = { error };
+  return { results };
+}
+
+function outcomesIn(payload: Buffer): Outcomes<Problem> {
+  const decoded = OUTCOMES.decode(payload, 'client');
+  if (typeof decoded === 'string') throw new TypeError(decoded);
+  return decoded.value as unknown as Outcomes<Problem>;
+}
+
+/** Adds a handle, and returns the oldest one if that had to make room. */
+function setBounded<Key>(handles: Map<Key, Handle>, key: Key, handle: Handle): Handle | undefined {
+  handles.delete(key);
+  handles.set(key, handle);
+  const [oldest] = handles.size > HANDLES_MAX ? handles : [];
+  if (oldest !== undefined) handles.delete(oldest[0]);
+  return oldest?.[1];
+}

@@ -1,0 +1,136 @@
+/** Decodes the messages that a stream delivers in their stored form. */
+import { isUtf8 } from 'node:buffer';
+import { DEFAULT_PRIORITY } from '../../common/api_limits.js';
+import { LeasedTag, RecordTag } from '../../common/stream_records.js';
+import { WireReader } from '../../common/wire_reader.js';
+import type { ReceivedJson } from '../wire.js';
+import type { Handle } from './handles.js';
+
+/** A leased message with the fields that it would have in JSON. It formats its receipt and its time on demand. */
+export class ReceivedRecord implements ReceivedJson {
+  /** The index of the message's partition, its number there, and the number of its lease. */
+  readonly partition: number;
+  number = 0;
+  lease = 0;
+  id = '';
+  attempt = 0;
+  isolate = false;
+  last_attempt = false;
+  keep_results = false;
+  priority = DEFAULT_PRIORITY;
+  headers: Record<string, string> = {};
+  declare body?: string;
+  declare body_base64?: string;
+  declare key?: string;
+  declare tenant?: string;
+  declare dedup_id?: string;
+  declare headers_base64?: Record<string, string>;
+  #sent_at_ms = 0;
+  readonly #handle: Handle;
+
+  /** Reads a `LeasedRecord` up to the reader's end. Throws PhxError if it is malformed. */
+  constructor(handle: Handle, partition: number, bytes: Buffer, reader: WireReader) {
+    this.#handle = handle;
+    this.partition = partition;
+    while (reader.pos < reader.end) {
+      const tag = reader.tag();
+      if (tag === LeasedTag.id) this.number = reader.uint64Number();
+      else if (tag === LeasedTag.lease) this.lease = reader.uint64Number();
+      else if (tag === LeasedTag.attempt) this.attempt = reader.uint32();
+      else if (tag === LeasedTag.isolate) this.isolate = reader.bool();
+      else if (tag === LeasedTag.last_attempt) this.last_attempt = reader.bool();
+      else if (tag === LeasedTag.keep_results) this.keep_results = reader.bool();
+      else if (tag === LeasedTag.record) this.#readRecord(bytes, reader);
+      else reader.skip(tag);
+    }
+    // Protobuf may leave out an empty body.
+    if (this.body_base64 === undefined) this.body ??= '';
+    this.id = handle.formatId(partition, this.number);
+  }
+
+  /** The handle on which the message can be acknowledged. */
+  get handle(): Handle {
+    return this.#handle;
+  }
+
+  get receipt(): string {
+    return this.#handle.formatReceipt(this.partition, this.number, this.lease);
+  }
+
+  get sent_at(): string {
+    return new Date(this.#sent_at_ms).toISOString();
+  }
+
+  #readRecord(bytes: Buffer, reader: WireReader): void {
+    const outer_end = reader.enter();
+    while (reader.pos < reader.end) {
+      const tag = reader.tag();
+      if (tag === RecordTag.body) this.#readBody(bytes, reader);
+      else if (tag === RecordTag.sent_at_ms) this.#sent_at_ms = reader.int64();
+      else if (tag === RecordTag.header) this.#readHeader(bytes, reader);
+      else if (tag === RecordTag.priority) this.priority = reader.uint32();
+      else if (tag === RecordTag.key) this.#setText('key', reader.string());
+      else if (tag === RecordTag.tenant) this.#setText('tenant', reader.string());
+      else if (tag === RecordTag.dedup_id) this.#setText('dedup_id', reader.string());
+      else reader.skip(tag);
+    }
+    reader.end = outer_end;
+  }
+
+  /** In a record, an empty text means none. */
+  #setText(field: 'key' | 'tenant' | 'dedup_id', text: string): void {
+    if (text !== '') this[field] = text;
+  }
+
+  #readBody(bytes: Buffer, reader: WireReader): void {
+    const end = reader.contentEnd();
+    const text = textOf(bytes, reader.pos, end);
+    if (text === undefined) this.body_base64 = bytes.toString('base64', reader.pos, end);
+    else this.body = text;
+    reader.pos = end;
+  }
+
+  #readHeader(bytes: Buffer, reader: WireReader): void {
+    const outer_end = reader.enter();
+    let [name, start, end] = ['', 0, 0];
+    while (reader.pos < reader.end) {
+      const tag = reader.tag();
+      if (tag === RecordTag.header_name) name = reader.string();
+      else if (tag === RecordTag.header_value) {
+        end = reader.contentEnd();
+        start = reader.pos;
+        reader.pos = end;
+      } else reader.skip(tag);
+    }
+    reader.end = outer_end;
+    const text = textOf(bytes, start, end);
+    if (text === undefined)
+      this.headers_base64 = { ...this.headers_base64, [name]: bytes.toString('base64', start, end) };
+    // An assignment would treat this name specially.
+    else if (name === '__proto__') this.headers = { ...this.headers, [name]: text };
+    else this.headers[name] = text;
+  }
+}
+
+/** Decodes `LeasedRecords` into the reply to a receive. Throws PhxError if they are malformed. */
+export function readRecords(bytes: Buffer, handle: Handle, partition: number): object {
+  const reader = new WireReader(bytes);
+  const messages: ReceivedRecord[] = [];
+  let lease_ms = 0;
+  while (reader.pos < reader.end) {
+    const tag = reader.tag();
+    if (tag === LeasedTag.message) {
+      const outer_end = reader.enter();
+      messages.push(new ReceivedRecord(handle, partition, bytes, reader));
+      reader.end = outer_end;
+    } else if (tag === LeasedTag.lease_ms) lease_ms = reader.uint64Number();
+    else reader.skip(tag);
+  }
+  return { messages, lease_ms };
+}
+
+/** Returns undefined if the bytes are not UTF-8. */
+function textOf(bytes: Buffer, start: number, end: number): string | undefined {
+  const text = bytes.toString(undefined, start, end);
+  return text.includes('\ufffd') && !isUtf8(bytes.subarray(start, end)) ? undefined : text;
+}

@@ -1,0 +1,88 @@
+/** Encodes the payload of SEND_RECORDS. A node stores each record as it is, so its lengths are as short as possible. */
+import { STREAM_JSON_BYTES_MAX } from '../../common/stream_frames.js';
+import { RecordTag, SEND_RECORDS, SENT_RECORD_TAG } from '../../common/stream_records.js';
+import type { CheckedMessage, CheckedSends } from './calls.js';
+
+/** A text is cut at the end of this buffer, which is so far behind the limit of a payload that the cut is noticed. */
+const SCRATCH = Buffer.allocUnsafeSlow(STREAM_JSON_BYTES_MAX + 1024);
+/** The position of the next byte in `SCRATCH`. */
+let at = 0;
+
+/** Returns null if the payload would exceed `bytes_max`. */
+export function encodeRecords({ messages, producer }: CheckedSends, bytes_max: number): Buffer | null {
+  at = SEND_RECORDS.encode({ producer }).copy(SCRATCH);
+  for (const message of messages) {
+    const start = beginField(SENT_RECORD_TAG, message.body?.length ?? 0);
+    writeMessage(message);
+    endField(start, message.body?.length ?? 0);
+    if (at > bytes_max) return null;
+  }
+  return Buffer.from(SCRATCH.subarray(0, at));
+}
+
+function writeMessage(message: CheckedMessage): void {
+  const { body, body_base64, headers, deliver_at, retry } = message;
+  writeText(RecordTag.body, body);
+  writeText(RecordTag.body, body_base64, 'base64');
+  writeText(RecordTag.key, message.key);
+  if (headers !== undefined) for (const name of Object.keys(headers)) writeHeader(name, headers[name]);
+  writeText(RecordTag.dedup_id, message.dedup_id);
+  writeNumber(RecordTag.delay_ms, message.delay_ms);
+  // The time 0 means none, which would apply the queue's default delay.
+  if (deliver_at !== undefined) writeNumber(RecordTag.deliver_at_ms, Math.max(1, Date.parse(deliver_at)));
+  writeNumber(RecordTag.priority, message.priority);
+  writeText(RecordTag.tenant, message.tenant);
+  writeText(RecordTag.dedup_mode, message.dedup_mode);
+  writeNumber(RecordTag.max_delay_ms, message.max_delay_ms);
+  if (retry === undefined) return;
+  const start = beginField(RecordTag.retry, 0);
+  writeNumber(RecordTag.max_attempts, retry.max_attempts);
+  writeNumber(RecordTag.backoff_min_ms, retry.backoff_min_ms);
+  writeNumber(RecordTag.backoff_max_ms, retry.backoff_max_ms);
+  endField(start, 0);
+}
+
+function writeHeader(name: string, value: string | undefined): void {
+  const start = beginField(RecordTag.header, 0);
+  writeText(RecordTag.header_name, name);
+  writeText(RecordTag.header_value, value);
+  endField(start, 0);
+}
+
+function writeText(tag: number, text: string | undefined, encoding?: 'base64'): void {
+  if (text === undefined) return;
+  const start = beginField(tag, text.length);
+  if (at < SCRATCH.length) at += SCRATCH.write(text, at, encoding);
+  endField(start, text.length);
+}
+
+function writeNumber(tag: number, value: number | undefined): void {
+  if (value !== undefined) at = writeVarint(writeVarint(at, tag), value);
+}
+
+/** Leaves room for the length of about `expected_bytes`, and returns the position of the content. */
+function beginField(tag: number, expected_bytes: number): number {
+  at = writeVarint(at, tag) + lengthBytes(expected_bytes);
+  return at;
+}
+
+/** Writes the length before the content, which moves if the length is longer or shorter than expected. */
+function endField(start: number, expected_bytes: number): void {
+  const length = at - start;
+  const shift = lengthBytes(length) - lengthBytes(expected_bytes);
+  if (shift !== 0) SCRATCH.copyWithin(start + shift, start, at);
+  writeVarint(start - lengthBytes(expected_bytes), length);
+  at += shift;
+}
+
+function lengthBytes(length: number): number {
+  return length < 2 ** 7 ? 1 : length < 2 ** 14 ? 2 : 3;
+}
+
+/** Returns the position after the number. */
+function writeVarint(position: number, value: number): number {
+  let [next, rest] = [position, value];
+  for (; rest > 0x7f; rest = Math.floor(rest / 0x80)) SCRATCH[next++] = (rest & 0x7f) | 0x80;
+  SCRATCH[next] = rest;
+  return next + 1;
+}

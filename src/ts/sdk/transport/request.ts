@@ -1,0 +1,227 @@
+/** The attempts of one request: which server gets each, how long it may take, and when to give up. */
+import { randomUUID } from 'node:crypto';
+import { Backoff, type BackoffLimits } from '../../common/backoff.js';
+import { TIMER_MS_MAX } from '../../common/timers.js';
+import { now, STALL_MS_MIN } from '../clock.js';
+import { abortError, closedError, isTransient, PhxQueueError, withOutcome } from '../errors.js';
+import { pause } from '../waiting.js';
+import { diagnose, isTlsFailure } from './connector.js';
+import type { Attempt, Endpoint, Receiving, Target } from './endpoint.js';
+import type { Servers } from './servers.js';
+
+/** The pauses between retries, once every server has been tried. */
+export const RETRY_BACKOFF: BackoffLimits = { first_ms: 50, longest_ms: 1_000 };
+/** A call returns from a silent leader to the usual server after this long, which is about the time of an election. */
+const LEADER_PATIENCE_MS = 1_000;
+const REPEATABLE_METHODS: ReadonlySet<string> = new Set(['GET', 'PUT', 'PATCH']);
+
+/** Options of one request. */
+export interface RequestOptions {
+  /** Undefined values are left out. */
+  readonly query?: Readonly<Record<string, string | number | boolean | undefined>> | undefined;
+  /** A JSON value. It must not change while the request lasts. */
+  readonly body?: unknown;
+  /**
+   * Called before each attempt that follows an unknown outcome or a subscription, with the rest of `waitMs`. It may
+   * return a body to replace `body`.
+   */
+  readonly onRepeat?: ((wait_ms: number) => unknown) | undefined;
+  /** If this repeats an earlier request that may have taken effect: when that began, by `now()`. */
+  readonly earlierMs?: number | undefined;
+  readonly signal?: AbortSignal | undefined;
+  /** Replaces the transport's `timeoutMs`. */
+  readonly timeoutMs?: number | undefined;
+  /** How long the server may hold a long poll. Both time limits grow by this much. */
+  readonly waitMs?: number | undefined;
+  readonly receiving?: Receiving | undefined;
+  /** Whether the request may be sent again after an unknown outcome. By default GET, PUT and PATCH may. */
+  readonly repeatable?: boolean | undefined;
+  /** Gives up as soon as every server has failed to answer, instead of waiting for one to come back. */
+  readonly failFast?: boolean | undefined;
+}
+
+/** The server that has got an attempt, and its state at that time. */
+interface Sent {
+  readonly endpoint: Endpoint;
+  readonly address_changes: number;
+  /** Whether the attempt went to the queue's leader instead of the usual server. */
+  readonly is_moved: boolean;
+  readonly timeout_ms: number;
+}
+
+/** One request. It prepares nothing for retries until its first attempt has failed. */
+export class Request {
+  readonly #servers: Servers;
+  readonly #target: Target;
+  readonly #options: RequestOptions;
+  readonly #wait_ms: number;
+  readonly #is_repeatable: boolean;
+  readonly #began_ms = now();
+  #body: unknown;
+  #id: string | undefined;
+  #patience_ms: number;
+  /** How long a subscription had lasted at the latest failure. That time does not count. */
+  #held_ms = 0;
+  #is_unknown = false;
+  /** The number of attempts at the usual servers, and the latest failure of each server. */
+  #attempts = 0;
+  #failures: Map<Endpoint, PhxQueueError> | undefined;
+  #backoff: Backoff | undefined;
+
+  constructor(servers: Servers, target: Target, body: unknown, options: RequestOptions) {
+    this.#servers = servers;
+    this.#target = target;
+    this.#body = body;
+    this.#options = options;
+    this.#wait_ms = options.waitMs ?? 0;
+    this.#is_repeatable = options.repeatable ?? ('method' in target && REPEATABLE_METHODS.has(target.method));
+    this.#patience_ms = this.#is_repeatable ? servers.failover_ms : Number.POSITIVE_INFINITY;
+  }
+
+  /** Identifies the request in all its attempts. */
+  get id(): string {
+    this.#id ??= randomUUID();
+    return this.#id;
+  }
+
+  /** Resolves to the reply. Rejects with a PhxQueueError. */
+  run(): Promise<unknown> {
+    const opening = 'queue' in this.#target ? this.#servers.leaders.openingFor(this.#target.queue) : undefined;
+    return opening === undefined ? this.#start() : opening.then(() => this.#start());
+  }
+
+  get #until_ms(): number {
+    return this.#began_ms + this.#wait_ms + (this.#options.timeoutMs ?? this.#servers.timeout_ms) + this.#held_ms;
+  }
+
+  #start(): Promise<unknown> {
+    const refusal = this.#refusal();
+    if (refusal !== undefined) return Promise.reject(refusal);
+    const sent = this.#chooseServer();
+    return this.#send(sent).then(
+      (reply) => {
+        this.#servers.noteAnswer(sent.endpoint);
+        return reply;
+      },
+      (error: unknown) => this.#retry(sent, error),
+    );
+  }
+
+  async #retry(first: Sent, first_error: unknown): Promise<unknown> {
+    const { signal, receiving, onRepeat } = this.#options;
+    for (let [sent, error] = [first, first_error]; ; ) {
+      await pause(this.#pauseAfter(sent, error), signal, this.#servers.closing.signal);
+      const refusal = this.#refusal();
+      if (refusal !== undefined) throw refusal;
+      if (this.#is_unknown || receiving?.subscription !== undefined) {
+        this.#body = onRepeat?.(Math.max(0, Math.round(this.#began_ms + this.#wait_ms - now()))) ?? this.#body;
+      }
+      sent = this.#chooseServer();
+      try {
+        const reply = await this.#send(sent);
+        this.#servers.noteAnswer(sent.endpoint);
+        return reply;
+      } catch (caught) {
+        error = caught;
+      }
+    }
+  }
+
+  #refusal(): PhxQueueError | undefined {
+    const { signal } = this.#options;
+    if (signal?.aborted) return abortError(signal, this.#is_unknown);
+    return this.#servers.closing.signal.aborted ? closedError(this.#is_unknown) : undefined;
+  }
+
+  #chooseServer(): Sent {
+    const [{ leaders, current, failover_ms }, target] = [this.#servers, this.#target];
+    const may_move = this.#is_repeatable && this.#failures === undefined && 'queue' in target;
+    const endpoint = (may_move ? leaders.endpointFor(target.queue) : undefined) ?? current;
+    const is_moved = endpoint !== current;
+    let left_ms = this.#until_ms - now();
+    // The time has passed while the process was stalled, so the request gets one more attempt.
+    if (left_ms < -STALL_MS_MIN && !this.#is_unknown) left_ms = Math.min(this.#servers.timeout_ms, failover_ms);
+    if (is_moved) left_ms = Math.min(left_ms, this.#wait_ms + LEADER_PATIENCE_MS);
+    const timeout_ms = Math.max(1, Math.min(this.#wait_ms + this.#patience_ms, left_ms, TIMER_MS_MAX));
+    return { endpoint, address_changes: endpoint.address_changes, is_moved, timeout_ms };
+  }
+
+  #send({ endpoint, timeout_ms }: Sent): Promise<unknown> {
+    const { signal, receiving, earlierMs } = this.#options;
+    const servers = this.#servers;
+    const since_ms = earlierMs ?? (this.#is_unknown ? this.#began_ms : undefined);
+    const age_ms = since_ms === undefined ? undefined : Math.max(1, Math.ceil(now() - since_ms));
+    // Leaving a silent server helps only if there is another one.
+    const probes = this.#wait_ms > 0 && this.#is_repeatable && servers.round_length > 1;
+    // biome-ignore format: the fields share lines.
+    const attempt: Attempt = {
+      target: this.#target, headers: servers.headers, body: this.#body, request: this, timeout_ms, signal, receiving,
+      age_ms, probe_ms: probes ? servers.failover_ms : undefined,
+    };
+    return endpoint.send(attempt);
+  }
+
+  /** Returns the pause before the next attempt. Throws if there should be none. */
+  #pauseAfter({ endpoint, address_changes, is_moved, timeout_ms }: Sent, error: unknown): number {
+    if (!(error instanceof PhxQueueError)) throw error;
+    const servers = this.#servers;
+    this.#is_unknown ||= error.outcomeUnknown;
+    this.#held_ms = this.#options.receiving?.held_ms ?? 0;
+    if (servers.closing.signal.aborted) throw closedError(this.#is_unknown);
+    // A broken proxy or another program may answer at one address only. The SDK splits a request after status 413.
+    const tries_next = error.code === 'bad_reply' && error.status !== 413 && this.#attempts + 1 < servers.round_length;
+    if (!isTransient(error) && !tries_next) throw withOutcome(error, this.#is_unknown);
+    // Status 429 asks the client to slow down, which another server would not change.
+    const is_throttled = error.status === 429;
+    if (is_moved && !is_throttled && now() < this.#until_ms) {
+      // The round of the usual servers has yet to begin.
+      servers.leaders.avoid(endpoint);
+      return 0;
+    }
+    const failures = this.#record(endpoint, error, timeout_ms);
+    if (!is_throttled) servers.leave(endpoint, address_changes);
+    const has_tried_all = this.#attempts % servers.round_length === 0;
+    this.#backoff ??= new Backoff(RETRY_BACKOFF);
+    const pause_ms = is_throttled || has_tried_all ? Math.max(this.#backoff.next(), error.retryAfterMs ?? 0) : 0;
+    const fails_fast = this.#options.failFast === true || servers.fails_fast;
+    const is_hopeless = fails_fast && has_tried_all && failures.every(isSilence);
+    if (is_hopeless || (this.#is_unknown && !this.#is_repeatable) || now() + pause_ms >= this.#until_ms) {
+      throw summarize(failures, this.#is_unknown);
+    }
+    if (isSilence(error)) servers.noteSilence(endpoint, error);
+    // The servers may be slow and not stuck, so each round gives them more time.
+    if (has_tried_all && failures.some(({ code }) => code === 'timeout')) this.#patience_ms *= 2;
+    return pause_ms;
+  }
+
+  /** Counts a failed attempt, and returns the latest failure of each server. */
+  #record(endpoint: Endpoint, error: PhxQueueError, timeout_ms: number): PhxQueueError[] {
+    this.#attempts += 1;
+    this.#failures ??= new Map();
+    // An attempt that the deadline has cut short explains less than the failure before it.
+    const before = this.#failures.get(endpoint);
+    const is_cut_short = error.code === 'timeout' && timeout_ms < this.#wait_ms + this.#patience_ms;
+    const keeps_before = before !== undefined && is_cut_short && !(isSilence(before) && error.outcomeUnknown);
+    if (!keeps_before) this.#failures.set(endpoint, error);
+    return [...this.#failures.values()];
+  }
+}
+
+function isSilence({ status }: PhxQueueError): boolean {
+  return status === undefined;
+}
+
+/** The error of a request that has given up. A server's answer explains more than another server's silence. */
+function summarize(failures: readonly PhxQueueError[], outcomeUnknown: boolean): PhxQueueError {
+  const answer = failures.findLast((failure) => !isSilence(failure));
+  if (answer !== undefined) return withOutcome(answer, outcomeUnknown);
+  const servers = failures.map(({ message }) => message).join(', ');
+  // A node holds requests while it waits for a master, which can take longer than the client waits.
+  const silence =
+    'the URL may be wrong, or the cluster overloaded or without a majority; see "phxqueue cluster status"';
+  const remedies = new Set(failures.map(({ code, cause }) => (code === 'timeout' ? silence : diagnose(cause).remedy)));
+  const is_tls = failures.every(({ cause }) => isTlsFailure(cause));
+  const summary = is_tls ? 'no TLS connection can be made to' : 'no PhxQueue server answers at';
+  const message = `${summary} ${servers}: ${[...remedies].join('; ')}`;
+  return new PhxQueueError('unreachable', message, { retryable: true, outcomeUnknown, cause: failures[0]?.cause });
+}
