@@ -1,6 +1,7 @@
 // `npm test [-- --unit | --full [PART...]]`: installs, builds and runs a tier of tests. The last line is
 // `N passed, N failed`.
 import { spawn } from 'node:child_process';
+import { once } from 'node:events';
 import { readdirSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
@@ -69,11 +70,16 @@ if (parts.some((part) => !full || !PART_NAMES.includes(part))) {
 const runs = (part) => !unit && (parts.length === 0 || parts.includes(part));
 const test_env = { ...process.env, ...(full ? { PHXQUEUE_TEST_FULL: '1' } : {}) };
 
+// pip runs beside npm and the build. If it fails, `installPython` below tries again and reports the reason.
+const pip = unit
+  ? null
+  : once(spawn(process.execPath, [join(root, 'scripts', 'python.mjs')], { stdio: 'ignore' }), 'exit');
 install(root);
-const python_missing = unit ? null : installPython();
 // The compiler leaves the output of renamed and deleted tests behind.
 rmSync(tests, { recursive: true, force: true });
 await build();
+await pip;
+const python_missing = unit ? null : installPython();
 // The full tier starts the programs as they are shipped.
 if (!full && !unit) {
   const option = await (await import('./test/bundles.mjs')).buildBundles();

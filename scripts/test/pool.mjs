@@ -13,7 +13,7 @@ const TESTS = join(root, 'dist', 'test');
 /** This many files always run at once. Many files mostly wait, so more start while the processors have idle time. */
 const FILES_MIN = Math.min(availableParallelism(), 8) + 1;
 const FILES_MAX = 2 * FILES_MIN + 1;
-const IDLE_SHARE_MIN = 0.15;
+const IDLE_SHARE_MIN = 0.06;
 const POLL_MS = 500;
 /** A process that has grown beyond this size gets no further file. */
 const RSS_BYTES_MAX = 600 * 2 ** 20;
