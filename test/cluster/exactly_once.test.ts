@@ -8,6 +8,7 @@ import { type GlobalConfig, loadGlobalConfig } from '../../src/ts/config/global_
 import { Producer } from '../../src/ts/producer/producer.js';
 import { decode, encode } from '../../src/ts/protocol/messages.js';
 import { RetCode } from '../../src/ts/protocol/ret_code.js';
+import type { RpcReply } from '../../src/ts/rpc/client/call.js';
 import { RpcClient } from '../../src/ts/rpc/client/client.js';
 import { LONG_PRODUCER_TIMEOUTS, until } from '../support/waiting.js';
 import { prepare, waitForReadyz } from './fixture.js';
@@ -83,17 +84,26 @@ async function deduplicatedItems(cluster: LocalCluster): Promise<number> {
   return items;
 }
 
+/** Calls Peek on the master, which may change at any time on a busy machine. */
+async function peek(cluster: LocalCluster, client: RpcClient, request: Uint8Array): Promise<RpcReply> {
+  let reply!: RpcReply;
+  await until('the master answers', async () => {
+    reply = await client.call(cluster.storeAddress(await cluster.master()), 'store', 'Peek', request);
+    return reply.result !== RetCode.NOT_MASTER && reply.result !== RetCode.NO_MASTER;
+  });
+  return reply;
+}
+
 /** Reads all queues, and returns each key's payloads in queue order. */
 async function textsByKey(cluster: LocalCluster): Promise<Map<number, string[]>> {
   const config: GlobalConfig = loadGlobalConfig(cluster.global_config_path, { onWarning: () => undefined });
-  const address = cluster.storeAddress(await cluster.master());
   const client = new RpcClient();
   const found = new Map<number, string[]>();
   for (let queue_id = 0; queue_id < QUEUES; queue_id += 1) {
     for (let next_cursor_id = 0n; ; ) {
       const queue = { topic_id: config.topics[0]?.info.topic_id ?? 0, store_id: 1, queue_id };
       const request = encode('GetRequest', { ...queue, limit: 1_000, next_cursor_id });
-      const { result, body } = await client.call(address, 'store', 'Peek', request);
+      const { result, body } = await peek(cluster, client, request);
       // No key maps to this queue.
       if (result === RetCode.RANGE_QUEUE) break;
       const { items } = decode('GetResponse', body);

@@ -10,7 +10,7 @@ import { connect } from '../../src/ts/sdk/client.js';
 import { PHXQUEUE, Run, scratchFolder } from '../cli/phxqueue/fixture.js';
 import { send } from '../gateway/auth/fixture.js';
 import { fullTest } from '../support/tiers.js';
-import { TEST_TIMEOUT_MS, until } from '../support/waiting.js';
+import { assertEventually, TEST_TIMEOUT_MS, until } from '../support/waiting.js';
 
 const MIB = 1024 * 1024;
 const BATCH = 1_000;
@@ -105,7 +105,7 @@ async function startFull(t: ExecutionContext, { messages, disk_mib }: typeof SMA
       await call('DELETE /v1/queues/large');
       const status = async (): Promise<string> => (await call('GET /v1/cluster')).body.health.status;
       await until('the node has space again', async () => (await status()) !== 'unavailable', 200);
-      t.is((await call('GET /readyz')).status, 200);
+      await assertEventually(t, async () => (await call('GET /readyz')).status, 200);
       t.notRegex(await sendTo('orders', 1, 'again'), /store_full/);
       t.like((await call('POST /v1/queues/kept/receive', {})).body.messages, [{ body: 'kept' }]);
       // The other program may still leave the disk nearly full.

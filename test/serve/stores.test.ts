@@ -113,8 +113,11 @@ test.serial('status, metrics, members, reconciliation and upgrades cover both st
   t.regex(metrics, /^phxqueue_store_master\{.*store_id="2".*\} 1$/m);
   const members = await request<Members>([first], 'GET', '/v1/cluster/members?store=2');
   t.like(members, { store: 2, members: [{ address: second.address }] });
-  const reconciled = await request<ReconciliationJson>([first], 'GET', '/v1/cluster/reconcile');
-  t.like(reconciled, { verdict: 'clean', nodes: [{ store_id: 1 }, { store_id: 2 }] });
+  const reconcile = async (): Promise<unknown> => {
+    const { verdict, nodes } = await request<ReconciliationJson>([first], 'GET', '/v1/cluster/reconcile');
+    return [verdict, nodes.map(({ store_id }) => store_id)];
+  };
+  await assertEventually(t, reconcile, ['clean', [1, 2]]);
   const upgraded = await request<UpgradeJson>([second], 'POST', '/v1/cluster/upgrade', {});
   t.like(upgraded.stores, [{ outcome: 'unchanged' }, { outcome: 'unchanged' }]);
 });

@@ -1,4 +1,5 @@
 import test from 'ava';
+import { NO_LEADER_BALANCING } from '../cluster/fixture.js';
 import { Caller } from './caller.js';
 import { NO_CURSOR } from './requests.js';
 import { StoreCluster } from './store_fixture.js';
@@ -8,7 +9,7 @@ test('the status page shows the masters, the queue sizes and the progress of eac
     replicas: 3,
     groups: 2,
     // A long lease, so that CPU starvation cannot cause a failover.
-    topic: { store_paxos_master_lease: 3_000 },
+    topic: { store_paxos_master_lease: 3_000, ...NO_LEADER_BALANCING },
   });
   const caller = new Caller(t, cluster);
   const first = await caller.add(4, ['a', 'b', 'c']);

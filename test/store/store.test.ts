@@ -10,6 +10,9 @@ import { FailingLog } from './failing_log.js';
 import { addBody, testItem } from './requests.js';
 import { StoreCluster } from './store_fixture.js';
 
+/** A stall of the process outlasts a short lease even of a single replica, which is then not ready. */
+const LONG_LEASE = { store_paxos_master_lease: 5_000 };
+
 /** Edits a replica's server configuration file. */
 async function edit(cluster: StoreCluster, replica: number, from: string | RegExp, to: string): Promise<void> {
   const path = cluster.confPath(replica);
@@ -79,13 +82,13 @@ test('refuses a data folder that was created with another number of Paxos groups
 });
 
 test('two processes cannot share a data folder', async (t) => {
-  const cluster = await StoreCluster.start(t, { replicas: 1 });
+  const cluster = await StoreCluster.start(t, { replicas: 1, topic: LONG_LEASE });
   await t.throwsAsync(cluster.startOne(0), { code: 'LOG_LOCKED' });
   t.true(cluster.store(0).ready().ok);
 });
 
 test('the admin pages report health, readiness and metrics', async (t) => {
-  const cluster = await StoreCluster.start(t, { replicas: 1, groups: 2 });
+  const cluster = await StoreCluster.start(t, { replicas: 1, groups: 2, topic: LONG_LEASE });
   const { admin_port } = cluster.store(0);
   t.deepEqual(await page(admin_port, '/healthz'), { status: 200, text: 'ok\n' });
   t.deepEqual(await page(admin_port, '/readyz'), { status: 200, text: 'ok\n' });

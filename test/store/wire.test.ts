@@ -4,6 +4,7 @@
 import test, { type ExecutionContext } from 'ava';
 import { decode, encode } from '../../src/ts/protocol/messages.js';
 import { RetCode } from '../../src/ts/protocol/ret_code.js';
+import { NO_LEADER_BALANCING } from '../cluster/fixture.js';
 import { capturedExchanges } from '../fixtures/wire.js';
 import { parseReply, RawConnection, type RawReply } from '../support/raw_connection.js';
 import { ALL_GROUPS, addBody, NO_CURSOR, STORE_ID, TOPIC_ID, testItem } from './requests.js';
@@ -11,7 +12,7 @@ import { StoreCluster } from './store_fixture.js';
 
 const PATH_PREFIX = '/phxqueue_phxrpc/store/';
 /** These tests do not retry, so a busy machine must not cause a failover. */
-const LONG_LEASE = { store_paxos_master_lease: 5_000 };
+const LONG_LEASE = { store_paxos_master_lease: 5_000, ...NO_LEADER_BALANCING };
 
 /** Finds an exchange that was captured between an unmodified C++ client and a C++ store. */
 function captured(method: string, result: number, body_bytes_min = 0): { request: Buffer; reply: RawReply } {

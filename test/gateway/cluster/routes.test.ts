@@ -50,7 +50,7 @@ test.serial('reports a healthy cluster, a stopped node, and the loss of the majo
     healthy.nodes.reduce((sum, { leads }) => sum + leads, 0),
     2,
   );
-  t.like(await call('/v1/cluster/reconcile'), { verdict: 'clean' });
+  await assertEventually(t, async () => (await call('/v1/cluster/reconcile')).verdict, 'clean');
   t.like(await call('/v1/cluster/upgrade', {}), { stores: [{ outcome: 'unchanged', level: FEATURE_LEVEL_MAX }] });
   t.like(await call('/v1/cluster/upgrade', { level: 1 }), { stores: [{ outcome: 'refused' }] });
   t.like(await call('/v1/cluster/upgrade', { dryrun: true }), { status: 400, code: 'invalid_argument' });

@@ -396,9 +396,11 @@ test("the cluster's status names a receiver that is down apart from its health, 
     return groups.some((each: { queue: string; group: string }) => each.queue === name && each.group === 'default');
   };
   await assertEventually(t, isReported, true);
-  const { health, warnings } = (await call('GET /v1/cluster')).body;
-  t.is(health.status, 'healthy');
-  t.regex(warnings.join(), /The push receiver of group .* is down/);
+  const report = async (): Promise<unknown> => {
+    const { health, warnings } = (await call('GET /v1/cluster')).body;
+    return [health.status, /The push receiver of group .* is down/.test(warnings.join())];
+  };
+  await assertEventually(t, report, ['healthy', true]);
   status = 200;
   await assertEventually(t, isReported, false);
 });
