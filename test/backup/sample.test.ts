@@ -15,7 +15,7 @@ import { newClusterId, serveTarget, type Target } from '../../src/ts/restore/tar
 import { startNode } from '../../src/ts/serve/node.js';
 import { openLog } from '../../src/ts/wal/open.js';
 import { PHXQUEUE, Run, scratchFolder } from '../cli/phxqueue/fixture.js';
-import { IS_FULL } from '../support/tiers.js';
+import { fullTest, IS_FULL } from '../support/tiers.js';
 import { until } from '../support/waiting.js';
 import { Api, bodiesOf, SAMPLE } from './fixture.js';
 
@@ -102,10 +102,12 @@ test('replicas have the same initial members only if they were restored with the
   t.notDeepEqual(await initialMembers('127.0.0.1:2', newClusterId()), first);
 });
 
-test('after kill -9 at each stage of a restore no server starts, and a second run restores the sample', async (t) => {
-  const data = join(scratchFolder(t), 'data');
-  // The hook kills the process just before it renames a file into place, or deletes the marker.
-  const killBefore = (call: string, name: string): string => `
+fullTest(
+  'after kill -9 at each stage of a restore no server starts, and a second run restores the sample',
+  async (t) => {
+    const data = join(scratchFolder(t), 'data');
+    // The hook kills the process just before it renames a file into place, or deletes the marker.
+    const killBefore = (call: string, name: string): string => `
     import fs from 'node:fs/promises';
     import { syncBuiltinESMExports } from 'node:module';
     const original = fs.${call};
@@ -114,36 +116,37 @@ test('after kill -9 at each stage of a restore no server starts, and a second ru
       return original(...args);
     };
     syncBuiltinESMExports();`;
-  const stages = [
-    ['rm', 'log'],
-    ['rename', 'identity.json'],
-    ['rename', 'cluster.json'],
-    ['rm', INCOMPLETE_MARKER],
-  ] as const;
-  const assertRefused = async (): Promise<void> => {
-    const message = /unfinished restore/;
-    await t.throwsAsync(startNode({ data, listen: '127.0.0.1:0' }), { message });
-    await t.throwsAsync(claimFolder(data, { cluster: 'test/store/1', replica: 1, groups: 16 }), { message });
-  };
-  const args = [PHXQUEUE, 'backup', 'restore', SAMPLE, '--data', data, '--json'];
-  for (const [call, name] of stages) {
-    const hook = `data:text/javascript,${encodeURIComponent(killBefore(call, name))}`;
-    const run = new Run('node', ['--import', hook, ...args], { env: withPreloads('') });
-    t.is((await run.ended()).child.signalCode, 'SIGKILL', name);
-    await assertRefused();
-  }
-  t.like((await new Run('node', args).succeeded()).json[0], { counts: COUNTS });
+    const stages = [
+      ['rm', 'log'],
+      ['rename', 'identity.json'],
+      ['rename', 'cluster.json'],
+      ['rm', INCOMPLETE_MARKER],
+    ] as const;
+    const assertRefused = async (): Promise<void> => {
+      const message = /unfinished restore/;
+      await t.throwsAsync(startNode({ data, listen: '127.0.0.1:0' }), { message });
+      await t.throwsAsync(claimFolder(data, { cluster: 'test/store/1', replica: 1, groups: 16 }), { message });
+    };
+    const args = [PHXQUEUE, 'backup', 'restore', SAMPLE, '--data', data, '--json'];
+    for (const [call, name] of stages) {
+      const hook = `data:text/javascript,${encodeURIComponent(killBefore(call, name))}`;
+      const run = new Run('node', ['--import', hook, ...args], { env: withPreloads('') });
+      t.is((await run.ended()).child.signalCode, 'SIGKILL', name);
+      await assertRefused();
+    }
+    t.like((await new Run('node', args).succeeded()).json[0], { counts: COUNTS });
 
-  const node = await startNode({ data, listen: '127.0.0.1:0' });
-  t.teardown(() => node.close());
-  await until('the node is ready', () => node.ready().ok);
-  const api = new Api([node]);
-  t.teardown(() => api.close());
-  const messages = await api.drain('orders');
-  t.deepEqual(bodiesOf(messages.filter(({ key }) => key === 'c')), ['c-leased', 'c-second']);
-  t.like(
-    messages.find(({ key }) => key === 'd'),
-    { body: 'd-ready', id: 'bd16f738-46f6-8001-8000-000000000006', attempt: 1 },
-  );
-  t.like(await api.call('GET', 'orders/dead-letters'), { messages: [{ body: 'b-dead', reason: 'declined' }] });
-});
+    const node = await startNode({ data, listen: '127.0.0.1:0' });
+    t.teardown(() => node.close());
+    await until('the node is ready', () => node.ready().ok);
+    const api = new Api([node]);
+    t.teardown(() => api.close());
+    const messages = await api.drain('orders');
+    t.deepEqual(bodiesOf(messages.filter(({ key }) => key === 'c')), ['c-leased', 'c-second']);
+    t.like(
+      messages.find(({ key }) => key === 'd'),
+      { body: 'd-ready', id: 'bd16f738-46f6-8001-8000-000000000006', attempt: 1 },
+    );
+    t.like(await api.call('GET', 'orders/dead-letters'), { messages: [{ body: 'b-dead', reason: 'declined' }] });
+  },
+);

@@ -102,7 +102,7 @@ test('the consumer server prints and logs the item that the echo program enqueue
   );
 });
 
-test('workers do not outlive a consumer server that is killed', async (t) => {
+fullTest('workers do not outlive a consumer server that is killed', async (t) => {
   const deployed = await deploy(t);
   const consumer = consumerMain(t, deployed);
   await consumer.match(/serves 1 queues/);

@@ -4,7 +4,6 @@ import { once } from 'node:events';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import test from 'ava';
 import { fullTest } from '../support/tiers.js';
 import { TEST_TIMEOUT_MS, until } from '../support/waiting.js';
 
@@ -46,7 +45,7 @@ function runDemo(args: readonly string[], setup = ''): { status: number | null; 
   return spawnSync(process.execPath, ['--input-type=module', '-e', program, '--', ...args], { encoding: 'utf8' });
 }
 
-test('reports an unknown option or a folder with other files in one line, without a stack trace', (t) => {
+fullTest('reports an unknown option or a folder with other files in one line, without a stack trace', (t) => {
   const folder = mkdtempSync(join(tmpdir(), 'phxqueue-demo-'));
   t.teardown(() => rmSync(folder, { recursive: true, force: true }));
   writeFileSync(join(folder, 'precious'), '');
@@ -57,7 +56,7 @@ test('reports an unknown option or a folder with other files in one line, withou
   }
 });
 
-test('after a startup timeout, the demo names the server and the log folder', (t) => {
+fullTest('after a startup timeout, the demo names the server and the log folder', (t) => {
   const folder = mkdtempSync(join(tmpdir(), 'phxqueue-demo-'));
   t.teardown(() => rmSync(folder, { recursive: true, force: true }));
   const racing_clock = 'let now_ms = 0; performance.now = () => (now_ms += 1e6)';

@@ -6,6 +6,7 @@ import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
 import { LocalCluster } from '../../harness/local_cluster.js';
+import { fullTest } from '../support/tiers.js';
 import { until } from '../support/waiting.js';
 
 const CONF = ['-c', 'etc/store_server.0.conf'];
@@ -101,7 +102,7 @@ test('-d returns once the server listens, a second instance is refused, and SIGT
   t.regex(readFileSync(join(cwd, 'log/store.0/store_main.INFO'), 'utf8'), /INFO: server stopped program=store_main\n$/);
 });
 
-test('a new store reports that it is not ready until its peers have started', async (t) => {
+fullTest('a new store reports that it is not ready until its peers have started', async (t) => {
   const cwd = await folder(t, 2);
   const log = (): string => readFileSync(join(cwd, 'log/store.0/store_main.INFO'), 'utf8');
   const { stdout } = await run(cwd, ...CONF, '-d');
@@ -144,7 +145,7 @@ test('SIGINT stops a foreground server with exit code 0', async (t) => {
   t.regex(stdout, /^store_main serves store 1/m);
 });
 
-test('a server keeps running after its output pipes are closed', async (t) => {
+fullTest('a server keeps running after its output pipes are closed', async (t) => {
   const cwd = await folder(t);
   const child = spawn(process.execPath, [resolve('bin/store_main'), ...CONF], {
     cwd,
@@ -163,7 +164,7 @@ test('a server keeps running after its output pipes are closed', async (t) => {
   t.notRegex(log(), /EPIPE/);
 });
 
-test('warns about a low limit on open files', async (t) => {
+fullTest('warns about a low limit on open files', async (t) => {
   const cwd = await folder(t);
   const shell = spawn(
     'sh',

@@ -54,7 +54,7 @@ for (const server of ['store', 'lock', 'consumer', 'scheduler']) {
   });
 }
 
-test.serial('a Ctrl-C that npm forwards a second time does not abort the graceful shutdown', async (t) => {
+fullTest('a Ctrl-C that npm forwards a second time does not abort the graceful shutdown', async (t) => {
   const { npm_pid, exited, log } = await npmRun(t, 'store', 'bash');
   process.kill(-npm_pid, 'SIGINT');
   t.deepEqual(await exited, [0, null]);

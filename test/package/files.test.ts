@@ -1,15 +1,31 @@
 // Checks the list of files that `npm pack` would put into the package.
-import { readFileSync } from 'node:fs';
+import { existsSync, readdirSync, readFileSync, statSync } from 'node:fs';
 import { isBuiltin } from 'node:module';
 import { dirname, join, normalize } from 'node:path';
 import test from 'ava';
 import { Run } from '../cli/phxqueue/fixture.js';
 import { linksOf } from '../guide/markdown.js';
+import { IS_FULL } from '../support/tiers.js';
 
 const manifest = JSON.parse(readFileSync('package.json', 'utf8'));
-const { stdout } = await new Run('npm', ['pack', '--dry-run', '--json', '--ignore-scripts']).succeeded();
-const [{ files }] = Object.values<{ files: { path: string }[] }>(JSON.parse(stdout)) as [{ files: { path: string }[] }];
-const packed = new Set(files.map(({ path }) => path));
+// npm takes 20 s of CPU time for its list, so the quick tier expands the manifest itself.
+const packed = new Set(IS_FULL ? await listedByNpm() : listedByManifest());
+
+async function listedByNpm(): Promise<string[]> {
+  const { stdout } = await new Run('npm', ['pack', '--dry-run', '--json', '--ignore-scripts']).succeeded();
+  const packages = Object.values<{ files: { path: string }[] }>(JSON.parse(stdout));
+  return packages.flatMap(({ files }) => files.map(({ path }) => path));
+}
+
+function listedByManifest(): string[] {
+  const expand = (path: string): string[] =>
+    statSync(path).isDirectory() ? readdirSync(path).flatMap((name) => expand(join(path, name))) : [path];
+  const entries: string[] = [...manifest.files, 'package.json', 'README.md', 'LICENSE'];
+  return entries
+    .filter((entry) => existsSync(entry))
+    .flatMap(expand)
+    .filter((path) => !path.endsWith('.map'));
+}
 
 const targets = (entry: unknown): string[] =>
   typeof entry === 'string' ? [normalize(entry)] : Object.values(Object(entry)).flatMap(targets);

@@ -3,6 +3,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import test from 'ava';
 import { formatBars, Histogram } from '../../../src/ts/cli/phxqueue/histogram.js';
 import { shareGateway } from '../../gateway/fixture.js';
+import { fullTest } from '../../support/tiers.js';
 import { PHXQUEUE, Run } from './fixture.js';
 
 const api = shareGateway();
@@ -33,7 +34,7 @@ test.serial('--json reports the settings and consistent counts, and the queue is
   t.deepEqual(await queues(), []);
 });
 
-test.serial('Ctrl-C prints the results so far and deletes the queue', async (t) => {
+fullTest('Ctrl-C prints the results so far and deletes the queue', async (t) => {
   const run = await startLongRun('--size 16');
   t.regex((await queues())[0]?.name ?? '', /^bench-/);
   run.child.kill('SIGINT');
@@ -44,7 +45,7 @@ test.serial('Ctrl-C prints the results so far and deletes the queue', async (t) 
   t.deepEqual(await queues(), []);
 });
 
-test.serial('a failed call ends the run with an error and no figures', async (t) => {
+fullTest('a failed call ends the run with an error and no figures', async (t) => {
   const run = await startLongRun('--json');
   await api.call('DELETE', `/v1/queues/${(await queues())[0]?.name}`);
   t.like(await run.ended(), { status: 1, stdout: '' });

@@ -4,6 +4,7 @@ import { readFileSync } from 'node:fs';
 import test, { type ExecutionContext } from 'ava';
 import { PHXQUEUE } from '../../../harness/serve_cluster.js';
 import { FEATURE_LEVEL_MAX } from '../../../src/ts/common/feature_levels.js';
+import { fullTest } from '../../support/tiers.js';
 import { assertEventually } from '../../support/waiting.js';
 import { unpack } from '../archive.js';
 import { withoutAdditions } from '../shape.js';
@@ -43,7 +44,7 @@ test.serial('three nodes find all data of release 0.2.0, before and after the fe
   }
 });
 
-test.serial('a node that is restored from a backup of release 0.2.0 has all its data', async (t) => {
+fullTest('a node that is restored from a backup of release 0.2.0 has all its data', async (t) => {
   const fixture = await prepare(t, 1);
   const { api } = fixture;
   await fixture.restore();

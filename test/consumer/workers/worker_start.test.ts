@@ -41,7 +41,7 @@ for (const [how, exec_path] of [
   });
 }
 
-test('workers serve for a parent that was started with --input-type and -e', async (t) => {
+fullTest('workers serve for a parent that was started with --input-type and -e', async (t) => {
   const { global_config_path, store } = await deploy(t);
   const handler_modules = { 1: new URL('../../../src/ts/consumer/handlers/simple.js', import.meta.url) };
   const options = { global_config_path, ip: '127.0.0.1', port: CONSUMER_PORT, handler_modules };
