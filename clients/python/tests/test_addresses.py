@@ -1,19 +1,26 @@
 """A host name with several addresses, of which the first accepts connections and never answers."""
 
-import errno
 import socket
+import struct
+import threading
+from urllib.parse import urlsplit
 
-import httpx
 import pytest
-from support import TIMEOUT_MS
+from support import PATIENT, TIMEOUT_MS
 
 import phxqueue
 
 
+@pytest.fixture
+def listeners():
+    """Gets the socket that listens on the frozen address."""
+    return []
+
+
 @pytest.fixture(params=[(socket.AF_INET, "127.0.0.2"), (socket.AF_INET6, "::1")], ids=["IPv4", "IPv6"])
-def name(request, url, monkeypatch):
+def name(request, url, listeners, monkeypatch):
     """The URL of the server, under a name that also has a frozen address."""
-    (family, frozen), port, look_up = request.param, httpx.URL(url).port, socket.getaddrinfo
+    (family, frozen), port, look_up = request.param, urlsplit(url).port, socket.getaddrinfo
 
     def find(host, *args, **options):
         hosts = (frozen, "127.0.0.1") if host in ("localhost", b"localhost") else (host,)
@@ -24,6 +31,7 @@ def name(request, url, monkeypatch):
     except OSError:
         pytest.skip(f"this system lacks the loopback address {frozen}")
     monkeypatch.setattr(socket, "getaddrinfo", find)
+    listeners.append(listener)
     with listener:
         yield f"http://localhost:{port}"
 
@@ -40,14 +48,18 @@ def test_a_long_poll_goes_on_to_the_next_address_before_its_wait_is_over(name, q
     assert "no reply to a probe" in caplog.text
 
 
-def test_connect_goes_on_after_an_address_that_resets_each_new_connection(name, monkeypatch):
-    find_peer, port = socket.socket.getpeername, httpx.URL(name).port
+def test_connect_goes_on_after_an_address_that_resets_a_new_connection(name, listeners):
+    def reset():
+        with listeners[0].accept()[0] as peer:
+            peer.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
 
-    def getpeername(connection):
-        # The system no longer knows the peer of a connection that has been reset.
-        if (peer := find_peer(connection))[1] == port and peer[0] != "127.0.0.1":
-            raise OSError(errno.ENOTCONN, "not connected")
-        return peer
+    (resetting := threading.Thread(target=reset)).start()
+    with phxqueue.connect(name, **PATIENT) as client:
+        assert isinstance(client.list_queues(), list)
+    resetting.join()
 
-    monkeypatch.setattr(socket.socket, "getpeername", getpeername)
-    phxqueue.connect(name, timeout_ms=TIMEOUT_MS, failover_ms=100).close()
+
+def test_a_connection_goes_on_after_an_address_that_refuses_it(name, listeners, queue):
+    listeners[0].close()
+    with phxqueue.connect(name, **PATIENT) as client:
+        assert queue.get(client.queue(queue.name).send(1).id).body == 1

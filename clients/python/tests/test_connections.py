@@ -1,6 +1,7 @@
-"""Requests that end while their connection is being opened."""
+"""Connections to a server that the test plays: URLs, the forms of a reply, and requests that end early."""
 
 import asyncio
+import gzip
 import math
 import socket
 import ssl
@@ -8,6 +9,7 @@ import ssl
 import pytest
 from support import TIMEOUT_S
 
+from phxqueue import PhxQueueError, _http, _transport
 from phxqueue._transport import Settings, Transport, _Attempt, parse_urls
 
 
@@ -30,8 +32,6 @@ def begin(scheme, listener, is_probe=False):
 
 @pytest.mark.parametrize(("scheme", "is_probe"), [("http", False), ("https", False), ("http", True)])
 def test_an_attempt_that_is_given_up_in_any_turn_of_the_loop_does_not_go_on(listener, scheme, is_probe):
-    """With the pinned anyio, only Python 3.10 can lose the cancellation."""
-
     async def give_up_after(turns):
         waiting = begin(scheme, listener, is_probe)
         for _ in range(turns):
@@ -53,3 +53,104 @@ def test_an_attempt_that_is_given_up_in_its_tls_handshake_closes_its_socket(list
                 waiting.cancel()
 
     asyncio.run(asyncio.wait_for(main(), TIMEOUT_S))
+
+
+def ask(listener, *replies, path="/"):
+    """Makes one request for each reply, which is a list of writes. None closes the connection.
+
+    Returns the outcomes, the heads of the requests, and the number of connections.
+    """
+    waiting, heads, writers = list(replies), [], []
+
+    async def serve(reader, writer):
+        writers.append(writer)
+        while waiting and not writer.is_closing() and (line := await reader.readline()):
+            heads.append(line + await reader.readuntil(b"\r\n\r\n"))
+            for part in waiting.pop(0):
+                writer.close() if part is None else writer.write(part)
+                await asyncio.sleep(0.01)
+
+    async def main():
+        url = _http.Url.parse(f"http://127.0.0.1:{listener.getsockname()[1]}/prefix/")
+        server, outcomes = _transport._Server(url, None), []
+        async with await asyncio.start_server(serve, sock=listener):
+            for _ in replies:
+                outcomes.append(await server.send(_Attempt("GET", path, {})))
+                await asyncio.sleep(0.05)
+            await server.close()
+            for writer in writers:
+                writer.close()
+        return outcomes
+
+    return asyncio.run(asyncio.wait_for(main(), TIMEOUT_S)), heads, len(writers)
+
+
+OK = b"HTTP/1.1 200 OK\r\n"
+PLAIN = OK + b'content-length: 7\r\n\r\n{"a":1}'
+PACKED = gzip.compress(b'{"a":1}')
+
+
+@pytest.mark.parametrize(
+    ("parts", "connections"),
+    [
+        pytest.param([PLAIN[:9], PLAIN[9:-3], PLAIN[-3:]], 1, id="in pieces"),
+        pytest.param(
+            [OK + b'transfer-encoding: chunked\r\n\r\n3\r\n{"a\r\n', b'4\r\n":1}\r\n0\r\n\r\n'], 1, id="chunked"
+        ),
+        pytest.param([b"HTTP/1.1 103 Early Hints\r\n\r\n", PLAIN], 1, id="after a hint"),
+        pytest.param(
+            [OK + b"content-encoding: gzip\r\ncontent-length: %d\r\n\r\n" % len(PACKED), PACKED], 1, id="gzip"
+        ),
+        pytest.param([b'HTTP/1.0 200 OK\r\n\r\n{"a":1}', None], 2, id="without a length"),
+        pytest.param([PLAIN, None], 2, id="closed afterwards"),
+        pytest.param([PLAIN, b"HTTP/1.1 408 Timeout\r\n\r\n"], 2, id="with an unasked reply afterwards"),
+        pytest.param([PLAIN + b"HTTP/1.1 408 Timeout\r\n\r\n"], 2, id="with an unasked reply at once"),
+    ],
+)
+def test_a_reply_is_read_and_its_connection_is_reused_only_if_it_is_clean(listener, parts, connections):
+    outcomes, _, count = ask(listener, parts, [PLAIN])
+    assert outcomes == [{"a": 1}, {"a": 1}]
+    assert count == connections
+
+
+@pytest.mark.parametrize(
+    "parts", [[None], [PLAIN[:-1], None], [b"SSH-2.0-OpenSSH\r\n\r\n"]], ids=["none", "cut", "not HTTP"]
+)
+def test_a_broken_reply_counts_as_none(listener, parts):
+    [failure, following], _, _ = ask(listener, parts, [PLAIN])
+    assert failure.code == "unreachable"
+    assert following == {"a": 1}
+
+
+def test_a_reply_beyond_the_limit_is_not_read_to_its_end(listener, monkeypatch):
+    for module in (_http, _transport):
+        monkeypatch.setattr(module, "REPLY_BYTES_MAX", 3)
+    [failure], _, _ = ask(listener, [PLAIN[:-1]])
+    assert "more than 3 bytes" in failure.detail
+
+
+def test_a_path_follows_the_prefix_of_the_url_and_cannot_add_a_header(listener):
+    _, [head], _ = ask(listener, [PLAIN], path="/a b?key=\u00e9%2F\r\nx: y#z")
+    assert head.startswith(b"GET /prefix/a%20b?key=%C3%A9%2F%0D%0Ax:%20y HTTP/1.1\r\nhost: 127.0.0.1:")
+
+
+@pytest.mark.parametrize(
+    ("text", "url"),
+    [
+        (" HTTP://Example.COM:80/?a#b ", "http://example.com"),
+        ("https://[::1]:7400/queue/", "https://[::1]:7400/queue"),
+        ("http://b\u00fccher.example", "http://xn--bcher-kva.example"),
+        ("http://queue_1:7400", "http://queue_1:7400"),
+    ],
+)
+def test_a_url_is_normalised(text, url):
+    assert [str(each) for each in parse_urls(text)] == [url]
+
+
+@pytest.mark.parametrize(
+    "text",
+    ["", "host:7400", "ftp://host", "http://", "http://host:x", "http://host:70000", "http://[::1", "http://u:p@host"],
+)
+def test_a_text_that_is_no_url_of_a_server_is_refused(text):
+    with pytest.raises(PhxQueueError, match="invalid_argument"):
+        parse_urls(text)

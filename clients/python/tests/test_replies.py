@@ -1,16 +1,16 @@
-"""Replies that a healthy server rarely gives. The tests replace them between the client and httpx."""
+"""Replies that a healthy server rarely gives. The tests replace them between the client and its connections."""
 
 import asyncio
 import contextlib
 import json
 import threading
 
-import httpx
 import pytest
 from support import PATIENT, TIMEOUT_MS, status, stored, until, until_state
 
 import phxqueue
 from phxqueue import PhxQueueError
+from phxqueue._http import Connection, Reply
 
 UNAVAILABLE = {"code": "unavailable", "detail": "no master", "retryable": True, "outcome_unknown": False}
 
@@ -18,26 +18,33 @@ UNAVAILABLE = {"code": "unavailable", "detail": "no master", "retryable": True, 
 @pytest.fixture
 def intercept(monkeypatch):
     """Calls `answer` with each request to a route and its number. The server gets the request if that returns None."""
-    forward = httpx.AsyncHTTPTransport.handle_async_request
+    forward = Connection.exchange
 
     def intercept(route, answer):
         bodies = []
 
-        async def handle(transport, request):
-            if request.url.path.endswith(route):
-                bodies.append(json.loads(request.content or "null"))
+        async def handle(connection, method, target, headers, body):
+            if target.partition("?")[0].endswith(route):
+                bodies.append(json.loads(body or "null"))
                 if reply := answer(bodies[-1], len(bodies)):
                     return reply
-            return await forward(transport, request)
+            return await forward(connection, method, target, headers, body)
 
-        monkeypatch.setattr(httpx.AsyncHTTPTransport, "handle_async_request", handle)
+        monkeypatch.setattr(Connection, "exchange", handle)
         return bodies
 
     return intercept
 
 
+def reply_with(status, headers=None, **content):
+    """The content is either `text` or `json`."""
+    return Reply(
+        status, headers or {}, (json.dumps(content["json"]) if "json" in content else content.get("text", "")).encode()
+    )
+
+
 def results(*each):
-    return httpx.Response(200, json={"results": each})
+    return reply_with(200, json={"results": each})
 
 
 def test_a_send_repeats_its_numbers_after_a_transient_failure_of_one_message(queue, intercept):
@@ -54,12 +61,12 @@ def test_a_send_repeats_its_numbers_after_a_transient_failure_of_one_message(que
 def test_a_request_that_is_repeated_for_one_message_states_the_age_of_the_first(queue, monkeypatch):
     stamps = []
 
-    async def handle(_, request):
-        stamps.append(request.headers["phxqueue-change"])
+    async def handle(_connection, _method, _target, headers, _body):
+        stamps.append(headers["phxqueue-change"])
         return results({"error": {**UNAVAILABLE, "outcome_unknown": True}} if len(stamps) == 1 else {"id": "id"})
 
     with monkeypatch.context() as patch:
-        patch.setattr(httpx.AsyncHTTPTransport, "handle_async_request", handle)
+        patch.setattr(Connection, "exchange", handle)
         queue.send(1)
     assert [stamp.endswith("age=0") for stamp in stamps] == [True, False]
 
@@ -72,7 +79,7 @@ def test_a_send_to_a_store_that_is_down_fails_at_once(queue, intercept):
 
 
 def test_requests_shrink_to_the_limit_of_a_proxy(client, queue, intercept):
-    bodies = intercept("/messages", lambda body, _: body and len(body["messages"]) > 2 and httpx.Response(413))
+    bodies = intercept("/messages", lambda body, _: body and len(body["messages"]) > 2 and reply_with(413))
     for first in (10, 18):
         bodies.clear()
         queue.send_batch({"body": number} for number in range(first, first + 8))
@@ -82,7 +89,7 @@ def test_requests_shrink_to_the_limit_of_a_proxy(client, queue, intercept):
 
 @pytest.mark.parametrize("reply", [{"text": "<h1>Welcome</h1>"}, {"json": {"results": [{}]}}, {"json": {"ok": True}}])
 def test_a_reply_of_another_program_confirms_nothing(url, queue, intercept, reply):
-    intercept("", lambda *_: httpx.Response(200, **reply))
+    intercept("", lambda *_: reply_with(200, **reply))
     for call in (lambda: queue.send(1), queue.receive, lambda: phxqueue.connect(url, **PATIENT)):
         with pytest.raises(PhxQueueError, match="bad_reply"):
             call()
@@ -112,13 +119,13 @@ def test_a_worker_keeps_its_message_while_the_sends_of_the_ack_have_no_room(clie
 
 
 def test_connect_waits_for_a_server_that_is_slower_than_failover_ms(url, monkeypatch):
-    forward, requests = httpx.AsyncHTTPTransport.handle_async_request, []
+    forward, requests = Connection.exchange, []
 
-    async def hang_once(transport, request):
+    async def hang_once(*request):
         requests.append(request)
-        return await (asyncio.Future() if len(requests) == 1 else forward(transport, request))
+        return await (asyncio.Future() if len(requests) == 1 else forward(*request))
 
-    monkeypatch.setattr(httpx.AsyncHTTPTransport, "handle_async_request", hang_once)
+    monkeypatch.setattr(Connection, "exchange", hang_once)
     phxqueue.connect(url, timeout_ms=TIMEOUT_MS, failover_ms=50).close()
     assert len(requests) >= 2
 
@@ -141,14 +148,14 @@ def test_an_extension_works_with_a_server_that_does_not_know_if_deadline(queue, 
     queue.send(1)
     [message] = queue.receive(wait_ms=60_000)
     unknown = {"code": "invalid_argument", "detail": "unknown", "field": "if_deadline", "retryable": False}
-    bodies = intercept("/extend", lambda body, _: "if_deadline" in body and httpx.Response(400, json=unknown))
+    bodies = intercept("/extend", lambda body, _: "if_deadline" in body and reply_with(400, json=unknown))
     message.extend(3_000_000)
     assert [body.get("if_deadline") for body in bodies] == [0, None]
 
 
 def test_a_message_that_needs_a_higher_feature_level_fails_alone(client, queue, intercept):
     problem = {"code": "upgrade_required", "detail": "raise the level", "retryable": False, "outcome_unknown": False}
-    intercept("/messages", lambda body, _: "retry" in str(body) and httpx.Response(409, json=problem))
+    intercept("/messages", lambda body, _: "retry" in str(body) and reply_with(409, json=problem))
     with pytest.raises(phxqueue.SendBatchError, match="upgrade_required: 1 of 3"):
         queue.send_batch([{"body": 1}, {"body": 2, "retry": {"max_attempts": 1}}, {"body": 3}])
     assert stored(client, queue) == ["1", "3"]
@@ -161,7 +168,7 @@ def test_the_default_dedup_mode_is_left_out_for_older_servers(queue, intercept):
 
 
 def test_a_batch_acknowledges_no_message_behind_a_nack_that_has_not_arrived(queue, intercept):
-    intercept("/nack", lambda *_: httpx.Response(400))
+    intercept("/nack", lambda *_: reply_with(400))
     _, second = queue.send_batch([{"body": body, "key": "k"} for body in "ab"])
     errors = []
 
@@ -187,7 +194,7 @@ def test_a_batch_acknowledges_no_message_behind_a_nack_that_has_not_arrived(queu
     ],
 )
 def test_a_call_is_not_repeated_before_the_time_in_retry_after(queue, intercept, retry_after, requests):
-    busy = httpx.Response(503, headers={"date": "Mon, 01 Jan 2001 00:00:00 GMT", "retry-after": retry_after})
+    busy = reply_with(503, headers={"date": "Mon, 01 Jan 2001 00:00:00 GMT", "retry-after": retry_after})
     bodies = intercept(queue.name, lambda _, number: number == 1 and busy)
     with contextlib.suppress(PhxQueueError):
         queue.info()
@@ -195,7 +202,7 @@ def test_a_call_is_not_repeated_before_the_time_in_retry_after(queue, intercept,
 
 
 def test_a_redirect_is_named_and_not_followed(url, queue, intercept):
-    intercept(queue.name, lambda *_: httpx.Response(308, headers={"location": f"{url}/healthz"}))
+    intercept(queue.name, lambda *_: reply_with(308, headers={"location": f"{url}/healthz"}))
     with pytest.raises(PhxQueueError, match=f"redirect to {url}/healthz"):
         queue.info()
 
@@ -204,7 +211,7 @@ def test_a_redirect_is_named_and_not_followed(url, queue, intercept):
 def test_acks_that_wait_for_room_take_no_slot_and_hold_back_only_their_keys(client, queue, intercept, method):
     other, is_full, handled = client.create_queue(f"{queue.name}-other"), [True], []
     full = {**UNAVAILABLE, "code": "store_full"}
-    intercept("/ack", lambda body, _: is_full and "send" in str(body) and httpx.Response(503, json=full))
+    intercept("/ack", lambda body, _: is_full and "send" in str(body) and reply_with(503, json=full))
     queue.send_batch({"body": f"{key}{number}", "key": key} for key in "abcde" for number in (1, 2))
     plain = queue.send("plain")
 
@@ -226,7 +233,7 @@ def test_acks_that_wait_for_room_take_no_slot_and_hold_back_only_their_keys(clie
 
 def test_a_message_is_postponed_if_too_many_acks_wait_for_room(queue, intercept, monkeypatch):
     monkeypatch.setattr(phxqueue._room, "_ACKS_MAX", 1)
-    intercept("/ack", lambda *_: httpx.Response(503, json={**UNAVAILABLE, "code": "store_full"}))
+    intercept("/ack", lambda *_: reply_with(503, json={**UNAVAILABLE, "code": "store_full"}))
     queue.work(lambda message: message.send_on_ack(queue, "next"), on_error=lambda *_: None)
     queue.send_batch([{"body": 1}, {"body": 2}])
     info = until(lambda: (found := queue.group().info())["delayed"] == 1 and found)
@@ -247,16 +254,16 @@ def test_an_ack_with_a_result_shares_no_request_with_one_that_has_follow_ups(que
 @pytest.fixture
 def lose_reply(monkeypatch):
     """Loses the reply to the first receive. Further receives find no server until the returned event is set."""
-    forward, lost, is_back = httpx.AsyncHTTPTransport.handle_async_request, [], threading.Event()
+    forward, lost, is_back = Connection.exchange, [], threading.Event()
 
-    async def handle(transport, request):
-        if is_back.is_set() or not request.url.path.endswith("/receive"):
-            return await forward(transport, request)
+    async def handle(connection, method, target, *rest):
+        if is_back.is_set() or not target.endswith("/receive"):
+            return await forward(connection, method, target, *rest)
         if not lost:
-            lost.append(await (await forward(transport, request)).aread())
-        raise httpx.ReadError("the network is down")
+            lost.append(await forward(connection, method, target, *rest))
+        raise OSError("the network is down")
 
-    monkeypatch.setattr(httpx.AsyncHTTPTransport, "handle_async_request", handle)
+    monkeypatch.setattr(Connection, "exchange", handle)
     return is_back
 
 
@@ -300,7 +307,7 @@ def test_a_lost_delivery_that_is_aborted_before_its_recovery_does_not_start(queu
 
 def test_a_worker_repeats_an_ack_beyond_the_time_limit_of_a_call_while_the_lease_lasts(url, queue, intercept):
     sent, errors = queue.send(1), []
-    intercept("/ack", lambda *_: not errors and httpx.Response(503, json=UNAVAILABLE))
+    intercept("/ack", lambda *_: not errors and reply_with(503, json=UNAVAILABLE))
     with phxqueue.Client(url, timeout_ms=1_000) as client:
         worker = client.queue(queue.name).work(
             lambda message: message.attempt, on_error=lambda error, message: message and errors.append(error)
@@ -312,6 +319,20 @@ def test_a_worker_repeats_an_ack_beyond_the_time_limit_of_a_call_while_the_lease
 @pytest.mark.parametrize("status_code", [404, 500])
 def test_a_client_leaves_a_url_at_which_another_program_answers(url, queue, intercept, status_code):
     with phxqueue.connect([url, url], **PATIENT) as client:
-        bodies = intercept("/messages", lambda _, number: number == 1 and httpx.Response(status_code, text="sorry"))
+        bodies = intercept("/messages", lambda _, number: number == 1 and reply_with(status_code, text="sorry"))
         client.queue(queue.name).send(1)
     assert len(bodies) == 2
+
+
+def test_a_cancel_whose_reply_is_lost_is_repeated_and_succeeds(queue, monkeypatch):
+    sent, forward, replies = queue.send(1), Connection.exchange, []
+
+    async def lose_first(*request):
+        replies.append(await forward(*request))
+        if len(replies) == 1:
+            raise OSError("the network is down")
+        return replies[-1]
+
+    monkeypatch.setattr(Connection, "exchange", lose_first)
+    queue.cancel(sent.id)
+    assert [reply.status for reply in replies] == [204, 204]

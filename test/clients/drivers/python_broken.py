@@ -46,7 +46,7 @@ match sys.argv[1]:
             )
         )
     case "certain_errors":
-        around(_transport._Attempt, "trace")(lambda *_: asyncio.sleep(0))
+        around(_transport._Attempt, "note_sending")(lambda *_: None)
     case defect:
         sys.exit(f"unknown defect {defect}")
 

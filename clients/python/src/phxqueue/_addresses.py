@@ -1,18 +1,8 @@
 """Chooses among the addresses of one host name, which may belong to different nodes. It runs on the I/O thread."""
 
-import contextvars
 import math
-import socket
-from collections.abc import Callable
-from typing import Any
 
-Found = list[tuple[Any, ...]]
-"""A result of `getaddrinfo`."""
-
-arrange_addresses: contextvars.ContextVar[Callable[[Found], Found]] = contextvars.ContextVar(
-    "phxqueue_addresses", default=list
-)
-"""httpx cannot be told an address, so the event loop passes each look-up of a task through this function."""
+from ._http import Found
 
 
 class Addresses:
@@ -29,8 +19,4 @@ class Addresses:
         for times in (self.answered_at, self.failed_at):
             for address in times.keys() - self.known:
                 del times[address]
-        if wanted is None and not self.failed_at:
-            return found
-        found = sorted(found, key=lambda entry: (entry[4][0] != wanted, self.failed_at.get(entry[4][0], -math.inf)))
-        # anyio ignores the family, except that it moves the first address of IPv6 to the front.
-        return [(socket.AF_UNSPEC, *entry[1:]) for entry in found]
+        return sorted(found, key=lambda entry: (entry[4][0] != wanted, self.failed_at.get(entry[4][0], -math.inf)))

@@ -19,7 +19,6 @@ from collections.abc import Callable, Coroutine, Iterator
 from concurrent.futures import Future, InvalidStateError
 from typing import Any, Generic, TypeVar
 
-from ._addresses import arrange_addresses
 from ._errors import closed_error
 from ._greenlets import confine_to_greenlet
 
@@ -160,7 +159,7 @@ class _Loop(asyncio.SelectorEventLoop):
         except RuntimeError:
             # Python starts no thread while it exits.
             look_up()
-        return arrange_addresses.get()(await asyncio.wrap_future(found))
+        return await asyncio.wrap_future(found)
 
 
 def is_io_work() -> bool:

@@ -67,11 +67,11 @@ async def flush_logs() -> None:
 def _divert(record: logging.LogRecord) -> bool:
     if not is_io_work():
         return True
-    # Each request causes debug records, so a handler that sends them to a queue would never finish.
+    # In debug mode each connection causes records, so a handler that sends them to a queue would never finish.
     if record.levelno > logging.DEBUG:
         _log_thread_of(io_thread()).add(record)
     return False
 
 
-for _name in ("phxqueue", "asyncio", "httpcore.connection", "httpcore.http11"):
+for _name in ("phxqueue", "asyncio"):
     logging.getLogger(_name).addFilter(_divert)

@@ -222,7 +222,7 @@ class BaseQueue(QueueRef[Body]):
     @operation
     def cancel(self, id: str) -> Future[Json]:
         """Removes a message for all groups, in any state, even while its handler runs. Prefer `abort`."""
-        return self._client._session.request("DELETE", f"{self._path}/messages/{check_name(id)}", repeatable=False)
+        return self._client._session.request("DELETE", f"{self._path}/messages/{check_name(id)}")
 
     @operation
     def reschedule(

@@ -3,13 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
-from typing import TYPE_CHECKING, Any, Protocol
+from typing import Any, Protocol
 
 from ._delivery import Delivery
+from ._http import Url
 from ._options import as_mapping
-
-if TYPE_CHECKING:
-    import httpx
 
 End = Callable[[object], None]
 """Ends a span with an outcome: an exception, a `SentMessage` or None."""
@@ -18,10 +16,10 @@ End = Callable[[object], None]
 class Tracer(Protocol):
     """Starts the spans of sends and handlers."""
 
-    def send(self, queue: str, url: httpx.URL, headers: dict[str, str]) -> End:
+    def send(self, queue: str, url: Url, headers: dict[str, str]) -> End:
         """Starts the span of one message, and adds its context to the headers."""
 
-    def process(self, messages: Sequence[Delivery], url: httpx.URL, is_batch: bool) -> End:
+    def process(self, messages: Sequence[Delivery], url: Url, is_batch: bool) -> End:
         """Starts the span of a handler's call, and makes it current. Each call has its own context variables."""
 
 
@@ -31,7 +29,7 @@ tracer: Tracer | None = None
 class SendSpans:
     """The spans of one call that sends. As a context manager, it ends them if the call fails before it has begun."""
 
-    def __init__(self, queue: str, url: httpx.URL) -> None:
+    def __init__(self, queue: str, url: Url) -> None:
         self.ends: list[End] = []
         self._queue = queue
         self._url = url

@@ -6,7 +6,6 @@ import email.utils
 import json
 import math
 import re
-import socket
 import ssl
 import time
 import uuid
@@ -14,19 +13,17 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import Any
 
-import httpx
-
-from ._addresses import Addresses, Found, arrange_addresses
+from ._addresses import Addresses
 from ._errors import PhxQueueError, argument_error, closed_error, from_problem, is_transient, logger, with_outcome
+from ._http import REPLY_BYTES_MAX, Connection, Reply, Url, look_up, open_connection, open_socket, to_target
 from ._io import any_done, backoff, now, spawn, wake
 from ._json import Json
 
 # The statuses with which a proxy reports that the server behind it is busy or away. 52x are Cloudflare's.
 _PROXY_STATUSES = frozenset({408, 429, 502, 503, 504, 520, 521, 522, 523, 524})
-# The largest reply: 8 MiB of messages, if JSON escapes every byte, and their other fields.
-_REPLY_BYTES_MAX = 64 * 1024 * 1024
 _IDLE_CONNECTIONS_MAX = 16
-_CONNECTION_LIMITS = httpx.Limits(max_connections=1, keepalive_expiry=30)
+# A firewall may have forgotten a connection that has been idle for longer.
+_IDLE_S_MAX = 30
 _ATTEMPT_S_MAX = 24 * 3600
 
 
@@ -34,25 +31,23 @@ _ATTEMPT_S_MAX = 24 * 3600
 class Settings:
     """The checked options of a client."""
 
-    urls: list[httpx.URL]
+    urls: list[Url]
     headers: dict[str, str]
     tls: ssl.SSLContext
     timeout_s: float
     failover_s: float
 
 
-def parse_urls(urls: str | Sequence[str]) -> list[httpx.URL]:
+def parse_urls(urls: str | Sequence[str]) -> list[Url]:
     """Parses one URL, a list, or a text with commas."""
     parsed = []
     for text in ",".join(map(str, urls if isinstance(urls, list | tuple) else [urls])).split(","):
-        url = httpx.URL()
-        with contextlib.suppress(httpx.InvalidURL):
-            url = httpx.URL(text.strip())
-        if url.userinfo:
+        if re.match(r"[^/]*//[^/?#]*@", text):
             raise argument_error("a URL must not contain credentials: pass an API key")
-        if url.scheme not in ("http", "https") or not url.host or not 0 <= (url.port or 0) <= 65535:
-            raise argument_error(f"{text!r} is not a URL such as http://127.0.0.1:7400")
-        parsed.append(url.copy_with(query=None, fragment=None))
+        try:
+            parsed.append(Url.parse(text.strip()))
+        except ValueError:
+            raise argument_error(f"{text!r} is not a URL such as http://127.0.0.1:7400") from None
     return parsed
 
 
@@ -65,76 +60,44 @@ class _Attempt:
         self.retry_after_s = 0.0
         # The IP address of the connection, once there is one.
         self.address: str | None = None
-        # The address of a host name that a new connection tries first.
-        self.first_address: str | None = None
-        # httpcore does not close a connection whose TLS handshake is cancelled.
-        self.opening: Any = None
-        self.is_given_up = False
 
-    async def trace(self, event: str, details: Json) -> None:
-        if event == "connection.connect_tcp.complete":
-            self.opening = details["return_value"]
-            # A connection that was reset at once, as by a proxy without a backend, no longer has a peer.
-            peer = self.opening.get_extra_info("server_addr")
-            self.address = peer[0] if peer else self.first_address
-            # anyio can swallow a cancellation that arrives together with the connection.
-            if self.is_given_up:
-                raise asyncio.CancelledError
-        elif event == "http11.send_request_headers.started":
-            self.opening = None
-            self.may_have_applied = self.method != "GET"
+    def note_sending(self) -> None:
+        self.may_have_applied = self.method != "GET"
 
 
 class _Server:
     """One URL and the connections to it."""
 
-    def __init__(self, url: httpx.URL, tls: ssl.SSLContext) -> None:
-        self.url = str(url).rstrip("/")
+    def __init__(self, url: Url, tls: ssl.SSLContext) -> None:
+        self.url = str(url)
         self.is_down = False
         self.is_closed = False
         self.addresses = Addresses()
         self.clock_offset_ms = time.time() * 1000 - now() * 1000
         self._tls = tls
-        # One pool for each connection: a shared pool scans all its connections in every request.
-        self._idle: list[tuple[str | None, httpx.AsyncHTTPTransport]] = []
+        self._url = url
+        self._host = {"host": url.authority}
+        # The connections that can take a request, each with the end of its last one.
+        self._idle: list[tuple[Connection, float]] = []
 
     async def send(self, attempt: _Attempt) -> Any:
         """Returns the content of the reply, or the error. It prefers the attempt's address, if that has one."""
-        wanted = attempt.address
-
-        def arrange(found: Found) -> Found:
-            found = self.addresses.arrange(found, wanted)
-            # anyio prefers IPv6.
-            attempt.first_address = min(found, key=lambda entry: entry[0] != socket.AF_INET6)[4][0]
-            return found
-
-        arrange_addresses.set(arrange)
-        attempt.address, connection = self._take_connection(wanted)
-        is_reusable = False
+        connection = self._take_connection(attempt.address)
         try:
-            url, trace = self.url + attempt.path, {"trace": attempt.trace}
-            reply = await connection.handle_async_request(
-                httpx.Request(attempt.method, url, headers=attempt.headers, content=attempt.body, extensions=trace)
-            )
-            content = bytearray()
-            async for chunk in reply.aiter_bytes():
-                if len(content) <= _REPLY_BYTES_MAX:
-                    content += chunk
-                else:
-                    return self._bad_reply(attempt, reply, f"more than {_REPLY_BYTES_MAX} bytes")
-            is_reusable = len(self._idle) < _IDLE_CONNECTIONS_MAX and not self.is_closed
-            return self._read(attempt, reply, content)
+            connection = connection or await self._connect(attempt)
+            attempt.address = connection.address
+            target, headers = self._url.path + to_target(attempt.path), self._host | attempt.headers
+            attempt.note_sending()
+            return self._read(attempt, await connection.exchange(attempt.method, target, headers, attempt.body or b""))
         except Exception as cause:
             error = self.silence(attempt, "unreachable", str(cause) or type(cause).__name__)
             error.__cause__ = cause
             return error
         finally:
-            if is_reusable:
-                self._idle.append((attempt.address, connection))
-            else:
-                await connection.aclose()
-            if attempt.opening is not None:
-                await attempt.opening.aclose()
+            if connection and connection.is_idle and len(self._idle) < _IDLE_CONNECTIONS_MAX and not self.is_closed:
+                self._idle.append((connection, now()))
+            elif connection:
+                connection.close()
 
     def silence(self, attempt: _Attempt, code: str, problem: str) -> PhxQueueError:
         """The error for an attempt without a reply."""
@@ -143,31 +106,43 @@ class _Server:
     async def close(self) -> None:
         self.is_closed = True
         while self._idle:
-            await self._idle.pop()[1].aclose()
+            self._idle.pop()[0].close()
+        # The sockets close in the next turn of the loop.
+        await asyncio.sleep(0)
 
-    async def leave(self, address: str | None) -> None:
+    def leave(self, address: str | None) -> None:
         """Makes the next requests try the other addresses of the host name first."""
         if address is None or len(self.addresses.known) < 2:
             return
         self.addresses.failed_at[address] = now()
-        left = [connection for at, connection in self._idle if at == address]
-        self._idle = [each for each in self._idle if each[0] != address]
-        for connection in left:
-            await connection.aclose()
+        for connection, _ in self._idle:
+            if connection.address == address:
+                connection.close()
 
-    def _take_connection(self, wanted: str | None) -> tuple[str | None, httpx.AsyncHTTPTransport]:
+    def _take_connection(self, wanted: str | None) -> Connection | None:
         for index in reversed(range(len(self._idle))):
-            if wanted in (None, self._idle[index][0]):
-                return self._idle.pop(index)
-        return None, httpx.AsyncHTTPTransport(self._tls, limits=_CONNECTION_LIMITS)
+            if wanted in (None, self._idle[index][0].address):
+                connection, used_at = self._idle.pop(index)
+                if connection.is_idle and now() - used_at < _IDLE_S_MAX:
+                    return connection
+                connection.close()
+        return None
 
-    def _read(self, attempt: _Attempt, reply: httpx.Response, content: bytearray) -> Any:
-        status = reply.status_code
+    async def _connect(self, attempt: _Attempt) -> Connection:
+        wanted, attempt.address = attempt.address, None
+        connected, attempt.address = await open_socket(self.addresses.arrange(await look_up(self._url), wanted))
+        return await open_connection(connected, attempt.address, self._url, self._tls)
+
+    def _read(self, attempt: _Attempt, reply: Reply) -> Any:
+        status, content = reply.status, reply.content
+        if len(content) > REPLY_BYTES_MAX:
+            return self._bad_reply(attempt, reply, f"more than {REPLY_BYTES_MAX} bytes")
         self.addresses.answered_at[attempt.address] = now()
         with contextlib.suppress(KeyError, ValueError):
             self.clock_offset_ms = int(reply.headers["phxqueue-time"]) - now() * 1000
-        with contextlib.suppress(KeyError, ValueError, OverflowError):
-            attempt.retry_after_s = _retry_after_s(reply.headers)
+        if "retry-after" in reply.headers:
+            with contextlib.suppress(ValueError, OverflowError):
+                attempt.retry_after_s = _retry_after_s(reply.headers)
         # A proxy refuses a request with 3xx or 4xx before it forwards it, but may report a timeout as 408 or 499.
         attempt.may_have_applied &= status < 300 or status == 408 or status >= 499
         try:
@@ -175,17 +150,17 @@ class _Server:
         except ValueError:
             document = None
         match document:
-            case dict() if reply.is_success:
+            case dict() if 200 <= status < 300:
                 return document
             case {"code": str(), "detail": str(), "retryable": bool()}:
                 return from_problem({"outcome_unknown": attempt.may_have_applied, **document, "status": status})
         return self._bad_reply(attempt, reply, repr(content[:800].decode(errors="replace")[:200]))
 
-    def _bad_reply(self, attempt: _Attempt, reply: httpx.Response, content: str) -> PhxQueueError:
-        status = reply.status_code
+    def _bad_reply(self, attempt: _Attempt, reply: Reply, content: str) -> PhxQueueError:
+        status = reply.status
         retryable = status in _PROXY_STATUSES
         hint = ": a proxy limits the size of requests" if status == 413 else ": is it a PhxQueue server?"
-        if reply.has_redirect_location:
+        if 300 <= status < 400 and "location" in reply.headers:
             hint = f": the client does not follow the redirect to {reply.headers['location']}"
         detail = f"{self.url} answered with HTTP {status} and {content}{'' if retryable else hint}"
         is_unknown = attempt.may_have_applied
@@ -206,7 +181,7 @@ class Transport:
         self._closed: asyncio.Future[None] = loop.create_future()
 
     @property
-    def url(self) -> httpx.URL:
+    def url(self) -> Url:
         """The server that gets the next request."""
         return self._settings.urls[self._current]
 
@@ -267,7 +242,7 @@ class Transport:
             if not is_throttled and self._current == index:
                 self._current = (index + 1) % len(self._servers)
             if not is_throttled:
-                await server.leave(attempt.address)
+                server.leave(attempt.address)
             attempts += 1
             has_tried_all = attempts % len(self._servers) == 0
             pause_s = max(next(pauses), attempt.retry_after_s) if is_throttled or has_tried_all else 0
@@ -320,7 +295,6 @@ class Transport:
                     return server.silence(attempt, "timeout", "no reply to a probe")
             return sending.result() if sending.done() else closed_error(attempt.may_have_applied)
         finally:
-            attempt.is_given_up = True
             sending.cancel()
 
     async def _probe(self, server: _Server, poll: "asyncio.Task[Any]", due: float, address: str | None = None) -> bool:
@@ -331,7 +305,6 @@ class Transport:
         try:
             return await any_done(min(self._settings.failover_s, due - now()), probe, poll, self._closed)
         finally:
-            attempt.is_given_up = True
             probe.cancel()
 
 
@@ -345,7 +318,7 @@ def headers_for(api_key: str | None) -> dict[str, str]:
     return {**headers, "authorization": f"Bearer {api_key}"}
 
 
-def _retry_after_s(headers: httpx.Headers) -> float:
+def _retry_after_s(headers: dict[str, str]) -> float:
     """Reads seconds or a date. A date counts from that of the reply, because the client's clock may differ."""
     text = headers["retry-after"]
     if (due := email.utils.parsedate_tz(text)) is None:

@@ -5,12 +5,12 @@ from __future__ import annotations
 import functools
 from collections.abc import Callable, Sequence
 
-import httpx
 from opentelemetry import context, propagate, trace
 
 from . import _tracing as tracing
 from ._delivery import Delivery
 from ._errors import PhxQueueError
+from ._http import Url
 from ._sender import SentMessage
 
 __all__ = ["instrument"]
@@ -35,7 +35,7 @@ class _Tracer:
     def __init__(self, tracer: trace.Tracer) -> None:
         self._tracer = tracer
 
-    def send(self, queue: str, url: httpx.URL, headers: dict[str, str]) -> tracing.End:
+    def send(self, queue: str, url: Url, headers: dict[str, str]) -> tracing.End:
         parent = context.get_current()
         # Headers that the caller has passed on name the parent if no span is active.
         if not trace.get_current_span().get_span_context().is_valid:
@@ -46,7 +46,7 @@ class _Tracer:
         propagate.inject(headers, trace.set_span_in_context(span, parent))
         return functools.partial(_end, span)
 
-    def process(self, messages: Sequence[Delivery], url: httpx.URL, is_batch: bool) -> tracing.End:
+    def process(self, messages: Sequence[Delivery], url: Url, is_batch: bool) -> tracing.End:
         first = messages[0]
         parents = [propagate.extract(message.headers, context.Context()) for message in messages]
         sends = [trace.get_current_span(parent).get_span_context() for parent in parents]
@@ -64,7 +64,7 @@ class _Tracer:
         return functools.partial(_end, span)
 
 
-def _attributes(operation: str, queue: str, url: httpx.URL) -> dict[str, str | int]:
+def _attributes(operation: str, queue: str, url: Url) -> dict[str, str | int]:
     """The attributes of OpenTelemetry's conventions for messaging."""
     return {
         "messaging.system": "phxqueue",
@@ -72,7 +72,7 @@ def _attributes(operation: str, queue: str, url: httpx.URL) -> dict[str, str | i
         "messaging.operation.type": operation,
         "messaging.destination.name": queue,
         "server.address": url.host,
-        "server.port": url.port or (443 if url.scheme == "https" else 80),
+        "server.port": url.port,
     }
 
 

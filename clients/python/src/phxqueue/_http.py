@@ -1,0 +1,191 @@
+"""HTTP/1.1 connections on the running event loop. A general client costs several times as much CPU for each request."""
+
+import asyncio
+import ipaddress
+import socket
+import ssl
+import zlib
+from dataclasses import dataclass
+from typing import Any, NamedTuple, cast
+from urllib.parse import quote, urlsplit
+
+import h11
+
+# The largest reply: 8 MiB of messages, if JSON escapes every byte, and their other fields.
+REPLY_BYTES_MAX = 64 * 1024 * 1024
+_HEAD_BYTES_MAX = 100 * 1024
+# How long a connection attempt has before the next address is tried beside it, as in RFC 8305.
+_NEXT_ADDRESS_S = 0.25
+_PORTS = {"http": 80, "https": 443}
+
+Found = list[tuple[Any, ...]]
+"""A result of `getaddrinfo`."""
+
+
+@dataclass(frozen=True)
+class Url:
+    """The address of a server. Its path is the prefix of all routes, and does not end with a slash."""
+
+    scheme: str
+    host: str
+    port: int
+    path: str
+
+    @staticmethod
+    def parse(text: str) -> "Url":
+        """Raises a ValueError for anything but an HTTP URL. It drops the query and the fragment."""
+        parts = urlsplit(text)
+        if parts.scheme not in _PORTS or not parts.hostname or not text.isprintable() or " " in parts.netloc:
+            raise ValueError(text)
+        port = _PORTS[parts.scheme] if parts.port is None else parts.port
+        return Url(parts.scheme, parts.hostname.encode("idna").decode(), port, to_target(parts.path).rstrip("/"))
+
+    @property
+    def authority(self) -> str:
+        """The value of the header Host."""
+        host = f"[{self.host}]" if ":" in self.host else self.host
+        return host if self.port == _PORTS[self.scheme] else f"{host}:{self.port}"
+
+    def __str__(self) -> str:
+        return f"{self.scheme}://{self.authority}{self.path}"
+
+
+def to_target(path: str) -> str:
+    """Escapes the characters of a path and its query that a request cannot have."""
+    return quote(path.partition("#")[0], safe="!$%&'()*+,/:;=?@[]")
+
+
+class Reply(NamedTuple):
+    """A whole reply. The names of its headers are in lower case. A content beyond the limit is cut just after it."""
+
+    status: int
+    headers: dict[str, str]
+    content: bytes | bytearray
+
+
+class Connection(asyncio.Protocol):
+    """Carries one request at a time."""
+
+    _transport: asyncio.Transport
+
+    def __init__(self, address: str) -> None:
+        # The IP address of the server.
+        self.address = address
+        self._http = h11.Connection(h11.CLIENT, _HEAD_BYTES_MAX)
+        self._reply: asyncio.Future[Reply] | None = None
+        self._head: h11.Response | None = None
+        self._content = bytearray()
+
+    @property
+    def is_idle(self) -> bool:
+        """Whether the connection can take a request."""
+        return self._http.our_state is h11.IDLE and not self._transport.is_closing()
+
+    async def exchange(self, method: str, target: str, headers: dict[str, str], body: bytes) -> Reply:
+        """Makes a request. After an error or a cancellation, the caller must close the connection."""
+        if self._transport.is_closing():
+            raise ConnectionResetError("the server has closed the connection")
+        http, length = self._http, [("content-length", str(len(body)))] if method != "GET" or body else []
+        head = http.send(h11.Request(method=method, target=target, headers=[*headers.items(), *length]))
+        self._transport.write(b"".join((head, http.send(h11.Data(body)), http.send(h11.EndOfMessage()))))
+        self._reply = asyncio.get_running_loop().create_future()
+        return await self._reply
+
+    def close(self) -> None:
+        """Drops the connection, without waiting for the server."""
+        self._transport.abort()
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        self._transport = cast(asyncio.Transport, transport)
+
+    def connection_lost(self, error: Exception | None) -> None:
+        if error is None and self._head is not None:
+            # A reply without a length ends with its connection.
+            self.data_received(b"")
+        self._fail(error or ConnectionResetError("the server has closed the connection without a reply"))
+
+    def data_received(self, data: bytes) -> None:
+        if self._reply is None or self._reply.done():
+            # A proxy may say 408 before it closes an idle connection.
+            return self.close()
+        self._http.receive_data(data)
+        try:
+            while (event := self._http.next_event()) is not h11.NEED_DATA:
+                if type(event) is h11.Response:
+                    self._head = event
+                elif type(event) is h11.Data:
+                    self._content += event.data
+                elif type(event) not in (h11.EndOfMessage, h11.InformationalResponse):
+                    raise ConnectionResetError("the server has left the protocol")
+                if type(event) is h11.EndOfMessage or len(self._content) > REPLY_BYTES_MAX:
+                    return self._reply.set_result(self._take_reply())
+        except (h11.ProtocolError, ConnectionError, zlib.error) as error:
+            self._fail(error)
+
+    def _take_reply(self) -> Reply:
+        head, content, self._head, self._content = self._head, self._content, None, bytearray()
+        assert head is not None
+        is_done = self._http.our_state is self._http.their_state is h11.DONE and not self._http.trailing_data[0]
+        # A server may refuse a request before it has read all of it.
+        if is_done and not self._transport.get_write_buffer_size():
+            self._http.start_next_cycle()
+        headers = {name.decode(): value.decode("latin-1") for name, value in head.headers}
+        if headers.get("content-encoding") in ("gzip", "deflate"):
+            unpacked = zlib.decompressobj(zlib.MAX_WBITS | 32).decompress(content, REPLY_BYTES_MAX + 1)
+            return Reply(head.status_code, headers, unpacked)
+        return Reply(head.status_code, headers, content)
+
+    def _fail(self, error: Exception) -> None:
+        if self._reply is not None and not self._reply.done():
+            self._reply.set_exception(error)
+
+
+async def look_up(url: Url) -> Found:
+    """Returns the addresses of a server."""
+    try:
+        family = socket.AF_INET if ipaddress.ip_address(url.host).version == 4 else socket.AF_INET6
+        return [(family, socket.SOCK_STREAM, socket.IPPROTO_TCP, "", (url.host, url.port))]
+    except ValueError:
+        pass
+    return list(await asyncio.get_running_loop().getaddrinfo(url.host, url.port, type=socket.SOCK_STREAM))
+
+
+async def open_socket(found: Found) -> tuple[socket.socket, str]:
+    """Tries the addresses in order. Returns the first socket that is connected, and its address."""
+    trying: dict[asyncio.Task[socket.socket], str] = {}
+    untried, error = found[::-1], cast(BaseException, OSError("the host name has no address"))
+    try:
+        while untried or trying:
+            if untried:
+                entry = untried.pop()
+                trying[asyncio.create_task(_connect(*entry))] = entry[4][0]
+            timeout = _NEXT_ADDRESS_S if untried else None
+            for task in (await asyncio.wait(trying, timeout=timeout, return_when=asyncio.FIRST_COMPLETED))[0]:
+                address = trying.pop(task)
+                if (failure := task.exception()) is None:
+                    return task.result(), address
+                error = failure
+        raise error
+    finally:
+        for task in trying:
+            if not task.cancel() and not task.cancelled() and task.exception() is None:
+                task.result().close()
+
+
+async def _connect(family: int, kind: int, protocol: int, _: str, address: Any) -> socket.socket:
+    connected = socket.socket(family, kind, protocol)
+    try:
+        connected.setblocking(False)
+        connected.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        await asyncio.get_running_loop().sock_connect(connected, address)
+    except BaseException:
+        connected.close()
+        raise
+    return connected
+
+
+async def open_connection(connected: socket.socket, address: str, url: Url, tls: ssl.SSLContext) -> Connection:
+    """Takes a socket over, and makes the TLS handshake if the URL asks for it."""
+    secure: dict[str, Any] = {"ssl": tls, "server_hostname": url.host} if url.scheme == "https" else {}
+    loop = asyncio.get_running_loop()
+    return (await loop.create_connection(lambda: Connection(address), sock=connected, **secure))[1]
