@@ -171,7 +171,9 @@ test('every changing request, when it is repeated, changes nothing and gets its 
   const paths: Record<string, Record<string, { operationId: string }>> = (await api.admin('GET /v1/openapi.json'))
     .paths;
   const operations = Object.values(paths).flatMap((methods) => Object.entries(methods));
-  const changing = operations.flatMap(([method, { operationId }]) => (method === 'get' ? [] : [operationId]));
+  const changing = operations.flatMap(([method, { operationId }]) =>
+    method === 'get' || operationId === 'watchLeases' ? [] : [operationId],
+  );
   const tested = new Set(Object.keys(CASES).map((title) => title.split(' ')[0]));
   t.deepEqual([...tested, ...Object.keys(CLUSTER_CASES)].sort(), changing.sort(), 'each route has a case');
 

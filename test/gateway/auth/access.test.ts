@@ -21,7 +21,7 @@ const RULES: Readonly<Record<string, string>> = {
   'monitor on some queue': 'getStats getMetrics awaitIdle',
   any: 'createQueue getQueue getQueueCluster getGroup',
   send: 'sendMessages sendRaw listSources getSource deleteSource signalMessage signalMessageByDedupId',
-  receive: 'receive ack nack extend release recordStep suspend spawn',
+  receive: 'receive ack nack extend release watchLeases recordStep suspend spawn',
   read: 'listMessages getMessage getMessageByDedupId listDeadLetters listChildren',
   monitor:
     'getQueueStats getPush listWorkers getCluster reconcileCluster listMembers listStores listTenants listSchedules getSchedule',
@@ -93,7 +93,9 @@ test.serial('every route refuses every key without its right, and nothing change
     replayGroup: { since: new Date(0) },
     sendMessages: { messages: [{ body: 'forged' }] },
     createKey: { name: 'forged', grants: [{ right: 'admin', queues: '*' }] },
-    ...Object.fromEntries(['ack', 'nack', 'extend', 'release'].map((name) => [name, { receipts: [receipt] }])),
+    ...Object.fromEntries(
+      ['ack', 'nack', 'extend', 'release', 'watchLeases'].map((name) => [name, { receipts: [receipt] }]),
+    ),
     ...Object.fromEntries(['redriveDeadLetters', 'dropDeadLetters'].map((name) => [name, { all: true }])),
   };
   const before = await api.readState();

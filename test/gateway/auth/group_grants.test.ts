@@ -36,7 +36,7 @@ test('a grant for one group gives no access to the other groups', async (t) => {
     [reader, `GET ${Q}/messages?group=default&state=dead`],
     [reader, `GET ${Q}/dead-letters?group=default`],
   ];
-  for (const action of ['ack', 'nack', 'extend', 'release']) {
+  for (const action of ['ack', 'nack', 'extend', 'release', 'watch']) {
     refused.push([worker, `POST ${Q}/${action}`, { receipts: [own, foreign] }]);
   }
   for (const [secret, line, body] of refused) t.is((await api.call(secret, line, body)).status, 403, line);
@@ -74,7 +74,7 @@ test('a grant for one group opens only the routes that show or settle messages, 
   // An inbox needs the cluster's id, whichever group its worker serves.
   of_any_key.push('getQueueCluster');
   const reads = ['listMessages', 'getMessage', 'getMessageByDedupId', 'listDeadLetters', 'listChildren'];
-  const work = ['receive', 'ack', 'nack', 'extend', 'release', 'recordStep', 'suspend', 'spawn'];
+  const work = ['receive', 'ack', 'nack', 'extend', 'release', 'watchLeases', 'recordStep', 'suspend', 'spawn'];
   const opened = { read: reads, receive: [...reads, ...work] };
   for (const [right, names] of Object.entries(opened)) {
     const key = await api.admin('POST /v1/keys', { name: right, grants: [{ right, queues: '*', group: 'billing' }] });

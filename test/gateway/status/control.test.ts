@@ -55,6 +55,20 @@ test('an extension reports the abort of a running message, whose nack then gives
   t.like(await queue.call('POST', `messages/${id}/abort`), { body: { code: 'message_not_found' } });
 });
 
+test('a watch ends with the position of an aborted or a cancelled message, or when its time is up', async (t) => {
+  const queue = await newQueue(api);
+  const [cancelled, aborted] = await queue.send('a', 'b');
+  const receipts = (await queue.receive(2)).map(({ receipt }: { receipt: string }) => receipt);
+  t.deepEqual(await queue.ok('POST', 'watch', { receipts, wait_ms: 1 }), { revoked: [], aborted: [] });
+
+  const watching = queue.ok('POST', 'watch', { receipts });
+  await queue.ok('POST', `messages/${aborted}/abort`);
+  t.deepEqual(await watching, { revoked: [], aborted: [1] });
+
+  await queue.ok('DELETE', `messages/${cancelled}`);
+  t.deepEqual(await queue.ok('POST', 'watch', { receipts }), { revoked: [0], aborted: [1] });
+});
+
 test('a late ack of an aborted message stores its result and its sends, which may use the new fields', async (t) => {
   const [queue, next] = [await newQueue(api), await newQueue(api)];
   const [id] = await queue.send('a');

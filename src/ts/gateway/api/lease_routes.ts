@@ -5,6 +5,7 @@ import {
   PROGRESS_BYTES_MAX,
   RECEIVE_WAIT_MS_MAX,
 } from '../../protocol/queues/limits.js';
+import { WATCH_MS } from '../../store_client/queues/lease_watcher.js';
 import type { ReceivedMessage } from '../../store_client/queues/receiver.js';
 import type { AckResult, SettleResults } from '../../store_client/queues/settler.js';
 import { duration, leaseMs, Name, QueueParams, shortText } from './fields.js';
@@ -102,13 +103,35 @@ const Extended = Type.Object({
 });
 const SETTLE = { method: 'POST', access: RECEIVE, params: QueueParams, replies: { 200: Settled } } as const;
 
-/** A wait for the revocation or the abort of leases. Only the stream offers it. Other workers learn from `extend`. */
-export const WATCH_ROUTE = route({
+const WATCH_FIELDS = {
   url: '/v1/queues/:queue/watch',
   name: 'watchLeases',
   summary: 'Wait until a lease is revoked, or an abort of its message is requested',
-  body: Type.Object({ receipts }),
   ...SETTLE,
+} as const;
+const positions = (description: string) => Type.Array(Type.Integer(), { description });
+
+const watch = route({
+  ...WATCH_FIELDS,
+  body: Type.Object({
+    receipts,
+    wait_ms: Type.Optional(
+      Type.Integer({ minimum: 1, maximum: WATCH_MS, default: WATCH_MS, description: 'How long to wait at most.' }),
+    ),
+  }),
+  replies: {
+    200: Type.Object({
+      revoked: positions('The positions of the receipts whose leases have ended, for example through a cancel.'),
+      aborted: positions('The positions of the receipts whose messages have been aborted.'),
+    }),
+  },
+  handle: (call) => watchLeases(call, call.params.queue, call.body.receipts, call.body.wait_ms),
+});
+
+/** The watch of a stream, whose client ends it by a frame. */
+export const WATCH_ROUTE = route({
+  ...WATCH_FIELDS,
+  body: Type.Object({ receipts }),
   handle: (call) => watchLeases(call, call.params.queue, call.body.receipts),
 });
 
@@ -231,7 +254,7 @@ const release = route({
 });
 
 /** The routes of this file. */
-export const LEASE_ROUTES: readonly Route[] = [receive, ack, nack, extend, release];
+export const LEASE_ROUTES: readonly Route[] = [receive, ack, nack, extend, release, watch];
 
 function receivedReply({ exchange }: OperationCall, all: readonly ReceivedMessage[]): object {
   const { takes_bytes, delivers } = exchange;

@@ -50,11 +50,12 @@ export async function watchLeases(
   call: OperationCall,
   queue: string,
   receipts: readonly string[],
+  wait_ms?: number,
 ): Promise<LeaseNotices> {
   const { client, caller, exchange } = call;
   if (!caller.may('receive', queue)) await requireReceipts(call, queue, receipts);
   return exchange.whileWaiting(queue, () =>
-    client.watchLeases(queue, receipts, exchange.signal).catch((error: unknown) => {
+    client.watchLeases(queue, receipts, exchange.signal, wait_ms).catch((error: unknown) => {
       noneIfAborted(error);
       return { revoked: [], aborted: [] };
     }),

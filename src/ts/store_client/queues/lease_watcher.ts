@@ -6,8 +6,9 @@ import { parseReceipt } from '../../protocol/queues/ids.js';
 import { checkBatch } from '../../protocol/queues/limits.js';
 import type { PartitionTarget, QueueConnection } from './connection.js';
 
-/** The duration of one watch, and the extra time after which an unanswered one counts as failed. */
-const WATCH_MS = 30_000;
+/** The longest duration of a watch. */
+export const WATCH_MS = 30_000;
+/** The extra time after which an unanswered watch counts as failed. */
 const WATCH_GRACE_MS = 3_000;
 
 /** The positions of the receipts whose leases are revoked, and of those whose messages are to be aborted. */
@@ -25,7 +26,7 @@ interface PartitionLeases {
 }
 
 /**
- * Resolves at the first notice, or without any after about 30 s. It ignores a text that is no receipt of the queue, and
+ * Resolves at the first notice, or without any after `wait_ms`. It ignores a text that is no receipt of the queue, and
  * rejects if a partition fails.
  */
 export async function watchLeases(
@@ -33,6 +34,7 @@ export async function watchLeases(
   queue: QueueEntry,
   receipts: readonly string[],
   signal: AbortSignal,
+  wait_ms = WATCH_MS,
 ): Promise<LeaseNotices> {
   checkBatch(receipts.length);
   await connection.levels.check('lease_watches', { signal }, queue.partitions);
@@ -41,14 +43,14 @@ export async function watchLeases(
   const ending = new AbortController();
   setMaxListeners(0, ending.signal);
   const end = (): void => ending.abort();
-  const options = { timeout_ms: WATCH_MS + WATCH_GRACE_MS, is_long_poll: true, signal: ending.signal };
+  const options = { timeout_ms: wait_ms + WATCH_GRACE_MS, is_long_poll: true, signal: ending.signal };
   signal.addEventListener('abort', end);
   try {
     // The first failure ends the wait too, so that the caller's next watch finds a new master.
     return await Promise.race(
       parts.map(async ({ target, positions, ids, leases }) => {
         const reply = await connection
-          .callPartition('WatchLeases', target, { ids, leases, wait_ms: WATCH_MS }, options)
+          .callPartition('WatchLeases', target, { ids, leases, wait_ms }, options)
           .catch((error: unknown) => {
             if (!hasReason(error, 'queue_not_found', 'group_not_found')) throw error;
             return { revoked: [...ids.keys()], aborted: [] };

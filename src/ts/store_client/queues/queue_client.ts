@@ -146,8 +146,10 @@ export class QueueClient {
   }
 
   /** Waits up to 30 s until the lease of a receipt is revoked, or an abort of its message is requested. */
-  watchLeases(name: string, receipts: readonly string[], signal: AbortSignal): Promise<LeaseNotices> {
-    return this.catalog.withQueue(name, { signal }, (queue) => watchLeases(this.#waiting, queue, receipts, signal));
+  watchLeases(name: string, receipts: readonly string[], signal: AbortSignal, wait_ms?: number): Promise<LeaseNotices> {
+    return this.catalog.withQueue(name, { signal }, (queue) =>
+      watchLeases(this.#waiting, queue, receipts, signal, wait_ms),
+    );
   }
 
   /** The wall clock of the client's environment. */
